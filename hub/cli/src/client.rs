@@ -199,7 +199,7 @@ impl Client {
         let channel = channel
             .map_err(|_| format!("connection or TLS handshake timed out after {} s", CONNECT_TIMEOUT.as_secs()))?;
         let client = ControlClient::new(channel.map_err(|error| error_chain(&error))?)
-            .max_decoding_message_size(limits::CONTROL_ANSWER_BYTES_MAX);
+            .max_decoding_message_size(limits::CONTROL_RESPONSE_BYTES_MAX);
         self.connection = Some((address.to_owned(), client.clone()));
         Ok(client)
     }

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use common::{DISPLAY, HEAD, NOW, OLD, golden};
 use hub_cli::fleet::{diff, explain, get, status};
-use hub_cli::output::table::Look;
+use hub_cli::output::table::DisplayOptions;
 use hub_cli::output::{self, detail, document, plan, record, rollout};
 use hub_cli::up::clusters::{self, Kubeconfig, SpokeSpec};
 use hub_cli::up::{event, reporter, settled};
@@ -155,8 +155,8 @@ fn failing_fleet() -> StatusResponse {
 fn status_lists_worst_first() {
     let status = failing_fleet();
     golden("status.txt", &status::tables(&status, DISPLAY));
-    golden("status-wide.txt", &status::tables(&status, Look { is_wide: true, ..DISPLAY }));
-    golden("status-narrow.txt", &status::tables(&status, Look { width: Some(80), ..DISPLAY }));
+    golden("status-wide.txt", &status::tables(&status, DisplayOptions { is_wide: true, ..DISPLAY }));
+    golden("status-narrow.txt", &status::tables(&status, DisplayOptions { width: Some(80), ..DISPLAY }));
     golden("status.json", &output::json(&document::Status::from(&status)).unwrap());
     golden("status.yaml", &output::yaml(&document::Status::from(&healthy_fleet())).unwrap());
     golden("status-empty.txt", &status::tables(&StatusResponse::default(), DISPLAY));
@@ -176,7 +176,7 @@ fn get_lists_worst_first() {
         failed,
         ..BundleSummary::default()
     };
-    let mut text = get::clusters_table(&status.clusters, Look { is_wide: true, ..DISPLAY }).text(DISPLAY);
+    let mut text = get::clusters_table(&status.clusters, DisplayOptions { is_wide: true, ..DISPLAY }).text(DISPLAY);
     text += "\n";
     text += &get::bundles_table(&[summary("stable", 3, 0), summary("broken", 2, 1)]).text(DISPLAY);
     text += "\n";
@@ -270,7 +270,7 @@ fn diff_lists_objects_and_fields() {
 
 #[test]
 fn wide_output_is_not_truncated() {
-    let display = Look { width: Some(80), ..DISPLAY };
+    let display = DisplayOptions { width: Some(80), ..DISPLAY };
     let lines = |format| {
         let output = output::Output { format };
         let text = output.text(&(), |display| status::tables(&failing_fleet(), display), display).unwrap();

@@ -7,11 +7,11 @@ use hub_cli::output::rollout;
 use hub_cli::rollout::{history, show as rollouts};
 
 fn by_ada(reason: &str) -> rollout::Attribution {
-    rollout::Attribution { who: "ada".into(), why: Some(reason.into()) }
+    rollout::Attribution { who: "ada".into(), reason: Some(reason.into()) }
 }
 
 fn wave(title: &str, state: &str, clusters: u64, healthy: u64) -> rollout::Wave {
-    rollout::Wave { title: title.into(), state: state.into(), clusters, well: healthy, slots: 5, ..Default::default() }
+    rollout::Wave { title: title.into(), state: state.into(), clusters, healthy, slots: 5, ..Default::default() }
 }
 
 fn issue(cluster: &str, failed: bool, message: &str) -> rollout::ClusterIssue {
@@ -25,8 +25,14 @@ fn running_rollout() -> rollout::Rollout {
         rollout::ClusterIssue { awaited: true, ..issue("edge-11", false, "the spoke is not reporting") },
         issue("edge-03", false, "Applying"),
     ];
-    let night =
-        rollout::Wave { under_way: 1, failed: 1, silent: 4, shut: 37, troubles, ..wave("night", "under way", 58, 17) };
+    let night = rollout::Wave {
+        updating: 1,
+        failed: 1,
+        silent: 4,
+        awaiting_window: 37,
+        issues: troubles,
+        ..wave("night", "under way", 58, 17)
+    };
     rollout::Rollout {
         bundle: "main/storefront".into(),
         number: 7,
@@ -34,9 +40,9 @@ fn running_rollout() -> rollout::Rollout {
         commit: Some(HEAD.into()),
         state: "running".into(),
         clusters: 70,
-        well: 19,
+        healthy: 19,
         waves: vec![canary, night, wave("rest", "later", 10, 0)],
-        next: true,
+        has_queued: true,
         ..rollout::Rollout::default()
     }
 }
@@ -47,17 +53,22 @@ fn shows_rollout_progress_failures_and_next_steps() {
     let soaking = rollout::Wave { soaks_secs: 125, ..wave("canary", "soaks", 1, 1) };
     let unapproved = rollout::Wave { ..wave("canary", "approval", 1, 0) };
     let others = [
-        rollout::Rollout { state: "done".into(), continues: true, next: false, ..running.clone() },
-        rollout::Rollout { state: "failed".into(), failed_wave: Some("night".into()), next: false, ..running.clone() },
+        rollout::Rollout { state: "done".into(), continues_on_failure: true, has_queued: false, ..running.clone() },
+        rollout::Rollout {
+            state: "failed".into(),
+            failed_wave: Some("night".into()),
+            has_queued: false,
+            ..running.clone()
+        },
         rollout::Rollout {
             state: "paused".into(),
-            said: Some(by_ada("investigating latency")),
+            stopped_by: Some(by_ada("investigating latency")),
             waves: vec![soaking],
             ..running.clone()
         },
         rollout::Rollout {
             state: "aborted".into(),
-            said: Some(by_ada("broken checkout")),
+            stopped_by: Some(by_ada("broken checkout")),
             pinned: Some("cd".repeat(32)),
             pinned_by: Some(by_ada("broken checkout")),
             impaired: true,
@@ -66,9 +77,9 @@ fn shows_rollout_progress_failures_and_next_steps() {
         },
         rollout::Rollout {
             state: "aborted".into(),
-            said: Some(rollout::Attribution { who: "drover-hub".into(), why: Some("stored reason".into()) }),
+            stopped_by: Some(rollout::Attribution { who: "drover-hub".into(), reason: Some("stored reason".into()) }),
             waves: vec![wave("canary", "later", 1, 0)],
-            next: false,
+            has_queued: false,
             ..running.clone()
         },
     ];
@@ -80,8 +91,8 @@ fn shows_rollout_progress_failures_and_next_steps() {
         release: "ab".repeat(32),
         commit: Some(OLD.into()),
         state: state.into(),
-        said,
-        moved: 12,
+        stopped_by: said,
+        updated: 12,
         began_unix_millis: NOW - 3_600_000 * number,
         ..rollout::PastRollout::default()
     };

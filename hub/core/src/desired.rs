@@ -35,22 +35,23 @@ mod unused;
 mod variables;
 
 pub use combination::{Clusters, Combination, Tools};
-pub use forbidden::forbidden;
+pub use forbidden::forbidden_objects;
 pub use goals::{
-    BundleGoals, Checked, ClusterFacts, Goals, Inputs, Last, PairContent, Rendering, Renderings, goals, goals_after,
+    BundleGoals, ClusterFacts, Goals, Inputs, PairContent, PreviousGoals, Rendering, Renderings, VariantWithChecks,
+    goals, goals_after,
 };
 pub use input::{
-    Additions, Base, Chart, Helm, How, Inflation, InputFile, Instance, Provider, RENDERER_VERSION, RenderInput,
+    Additions, Base, Chart, Engine, Helm, Inflation, InputFile, Instance, Provider, RENDERER_VERSION, RenderInput,
     Subchart,
 };
 pub use kustomization::base_files;
 pub use meta::{ObjectMeta, VariantMeta};
 pub use patch::Patch;
 pub use recipe::Recipe;
-pub use source_recipes::{Rules, Turns, Wanted, wanted};
-pub use unread_files::unlisted;
+pub use source_recipes::{RecipeOptions, RecipePasses, SourceRecipes, source_recipes};
+pub use unread_files::unread_files;
 pub use unused::unused;
-pub use variables::{Common, Layer, Layers, Resolved, layers, needed_variables};
+pub use variables::{Layer, Layers, Resolved, SharedDeclarations, layers, needed_variables};
 
 #[cfg(test)]
 mod source_tests;

@@ -25,18 +25,18 @@ use std::sync::Arc;
 use proto_model::limits;
 use roaring::RoaringBitmap;
 
-use crate::planner::guard::{Facts, Losses};
+use crate::planner::guard::{Facts, RemovalCache};
 use crate::source::catalog::Guard;
 use crate::state::command::BundleMoves;
 use crate::state::rollout::Rollout;
 use crate::state::{Bundle, Fleet};
-use bundle_plan::{Draft, is_news};
-use cluster_index::Standing;
+use bundle_plan::{BundlePlan, changes_state};
+use cluster_index::ClusterIndex;
 
-pub(crate) use handover::tied;
-pub use index::Survey;
-pub use inputs::{Around, Heard, Maintenance, maintenance};
-pub use rollout_gate::{can_go_back, places};
+pub(crate) use handover::connected;
+pub use index::PlannerIndex;
+pub use inputs::{Connectivity, Maintenance, PlannerInputs, maintenance};
+pub use rollout_gate::{check_rollback, wave_groups};
 
 /// The planner's output for one revision of `Fleet`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -54,85 +54,88 @@ pub struct Moves {
 /// Plans the bundles in `dirty`. Planning all bundles gives the same moves for these and none for the others. The index
 /// only speeds planning up; it never changes the result.
 pub fn plan<'a>(
-    index: &mut Survey,
+    index: &mut PlannerIndex,
     fleet: &Fleet,
     facts: &impl Facts,
     hub: &Guard,
-    inputs: &Around,
+    inputs: &PlannerInputs,
     dirty: impl IntoIterator<Item = &'a String>,
 ) -> Moves {
     if fleet.recovery.is_some() {
         return Moves { parent: fleet.revision, ..Moves::default() };
     }
-    let (mut plans, mut waiting) = drafts(index, fleet, facts, hub, dirty);
-    handover::wait(&mut plans);
-    let mut again_at_millis = take_turns(fleet, (facts, hub), (inputs, &index.standing), &mut plans);
+    let (mut plans, mut waiting) = bundle_plans(index, fleet, facts, hub, dirty);
+    handover::delay_until_owners_move(&mut plans);
+    let mut again_at_millis = schedule_moves(fleet, (facts, hub), (inputs, &index.clusters), &mut plans);
     while hold_fleet_wide(fleet, facts, hub, &mut plans) {
-        handover::wait(&mut plans);
-        again_at_millis = take_turns(fleet, (facts, hub), (inputs, &index.standing), &mut plans);
+        handover::delay_until_owners_move(&mut plans);
+        again_at_millis = schedule_moves(fleet, (facts, hub), (inputs, &index.clusters), &mut plans);
     }
-    handover::wait(&mut plans);
+    handover::delay_until_owners_move(&mut plans);
     let groups = handover::groups(&mut plans);
     let moves = groups.into_iter().map(|group| {
-        let members: Vec<&Draft<'_>> = group.into_iter().filter_map(|at| plans.get(at)).collect();
-        let clusters = chunk(&members);
-        let moves =
-            members.iter().map(|plan| plan.moves(fleet.level, hub, &clusters)).filter(|moves| is_news(fleet, moves));
+        let members: Vec<&BundlePlan<'_>> = group.into_iter().filter_map(|at| plans.get(at)).collect();
+        let clusters = next_batch(&members);
+        let moves = members
+            .iter()
+            .map(|plan| plan.moves(fleet.level, hub, &clusters))
+            .filter(|moves| changes_state(fleet, moves));
         moves.collect::<Vec<_>>()
     });
-    waiting.extend(plans.iter().filter(|plan| plan.hangs_on_others()).map(|plan| plan.name.to_owned()));
+    waiting.extend(plans.iter().filter(|plan| plan.depends_on_other_goals()).map(|plan| plan.name.to_owned()));
     let groups = moves.filter(|group| !group.is_empty()).collect();
     Moves { parent: fleet.revision, groups, waiting, again_at_millis }
 }
 
 /// Builds the initial plans of the dirty bundles and of the bundles that take objects over from them. Also returns the
 /// names of bundles that lack a body.
-fn drafts<'a, 'b>(
-    index: &mut Survey,
+fn bundle_plans<'a, 'b>(
+    index: &mut PlannerIndex,
     fleet: &'a Fleet,
     facts: &impl Facts,
     hub: &Guard,
     dirty: impl IntoIterator<Item = &'b String>,
-) -> (Vec<Draft<'a>>, BTreeSet<String>) {
-    let (mut plans, mut cache) = (Vec::new(), Losses::new(fleet, facts));
+) -> (Vec<BundlePlan<'a>>, BTreeSet<String>) {
+    let (mut plans, mut cache) = (Vec::new(), RemovalCache::new(fleet, facts));
     let (mut partial, mut observed) = (BTreeSet::new(), BTreeSet::new());
     let mut names: Vec<String> = dirty.into_iter().cloned().collect();
-    index.follow(fleet, facts);
+    index.update(fleet, facts);
     while let Some(name) = names.pop() {
         // A goal from before a hub recovery would redeploy old content.
         let known = fleet.bundles.get_key_value(&name).filter(|(_, bundle)| !bundle.stale);
         let Some((name, bundle)) = known.filter(|_| observed.insert(name)) else { continue };
         let members = index.members(name, bundle, &mut cache);
-        let mut plan = Draft::new(name, bundle, members);
-        let eligible =
-            &plan.members.off - barred(index, fleet, name, bundle) - plan.members.unsupported(&index.standing);
-        plan.losses = cache.of(name, bundle, &eligible & &plan.members.losing);
-        let with_removals: RoaringBitmap = plan.losses.keys().copied().collect();
-        plan.open = (&eligible - &plan.members.losing - &plan.members.blind) | with_removals;
-        if plan.open != eligible {
+        let mut plan = BundlePlan::new(name, bundle, members);
+        let eligible = &plan.members.off_goal
+            - frozen_clusters(index, fleet, name, bundle)
+            - plan.members.unsupported(&index.clusters);
+        plan.removals = cache.for_clusters(name, bundle, &eligible & &plan.members.with_removals);
+        let with_removals: RoaringBitmap = plan.removals.keys().copied().collect();
+        plan.eligible = (&eligible - &plan.members.with_removals - &plan.members.unknown_removals) | with_removals;
+        if plan.eligible != eligible {
             partial.insert(name.clone());
         }
-        names.extend(plan.losses.values().flat_map(|removals| &removals.waits).cloned());
+        names.extend(plan.removals.values().flat_map(|removals| &removals.pending_owners).cloned());
         // Also after the last wave: clusters that catch up can change health, and deferred clusters can reconnect.
-        let is_active = |rollout: &Arc<Rollout>| rollout.counts_time() || !rollout.aside.is_empty();
+        let is_active = |rollout: &Arc<Rollout>| rollout.needs_clock() || !rollout.deferred.is_empty();
         let has_rollout = bundle.rollout.as_ref().is_some_and(is_active);
-        if plan.open.is_empty() && bundle.held.is_empty() && !has_rollout {
+        if plan.eligible.is_empty() && bundle.held.is_empty() && !has_rollout {
             continue;
         }
         plan.blocked = index.blocked(&plan.members, &mut cache);
-        plan.held = guard::guarded(bundle, hub, &plan.losses, fleet.at_unix_millis).into_iter().collect();
-        plan.held |= guard::doubted(fleet, facts, (name, bundle), &plan.losses);
+        plan.held = guard::guarded(bundle, hub, &plan.removals, fleet.at_unix_millis).into_iter().collect();
+        plan.held |= guard::possible_transfers(fleet, facts, (name, bundle), &plan.removals);
         // Two removals always need approval: a bundle that left Git together with the cluster's declaration, as in an
         // emptied repository, and a bundle that a cluster reported after a recovery but has no goal for, which the hub
         // may have forgotten.
-        let mut needs_approval = &index.standing.undeclared | (&bundle.found.0 - &plan.members.wanted);
-        needs_approval &= &plan.open;
+        let mut needs_approval = &index.clusters.undeclared | (&bundle.discovered.0 - &plan.members.targeted);
+        needs_approval &= &plan.eligible;
         plan.held.extend(needs_approval.iter().filter(|cluster| !guard::is_approved(bundle, *cluster)));
-        for (_, clusters) in index.queued.awaited(fleet, facts, name, bundle) {
-            plan.late |= clusters & &plan.open;
+        for (_, clusters) in index.queued_transfers.awaited(fleet, facts, name, bundle) {
+            plan.awaiting_transfer |= clusters & &plan.eligible;
         }
         // Do not ask for approval to delete objects that will be transferred.
-        plan.held -= &plan.late;
+        plan.held -= &plan.awaiting_transfer;
         plans.push(plan);
     }
     // Make the result independent of the order of `dirty`.
@@ -142,9 +145,9 @@ fn drafts<'a, 'b>(
 
 /// Clusters that keep their assignment whatever the goal: undeclared, suspended, or not resynchronized since a
 /// recovery.
-fn barred(index: &Survey, fleet: &Fleet, name: &str, bundle: &Bundle) -> RoaringBitmap {
-    let clusters = &index.standing;
-    let mut barred = clusters.uncounted.clone();
+fn frozen_clusters(index: &PlannerIndex, fleet: &Fleet, name: &str, bundle: &Bundle) -> RoaringBitmap {
+    let clusters = &index.clusters;
+    let mut barred = clusters.unsynced.clone();
     if bundle.declared {
         barred |= &clusters.undeclared;
     }
@@ -155,19 +158,19 @@ fn barred(index: &Survey, fleet: &Fleet, name: &str, bundle: &Bundle) -> Roaring
 
 /// Decides which clusters may move now, given rollouts and transfers between bundles. Returns when to plan each bundle
 /// again.
-fn take_turns(
+fn schedule_moves(
     fleet: &Fleet,
     guard_context: (&impl Facts, &Guard),
-    observed: (&Around, &Standing),
-    plans: &mut [Draft<'_>],
+    observed: (&PlannerInputs, &ClusterIndex),
+    plans: &mut [BundlePlan<'_>],
 ) -> BTreeMap<String, u64> {
     loop {
-        let again = pace(fleet, guard_context, observed, plans);
-        handover::go_along(plans);
+        let again = evaluate_rollouts(fleet, guard_context, observed, plans);
+        handover::align_transfers(plans);
         // A cluster that cannot move must not use up a slot, so evaluate again without it.
         let mut changed = false;
         for plan in &mut *plans {
-            changed |= plan.wait_where_it_stays();
+            changed |= plan.mark_cancelled_as_waiting();
         }
         if !changed {
             return again;
@@ -176,41 +179,41 @@ fn take_turns(
 }
 
 /// Evaluates each bundle's rollout, and returns when to evaluate it again.
-fn pace(
+fn evaluate_rollouts(
     fleet: &Fleet,
     guard_context: (&impl Facts, &Guard),
-    observed: (&Around, &Standing),
-    plans: &mut [Draft<'_>],
+    observed: (&PlannerInputs, &ClusterIndex),
+    plans: &mut [BundlePlan<'_>],
 ) -> BTreeMap<String, u64> {
     let mut again = BTreeMap::new();
     for plan in plans {
-        let Some((evaluation, in_window)) = rollout_gate::look(observed, plan) else { continue };
+        let Some((evaluation, in_window)) = rollout_gate::evaluate_plan(observed, plan) else { continue };
         again.extend(evaluation.again_at_millis.map(|at| (plan.name.to_owned(), at)));
-        plan.meanwhile = fallback::meanwhile(fleet, guard_context, observed.0, plan, &evaluation.start);
+        plan.fallback = fallback::plan_fallback(fleet, guard_context, observed.0, plan, &evaluation.start);
         (plan.start, plan.steps) = (Some(evaluation.start), evaluation.steps);
-        (plan.bounds, plan.in_window) = (evaluation.bounds, in_window);
+        (plan.limits, plan.in_window) = (evaluation.limits, in_window);
     }
     again
 }
 
 /// The clusters in which a group of bundles moves in the next entry.
-fn chunk(group: &[&Draft<'_>]) -> RoaringBitmap {
-    let all = group.iter().fold(RoaringBitmap::new(), |all, plan| all | plan.free());
+fn next_batch(group: &[&BundlePlan<'_>]) -> RoaringBitmap {
+    let all = group.iter().fold(RoaringBitmap::new(), |all, plan| all | plan.moving_clusters());
     all.into_iter().take((limits::MOVES_PER_ENTRY_MAX / group.len().max(1)).max(1)).collect()
 }
 
 /// The fleet-wide guard: if this plan would exceed the fleet's daily deletion limit, holds every move with counted
 /// deletions and returns true. Moves of later waves are counted when their wave runs.
-fn hold_fleet_wide(fleet: &Fleet, facts: &impl Facts, hub: &Guard, plans: &mut [Draft<'_>]) -> bool {
-    let unapproved = |plan: &Draft<'_>| {
-        let deleting = plan.losers().filter(|(cluster, _)| !guard::is_approved(plan.bundle, *cluster));
+fn hold_fleet_wide(fleet: &Fleet, facts: &impl Facts, hub: &Guard, plans: &mut [BundlePlan<'_>]) -> bool {
+    let unapproved = |plan: &BundlePlan<'_>| {
+        let deleting = plan.moving_removals().filter(|(cluster, _)| !guard::is_approved(plan.bundle, *cluster));
         deleting.map(|(cluster, removals)| (cluster, removals.counted)).collect::<Vec<_>>()
     };
     let counted: u64 = plans.iter().flat_map(unapproved).map(|(_, counted)| counted).sum();
     if counted == 0 {
         return false;
     }
-    let recent = guard::fleet_deleted_lately(fleet, fleet.at_unix_millis);
+    let recent = guard::fleet_recently_deleted(fleet, fleet.at_unix_millis);
     if recent + counted <= guard::fleet_allowance(fleet, hub, facts) {
         return false;
     }

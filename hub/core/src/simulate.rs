@@ -10,14 +10,14 @@ use proto_model::{Digest, Health, Report, Settings, Sync, Variables};
 use roaring::RoaringBitmap;
 
 use crate::desired::VariantMeta;
-use crate::desired::publish::{self, Head, Wanted};
-use crate::leader::proposals::Waiting;
-use crate::planner::facts::Shelf;
-use crate::planner::rollout::Stand;
-use crate::planner::{Around, Heard, Maintenance};
+use crate::desired::publish::{self, DesiredBundle, Head};
+use crate::leader::proposals::ProposalQueue;
+use crate::planner::facts::InMemoryFacts;
+use crate::planner::rollout::WaveState;
+use crate::planner::{Connectivity, Maintenance, PlannerInputs};
 use crate::source::catalog::spec::{RolloutPolicySpec, Window};
 use crate::source::catalog::{Allowance, Guard};
-use crate::state::command::{Act, Command, Deed, Order, Pair, Token};
+use crate::state::command::{Command, OperatorAction, OperatorRequest, Pair, RolloutAction, Token};
 use crate::state::rollout::{State, title};
 use crate::state::{Bundle, Fleet, Refused};
 use crate::status;
@@ -28,18 +28,18 @@ use status_source::SimulatedStatus;
 
 const SOURCE: &str = "main";
 /// The minimum and maximum time that a cluster takes to become healthy.
-const WELL_SECS: (u64, u64) = (10, 90);
+const HEALTHY_AFTER_SECS: (u64, u64) = (10, 90);
 /// The time step while only maintenance windows are awaited.
 const STEP_MILLIS: u64 = 600_000;
 /// A rollout that takes longer is reported as stuck.
 const LONGEST_MILLIS: u64 = 30 * 86_400_000;
 
 #[derive(Clone, Debug, Default)]
-pub struct Site {
+pub struct SimulatedCluster {
     pub labels: BTreeMap<String, String>,
     /// Empty: the cluster may be updated at any time.
     pub maintenance: Vec<Window>,
-    pub is_dark: bool,
+    pub is_offline: bool,
     /// Whether the cluster becomes Degraded on any new content.
     pub fails: bool,
 }
@@ -52,12 +52,12 @@ pub struct Change {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Play {
-    pub clusters: BTreeMap<String, Site>,
+pub struct Scenario {
+    pub clusters: BTreeMap<String, SimulatedCluster>,
     /// By full bundle name.
     pub bundles: BTreeMap<String, Change>,
     /// Metadata of the variants and variables that the goals refer to.
-    pub facts: Shelf,
+    pub facts: InMemoryFacts,
     /// Varies the order in which clusters become healthy.
     pub seed: u64,
     /// Determines when maintenance windows open.
@@ -86,19 +86,19 @@ pub struct Outcome {
 }
 
 /// Runs a scenario. Fails if the hub would refuse one of its commands.
-pub fn simulate(scenario: Play) -> Result<Outcome, Refused> {
-    let mut simulation = Stage::new(scenario)?;
+pub fn simulate(scenario: Scenario) -> Result<Outcome, Refused> {
+    let mut simulation = Simulation::new(scenario)?;
     let stopped = loop {
         simulation.settle()?;
-        simulation.notice();
-        if simulation.agree() {
+        simulation.record_progress();
+        if simulation.grant_approvals() {
             continue;
         }
-        if !simulation.is_under_way() {
-            break simulation.why_not();
+        if !simulation.is_in_progress() {
+            break simulation.rollback_reason();
         }
-        if !simulation.pass() {
-            break Some(simulation.why());
+        if !simulation.advance_time() {
+            break Some(simulation.stuck_reason());
         }
     };
     Ok(simulation.end(stopped))
@@ -106,72 +106,73 @@ pub fn simulate(scenario: Play) -> Result<Outcome, Refused> {
 
 /// A guard without limits. The placeholder content has no objects, so a rollback to it would look like deleting
 /// everything.
-fn anything() -> Guard {
+fn unlimited_guard() -> Guard {
     let all = Allowance { percent: Some(100), count: None };
     Guard { max_deleted_objects: all, max_emptied_clusters: all, protected_kinds: BTreeSet::new() }
 }
 
 /// The placeholder variant that clusters start with.
-fn before() -> Digest {
+fn placeholder_variant() -> Digest {
     Digest::of(b"before")
 }
 
-struct Stage {
+struct Simulation {
     fleet: Fleet,
-    waiting: Waiting,
-    desk: SimulatedStatus,
-    play: Play,
+    queue: ProposalQueue,
+    status_source: SimulatedStatus,
+    scenario: Scenario,
     maintenance: Arc<Maintenance>,
-    heard: Heard,
+    connectivity: Connectivity,
     now: u64,
     /// Pending reports, as (time, cluster, bundle).
     due: BTreeSet<(u64, String, String)>,
-    told: BTreeSet<(String, String)>,
+    recorded: BTreeSet<(String, String)>,
     events: Vec<Event>,
-    acts: u64,
+    request_count: u64,
 }
 
-impl Stage {
-    fn new(mut scenario: Play) -> Result<Self, Refused> {
-        let before = Pair { variant: before(), variables: Variables::default().digest() };
+impl Simulation {
+    fn new(mut scenario: Scenario) -> Result<Self, Refused> {
+        let before = Pair { variant: placeholder_variant(), variables: Variables::default().digest() };
         scenario.facts.add_variant(before.variant, VariantMeta::new(&Settings::default(), Vec::new()));
         scenario.facts.add_variables(before.variables, Arc::new(Variables::default()));
-        let offline = scenario.clusters.iter().filter(|(_, site)| site.is_dark).map(|(name, _)| name.clone()).collect();
+        let offline =
+            scenario.clusters.iter().filter(|(_, site)| site.is_offline).map(|(name, _)| name.clone()).collect();
         let mut simulation = Self {
             fleet: Fleet::new("simulation"),
-            waiting: Waiting::new(),
-            desk: SimulatedStatus { facts: scenario.facts.clone(), offline, inputs: Around::default() },
-            play: scenario,
+            queue: ProposalQueue::new(),
+            status_source: SimulatedStatus { facts: scenario.facts.clone(), offline, inputs: PlannerInputs::default() },
+            scenario,
             maintenance: Arc::default(),
-            heard: Heard::default(),
+            connectivity: Connectivity::default(),
             now: 0,
             due: BTreeSet::new(),
-            told: BTreeSet::new(),
+            recorded: BTreeSet::new(),
             events: Vec::new(),
-            acts: 0,
+            request_count: 0,
         };
-        simulation.people()?;
-        let wanted: BTreeMap<String, Change> = simulation.play.bundles.clone();
+        simulation.create_fleet()?;
+        let wanted: BTreeMap<String, Change> = simulation.scenario.bundles.clone();
         let first = |change: &Change| {
             let targets = change.goal.iter().flat_map(|(_, clusters)| clusters).cloned().collect();
             Change { goal: vec![(before, targets)], policy: Arc::clone(&change.policy) }
         };
         simulation.publish("before", wanted.iter().map(|(name, one)| (name.clone(), first(one))), false)?;
         simulation.due.clear();
-        simulation.everybody_is_well()?;
+        simulation.report_all_healthy()?;
         simulation.publish("after", wanted.into_iter(), true)?;
         Ok(simulation)
     }
 
-    fn people(&mut self) -> Result<(), Refused> {
-        self.waiting.push(Command::Source {
+    fn create_fleet(&mut self) -> Result<(), Refused> {
+        self.queue.push(Command::Source {
             source: SOURCE.into(),
             url: String::new(),
             reference: "main".into(),
             path: String::new(),
             verified: false,
         });
-        self.waiting.push(Command::Token(Token {
+        self.queue.push(Command::Token(Token {
             id: "token".into(),
             secret: Digest::default(),
             names: vec!["*".into()],
@@ -179,25 +180,25 @@ impl Stage {
             uses: u32::MAX,
             expires_unix_millis: u64::MAX,
         }));
-        let labels = self.play.clusters.iter().map(|(name, site)| (name.clone(), site.labels.clone())).collect();
+        let labels = self.scenario.clusters.iter().map(|(name, site)| (name.clone(), site.labels.clone())).collect();
         self.settle()?;
         while let Some(declare) = publish::declare(&self.fleet, SOURCE, &labels) {
-            self.waiting.push(declare);
+            self.queue.push(declare);
             self.settle()?;
         }
-        for cluster in self.play.clusters.keys() {
+        for cluster in self.scenario.clusters.keys() {
             let key = Digest::of(cluster.as_bytes());
-            self.waiting.push(Command::Enrol { cluster: cluster.clone(), token: "token".into(), key });
+            self.queue.push(Command::Enrol { cluster: cluster.clone(), token: "token".into(), key });
         }
         self.settle()?;
         let number = |name: &String| self.fleet.clusters.get(name).map(|known| known.number);
         let mut windows: BTreeMap<&[Window], RoaringBitmap> = BTreeMap::new();
-        for (name, site) in self.play.clusters.iter().filter(|(_, site)| !site.maintenance.is_empty()) {
+        for (name, site) in self.scenario.clusters.iter().filter(|(_, site)| !site.maintenance.is_empty()) {
             windows.entry(&site.maintenance).or_default().extend(number(name));
         }
         self.maintenance = Arc::new(windows.into_iter().map(|(windows, all)| (windows.to_vec(), all)).collect());
-        let offline: RoaringBitmap = self.desk.offline.iter().filter_map(number).collect();
-        self.heard = Heard { away: offline.clone(), silent: offline, ..Heard::default() };
+        let offline: RoaringBitmap = self.status_source.offline.iter().filter_map(number).collect();
+        self.connectivity = Connectivity { disconnected: offline.clone(), offline, ..Connectivity::default() };
         Ok(())
     }
 
@@ -211,32 +212,32 @@ impl Stage {
         let wanted = bundles.map(|(name, change)| {
             let goal = change.goal.iter().map(|(pair, all)| (*pair, all.iter().filter_map(number).collect()));
             let policy = Some(change.policy).filter(|_| with_policy);
-            (name, Wanted { policy, goal: goal.collect(), guard: anything(), ..Wanted::default() })
+            (name, DesiredBundle { policy, goal: goal.collect(), guard: unlimited_guard(), ..DesiredBundle::default() })
         });
         let commit = commit.to_owned();
         let head = Head { source: SOURCE.into(), commit, bundles: wanted.collect(), ..Head::default() };
-        publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.waiting.push(command));
+        publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.queue.push(command));
         self.settle()
     }
 
     fn unix_millis(&self) -> u64 {
-        self.play.start_unix_millis + self.now
+        self.scenario.start_unix_millis + self.now
     }
 
     /// Applies all queued entries, and schedules a report for each updated cluster.
     fn settle(&mut self) -> Result<(), Refused> {
         let (minute, now) = (Some(self.unix_millis() / 60_000), self.unix_millis());
-        self.waiting.look_around(&self.fleet, self.heard.clone(), Arc::clone(&self.maintenance), minute);
-        let _ = self.waiting.mind_clocks(&self.fleet, now, self.now + 1);
-        self.desk.inputs = self.waiting.around().clone();
-        while let Some(next) = self.waiting.next(&self.fleet, &self.desk, &anything(), now) {
+        self.queue.update_inputs(&self.fleet, self.connectivity.clone(), Arc::clone(&self.maintenance), minute);
+        let _ = self.queue.poll_timers(&self.fleet, now, self.now + 1);
+        self.status_source.inputs = self.queue.inputs().clone();
+        while let Some(next) = self.queue.next(&self.fleet, &self.status_source, &unlimited_guard(), now) {
             self.fleet.apply(&next.entry)?;
             for command in &next.entry.commands {
                 let Command::Move(moves) = command else { continue };
                 for number in &moves.clusters.0 {
                     if let Some((name, _)) = self.fleet.by_number(number) {
                         let key = (name.to_owned(), moves.bundle.clone());
-                        let after = self.gets_well_after(&key) * 1_000;
+                        let after = self.healthy_after_secs(&key) * 1_000;
                         self.due.insert((self.now + after, key.0, key.1));
                     }
                 }
@@ -246,26 +247,27 @@ impl Stage {
     }
 
     /// The delay in seconds, deterministic for a seed.
-    fn gets_well_after(&self, (cluster, bundle): &(String, String)) -> u64 {
-        let digest = Digest::of_parts([&self.play.seed.to_be_bytes()[..], cluster.as_bytes(), bundle.as_bytes()]);
+    fn healthy_after_secs(&self, (cluster, bundle): &(String, String)) -> u64 {
+        let digest = Digest::of_parts([&self.scenario.seed.to_be_bytes()[..], cluster.as_bytes(), bundle.as_bytes()]);
         let [first, second, ..] = digest.0;
-        let policy = self.play.bundles.get(bundle).map(|change| &change.policy);
+        let policy = self.scenario.bundles.get(bundle).map(|change| &change.policy);
         // A good release becomes healthy within the deadline.
-        let most = policy.map_or(WELL_SECS.1, |policy| (policy.deadline.secs / 2).clamp(1, WELL_SECS.1));
-        let least = WELL_SECS.0.min(most - 1);
+        let most =
+            policy.map_or(HEALTHY_AFTER_SECS.1, |policy| (policy.deadline.secs / 2).clamp(1, HEALTHY_AFTER_SECS.1));
+        let least = HEALTHY_AFTER_SECS.0.min(most - 1);
         least + u64::from(u16::from_be_bytes([first, second])) % (most - least)
     }
 
-    fn everybody_is_well(&mut self) -> Result<(), Refused> {
-        let bundles: Vec<String> = self.play.bundles.keys().cloned().collect();
-        let clusters: Vec<String> = self.play.clusters.keys().cloned().collect();
+    fn report_all_healthy(&mut self) -> Result<(), Refused> {
+        let bundles: Vec<String> = self.scenario.bundles.keys().cloned().collect();
+        let clusters: Vec<String> = self.scenario.clusters.keys().cloned().collect();
         for bundle in &bundles {
-            clusters.iter().for_each(|cluster| self.say(cluster, bundle, Health::Healthy));
+            clusters.iter().for_each(|cluster| self.report(cluster, bundle, Health::Healthy));
         }
         self.settle()
     }
 
-    fn say(&mut self, cluster: &str, bundle: &str, health: Health) {
+    fn report(&mut self, cluster: &str, bundle: &str, health: Health) {
         let (Some(known), Some(one)) = (self.fleet.clusters.get(cluster), self.fleet.bundles.get(bundle)) else {
             return;
         };
@@ -285,21 +287,21 @@ impl Stage {
             problems_more: 0,
             since_unix_millis: self.unix_millis(),
         };
-        self.waiting.report(cluster.to_owned(), known.session_id(), report);
+        self.queue.report(cluster.to_owned(), known.session_id(), report);
     }
 
-    fn tell(&mut self, bundle: &str, message: String) {
-        if self.told.insert((bundle.to_owned(), message.clone())) {
+    fn record_event(&mut self, bundle: &str, message: String) {
+        if self.recorded.insert((bundle.to_owned(), message.clone())) {
             self.events.push(Event { at_millis: self.now, bundle: bundle.to_owned(), message });
         }
     }
 
     /// Records events for the changes since the last call.
-    fn notice(&mut self) {
-        for view in status::rollouts(&self.fleet, &self.desk, &[]) {
-            if let Some(last) = view.past.last().filter(|_| view.rollout.is_back) {
-                last.failed.iter().for_each(|one| self.tell(&view.bundle, format!("{} failed", one.0)));
-                self.tell(&view.bundle, "too many clusters failed; rolling the updated clusters back".into());
+    fn record_progress(&mut self) {
+        for view in status::rollouts(&self.fleet, &self.status_source, &[]) {
+            if let Some(last) = view.history.last().filter(|_| view.rollout.is_rollback) {
+                last.failed.iter().for_each(|one| self.record_event(&view.bundle, format!("{} failed", one.0)));
+                self.record_event(&view.bundle, "too many clusters failed; rolling the updated clusters back".into());
                 continue;
             }
             if matches!(view.rollout.state, State::Aborted(_)) {
@@ -307,56 +309,70 @@ impl Stage {
             }
             for wave in &view.waves {
                 let (name, size) = (&wave.title, wave.clusters);
-                match wave.stand {
-                    Stand::UnderWay => {
-                        self.tell(&view.bundle, format!("{name} starts: {}", many(size, wave.slots)));
+                match wave.state {
+                    WaveState::InProgress => {
+                        self.record_event(
+                            &view.bundle,
+                            format!("{name} starts: {}", describe_concurrency(size, wave.slots)),
+                        );
                     }
-                    Stand::Soaks(_) => self.tell(&view.bundle, format!("{name} is healthy and soaking")),
-                    Stand::Done if wave.began_unix_millis > 0 => self.tell(&view.bundle, format!("{name} is done")),
-                    Stand::Later | Stand::Approval | Stand::Stopped | Stand::Done => {}
+                    WaveState::Soaking(_) => self.record_event(&view.bundle, format!("{name} is healthy and soaking")),
+                    WaveState::Done if wave.began_unix_millis > 0 => {
+                        self.record_event(&view.bundle, format!("{name} is done"))
+                    }
+                    WaveState::Later | WaveState::Approval | WaveState::Stopped | WaveState::Done => {}
                 }
-                let failed = wave.troubles.iter().filter(|problem| problem.has_failed);
-                failed.for_each(|one| self.tell(&view.bundle, format!("{} failed", one.cluster)));
+                let failed = wave.problems.iter().filter(|problem| problem.has_failed);
+                failed.for_each(|one| self.record_event(&view.bundle, format!("{} failed", one.cluster)));
             }
             if let State::Failed(group) = &view.rollout.state {
                 let wave = title(&view.rollout.policy, group);
-                self.tell(&view.bundle, format!("the rollout stops: too many clusters failed in {wave}"));
+                self.record_event(&view.bundle, format!("the rollout stops: too many clusters failed in {wave}"));
             }
         }
     }
 
     /// Grants all pending approvals, and returns whether there were any.
-    fn agree(&mut self) -> bool {
-        let views = status::rollouts(&self.fleet, &self.desk, &[]);
-        let pending =
-            views.iter().filter_map(|view| Some((view, view.waves.iter().find(|one| one.stand == Stand::Approval)?)));
+    fn grant_approvals(&mut self) -> bool {
+        let views = status::rollouts(&self.fleet, &self.status_source, &[]);
+        let pending = views
+            .iter()
+            .filter_map(|view| Some((view, view.waves.iter().find(|one| one.state == WaveState::Approval)?)));
         let pending: Vec<_> = pending
             .map(|(view, wave)| (view.bundle.clone(), view.rollout.goal, wave.wave, wave.title.clone()))
             .collect();
         for (bundle, goal, wave, title) in &pending {
-            self.tell(bundle, format!("{title} needs approval (granted in this simulation)"));
-            self.acts += 1;
-            let action = Deed::Rollout { bundle: bundle.clone(), goal: *goal, order: Order::Approve { wave: *wave } };
-            let request =
-                Act { request: format!("{}", self.acts), who: "simulation".into(), why: String::new(), deed: action };
+            self.record_event(bundle, format!("{title} needs approval (granted in this simulation)"));
+            self.request_count += 1;
+            let action = OperatorAction::Rollout {
+                bundle: bundle.clone(),
+                goal: *goal,
+                action: RolloutAction::Approve { wave: *wave },
+            };
+            let request = OperatorRequest {
+                request: format!("{}", self.request_count),
+                actor: "simulation".into(),
+                reason: String::new(),
+                action,
+            };
             // The queue is empty here, so it cannot be full.
-            let _ = self.waiting.operate(request);
+            let _ = self.queue.push_request(request);
         }
         !pending.is_empty()
     }
 
-    fn is_under_way(&self) -> bool {
-        self.fleet.bundles.values().any(|one| one.rollout.as_ref().is_some_and(|rollout| rollout.is_under_way()))
+    fn is_in_progress(&self) -> bool {
+        self.fleet.bundles.values().any(|one| one.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress()))
     }
 
     /// Advances time to the next event, and returns false if there is none.
-    fn pass(&mut self) -> bool {
+    fn advance_time(&mut self) -> bool {
         let next_report = self.due.first().map(|(at, ..)| *at);
         let is_running = self.fleet.bundles.values().filter_map(|one| one.rollout.as_ref());
         let is_running = is_running.into_iter().any(|rollout| rollout.state == State::Running);
         // Timers have no effect unless a rollout is running.
         let again =
-            self.waiting.mind_clocks(&self.fleet, self.unix_millis(), self.now + 1).map(|left| self.now + left.max(1));
+            self.queue.poll_timers(&self.fleet, self.unix_millis(), self.now + 1).map(|left| self.now + left.max(1));
         let step = is_running.then_some(self.now + STEP_MILLIS);
         let Some(at) = next_report
             .into_iter()
@@ -370,9 +386,9 @@ impl Stage {
         self.now = at;
         let later = self.due.split_off(&(at + 1, String::new(), String::new()));
         for (_, cluster, bundle) in std::mem::replace(&mut self.due, later) {
-            let Some(site) = self.play.clusters.get(&cluster).filter(|site| !site.is_dark) else { continue };
+            let Some(site) = self.scenario.clusters.get(&cluster).filter(|site| !site.is_offline) else { continue };
             let health = if site.fails && self.has_new(&cluster, &bundle) { Health::Degraded } else { Health::Healthy };
-            self.say(&cluster, &bundle, health);
+            self.report(&cluster, &bundle, health);
         }
         true
     }
@@ -380,28 +396,28 @@ impl Stage {
     fn has_new(&self, cluster: &str, bundle: &str) -> bool {
         let (known, one) = (self.fleet.clusters.get(cluster), self.fleet.bundles.get(bundle));
         let pair = known.zip(one).and_then(|(known, one)| self.fleet.assigned(one, known.number));
-        pair.is_some_and(|pair| pair.variant != before())
+        pair.is_some_and(|pair| pair.variant != placeholder_variant())
     }
 
     /// The reason why a finished simulation did not reach the goal from Git, if it did not.
-    fn why_not(&self) -> Option<String> {
+    fn rollback_reason(&self) -> Option<String> {
         let is_rolled_back = |one: &Bundle| {
-            one.rollout.as_ref().is_some_and(|one| one.is_back || matches!(one.state, State::Aborted(_)))
+            one.rollout.as_ref().is_some_and(|one| one.is_rollback || matches!(one.state, State::Aborted(_)))
         };
         let (name, _) = self.fleet.bundles.iter().find(|(_, one)| is_rolled_back(one))?;
         Some(format!("the failed release of {name} was rolled back and is not retried without `drover rollout retry`"))
     }
 
     /// The reason why the rollout cannot progress.
-    fn why(&self) -> String {
-        for wave in status::rollouts(&self.fleet, &self.desk, &[]).iter().flat_map(|view| &view.waves) {
+    fn stuck_reason(&self) -> String {
+        for wave in status::rollouts(&self.fleet, &self.status_source, &[]).iter().flat_map(|view| &view.waves) {
             let awaited: Vec<&str> =
-                wave.troubles.iter().filter(|one| one.is_awaited).map(|one| one.cluster.as_str()).collect();
+                wave.problems.iter().filter(|one| one.is_awaited).map(|one| one.cluster.as_str()).collect();
             if !awaited.is_empty() {
                 return format!("{} is waiting for offline clusters: {}", wave.title, awaited.join(", "));
             }
         }
-        let clusters = status::clusters(&self.fleet, &self.desk, &[], &[]);
+        let clusters = status::clusters(&self.fleet, &self.status_source, &[], &[]);
         let bundles = clusters.iter().flat_map(|cluster| cluster.bundles.iter().map(move |bundle| (cluster, bundle)));
         let holds = bundles.filter_map(|(cluster, bundle)| Some((&cluster.cluster, bundle.hold.as_ref()?)));
         let mut message = holds.map(|(cluster, hold)| format!("{cluster}: {}", hold.message));
@@ -423,7 +439,7 @@ impl Stage {
     }
 }
 
-fn many(clusters: u64, slots: u64) -> String {
+fn describe_concurrency(clusters: u64, slots: u64) -> String {
     match clusters {
         1 => "1 cluster".into(),
         _ if slots >= clusters => format!("{clusters} clusters at once"),

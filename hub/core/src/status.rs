@@ -12,16 +12,16 @@ use std::sync::Arc;
 use proto_model::{Digest, Health, Report, Sync};
 
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
-pub use rollout::{RolloutView, Trouble, WaveView, last_word, rollouts, word};
+pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollouts, state_name};
 pub use summary::{BundleSummary, bundles};
-pub use suspension::Suspended;
+pub use suspension::SuspensionView;
 
-use crate::planner::Around;
+use crate::planner::PlannerInputs;
 use crate::planner::guard::Facts;
 use crate::state::{Bundle, Cluster, Fleet, Source};
 
 /// A replica's unreplicated data. Everything except connections is optional.
-pub trait Memory: Facts {
+pub trait StatusSource: Facts {
     /// `None` if the cluster never connected to this replica.
     fn connection(&self, cluster: &str) -> Option<Connection>;
     fn report(&self, _cluster: &str, _bundle: &str) -> Option<Arc<Report>> {
@@ -40,8 +40,8 @@ pub trait Memory: Facts {
     fn since_unix_millis(&self, _cluster: &str, _bundle: &str) -> Option<u64> {
         None
     }
-    fn around(&self) -> Around {
-        Around::default()
+    fn planner_inputs(&self) -> PlannerInputs {
+        PlannerInputs::default()
     }
     /// The first defect of each bundle, by full name, read from a head's defects body.
     fn defects(&self, _body: &Digest) -> BTreeMap<String, Defect> {
@@ -109,7 +109,7 @@ pub struct BundleView {
     pub drifted: bool,
     /// Whether the spoke has suspended the bundle, or will once it receives the hub's suspension.
     pub suspended: bool,
-    pub suspensions: Vec<Suspended>,
+    pub suspensions: Vec<SuspensionView>,
     pub hold: Option<Hold>,
     /// The number of objects that the bundle owns in the cluster.
     pub objects: u64,
@@ -131,13 +131,13 @@ impl BundleView {
 #[must_use]
 pub fn clusters(
     fleet: &Fleet,
-    replica: &impl Memory,
+    replica: &impl StatusSource,
     only_clusters: &[String],
     only_bundles: &[String],
 ) -> Vec<ClusterView> {
     let wanted = |only: &[String], name: &String| only.is_empty() || only.contains(name);
     let defects = defects(fleet, replica);
-    let holds = rollout_holds::Turns::new(fleet, replica.around());
+    let holds = rollout_holds::RolloutHolds::new(fleet, replica.planner_inputs());
     fleet
         .clusters
         .iter()
@@ -150,7 +150,7 @@ pub fn clusters(
                 .filter(|(bundle, _)| wanted(only_bundles, bundle))
                 .filter_map(|(bundle_name, bundle)| {
                     let (connection, defect) = (connection.as_ref(), defects.get(bundle_name));
-                    ClusterBundle { cluster: name, known, full: bundle_name, bundle, connection, defect }
+                    ClusterBundle { cluster: name, record: known, name: bundle_name, bundle, connection, defect }
                         .view(fleet, replica, &holds)
                 })
                 .collect();
@@ -173,7 +173,7 @@ pub fn clusters(
 }
 
 /// The defects at the heads of all sources, by bundle.
-fn defects(fleet: &Fleet, replica: &impl Memory) -> BTreeMap<String, Defect> {
+fn defects(fleet: &Fleet, replica: &impl StatusSource) -> BTreeMap<String, Defect> {
     let heads = fleet.sources.values().filter_map(|source| source.head.as_ref());
     heads.flat_map(|head| replica.defects(&head.defects)).collect()
 }
@@ -181,8 +181,8 @@ fn defects(fleet: &Fleet, replica: &impl Memory) -> BTreeMap<String, Defect> {
 /// One bundle in one cluster, with the state needed to explain it.
 struct ClusterBundle<'a> {
     cluster: &'a str,
-    known: &'a Cluster,
-    full: &'a str,
+    record: &'a Cluster,
+    name: &'a str,
     bundle: &'a Bundle,
     connection: Option<&'a Connection>,
     defect: Option<&'a Defect>,
@@ -190,14 +190,19 @@ struct ClusterBundle<'a> {
 
 impl ClusterBundle<'_> {
     /// `None` if the bundle neither targets the cluster nor is deployed there.
-    fn view(&self, fleet: &Fleet, replica: &impl Memory, holds: &rollout_holds::Turns<'_>) -> Option<BundleView> {
+    fn view(
+        &self,
+        fleet: &Fleet,
+        replica: &impl StatusSource,
+        holds: &rollout_holds::RolloutHolds<'_>,
+    ) -> Option<BundleView> {
         let view = self.without_hold(fleet, replica)?;
         let hold = hold::of_bundle(fleet, replica, holds, self, &view);
         Some(BundleView { hold, ..view })
     }
 
-    fn without_hold(&self, fleet: &Fleet, replica: &impl Memory) -> Option<BundleView> {
-        let Self { cluster, known, full: name, bundle, connection, defect } = *self;
+    fn without_hold(&self, fleet: &Fleet, replica: &impl StatusSource) -> Option<BundleView> {
+        let Self { cluster, record: known, name, bundle, connection, defect } = *self;
         let number = known.number;
         let assigned = fleet.assigned(bundle, number);
         // The goal from Git, even if it is still queued.
@@ -208,10 +213,12 @@ impl ClusterBundle<'_> {
         }
         // Ignore reports from before this assignment, including those of a replaced cluster.
         let report = replica.report(cluster, name).filter(|report| match assigned {
-            Some(pair) => report.is_about(pair.variant, pair.variables) && !bundle.is_late(number, report.generation),
+            Some(pair) => {
+                report.is_about(pair.variant, pair.variables) && !bundle.is_stale_report(number, report.generation)
+            }
             None => removing,
         });
-        let status = bundle.seen(number);
+        let status = bundle.observed_status(number);
         let sync = match status.0 {
             Sync::Pending if removing => Sync::Removing,
             other => other,

@@ -17,12 +17,12 @@ use crate::watchdog;
 /// The first argument that makes the program run as the fetch child.
 pub const CHILD_ARG: &str = "__git-fetch";
 /// Prefix of the response line. Other lines are not responses.
-pub(crate) const ANSWER: &str = "drover-git-fetch ";
+pub(crate) const RESPONSE: &str = "drover-git-fetch ";
 /// Prefix of a line that the parent logs as a warning.
 pub(crate) const WARNING: &str = "drover-git-warning ";
 
 /// Exit code of a child whose parent has exited.
-const ORPHAN: i32 = 3;
+const EXIT_ORPHANED: i32 = 3;
 
 /// Runs the fetch and returns the exit code if this process is a fetch child. Call it first in `main`.
 #[must_use]
@@ -38,18 +38,18 @@ pub fn child_run() -> ExitCode {
     if std::io::stdin().lock().read_line(&mut request).is_err() {
         return ExitCode::FAILURE;
     }
-    end_with_parent();
+    exit_with_parent();
     let Ok(request) = serde_json::from_str::<Request>(&request) else { return ExitCode::FAILURE };
-    let partial = watchdog::begin(&request);
+    let partial = watchdog::start(&request);
     let response = mirror::fetch(&request, &partial);
-    if say(&response) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if respond(&response) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Writes the response. If there are two, the parent uses the first.
-pub(crate) fn say(response: &Result<Fetched, FetchError>) -> bool {
+pub(crate) fn respond(response: &Result<Fetched, FetchError>) -> bool {
     let Ok(line) = serde_json::to_string(response) else { return false };
     let mut out = std::io::stdout().lock();
-    writeln!(out, "\n{ANSWER}{line}").and_then(|()| out.flush()).is_ok()
+    writeln!(out, "\n{RESPONSE}{line}").and_then(|()| out.flush()).is_ok()
 }
 
 /// Sends a warning to the parent's log.
@@ -58,7 +58,7 @@ pub(crate) fn warn(message: &str) {
     let _ = writeln!(std::io::stdout().lock(), "\n{WARNING}{}", message.replace(char::is_control, " "));
 }
 
-fn end_with_parent() {
+fn exit_with_parent() {
     thread::spawn(|| {
         let mut rest = [0; 64];
         let mut stdin = std::io::stdin().lock();
@@ -67,6 +67,6 @@ fn end_with_parent() {
         if getpgrp() == getpid() {
             let _ = kill_current_process_group(Signal::KILL);
         }
-        std::process::exit(ORPHAN);
+        std::process::exit(EXIT_ORPHANED);
     });
 }

@@ -44,20 +44,26 @@ pub fn credentials_folder(dir: &Path, name: &str) -> Result<PathBuf, FetchError>
 pub fn access(dir: &Path, name: &str) -> Result<Access, FetchError> {
     let path = credentials_folder(dir, name)?;
     if !path.is_dir() {
-        return Err(wrong(&path, "no such folder: create it, with one file for each credential"));
+        return Err(invalid_credentials(&path, "no such folder: create it, with one file for each credential"));
     }
     let folder = Folder(&path);
     // Validates the folder in the same way as for Git.
     folder.load()?;
     let (login, client) = (folder.login()?, folder.client()?);
-    let authorities = folder.part(CA, false)?.map(|(_, bytes)| bytes.to_vec());
+    let authorities = folder.read_any(CA, false)?.map(|(_, bytes)| bytes.to_vec());
     if login.is_none() && client.is_none() && authorities.is_none() {
         let reason = "contains none of token, username and password, bearerToken, ca.pem, client.pem: chart repositories \
              accept only these";
-        return Err(wrong(&path, reason));
+        return Err(invalid_credentials(&path, reason));
     }
     let client = client.map(|(_, certificate, key)| (certificate.to_vec(), key));
-    Ok(Access { name: name.to_owned(), place: path.display().to_string(), login, authorities, client })
+    Ok(Access {
+        name: name.to_owned(),
+        location: path.display().to_string(),
+        login,
+        ca_certificates: authorities,
+        client_identity: client,
+    })
 }
 
 type Secret = Zeroizing<Vec<u8>>;
@@ -84,12 +90,12 @@ impl Credentials {
     /// Loads a file whose first line is `TOKEN` or `USER:TOKEN`.
     fn token(path: &Path) -> Result<Self, FetchError> {
         let Some(bytes) = read(path, true)? else {
-            return Err(wrong(path, "no such file or folder"));
+            return Err(invalid_credentials(path, "no such file or folder"));
         };
         let line = line(path, &bytes)?;
         let (user, password) = line.split_once(':').unwrap_or((TOKEN_USER, &line));
         if user.is_empty() || password.is_empty() {
-            return Err(wrong(path, "the first line must be TOKEN or USER:TOKEN"));
+            return Err(invalid_credentials(path, "the first line must be TOKEN or USER:TOKEN"));
         }
         let login = Login::Basic { user: user.to_owned(), password: Zeroizing::new(password.to_owned()) };
         Ok(Self { path: path.to_owned(), login: Some(login), ..Self::default() })
@@ -104,9 +110,9 @@ impl Folder<'_> {
         let found = Credentials {
             path: self.0.to_owned(),
             login: self.login()?,
-            ssh_key: self.part(SSH_KEY, true)?.map(|(path, bytes)| ssh_key(&path, &bytes)).transpose()?,
-            known_hosts: self.part(KNOWN_HOSTS, false)?.map(|(_, bytes)| bytes),
-            authorities: self.part(CA, false)?.map(|(path, bytes)| authorities(&path, &bytes)).transpose()?,
+            ssh_key: self.read_any(SSH_KEY, true)?.map(|(path, bytes)| ssh_key(&path, &bytes)).transpose()?,
+            known_hosts: self.read_any(KNOWN_HOSTS, false)?.map(|(_, bytes)| bytes),
+            authorities: self.read_any(CA, false)?.map(|(path, bytes)| authorities(&path, &bytes)).transpose()?,
             identity: self.identity()?,
         };
         let is_empty =
@@ -114,14 +120,14 @@ impl Folder<'_> {
         // A public source may have only a webhook secret.
         if is_empty && !self.0.join(WEBHOOK).exists() {
             let reason = "contains none of token, username and password, bearerToken, ssh-key, ca.pem, client.pem";
-            return Err(wrong(self.0, reason));
+            return Err(invalid_credentials(self.0, reason));
         }
         Ok(found)
     }
 
     fn login(&self) -> Result<Option<Login>, FetchError> {
         let text = |names, private| -> Result<Option<Zeroizing<String>>, FetchError> {
-            self.part(names, private)?.map(|(path, bytes)| line(&path, &bytes)).transpose()
+            self.read_any(names, private)?.map(|(path, bytes)| line(&path, &bytes)).transpose()
         };
         let user = text(USER, false)?.map(|user| user.to_string());
         match (text(TOKEN, true)?, text(PASSWORD, true)?, text(BEARER, true)?) {
@@ -133,14 +139,14 @@ impl Folder<'_> {
             (None, Some(password), None) => match user {
                 Some(user) => Ok(Some(Login::Basic { user, password })),
                 // Flux puts the passphrase of an ssh key here.
-                None if self.part(SSH_KEY, true)?.is_some() => Ok(None),
-                None => Err(wrong(
+                None if self.read_any(SSH_KEY, true)?.is_some() => Ok(None),
+                None => Err(invalid_credentials(
                     self.0,
                     "has a password but no username: add a username file, or rename password to token",
                 )),
             },
             (None, None, Some(token)) => Ok(Some(Login::Bearer(token))),
-            _ => Err(wrong(self.0, "has more than one of token, password and bearerToken: keep one")),
+            _ => Err(invalid_credentials(self.0, "has more than one of token, password and bearerToken: keep one")),
         }
     }
 
@@ -148,27 +154,34 @@ impl Folder<'_> {
         let Some((path, certificate, key)) = self.client()? else { return Ok(None) };
         let pair = Zeroizing::new([certificate.as_slice(), b"\n", key.as_slice()].concat());
         let identity = Identity::from_pem(&pair);
-        identity.map(Some).map_err(|_| wrong(&path, "no certificate and private key in PEM format found"))
+        identity.map(Some).map_err(|_| invalid_credentials(&path, "no certificate and private key in PEM format found"))
     }
 
     /// Returns the client certificate's path, the certificate and its key.
     fn client(&self) -> Result<Option<(PathBuf, Secret, Secret)>, FetchError> {
-        match (self.part(CLIENT_CERTIFICATE, false)?, self.part(CLIENT_KEY, true)?) {
+        match (self.read_any(CLIENT_CERTIFICATE, false)?, self.read_any(CLIENT_KEY, true)?) {
             (None, None) => Ok(None),
             (Some((path, certificate)), Some((_, key))) => Ok(Some((path, certificate, key))),
-            (Some((path, _)), None) => Err(wrong(&path, "the client certificate has no key: add client.key")),
-            (None, Some((path, _))) => Err(wrong(&path, "the client key has no certificate: add client.pem")),
+            (Some((path, _)), None) => {
+                Err(invalid_credentials(&path, "the client certificate has no key: add client.key"))
+            }
+            (None, Some((path, _))) => {
+                Err(invalid_credentials(&path, "the client key has no certificate: add client.pem"))
+            }
         }
     }
 
     /// Reads the file that has one of these alternative names.
-    fn part(&self, names: &[&str], private: bool) -> Result<Option<(PathBuf, Secret)>, FetchError> {
+    fn read_any(&self, names: &[&str], private: bool) -> Result<Option<(PathBuf, Secret)>, FetchError> {
         let mut found = None;
         for name in names {
             let path = self.0.join(name);
             let Some(bytes) = read(&path, private)? else { continue };
             if found.is_some() {
-                return Err(wrong(self.0, &format!("has more than one of {}: keep one", names.join(", "))));
+                return Err(invalid_credentials(
+                    self.0,
+                    &format!("has more than one of {}: keep one", names.join(", ")),
+                ));
             }
             found = Some((path, bytes));
         }
@@ -181,35 +194,41 @@ fn read(path: &Path, private: bool) -> Result<Option<Secret>, FetchError> {
     let found = match fs::metadata(path) {
         Ok(found) => found,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(wrong(path, &error.to_string())),
+        Err(error) => return Err(invalid_credentials(path, &error.to_string())),
     };
     if private && found.permissions().mode() & 0o007 != 0 {
-        return Err(wrong(path, "the file is world-readable: run `chmod o-rwx` on it"));
+        return Err(invalid_credentials(path, "the file is world-readable: run `chmod o-rwx` on it"));
     }
     if found.len() > limits::CREDENTIAL_BYTES_MAX as u64 {
         let max = limits::CREDENTIAL_BYTES_MAX;
-        return Err(wrong(path, &format!("the file is too large for a credential (limit {max} bytes)")));
+        return Err(invalid_credentials(path, &format!("the file is too large for a credential (limit {max} bytes)")));
     }
-    fs::read(path).map(|bytes| Some(Zeroizing::new(bytes))).map_err(|error| wrong(path, &error.to_string()))
+    fs::read(path)
+        .map(|bytes| Some(Zeroizing::new(bytes)))
+        .map_err(|error| invalid_credentials(path, &error.to_string()))
 }
 
 /// Returns the first line, checked for use in an HTTP header.
 fn line(path: &Path, bytes: &[u8]) -> Result<Zeroizing<String>, FetchError> {
-    let text = std::str::from_utf8(bytes).map_err(|_| wrong(path, "the file is not UTF-8 text"))?;
+    let text = std::str::from_utf8(bytes).map_err(|_| invalid_credentials(path, "the file is not UTF-8 text"))?;
     let line = text.lines().next().unwrap_or_default().trim();
     if line.is_empty() || line.chars().any(char::is_control) {
-        return Err(wrong(path, "the first line is empty or has control characters"));
+        return Err(invalid_credentials(path, "the first line is empty or has control characters"));
     }
     Ok(Zeroizing::new(line.to_owned()))
 }
 
 /// Normalizes a private key for ssh, which requires LF line endings and a final newline.
 fn ssh_key(path: &Path, bytes: &[u8]) -> Result<Secret, FetchError> {
-    let text = std::str::from_utf8(bytes).map_err(|_| wrong(path, "the private key is not UTF-8 text"))?;
+    let text =
+        std::str::from_utf8(bytes).map_err(|_| invalid_credentials(path, "the private key is not UTF-8 text"))?;
     let text = Zeroizing::new(text.replace('\r', ""));
     let text = text.trim();
     if !text.starts_with("-----BEGIN ") || !text.contains("PRIVATE KEY-----") {
-        return Err(wrong(path, "no private key found: the file must begin with -----BEGIN … PRIVATE KEY-----"));
+        return Err(invalid_credentials(
+            path,
+            "no private key found: the file must begin with -----BEGIN … PRIVATE KEY-----",
+        ));
     }
     let encrypted = match ssh_key::PrivateKey::from_openssh(text) {
         Ok(key) => key.is_encrypted(),
@@ -218,7 +237,7 @@ fn ssh_key(path: &Path, bytes: &[u8]) -> Result<Secret, FetchError> {
     };
     if encrypted {
         let reason = "keys with a passphrase are not supported: remove it from a copy with `ssh-keygen -p -N ''`";
-        return Err(wrong(path, reason));
+        return Err(invalid_credentials(path, reason));
     }
     Ok(Zeroizing::new(format!("{text}\n").into_bytes()))
 }
@@ -226,12 +245,12 @@ fn ssh_key(path: &Path, bytes: &[u8]) -> Result<Secret, FetchError> {
 fn authorities(path: &Path, bytes: &[u8]) -> Result<Vec<Certificate>, FetchError> {
     let found = Certificate::from_pem_bundle(bytes).unwrap_or_default();
     if found.is_empty() {
-        return Err(wrong(path, "no certificate in PEM format found"));
+        return Err(invalid_credentials(path, "no certificate in PEM format found"));
     }
     Ok(found)
 }
 
-pub(crate) fn wrong(path: &Path, reason: &str) -> FetchError {
+pub(crate) fn invalid_credentials(path: &Path, reason: &str) -> FetchError {
     FetchError::Credentials { path: path.to_owned(), reason: reason.to_owned() }
 }
 
@@ -338,7 +357,9 @@ mod tests {
         put(&folder.join("token"), "tok", 0o600);
         let found = access(dir.path(), "charts").unwrap();
         assert_eq!((found.name.as_str(), found.login.unwrap().secret()), ("charts", "tok"));
-        assert!(found.place.ends_with("/charts") && found.authorities.is_none() && found.client.is_none());
+        assert!(
+            found.location.ends_with("/charts") && found.ca_certificates.is_none() && found.client_identity.is_none()
+        );
     }
 
     #[test]

@@ -34,7 +34,8 @@ pub enum FetchError {
     },
     /// The server rejected the credentials, or requires some.
     #[error("{url} denied access{reason}: add a token or key with read access to the source's credentials")]
-    Refused {
+    #[serde(rename = "Refused")]
+    AccessDenied {
         url: String,
         /// Details with leading punctuation, or empty.
         reason: String,
@@ -47,7 +48,8 @@ pub enum FetchError {
         "{url} redirects to {to}; redirects are not followed because they would receive the credentials. If \
              that location is correct, use it as the source's URL"
     )]
-    Moved {
+    #[serde(rename = "Moved")]
+    Redirected {
         url: String,
         /// The redirect target, without user and password.
         to: String,
@@ -57,7 +59,8 @@ pub enum FetchError {
     Unreachable { url: String, reason: String },
     /// The fetch timed out. The child was killed and the mirror is unchanged.
     #[error("fetching {url} timed out after {secs} s; it will be retried")]
-    Deadline { url: String, secs: u64 },
+    #[serde(rename = "Deadline")]
+    TimedOut { url: String, secs: u64 },
     /// The download exceeded the size limit and was discarded.
     #[error(
         "{url} exceeds the download limit of {max} bytes per fetch: keep large files out of the repository, \
@@ -84,7 +87,7 @@ pub enum FetchError {
     Unverified {
         /// The commit or tag.
         object: String,
-        reason: Distrust,
+        reason: SignatureError,
     },
     #[error("cannot use the Git mirror in {dir}: {reason}", dir = .dir.display())]
     Mirror { dir: PathBuf, reason: String },
@@ -95,7 +98,7 @@ pub enum FetchError {
 
 /// The reason why a signature is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Distrust {
+pub enum SignatureError {
     #[error("it is not signed: sign it with one of the source's signer keys (`git commit -S`)")]
     Unsigned,
     /// Holds the key's fingerprint.
@@ -103,7 +106,8 @@ pub enum Distrust {
     UnknownKey(String),
     /// The signature is malformed or does not match the content.
     #[error("its signature is invalid ({0}): check whether it was tampered with, then sign it again")]
-    Bad(String),
+    #[serde(rename = "Bad")]
+    Invalid(String),
     /// The key or the signature has expired. Holds the key's fingerprint.
     #[error(
         "signing key {0} has expired or is not valid yet: update its public key in the source's signers, or sign \
@@ -151,7 +155,7 @@ pub enum ReadError {
     HistoryTooLong { old: String, new: String, max: usize },
     /// An object is missing or corrupt.
     #[error("commit {commit} cannot be read: {reason}; remove the mirror's directory to fetch it again")]
-    Damaged { commit: String, reason: String },
+    Corrupt { commit: String, reason: String },
 }
 
 fn hint(found: &[String]) -> String {

@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::child::{ANSWER, CHILD_ARG, WARNING};
+use crate::child::{CHILD_ARG, RESPONSE, WARNING};
 use crate::error::FetchError;
 use crate::local;
 use crate::source::{Fetched, Limits, Location, Reference, Request, Signers, Source};
@@ -22,9 +22,9 @@ use crate::ssh;
 /// Child output beyond this size is discarded.
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 /// Maximum length of the child's stderr in an error.
-const COMPLAINT_CHARS_MAX: usize = 300;
+const STDERR_CHARS_MAX: usize = 300;
 /// Environment variables that the child inherits, to find programs and certificates.
-const PASSED: [&str; 3] = ["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR"];
+const INHERITED_ENV: [&str; 3] = ["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR"];
 /// Also inherited for HTTPS sources.
 const PROXIES: [&str; 6] = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "no_proxy", "NO_PROXY"];
 
@@ -133,22 +133,22 @@ impl Fetcher {
         let mut child = self.start(&source, &location)?;
         let private = self.private.as_deref().map(absolute).transpose()?;
         let request = Request { source, limits: self.limits, private };
-        match timeout(self.deadline, ask(&mut child.0, &request, &location)).await {
+        match timeout(self.deadline, exchange(&mut child.0, &request, &location)).await {
             Ok(response) => response,
             Err(_) => {
                 // Wait, so that the child is gone before the next fetch starts.
-                child.end();
+                child.kill();
                 let _ = child.0.wait().await;
-                Err(FetchError::Deadline { url: request.source.url, secs: self.deadline.as_secs() })
+                Err(FetchError::TimedOut { url: request.source.url, secs: self.deadline.as_secs() })
             }
         }
     }
 
-    fn start(&self, source: &Source, location: &Location) -> Result<Group, FetchError> {
+    fn start(&self, source: &Source, location: &Location) -> Result<ProcessGroup, FetchError> {
         let mut command = Command::new(&self.program);
         command.args(&self.args).env_clear().current_dir(&source.dir).process_group(0);
         let proxies = matches!(location, Location::Http { loopback: false, .. });
-        for name in PASSED.iter().chain(PROXIES.iter().filter(|_| proxies)) {
+        for name in INHERITED_ENV.iter().chain(PROXIES.iter().filter(|_| proxies)) {
             if let Some(value) = std::env::var_os(name) {
                 command.env(name, value);
             }
@@ -163,15 +163,15 @@ impl Fetcher {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        command.spawn().map(Group).map_err(|error| failed(source, &format!("cannot start it: {error}")))
+        command.spawn().map(ProcessGroup).map_err(|error| failed(source, &format!("cannot start it: {error}")))
     }
 }
 
 /// A child and its subprocesses (ssh or git-upload-pack). Dropping it kills the process group.
-struct Group(Child);
+struct ProcessGroup(Child);
 
-impl Group {
-    fn end(&self) {
+impl ProcessGroup {
+    fn kill(&self) {
         // `None` once the child was reaped, because its pid may have been reused.
         let id = self.0.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         if let Some(id) = id {
@@ -180,9 +180,9 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        self.end();
+        self.kill();
     }
 }
 
@@ -200,7 +200,7 @@ async fn prepare(dir: &Path, location: &Location) -> Result<(), FetchError> {
     fs::write(dir.join(GIT_CONFIG), config).await.map_err(mirror)
 }
 
-async fn ask(child: &mut Child, request: &Request, location: &Location) -> Result<Fetched, FetchError> {
+async fn exchange(child: &mut Child, request: &Request, location: &Location) -> Result<Fetched, FetchError> {
     let source = &request.source;
     let mut request = serde_json::to_vec(request).map_err(|error| failed(source, &error.to_string()))?;
     request.push(b'\n');
@@ -218,7 +218,7 @@ async fn ask(child: &mut Child, request: &Request, location: &Location) -> Resul
     for warning in out.lines().filter_map(|line| line.strip_prefix(WARNING)) {
         tracing::warn!(dir = %source.dir.display(), "{warning}");
     }
-    if let Some(response) = out.lines().find_map(|line| line.strip_prefix(ANSWER)) {
+    if let Some(response) = out.lines().find_map(|line| line.strip_prefix(RESPONSE)) {
         let response: Result<Fetched, FetchError> =
             serde_json::from_str(response).map_err(|error| failed(source, &error.to_string()))?;
         return match location {
@@ -229,7 +229,7 @@ async fn ask(child: &mut Child, request: &Request, location: &Location) -> Resul
         };
     }
     let stderr_text: String =
-        stderr_text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(COMPLAINT_CHARS_MAX).collect();
+        stderr_text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(STDERR_CHARS_MAX).collect();
     Err(failed(source, &format!("it exited without a response ({status}): {stderr_text}")))
 }
 

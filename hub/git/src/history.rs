@@ -25,7 +25,7 @@ pub struct CommitInfo {
 
 /// Whether a commit descends from another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Descent {
+pub(crate) enum Ancestry {
     Yes,
     No,
     /// The fetched history is too short to tell.
@@ -45,10 +45,10 @@ pub async fn is_descendant(dir: &Path, old: &str, new: &str) -> Result<bool, Rea
         if !repository.has_object(to) {
             return Err(ReadError::NoCommit { commit: new });
         }
-        match descent(repository, from, to).map_err(|error| damaged(&new, &error))? {
-            Descent::Yes => Ok(true),
-            Descent::No => Ok(false),
-            Descent::Unknown => Err(too_long),
+        match ancestry(repository, from, to).map_err(|error| corrupt(&new, &error))? {
+            Ancestry::Yes => Ok(true),
+            Ancestry::No => Ok(false),
+            Ancestry::Unknown => Err(too_long),
         }
     })
     .await
@@ -65,7 +65,7 @@ pub async fn commit_info(dir: &Path, commit: &str) -> Result<CommitInfo, ReadErr
             let subject = found.message()?.summary().to_string();
             Ok(CommitInfo { author: shortened(&author), time: found.time()?.seconds, subject: shortened(&subject) })
         };
-        read().map_err(|error| damaged(&commit, &error))
+        read().map_err(|error| corrupt(&commit, &error))
     })
     .await
 }
@@ -76,16 +76,16 @@ pub async fn resolve(dir: &Path, reference: &str) -> Result<String, ReadError> {
     let reference = reference.to_owned();
     on_mirror(dir.to_owned(), move |repository| {
         let found = repository.rev_parse_single(reference.as_str()).map_err(|_| missing.clone())?;
-        let object = found.object().map_err(|error| damaged(&found.to_string(), &error))?;
+        let object = found.object().map_err(|error| corrupt(&found.to_string(), &error))?;
         object.peel_to_commit().map(|commit| commit.id.to_string()).map_err(|_| missing)
     })
     .await
 }
 
 /// Searches for `old` among the ancestors of `new`, newest first, because it is usually the first parent.
-pub(crate) fn descent(repository: &gix::Repository, old: ObjectId, new: ObjectId) -> gix::Result<Descent> {
+pub(crate) fn ancestry(repository: &gix::Repository, old: ObjectId, new: ObjectId) -> gix::Result<Ancestry> {
     if old == new {
-        return Ok(Descent::Yes);
+        return Ok(Ancestry::Yes);
     }
     let shallow: HashSet<ObjectId> =
         repository.shallow_commits()?.map(|ids| ids.iter().copied().collect()).unwrap_or_default();
@@ -94,14 +94,14 @@ pub(crate) fn descent(repository: &gix::Repository, old: ObjectId, new: ObjectId
     for (count, commit) in repository.rev_walk([new]).sorting(order).all()?.enumerate() {
         let id = commit?.id;
         if id == old {
-            return Ok(Descent::Yes);
+            return Ok(Ancestry::Yes);
         }
         is_truncated |= shallow.contains(&id);
         if count >= limits::HISTORY_COMMITS_MAX {
-            return Ok(Descent::Unknown);
+            return Ok(Ancestry::Unknown);
         }
     }
-    Ok(if is_truncated { Descent::Unknown } else { Descent::No })
+    Ok(if is_truncated { Ancestry::Unknown } else { Ancestry::No })
 }
 
 /// Opens the mirror and runs `work` on the blocking pool.
@@ -124,8 +124,8 @@ pub(crate) fn parse(commit: &str) -> Result<ObjectId, ReadError> {
     ObjectId::from_hex(commit.as_bytes()).map_err(|_| ReadError::NoCommit { commit: commit.to_owned() })
 }
 
-pub(crate) fn damaged(commit: &str, error: &gix::Error) -> ReadError {
-    ReadError::Damaged { commit: commit.to_owned(), reason: explain(error) }
+pub(crate) fn corrupt(commit: &str, error: &gix::Error) -> ReadError {
+    ReadError::Corrupt { commit: commit.to_owned(), reason: explain(error) }
 }
 
 fn shortened(text: &str) -> String {

@@ -16,11 +16,11 @@ use proto_model::limits;
 
 use crate::credentials::Credentials;
 use crate::error::{FetchError, explain};
-use crate::history::{Descent, descent};
+use crate::history::{Ancestry, ancestry};
 use crate::remote::{Remote, Target};
 use crate::source::{Fetched, Limits, Location, Reference, Request, Source};
 use crate::verify::{self, Keys};
-use crate::watchdog::Standing;
+use crate::watchdog::PartialResult;
 use crate::{child, copy, sandbox};
 
 const NAME: &str = "mirror.git";
@@ -65,19 +65,19 @@ fn trusted() -> gix::open::Options {
 }
 
 /// The most recently fetched commit, if it and its tree are present.
-pub(crate) fn held(repository: &gix::Repository) -> Option<ObjectId> {
+pub(crate) fn head_commit(repository: &gix::Repository) -> Option<ObjectId> {
     let commit = repository.try_find_reference(HEAD).ok()??.peel_to_commit().ok()?;
     let tree = commit.tree_id().ok()?;
     repository.has_object(tree).then_some(commit.id)
 }
 
 /// The commit or tag object that the most recently fetched ref points to.
-fn named(repository: &gix::Repository) -> Option<ObjectId> {
+fn head_object(repository: &gix::Repository) -> Option<ObjectId> {
     repository.try_find_reference(HEAD).ok()??.target().try_id().map(ToOwned::to_owned)
 }
 
 /// Fetches a source into its mirror. Runs in the child.
-pub(crate) fn fetch(request: &Request, partial: &Standing) -> Result<Fetched, FetchError> {
+pub(crate) fn fetch(request: &Request, partial: &PartialResult) -> Result<Fetched, FetchError> {
     let source = &request.source;
     let location = Location::parse(&source.url)?;
     let reference = Reference::parse(&location.url(), &source.reference)?;
@@ -92,29 +92,29 @@ pub(crate) fn fetch(request: &Request, partial: &Standing) -> Result<Fetched, Fe
             reason: " (there is no such directory)".to_owned(),
         });
     }
-    let git = recovered(&source.dir)?;
+    let git = recover_replacement(&source.dir)?;
     // Untrusted data is parsed from here on.
-    sandbox::to(&source.dir, &location, request.private.as_deref());
-    let job = Visit { source, reference, remote, keys };
+    sandbox::enter(&source.dir, &location, request.private.as_deref());
+    let job = FetchJob { source, reference, remote, keys };
     let (fetched, target) = job.fetch(&git, &request.limits)?;
     partial.set(&fetched);
-    job.relate(&git, &target, &fetched.commit)?;
+    job.fetch_ancestry(&git, &target, &fetched.commit)?;
     Ok(fetched)
 }
 
 /// One fetch of a source.
-struct Visit<'a> {
+struct FetchJob<'a> {
     source: &'a Source,
     reference: Reference,
     remote: Remote<'a>,
     keys: Option<Keys>,
 }
 
-impl Visit<'_> {
+impl FetchJob<'_> {
     /// Updates the mirror, or replaces it if it has grown too large.
     fn fetch(&self, git: &Path, limits: &Limits) -> Result<(Fetched, Target), FetchError> {
-        let mut repository = self.open_or_make(git)?;
-        let before = held(&repository);
+        let mut repository = self.open_or_create(git)?;
+        let before = head_commit(&repository);
         let target = self.remote.resolve(&repository, &self.reference, &self.source.reference)?;
         let (packs, bytes) = size(git);
         if packs > limits.mirror_packs_max || bytes > limits.mirror_bytes_max {
@@ -125,7 +125,7 @@ impl Visit<'_> {
             }
             repository = self.open(git)?;
         }
-        if held(&repository).is_none() || named(&repository) != Some(target.id) {
+        if head_commit(&repository).is_none() || head_object(&repository) != Some(target.id) {
             let shallow = match self.remote.location {
                 // A local source is always fetched with full history.
                 Location::Local(_) => Shallow::NoChange,
@@ -153,7 +153,7 @@ impl Visit<'_> {
         shallow: Shallow,
     ) -> Result<(), FetchError> {
         match self.remote.receive(repository, target, HEAD, shallow.clone()) {
-            Err(error @ FetchError::Failed { .. }) if named(repository).is_some() => {
+            Err(error @ FetchError::Failed { .. }) if head_object(repository).is_some() => {
                 child::warn(&format!("incremental fetch failed; retrying with an empty Git mirror: {error}"));
                 let depth = match shallow {
                     Shallow::NoChange => Shallow::DepthAtRemote(NEW_HEAD_COMMITS),
@@ -172,12 +172,12 @@ impl Visit<'_> {
             let swap = fs::rename(git, &old).and_then(|()| fs::rename(&fresh, git));
             swap.map_err(|error| unusable(git, &error.to_string()))
         });
-        recovered(&self.source.dir)?;
+        recover_replacement(&self.source.dir)?;
         result
     }
 
     fn fill_replacement(&self, git: &Path, fresh: &Path, target: &Target, depth: Shallow) -> Result<(), FetchError> {
-        self.remote.receive(&self.open_or_make(fresh)?, target, HEAD, depth)?;
+        self.remote.receive(&self.open_or_create(fresh)?, target, HEAD, depth)?;
         self.head(fresh)?;
         let old = self.open(git)?;
         // Clusters run the accepted commit, so it must stay readable even if the server no longer has it.
@@ -187,14 +187,14 @@ impl Visit<'_> {
     }
 
     /// Fetches enough history to tell whether the head descends from the accepted commit.
-    fn relate(&self, git: &Path, target: &Target, commit: &str) -> Result<(), FetchError> {
+    fn fetch_ancestry(&self, git: &Path, target: &Target, commit: &str) -> Result<(), FetchError> {
         let (Some(accepted), Ok(id)) = (self.accepted(), ObjectId::from_hex(commit.as_bytes())) else { return Ok(()) };
-        if is_left_unknown(self.source, commit) {
+        if is_ancestry_unknown(self.source, commit) {
             return Ok(());
         }
-        self.bring(git, accepted)?;
+        self.fetch_accepted(git, accepted)?;
         if !self.deepen(git, target, accepted, id)? {
-            leave_unknown(self.source, commit);
+            mark_ancestry_unknown(self.source, commit);
         }
         Ok(())
     }
@@ -206,7 +206,7 @@ impl Visit<'_> {
     /// Returns the fetched head, after checking that it is complete.
     fn head(&self, git: &Path) -> Result<ObjectId, FetchError> {
         let repository = open_at(git).map_err(|error| unusable(git, &explain(&error)))?;
-        held(&repository).ok_or_else(|| FetchError::Failed {
+        head_commit(&repository).ok_or_else(|| FetchError::Failed {
             url: self.remote.location.url(),
             reason: "the ref does not point to a complete commit".to_owned(),
         })
@@ -218,10 +218,10 @@ impl Visit<'_> {
         for depth in SEARCH_DEPTHS.into_iter().map(NonZeroU32::new).chain([None]) {
             // Reopened because the shallow boundary has changed.
             let repository = self.open(git)?;
-            let found = descent(&repository, accepted, commit).map_err(|error| unusable(git, &explain(&error)))?;
-            match depth.filter(|_| found == Descent::Unknown && repository.is_shallow().unwrap_or(true)) {
+            let found = ancestry(&repository, accepted, commit).map_err(|error| unusable(git, &explain(&error)))?;
+            match depth.filter(|_| found == Ancestry::Unknown && repository.is_shallow().unwrap_or(true)) {
                 Some(depth) => self.receive_or_rebuild(git, &repository, target, Shallow::DepthAtRemote(depth))?,
-                None => return Ok(found != Descent::Unknown),
+                None => return Ok(found != Ancestry::Unknown),
             }
         }
         Ok(false)
@@ -230,7 +230,7 @@ impl Visit<'_> {
     /// Fetches the accepted commit if it is missing, as in a new mirror after a force-push: the commit that clusters
     /// run must stay readable. If the server no longer has it or does not serve commits by id, a later read reports
     /// that.
-    fn bring(&self, git: &Path, accepted: ObjectId) -> Result<(), FetchError> {
+    fn fetch_accepted(&self, git: &Path, accepted: ObjectId) -> Result<(), FetchError> {
         let repository = self.open(git)?;
         if !repository.has_object(accepted) {
             let target = Target { spec: accepted.to_string(), id: accepted };
@@ -249,10 +249,10 @@ impl Visit<'_> {
         gix::open_opts(git, options).map_err(|error| unusable(git, &explain(&error)))
     }
 
-    fn open_or_make(&self, git: &Path) -> Result<gix::Repository, FetchError> {
+    fn open_or_create(&self, git: &Path) -> Result<gix::Repository, FetchError> {
         let io_error = |error: io::Error| unusable(git, &error.to_string());
         if git.exists() {
-            put_right(git).map_err(io_error)?;
+            remove_leftovers(git).map_err(io_error)?;
             if let Ok(repository) = self.open(git) {
                 return Ok(repository);
             }
@@ -270,19 +270,19 @@ impl Visit<'_> {
 /// Verifies the signature of the fetched commit or tag.
 fn verify(git: &Path, target: &Target, keys: &Keys) -> Result<(), FetchError> {
     let repository = open_at(git).map_err(|error| unusable(git, &explain(&error)))?;
-    let id = named(&repository).ok_or_else(|| unusable(git, "its head points to no object"))?;
+    let id = head_object(&repository).ok_or_else(|| unusable(git, "its head points to no object"))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
-    verify::head(&repository, id, &target.spec, keys, i64::try_from(now).unwrap_or(i64::MAX))
+    verify::verify_head(&repository, id, &target.spec, keys, i64::try_from(now).unwrap_or(i64::MAX))
 }
 
 /// Records that the ancestry search for this head exceeded the limits.
-pub(crate) fn leave_unknown(source: &Source, commit: &str) {
+pub(crate) fn mark_ancestry_unknown(source: &Source, commit: &str) {
     // If the write fails, the search is merely repeated.
     let _ = fs::write(source.dir.join(UNKNOWN), pair(source, commit));
 }
 
 /// Whether [`mark_ancestry_unknown`] recorded this head recently.
-fn is_left_unknown(source: &Source, commit: &str) -> bool {
+fn is_ancestry_unknown(source: &Source, commit: &str) -> bool {
     let path = source.dir.join(UNKNOWN);
     let age = fs::metadata(&path).and_then(|found| found.modified()).map(|at| at.elapsed().unwrap_or_default());
     age.is_ok_and(|age| age.as_secs() < limits::HISTORY_RETRY_SECS)
@@ -295,7 +295,7 @@ fn pair(source: &Source, commit: &str) -> String {
 
 /// Cleans up after an interrupted replacement and returns the mirror's path. The old mirror is restored if the new one
 /// was not moved into place.
-fn recovered(dir: &Path) -> Result<PathBuf, FetchError> {
+fn recover_replacement(dir: &Path) -> Result<PathBuf, FetchError> {
     let (git, old) = (dir.join(NAME), dir.join(OLD));
     if !git.exists() && old.exists() {
         fs::rename(&old, &git).map_err(|error| unusable(&git, &error.to_string()))?;
@@ -327,13 +327,13 @@ pub(crate) fn bytes(dir: &Path) -> u64 {
 
 /// Removes the leftovers of an aborted fetch.
 pub(crate) fn clear(dir: &Path) {
-    let _ = put_right(&dir.join(NAME));
+    let _ = remove_leftovers(&dir.join(NAME));
     let _ = remove(&dir.join(FRESH));
 }
 
 /// Removes what a killed child left behind: lock files, which would block later fetches, incomplete packs and `.keep`
 /// files.
-fn put_right(mirror: &Path) -> io::Result<()> {
+fn remove_leftovers(mirror: &Path) -> io::Result<()> {
     for dir in [mirror.to_owned(), mirror.join("refs/drover"), mirror.join("objects/pack")] {
         for path in files(&dir)? {
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use gix::ObjectId;
 use gix::objs::tree::EntryKind;
 use hub_core::source::catalog::Defect;
-use hub_core::source::tree::{File, GIT_MODULES, Mode, Modules, Snapshot, is_declaration, path_of};
+use hub_core::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules, is_declaration, path_of};
 use proto_model::limits;
 
 use crate::error::ReadError;
-use crate::history::{damaged, on_mirror, parse};
+use crate::history::{corrupt, on_mirror, parse};
 
 /// A snapshot and the defects found while reading it.
 #[derive(Debug, Clone, Default)]
@@ -41,10 +41,10 @@ pub async fn read(
         let id = parse(&commit)?;
         let missing = |_| ReadError::NoCommit { commit: commit.clone() };
         let size = repository.find_header(id).map_err(missing)?.size();
-        within(size, limits::TREE_BYTES_MAX)
-            .map_err(|reason| unfit(&commit, &format!("the commit object {reason}")))?;
+        check_size(size, limits::TREE_BYTES_MAX)
+            .map_err(|reason| too_large(&commit, &format!("the commit object {reason}")))?;
         let found = repository.find_commit(id).map_err(missing)?;
-        let root = found.tree_id().map_err(|error| damaged(&commit, &error))?.detach();
+        let root = found.tree_id().map_err(|error| corrupt(&commit, &error))?.detach();
         let mut reader = Reader { repository, commit: &commit, path: &path, tree: Tree::default(), trees: 0 };
         let folder = reader.folder(root)?;
         reader.walk(folder)?;
@@ -108,7 +108,7 @@ pub async fn sizes(
 }
 
 fn has_content(file: &File) -> bool {
-    !matches!(file.mode, Mode::Submodule | Mode::Unnamed)
+    !matches!(file.mode, Mode::Submodule | Mode::InvalidName)
 }
 
 /// Reads each blob once, however many paths refer to it.
@@ -124,7 +124,7 @@ impl<'a> Blobs<'a> {
     }
 
     fn size(&self, id: ObjectId) -> Result<u64, ReadError> {
-        self.repository.find_header(id).map(|header| header.size()).map_err(|error| damaged(self.commit, &error))
+        self.repository.find_header(id).map(|header| header.size()).map_err(|error| corrupt(self.commit, &error))
     }
 
     /// Reads one file, or returns a defect if it is too large.
@@ -138,7 +138,7 @@ impl<'a> Blobs<'a> {
             return Ok(None);
         }
         let defect = |message| Defect { file: path.to_owned(), line: 0, message, bundle: None, note: false };
-        if let Err(reason) = within(self.size(id)?, limits::FILE_BYTES_MAX) {
+        if let Err(reason) = check_size(self.size(id)?, limits::FILE_BYTES_MAX) {
             return Ok(Some(defect(format!("the file {reason}: split it"))));
         }
         let mut blob = match self.repository.find_blob(id) {
@@ -148,7 +148,7 @@ impl<'a> Blobs<'a> {
                      and add it again";
                 return Ok(Some(defect(reason.to_owned())));
             }
-            Err(error) => return Err(damaged(self.commit, &error)),
+            Err(error) => return Err(corrupt(self.commit, &error)),
         };
         let bytes: Arc<[u8]> = Arc::from(blob.take_data());
         self.read.insert(id, Arc::clone(&bytes));
@@ -158,11 +158,11 @@ impl<'a> Blobs<'a> {
 }
 
 /// Checks a size limit. The error is the end of a sentence about the object.
-fn within(size: u64, max: usize) -> Result<(), String> {
+fn check_size(size: u64, max: usize) -> Result<(), String> {
     if size > max as u64 { Err(format!("has {size} bytes, more than the limit of {max}")) } else { Ok(()) }
 }
 
-fn unfit(commit: &str, reason: &str) -> ReadError {
+fn too_large(commit: &str, reason: &str) -> ReadError {
     ReadError::TooLarge { commit: commit.to_owned(), reason: reason.to_owned() }
 }
 
@@ -198,10 +198,10 @@ impl<'a> Reader<'a> {
             }
             let tree = self.tree(id)?;
             for entry in tree.iter() {
-                let entry = entry.map_err(|error| damaged(self.commit, &error))?;
+                let entry = entry.map_err(|error| corrupt(self.commit, &error))?;
                 let (path, is_name) = path_of(&prefix, entry.filename());
                 let mode = match entry.kind() {
-                    _ if !is_name => Mode::Unnamed,
+                    _ if !is_name => Mode::InvalidName,
                     EntryKind::Tree => {
                         pending.push((format!("{path}/"), entry.object_id()));
                         continue;
@@ -223,10 +223,10 @@ impl<'a> Reader<'a> {
 
     /// Reads a tree object within the size limit.
     fn tree(&self, id: ObjectId) -> Result<gix::Tree<'a>, ReadError> {
-        let size = self.repository.find_header(id).map_err(|error| damaged(self.commit, &error))?.size();
-        within(size, limits::TREE_BYTES_MAX)
-            .map_err(|reason| unfit(self.commit, &format!("one of its folders {reason}")))?;
-        self.repository.find_tree(id).map_err(|error| damaged(self.commit, &error))
+        let size = self.repository.find_header(id).map_err(|error| corrupt(self.commit, &error))?.size();
+        check_size(size, limits::TREE_BYTES_MAX)
+            .map_err(|reason| too_large(self.commit, &format!("one of its folders {reason}")))?;
+        self.repository.find_tree(id).map_err(|error| corrupt(self.commit, &error))
     }
 
     fn contents(&mut self, want: &impl Fn(&str, &File) -> bool) -> Result<(), ReadError> {
@@ -263,11 +263,11 @@ impl<'a> Reader<'a> {
             return Ok(());
         };
         let id = entry.object_id();
-        let size = self.repository.find_header(id).map_err(|error| damaged(self.commit, &error))?.size();
+        let size = self.repository.find_header(id).map_err(|error| corrupt(self.commit, &error))?.size();
         // An oversized file is treated as empty.
         if size <= limits::FILE_BYTES_MAX as u64 {
-            let blob = self.repository.find_blob(id).map_err(|error| damaged(self.commit, &error))?;
-            self.tree.snapshot.modules = Modules::read(&blob.data, self.path);
+            let blob = self.repository.find_blob(id).map_err(|error| corrupt(self.commit, &error))?;
+            self.tree.snapshot.submodules = Submodules::read(&blob.data, self.path);
         }
         Ok(())
     }

@@ -78,7 +78,7 @@ impl<'a> Remote<'a> {
         };
         let specs: Vec<String> =
             names.iter().enumerate().map(|(n, name)| format!("+{name}:refs/drover/seen/{n}")).collect();
-        let refs = self.list(repository, &specs, true).map_err(|error| self.failure(&error))?;
+        let refs = self.list(repository, &specs, true).map_err(|error| self.classify_error(&error))?;
         for name in names {
             let found = refs.mappings.iter().find(|m| m.remote.as_name().is_some_and(|n| n == name.as_str()));
             if let Some(id) = found.and_then(|mapping| mapping.remote.as_id()) {
@@ -94,7 +94,7 @@ impl<'a> Remote<'a> {
         let all = ["+refs/heads/*:refs/drover/seen/*".to_owned()];
         let refs = match self.list(repository, &all, false) {
             Ok(refs) => refs,
-            Err(error) => return self.failure(&error),
+            Err(error) => return self.classify_error(&error),
         };
         let names = refs.remote_refs.iter().map(|r| r.unpack());
         let mut heads = names.filter(|(_, id, _)| id.is_some()).map(|(name, ..)| name.to_string()).peekable();
@@ -126,7 +126,7 @@ impl<'a> Remote<'a> {
             prepared.with_shallow(shallow).receive(Discard, &gix::interrupt::IS_INTERRUPTED)?;
             Ok(())
         };
-        receive().map_err(|error| self.failure(&error))
+        receive().map_err(|error| self.classify_error(&error))
     }
 
     fn remote<'repo>(&self, repository: &'repo gix::Repository, specs: &[String]) -> gix::Result<gix::Remote<'repo>> {
@@ -149,7 +149,7 @@ impl<'a> Remote<'a> {
             };
             connection = connection.with_transport_options(Box::new(options));
         }
-        Ok(connection.with_credentials(move |action| Ok(answer(action, login.as_ref()))))
+        Ok(connection.with_credentials(move |action| Ok(supply_credentials(action, login.as_ref()))))
     }
 
     /// Configures TLS and the authorization header for the HTTP backend.
@@ -184,7 +184,7 @@ impl<'a> Remote<'a> {
     }
 
     /// Finds the redirect target of a server that did not answer like a Git server. gix does not report it.
-    fn moved(&self) -> Option<String> {
+    fn redirect_target(&self) -> Option<String> {
         let Location::Http { url, .. } = self.location else { return None };
         let client = self.client()(ClientBuilder::new()).ok()?.redirect(Policy::none());
         let requested = format!("{}{REFS}?{SERVICE}", url.trim_end_matches('/'));
@@ -206,13 +206,13 @@ impl<'a> Remote<'a> {
     }
 
     /// Maps a gix error to an error that tells the operator what to fix.
-    fn failure(&self, error: &gix::Error) -> FetchError {
+    fn classify_error(&self, error: &gix::Error) -> FetchError {
         let url = self.location.url();
         let reason = explain(error);
         let all = causes(error).join(": ");
         if error.is_unauthenticated()
             || error.is_permission_denied()
-            || says(&all, &["status 401", "status 403", "No credentials"])
+            || contains_any(&all, &["status 401", "status 403", "No credentials"])
         {
             let reason = match self.credentials {
                 Some(Credentials { login: Some(Login::Basic { user, .. }), .. }) if user == TOKEN_USER => format!(
@@ -222,51 +222,51 @@ impl<'a> Remote<'a> {
                 Some(_) => " with the credentials given".to_owned(),
                 None => String::new(),
             };
-            return FetchError::Refused { url, reason };
+            return FetchError::AccessDenied { url, reason };
         }
         if let Location::Local(_) = self.location
-            && says(&all, &["valid git directory", "Could not access remote repository"])
+            && contains_any(&all, &["valid git directory", "Could not access remote repository"])
         {
             return FetchError::NotARepository { url, reason: String::new() };
         }
-        if says(&all, &["invalid peer certificate", "UnknownIssuer"]) {
+        if contains_any(&all, &["invalid peer certificate", "UnknownIssuer"]) {
             let reason = format!(
                 "its TLS certificate is not trusted ({reason}): add the issuing CA to ca.pem in the source's \
                      credentials"
             );
             return FetchError::Untrusted { url, reason };
         }
-        if says(&all, &["CertificateRequired", "CertificateUnknown", "status 400"]) {
+        if contains_any(&all, &["CertificateRequired", "CertificateUnknown", "status 400"]) {
             let reason = format!(
                 " ({reason}): if it requires a client certificate, add client.pem and client.key to the \
                      source's credentials; otherwise"
             );
-            return FetchError::Refused { url, reason };
+            return FetchError::AccessDenied { url, reason };
         }
         if error.is_resource_exhausted() {
             return FetchError::TooMuchMemory { url, max: limits::FETCH_OBJECT_BYTES_MAX as u64 };
         }
-        if says(&all, &["'smart' protocol"])
-            && let Some(to) = self.moved()
+        if contains_any(&all, &["'smart' protocol"])
+            && let Some(to) = self.redirect_target()
         {
-            return FetchError::Moved { url, to };
+            return FetchError::Redirected { url, to };
         }
-        if says(&all, &["status 404", "'smart' protocol"]) {
+        if contains_any(&all, &["status 404", "'smart' protocol"]) {
             return FetchError::NotARepository { url, reason: format!(" ({reason})") };
         }
-        if says(&all, &["error sending request", "status 5"]) {
+        if contains_any(&all, &["error sending request", "status 5"]) {
             return FetchError::Unreachable { url, reason };
         }
         FetchError::Failed { url, reason }
     }
 }
 
-fn says(text: &str, parts: &[&str]) -> bool {
+fn contains_any(text: &str, parts: &[&str]) -> bool {
     parts.iter().any(|part| text.contains(part))
 }
 
 /// Answers an authentication challenge. Git's store and erase actions are ignored.
-fn answer(action: Action, login: Option<&Login>) -> Option<Outcome> {
+fn supply_credentials(action: Action, login: Option<&Login>) -> Option<Outcome> {
     let Action::Get(context) = action else { return None };
     let Some(Login::Basic { user, password }) = login else { return None };
     let identity = Account { username: user.clone(), password: password.to_string(), oauth_refresh_token: None };

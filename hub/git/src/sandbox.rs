@@ -31,7 +31,7 @@ const ACCESS: ABI = ABI::V5;
 /// Limits the address space, and restricts this thread and its children to writing in `dir`. For a remote source, reads
 /// are limited to `dir` and system files. Inside `private`, only `dir` is ever readable. Older kernels enforce less,
 /// and the hub still runs on them.
-pub(crate) fn to(dir: &Path, location: &Location, private: Option<&Path>) {
+pub(crate) fn enter(dir: &Path, location: &Location, private: Option<&Path>) {
     let max = limits::FETCH_ADDRESS_BYTES_MAX;
     let hard = getrlimit(Resource::As).maximum;
     let _ = setrlimit(Resource::As, Rlimit { current: Some(hard.map_or(max, |hard| hard.min(max))), maximum: hard });
@@ -49,7 +49,7 @@ fn restrict(dir: &Path, location: &Location, private: Option<&Path>) -> Result<(
         }
     };
     if let Some(private) = private.and_then(|private| private.canonicalize().ok()) {
-        read = beside(read, &private);
+        read = excluding(read, &private);
         // The repository itself may be inside the private directory.
         read.extend(match location {
             Location::Local(path) if path.canonicalize().is_ok_and(|path| path.starts_with(&private)) => {
@@ -74,7 +74,7 @@ fn restrict(dir: &Path, location: &Location, private: Option<&Path>) -> Result<(
 
 /// Returns `paths` without `private` and its contents. A Landlock rule covers a whole tree, so each ancestor of
 /// `private` is replaced by its other entries.
-fn beside(paths: Vec<PathBuf>, private: &Path) -> Vec<PathBuf> {
+fn excluding(paths: Vec<PathBuf>, private: &Path) -> Vec<PathBuf> {
     let (mut pending, mut found) = (paths, Vec::new());
     while let Some(path) = pending.pop() {
         let Ok(real) = path.canonicalize() else { continue };
@@ -108,10 +108,10 @@ mod tests {
         fs::write(root.join("a/file"), "x").unwrap();
         std::os::unix::fs::symlink("/", root.join("a/root")).unwrap();
         let private = root.join("a/b/hub");
-        let mut found = beside(vec![root.clone()], &private);
+        let mut found = excluding(vec![root.clone()], &private);
         found.sort();
         let expected = ["a/b/c", "a/d", "a/file", "ahub", "e"].map(|path| root.join(path));
         assert_eq!(found, expected);
-        assert_eq!(beside(vec![root.join("e"), private.join("keys"), private.clone()], &private), [root.join("e")]);
+        assert_eq!(excluding(vec![root.join("e"), private.join("keys"), private.clone()], &private), [root.join("e")]);
     }
 }

@@ -10,7 +10,7 @@ const REMOTE_BACKOFF_MILLIS_MIN: u64 = 5_000;
 const JITTER: f64 = 0.2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum Locality {
     /// Polled every [`limits::POLL_LOCAL_SECS`].
     Local,
     /// Polled about every [`limits::POLL_REMOTE_SECS`].
@@ -29,17 +29,17 @@ pub struct Failure {
 /// The poll schedule of one source. A new schedule is due immediately.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Schedule {
-    place: Place,
+    locality: Locality,
     poll_millis: Option<u64>,
     next_millis: u64,
-    looked_millis: Option<u64>,
+    last_poll_millis: Option<u64>,
     failure: Option<Failure>,
 }
 
 impl Schedule {
     #[must_use]
-    pub fn new(place: Place) -> Self {
-        Self { place, poll_millis: None, next_millis: 0, looked_millis: None, failure: None }
+    pub fn new(place: Locality) -> Self {
+        Self { locality: place, poll_millis: None, next_millis: 0, last_poll_millis: None, failure: None }
     }
 
     /// Sets the poll interval, clamped to [`limits::POLL_SECS_MIN`] and [`limits::POLL_SECS_MAX`].
@@ -66,38 +66,38 @@ impl Schedule {
     }
 
     /// Makes the source due immediately.
-    pub fn poke(&mut self) {
+    pub fn poll_now(&mut self) {
         self.next_millis = 0;
     }
 
-    /// Makes the source due, but no sooner than [`limits::HOOK_FETCH_MILLIS_MIN`] after the last poll. A burst of
+    /// Makes the source due, but no sooner than [`limits::WEBHOOK_FETCH_MILLIS_MIN`] after the last poll. A burst of
     /// webhooks causes one poll.
-    pub fn hooked(&mut self) {
-        let soonest = self.looked_millis.map_or(0, |at| at.saturating_add(limits::HOOK_FETCH_MILLIS_MIN));
+    pub fn on_webhook(&mut self) {
+        let soonest = self.last_poll_millis.map_or(0, |at| at.saturating_add(limits::WEBHOOK_FETCH_MILLIS_MIN));
         self.next_millis = self.next_millis.min(soonest);
     }
 
     /// Records a successful fetch. `random` is a random number from 0 to 1.
     pub fn succeeded(&mut self, now_millis: u64, random: f64) {
         self.failure = None;
-        self.looked_millis = Some(now_millis);
-        let wait = match (self.place, self.poll_millis) {
+        self.last_poll_millis = Some(now_millis);
+        let wait = match (self.locality, self.poll_millis) {
             (_, Some(millis)) => jittered(millis, random),
-            (Place::Local, None) => limits::POLL_LOCAL_SECS * 1000,
-            (Place::Remote, None) => jittered(limits::POLL_REMOTE_SECS * 1000, random),
+            (Locality::Local, None) => limits::POLL_LOCAL_SECS * 1000,
+            (Locality::Remote, None) => jittered(limits::POLL_REMOTE_SECS * 1000, random),
         };
         self.next_millis = now_millis.saturating_add(wait);
     }
 
     /// Records a failed fetch. `random` is a random number from 0 to 1.
     pub fn failed(&mut self, now_millis: u64, reason: &str, random: f64) {
-        self.looked_millis = Some(now_millis);
+        self.last_poll_millis = Some(now_millis);
         let failure = self.failure.take();
         let since_millis = failure.as_ref().map_or(now_millis, |failure| failure.since_millis);
         let count = failure.map_or(0, |failure| failure.count).saturating_add(1);
-        let (first, longest) = match self.place {
-            Place::Local => (limits::POLL_LOCAL_SECS * 1000, LOCAL_BACKOFF_POLLS * limits::POLL_LOCAL_SECS * 1000),
-            Place::Remote => (REMOTE_BACKOFF_MILLIS_MIN, limits::POLL_BACKOFF_SECS_MAX * 1000),
+        let (first, longest) = match self.locality {
+            Locality::Local => (limits::POLL_LOCAL_SECS * 1000, LOCAL_BACKOFF_POLLS * limits::POLL_LOCAL_SECS * 1000),
+            Locality::Remote => (REMOTE_BACKOFF_MILLIS_MIN, limits::POLL_BACKOFF_SECS_MAX * 1000),
         };
         let wait = backoff::exponential(first, count - 1, longest);
         self.next_millis = now_millis.saturating_add(jittered(wait, random));
@@ -117,59 +117,59 @@ mod tests {
 
     #[test]
     fn a_remote_source_is_polled_about_every_minute() {
-        let mut schedule = Schedule::new(Place::Remote);
+        let mut schedule = Schedule::new(Locality::Remote);
         assert!(schedule.due(0));
         for (random, wait) in [(0.0, 48_000), (0.5, 60_000), (1.0, 72_000), (7.0, 72_000)] {
             schedule.succeeded(1_000, random);
             assert_eq!(schedule.next_millis(), 1_000 + wait);
         }
         assert!(!schedule.due(72_999) && schedule.due(73_000));
-        schedule.poke();
+        schedule.poll_now();
         assert!(schedule.due(0));
     }
 
     #[test]
     fn a_local_source_is_polled_every_second() {
-        let mut schedule = Schedule::new(Place::Local);
+        let mut schedule = Schedule::new(Locality::Local);
         schedule.succeeded(5_000, 1.0);
         assert_eq!(schedule.next_millis(), 6_000);
     }
 
     #[test]
     fn a_source_can_set_its_poll_interval() {
-        let mut schedule = Schedule::new(Place::Remote).polled_every(300_000);
+        let mut schedule = Schedule::new(Locality::Remote).polled_every(300_000);
         for (random, wait) in [(0.0, 240_000), (0.5, 300_000), (1.0, 360_000)] {
             schedule.succeeded(1_000, random);
             assert_eq!(schedule.next_millis(), 1_000 + wait);
         }
-        let mut schedule = Schedule::new(Place::Remote).polled_every(1);
+        let mut schedule = Schedule::new(Locality::Remote).polled_every(1);
         schedule.succeeded(0, 0.5);
         assert_eq!(schedule.next_millis(), limits::POLL_SECS_MIN * 1000);
     }
 
     #[test]
     fn webhooks_are_coalesced_and_rate_limited() {
-        let mut schedule = Schedule::new(Place::Remote);
-        schedule.hooked();
+        let mut schedule = Schedule::new(Locality::Remote);
+        schedule.on_webhook();
         assert!(schedule.due(0));
         schedule.succeeded(10_000, 0.5);
-        schedule.hooked();
-        schedule.hooked();
-        assert_eq!(schedule.next_millis(), 10_000 + limits::HOOK_FETCH_MILLIS_MIN);
+        schedule.on_webhook();
+        schedule.on_webhook();
+        assert_eq!(schedule.next_millis(), 10_000 + limits::WEBHOOK_FETCH_MILLIS_MIN);
         // A webhook cuts a backoff short and never delays a poll.
         for _ in 0..9 {
             schedule.failed(20_000, "down", 0.5);
         }
-        schedule.hooked();
-        assert_eq!(schedule.next_millis(), 20_000 + limits::HOOK_FETCH_MILLIS_MIN);
-        schedule.poke();
-        schedule.hooked();
+        schedule.on_webhook();
+        assert_eq!(schedule.next_millis(), 20_000 + limits::WEBHOOK_FETCH_MILLIS_MIN);
+        schedule.poll_now();
+        schedule.on_webhook();
         assert!(schedule.due(0));
     }
 
     #[test]
     fn failures_back_off_and_keep_their_reason_and_start_time() {
-        let mut schedule = Schedule::new(Place::Remote);
+        let mut schedule = Schedule::new(Locality::Remote);
         let mut now = 10_000;
         let mut waits = Vec::new();
         for n in 0..10 {
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_local_source_has_a_short_backoff() {
-        let mut schedule = Schedule::new(Place::Local);
+        let mut schedule = Schedule::new(Locality::Local);
         for _ in 0..100 {
             schedule.failed(0, "no such path", 0.5);
         }

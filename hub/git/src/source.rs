@@ -6,7 +6,7 @@ use proto_model::limits;
 use serde::{Deserialize, Serialize};
 
 use crate::error::FetchError;
-use crate::schedule::Place;
+use crate::schedule::Locality;
 
 /// A repository and the ref that is followed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,10 +97,10 @@ pub(crate) enum Location {
 
 /// Whether a URL is local or remote. An invalid URL counts as remote.
 #[must_use]
-pub fn place(url: &str) -> Place {
+pub fn locality(url: &str) -> Locality {
     match Location::parse(url) {
-        Ok(Location::Local(_)) => Place::Local,
-        _ => Place::Remote,
+        Ok(Location::Local(_)) => Locality::Local,
+        _ => Locality::Remote,
     }
 }
 
@@ -256,10 +256,10 @@ mod tests {
         let ssh = |url: &str| Ok(Location::Ssh { url: url.to_owned() });
         for url in ["ssh://git@example.com:2222/a/b.git", "ssh://[::1]/a", "git@example.com:a/b.git", "host:~/b"] {
             assert_eq!(parse(url), ssh(url));
-            assert_eq!(place(url), Place::Remote);
+            assert_eq!(locality(url), Locality::Remote);
         }
         assert_eq!(parse("git+ssh://git@example.com/a"), ssh("ssh://git@example.com/a"));
-        assert_eq!(place("./a:b"), Place::Local);
+        assert_eq!(locality("./a:b"), Locality::Local);
     }
 
     #[test]

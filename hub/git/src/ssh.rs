@@ -9,11 +9,11 @@ use proto_model::limits;
 use rustix::fs::{MemfdFlags, Mode, fchmod, memfd_create};
 use rustix::thread::gettid;
 
-use crate::credentials::{Credentials, wrong};
+use crate::credentials::{Credentials, invalid_credentials};
 use crate::error::FetchError;
 
 /// Maximum length of ssh's stderr in an error.
-const COMPLAINT_CHARS_MAX: usize = 300;
+const STDERR_CHARS_MAX: usize = 300;
 
 /// Holds the key and known hosts in memfds, so that they never appear on disk, in arguments or in the environment.
 pub(crate) struct Ssh {
@@ -29,18 +29,18 @@ impl Ssh {
         };
         let path = &credentials.path;
         let Some(key) = &credentials.ssh_key else {
-            return Err(wrong(path, "SSH requires a private key: add it as ssh-key"));
+            return Err(invalid_credentials(path, "SSH requires a private key: add it as ssh-key"));
         };
         let Some(known_hosts) = &credentials.known_hosts else {
-            let host = host(url);
+            let host = keyscan_args(url);
             let reason = format!(
                 "SSH requires the server's host key: run `ssh-keyscan {host}`, confirm the key with the \
                      server's administrator, and add it as known_hosts"
             );
-            return Err(wrong(path, &reason));
+            return Err(invalid_credentials(path, &reason));
         };
         let known_hosts = [known_hosts.as_slice(), b"\n"].concat();
-        let memfd = |name, bytes| in_memory(name, bytes).map_err(|error| wrong(path, &error.to_string()));
+        let memfd = |name, bytes| in_memory(name, bytes).map_err(|error| invalid_credentials(path, &error.to_string()));
         Ok(Self { key: memfd("key", key)?, known_hosts: memfd("known_hosts", &known_hosts)? })
     }
 
@@ -69,7 +69,7 @@ fn in_memory(name: &str, bytes: &[u8]) -> io::Result<File> {
 }
 
 /// Returns the ssh-keyscan arguments for a URL.
-fn host(url: &str) -> String {
+fn keyscan_args(url: &str) -> String {
     match url.strip_prefix("ssh://") {
         Some(rest) => {
             let authority = rest.split('/').next().unwrap_or_default();
@@ -91,15 +91,15 @@ pub(crate) fn refine(error: FetchError, credentials: Option<&Path>, stderr: &str
     let (url, reason) = match &error {
         FetchError::Failed { url, reason }
         | FetchError::Unreachable { url, reason }
-        | FetchError::Refused { url, reason }
+        | FetchError::AccessDenied { url, reason }
         | FetchError::NotARepository { url, reason } => (url.clone(), reason),
         _ => return error,
     };
     let output = format!("{stderr}\n{reason}");
     let contains_any = |parts: &[&str]| parts.iter().any(|part| output.contains(part));
-    let details = shown(stderr, reason);
+    let details = printable_details(stderr, reason);
     if contains_any(&["IDENTIFICATION HAS CHANGED", "Host key verification failed", "host key is known for"]) {
-        let host = host(&url);
+        let host = keyscan_args(&url);
         let reason = format!(
             "its host key does not match known_hosts in the source's credentials: run `ssh-keyscan {host}` \
                  and confirm the key with the server's administrator"
@@ -110,10 +110,10 @@ pub(crate) fn refine(error: FetchError, credentials: Option<&Path>, stderr: &str
         let path = credentials.map(Path::to_owned).unwrap_or_default();
         return FetchError::Credentials { path, reason: "ssh cannot read the private key".to_owned() };
     }
-    if matches!(error, FetchError::Refused { .. })
+    if matches!(error, FetchError::AccessDenied { .. })
         || contains_any(&["Permission denied", "Too many authentication failures"])
     {
-        return FetchError::Refused { url, reason: " with the key given".to_owned() };
+        return FetchError::AccessDenied { url, reason: " with the key given".to_owned() };
     }
     if contains_any(&[
         "not found",
@@ -136,9 +136,9 @@ pub(crate) fn refine(error: FetchError, credentials: Option<&Path>, stderr: &str
     FetchError::Failed { url, reason: details }
 }
 
-fn shown(stderr: &str, reason: &str) -> String {
+fn printable_details(stderr: &str, reason: &str) -> String {
     let text = if stderr.trim().is_empty() { reason } else { stderr.trim() };
-    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(COMPLAINT_CHARS_MAX).collect()
+    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(STDERR_CHARS_MAX).collect()
 }
 
 #[cfg(test)]

@@ -12,8 +12,8 @@ use gix::ObjectId;
 use gix::objs::Kind;
 use proto_model::limits;
 
-use crate::credentials::wrong;
-use crate::error::{Distrust, FetchError, explain};
+use crate::credentials::invalid_credentials;
+use crate::error::{FetchError, SignatureError, explain};
 use crate::source::Signers;
 
 /// Maximum length of a chain of annotated tags.
@@ -35,20 +35,20 @@ impl Keys {
         let mut keys = Self::default();
         match signers {
             Signers::File(path) => {
-                let file = fs::File::open(path).map_err(|error| wrong(path, &error.to_string()))?;
+                let file = fs::File::open(path).map_err(|error| invalid_credentials(path, &error.to_string()))?;
                 let max = limits::SIGNERS_BYTES_MAX;
                 let mut text = String::new();
                 let read = file.take(max as u64 + 1).read_to_string(&mut text);
-                read.map_err(|error| wrong(path, &error.to_string()))?;
+                read.map_err(|error| invalid_credentials(path, &error.to_string()))?;
                 if text.len() > max {
-                    return Err(wrong(
+                    return Err(invalid_credentials(
                         path,
                         &format!("the file is larger than {max} bytes: keep only the signers' public keys in it"),
                     ));
                 }
-                keys.add(&text).map_err(|reason| wrong(path, &reason))?;
+                keys.add(&text).map_err(|reason| invalid_credentials(path, &reason))?;
                 if keys.is_empty() {
-                    return Err(wrong(path, "the file contains no public key"));
+                    return Err(invalid_credentials(path, "the file contains no public key"));
                 }
             }
             Signers::Keys(texts) => {
@@ -99,16 +99,16 @@ impl Keys {
     }
 
     /// Checks the signature against all keys. `now` is in Unix seconds.
-    fn verify(&self, signed: &Signed, now: i64) -> Result<(), Distrust> {
-        let Some(signature) = &signed.signature else { return Err(Distrust::Unsigned) };
+    fn verify(&self, signed: &Signed, now: i64) -> Result<(), SignatureError> {
+        let Some(signature) = &signed.signature else { return Err(SignatureError::Unsigned) };
         if signature.starts_with(SSH_SIGNATURE) {
             ssh::verify(&self.ssh, signature, &signed.payload, signed.time)
         } else if signature.starts_with(PGP_SIGNATURE) {
             openpgp::verify(&self.openpgp, signature, &signed.payload, now)
         } else if signature.starts_with(X509_SIGNATURE) {
-            Err(Distrust::Unsupported("X.509".to_owned()))
+            Err(SignatureError::Unsupported("X.509".to_owned()))
         } else {
-            Err(Distrust::Unsupported("unknown format".to_owned()))
+            Err(SignatureError::Unsupported("unknown format".to_owned()))
         }
     }
 }
@@ -125,7 +125,7 @@ struct Signed {
 impl Signed {
     /// A commit stores its signature in a `gpgsig` header with indented continuation lines. The payload is the commit
     /// without that header.
-    fn commit(raw: &[u8]) -> Result<Self, Distrust> {
+    fn commit(raw: &[u8]) -> Result<Self, SignatureError> {
         let (mut payload, mut signature) = (Vec::with_capacity(raw.len()), None::<Vec<u8>>);
         let (mut in_signature, mut in_other, mut in_body) = (false, false, false);
         for line in raw.split_inclusive(|&byte| byte == b'\n') {
@@ -142,7 +142,7 @@ impl Signed {
             (in_signature, in_other) = (false, false);
             if !in_body && let Some(first) = line.strip_prefix(b"gpgsig ") {
                 if signature.is_some() {
-                    return Err(Distrust::Bad("it has two signatures".to_owned()));
+                    return Err(SignatureError::Invalid("it has two signatures".to_owned()));
                 }
                 signature = Some(first.to_vec());
                 in_signature = true;
@@ -160,7 +160,7 @@ impl Signed {
     }
 
     /// A tag stores its signature at the end of its message.
-    fn tag(raw: &[u8]) -> Result<Self, Distrust> {
+    fn tag(raw: &[u8]) -> Result<Self, SignatureError> {
         let (mut at, mut start) = (0, None);
         for line in raw.split_inclusive(|&byte| byte == b'\n') {
             if [PGP_SIGNATURE, SSH_SIGNATURE, X509_SIGNATURE].iter().any(|begin| line.starts_with(begin.as_bytes())) {
@@ -174,8 +174,8 @@ impl Signed {
     }
 }
 
-fn text(bytes: Vec<u8>) -> Result<String, Distrust> {
-    String::from_utf8(bytes).map_err(|_| Distrust::Bad("it is not UTF-8 text".to_owned()))
+fn text(bytes: Vec<u8>) -> Result<String, SignatureError> {
+    String::from_utf8(bytes).map_err(|_| SignatureError::Invalid("it is not UTF-8 text".to_owned()))
 }
 
 /// Extracts the time from a `committer` or `tagger` header.
@@ -190,7 +190,7 @@ fn time(raw: &[u8], header: &[u8]) -> i64 {
 /// Verifies the object `id`, fetched as `spec`. Either the commit is signed, or the source follows a tag that was
 /// signed under that same name. A nested tag or a tag on a branch does not count: anyone with push access could
 /// otherwise publish an old signed release under a new name.
-pub(crate) fn head(
+pub(crate) fn verify_head(
     repository: &gix::Repository,
     id: ObjectId,
     spec: &str,
@@ -198,7 +198,7 @@ pub(crate) fn head(
     now: i64,
 ) -> Result<(), FetchError> {
     let mut id = id;
-    let mut tag_error: Option<(String, Distrust)> = None;
+    let mut tag_error: Option<(String, SignatureError)> = None;
     for depth in 0..=TAGS_MAX {
         let object = repository.find_object(id).map_err(|error| unreadable(id, &explain(&error)))?;
         match object.kind {
@@ -208,11 +208,11 @@ pub(crate) fn head(
                     let result = if tag.name == tag_name.as_bytes() {
                         Signed::tag(&object.data).and_then(|signed| keys.verify(&signed, now))
                     } else {
-                        Err(Distrust::OtherTag(tag.name.to_string()))
+                        Err(SignatureError::OtherTag(tag.name.to_string()))
                     };
                     match result {
                         Ok(()) => return Ok(()),
-                        Err(Distrust::Unsigned) => {}
+                        Err(SignatureError::Unsigned) => {}
                         Err(reason) => tag_error = Some((format!("tag {id}"), reason)),
                     }
                 }
@@ -221,7 +221,7 @@ pub(crate) fn head(
             Kind::Commit => {
                 let result = Signed::commit(&object.data).and_then(|signed| keys.verify(&signed, now));
                 return result.map_err(|reason| match (tag_error, reason) {
-                    (Some((object, reason)), Distrust::Unsigned) => FetchError::Unverified { object, reason },
+                    (Some((object, reason)), SignatureError::Unsigned) => FetchError::Unverified { object, reason },
                     (_, reason) => FetchError::Unverified { object: format!("commit {id}"), reason },
                 });
             }
@@ -232,7 +232,7 @@ pub(crate) fn head(
 }
 
 fn unreadable(id: ObjectId, reason: &str) -> FetchError {
-    FetchError::Unverified { object: format!("object {id}"), reason: Distrust::Bad(reason.to_owned()) }
+    FetchError::Unverified { object: format!("object {id}"), reason: SignatureError::Invalid(reason.to_owned()) }
 }
 
 #[cfg(test)]
@@ -265,7 +265,7 @@ mod tests {
         keys
     }
 
-    fn judge(text: &str, raw: &[u8], now: i64) -> Result<(), Distrust> {
+    fn verify_raw(text: &str, raw: &[u8], now: i64) -> Result<(), SignatureError> {
         let signed = if raw.starts_with(b"object ") { Signed::tag(raw) } else { Signed::commit(raw) };
         keys(text).verify(&signed.unwrap(), now)
     }
@@ -283,18 +283,19 @@ mod tests {
             (SSH_ECDSA, signed!("ssh-ecdsa.commit")),
             (SIGNER, signed!("ssh.tag")),
         ] {
-            assert_eq!(judge(key, raw, NOW), Ok(()), "{}", String::from_utf8_lossy(raw));
+            assert_eq!(verify_raw(key, raw, NOW), Ok(()), "{}", String::from_utf8_lossy(raw));
             let all = [ADA, RSA, NIST, GONE, SIGNER, SSH_RSA, SSH_ECDSA].concat();
-            assert_eq!(judge(&all, raw, NOW), Ok(()));
+            assert_eq!(verify_raw(&all, raw, NOW), Ok(()));
         }
     }
 
     #[test]
     fn rejects_and_names_an_unknown_key() {
         let fingerprint = "8e05f0bb0eb889e087014393cf56bc9c58339369".to_owned();
-        let unknown = Err(Distrust::UnknownKey(fingerprint));
-        assert_eq!(judge(&[RSA, SIGNER].concat(), signed!("gpg-ada.commit"), NOW), unknown);
-        let Err(Distrust::UnknownKey(named)) = judge(&[ADA, SSH_RSA].concat(), signed!("ssh.tag"), NOW) else {
+        let unknown = Err(SignatureError::UnknownKey(fingerprint));
+        assert_eq!(verify_raw(&[RSA, SIGNER].concat(), signed!("gpg-ada.commit"), NOW), unknown);
+        let Err(SignatureError::UnknownKey(named)) = verify_raw(&[ADA, SSH_RSA].concat(), signed!("ssh.tag"), NOW)
+        else {
             panic!("another key was accepted");
         };
         assert!(named.starts_with("SHA256:"), "{named}");
@@ -309,35 +310,35 @@ mod tests {
             (SIGNER, signed!("ssh.tag")),
         ] {
             let changed = String::from_utf8(raw.to_vec()).unwrap().replace("Ada <ada", "Eve <eve");
-            let result = judge(key, changed.as_bytes(), NOW);
-            assert!(matches!(result, Err(Distrust::Bad(_))), "{result:?}");
+            let result = verify_raw(key, changed.as_bytes(), NOW);
+            assert!(matches!(result, Err(SignatureError::Invalid(_))), "{result:?}");
         }
         let raw = String::from_utf8(signed!("gpg-ada.commit").to_vec()).unwrap();
         let hidden = raw.replace("\n\nsign", "\nx-more gpgsig\n more\n\nsign");
-        assert!(matches!(judge(ADA, hidden.as_bytes(), NOW), Err(Distrust::Bad(_))));
+        assert!(matches!(verify_raw(ADA, hidden.as_bytes(), NOW), Err(SignatureError::Invalid(_))));
         let header = raw.split("gpgsig ").nth(1).unwrap().split("\n\nsign").next().unwrap();
         let twice = raw.replace("\n\nsign", &format!("\ngpgsig {header}\n\nsign"));
-        assert!(matches!(Signed::commit(twice.as_bytes()), Err(Distrust::Bad(_))));
+        assert!(matches!(Signed::commit(twice.as_bytes()), Err(SignatureError::Invalid(_))));
         for broken in [&raw[..raw.len() / 2], &raw.replace("iIYE", "iIYF")] {
-            assert!(judge(ADA, broken.as_bytes(), NOW).is_err(), "{broken}");
+            assert!(verify_raw(ADA, broken.as_bytes(), NOW).is_err(), "{broken}");
         }
     }
 
     #[test]
     fn rejects_unsigned_expired_and_revoked() {
-        assert_eq!(judge(SIGNER, signed!("unsigned.commit"), NOW), Err(Distrust::Unsigned));
-        let expired = judge(ADA, signed!("gpg-ada.commit"), LATER);
-        assert!(matches!(expired, Err(Distrust::Expired(_))), "{expired:?}");
-        let revoked = judge(REVOKED, signed!("gpg-gone.commit"), NOW);
-        assert!(matches!(revoked, Err(Distrust::Revoked(_))), "{revoked:?}");
+        assert_eq!(verify_raw(SIGNER, signed!("unsigned.commit"), NOW), Err(SignatureError::Unsigned));
+        let expired = verify_raw(ADA, signed!("gpg-ada.commit"), LATER);
+        assert!(matches!(expired, Err(SignatureError::Expired(_))), "{expired:?}");
+        let revoked = verify_raw(REVOKED, signed!("gpg-gone.commit"), NOW);
+        assert!(matches!(revoked, Err(SignatureError::Revoked(_))), "{revoked:?}");
         // The key is listed twice, with and without its revocation.
         for keys in [[GONE, REVOKED], [REVOKED, GONE]] {
-            let revoked = judge(&keys.concat(), signed!("gpg-gone.commit"), NOW);
-            assert!(matches!(revoked, Err(Distrust::Revoked(_))), "{revoked:?}");
+            let revoked = verify_raw(&keys.concat(), signed!("gpg-gone.commit"), NOW);
+            assert!(matches!(revoked, Err(SignatureError::Revoked(_))), "{revoked:?}");
         }
         // The signature is dated in the future.
-        let early = judge(RSA, signed!("gpg-rsa.commit"), 1_700_000_000);
-        assert!(matches!(early, Err(Distrust::Bad(_))), "{early:?}");
+        let early = verify_raw(RSA, signed!("gpg-rsa.commit"), 1_700_000_000);
+        assert!(matches!(early, Err(SignatureError::Invalid(_))), "{early:?}");
     }
 
     #[test]
@@ -345,14 +346,14 @@ mod tests {
         let key = SIGNER.trim();
         let line = |options: &str| format!("ada@example.com,*@example.org {options} {key}");
         for options in ["", "namespaces=\"file,git\"", "valid-after=\"20240101\",valid-before=\"20240103Z\""] {
-            assert_eq!(judge(&line(options), signed!("ssh-ed25519.commit"), NOW), Ok(()), "{options}");
+            assert_eq!(verify_raw(&line(options), signed!("ssh-ed25519.commit"), NOW), Ok(()), "{options}");
         }
         for options in ["valid-before=\"20240102030405\"", "valid-after=\"202401020305\""] {
-            let result = judge(&line(options), signed!("ssh-ed25519.commit"), NOW);
-            assert!(matches!(result, Err(Distrust::Expired(_))), "{options}: {result:?}");
+            let result = verify_raw(&line(options), signed!("ssh-ed25519.commit"), NOW);
+            assert!(matches!(result, Err(SignatureError::Expired(_))), "{options}: {result:?}");
         }
-        let result = judge(&line("namespaces=file"), signed!("ssh-ed25519.commit"), NOW);
-        assert!(matches!(result, Err(Distrust::UnknownKey(_))), "{result:?}");
+        let result = verify_raw(&line("namespaces=file"), signed!("ssh-ed25519.commit"), NOW);
+        assert!(matches!(result, Err(SignatureError::UnknownKey(_))), "{result:?}");
         for (options, expected) in [
             ("cert-authority", "cert-authority"),
             ("valid-after=soon", "valid-after"),

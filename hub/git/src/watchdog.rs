@@ -14,15 +14,15 @@ use crate::error::FetchError;
 use crate::mirror;
 use crate::source::{Fetched, Request};
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// If a partial result exists, it is sent when 1/N of the timeout remains.
 const DEADLINE_SHARE: u64 = 10;
 
 /// The head, once it is fully fetched. It is returned if the following history search exceeds a limit.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Standing(Arc<Mutex<Option<Fetched>>>);
+pub(crate) struct PartialResult(Arc<Mutex<Option<Fetched>>>);
 
-impl Standing {
+impl PartialResult {
     pub(crate) fn set(&self, fetched: &Fetched) {
         *self.0.lock() = Some(fetched.clone());
     }
@@ -33,10 +33,10 @@ impl Standing {
 }
 
 /// Starts the watchdog. When a limit is reached it sends a response and exits the process.
-pub(crate) fn begin(request: &Request) -> Standing {
+pub(crate) fn start(request: &Request) -> PartialResult {
     // Under memory pressure the kernel should kill this process, not the hub.
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
-    let partial = Standing::default();
+    let partial = PartialResult::default();
     let (watched, source, limits) = (partial.clone(), request.source.clone(), request.limits);
     let url = source.url.clone();
     let start = Instant::now();
@@ -52,15 +52,15 @@ pub(crate) fn begin(request: &Request) -> Standing {
             }
             // Without a partial result, the parent enforces the timeout.
             if start.elapsed() > cutoff && watched.get().is_some() {
-                break FetchError::Deadline { url, secs: limits.deadline_millis / 1000 };
+                break FetchError::TimedOut { url, secs: limits.deadline_millis / 1000 };
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         };
         let response = watched.get().ok_or(error);
         if let Ok(fetched) = &response {
-            mirror::leave_unknown(&source, &fetched.commit);
+            mirror::mark_ancestry_unknown(&source, &fetched.commit);
         }
-        child::say(&response);
+        child::respond(&response);
         mirror::clear(&source.dir);
         std::process::exit(0);
     });

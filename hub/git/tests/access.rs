@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use common::{Answer, Mirror, Repo, fetch, fetcher, serve, serve_over};
+use common::{Behavior, Mirror, Repo, fetch, fetcher, serve, serve_over};
 use hub_git::{FetchError, Fetcher};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
@@ -45,7 +45,7 @@ impl Authority {
     }
 
     /// Serves over TLS. With `clients`, requires a client certificate from that CA.
-    fn serve(&self, behavior: Answer, clients: Option<&Self>) -> SocketAddr {
+    fn serve(&self, behavior: Behavior, clients: Option<&Self>) -> SocketAddr {
         let (certificate, key) = self.issue("localhost");
         let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -69,8 +69,8 @@ impl Authority {
     }
 }
 
-fn git(repo: &Repo, authorization: Option<&'static str>) -> Answer {
-    Answer::Git { root: repo.path().to_owned(), asks: authorization }
+fn git(repo: &Repo, authorization: Option<&'static str>) -> Behavior {
+    Behavior::Git { root: repo.path().to_owned(), authorization }
 }
 
 fn over_https(address: SocketAddr) -> Mirror {
@@ -89,10 +89,10 @@ async fn https_with_a_token_and_a_private_ca() {
     // Rotated credentials take effect immediately.
     mirror.folder(&[("token", "wr0ng"), ("ca.crt", &ca)]);
     let error = fetch(&mirror.source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Refused { .. }) && !error.to_string().contains("wr0ng"), "{error}");
+    assert!(matches!(error, FetchError::AccessDenied { .. }) && !error.to_string().contains("wr0ng"), "{error}");
     mirror.folder(&[("ca.crt", &ca)]);
     let error = fetch(&mirror.source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Refused { .. }), "{error}");
+    assert!(matches!(error, FetchError::AccessDenied { .. }), "{error}");
 
     // Without ca.pem, the system's CAs are used.
     let file = mirror.dir.path().join("ca.pem");
@@ -112,11 +112,11 @@ async fn https_with_a_token_and_a_private_ca() {
 #[tokio::test]
 async fn redirects_are_not_followed_and_leak_no_credentials() {
     let (authority, logins) = (Authority::new(), Arc::new(Mutex::new(Vec::new())));
-    let recorder = authority.serve(Answer::Nosy(Arc::clone(&logins)), None);
+    let recorder = authority.serve(Behavior::RecordLogins(Arc::clone(&logins)), None);
     let ca = authority.pem();
     let to = format!("https://localhost:{}", recorder.port());
-    let over_tls = over_https(authority.serve(Answer::Elsewhere(to.clone()), None));
-    let plain = Mirror::of(&format!("http://{}/.git", serve(Answer::Elsewhere(to.clone()))), "main");
+    let over_tls = over_https(authority.serve(Behavior::Redirect(to.clone()), None));
+    let plain = Mirror::of(&format!("http://{}/.git", serve(Behavior::Redirect(to.clone()))), "main");
     for mut mirror in [over_tls, plain] {
         let basic = [("username", "me"), ("password", "s3cret"), ("ca.pem", &ca)];
         for folder in [
@@ -127,7 +127,7 @@ async fn redirects_are_not_followed_and_leak_no_credentials() {
         ] {
             mirror.folder(folder);
             let error = fetch(&mirror.source).await.unwrap_err();
-            let expected = FetchError::Moved { url: mirror.source.url.clone(), to: format!("{to}/.git") };
+            let expected = FetchError::Redirected { url: mirror.source.url.clone(), to: format!("{to}/.git") };
             assert_eq!(error, expected, "{error}");
         }
     }
@@ -172,13 +172,13 @@ async fn presents_a_client_certificate() {
 
     mirror.folder(&[("ca.crt", &ca), ("username", "me"), ("password", "s3cret")]);
     let error = fetch(&mirror.source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Refused { .. }), "{error}");
+    assert!(matches!(error, FetchError::AccessDenied { .. }), "{error}");
     assert!(error.to_string().contains("client.pem and client.key"), "{error}");
     let (certificate, key) = others.issue("drover");
     let (pem, key) = (certificate.pem(), key.serialize_pem());
     mirror.folder(&[("ca.pem", &ca), ("client.pem", &pem), ("client.key", &key)]);
     let error = fetch(&mirror.source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Refused { .. } | FetchError::Unreachable { .. }), "{error}");
+    assert!(matches!(error, FetchError::AccessDenied { .. } | FetchError::Unreachable { .. }), "{error}");
     common::still_reads(&mirror, &head).await;
 }
 
@@ -192,7 +192,7 @@ async fn sends_a_bearer_token_with_every_request() {
     assert_eq!(fetch(&mirror.source).await.unwrap().commit, head);
     mirror.folder(&[("bearerToken", "wr0ng"), ("ca.pem", &authority.pem())]);
     let error = fetch(&mirror.source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Refused { .. }) && !error.to_string().contains("wr0ng"), "{error}");
+    assert!(matches!(error, FetchError::AccessDenied { .. }) && !error.to_string().contains("wr0ng"), "{error}");
 
     let url = format!("http://{}/.git", serve(git(&repo, Some("Bearer s3cret"))));
     let mut plain = Mirror::of(&url, "main");
@@ -256,7 +256,7 @@ fn served(repo: &Repo, mirror: &Mirror) -> String {
 }
 
 /// Reads a file that the fake ssh recorded.
-fn noted(mirror: &Mirror, name: &str) -> String {
+fn recorded(mirror: &Mirror, name: &str) -> String {
     fs::read_to_string(mirror.source.dir.join(name)).unwrap()
 }
 
@@ -279,21 +279,21 @@ async fn ssh_gets_a_key_and_known_hosts_and_nothing_else() {
     assert_eq!(ssh.fetcher().fetch(&mirror.source).await.unwrap().commit, second);
     assert!(ssh.fetcher().fetch(&mirror.source).await.unwrap().unchanged);
 
-    assert_eq!((noted(&mirror, "key").as_str(), noted(&mirror, "mode").trim()), (KEY, "600"));
-    assert_eq!(noted(&mirror, "known_hosts").trim(), "git.example.com ssh-ed25519 AAAA");
-    let args = noted(&mirror, "args").replace('\n', " ");
+    assert_eq!((recorded(&mirror, "key").as_str(), recorded(&mirror, "mode").trim()), (KEY, "600"));
+    assert_eq!(recorded(&mirror, "known_hosts").trim(), "git.example.com ssh-ed25519 AAAA");
+    let args = recorded(&mirror, "args").replace('\n', " ");
     for flag in ["-F none", "-o StrictHostKeyChecking=yes", "-o BatchMode=yes", "-o IdentitiesOnly=yes"] {
         assert!(args.contains(flag), "{args}");
     }
     let end = format!("-p2222 git@git.example.com git-upload-pack '{}' ", repo.path().display());
     assert!(args.ends_with(&end), "{args}");
     let secret = KEY.lines().nth(1).unwrap();
-    assert!(!args.contains(secret) && !noted(&mirror, "environment").contains(secret));
-    assert!(!noted(&mirror, "environment").contains("SSH_AUTH_SOCK"));
+    assert!(!args.contains(secret) && !recorded(&mirror, "environment").contains(secret));
+    assert!(!recorded(&mirror, "environment").contains("SSH_AUTH_SOCK"));
 
     mirror.source.url = format!("git@git.example.com:{}", repo.path().display());
     assert!(ssh.fetcher().fetch(&mirror.source).await.unwrap().unchanged);
-    assert!(noted(&mirror, "args").contains("\ngit@git.example.com\n"));
+    assert!(recorded(&mirror, "args").contains("\ngit@git.example.com\n"));
 }
 
 #[tokio::test]
@@ -321,7 +321,7 @@ async fn distinguishes_ssh_failures() {
 
     let denied = FakeSsh::new("echo 'git@git.example.com: Permission denied (publickey).' >&2; exit 255");
     let error = denied.fetcher().fetch(&mirror.source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Refused { .. }), "{error}");
+    assert!(matches!(error, FetchError::AccessDenied { .. }), "{error}");
     let host = FakeSsh::new("echo 'Host key verification failed.' >&2; exit 255");
     let error = host.fetcher().fetch(&mirror.source).await.unwrap_err();
     assert!(matches!(error, FetchError::Untrusted { .. }), "{error}");
@@ -342,8 +342,8 @@ async fn a_hanging_ssh_is_killed_at_the_timeout() {
     let mirror = over_ssh(repo.path());
     let fetching = ssh.fetcher().deadline(std::time::Duration::from_secs(3));
     let error = fetching.fetch(&mirror.source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Deadline { .. }), "{error}");
-    let status = format!("/proc/{}/stat", noted(&mirror, "pid").trim());
+    assert!(matches!(error, FetchError::TimedOut { .. }), "{error}");
+    let status = format!("/proc/{}/stat", recorded(&mirror, "pid").trim());
     // A killed process still needs to be scheduled once to exit.
     for _ in 0..100 {
         let state = fs::read_to_string(&status).unwrap_or_default();
@@ -366,9 +366,9 @@ async fn the_fetch_process_is_confined_to_its_mirror() {
     let ssh = FakeSsh::new(&format!("cat '{read}' >stolen; echo x >'{write}'; echo done >tried; exit 1"));
     let mirror = over_ssh(repo.path());
     assert!(ssh.fetcher().fetch(&mirror.source).await.is_err());
-    assert_eq!(noted(&mirror, "tried"), "done\n");
+    assert_eq!(recorded(&mirror, "tried"), "done\n");
     // Landlock came with Linux 5.13.
-    assert_eq!(noted(&mirror, "stolen"), "", "files outside the mirror are unreadable");
+    assert_eq!(recorded(&mirror, "stolen"), "", "files outside the mirror are unreadable");
     assert!(!target.exists(), "nothing is written outside the mirror");
 }
 
@@ -394,6 +394,6 @@ async fn the_fetch_process_cannot_read_the_hub_directory() {
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     let path = format!("{}:{}", programs.path().display(), std::env::var("PATH").unwrap());
     assert!(fetcher().private(hub).env("PATH", path).fetch(&mirror.source).await.is_err());
-    assert_eq!((noted(&mirror, "shared").as_str(), noted(&mirror, "stolen").as_str()), ("objects", ""));
+    assert_eq!((recorded(&mirror, "shared").as_str(), recorded(&mirror, "stolen").as_str()), ("objects", ""));
     assert!(fetcher().private(hub).fetch(&mirror.source).await.is_ok());
 }

@@ -10,23 +10,23 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use common::{Answer, Fault, Mirror, Repo, fetch, fetcher, git, serve, still_reads};
+use common::{Behavior, Fault, Mirror, Repo, fetch, fetcher, git, serve, still_reads};
 use hub_core::source::tree::Mode;
 use hub_git::{FetchError, ReadError, fill, is_descendant, read};
 use proto_model::limits;
 
 /// A mirror with one good commit, whose server is then replaced by a faulty one.
-struct Turned {
+struct Fixture {
     repo: Repo,
     mirror: Mirror,
     good: String,
 }
 
-impl Turned {
+impl Fixture {
     async fn new() -> Self {
         let repo = Repo::new();
         let good = repo.commit("a.yaml", "good");
-        let behavior = Answer::Git { root: repo.path().to_owned(), asks: None };
+        let behavior = Behavior::Git { root: repo.path().to_owned(), authorization: None };
         let mut mirror = Mirror::of(&format!("http://{}/.git", serve(behavior)), "main");
         assert_eq!(fetch(&mirror.source).await.unwrap().commit, good);
         mirror.source.accepted = Some(good.clone());
@@ -35,13 +35,13 @@ impl Turned {
     }
 
     /// Points the source at a new server.
-    fn meets(&mut self, behavior: Answer) {
+    fn switch_server(&mut self, behavior: Behavior) {
         self.mirror.source.url = format!("http://{}/.git", serve(behavior));
     }
 
     /// Serves the same repository, but fails when the pack is requested.
-    fn fails(&mut self, fault: Fault) {
-        self.meets(Answer::Faulty { root: self.repo.path().to_owned(), fault });
+    fn inject_fault(&mut self, fault: Fault) {
+        self.switch_server(Behavior::Faulty { root: self.repo.path().to_owned(), fault });
     }
 
     /// Returns the fetch error, after checking that the good commit stays readable and that a healthy server recovers.
@@ -49,7 +49,7 @@ impl Turned {
         let error = fetcher().deadline(deadline).fetch(&self.mirror.source).await.unwrap_err();
         assert!(error.to_string().contains(&self.mirror.source.url), "{error}");
         still_reads(&self.mirror, &self.good).await;
-        self.meets(Answer::Git { root: self.repo.path().to_owned(), asks: None });
+        self.switch_server(Behavior::Git { root: self.repo.path().to_owned(), authorization: None });
         assert_eq!(fetch(&self.mirror.source).await.unwrap().commit, self.repo.head());
         still_reads(&self.mirror, &self.repo.head()).await;
         error
@@ -61,36 +61,36 @@ const LONG: Duration = Duration::from_secs(60);
 #[tokio::test]
 async fn a_git_server_that_hangs() {
     for fault in [None, Some(Fault::Hang)] {
-        let mut fixture = Turned::new().await;
+        let mut fixture = Fixture::new().await;
         match fault {
-            None => fixture.meets(Answer::Hang),
-            Some(fault) => fixture.fails(fault),
+            None => fixture.switch_server(Behavior::Hang),
+            Some(fault) => fixture.inject_fault(fault),
         }
         let error = fixture.error(Duration::from_secs(2)).await;
-        assert!(matches!(error, FetchError::Deadline { secs: 2, .. }), "{error}");
+        assert!(matches!(error, FetchError::TimedOut { secs: 2, .. }), "{error}");
     }
 }
 
 #[tokio::test]
 async fn a_git_server_that_answers_500() {
-    let mut fixture = Turned::new().await;
-    fixture.fails(Fault::Status500);
+    let mut fixture = Fixture::new().await;
+    fixture.inject_fault(Fault::Status500);
     let error = fixture.error(LONG).await;
     assert!(matches!(error, FetchError::Unreachable { .. }) && error.to_string().contains("500"), "{error}");
 }
 
 #[tokio::test]
 async fn a_git_server_that_closes_in_the_middle() {
-    let mut fixture = Turned::new().await;
-    fixture.fails(Fault::Close);
+    let mut fixture = Fixture::new().await;
+    fixture.inject_fault(Fault::Close);
     let error = fixture.error(LONG).await;
     assert!(matches!(error, FetchError::Failed { .. } | FetchError::Unreachable { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn a_git_server_that_sends_a_corrupt_pack() {
-    let mut fixture = Turned::new().await;
-    fixture.fails(Fault::Corrupt);
+    let mut fixture = Fixture::new().await;
+    fixture.inject_fault(Fault::Corrupt);
     let error = fixture.error(LONG).await;
     assert!(matches!(error, FetchError::Failed { .. }), "{error}");
 }
@@ -111,8 +111,8 @@ async fn a_deleted_branch_is_reported() {
 
 #[tokio::test]
 async fn detects_a_force_push() {
-    let mut fixture = Turned::new().await;
-    let Turned { repo, mirror, good } = &mut fixture;
+    let mut fixture = Fixture::new().await;
+    let Fixture { repo, mirror, good } = &mut fixture;
     repo.git(&["checkout", "-q", "--orphan", "again"]);
     let forced = repo.commit("a.yaml", "forced");
     repo.git(&["branch", "-f", "main", "again"]);
@@ -130,7 +130,7 @@ async fn a_non_utf8_file_name_is_marked_unnamed() {
     fetch(&mirror.source).await.unwrap();
     let tree = read(&mirror.source.dir, &head, "", |_, _| true).await.unwrap();
     let modes: Vec<Mode> = tree.snapshot.files.values().map(|file| file.mode).collect();
-    assert_eq!(modes, [Mode::Unnamed, Mode::Regular], "{:?}", tree.snapshot.files.keys());
+    assert_eq!(modes, [Mode::InvalidName, Mode::Regular], "{:?}", tree.snapshot.files.keys());
     assert!(tree.snapshot.files.keys().all(|path| path.is_ascii()));
 }
 
@@ -168,13 +168,13 @@ async fn a_repository_of_100_000_files_is_read() {
 /// Uses a lower limit than [`limits::FETCH_BYTES_MAX`].
 #[tokio::test]
 async fn a_repository_that_is_larger_than_the_limit() {
-    let mut fixture = Turned::new().await;
+    let mut fixture = Fixture::new().await;
     // Incompressible data.
     let noise: Vec<u8> =
         (0..1_000_000_u32).flat_map(|n| (n.wrapping_mul(2_654_435_761) ^ (n << 7)).to_le_bytes()).collect();
     std::fs::write(fixture.repo.path().join("noise"), noise).unwrap();
     fixture.repo.commit("b.yaml", "x");
-    fixture.fails(Fault::Slow);
+    fixture.inject_fault(Fault::Slow);
     let limited = fetcher().bytes_max(100_000);
     let error = limited.fetch(&fixture.mirror.source).await.unwrap_err();
     assert!(matches!(error, FetchError::TooLarge { max: 100_000, .. }), "{error}");
@@ -204,7 +204,7 @@ async fn an_aborted_history_search_keeps_the_new_head() {
     let repo = with_heavy_history(40);
     let unrelated = "0123456789012345678901234567890123456789".to_owned();
     let limited = fetcher().bytes_max(2_000_000);
-    let behavior = Answer::Git { root: repo.path().to_owned(), asks: None };
+    let behavior = Behavior::Git { root: repo.path().to_owned(), authorization: None };
     let mut mirror = Mirror::of(&format!("http://{}/.git", serve(behavior)), "main");
     mirror.source.accepted = Some(unrelated.clone());
     let head = limited.fetch(&mirror.source).await.unwrap();
@@ -214,17 +214,17 @@ async fn an_aborted_history_search_keeps_the_new_head() {
     still_reads(&mirror, &head.commit).await;
     // The expensive search is not repeated.
     mirror.source.url =
-        format!("http://{}/.git", serve(Answer::Faulty { root: repo.path().to_owned(), fault: Fault::Hang }));
+        format!("http://{}/.git", serve(Behavior::Faulty { root: repo.path().to_owned(), fault: Fault::Hang }));
     assert!(limited.fetch(&mirror.source).await.unwrap().unchanged);
 
     // The same with the time limit, in a new mirror.
     let mut mirror = Mirror::main(&repo);
-    let behavior = Answer::Git { root: repo.path().to_owned(), asks: None };
+    let behavior = Behavior::Git { root: repo.path().to_owned(), authorization: None };
     mirror.source.url = format!("http://{}/.git", serve(behavior));
     let head = fetch(&mirror.source).await.unwrap().commit;
     mirror.source.accepted = Some(unrelated.clone());
     mirror.source.url =
-        format!("http://{}/.git", serve(Answer::Faulty { root: repo.path().to_owned(), fault: Fault::Hang }));
+        format!("http://{}/.git", serve(Behavior::Faulty { root: repo.path().to_owned(), fault: Fault::Hang }));
     let fetched = fetcher().deadline(Duration::from_secs(3)).fetch(&mirror.source).await.unwrap();
     assert_eq!((fetched.commit, fetched.unchanged), (head, true));
 }
@@ -232,11 +232,11 @@ async fn an_aborted_history_search_keeps_the_new_head() {
 /// One megabyte that decompresses past the object size limit.
 #[tokio::test]
 async fn a_decompression_bomb_is_rejected() {
-    let mut fixture = Turned::new().await;
+    let mut fixture = Fixture::new().await;
     let file = std::fs::File::create(fixture.repo.path().join("zeros")).unwrap();
     file.set_len(limits::FETCH_OBJECT_BYTES_MAX as u64 + 1).unwrap();
     fixture.repo.commit("b.yaml", "x");
-    fixture.meets(Answer::Git { root: fixture.repo.path().to_owned(), asks: None });
+    fixture.switch_server(Behavior::Git { root: fixture.repo.path().to_owned(), authorization: None });
     let error = fetch(&fixture.mirror.source).await.unwrap_err();
     let max = limits::FETCH_OBJECT_BYTES_MAX as u64;
     assert_eq!(error, FetchError::TooMuchMemory { url: fixture.mirror.source.url.clone(), max });
@@ -245,8 +245,8 @@ async fn a_decompression_bomb_is_rejected() {
 
 #[tokio::test]
 async fn a_fetch_stops_at_the_memory_limit() {
-    let mut fixture = Turned::new().await;
-    fixture.fails(Fault::Slow);
+    let mut fixture = Fixture::new().await;
+    fixture.inject_fault(Fault::Slow);
     let error = fetcher().memory_bytes_max(1_000_000).fetch(&fixture.mirror.source).await.unwrap_err();
     assert_eq!(error, FetchError::TooMuchMemory { url: fixture.mirror.source.url.clone(), max: 1_000_000 });
     still_reads(&fixture.mirror, &fixture.good).await;
@@ -282,11 +282,11 @@ async fn a_mirror_with_many_packs_is_rebuilt_and_keeps_the_accepted_commit() {
     still_reads(&mirror, &second).await;
     assert_eq!(is_descendant(&mirror.source.dir, &first, &second).await, Ok(false));
     assert!(fetch(&mirror.source).await.unwrap().unchanged);
-    assert_eq!(left(&mirror), ["mirror.git"]);
+    assert_eq!(repositories(&mirror), ["mirror.git"]);
 }
 
 /// Lists the repositories in a source's directory.
-fn left(mirror: &Mirror) -> Vec<String> {
+fn repositories(mirror: &Mirror) -> Vec<String> {
     let entries = std::fs::read_dir(&mirror.source.dir).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name.ends_with(".git")).collect()
@@ -294,7 +294,7 @@ fn left(mirror: &Mirror) -> Vec<String> {
 
 #[tokio::test]
 async fn an_oversized_mirror_is_rebuilt() {
-    let mut fixture = Turned::new().await;
+    let mut fixture = Fixture::new().await;
     let head = fixture.repo.head();
     fetch(&fixture.mirror.source).await.unwrap();
     assert!(git(&fixture.mirror.git_dir(), &["rev-list", "--count", "refs/drover/head"]) != "0");
@@ -306,11 +306,11 @@ async fn an_oversized_mirror_is_rebuilt() {
     assert_eq!(is_descendant(&fixture.mirror.source.dir, &fixture.good, &head).await, Ok(true));
 
     // If the rebuild fails, the old mirror stays in use.
-    fixture.fails(Fault::Status500);
+    fixture.inject_fault(Fault::Status500);
     assert!(small.fetch(&fixture.mirror.source).await.unwrap().unchanged);
     still_reads(&fixture.mirror, &head).await;
     // A rebuild that was interrupted between its two renames is undone.
     std::fs::rename(fixture.mirror.git_dir(), fixture.mirror.source.dir.join("old.git")).unwrap();
     assert!(fetch(&fixture.mirror.source).await.unwrap().unchanged);
-    assert_eq!(left(&fixture.mirror), ["mirror.git"]);
+    assert_eq!(repositories(&fixture.mirror), ["mirror.git"]);
 }

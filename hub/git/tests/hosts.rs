@@ -6,10 +6,10 @@ use std::fs;
 
 use hub_git::is_descendant;
 
-use crate::common::{Answer, Host, Mirror, Repo, fetch, fetcher, git, serve, still_reads};
+use crate::common::{Behavior, Host, Mirror, Repo, fetch, fetcher, git, serve, still_reads};
 
 fn mirror_of(repo: &Repo, host: Host) -> Mirror {
-    let address = serve(Answer::Host { root: repo.path().to_owned(), host });
+    let address = serve(Behavior::Host { root: repo.path().to_owned(), host });
     Mirror::of(&format!("http://{address}/.git"), "main")
 }
 
@@ -102,7 +102,10 @@ async fn a_refused_token_names_the_users_that_bitbucket_requires() {
     let repo = Repo::new();
     let head = repo.commit("a.yaml", "one");
     // x-token-auth:s3cret
-    let address = serve(Answer::Git { root: repo.path().to_owned(), asks: Some("Basic eC10b2tlbi1hdXRoOnMzY3JldA==") });
+    let address = serve(Behavior::Git {
+        root: repo.path().to_owned(),
+        authorization: Some("Basic eC10b2tlbi1hdXRoOnMzY3JldA=="),
+    });
     let mut mirror = Mirror::of(&format!("http://{address}/.git"), "main");
     mirror.folder(&[("token", "s3cret")]);
     let error = fetch(&mirror.source).await.unwrap_err().to_string();

@@ -77,8 +77,8 @@ async fn submodules_record_their_line_in_gitmodules() {
     for (path, file, name) in [("", ".gitmodules", "fleet/vendor"), ("fleet", "../.gitmodules", "vendor")] {
         let found = read(&mirror.source.dir, &head, path, |_, _| false).await.unwrap().snapshot;
         assert_eq!(found.files[name].mode, Mode::Submodule);
-        assert_eq!(found.modules.file, file);
-        assert_eq!(found.modules.lines, [(name.to_owned(), 2)].into());
+        assert_eq!(found.submodules.file, file);
+        assert_eq!(found.submodules.lines, [(name.to_owned(), 2)].into());
     }
 }
 
@@ -104,7 +104,7 @@ async fn a_snapshot_is_filled_without_another_walk() {
     snapshot.files.get_mut("b/b.yaml").unwrap().id = "0123456789012345678901234567890123456789".to_owned();
     let before = snapshot.clone();
     let error = fill(dir, &mut snapshot, ["a.yaml", "b/b.yaml"]).await.unwrap_err();
-    assert!(matches!(error, ReadError::Damaged { .. }), "{error}");
+    assert!(matches!(error, ReadError::Corrupt { .. }), "{error}");
     assert_eq!(snapshot, before);
 }
 
@@ -158,7 +158,7 @@ async fn an_unreadable_file_is_a_defect_and_the_rest_is_read() {
     let large = format!("large.yaml: the file has {} bytes", limits::FILE_BYTES_MAX + 1);
     assert!(messages[0].starts_with(&large), "{messages:?}");
     // Invalid paths stay in the snapshot, so that a bundle containing one can report it.
-    let (unnamed, named): (Vec<_>, Vec<_>) = tree.snapshot.files.iter().partition(|(_, f)| f.mode == Mode::Unnamed);
+    let (unnamed, named): (Vec<_>, Vec<_>) = tree.snapshot.files.iter().partition(|(_, f)| f.mode == Mode::InvalidName);
     let unnamed: Vec<_> = unnamed.into_iter().map(|(path, _)| path).collect();
     assert_eq!(unnamed.len(), 2, "{unnamed:?}");
     assert!(unnamed[0].starts_with("bad-") && unnamed[1].starts_with("ddd"), "{unnamed:?}");

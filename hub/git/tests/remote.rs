@@ -8,18 +8,18 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use common::{Answer, CHILD, Mirror, Repo, child_args, fetch, fetcher, serve};
+use common::{Behavior, CHILD, Mirror, Repo, child_args, fetch, fetcher, serve};
 use hub_git::{FetchError, is_descendant, read};
 
 /// `x-access-token:s3cret` and `me:s3cret`.
 const TOKEN: &str = "Basic eC1hY2Nlc3MtdG9rZW46czNjcmV0";
 const USER: &str = "Basic bWU6czNjcmV0";
 
-fn git(repo: &Repo, authorization: Option<&'static str>) -> Answer {
-    Answer::Git { root: repo.path().to_owned(), asks: authorization }
+fn git(repo: &Repo, authorization: Option<&'static str>) -> Behavior {
+    Behavior::Git { root: repo.path().to_owned(), authorization }
 }
 
-fn over_http(behavior: Answer) -> Mirror {
+fn over_http(behavior: Behavior) -> Mirror {
     Mirror::of(&format!("http://{}/.git", serve(behavior)), "main")
 }
 
@@ -53,10 +53,10 @@ async fn a_token_is_needed_and_never_shown() {
     for (authorization, good, bad) in [(TOKEN, "s3cret\n", "wr0ng"), (USER, "me:s3cret", "you:s3cret")] {
         let mut mirror = over_http(git(&repo, Some(authorization)));
         let none = fetch(&mirror.source).await.unwrap_err();
-        assert!(matches!(none, FetchError::Refused { .. }) && none.to_string().contains("add a token"), "{none}");
+        assert!(matches!(none, FetchError::AccessDenied { .. }) && none.to_string().contains("add a token"), "{none}");
         mirror.credentials(bad);
         let wrong = fetch(&mirror.source).await.unwrap_err();
-        assert!(matches!(wrong, FetchError::Refused { .. }), "{wrong}");
+        assert!(matches!(wrong, FetchError::AccessDenied { .. }), "{wrong}");
         assert!(!wrong.to_string().contains("wr0ng") && !wrong.to_string().contains("s3cret"), "{wrong}");
         mirror.credentials(good);
         assert_eq!(fetch(&mirror.source).await.unwrap().commit, head);
@@ -154,10 +154,10 @@ fn count(mirror: &Mirror) -> usize {
 
 #[tokio::test]
 async fn a_hanging_server_times_out_and_the_next_fetch_works() {
-    let mirror = over_http(Answer::Hang);
+    let mirror = over_http(Behavior::Hang);
     let start = Instant::now();
     let error = fetcher().deadline(Duration::from_millis(700)).fetch(&mirror.source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Deadline { .. }), "{error}");
+    assert!(matches!(error, FetchError::TimedOut { .. }), "{error}");
     assert!(start.elapsed() < Duration::from_secs(20));
 
     let repo = Repo::new();
@@ -179,11 +179,11 @@ async fn invalid_responses_give_clean_errors() {
         b"HTTP/1.1 200 OK\r\nContent-Type: application/x-git-upload-pack-advertisement\r\nContent-Length: 900\r\nConnection: close\r\n\r\n001e# service=git-upload-pack\n0000",
     ];
     for behavior in responses {
-        let mirror = over_http(Answer::Bytes(behavior));
+        let mirror = over_http(Behavior::Bytes(behavior));
         let error = fetcher().deadline(Duration::from_secs(60)).fetch(&mirror.source).await.unwrap_err();
         let text = error.to_string();
         assert!(text.contains(&mirror.source.url), "{text}");
-        assert!(!matches!(error, FetchError::Deadline { .. } | FetchError::Refused { .. }), "{text}");
+        assert!(!matches!(error, FetchError::TimedOut { .. } | FetchError::AccessDenied { .. }), "{text}");
     }
     // Nothing listens on the port of a closed listener.
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -193,7 +193,7 @@ async fn invalid_responses_give_clean_errors() {
 
 #[tokio::test]
 async fn reports_a_crashed_child() {
-    let mirror = over_http(Answer::Hang);
+    let mirror = over_http(Behavior::Hang);
     let dies = hub_git::Fetcher::new("/bin/sh", ["-c", "echo broken >&2; exit 7"]);
     let error = dies.fetch(&mirror.source).await.unwrap_err().to_string();
     assert!(error.contains("broken") && error.contains('7'), "{error}");
@@ -201,7 +201,7 @@ async fn reports_a_crashed_child() {
 
 #[test]
 fn the_child_exits_with_its_parent() {
-    let mirror = over_http(Answer::Hang);
+    let mirror = over_http(Behavior::Hang);
     std::fs::create_dir_all(&mirror.source.dir).unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(child_args())

@@ -5,7 +5,7 @@
 use crate::common;
 
 use common::{Mirror, Repo, fetch, git};
-use hub_git::{Distrust, FetchError, Signers};
+use hub_git::{FetchError, SignatureError, Signers};
 
 const SIGNER: &str = include_str!("keys/signer.pub");
 const RSA: &str = include_str!("signed/rsa.asc");
@@ -44,7 +44,8 @@ async fn only_a_signed_head_is_followed() {
     let unsigned = git(repo.path(), &["commit-tree", "-p", &signed, "-m", "x", "main^{tree}"]);
     repo.git(&["update-ref", "refs/heads/main", &unsigned]);
     for _ in 0..2 {
-        let expected = FetchError::Unverified { object: format!("commit {unsigned}"), reason: Distrust::Unsigned };
+        let expected =
+            FetchError::Unverified { object: format!("commit {unsigned}"), reason: SignatureError::Unsigned };
         assert_eq!(fetch(&mirror.source).await, Err(expected));
         common::still_reads(&mirror, &signed).await;
     }
@@ -57,7 +58,7 @@ async fn only_a_signed_head_is_followed() {
     assert_eq!(fetch(&mirror.source).await.unwrap().commit, other);
     std::fs::write(&file, SIGNER).unwrap();
     let error = fetch(&mirror.source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Unverified { reason: Distrust::UnknownKey(_), .. }), "{error}");
+    assert!(matches!(error, FetchError::Unverified { reason: SignatureError::UnknownKey(_), .. }), "{error}");
     assert!(error.to_string().contains("79350c80f95192ba2dbd3b803d649728229f4268"), "{error}");
     std::fs::write(&file, "").unwrap();
     let error = fetch(&mirror.source).await.unwrap_err();
@@ -71,13 +72,13 @@ async fn a_signed_tag_counts_for_its_commit() {
     put(&repo, "tag", "ssh.tag", "refs/tags/v1");
     assert_eq!(fetch(&signed_by(&repo, "v1", SIGNER).source).await.unwrap().commit, commit);
     let error = fetch(&signed_by(&repo, "v1", RSA).source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Unverified { reason: Distrust::UnknownKey(_), .. }), "{error}");
+    assert!(matches!(error, FetchError::Unverified { reason: SignatureError::UnknownKey(_), .. }), "{error}");
     let error = fetch(&signed_by(&repo, "main", SIGNER).source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Unverified { reason: Distrust::Unsigned, .. }), "{error}");
+    assert!(matches!(error, FetchError::Unverified { reason: SignatureError::Unsigned, .. }), "{error}");
     // The old release under the name of a new one.
     put(&repo, "tag", "ssh.tag", "refs/tags/v2");
     let error = fetch(&signed_by(&repo, "v2", SIGNER).source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Unverified { reason: Distrust::OtherTag(_), .. }), "{error}");
+    assert!(matches!(error, FetchError::Unverified { reason: SignatureError::OtherTag(_), .. }), "{error}");
     let signed = put(&repo, "commit", "ssh-ed25519.commit", "refs/heads/main");
     repo.git(&["tag", "-f", "-a", "-m", "not signed itself", "v3", &signed]);
     assert_eq!(fetch(&signed_by(&repo, "v3", SIGNER).source).await.unwrap().commit, signed);
@@ -89,7 +90,7 @@ async fn a_nested_tag_or_a_tag_on_a_branch_is_not_trusted() {
     let repo = repo();
     let commit = put(&repo, "commit", "unsigned.commit", "refs/heads/main");
     let signed = put(&repo, "tag", "ssh.tag", "refs/tags/v1");
-    let unsigned = Err(FetchError::Unverified { object: format!("commit {commit}"), reason: Distrust::Unsigned });
+    let unsigned = Err(FetchError::Unverified { object: format!("commit {commit}"), reason: SignatureError::Unsigned });
     repo.git(&["tag", "-a", "-m", "not signed itself", "release", &signed]);
     assert_eq!(fetch(&signed_by(&repo, "release", SIGNER).source).await, unsigned);
     // Git itself refuses to point a branch at a tag.
@@ -105,13 +106,13 @@ async fn a_tag_re_signed_on_the_same_commit_is_fetched() {
     let repo = repo();
     let commit = put(&repo, "commit", "unsigned.commit", "refs/heads/main");
     repo.git(&["tag", "-a", "-m", "not signed yet", "v1", &commit]);
-    let server = common::serve(common::Answer::Git { root: repo.path().to_owned(), asks: None });
+    let server = common::serve(common::Behavior::Git { root: repo.path().to_owned(), authorization: None });
     let local = signed_by(&repo, "v1", SIGNER);
     let mut remote = signed_by(&repo, "v1", SIGNER);
     remote.source.url = format!("http://{server}/.git");
     for mirror in [&local, &remote] {
         let error = fetch(&mirror.source).await.unwrap_err();
-        assert!(matches!(error, FetchError::Unverified { reason: Distrust::Unsigned, .. }), "{error}");
+        assert!(matches!(error, FetchError::Unverified { reason: SignatureError::Unsigned, .. }), "{error}");
     }
     put(&repo, "tag", "ssh.tag", "refs/tags/v1");
     for mirror in [&local, &remote] {

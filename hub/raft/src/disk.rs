@@ -35,7 +35,7 @@ pub(crate) struct Disk {
     pub(crate) path: PathBuf,
     pub(crate) database: Database,
     pub(crate) replica: u64,
-    pub(crate) founder: bool,
+    pub(crate) is_bootstrap: bool,
 }
 
 /// The last purged and the last stored log id.
@@ -46,17 +46,17 @@ pub(crate) struct Bounds {
 }
 
 /// Creates the directory of a hub's first replica and returns its random id. Blocking. Safe to repeat after a crash.
-pub fn found(dir: &Path) -> Result<u64, InitError> {
-    make(dir, true, None)
+pub fn bootstrap(dir: &Path) -> Result<u64, InitError> {
+    create(dir, true, None)
 }
 
 /// Like [`bootstrap`], for a replica that will join an existing hub.
 pub fn join(dir: &Path) -> Result<u64, InitError> {
-    make(dir, false, None)
+    create(dir, false, None)
 }
 
 /// The initial state of a restored log.
-pub(crate) struct Beginning<'a> {
+pub(crate) struct InitialState<'a> {
     /// Higher than every earlier term, so that no earlier replica can become leader.
     pub(crate) term: u64,
     /// Index of the last entry that the state includes.
@@ -66,7 +66,7 @@ pub(crate) struct Beginning<'a> {
     pub(crate) state: &'a [u8],
 }
 
-pub(crate) fn make(dir: &Path, is_founder: bool, initial: Option<Beginning<'_>>) -> Result<u64, InitError> {
+pub(crate) fn create(dir: &Path, is_founder: bool, initial: Option<InitialState<'_>>) -> Result<u64, InitError> {
     let id = rand::random_range(1..=u64::MAX);
     let path = dir.join(FILE);
     if path.exists() {
@@ -82,11 +82,11 @@ pub(crate) fn make(dir: &Path, is_founder: bool, initial: Option<Beginning<'_>>)
         _ => {}
     }
     let first_id = initial.as_ref().map(|one| LogIdRecord { term: one.term, node: id, index: one.index });
-    let write = |database| write_first(&database, id, is_founder, first_id);
+    let write = |database| write_metadata(&database, id, is_founder, first_id);
     let created = builder().create(&fresh).map_err(redb::Error::from).and_then(write);
     created.map_err(|source| DiskError::database(&fresh, source))?;
-    if let (Some(Beginning { removed, state, .. }), Some(last)) = (initial, first_id) {
-        snapshot::begin(&dir.join(SNAPSHOTS), last.into(), removed, state)?;
+    if let (Some(InitialState { removed, state, .. }), Some(last)) = (initial, first_id) {
+        snapshot::write_initial(&dir.join(SNAPSHOTS), last.into(), removed, state)?;
     }
     // The rename makes the complete database appear atomically.
     fs::rename(&fresh, &path).map_err(io)?;
@@ -95,7 +95,7 @@ pub(crate) fn make(dir: &Path, is_founder: bool, initial: Option<Beginning<'_>>)
 }
 
 /// Writes the metadata of a new replica.
-pub(crate) fn write_first(
+pub(crate) fn write_metadata(
     database: &Database,
     id: u64,
     is_founder: bool,
@@ -154,15 +154,15 @@ impl Disk {
     }
 
     pub(crate) fn with(path: PathBuf, database: Database) -> Result<Self, DiskError> {
-        let mut disk = Self { path, database, replica: 0, founder: false };
-        disk.replica = disk.record(REPLICA)?.ok_or_else(|| disk.damaged("the replica's id is missing"))?;
-        disk.founder = disk.record(FOUNDER)?.unwrap_or(false);
+        let mut disk = Self { path, database, replica: 0, is_bootstrap: false };
+        disk.replica = disk.record(REPLICA)?.ok_or_else(|| disk.corrupt("the replica's id is missing"))?;
+        disk.is_bootstrap = disk.record(FOUNDER)?.unwrap_or(false);
         Ok(disk)
     }
 
     /// Builds an error that names the file and the corrupt part.
-    pub(crate) fn damaged(&self, part: impl Into<String>) -> DiskError {
-        DiskError::Damaged { path: self.path.clone(), what: part.into() }
+    pub(crate) fn corrupt(&self, part: impl Into<String>) -> DiskError {
+        DiskError::Corrupt { path: self.path.clone(), problem: part.into() }
     }
 
     fn failed(&self, source: impl Into<redb::Error>) -> DiskError {
@@ -174,7 +174,7 @@ impl Disk {
         let table = read.open_table(META).map_err(|e| self.failed(e))?;
         let Some(bytes) = table.get(name).map_err(|e| self.failed(e))? else { return Ok(None) };
         let record = format::decode(bytes.value());
-        record.map(Some).map_err(|reason| self.damaged(format!("the record {name:?} {reason}")))
+        record.map(Some).map_err(|reason| self.corrupt(format!("the record {name:?} {reason}")))
     }
 
     pub(crate) fn vote(&self) -> Result<Option<Vote>, DiskError> {
@@ -214,6 +214,6 @@ impl Disk {
     }
 
     fn entry(&self, index: u64, row: &[u8]) -> Result<Entry, DiskError> {
-        format::decode_entry(index, row).map_err(|reason| self.damaged(format!("entry {index} {reason}")))
+        format::decode_entry(index, row).map_err(|reason| self.corrupt(format!("entry {index} {reason}")))
     }
 }

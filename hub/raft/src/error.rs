@@ -68,11 +68,11 @@ pub enum DiskError {
     #[error("{path}: {source}", path = .path.display())]
     Database { path: PathBuf, source: Box<redb::Error> },
     /// The data is corrupt or was written by a later version.
-    #[error("{path}: {what}: restore the directory from a backup, or start a later version", path = .path.display())]
-    Damaged {
+    #[error("{path}: {problem}: restore the directory from a backup, or start a later version", path = .path.display())]
+    Corrupt {
         path: PathBuf,
         /// The affected part and the problem.
-        what: String,
+        problem: String,
     },
 }
 

@@ -18,8 +18,8 @@ const KIND_NORMAL: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 
 /// Version, kind, term, node and checksum.
-const ROW_HEAD_BYTES: usize = 1 + 1 + 8 + 8 + CHECK_BYTES;
-const CHECK_BYTES: usize = 8;
+const ROW_HEAD_BYTES: usize = 1 + 1 + 8 + 8 + CHECKSUM_BYTES;
+const CHECKSUM_BYTES: usize = 8;
 
 /// A record that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,7 +27,7 @@ pub(crate) enum Malformed {
     #[error("has format version {0}, but this program supports version {VERSION}")]
     Version(u8),
     #[error("is corrupt ({0})")]
-    Damaged(&'static str),
+    Corrupt(&'static str),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,11 +116,11 @@ pub(crate) fn encode<T: Serialize>(record: &T) -> Vec<u8> {
 
 /// Decodes the output of [`encode`].
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
-    let (&version, body) = bytes.split_first().ok_or(Malformed::Damaged("empty"))?;
+    let (&version, body) = bytes.split_first().ok_or(Malformed::Corrupt("empty"))?;
     if version != VERSION {
         return Err(Malformed::Version(version));
     }
-    ciborium::from_reader(body).map_err(|_| Malformed::Damaged("record"))
+    ciborium::from_reader(body).map_err(|_| Malformed::Corrupt("record"))
 }
 
 /// Encodes a log row: version, kind, term, node, checksum, payload. The index is the row's key.
@@ -135,41 +135,41 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
     row.extend([VERSION, kind]);
     row.extend(id.term.to_be_bytes());
     row.extend(id.node.to_be_bytes());
-    row.extend(check(id.index, &row, &payload));
+    row.extend(checksum(id.index, &row, &payload));
     row.extend(payload);
     row
 }
 
 /// Decodes the row that [`encode_entry`] wrote at `index`.
 pub(crate) fn decode_entry(index: u64, row: &[u8]) -> Result<Entry, Malformed> {
-    let version = *row.first().ok_or(Malformed::Damaged("empty"))?;
+    let version = *row.first().ok_or(Malformed::Corrupt("empty"))?;
     if version != VERSION {
         return Err(Malformed::Version(version));
     }
-    let (head, payload) = row.split_at_checked(ROW_HEAD_BYTES).ok_or(Malformed::Damaged("short"))?;
-    let (fields, found) = head.split_at(ROW_HEAD_BYTES - CHECK_BYTES);
-    if check(index, fields, payload) != found {
-        return Err(Malformed::Damaged("checksum"));
+    let (head, payload) = row.split_at_checked(ROW_HEAD_BYTES).ok_or(Malformed::Corrupt("short"))?;
+    let (fields, found) = head.split_at(ROW_HEAD_BYTES - CHECKSUM_BYTES);
+    if checksum(index, fields, payload) != found {
+        return Err(Malformed::Corrupt("checksum"));
     }
     let number = |at: usize| -> Result<u64, Malformed> {
         let bytes = fields.get(at..at + 8).and_then(|b| b.try_into().ok());
-        bytes.map(u64::from_be_bytes).ok_or(Malformed::Damaged("short"))
+        bytes.map(u64::from_be_bytes).ok_or(Malformed::Corrupt("short"))
     };
     let log_id = LogIdRecord { term: number(2)?, node: number(10)?, index }.into();
     let payload = match fields.get(1) {
         Some(&KIND_BLANK) => EntryPayload::Blank,
         Some(&KIND_NORMAL) => EntryPayload::Normal(Payload(payload.to_vec())),
         Some(&KIND_MEMBERSHIP) => EntryPayload::Membership(decode::<MembershipRecord>(payload)?.into()),
-        _ => return Err(Malformed::Damaged("kind")),
+        _ => return Err(Malformed::Corrupt("kind")),
     };
     Ok(Entry { log_id, payload })
 }
 
 /// Covers the index too, so that a row returned from the wrong place is detected.
-fn check(index: u64, fields: &[u8], payload: &[u8]) -> [u8; CHECK_BYTES] {
+fn checksum(index: u64, fields: &[u8], payload: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let digest = Digest::of_parts([&index.to_be_bytes()[..], fields, payload]);
-    let mut out = [0; CHECK_BYTES];
-    out.copy_from_slice(&digest.0[..CHECK_BYTES]);
+    let mut out = [0; CHECKSUM_BYTES];
+    out.copy_from_slice(&digest.0[..CHECKSUM_BYTES]);
     out
 }
 
@@ -218,7 +218,7 @@ mod tests {
         for length in 0..row.len() {
             assert!(decode_entry(7, &row[..length]).is_err(), "length {length}");
         }
-        assert_eq!(decode_entry(8, &row).unwrap_err(), Malformed::Damaged("checksum"));
+        assert_eq!(decode_entry(8, &row).unwrap_err(), Malformed::Corrupt("checksum"));
     }
 
     #[test]

@@ -27,11 +27,11 @@ mod state;
 mod types;
 mod writer;
 
-pub use disk::{found, join};
+pub use disk::{bootstrap, join};
 pub use error::{DiskError, InitError, OpenError, ProposeError};
 pub use machine::{Applied, Machine, Stop};
 pub use members::{ChangeError, Member};
-pub use network::{Alone, Lane, Network, Unanswered};
+pub use network::{Lane, Network, NoPeers, SendError};
 pub use options::{Options, Timeouts};
 pub use raft::{Leader, Proposed, Raft};
-pub use recover::{Left, found_with, read};
+pub use recover::{Salvaged, bootstrap_from, read};

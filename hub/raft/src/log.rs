@@ -148,7 +148,7 @@ impl RaftLogStorage<Types> for Log {
         // openraft purges while a received snapshot is still being installed. Wait for the snapshot to be on disk, or a
         // crash would lose both it and the entries.
         let limit = Duration::from_secs(limits::SNAPSHOT_INSTALL_SECS_MAX);
-        if timeout(limit, self.snapshots.reach(log_id)).await.is_err() {
+        if timeout(limit, self.snapshots.wait_for(log_id)).await.is_err() {
             let timed_out = io::Error::other("timed out waiting for a snapshot that covers the entries to purge");
             return Err(StorageIOError::write_logs(AnyError::new(&timed_out)).into());
         }

@@ -28,7 +28,7 @@ pub enum ChangeError {
     #[error("another membership change is in progress; try again in a moment")]
     Busy,
     #[error("cannot remove the hub's last voting replica")]
-    Last,
+    LastVoter,
     /// Ids of removed replicas are never reused.
     #[error("replica {0:016x} was removed from the hub; join with an empty directory and a new token")]
     Removed(u64),
@@ -61,7 +61,7 @@ impl<M: Machine> Raft<M> {
     }
 
     /// Adds a replica as a learner, or updates its address.
-    pub async fn admit(&self, id: u64, address: &str) -> Result<(), ChangeError> {
+    pub async fn add_learner(&self, id: u64, address: &str) -> Result<(), ChangeError> {
         if self.members().iter().any(|member| member.id == id && member.address == address) {
             return Ok(());
         }
@@ -97,7 +97,7 @@ impl<M: Machine> Raft<M> {
             return self.change(ChangeMembers::RemoveNodes(ids)).await;
         }
         if members.iter().filter(|member| member.votes).count() < 2 {
-            return Err(ChangeError::Last);
+            return Err(ChangeError::LastVoter);
         }
         self.change(ChangeMembers::RemoveVoters(ids)).await
     }
@@ -111,7 +111,7 @@ impl<M: Machine> Raft<M> {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ChangeError::NotLeader,
             RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => match error {
                 ChangeMembershipError::InProgress(_) => ChangeError::Busy,
-                ChangeMembershipError::EmptyMembership(_) => ChangeError::Last,
+                ChangeMembershipError::EmptyMembership(_) => ChangeError::LastVoter,
                 ChangeMembershipError::LearnerNotFound(unknown) => ChangeError::Unknown(unknown.node_id),
             },
         })

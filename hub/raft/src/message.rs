@@ -17,7 +17,7 @@ use crate::snapshot;
 use crate::types::{StoredMembership, Types};
 
 /// A Raft RPC request.
-pub(crate) enum Question {
+pub(crate) enum PeerRequest {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
     Snapshot(InstallSnapshotRequest<Types>),
@@ -67,9 +67,9 @@ pub(crate) enum Reply {
     Stopped(String),
 }
 
-impl Question {
+impl PeerRequest {
     /// The leader or candidate that the request claims to come from.
-    pub(crate) fn asker(&self) -> u64 {
+    pub(crate) fn sender(&self) -> u64 {
         let vote = match self {
             Self::Append(append) => &append.vote,
             Self::Vote(vote) => &vote.vote,
@@ -112,7 +112,7 @@ impl Question {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let short = || Malformed::Damaged("short");
+        let short = || Malformed::Corrupt("short");
         let (length, rest) = bytes.split_first_chunk::<4>().ok_or_else(short)?;
         let (head, mut rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or_else(short)?;
         Ok(match format::decode(head)? {
@@ -207,21 +207,21 @@ mod tests {
         let entries = vec![entry(7, vec![1; 300]), entry(8, Vec::new())];
         let vote = Vote::new_committed(3, 9);
         let append = AppendEntriesRequest { vote, prev_log_id: Some(id(6)), entries, leader_commit: Some(id(5)) };
-        let bytes = Question::Append(append.clone()).encode();
+        let bytes = PeerRequest::Append(append.clone()).encode();
         assert!(bytes.len() < 300 + 250, "{} bytes", bytes.len());
-        let request = Question::decode(&bytes).unwrap();
-        assert_eq!(request.asker(), 9);
-        let Question::Append(found) = request else { panic!("wrong request type") };
+        let request = PeerRequest::decode(&bytes).unwrap();
+        assert_eq!(request.sender(), 9);
+        let PeerRequest::Append(found) = request else { panic!("wrong request type") };
         assert_eq!(format!("{found:?}"), format!("{append:?}"));
 
         let vote_request = VoteRequest::new(Vote::new(4, 2), None);
-        let request = Question::decode(&Question::Vote(vote_request.clone()).encode()).unwrap();
-        assert!(matches!(request, Question::Vote(found) if found == vote_request));
+        let request = PeerRequest::decode(&PeerRequest::Vote(vote_request.clone()).encode()).unwrap();
+        assert!(matches!(request, PeerRequest::Vote(found) if found == vote_request));
 
         let meta = snapshot::meta(id(8), StoredMembership::default());
         let part = InstallSnapshotRequest { vote, meta, offset: 4, data: vec![5; 9], done: true };
-        let request = Question::decode(&Question::Snapshot(part.clone()).encode()).unwrap();
-        assert!(matches!(request, Question::Snapshot(found) if found == part));
+        let request = PeerRequest::decode(&PeerRequest::Snapshot(part.clone()).encode()).unwrap();
+        assert!(matches!(request, PeerRequest::Snapshot(found) if found == part));
     }
 
     /// The fixture was written by c34722b. Replicas of different releases exchange these bytes during an upgrade.
@@ -230,14 +230,14 @@ mod tests {
         let vote = Vote::new_committed(3, 9);
         let (entries, meta) = (vec![entry(7, vec![1; 3])], snapshot::meta(id(8), StoredMembership::default()));
         let requests = [
-            Question::Append(AppendEntriesRequest {
+            PeerRequest::Append(AppendEntriesRequest {
                 vote,
                 prev_log_id: Some(id(6)),
                 entries,
                 leader_commit: Some(id(5)),
             }),
-            Question::Vote(VoteRequest::new(vote, Some(id(6)))),
-            Question::Snapshot(InstallSnapshotRequest { vote, meta, offset: 4, data: vec![5; 3], done: true }),
+            PeerRequest::Vote(VoteRequest::new(vote, Some(id(6)))),
+            PeerRequest::Snapshot(InstallSnapshotRequest { vote, meta, offset: 4, data: vec![5; 3], done: true }),
         ];
         let replies = [
             Reply::Appended,
@@ -249,7 +249,7 @@ mod tests {
             Reply::BeginAgain,
             Reply::Stopped("reason".into()),
         ];
-        let encoded = requests.iter().map(Question::encode).chain(replies.iter().map(format::encode));
+        let encoded = requests.iter().map(PeerRequest::encode).chain(replies.iter().map(format::encode));
         let text: String = encoded.map(|bytes| format!("{}\n", bytes.escape_ascii())).collect();
         assert!(text == include_str!("../tests/peer-messages-v1.txt"), "messages are now written as\n{text}");
     }
@@ -259,12 +259,12 @@ mod tests {
         let vote = Vote::new(3, 9);
         let append =
             AppendEntriesRequest { vote, prev_log_id: None, entries: vec![entry(1, vec![2; 20])], leader_commit: None };
-        let bytes = Question::Append(append).encode();
+        let bytes = PeerRequest::Append(append).encode();
         for length in 0..bytes.len() {
-            assert!(Question::decode(&bytes[..length]).is_err(), "length {length}");
+            assert!(PeerRequest::decode(&bytes[..length]).is_err(), "length {length}");
         }
         let last = bytes.len() - 1;
         let changed = [&bytes[..last], &[bytes[last] ^ 1]].concat();
-        assert!(matches!(Question::decode(&changed), Err(Malformed::Damaged(_))));
+        assert!(matches!(PeerRequest::decode(&changed), Err(Malformed::Corrupt(_))));
     }
 }

@@ -18,7 +18,7 @@ use openraft::{AnyError, BasicNode, RaftNetwork, RaftNetworkFactory, SnapshotSeg
 use proto_model::limits;
 use tokio::sync::watch;
 
-use crate::message::{Question, Reply};
+use crate::message::{PeerRequest, Reply};
 use crate::raft::REMOVED;
 use crate::types::Types;
 
@@ -33,7 +33,7 @@ pub enum Lane {
 
 /// A message could not be delivered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unanswered {
+pub enum SendError {
     /// The peer is down or cannot be reached.
     #[error("{0}")]
     Unreachable(String),
@@ -50,29 +50,29 @@ pub trait Network: Clone + Send + Sync + 'static {
         address: &str,
         lane: Lane,
         message: Vec<u8>,
-    ) -> impl Future<Output = Result<Vec<u8>, Unanswered>> + Send;
+    ) -> impl Future<Output = Result<Vec<u8>, SendError>> + Send;
 }
 
 /// The network of a single-replica hub.
 #[derive(Debug, Clone, Copy)]
-pub struct Alone;
+pub struct NoPeers;
 
-impl Network for Alone {
-    async fn call(&self, to: u64, _: &str, _: Lane, _: Vec<u8>) -> Result<Vec<u8>, Unanswered> {
-        Err(Unanswered::Unreachable(format!("replica {to:016x} cannot be reached: this hub has a single replica")))
+impl Network for NoPeers {
+    async fn call(&self, to: u64, _: &str, _: Lane, _: Vec<u8>) -> Result<Vec<u8>, SendError> {
+        Err(SendError::Unreachable(format!("replica {to:016x} cannot be reached: this hub has a single replica")))
     }
 }
 
 pub(crate) struct Links<N> {
     pub(crate) network: N,
     /// Set when a peer reports that this replica was removed.
-    pub(crate) told: Arc<watch::Sender<Option<&'static str>>>,
+    pub(crate) stop_reason: Arc<watch::Sender<Option<&'static str>>>,
 }
 
 /// The connection to one peer.
 pub(crate) struct Link<N> {
     network: N,
-    told: Arc<watch::Sender<Option<&'static str>>>,
+    stop_reason: Arc<watch::Sender<Option<&'static str>>>,
     target: u64,
     address: String,
 }
@@ -81,31 +81,31 @@ impl<N: Network> RaftNetworkFactory<Types> for Links<N> {
     type Network = Link<N>;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Link<N> {
-        let (network, stop_reason) = (self.network.clone(), Arc::clone(&self.told));
-        Link { network, told: stop_reason, target, address: node.addr.clone() }
+        let (network, stop_reason) = (self.network.clone(), Arc::clone(&self.stop_reason));
+        Link { network, stop_reason, target, address: node.addr.clone() }
     }
 }
 
 type Failed<E> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 
 impl<N: Network> Link<N> {
-    async fn ask<E: std::error::Error>(&self, lane: Lane, rpc: Question) -> Result<Reply, Failed<E>> {
+    async fn send<E: std::error::Error>(&self, lane: Lane, rpc: PeerRequest) -> Result<Reply, Failed<E>> {
         let response = self.network.call(self.target, &self.address, lane, rpc.encode()).await;
         let response = response.map_err(|error| {
-            if error == Unanswered::Removed {
-                self.told.send_replace(Some(REMOVED));
+            if error == SendError::Removed {
+                self.stop_reason.send_replace(Some(REMOVED));
             }
             Unreachable::new(&error)
         })?;
         match Reply::decode(&response) {
-            Ok(Reply::Stopped(error)) => Err(Unreachable::new(&Unanswered::Unreachable(error)).into()),
+            Ok(Reply::Stopped(error)) => Err(Unreachable::new(&SendError::Unreachable(error)).into()),
             Ok(reply) => Ok(reply),
             Err(malformed) => Err(NetworkError::new(&malformed).into()),
         }
     }
 
     /// The error for a reply of the wrong type.
-    fn misplaced<E: std::error::Error>(&self, reply: &impl fmt::Debug) -> Failed<E> {
+    fn unexpected_reply<E: std::error::Error>(&self, reply: &impl fmt::Debug) -> Failed<E> {
         let error = AnyError::error(format!("replica {:016x} sent an unexpected reply: {reply:?}", self.target));
         NetworkError::new(&error).into()
     }
@@ -117,12 +117,12 @@ impl<N: Network> RaftNetwork<Types> for Link<N> {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
-        match self.ask(Lane::Log, Question::Append(request)).await? {
+        match self.send(Lane::Log, PeerRequest::Append(request)).await? {
             Reply::Appended => Ok(AppendEntriesResponse::Success),
             Reply::AppendedUpTo(upto) => Ok(AppendEntriesResponse::PartialSuccess(upto.map(Into::into))),
             Reply::Conflict => Ok(AppendEntriesResponse::Conflict),
             Reply::Outvoted(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
-            other => Err(self.misplaced(&other)),
+            other => Err(self.unexpected_reply(&other)),
         }
     }
 
@@ -133,10 +133,10 @@ impl<N: Network> RaftNetwork<Types> for Link<N> {
     ) -> Result<InstallSnapshotResponse<u64>, RPCError<u64, BasicNode, RaftError<u64, InstallSnapshotError>>> {
         let segment = |offset| SnapshotSegmentId { id: request.meta.snapshot_id.clone(), offset };
         let mismatch = SnapshotMismatch { expect: segment(0), got: segment(request.offset) };
-        match self.ask(Lane::Snapshots, Question::Snapshot(request)).await? {
+        match self.send(Lane::Snapshots, PeerRequest::Snapshot(request)).await? {
             Reply::Received(vote) => Ok(InstallSnapshotResponse { vote: vote.into() }),
             Reply::BeginAgain => Err(RemoteError::new(self.target, RaftError::APIError(mismatch.into())).into()),
-            other => Err(self.misplaced(&other)),
+            other => Err(self.unexpected_reply(&other)),
         }
     }
 
@@ -145,11 +145,11 @@ impl<N: Network> RaftNetwork<Types> for Link<N> {
         request: VoteRequest<u64>,
         _: RPCOption,
     ) -> Result<VoteResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
-        match self.ask(Lane::Votes, Question::Vote(request)).await? {
+        match self.send(Lane::Votes, PeerRequest::Vote(request)).await? {
             Reply::Voted { vote, last, is_granted } => {
                 Ok(VoteResponse { vote: vote.into(), vote_granted: is_granted, last_log_id: last.map(Into::into) })
             }
-            other => Err(self.misplaced(&other)),
+            other => Err(self.unexpected_reply(&other)),
         }
     }
 
@@ -161,18 +161,18 @@ impl<N: Network> RaftNetwork<Types> for Link<N> {
 }
 
 /// Passes a peer's request to the local openraft instance.
-pub(crate) async fn answer(raft: &openraft::Raft<Types>, rpc: Question) -> Reply {
+pub(crate) async fn dispatch(raft: &openraft::Raft<Types>, rpc: PeerRequest) -> Reply {
     let stopped = |fatal: &Fatal<u64>| Reply::Stopped(fatal.to_string());
     match rpc {
-        Question::Append(request) => match raft.append_entries(request).await {
+        PeerRequest::Append(request) => match raft.append_entries(request).await {
             Ok(response) => response.into(),
             Err(RaftError::Fatal(fatal)) => stopped(&fatal),
         },
-        Question::Vote(request) => match raft.vote(request).await {
+        PeerRequest::Vote(request) => match raft.vote(request).await {
             Ok(response) => response.into(),
             Err(RaftError::Fatal(fatal)) => stopped(&fatal),
         },
-        Question::Snapshot(request) => match raft.install_snapshot(request).await {
+        PeerRequest::Snapshot(request) => match raft.install_snapshot(request).await {
             Ok(response) => response.into(),
             Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(_))) => Reply::BeginAgain,
             Err(RaftError::Fatal(fatal)) => stopped(&fatal),

@@ -14,7 +14,7 @@ use crate::disk::{Disk, SNAPSHOTS};
 use crate::error::{DiskError, OpenError, ProposeError};
 use crate::log::Log;
 use crate::machine::{Applied, Machine};
-use crate::message::Question;
+use crate::message::PeerRequest;
 use crate::network::{self, Links, Network};
 use crate::options::Options;
 use crate::snapshot::Snapshots;
@@ -43,7 +43,7 @@ pub enum Leader {
 pub struct Proposed {
     pub index: u64,
     /// The result of [`Machine::apply`].
-    pub answer: Vec<u8>,
+    pub response: Vec<u8>,
 }
 
 /// A replica. Clones are handles to the same one; it stops when [`Raft::shutdown`] is called or
@@ -62,7 +62,7 @@ struct Inner<M: Machine> {
     snapshots: Arc<Snapshots>,
     removed: watch::Receiver<BTreeSet<u64>>,
     /// Set to stop this replica.
-    told: Arc<watch::Sender<Option<&'static str>>>,
+    stop_reason: Arc<watch::Sender<Option<&'static str>>>,
     /// Resolves when the writer has closed the files.
     closed: Mutex<Option<oneshot::Receiver<()>>>,
 }
@@ -92,7 +92,7 @@ impl<M: Machine> Raft<M> {
         let recovered = recovered.map_err(|e| OpenError::Stopped { reason: e.to_string() })??;
         let Recovered { disk, snapshots, state, applied, removed } = recovered;
 
-        let (id, is_bootstrap) = (disk.replica, disk.founder);
+        let (id, is_bootstrap) = (disk.replica, disk.is_bootstrap);
         let started = Writer::start(Arc::clone(&disk));
         let (writer, closed) = started.map_err(|source| DiskError::io(&disk.path, source))?;
         let config = options.config();
@@ -101,7 +101,7 @@ impl<M: Machine> Raft<M> {
         let config = Arc::new(config);
         let (stop_reason, stop_requested) = watch::channel(None);
         let stop_reason = Arc::new(stop_reason);
-        let links = Links { network, told: Arc::clone(&stop_reason) };
+        let links = Links { network, stop_reason: Arc::clone(&stop_reason) };
         let raft = openraft::Raft::new(id, config, links, Log::new(disk, writer, Arc::clone(&snapshots)), state).await;
         let raft = raft.map_err(|fatal| OpenError::Stopped { reason: reason(&fatal) })?;
 
@@ -115,11 +115,11 @@ impl<M: Machine> Raft<M> {
             proposals: Semaphore::new(limits::PROPOSALS_MAX),
             snapshots,
             removed,
-            told: stop_reason,
+            stop_reason,
             closed: Mutex::new(Some(closed)),
         };
         let replica = Self { inner: Arc::new(inner) };
-        replica.found_or_elect(is_bootstrap).await?;
+        replica.bootstrap_or_elect(is_bootstrap).await?;
         Ok(replica)
     }
 
@@ -138,7 +138,7 @@ impl<M: Machine> Raft<M> {
         let permit = self.inner.proposals.acquire().await;
         let _permit = permit.map_err(|_| ProposeError::Stopped { reason: SHUT_DOWN.to_owned() })?;
         match self.inner.raft.client_write(Payload(entry)).await {
-            Ok(written) => Ok(Proposed { index: written.log_id.index, answer: written.data.0.unwrap_or_default() }),
+            Ok(written) => Ok(Proposed { index: written.log_id.index, response: written.data.0.unwrap_or_default() }),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
                 Err(ProposeError::NotLeader { leader: forward.leader_id })
             }
@@ -151,9 +151,9 @@ impl<M: Machine> Raft<M> {
 
     /// Handles a peer's message. `from` is the id in the peer's certificate. Returns `None` if the message is malformed
     /// or claims another sender.
-    pub async fn answer(&self, from: u64, message: &[u8]) -> Option<Vec<u8>> {
-        let request = Question::decode(message).ok().filter(|request| request.asker() == from)?;
-        Some(network::answer(&self.inner.raft, request).await.encode())
+    pub async fn handle(&self, from: u64, message: &[u8]) -> Option<Vec<u8>> {
+        let request = PeerRequest::decode(message).ok().filter(|request| request.sender() == from)?;
+        Some(network::dispatch(&self.inner.raft, request).await.encode())
     }
 
     /// Whether a replica is known to be removed. Callers must reject its messages and tell it so, or it would keep
@@ -164,13 +164,13 @@ impl<M: Machine> Raft<M> {
     }
 
     /// Stops this replica because a peer reported that it was removed.
-    pub fn end_as_removed(&self) {
-        self.end(REMOVED);
+    pub fn stop_as_removed(&self) {
+        self.stop(REMOVED);
     }
 
     /// Stops this replica for an external reason, which [`Raft::stopped`] then reports.
-    pub fn end(&self, reason: &'static str) {
-        self.inner.told.send_replace(Some(reason));
+    pub fn stop(&self, reason: &'static str) {
+        self.inner.stop_reason.send_replace(Some(reason));
     }
 
     pub(crate) fn openraft(&self) -> &openraft::Raft<Types> {
@@ -208,7 +208,7 @@ impl<M: Machine> Raft<M> {
         }
     }
 
-    async fn found_or_elect(&self, is_bootstrap: bool) -> Result<(), OpenError> {
+    async fn bootstrap_or_elect(&self, is_bootstrap: bool) -> Result<(), OpenError> {
         let raft = &self.inner.raft;
         let stopped = |fatal: &Fatal<u64>| OpenError::Stopped { reason: reason(fatal) };
         let bootstraps = is_bootstrap && !raft.is_initialized().await.map_err(|fatal| stopped(&fatal))?;
@@ -225,11 +225,11 @@ impl<M: Machine> Raft<M> {
             // A sole voter need not wait for the election timeout.
             raft.trigger().elect().await.map_err(|fatal| stopped(&fatal))?;
         }
-        self.lead().await
+        self.wait_for_leadership().await
     }
 
     /// Waits until this replica leads, or has stopped.
-    async fn lead(&self) -> Result<(), OpenError> {
+    async fn wait_for_leadership(&self) -> Result<(), OpenError> {
         let (mut leader, mut stopped) = (self.leader(), self.stopped());
         tokio::select! {
             led = leader.wait_for(|leader| matches!(leader, Leader::This { .. })) => {

@@ -6,7 +6,7 @@ use std::path::Path;
 use openraft::EntryPayload;
 use proto_model::limits;
 
-use crate::disk::{Beginning, Disk, SNAPSHOTS, make};
+use crate::disk::{Disk, InitialState, SNAPSHOTS, create};
 use crate::error::{InitError, OpenError};
 use crate::machine::Machine;
 use crate::snapshot::Snapshots;
@@ -15,7 +15,7 @@ use crate::types::Payload;
 
 /// The contents of a stopped replica's directory.
 #[derive(Debug)]
-pub struct Left<M> {
+pub struct Salvaged<M> {
     /// The state after its last entry.
     pub machine: M,
     /// Index of that entry.
@@ -26,10 +26,10 @@ pub struct Left<M> {
 
 /// Reads a stopped replica's snapshot and applies every later entry, committed or not, so that no acknowledged entry is
 /// lost. Blocking.
-pub fn read<M: Machine>(dir: &Path, initial: M) -> Result<Left<M>, OpenError> {
+pub fn read<M: Machine>(dir: &Path, initial: M) -> Result<Salvaged<M>, OpenError> {
     let disk = Disk::open(dir)?;
     let (_, newest) = Snapshots::open(&dir.join(SNAPSHOTS))?;
-    let mut salvaged = Left { machine: initial, index: 0, replicas: [disk.replica].into() };
+    let mut salvaged = Salvaged { machine: initial, index: 0, replicas: [disk.replica].into() };
     if let Some((contents, path)) = newest {
         salvaged.machine = M::restore(&contents.body).map_err(|stop| OpenError::Snapshot { path, stop })?;
         salvaged.index = contents.meta.last_log_id.map_or(0, |id| id.index);
@@ -65,11 +65,11 @@ pub fn read<M: Machine>(dir: &Path, initial: M) -> Result<Left<M>, OpenError> {
 /// Creates a single-voter replica from a [`Machine::snapshot`] that includes the entries up to `index`, and returns its
 /// id. `term` must exceed every earlier term, so that no old replica can become its leader. Replicas in `removed` stop
 /// when they contact it. Blocking. Safe to repeat after a crash.
-pub fn found_with(
+pub fn bootstrap_from(
     dir: &Path,
     state: &[u8],
     (term, index): (u64, u64),
     removed: BTreeSet<u64>,
 ) -> Result<u64, InitError> {
-    make(dir, false, Some(Beginning { term, index: index.max(1), removed, state }))
+    create(dir, false, Some(InitialState { term, index: index.max(1), removed, state }))
 }

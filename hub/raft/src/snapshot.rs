@@ -90,7 +90,7 @@ impl Snapshots {
     }
 
     /// Waits until a snapshot on disk includes this entry.
-    pub(crate) async fn reach(&self, log_id: LogId) {
+    pub(crate) async fn wait_for(&self, log_id: LogId) {
         // Cannot fail, because `self` owns the sender.
         let _ = self.reached.subscribe().wait_for(|last| *last >= Some(log_id)).await;
     }
@@ -118,9 +118,9 @@ impl Snapshots {
         if *closed {
             return Err(DiskError::io(&path, std::io::Error::other("the replica was shut down")));
         }
-        let bytes = encode(contents).ok_or_else(|| DiskError::Damaged {
+        let bytes = encode(contents).ok_or_else(|| DiskError::Corrupt {
             path: path.clone(),
-            what: "a snapshot without a last entry".to_owned(),
+            problem: "a snapshot without a last entry".to_owned(),
         })?;
         let written = File::create(&path).and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()));
         written.map_err(|source| DiskError::io(&path, source))?;
@@ -147,7 +147,7 @@ impl Snapshots {
 }
 
 /// Writes the first snapshot of a restored replica, with itself as the only voter. Blocking.
-pub(crate) fn begin(dir: &Path, last: LogId, removed: BTreeSet<u64>, state: &[u8]) -> Result<(), DiskError> {
+pub(crate) fn write_initial(dir: &Path, last: LogId, removed: BTreeSet<u64>, state: &[u8]) -> Result<(), DiskError> {
     // Files from an interrupted attempt belong to another replica id.
     match fs::remove_dir_all(dir) {
         Err(source) if source.kind() != std::io::ErrorKind::NotFound => return Err(DiskError::io(dir, source)),
@@ -182,7 +182,7 @@ fn encode(contents: &Contents) -> Option<Vec<u8>> {
 /// Reads and verifies a snapshot file. Blocking.
 pub(crate) fn read(path: &Path) -> Result<Contents, DiskError> {
     let bytes = fs::read(path).map_err(|source| DiskError::io(path, source))?;
-    decode(&bytes).map_err(|problem| DiskError::Damaged { path: path.to_owned(), what: problem })
+    decode(&bytes).map_err(|problem| DiskError::Corrupt { path: path.to_owned(), problem })
 }
 
 fn decode(bytes: &[u8]) -> Result<Contents, String> {

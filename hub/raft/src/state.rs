@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use crate::machine::{Applied, Machine, Stop};
 use crate::snapshot::{self, Contents, Snapshots};
 use crate::types::{
-    Answer, Entry, LogId, Membership, Payload, SnapshotMeta, StorageError, StorageIOError, StoredMembership, Types,
+    Entry, LogId, Membership, Payload, Response, SnapshotMeta, StorageError, StorageIOError, StoredMembership, Types,
 };
 
 /// The state machine, its last applied entry and its watchers.
@@ -69,7 +69,7 @@ impl<M: Machine> State<M> {
         self.applied.send_replace(published(&self.machine, self.last));
     }
 
-    fn note_removed(&self, next: &Membership) {
+    fn record_removed(&self, next: &Membership) {
         let is_removed = |id: &u64| next.get_node(id).is_none();
         let removed_ids: Vec<u64> =
             self.membership.membership().nodes().map(|(id, _)| *id).filter(is_removed).collect();
@@ -78,19 +78,19 @@ impl<M: Machine> State<M> {
         }
     }
 
-    fn apply_one(&mut self, entry: Entry) -> Result<Answer, Stop> {
+    fn apply_one(&mut self, entry: Entry) -> Result<Response, Stop> {
         let index = entry.log_id.index;
         let response = match entry.payload {
             EntryPayload::Blank => None,
             EntryPayload::Membership(membership) => {
-                self.note_removed(&membership);
+                self.record_removed(&membership);
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);
                 None
             }
             EntryPayload::Normal(Payload(bytes)) => Some(apply_or_stop(&mut self.machine, index, &bytes)?),
         };
         self.last = Some(entry.log_id);
-        Ok(Answer(response))
+        Ok(Response(response))
     }
 }
 
@@ -115,7 +115,7 @@ impl<M: Machine> RaftStateMachine<Types> for State<M> {
         Ok((self.last, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Answer>, StorageError>
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>
     where
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,

@@ -6,7 +6,7 @@ openraft::declare_raft_types!(
     /// Entries and responses are opaque bytes.
     pub(crate) Types:
         D = Payload,
-        R = Answer,
+        R = Response,
         NodeId = u64,
         Node = openraft::BasicNode,
         Entry = openraft::Entry<Types>,
@@ -20,7 +20,7 @@ pub(crate) struct Payload(pub(crate) Vec<u8>);
 
 /// The machine's response; `None` for Raft's own entries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Answer(pub(crate) Option<Vec<u8>>);
+pub(crate) struct Response(pub(crate) Option<Vec<u8>>);
 
 pub(crate) type Entry = openraft::Entry<Types>;
 pub(crate) type LogId = openraft::LogId<u64>;

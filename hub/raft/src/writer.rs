@@ -153,7 +153,7 @@ mod tests {
     use redb::StorageBackend;
 
     use super::*;
-    use crate::disk::write_first;
+    use crate::disk::write_metadata;
     use crate::types::{Entry, Payload};
 
     /// An in-memory disk that loses unsynced data and can be full.
@@ -198,7 +198,7 @@ mod tests {
     impl Memory {
         fn disk(&self) -> Arc<Disk> {
             let database = redb::Builder::new().create_with_backend(self.clone()).unwrap();
-            write_first(&database, 1, true, None).unwrap();
+            write_metadata(&database, 1, true, None).unwrap();
             Arc::new(Disk::with("memory".into(), database).unwrap())
         }
 

@@ -36,7 +36,7 @@ async fn child() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_writes_survive_a_kill() {
     let dir = tempfile::tempdir().unwrap();
-    hub_raft::found(dir.path()).unwrap();
+    hub_raft::bootstrap(dir.path()).unwrap();
     let mut acknowledged = 0;
     // Different lifetimes, so that the kill hits different steps.
     for (round, writes) in [3, 40, 77, 120, 26].into_iter().enumerate() {

@@ -11,19 +11,19 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use common::{List, list, open_on};
-use hub_raft::{ChangeError, Lane, Leader, Network, Options, ProposeError, Raft, Unanswered};
+use hub_raft::{ChangeError, Lane, Leader, Network, Options, ProposeError, Raft, SendError};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
 /// Long enough for several elections on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An in-process network between replicas.
 #[derive(Clone, Default)]
-struct Wires(Arc<Mutex<Ends>>);
+struct TestNetwork(Arc<Mutex<NetworkState>>);
 
 #[derive(Default)]
-struct Ends {
+struct NetworkState {
     replicas: BTreeMap<u64, Raft<List>>,
     /// Directed pairs whose messages are dropped silently.
     cut: BTreeSet<(u64, u64)>,
@@ -31,26 +31,26 @@ struct Ends {
 
 /// One replica's view of the network.
 #[derive(Clone)]
-struct End {
-    wires: Wires,
+struct Endpoint {
+    network: TestNetwork,
     id: u64,
 }
 
-impl Network for End {
-    async fn call(&self, to: u64, address: &str, _: Lane, message: Vec<u8>) -> Result<Vec<u8>, Unanswered> {
+impl Network for Endpoint {
+    async fn call(&self, to: u64, address: &str, _: Lane, message: Vec<u8>) -> Result<Vec<u8>, SendError> {
         let (target, is_cut, is_response_cut) = {
-            let ends = self.wires.0.lock().unwrap();
+            let ends = self.network.0.lock().unwrap();
             let is_cut = |from, to| ends.cut.contains(&(from, to));
             (ends.replicas.get(&to).cloned(), is_cut(self.id, to), is_cut(to, self.id))
         };
-        let Some(target) = target else { return Err(Unanswered::Unreachable(format!("{address} is down"))) };
+        let Some(target) = target else { return Err(SendError::Unreachable(format!("{address} is down"))) };
         if is_cut {
             return pending().await;
         }
         if target.was_removed(self.id) {
-            return Err(Unanswered::Removed);
+            return Err(SendError::Removed);
         }
-        let response = target.answer(self.id, &message).await.expect("a valid message");
+        let response = target.handle(self.id, &message).await.expect("a valid message");
         if is_response_cut { pending().await } else { Ok(response) }
     }
 }
@@ -58,7 +58,7 @@ impl Network for End {
 /// A set of replicas that can be stopped and restarted.
 struct Hub {
     _keep: TempDir,
-    wires: Wires,
+    network: TestNetwork,
     dirs: BTreeMap<u64, PathBuf>,
     options: Options,
 }
@@ -67,13 +67,13 @@ impl Hub {
     /// Starts a hub with `count` voters.
     async fn of(count: usize, options: Options) -> Self {
         let keep = tempfile::tempdir().unwrap();
-        let mut hub = Self { wires: Wires::default(), dirs: BTreeMap::new(), options, _keep: keep };
-        let founder = hub.make(hub_raft::found);
+        let mut hub = Self { network: TestNetwork::default(), dirs: BTreeMap::new(), options, _keep: keep };
+        let founder = hub.make(hub_raft::bootstrap);
         hub.start(founder).await;
         for _ in 1..count {
             let id = hub.make(hub_raft::join);
             hub.start(id).await;
-            hub.change(async |leader| leader.admit(id, &format!("at-{id}")).await).await;
+            hub.change(async |leader| leader.add_learner(id, &format!("at-{id}")).await).await;
             hub.change(async |leader| leader.promote(id).await).await;
         }
         hub
@@ -87,28 +87,28 @@ impl Hub {
     }
 
     async fn start(&self, id: u64) {
-        let end = End { wires: self.wires.clone(), id };
+        let end = Endpoint { network: self.network.clone(), id };
         let raft = open_on(&self.dirs[&id], end, self.options.clone()).await.unwrap();
         assert_eq!(raft.id(), id);
-        self.wires.0.lock().unwrap().replicas.insert(id, raft);
+        self.network.0.lock().unwrap().replicas.insert(id, raft);
     }
 
     async fn stop(&self, id: u64) {
-        let raft = self.wires.0.lock().unwrap().replicas.remove(&id).unwrap();
+        let raft = self.network.0.lock().unwrap().replicas.remove(&id).unwrap();
         raft.shutdown().await;
     }
 
     fn running(&self) -> Vec<Raft<List>> {
-        self.wires.0.lock().unwrap().replicas.values().cloned().collect()
+        self.network.0.lock().unwrap().replicas.values().cloned().collect()
     }
 
     fn replica(&self, id: u64) -> Raft<List> {
-        self.wires.0.lock().unwrap().replicas[&id].clone()
+        self.network.0.lock().unwrap().replicas[&id].clone()
     }
 
     /// Partitions a replica from the others, or reconnects it.
     fn cut(&self, id: u64, is_cut: bool) {
-        let mut ends = self.wires.0.lock().unwrap();
+        let mut ends = self.network.0.lock().unwrap();
         for other in self.dirs.keys().filter(|other| **other != id) {
             for link in [(id, *other), (*other, id)] {
                 if is_cut {
@@ -134,7 +134,7 @@ impl Hub {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        timeout(PATIENCE, found).await.expect("a leader is elected")
+        timeout(TIMEOUT, found).await.expect("a leader is elected")
     }
 
     /// Retries a membership change on the current leader, which may change on a busy machine.
@@ -150,7 +150,7 @@ impl Hub {
                 }
             }
         };
-        timeout(PATIENCE, changed).await.expect("it is done");
+        timeout(TIMEOUT, changed).await.expect("it is done");
     }
 
     /// Retries a proposal on the current leader until it is acknowledged.
@@ -164,7 +164,7 @@ impl Hub {
                 }
             }
         };
-        timeout(PATIENCE, written).await.expect("the proposal is acknowledged");
+        timeout(TIMEOUT, written).await.expect("the proposal is acknowledged");
     }
 
     /// Waits until all running replicas have the same list, and returns its [`numbers`].
@@ -178,7 +178,7 @@ impl Hub {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        timeout(PATIENCE, agreed).await.expect("they agree")
+        timeout(TIMEOUT, agreed).await.expect("they agree")
     }
 }
 
@@ -221,9 +221,9 @@ async fn a_partitioned_leader_commits_nothing() {
     assert_eq!(numbers(&list(&alone)), [1]);
     let mut leads = alone.leader();
     let leads_no_more = leads.wait_for(|leader| !matches!(leader, Leader::This { .. }));
-    timeout(PATIENCE, leads_no_more).await.expect("the leader steps down").unwrap();
+    timeout(TIMEOUT, leads_no_more).await.expect("the leader steps down").unwrap();
     hub.cut(alone.id(), false);
-    let response = timeout(PATIENCE, lost).await.expect("the proposal fails").unwrap();
+    let response = timeout(TIMEOUT, lost).await.expect("the proposal fails").unwrap();
     assert!(matches!(response, Err(ProposeError::NotLeader { .. })), "{response:?}");
     hub.propose(3).await;
     assert_eq!(hub.agreed().await, [1, 2, 3]);
@@ -257,7 +257,7 @@ async fn a_removed_replica_stops() {
     })
     .await;
     let mut stopped = hub.replica(removed).stopped();
-    let reason = timeout(PATIENCE, stopped.wait_for(Option::is_some)).await.expect("it ends").unwrap().clone();
+    let reason = timeout(TIMEOUT, stopped.wait_for(Option::is_some)).await.expect("it ends").unwrap().clone();
     assert!(reason.unwrap().contains("removed from the hub"));
     let leader = hub.leader().await;
     assert_eq!((leader.members().len(), leader.remove(removed).await), (2, Err(ChangeError::Unknown(removed))));
@@ -267,9 +267,9 @@ async fn a_removed_replica_stops() {
 async fn the_last_voter_cannot_be_removed_and_can_change_address() {
     let hub = Hub::of(1, Options::default()).await;
     let only = hub.leader().await;
-    assert_eq!(only.remove(only.id()).await, Err(ChangeError::Last));
-    only.admit(only.id(), "elsewhere:1").await.unwrap();
+    assert_eq!(only.remove(only.id()).await, Err(ChangeError::LastVoter));
+    only.add_learner(only.id(), "elsewhere:1").await.unwrap();
     let members = only.members();
     assert_eq!((members.len(), &*members[0].address, members[0].votes), (1, "elsewhere:1", true));
-    assert!(only.answer(7, b"nonsense").await.is_none());
+    assert!(only.handle(7, b"nonsense").await.is_none());
 }

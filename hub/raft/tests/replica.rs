@@ -7,28 +7,28 @@ use crate::common;
 use std::path::PathBuf;
 
 use common::{List, list, open, open_with, propose};
-use hub_raft::{Alone, InitError, Leader, Machine as _, OpenError, Options, ProposeError, Raft};
+use hub_raft::{InitError, Leader, Machine as _, NoPeers, OpenError, Options, ProposeError, Raft};
 use proto_model::limits;
 use tempfile::TempDir;
 
-fn founded() -> (TempDir, PathBuf) {
+fn bootstrapped() -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let raft = dir.path().join("raft");
-    hub_raft::found(&raft).unwrap();
+    hub_raft::bootstrap(&raft).unwrap();
     (dir, raft)
 }
 
-fn often() -> Options {
+fn frequent_snapshots() -> Options {
     Options { snapshot_entries: 20, kept_entries: 5, ..Options::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_acknowledged_entry_is_applied() {
-    let (_keep, dir) = founded();
+    let (_keep, dir) = bootstrapped();
     let raft = open(&dir).await;
     assert!(matches!(*raft.leader().borrow(), Leader::This { .. }));
     let proposed = raft.propose(7_u64.to_be_bytes().to_vec()).await.unwrap();
-    assert_eq!(proposed.answer, 1_u64.to_be_bytes());
+    assert_eq!(proposed.response, 1_u64.to_be_bytes());
     assert_eq!(raft.applied().borrow().index, proposed.index);
     assert_eq!(list(&raft), [7]);
     let earlier = raft.applied().borrow().clone();
@@ -38,7 +38,7 @@ async fn an_acknowledged_entry_is_applied() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_recovers_everything_and_leads_in_a_later_term() {
-    let (_keep, dir) = founded();
+    let (_keep, dir) = bootstrapped();
     let mut expected = Vec::new();
     let (mut term_before, mut id) = (0, None);
     for round in 0..3 {
@@ -58,7 +58,7 @@ async fn a_restart_recovers_everything_and_leads_in_a_later_term() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_proposals_are_each_applied_once() {
-    let (_keep, dir) = founded();
+    let (_keep, dir) = bootstrapped();
     let raft = open(&dir).await;
     let tasks: Vec<_> = (0..200_u64)
         .map(|n| {
@@ -80,7 +80,7 @@ async fn concurrent_proposals_are_each_applied_once() {
 
 #[test]
 fn dropping_the_runtime_loses_no_acknowledged_entry() {
-    let (_keep, dir) = founded();
+    let (_keep, dir) = bootstrapped();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let acknowledged = runtime.block_on(async {
         let raft = open(&dir).await;
@@ -109,8 +109,8 @@ fn dropping_the_runtime_loses_no_acknowledged_entry() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshots_replace_the_log_and_survive() {
-    let (_keep, dir) = founded();
-    let raft = open_with(&dir, often()).await.unwrap();
+    let (_keep, dir) = bootstrapped();
+    let raft = open_with(&dir, frequent_snapshots()).await.unwrap();
     for n in 0..100 {
         propose(&raft, n).await;
     }
@@ -119,7 +119,7 @@ async fn snapshots_replace_the_log_and_survive() {
     assert_eq!(snapshots.len(), 1, "{snapshots:?}");
     assert!(first_index(&dir) > 30, "the log begins at {}", first_index(&dir));
 
-    let raft = open_with(&dir, often()).await.unwrap();
+    let raft = open_with(&dir, frequent_snapshots()).await.unwrap();
     assert_eq!(list(&raft), (0..100).collect::<Vec<_>>());
     propose(&raft, 100).await;
     raft.shutdown().await;
@@ -128,11 +128,11 @@ async fn snapshots_replace_the_log_and_survive() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&snapshots[0], bytes).unwrap();
-    let error = open_with(&dir, often()).await.err().unwrap().to_string();
+    let error = open_with(&dir, frequent_snapshots()).await.err().unwrap().to_string();
     assert!(error.contains("corrupt") && error.contains("snapshots"), "{error}");
 
     std::fs::remove_file(&snapshots[0]).unwrap();
-    let error = open_with(&dir, often()).await.err().unwrap();
+    let error = open_with(&dir, frequent_snapshots()).await.err().unwrap();
     assert!(matches!(error, OpenError::Gap { .. }), "{error}");
 }
 
@@ -147,7 +147,7 @@ fn first_index(dir: &std::path::Path) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_undecodable_entry_stops_the_replica_permanently() {
-    let (_keep, dir) = founded();
+    let (_keep, dir) = bootstrapped();
     let raft = open(&dir).await;
     propose(&raft, 1).await;
     let error = raft.propose(b"later version".to_vec()).await.unwrap_err();
@@ -167,8 +167,8 @@ async fn an_undecodable_entry_stops_the_replica_permanently() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hub_recovers_from_one_replica() {
-    let (_keep, dir) = founded();
-    for (options, numbers) in [(Options::default(), 0..10), (often(), 10..100)] {
+    let (_keep, dir) = bootstrapped();
+    for (options, numbers) in [(Options::default(), 0..10), (frequent_snapshots(), 10..100)] {
         let raft = open_with(&dir, options).await.unwrap();
         for n in numbers.clone() {
             propose(&raft, n).await;
@@ -182,21 +182,25 @@ async fn a_hub_recovers_from_one_replica() {
     }
     let salvaged = hub_raft::read(&dir, List::default()).unwrap();
     let other = dir.join("other");
-    let id =
-        hub_raft::found_with(&other, &salvaged.machine.snapshot(), (1_000, salvaged.index), salvaged.replicas.clone())
-            .unwrap();
+    let id = hub_raft::bootstrap_from(
+        &other,
+        &salvaged.machine.snapshot(),
+        (1_000, salvaged.index),
+        salvaged.replicas.clone(),
+    )
+    .unwrap();
     let restored = open(&other).await;
     assert_eq!((restored.id(), list(&restored)), (id, (0..100).collect()));
     assert!(salvaged.replicas.iter().all(|id| restored.was_removed(*id)), "the old replicas are removed");
     assert!(propose(&restored, 100).await > salvaged.index);
     restored.shutdown().await;
     drop(restored);
-    assert_eq!(list(&open_with(&other, often()).await.unwrap()), (0..=100).collect::<Vec<_>>());
+    assert_eq!(list(&open_with(&other, frequent_snapshots()).await.unwrap()), (0..=100).collect::<Vec<_>>());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_of_the_machine_stops_it_too() {
-    let (_keep, dir) = founded();
+    let (_keep, dir) = bootstrapped();
     let raft = open(&dir).await;
     let error = raft.propose(b"panic".to_vec()).await.unwrap_err();
     assert!(error.to_string().contains("panicked"), "{error}");
@@ -204,7 +208,7 @@ async fn a_panic_of_the_machine_stops_it_too() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_shutdown_everything_is_refused() {
-    let (_keep, dir) = founded();
+    let (_keep, dir) = bootstrapped();
     let raft = open(&dir).await;
     propose(&raft, 1).await;
     raft.shutdown().await;
@@ -216,7 +220,7 @@ async fn after_shutdown_everything_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_oversized_entry_is_rejected_without_writing() {
-    let (_keep, dir) = founded();
+    let (_keep, dir) = bootstrapped();
     let raft = open(&dir).await;
     let before = raft.applied().borrow().index;
     let refused = raft.propose(vec![0; limits::ENTRY_BYTES_MAX + 1]).await.unwrap_err();
@@ -226,15 +230,15 @@ async fn an_oversized_entry_is_rejected_without_writing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_is_initialized_once_and_opened_once() {
-    let (_keep, dir) = founded();
-    assert!(matches!(hub_raft::found(&dir), Err(InitError::Exists { .. })));
+    let (_keep, dir) = bootstrapped();
+    assert!(matches!(hub_raft::bootstrap(&dir), Err(InitError::Exists { .. })));
     let raft = open(&dir).await;
-    let second = Raft::open(&dir, List::default(), Alone, Options::default()).await.err().unwrap();
+    let second = Raft::open(&dir, List::default(), NoPeers, Options::default()).await.err().unwrap();
     assert!(matches!(second, OpenError::InUse { .. }), "{second}");
     drop(raft);
 
     let empty = tempfile::tempdir().unwrap();
-    let error = Raft::open(empty.path(), List::default(), Alone, Options::default()).await.err().unwrap();
+    let error = Raft::open(empty.path(), List::default(), NoPeers, Options::default()).await.err().unwrap();
     assert!(error.to_string().contains("drover hub init"), "{error}");
     assert_eq!(std::fs::read_dir(empty.path()).unwrap().count(), 0, "opening creates no files");
 }

@@ -14,23 +14,23 @@ use proto_model::{Digest, limits};
 use crate::exec::Programs;
 
 /// Looks up credentials by name. An error names the invalid file and the next step.
-type Find = dyn Fn(&str) -> Result<Access, String> + Send + Sync;
+type CredentialsLookup = dyn Fn(&str) -> Result<Access, String> + Send + Sync;
 
 #[derive(Clone, Default)]
-pub struct Charts {
+pub struct ChartCache {
     /// `None` disables caching.
     folder: Option<PathBuf>,
     /// `None` if no credentials directory is configured.
-    find: Option<Arc<Find>>,
+    credentials: Option<Arc<CredentialsLookup>>,
 }
 
-impl fmt::Debug for Charts {
+impl fmt::Debug for ChartCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ChartCache").field("folder", &self.folder).finish_non_exhaustive()
     }
 }
 
-impl Charts {
+impl ChartCache {
     /// Caches charts in `folder`, which is created on first use.
     #[must_use]
     pub fn in_folder(folder: impl Into<PathBuf>) -> Self {
@@ -40,18 +40,18 @@ impl Charts {
     /// Sets the credentials lookup. It is called for every fetch, so rotated credentials take effect.
     #[must_use]
     pub fn with_credentials(self, find: impl Fn(&str) -> Result<Access, String> + Send + Sync + 'static) -> Self {
-        Self { find: Some(Arc::new(find)), ..self }
+        Self { credentials: Some(Arc::new(find)), ..self }
     }
 
     /// Downloads a chart's archive with the named credentials, bypassing the cache. Blocks.
     pub fn fetch(&self, programs: &Programs, origin: &Origin, credentials: Option<&str>) -> Result<Vec<u8>, String> {
         let fetched = credentials.map(|name| self.access(name)).transpose();
         let fetched = fetched.and_then(|access| programs.pull(origin, access.as_ref()));
-        fetched.map_err(|reason| format!("{} cannot be fetched: {reason}", origin.words()))
+        fetched.map_err(|reason| format!("{} cannot be fetched: {reason}", origin.describe()))
     }
 
     fn access(&self, name: &str) -> Result<Access, String> {
-        match &self.find {
+        match &self.credentials {
             Some(find) => find(name),
             None => Err(format!(
                 "credentials {name} are required; pass --credentials-dir DIR, where DIR has a folder of that name"
@@ -71,13 +71,13 @@ impl Charts {
         if let Some(bytes) = cached.as_ref().and_then(|path| fs::read(path).ok())
             && Digest::of(&bytes) == *digest
         {
-            cached.iter().for_each(|path| eviction::used(path));
+            cached.iter().for_each(|path| eviction::touch(path));
             return Ok(bytes.into());
         }
         let bytes = self.fetch(programs, origin, credentials)?;
         let actual = Digest::of(&bytes);
         if actual != *digest {
-            let chart = origin.words();
+            let chart = origin.describe();
             return Err(format!(
                 "{chart} does not match the digest in {LOCK_FILE}: got sha256:{actual}, expected \
                      sha256:{digest}. This version was republished; review it, then run `drover lock --update`"
@@ -85,12 +85,12 @@ impl Charts {
         }
         if let Some(path) = cached {
             // A failed write only means that the chart is fetched again.
-            let _ = keep(&path, &bytes).map(|()| eviction::make(&path, limits::CHARTS_KEPT_BYTES_MAX));
+            let _ = write_atomically(&path, &bytes).map(|()| eviction::evict(&path, limits::CHART_CACHE_BYTES_MAX));
         }
         Ok(bytes.into())
     }
 
-    pub(crate) fn keeps(&self, digest: &Digest) -> bool {
+    pub(crate) fn is_cached(&self, digest: &Digest) -> bool {
         self.path(digest).is_some_and(|path| path.is_file())
     }
 
@@ -100,7 +100,7 @@ impl Charts {
 }
 
 /// Writes the file atomically, so that the cache never has a partial archive.
-fn keep(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+fn write_atomically(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;
     let mut file = tempfile::NamedTempFile::new_in(folder)?;

@@ -5,23 +5,23 @@ use hub_core::source::catalog::Defect;
 use proto_model::limits;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unrendered {
+pub struct RenderError {
     pub defects: Vec<Defect>,
     /// Whether the cause is the host, a program or the network rather than the input, so that a retry may succeed.
     /// Examples are a full disk, a missing program, a timeout and an unreachable server.
-    pub passes: bool,
+    pub is_transient: bool,
 }
 
-impl From<Vec<Defect>> for Unrendered {
+impl From<Vec<Defect>> for RenderError {
     /// Defects in the input are permanent.
     fn from(defects: Vec<Defect>) -> Self {
-        Self { defects, passes: false }
+        Self { defects, is_transient: false }
     }
 }
 
-impl Unrendered {
-    pub(crate) fn passing(defect: Defect) -> Self {
-        Self { defects: vec![defect], passes: true }
+impl RenderError {
+    pub(crate) fn transient(defect: Defect) -> Self {
+        Self { defects: vec![defect], is_transient: true }
     }
 }
 
@@ -30,13 +30,13 @@ pub(crate) fn at_file(file: &str, message: impl Into<String>) -> Defect {
 }
 
 /// Truncates the defects and marks them as holding the input's bundle.
-pub(crate) fn held(input: &RenderInput, mut defects: Vec<Defect>) -> Vec<Defect> {
-    shorten(&mut defects);
-    defects.into_iter().map(|defect| defect.shown().holding(&input.bundle)).collect()
+pub(crate) fn hold_bundle(input: &RenderInput, mut defects: Vec<Defect>) -> Vec<Defect> {
+    truncate_defects(&mut defects);
+    defects.into_iter().map(|defect| defect.sanitized().with_held_bundle(&input.bundle)).collect()
 }
 
 /// Truncates the list to the limit per bundle, and notes how many were dropped.
-pub(crate) fn shorten(defects: &mut Vec<Defect>) {
+pub(crate) fn truncate_defects(defects: &mut Vec<Defect>) {
     let more = defects.len().saturating_sub(limits::DEFECTS_PER_BUNDLE_MAX);
     defects.truncate(limits::DEFECTS_PER_BUNDLE_MAX);
     if more > 0

@@ -15,8 +15,8 @@ mod rendered;
 mod renderer;
 pub mod worktree;
 
-pub use chart_cache::Charts;
-pub use error::Unrendered;
+pub use chart_cache::ChartCache;
+pub use error::RenderError;
 pub use exec::{Options, Programs, Tool, child_main};
 pub use generated::instantiate;
 pub use rendered::{GeneratedValues, Rendered};

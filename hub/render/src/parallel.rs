@@ -6,9 +6,9 @@ use std::thread;
 use parking_lot::Mutex;
 use proto_model::limits;
 
-/// Calls `work` for each index below `count`, on one thread per core and at most [`limits::RENDERINGS_AT_ONCE_MAX`].
+/// Calls `work` for each index below `count`, on one thread per core and at most [`limits::CONCURRENT_RENDERINGS_MAX`].
 /// Returns each index with its result, in no particular order.
-pub(crate) fn side_by_side<T: Send>(count: usize, work: impl Fn(usize) -> T + Sync) -> Vec<(usize, T)> {
+pub(crate) fn parallel_map<T: Send>(count: usize, work: impl Fn(usize) -> T + Sync) -> Vec<(usize, T)> {
     let (next, results) = (AtomicUsize::new(0), Mutex::new(Vec::with_capacity(count)));
     let worker = || {
         loop {
@@ -22,7 +22,7 @@ pub(crate) fn side_by_side<T: Send>(count: usize, work: impl Fn(usize) -> T + Sy
     };
     let cores = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
-        for _ in 1..cores.min(limits::RENDERINGS_AT_ONCE_MAX).min(count) {
+        for _ in 1..cores.min(limits::CONCURRENT_RENDERINGS_MAX).min(count) {
             scope.spawn(worker);
         }
         worker();
@@ -36,9 +36,9 @@ mod tests {
 
     #[test]
     fn runs_each_job_once() {
-        let mut all = side_by_side(1_000, |index| index * 2);
+        let mut all = parallel_map(1_000, |index| index * 2);
         all.sort_unstable();
         assert_eq!(all, (0..1_000).map(|index| (index, index * 2)).collect::<Vec<_>>());
-        assert_eq!(side_by_side(0, |index| index), []);
+        assert_eq!(parallel_map(0, |index| index), []);
     }
 }

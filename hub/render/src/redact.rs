@@ -3,10 +3,10 @@
 
 use std::borrow::Cow;
 
-const LEFT_OUT: &str = "…";
+const REDACTED: &str = "…";
 
 /// Redacts the content that an error quotes.
-pub(crate) fn discreet(text: &str) -> String {
+pub(crate) fn redact(text: &str) -> String {
     let mut text = Cow::Borrowed(text);
     // If the end marker is missing, everything after the start marker is redacted.
     for (from, to) in [
@@ -23,7 +23,7 @@ pub(crate) fn discreet(text: &str) -> String {
     }
     let text = inline_patch(&text);
     let text = quoted(&text);
-    text.lines().map(of_schema).collect::<Vec<_>>().join("\n")
+    text.lines().map(schema_error).collect::<Vec<_>>().join("\n")
 }
 
 /// Redacts the text between the first `from` and the last `to`.
@@ -31,7 +31,7 @@ fn between(text: &str, from: &str, to: &str) -> Option<String> {
     let start = text.find(from)? + from.len();
     let (head, rest) = text.split_at(start);
     let tail = rest.rfind(to).map_or("", |end| &rest[end..]);
-    Some(format!("{head}{LEFT_OUT}{tail}"))
+    Some(format!("{head}{REDACTED}{tail}"))
 }
 
 /// Kustomize treats an unparsable inline patch as a file name, and quotes it as one.
@@ -55,7 +55,7 @@ fn quoted(text: &str) -> String {
         let is_parsed = PARSED.iter().any(|phrase| head.ends_with(phrase));
         let end = end_of_quote(tail, quote);
         if quote == '`' || is_parsed {
-            out.extend([quote, LEFT_OUT.chars().next().unwrap_or(quote), quote]);
+            out.extend([quote, REDACTED.chars().next().unwrap_or(quote), quote]);
         } else {
             out.push_str(&tail[..end]);
         }
@@ -80,7 +80,7 @@ fn end_of_quote(text: &str, quote: char) -> usize {
 }
 
 /// Redacts the value in a schema error such as `- at '/password': 'x' does not match pattern …`.
-fn of_schema(line: &str) -> Cow<'_, str> {
+fn schema_error(line: &str) -> Cow<'_, str> {
     let Some(start) = line.find("at '").filter(|offset| line[..*offset].trim_matches([' ', '-']).is_empty()) else {
         return line.into();
     };
@@ -94,12 +94,12 @@ fn of_schema(line: &str) -> Cow<'_, str> {
             ["' does not match ", "' is not valid "].iter().find_map(|phrase| Some(&detail[detail.rfind(phrase)?..]));
         // The detail after the expected format may quote the value.
         let verdict = verdict.map(|phrase| phrase.split(": ").next().unwrap_or(phrase));
-        return format!("{head}'{LEFT_OUT}{}", verdict.unwrap_or("'")).into();
+        return format!("{head}'{REDACTED}{}", verdict.unwrap_or("'")).into();
     }
     match detail.split_once(": got ") {
         Some((keyword, numbers)) if numbers.starts_with(|first: char| first.is_ascii_digit() || first == '-') => {
             let expected = numbers.split_once(", want ").map_or("", |(_, expected)| expected);
-            format!("{head}{keyword}: got {LEFT_OUT}, want {expected}").into()
+            format!("{head}{keyword}: got {REDACTED}, want {expected}").into()
         }
         _ => line.into(),
     }
@@ -108,7 +108,7 @@ fn of_schema(line: &str) -> Cow<'_, str> {
 /// Formats a program's error as one truncated line without control characters.
 pub(crate) fn one_line(text: &str) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    hub_core::source::catalog::shown(&text, proto_model::limits::RENDER_COMPLAINT_SHOWN_BYTES_MAX)
+    hub_core::source::catalog::sanitize(&text, proto_model::limits::RENDER_STDERR_SHOWN_BYTES_MAX)
 }
 
 #[cfg(test)]
@@ -141,10 +141,10 @@ mod tests {
             "- at '/a': 'hunter2' has another fault",
             "- at '/pin': maximum: got 123,456, want 4",
         ] {
-            let detail = discreet(text);
+            let detail = redact(text);
             assert!(!detail.contains("hunter") && !detail.contains("123,456") && !detail.contains("ter2"), "{detail}");
         }
-        assert!(discreet(patch).ends_with("unable to parse SM or JSON patch from [patch: …\"]"), "{}", discreet(patch));
+        assert!(redact(patch).ends_with("unable to parse SM or JSON patch from [patch: …\"]"), "{}", redact(patch));
     }
 
     #[test]
@@ -158,12 +158,9 @@ mod tests {
             "executing \"app/templates/a.yaml\" at <.Values.a>: nil pointer",
             "evalsymlink failure on 'o/nope.yaml' : lstat o/nope.yaml: no such file or directory",
         ] {
-            assert_eq!(discreet(text), text);
+            assert_eq!(redact(text), text);
         }
-        assert_eq!(
-            discreet("- at '/a': 'x' does not match pattern '^y'"),
-            "- at '/a': '…' does not match pattern '^y'"
-        );
-        assert_eq!(discreet("- at '/a': maximum: got 12, want 4"), "- at '/a': maximum: got …, want 4");
+        assert_eq!(redact("- at '/a': 'x' does not match pattern '^y'"), "- at '/a': '…' does not match pattern '^y'");
+        assert_eq!(redact("- at '/a': maximum: got 12, want 4"), "- at '/a': maximum: got …, want 4");
     }
 }

@@ -6,9 +6,9 @@ use hub_core::desired::lock::LOCK_FILE;
 use hub_core::desired::{RenderInput, Tools};
 use proto_model::limits;
 
-use crate::chart_cache::Charts;
+use crate::chart_cache::ChartCache;
 use crate::engine::input::{Files, archive_path};
-use crate::error::{Unrendered, at_file, too_many_bytes};
+use crate::error::{RenderError, at_file, too_many_bytes};
 use crate::exec::Programs;
 use crate::rendered::Rendered;
 
@@ -20,12 +20,12 @@ pub struct Renderer {
     /// The Kubernetes version for bundles that do not set one.
     pub kube_version: String,
     pub programs: Arc<Programs>,
-    pub charts: Charts,
+    pub charts: ChartCache,
 }
 
 impl Default for Renderer {
     fn default() -> Self {
-        Self { kube_version: KUBE_VERSION.into(), programs: Arc::default(), charts: Charts::default() }
+        Self { kube_version: KUBE_VERSION.into(), programs: Arc::default(), charts: ChartCache::default() }
     }
 }
 
@@ -38,8 +38,8 @@ impl Renderer {
 
     /// Whether all remote charts of an input are cached. Blocks.
     #[must_use]
-    pub fn is_here(&self, input: &RenderInput) -> bool {
-        input.archives().iter().all(|(_, _, digest)| self.charts.keeps(digest))
+    pub fn is_cached(&self, input: &RenderInput) -> bool {
+        input.archives().iter().all(|(_, _, digest)| self.charts.is_cached(digest))
     }
 
     /// Fetches the remote charts of an input that are not cached, and verifies their digests. Blocks.
@@ -54,8 +54,9 @@ impl Renderer {
         input: &RenderInput,
         read: impl Fn(&str) -> Option<Arc<[u8]>>,
         is_wanted: &dyn Fn() -> bool,
-    ) -> Result<Rendered, Unrendered> {
-        let unfetched = |message| Unrendered::passing(at_file(LOCK_FILE, message).shown().holding(&input.bundle));
+    ) -> Result<Rendered, RenderError> {
+        let unfetched =
+            |message| RenderError::transient(at_file(LOCK_FILE, message).sanitized().with_held_bundle(&input.bundle));
         let archives = self.archives(input).map_err(unfetched)?;
         let read = |path: &str| {
             archives.get(path).cloned().or_else(|| read(path)).or_else(|| self.provider_archive(input, path))

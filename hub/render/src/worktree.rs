@@ -14,8 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use hub_core::desired::{
-    ClusterFacts, Common, Goals, Inputs, Layers, PairContent, Recipe, RenderInput, Rendering, Renderings, Resolved,
-    Rules, VariantMeta, Wanted, forbidden, goals, layers, publish, unused, wanted,
+    ClusterFacts, Goals, Inputs, Layers, PairContent, Recipe, RecipeOptions, RenderInput, Rendering, Renderings,
+    Resolved, SharedDeclarations, SourceRecipes, VariantMeta, forbidden_objects, goals, layers, publish,
+    source_recipes, unused,
 };
 use hub_core::planner::rollout::Candidate;
 use hub_core::source::catalog::{Cache, Catalog, Defect, Guard, full_name, parse_within};
@@ -28,36 +29,36 @@ use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 use serde_json::Value as Json;
 
-use crate::parallel::side_by_side;
+use crate::parallel::parallel_map;
 use crate::rendered::Rendered;
 use crate::renderer::Renderer;
-pub use source_role::{Role, RoleError, SOURCE};
+pub use source_role::{RoleError, SOURCE, SourceRole};
 pub use tree::TreeError;
 
 /// A working tree is local, so it may use charts on this machine.
-fn rules(renderer: &Renderer) -> Rules<'_> {
-    Rules { kube_version: &renderer.kube_version, is_local: true }
+fn recipe_options(renderer: &Renderer) -> RecipeOptions<'_> {
+    RecipeOptions { kube_version: &renderer.kube_version, is_local: true }
 }
 
 /// A working tree as the hub would read it. Its clusters are those declared in the root source, without the labels that
 /// join tokens would add, plus any that its role lists as joined.
 #[derive(Debug)]
-pub struct Offline {
-    role: Role,
+pub struct Worktree {
+    role: SourceRole,
     catalog: Catalog,
-    wanted: Wanted,
+    source_recipes: SourceRecipes,
     clusters: Vec<ClusterFacts>,
     /// By the bundle's full name and the variant's digest.
     rendered: BTreeMap<String, BTreeMap<Digest, Rendered>>,
     goals: Goals,
     defects: BTreeSet<Defect>,
     /// Whether all declarations were valid.
-    is_whole: bool,
+    is_complete: bool,
 }
 
 /// Why a bundle cannot be rendered for a cluster.
 #[derive(Debug, thiserror::Error)]
-pub enum OfflineError {
+pub enum WorktreeError {
     #[error(transparent)]
     Tree(#[from] TreeError),
     /// The cluster or bundle does not exist.
@@ -72,41 +73,46 @@ pub enum OfflineError {
     Bind(#[from] BindError),
 }
 
-impl Offline {
+impl Worktree {
     /// Reads and renders the tree in a folder, without writing anything.
-    pub fn load(path: &Path, role: &Role, renderer: &Renderer) -> Result<Self, TreeError> {
+    pub fn load(path: &Path, role: &SourceRole, renderer: &Renderer) -> Result<Self, TreeError> {
         let snapshot = Self::read(path, role, None, renderer)?;
-        let mut worktree = Self::after(&snapshot, role, None, renderer);
-        worktree.defects.extend(ignored::notes(path, &worktree.catalog, &worktree.wanted, &snapshot));
+        let mut worktree = Self::from_snapshot(&snapshot, role, None, renderer);
+        worktree.defects.extend(ignored::notes(path, &worktree.catalog, &worktree.source_recipes, &snapshot));
         Ok(worktree)
     }
 
     /// Like [`Self::load`], but renders only one bundle.
-    pub fn load_one(path: &Path, role: &Role, bundle: &str, renderer: &Renderer) -> Result<Self, TreeError> {
+    pub fn load_one(path: &Path, role: &SourceRole, bundle: &str, renderer: &Renderer) -> Result<Self, TreeError> {
         let snapshot = Self::read(path, role, None, renderer)?;
-        Ok(Self::of(&snapshot, role, None, Some(&full_name(&role.source, bundle)), renderer))
+        Ok(Self::evaluate(&snapshot, role, None, Some(&full_name(&role.source, bundle)), renderer))
     }
 
     /// Like [`Self::load`], but takes the last valid version of invalid declarations from `last`, as a running hub
     /// would.
     pub fn load_after(
         path: &Path,
-        role: &Role,
+        role: &SourceRole,
         last: Option<&Catalog>,
         renderer: &Renderer,
     ) -> Result<Self, TreeError> {
         let snapshot = Self::read(path, role, last, renderer)?;
-        Ok(Self::after(&snapshot, role, last, renderer))
+        Ok(Self::from_snapshot(&snapshot, role, last, renderer))
     }
 
     /// Reads the tree, with the content of every file that rendering needs.
-    fn read(path: &Path, role: &Role, last: Option<&Catalog>, renderer: &Renderer) -> Result<Snapshot, TreeError> {
+    fn read(
+        path: &Path,
+        role: &SourceRole,
+        last: Option<&Catalog>,
+        renderer: &Renderer,
+    ) -> Result<Snapshot, TreeError> {
         let mut snapshot = tree::paths(path)?;
         let declarations: BTreeSet<String> =
             snapshot.files.keys().filter(|path| is_declaration(path)).cloned().collect();
         tree::read(path, &mut snapshot, declarations)?;
         loop {
-            let asks = Self::asks(&snapshot, role, last, renderer);
+            let asks = Self::needed_files(&snapshot, role, last, renderer);
             if asks.is_empty() {
                 return Ok(snapshot);
             }
@@ -117,26 +123,37 @@ impl Offline {
     /// The files whose content is needed and has not been requested yet. Once there are none, the snapshot is ready for
     /// [`Self::from_snapshot`].
     #[must_use]
-    pub fn asks(snapshot: &Snapshot, role: &Role, last: Option<&Catalog>, renderer: &Renderer) -> BTreeSet<String> {
+    pub fn needed_files(
+        snapshot: &Snapshot,
+        role: &SourceRole,
+        last: Option<&Catalog>,
+        renderer: &Renderer,
+    ) -> BTreeSet<String> {
         let parsed = parse_within(snapshot, &role.source, role.may.as_ref(), last, &mut Cache::default());
         let catalog = parsed.catalog;
-        let wanted = wanted(&catalog, snapshot, rules(renderer));
-        if !wanted.asks.is_empty() {
-            return wanted.asks;
+        let wanted = source_recipes(&catalog, snapshot, recipe_options(renderer));
+        if !wanted.needed_files.is_empty() {
+            return wanted.needed_files;
         }
         let files = wanted.recipes.values().flat_map(Recipe::files).map(|file| &file.path);
-        files.filter(|path| !snapshot.asked.contains(*path)).cloned().collect()
+        files.filter(|path| !snapshot.requested.contains(*path)).cloned().collect()
     }
 
     /// Evaluates a snapshot that has the content of all needed files. `last` is the previous catalog.
     #[must_use]
-    pub fn after(snapshot: &Snapshot, role: &Role, last: Option<&Catalog>, renderer: &Renderer) -> Self {
-        Self::of(snapshot, role, last, None, renderer)
+    pub fn from_snapshot(snapshot: &Snapshot, role: &SourceRole, last: Option<&Catalog>, renderer: &Renderer) -> Self {
+        Self::evaluate(snapshot, role, last, None, renderer)
     }
 
-    fn of(snapshot: &Snapshot, role: &Role, last: Option<&Catalog>, only: Option<&str>, renderer: &Renderer) -> Self {
+    fn evaluate(
+        snapshot: &Snapshot,
+        role: &SourceRole,
+        last: Option<&Catalog>,
+        only: Option<&str>,
+        renderer: &Renderer,
+    ) -> Self {
         let parsed = parse_within(snapshot, &role.source, role.may.as_ref(), last, &mut Cache::default());
-        let wanted = wanted(&parsed.catalog, snapshot, rules(renderer));
+        let wanted = source_recipes(&parsed.catalog, snapshot, recipe_options(renderer));
         let is_whole = parsed.defects.iter().all(|defect| defect.note);
         let mut defects: BTreeSet<Defect> = parsed.defects.into_iter().collect();
         defects.extend(wanted.defects.iter().cloned());
@@ -147,16 +164,16 @@ impl Offline {
         let mut worktree = Self {
             role: role.clone(),
             catalog: parsed.catalog,
-            wanted,
+            source_recipes: wanted,
             clusters,
             rendered: BTreeMap::new(),
             goals: Goals::default(),
             defects,
-            is_whole,
+            is_complete: is_whole,
         };
         worktree.render_all(snapshot, only, renderer);
         if worktree.clusters.is_empty() {
-            let forbidden = forbidden(&worktree.catalog, &worktree.metas());
+            let forbidden = forbidden_objects(&worktree.catalog, &worktree.metas());
             worktree.defects.extend(forbidden);
         }
         worktree
@@ -168,8 +185,15 @@ impl Offline {
         let tools = renderer.tools();
         loop {
             let common = self.common();
-            let (catalog, wanted, clusters) = (&self.catalog, &self.wanted, &*self.clusters);
-            let inputs = Inputs { catalog, common: &common, wanted, clusters, renderings: &renderings, tools: &tools };
+            let (catalog, wanted, clusters) = (&self.catalog, &self.source_recipes, &*self.clusters);
+            let inputs = Inputs {
+                catalog,
+                common: &common,
+                source_recipes: wanted,
+                clusters,
+                renderings: &renderings,
+                tools: &tools,
+            };
             let goals = goals(inputs, &Guard::default());
             let is_selected = |input: &&RenderInput| only.is_none_or(|only| input.bundle == only);
             let missing: Vec<&RenderInput> = goals.missing.iter().filter(is_selected).collect();
@@ -181,7 +205,7 @@ impl Offline {
             let render = |index: usize| {
                 missing.get(index).map(|item| renderer.render(item, |path| snapshot.read(path).cloned(), &|| true))
             };
-            let mut results = side_by_side(missing.len(), render);
+            let mut results = parallel_map(missing.len(), render);
             results.sort_by_key(|(index, _)| *index);
             for (input, (_, result)) in missing.into_iter().zip(results) {
                 match result {
@@ -202,8 +226,8 @@ impl Offline {
     }
 
     /// The shared declarations, with those of the root source first.
-    fn common(&self) -> Common<'_> {
-        Common::of(self.role.root.as_deref().into_iter().chain([&self.catalog]))
+    fn common(&self) -> SharedDeclarations<'_> {
+        SharedDeclarations::of(self.role.root.as_deref().into_iter().chain([&self.catalog]))
     }
 
     /// All defects and notes, sorted by file and line.
@@ -212,9 +236,9 @@ impl Offline {
         let mut defects = self.defects.clone();
         self.unused_clusters(&mut defects);
         defects.extend(unused(&self.catalog, &self.metas()));
-        self.owned_twice(&mut defects);
-        self.paces(&mut defects);
-        self.crowded(&mut defects);
+        self.duplicate_owner_notes(&mut defects);
+        self.rollout_notes(&mut defects);
+        self.check_bundle_limit(&mut defects);
         self.variable_notes(&mut defects);
         for (full_path, item) in &self.catalog.bundles {
             let note = |path: &str, message: &str| item.defect(path, message).as_note();
@@ -224,7 +248,7 @@ impl Offline {
             {
                 defects.insert(note("spec.targets", "no target of this bundle matches a declared cluster; check the selectors against the clusters' labels"));
             }
-            if self.wanted.recipes.get(full_path).is_some_and(Recipe::is_without_files) {
+            if self.source_recipes.recipes.get(full_path).is_some_and(Recipe::has_no_files) {
                 defects
                     .insert(note("spec.include", "the bundle has no manifests; check its path, include and exclude"));
             }
@@ -242,13 +266,16 @@ impl Offline {
         defects.into_iter().collect()
     }
 
-    fn crowded(&self, defects: &mut BTreeSet<Defect>) {
+    fn check_bundle_limit(&self, defects: &mut BTreeSet<Defect>) {
         let max = limits::BUNDLES_PER_CLUSTER_MAX;
         let message =
             format!("a cluster that this bundle targets would run more than {max} bundles; target fewer clusters");
-        for name in publish::crowded(&Fleet::new("lint"), &self.goals) {
+        for name in publish::over_bundle_limit(&Fleet::new("lint"), &self.goals) {
             defects.extend(
-                self.catalog.bundles.get(&name).map(|item| item.defect("spec.targets", &message).holding(&name)),
+                self.catalog
+                    .bundles
+                    .get(&name)
+                    .map(|item| item.defect("spec.targets", &message).with_held_bundle(&name)),
             );
         }
     }
@@ -268,8 +295,8 @@ impl Offline {
     }
 
     /// Notes on how each bundle's rollout policy applies to its clusters.
-    fn paces(&self, defects: &mut BTreeSet<Defect>) {
-        let fleet = self.role.fleet(&self.catalog);
+    fn rollout_notes(&self, defects: &mut BTreeSet<Defect>) {
+        let fleet = self.role.root_catalog(&self.catalog);
         let maintenance =
             |name: &str| fleet.clusters.get(name).map(|item| &item.spec.maintenance[..]).unwrap_or_default();
         for (full_path, goal) in &self.goals.bundles {
@@ -281,9 +308,10 @@ impl Offline {
                 number: entry.number,
                 name: &entry.name,
                 labels: &entry.labels,
-                is_aside: false,
+                is_deferred: false,
             });
-            let notes = hub_core::planner::rollout::notes(&policy.spec, &clusters.collect::<Vec<_>>(), maintenance);
+            let notes =
+                hub_core::planner::rollout::lint_policy(&policy.spec, &clusters.collect::<Vec<_>>(), maintenance);
             let own = full_path.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full_path);
             defects.extend(
                 notes
@@ -300,19 +328,19 @@ impl Offline {
     }
 
     /// The objects that a cluster would get from a bundle, with variables substituted, in the variant's order.
-    pub fn render(&self, bundle: &str, cluster: &str) -> Result<Vec<Json>, OfflineError> {
+    pub fn render(&self, bundle: &str, cluster: &str) -> Result<Vec<Json>, WorktreeError> {
         let full_path = full_name(&self.role.source, bundle);
         let cluster = self.cluster(cluster)?;
-        self.check_good(&full_path)?;
-        let not_deployed = || OfflineError::NotDeployed { bundle: full_path.clone(), cluster: cluster.name.clone() };
+        self.check_renderable(&full_path)?;
+        let not_deployed = || WorktreeError::NotDeployed { bundle: full_path.clone(), cluster: cluster.name.clone() };
         let goal = self.goals.bundles.get(&full_path).ok_or_else(not_deployed)?;
         let (content, _) =
             goal.pairs.iter().find(|(_, clusters)| clusters.contains(cluster.number)).ok_or_else(not_deployed)?;
         self.bound(&full_path, content)
     }
 
-    fn bound(&self, full_path: &str, content: &PairContent) -> Result<Vec<Json>, OfflineError> {
-        let unknown = || OfflineError::Unknown(format!("bundle {full_path} is not rendered"));
+    fn bound(&self, full_path: &str, content: &PairContent) -> Result<Vec<Json>, WorktreeError> {
+        let unknown = || WorktreeError::Unknown(format!("bundle {full_path} is not rendered"));
         let rendered = self.rendered(full_path, &content.variant).ok_or_else(unknown)?;
         let (mut objects, mut changed) = (Vec::new(), Vec::new());
         for object in &rendered.objects {
@@ -328,11 +356,11 @@ impl Offline {
     }
 
     /// The value and origin of each of a bundle's variables in a cluster; `None` for one without a value.
-    pub fn variables(&self, bundle: &str, cluster: &str) -> Result<BTreeMap<String, Option<Resolved>>, OfflineError> {
+    pub fn variables(&self, bundle: &str, cluster: &str) -> Result<BTreeMap<String, Option<Resolved>>, WorktreeError> {
         let full_path = full_name(&self.role.source, bundle);
         let cluster = self.cluster(cluster)?;
         let Some(item) = self.catalog.bundles.get(&full_path) else {
-            return Err(self.no_bundle(&full_path));
+            return Err(self.unknown_bundle(&full_path));
         };
         let index: Index = self.clusters.iter().map(|entry| (entry.number, &entry.labels)).collect();
         let common = self.common();
@@ -346,8 +374,8 @@ impl Offline {
 
     /// Whether all declarations were valid, so that anything missing from the catalog is really undeclared.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
-        self.is_whole
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     #[must_use]
@@ -368,7 +396,7 @@ impl Offline {
     /// A bundle's recipe, by its full name; `None` if the bundle is held or unknown.
     #[must_use]
     pub fn recipe(&self, bundle: &str) -> Option<&Recipe> {
-        self.wanted.recipes.get(bundle)
+        self.source_recipes.recipes.get(bundle)
     }
 
     /// A variant of a bundle, by the bundle's full name.
@@ -381,31 +409,31 @@ impl Offline {
     /// The variables that a bundle uses, whether bound early or late.
     fn used(&self, full_path: &str) -> BTreeSet<&str> {
         let late = self.rendered.get(full_path).into_iter().flat_map(BTreeMap::values);
-        let early = self.wanted.recipes.get(full_path).into_iter().flat_map(Recipe::early_names);
+        let early = self.source_recipes.recipes.get(full_path).into_iter().flat_map(Recipe::early_names);
         late.flat_map(|item| item.meta.used()).chain(early).collect()
     }
 
-    fn cluster(&self, name: &str) -> Result<&ClusterFacts, OfflineError> {
+    fn cluster(&self, name: &str) -> Result<&ClusterFacts, WorktreeError> {
         self.clusters.iter().find(|cluster| cluster.name == name).ok_or_else(|| {
             let known: Vec<&str> = self.clusters.iter().map(|cluster| &*cluster.name).collect();
-            OfflineError::Unknown(unknown("cluster", name, &known))
+            WorktreeError::Unknown(unknown("cluster", name, &known))
         })
     }
 
-    fn check_good(&self, full_path: &str) -> Result<(), OfflineError> {
+    fn check_renderable(&self, full_path: &str) -> Result<(), WorktreeError> {
         if let Some(reason) = self.goals.held.get(full_path) {
             let is_own = |defect: &&Defect| defect.bundle.as_deref() == Some(full_path);
             let defects = self.defects.iter().filter(is_own).cloned().collect();
-            return Err(OfflineError::Held { bundle: full_path.into(), why: reason.clone(), defects });
+            return Err(WorktreeError::Held { bundle: full_path.into(), why: reason.clone(), defects });
         }
-        if self.wanted.recipes.contains_key(full_path) { Ok(()) } else { Err(self.no_bundle(full_path)) }
+        if self.source_recipes.recipes.contains_key(full_path) { Ok(()) } else { Err(self.unknown_bundle(full_path)) }
     }
 
-    fn no_bundle(&self, full_path: &str) -> OfflineError {
+    fn unknown_bundle(&self, full_path: &str) -> WorktreeError {
         let names = self.catalog.bundles.keys().chain(self.catalog.held.keys());
         let known: Vec<&str> =
             names.filter_map(|name| name.strip_prefix(&*self.role.source)?.strip_prefix('/')).collect();
         let own = full_path.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full_path);
-        OfflineError::Unknown(unknown("bundle", own, &known))
+        WorktreeError::Unknown(unknown("bundle", own, &known))
     }
 }

@@ -11,7 +11,7 @@ use futures::future::select_all;
 use hub_core::state::Fleet;
 use hub_git::Fetcher;
 use hub_raft::Options;
-use hub_render::{Charts, Programs, Renderer, Tool};
+use hub_render::{ChartCache, Programs, Renderer, Tool};
 use hub_store::{SealingKey, Store};
 use proto_model::limits;
 use proto_model::token::is_address;
@@ -38,7 +38,7 @@ use crate::runtime::StopSignal;
 use crate::sources::{self, SourceService};
 use crate::spokes::SpokeServer;
 use crate::status::StatusStore;
-use crate::storage::{BodyCache, Dir, LogReader, Raft, Replicated, gc, write_durably};
+use crate::storage::{BodyCache, DataDir, FleetMachine, LogReader, Raft, gc, write_durably};
 use crate::tls::{self, Acceptor, Certificate};
 
 /// The handles from which the services are built. Each service receives only the ones it uses.
@@ -150,7 +150,7 @@ pub async fn start(args: Run) -> anyhow::Result<Running> {
 /// Like [`start`], with a custom fetcher, for programs whose `main` is not that of `drover-hub`.
 pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> {
     let fetcher = fetcher.private(&args.dir);
-    let dir = Dir::new(&args.dir);
+    let dir = DataDir::new(&args.dir);
     let (lock, identity, store) = spawn_blocking({
         let dir = dir.clone();
         move || open(&dir)
@@ -160,7 +160,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let listener = listen(&dir, args.listen).await?;
     let address = listener.local_addr()?;
     let addresses = advertised(&identity.hub.advertise, address);
-    let fleet = Replicated::new(Fleet::new(&identity.hub.hub_id));
+    let fleet = FleetMachine::new(Fleet::new(&identity.hub.hub_id));
     let peers = PeerConnections::new(Arc::clone(&identity.authority));
     let options = Options { timeouts: args.timeouts.into(), ..Options::default() };
     let raft = Raft::open(&dir.raft(), fleet, peers.clone(), options).await?;
@@ -199,9 +199,9 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
 }
 
 /// Locks the directory, retrying briefly: a child that the previous process was forking may still hold the lock.
-fn lock_dir(dir: &Dir) -> io::Result<std::fs::File> {
+fn lock_dir(dir: &DataDir) -> io::Result<std::fs::File> {
     const WAIT: Duration = Duration::from_millis(50);
-    let mut remaining = Duration::from_secs(limits::CLAIM_SECS_MAX);
+    let mut remaining = Duration::from_secs(limits::DIR_LOCK_WAIT_SECS_MAX);
     loop {
         match dir.lock() {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock && !remaining.is_zero() => {
@@ -213,7 +213,7 @@ fn lock_dir(dir: &Dir) -> io::Result<std::fs::File> {
     }
 }
 
-fn open(dir: &Dir) -> anyhow::Result<(std::fs::File, Identity, Store)> {
+fn open(dir: &DataDir) -> anyhow::Result<(std::fs::File, Identity, Store)> {
     // Check before locking, because the lock file would make an empty directory non-empty.
     crate::identity::HubFile::load(dir)?;
     let lock = lock_dir(dir).with_context(|| format!("lock {}", dir.root().display()))?;
@@ -227,7 +227,7 @@ const PORT_TRIES: u32 = 20;
 const PORT_WAIT: Duration = Duration::from_millis(100);
 
 /// Binds the listener. Port 0 reuses the port of the previous start if possible, so that spokes find the hub again.
-async fn listen(dir: &Dir, wanted: SocketAddr) -> anyhow::Result<TcpListener> {
+async fn listen(dir: &DataDir, wanted: SocketAddr) -> anyhow::Result<TcpListener> {
     if wanted.port() != 0 {
         return TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"));
     }
@@ -349,7 +349,7 @@ impl Hub {
     }
 }
 
-fn renderer(args: &Run, dir: &Dir) -> Renderer {
+fn renderer(args: &Run, dir: &DataDir) -> Renderer {
     let programs = Programs::new(hub_render::Options {
         helm: args.helm.clone(),
         kustomize: args.kustomize.clone(),
@@ -362,10 +362,10 @@ fn renderer(args: &Run, dir: &Dir) -> Renderer {
             tracing::warn!("bundles that need {tool} are held: {problem}");
         }
     }
-    for warning in programs.open_doors() {
+    for warning in programs.sandbox_warnings() {
         tracing::warn!("{warning}");
     }
-    let mut charts = Charts::in_folder(dir.charts());
+    let mut charts = ChartCache::in_folder(dir.charts());
     if let Some(folder) = args.credentials_dir.clone() {
         charts = charts.with_credentials(move |name| hub_git::access(&folder, name).map_err(|error| error.to_string()));
     }

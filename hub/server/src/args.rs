@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use hub_core::source::catalog::Span;
+use hub_core::source::catalog::DurationSpec;
 use proto_model::limits;
 
 use crate::identity::Role;
@@ -210,7 +210,7 @@ fn files(text: &str) -> Result<TlsFiles, String> {
 
 fn poll(text: &str) -> Result<Duration, String> {
     let (min, max) = (limits::POLL_SECS_MIN, limits::POLL_SECS_MAX);
-    let interval = Span::parse(text).filter(|interval| (min..=max).contains(&interval.secs));
+    let interval = DurationSpec::parse(text).filter(|interval| (min..=max).contains(&interval.secs));
     interval
         .map(|interval| Duration::from_secs(interval.secs))
         .ok_or_else(|| format!("expected a duration from {min}s to {max}s, such as `5m`"))

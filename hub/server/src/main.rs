@@ -11,7 +11,7 @@ use hub_server::args::{Cli, Command, LogFormat, Restore, with_default_command};
 use hub_server::backup::{self, RestoreSummary};
 use hub_server::identity;
 use hub_server::replicas::{self, ReplicaToken};
-use hub_server::storage::data_dir::Dir;
+use hub_server::storage::data_dir::DataDir;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 use tracing_subscriber::EnvFilter;
@@ -43,24 +43,25 @@ fn main() -> ExitCode {
 async fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Init(args) => {
-            let dir = Dir::new(&args.dir);
+            let dir = DataDir::new(&args.dir);
             let created = identity::init(&dir, &args.advertise, args.context.as_deref(), SystemTime::now()).await?;
             print_line(&serde_json::json!({"hub_id": created.hub_id, "context": created.context}));
             Ok(())
         }
         Command::Join(args) => {
             let text = if args.token == "-" { read_line()? } else { args.token };
-            let hub_id = replicas::join(&Dir::new(&args.dir), &args.advertise, &ReplicaToken::parse(&text)?).await?;
+            let hub_id =
+                replicas::join(&DataDir::new(&args.dir), &args.advertise, &ReplicaToken::parse(&text)?).await?;
             print_line(&serde_json::json!({"hub_id": hub_id}));
             Ok(())
         }
         Command::Operator(args) => {
-            let dir = Dir::new(&args.dir);
+            let dir = DataDir::new(&args.dir);
             Ok(identity::operator(&dir, &args.name, args.role, &args.context, SystemTime::now())?)
         }
         Command::Restore(Restore { backup, dir, advertise, context }) => {
             let work = move || {
-                let dir = Dir::new(&dir);
+                let dir = DataDir::new(&dir);
                 let read: Box<dyn Read> = match backup.as_os_str() == "-" {
                     true => Box::new(std::io::stdin().lock()),
                     false => Box::new(File::open(&backup).with_context(|| format!("open {}", backup.display()))?),
@@ -70,7 +71,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
             print_summary(spawn_blocking(work).await.context("restoring panicked")??)
         }
         Command::Recover(args) => {
-            let work = move || backup::recover(&Dir::new(&args.dir));
+            let work = move || backup::recover(&DataDir::new(&args.dir));
             print_summary(spawn_blocking(work).await.context("recovering panicked")??)
         }
         Command::Run(args) => {

@@ -116,8 +116,8 @@ impl Metrics {
     pub fn rollouts(&self, fleet: &Fleet) {
         let mut counts = BTreeMap::from(["running", "approval", "paused", "failed", "aborted"].map(|state| (state, 0)));
         for rollout in fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref()) {
-            let needs_approval = rollout.state == State::Running && rollout.is_asked();
-            let state = if needs_approval { "approval" } else { status::word(&rollout.state) };
+            let needs_approval = rollout.state == State::Running && rollout.is_awaiting_approval();
+            let state = if needs_approval { "approval" } else { status::state_name(&rollout.state) };
             if let Some(count) = counts.get_mut(state) {
                 *count += 1;
             }

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use common::{World, csr};
 use hub_server::identity::{self, Authority, Name};
 use proto_model::delta::{Refusal, ToHub, ToSpoke};
-use proto_model::live_diff::{Answer, BundleDiff, Change, FieldDiff, ObjectDiff};
+use proto_model::live_diff::{BundleDiff, Change, FieldDiff, LiveDiffResponse, ObjectDiff};
 use proto_model::{GroupKind, Identity, limits};
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command as Operator;
@@ -259,15 +259,17 @@ async fn concurrent_diffs_share_one_spoke_request() {
     let object = Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "shop".into(), name: "web".into() };
     let fields = vec![FieldDiff { pointer: "/data/key".into(), live: Some("\"x\"".into()), bound: None }];
     let objects = vec![ObjectDiff { object, change: Change::Fields { fields, more: 3 } }];
-    let found = BundleDiff { generation: 1, variant: None, objects, same: 2, unseen: 0 };
+    let found = BundleDiff { generation: 1, variant: None, objects, unchanged: 2, skipped: 0 };
     let answers = async {
-        let ToSpoke::Ask { id, bundle } = stream.next().await else { panic!("expected a diff request") };
+        let ToSpoke::LiveDiffRequest { id, bundle } = stream.next().await else { panic!("expected a diff request") };
         assert_eq!(bundle, "main/web");
         // A concurrent request for the same bundle shares the response, and a response with an unknown id is ignored.
         let second = tokio::spawn(diff("a", "main/web"));
         tokio::time::sleep(Duration::from_secs(1)).await;
-        stream.send(&ToHub::Answer(Answer { id: id + 7, outcome: Err("not this one".into()) })).await;
-        stream.send(&ToHub::Answer(Answer { id, outcome: Ok(found) })).await;
+        stream
+            .send(&ToHub::LiveDiffResponse(LiveDiffResponse { id: id + 7, outcome: Err("not this one".into()) }))
+            .await;
+        stream.send(&ToHub::LiveDiffResponse(LiveDiffResponse { id, outcome: Ok(found) })).await;
         second.await.unwrap().unwrap().into_inner()
     };
     let (first, second) = tokio::join!(diff("a", "main/web"), answers);
@@ -277,14 +279,14 @@ async fn concurrent_diffs_share_one_spoke_request() {
     assert_eq!((first.objects[0].fields[0].live.as_deref(), first.objects[0].fields_more), (Some("\"x\""), 3));
 
     let refuses = async {
-        let ToSpoke::Ask { id, .. } = stream.next().await else { panic!("expected a diff request") };
-        stream.send(&ToHub::Answer(Answer { id, outcome: Err("it may not".into()) })).await;
+        let ToSpoke::LiveDiffRequest { id, .. } = stream.next().await else { panic!("expected a diff request") };
+        stream.send(&ToHub::LiveDiffResponse(LiveDiffResponse { id, outcome: Err("it may not".into()) })).await;
     };
     let (refused, ()) = tokio::join!(diff("a", "main/web"), refuses);
     assert!(refused.unwrap_err().message().contains("refused the diff: it may not"));
     // A disconnect aborts the request in flight, and later requests fail immediately.
     let disconnects = async {
-        let ToSpoke::Ask { .. } = stream.next().await else { panic!("expected a diff request") };
+        let ToSpoke::LiveDiffRequest { .. } = stream.next().await else { panic!("expected a diff request") };
         drop(stream);
     };
     let (gone, ()) = tokio::join!(diff("a", "main/web"), disconnects);

@@ -40,5 +40,5 @@ pub enum StoreError {
     TooLarge { digest: Digest, bytes: usize, max: usize },
     /// Storing the body again repairs it.
     #[error("body {digest} in {path} is corrupt ({reason}): it must be fetched or rendered again", path = .path.display())]
-    Damaged { digest: Digest, path: PathBuf, reason: &'static str },
+    Corrupt { digest: Digest, path: PathBuf, reason: &'static str },
 }

@@ -63,7 +63,7 @@ impl Store {
     fn open_with(path: PathBuf, key: SealingKey, opener: Opener) -> Result<Self, StoreError> {
         let shared = Shared { path, key, opener, database: RwLock::new(None) };
         shared.reopen()?;
-        shared.found()?;
+        shared.initialize()?;
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -84,11 +84,11 @@ impl Store {
         }
         let mut records = Vec::new();
         for (digest, kind, body) in bodies {
-            if self.holds(digest, *kind)? {
+            if self.has_intact(digest, *kind)? {
                 continue;
             }
             let record = record::encode(digest, *kind, body, &self.shared.key);
-            records.push((digest, record.map_err(|source| self.shared.unwritten(redb::Error::Io(source)))?));
+            records.push((digest, record.map_err(|source| self.shared.write_error(redb::Error::Io(source)))?));
         }
         if records.is_empty() {
             return Ok(());
@@ -103,7 +103,7 @@ impl Store {
     }
 
     /// Whether a body is stored intact, and encrypted if `wanted` requires that.
-    fn holds(&self, digest: &Digest, wanted: Kind) -> Result<bool, StoreError> {
+    fn has_intact(&self, digest: &Digest, wanted: Kind) -> Result<bool, StoreError> {
         let Some(record) = self.record(digest)? else { return Ok(false) };
         let sealed = |kind| kind == Kind::Secret;
         let fits = record::kind(&record).is_ok_and(|kind| sealed(kind) || !sealed(wanted));
@@ -114,13 +114,13 @@ impl Store {
     pub fn get(&self, digest: &Digest) -> Result<Option<Arc<[u8]>>, StoreError> {
         let Some(record) = self.record(digest)? else { return Ok(None) };
         let body = record::decode(digest, &record, &self.shared.key);
-        body.map(|body| Some(body.into())).map_err(|reason| self.damaged(digest, reason))
+        body.map(|body| Some(body.into())).map_err(|reason| self.corrupt(digest, reason))
     }
 
     /// The kind of a stored body. APIs must check it first and never return a [`Kind::Secret`].
     pub fn kind(&self, digest: &Digest) -> Result<Option<Kind>, StoreError> {
         let Some(record) = self.record(digest)? else { return Ok(None) };
-        record::kind(&record).map(Some).map_err(|reason| self.damaged(digest, reason))
+        record::kind(&record).map(Some).map_err(|reason| self.corrupt(digest, reason))
     }
 
     /// Whether a body is stored, without verifying it.
@@ -154,7 +154,7 @@ impl Store {
     }
 
     /// Removes bodies atomically and durably, and returns how many of them existed.
-    pub fn collect(&self, digests: &[Digest]) -> Result<usize, StoreError> {
+    pub fn remove(&self, digests: &[Digest]) -> Result<usize, StoreError> {
         self.shared.write(|write| {
             let mut table = write.open_table(BODIES)?;
             let mut removed = 0;
@@ -172,14 +172,14 @@ impl Store {
         })
     }
 
-    fn damaged(&self, digest: &Digest, reason: &'static str) -> StoreError {
-        StoreError::Damaged { digest: *digest, path: self.shared.path.clone(), reason }
+    fn corrupt(&self, digest: &Digest, reason: &'static str) -> StoreError {
+        StoreError::Corrupt { digest: *digest, path: self.shared.path.clone(), reason }
     }
 }
 
 impl Shared {
     /// Initializes a new database, or checks the version and key of an existing one.
-    fn found(&self) -> Result<(), StoreError> {
+    fn initialize(&self) -> Result<(), StoreError> {
         let found = self.read(|database| {
             let read = database.begin_read()?;
             let meta = match read.open_table(META) {
@@ -193,7 +193,7 @@ impl Shared {
         })?;
         let Some((format, probe)) = found else {
             let probe = self.key.seal(PROBE.as_bytes(), PROBE_BYTES);
-            let probe = probe.map_err(|e| self.unwritten(redb::Error::Io(std::io::Error::other(e))))?;
+            let probe = probe.map_err(|e| self.write_error(redb::Error::Io(std::io::Error::other(e))))?;
             return self.write(|write| {
                 write.open_table(BODIES)?;
                 let mut meta = write.open_table(META)?;
@@ -218,12 +218,12 @@ impl Shared {
         let first = self.database.read().as_ref().map(&read);
         match first {
             Some(Ok(value)) => return Ok(value),
-            Some(Err(error)) if !latches(&error) => return Err(self.unread(error)),
+            Some(Err(error)) if !is_permanent(&error) => return Err(self.read_error(error)),
             Some(Err(_)) | None => self.reopen()?,
         }
         let reopened = self.database.read();
-        let database = reopened.as_ref().ok_or_else(|| self.unread(redb::Error::DatabaseClosed))?;
-        read(database).map_err(|error| self.unread(error))
+        let database = reopened.as_ref().ok_or_else(|| self.read_error(redb::Error::DatabaseClosed))?;
+        read(database).map_err(|error| self.read_error(error))
     }
 
     /// Writes in one durable transaction. After a failure the database is reopened so that reads keep working. The
@@ -234,14 +234,14 @@ impl Shared {
         }
         let result = {
             let guard = self.database.read();
-            let database = guard.as_ref().ok_or_else(|| self.unread(redb::Error::DatabaseClosed))?;
+            let database = guard.as_ref().ok_or_else(|| self.read_error(redb::Error::DatabaseClosed))?;
             commit(database, change)
         };
         result.map_err(|error| {
             if let Err(error) = self.reopen() {
                 tracing::error!(%error, "cannot reopen the body store yet");
             }
-            self.unwritten(error)
+            self.write_error(error)
         })
     }
 
@@ -251,17 +251,17 @@ impl Shared {
         *database = None;
         let opened = (self.opener)().map_err(|error| match error {
             DatabaseError::DatabaseAlreadyOpen => StoreError::InUse { path: self.path.clone() },
-            other => self.unread(other.into()),
+            other => self.read_error(other.into()),
         })?;
         *database = Some(opened);
         Ok(())
     }
 
-    fn unread(&self, source: redb::Error) -> StoreError {
+    fn read_error(&self, source: redb::Error) -> StoreError {
         StoreError::Read { path: self.path.clone(), source: Box::new(source) }
     }
 
-    fn unwritten(&self, source: redb::Error) -> StoreError {
+    fn write_error(&self, source: redb::Error) -> StoreError {
         StoreError::Write { path: self.path.clone(), source: Box::new(source) }
     }
 }
@@ -279,7 +279,7 @@ fn commit<T>(
 }
 
 /// Whether redb rejects every further call after this error.
-fn latches(error: &redb::Error) -> bool {
+fn is_permanent(error: &redb::Error) -> bool {
     matches!(error, redb::Error::Io(_) | redb::Error::PreviousIo | redb::Error::DatabaseClosed)
 }
 

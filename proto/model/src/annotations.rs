@@ -23,7 +23,7 @@ pub const RECONCILE: &str = "drover.dev/reconcile";
 pub const WAIT_FOR_ENDPOINTS: &str = "drover.dev/wait-for-endpoints";
 
 /// Offset of the `drover.dev/order` of pre hooks (negative) and post hooks (positive) from that of ordinary objects.
-pub const HOOK_DISTANCE: i32 = 1_000_000;
+pub const HOOK_ORDER_OFFSET: i32 = 1_000_000;
 
 const HELM_POLICY: &str = "helm.sh/resource-policy";
 const ARGO_OPTIONS: &str = "argocd.argoproj.io/sync-options";
@@ -33,7 +33,7 @@ const FLUX_FORCE: &str = "kustomize.toolkit.fluxcd.io/force";
 const FLUX_RECONCILE: &str = "kustomize.toolkit.fluxcd.io/reconcile";
 
 /// Every annotation that [`ObjectPolicy::read`] reads.
-pub const READ: [&str; 9] =
+pub const POLICY_ANNOTATIONS: [&str; 9] =
     [PRUNE, APPLY, REPLACE, HOOK_DELETE, HELM_POLICY, ARGO_OPTIONS, FLUX_PRUNE, FLUX_APPLY, FLUX_FORCE];
 
 /// How to prune an object that was removed from its bundle.
@@ -66,7 +66,7 @@ pub enum Replace {
 /// Per-object apply and prune options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Wishes {
+pub struct ObjectPolicy {
     #[serde(default, skip_serializing_if = "is_default")]
     pub prune: Prune,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -89,19 +89,20 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// A Drover annotation with an unknown value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("annotation {annotation}: invalid value {value:?}; expected one of: {known}")]
-pub struct BadWish {
+pub struct InvalidAnnotation {
     pub annotation: &'static str,
     pub value: String,
     /// The valid values, separated by commas.
     pub known: &'static str,
 }
 
-impl Wishes {
+impl ObjectPolicy {
     /// Parses a manifest's annotations. Drover's take precedence; among those of other tools, the safest wins.
-    pub fn read(manifest: &Json) -> Result<Self, BadWish> {
+    pub fn read(manifest: &Json) -> Result<Self, InvalidAnnotation> {
         let own = |name| object::annotation(manifest, name);
-        let bad = |annotation, value: &str, known| Err(BadWish { annotation, value: value.to_owned(), known });
-        let foreign = Self::of_others(manifest);
+        let bad =
+            |annotation, value: &str, known| Err(InvalidAnnotation { annotation, value: value.to_owned(), known });
+        let foreign = Self::from_other_tools(manifest);
         let prune = match own(PRUNE) {
             None => foreign.prune,
             Some("keep") => Prune::Keep,
@@ -132,15 +133,17 @@ impl Wishes {
         Ok(Self { prune, create_only, replace, delete_succeeded, delete_failed })
     }
 
-    fn of_others(manifest: &Json) -> Self {
-        let has_value =
-            |name, expected: &str| object::annotation(manifest, name).is_some_and(|value| is(value, expected));
+    fn from_other_tools(manifest: &Json) -> Self {
+        let has_value = |name, expected: &str| {
+            object::annotation(manifest, name).is_some_and(|value| value_matches(value, expected))
+        };
         // Flux accepts each of its keys as a label too.
         let flux = |name, expected| {
-            has_value(name, expected) || object::label(manifest, name).is_some_and(|value| is(value, expected))
+            has_value(name, expected)
+                || object::label(manifest, name).is_some_and(|value| value_matches(value, expected))
         };
         let options = object::annotation(manifest, ARGO_OPTIONS).unwrap_or_default();
-        let has = |option: &str| options.split(',').any(|item| is(item, option));
+        let has = |option: &str| options.split(',').any(|item| value_matches(item, option));
         let prune = if has_value(HELM_POLICY, "keep")
             || flux(FLUX_PRUNE, "disabled")
             || has("Prune=false")
@@ -166,39 +169,40 @@ impl Wishes {
     /// invalid, only those of other tools are used.
     #[must_use]
     pub fn read_live(object: &Json) -> Self {
-        Self::read(object).unwrap_or_else(|_| Self::of_others(object))
+        Self::read(object).unwrap_or_else(|_| Self::from_other_tools(object))
     }
 
     /// The effective [`Replace`] policy. Protected kinds are never replaced, because that would delete data or other
     /// objects.
     #[must_use]
-    pub fn replacing(&self, kind: &GroupKind) -> Replace {
+    pub fn replace_policy(&self, kind: &GroupKind) -> Replace {
         if assign::is_protected(kind) {
             return Replace::Never;
         }
-        let by_kind = if is_replaced_by_itself(kind) { Replace::Recreate } else { Replace::Never };
+        let by_kind = if is_recreated_by_default(kind) { Replace::Recreate } else { Replace::Never };
         self.replace.unwrap_or(by_kind)
     }
 }
 
 /// Whether a live object's metadata disables reconciliation.
 #[must_use]
-pub fn is_hands_off(metadata: &Json) -> bool {
-    let has_value =
-        |map: &str, name: &str, expected| metadata[map][name].as_str().is_some_and(|value| is(value, expected));
+pub fn is_reconcile_disabled(metadata: &Json) -> bool {
+    let has_value = |map: &str, name: &str, expected| {
+        metadata[map][name].as_str().is_some_and(|value| value_matches(value, expected))
+    };
     let flux = |map| has_value(map, FLUX_RECONCILE, "disabled") || has_value(map, FLUX_APPLY, "Ignore");
     has_value("annotations", RECONCILE, "disabled") || flux("annotations") || flux("labels")
 }
 
 /// Whether a kind is recreated by default when an immutable field changes. The manifest fully restores these kinds.
 #[must_use]
-pub fn is_replaced_by_itself(kind: &GroupKind) -> bool {
+pub fn is_recreated_by_default(kind: &GroupKind) -> bool {
     kind.is("batch", "Job")
         || kind.is("rbac.authorization.k8s.io", "RoleBinding")
         || kind.is("rbac.authorization.k8s.io", "ClusterRoleBinding")
 }
 
-fn is(value: &str, expected: &str) -> bool {
+fn value_matches(value: &str, expected: &str) -> bool {
     value.trim().eq_ignore_ascii_case(expected)
 }
 
@@ -216,7 +220,7 @@ mod tests {
 
     #[test]
     fn honours_annotations_of_other_tools() {
-        let prune = |name, value| Wishes::read(&with(&[(name, value)])).unwrap().prune;
+        let prune = |name, value| ObjectPolicy::read(&with(&[(name, value)])).unwrap().prune;
         assert_eq!(prune(PRUNE, "keep"), Prune::Keep);
         assert_eq!(prune(PRUNE, "confirm"), Prune::Confirm);
         assert_eq!(prune(PRUNE, "first"), Prune::First);
@@ -225,62 +229,62 @@ mod tests {
         assert_eq!(prune(ARGO_OPTIONS, "Delete=confirm"), Prune::Confirm);
         assert_eq!(prune(FLUX_PRUNE, "disabled"), Prune::Keep);
         assert_eq!(prune(FLUX_PRUNE, "enabled"), Prune::Delete);
-        let replace = |name, value| Wishes::read(&with(&[(name, value)])).unwrap().replace;
+        let replace = |name, value| ObjectPolicy::read(&with(&[(name, value)])).unwrap().replace;
         assert_eq!(replace(REPLACE, "orphan"), Some(Replace::Orphan));
         assert_eq!(replace(ARGO_OPTIONS, "Replace=true"), None);
         assert_eq!(replace(ARGO_OPTIONS, "Replace=true,Force=true"), Some(Replace::Recreate));
         let labelled = json!({"metadata": {"labels": {FLUX_PRUNE: "disabled", FLUX_FORCE: "enabled"}}});
-        let labelled = Wishes::read(&labelled).unwrap();
+        let labelled = ObjectPolicy::read(&labelled).unwrap();
         assert_eq!((labelled.prune, labelled.replace), (Prune::Keep, Some(Replace::Recreate)));
         assert_eq!(replace(FLUX_FORCE, "Enabled"), Some(Replace::Recreate));
-        assert!(Wishes::read(&with(&[(APPLY, "createOnly")])).unwrap().create_only);
-        assert!(Wishes::read(&with(&[(FLUX_APPLY, "IfNotPresent")])).unwrap().create_only);
-        assert_eq!(Wishes::read(&json!({})).unwrap(), Wishes::default());
+        assert!(ObjectPolicy::read(&with(&[(APPLY, "createOnly")])).unwrap().create_only);
+        assert!(ObjectPolicy::read(&with(&[(FLUX_APPLY, "IfNotPresent")])).unwrap().create_only);
+        assert_eq!(ObjectPolicy::read(&json!({})).unwrap(), ObjectPolicy::default());
     }
 
     #[test]
     fn own_annotations_take_precedence_and_are_validated() {
         let both = with(&[(HELM_POLICY, "keep"), (PRUNE, "confirm")]);
-        assert_eq!(Wishes::read(&both).unwrap().prune, Prune::Confirm);
+        assert_eq!(ObjectPolicy::read(&both).unwrap().prune, Prune::Confirm);
         for name in [PRUNE, APPLY, REPLACE, HOOK_DELETE] {
-            let bad = Wishes::read(&with(&[(name, "perhaps")])).unwrap_err();
+            let bad = ObjectPolicy::read(&with(&[(name, "perhaps")])).unwrap_err();
             assert!(bad.to_string().contains(name), "{bad}");
         }
         // An invalid value on a live object is not the author's error, so it is ignored.
         let live = with(&[(PRUNE, "perhaps"), (HELM_POLICY, "keep")]);
-        assert_eq!(Wishes::read_live(&live).prune, Prune::Keep);
+        assert_eq!(ObjectPolicy::read_live(&live).prune, Prune::Keep);
     }
 
     #[test]
     fn parses_hook_delete_policy() {
         let deletes = |value| {
-            let policy = Wishes::read(&with(&[(HOOK_DELETE, value)])).unwrap();
+            let policy = ObjectPolicy::read(&with(&[(HOOK_DELETE, value)])).unwrap();
             (policy.delete_succeeded, policy.delete_failed)
         };
         assert_eq!(deletes("succeeded"), (true, false));
         assert_eq!(deletes("failed"), (false, true));
         assert_eq!(deletes("succeeded, failed"), (true, true));
-        assert!(Wishes::read(&with(&[(HOOK_DELETE, "succeeded,")])).is_err());
+        assert!(ObjectPolicy::read(&with(&[(HOOK_DELETE, "succeeded,")])).is_err());
     }
 
     #[test]
     fn never_replaces_protected_kinds() {
-        let recreate = Wishes { replace: Some(Replace::Recreate), ..Wishes::default() };
+        let recreate = ObjectPolicy { replace: Some(Replace::Recreate), ..ObjectPolicy::default() };
         let kind = |api, kind| GroupKind::of(api, kind);
-        assert_eq!(recreate.replacing(&kind("v1", "PersistentVolumeClaim")), Replace::Never);
-        assert_eq!(recreate.replacing(&kind("v1", "Namespace")), Replace::Never);
-        assert_eq!(recreate.replacing(&kind("apps/v1", "StatefulSet")), Replace::Recreate);
-        assert_eq!(Wishes::default().replacing(&kind("apps/v1", "StatefulSet")), Replace::Never);
-        assert_eq!(Wishes::default().replacing(&kind("batch/v1", "Job")), Replace::Recreate);
-        let never = Wishes { replace: Some(Replace::Never), ..Wishes::default() };
-        assert_eq!(never.replacing(&kind("batch/v1", "Job")), Replace::Never);
+        assert_eq!(recreate.replace_policy(&kind("v1", "PersistentVolumeClaim")), Replace::Never);
+        assert_eq!(recreate.replace_policy(&kind("v1", "Namespace")), Replace::Never);
+        assert_eq!(recreate.replace_policy(&kind("apps/v1", "StatefulSet")), Replace::Recreate);
+        assert_eq!(ObjectPolicy::default().replace_policy(&kind("apps/v1", "StatefulSet")), Replace::Never);
+        assert_eq!(ObjectPolicy::default().replace_policy(&kind("batch/v1", "Job")), Replace::Recreate);
+        let never = ObjectPolicy { replace: Some(Replace::Never), ..ObjectPolicy::default() };
+        assert_eq!(never.replace_policy(&kind("batch/v1", "Job")), Replace::Never);
     }
 
     #[test]
     fn live_annotation_disables_reconciliation() {
-        assert!(is_hands_off(&with(&[(RECONCILE, "disabled")])["metadata"]));
-        assert!(is_hands_off(&with(&[(FLUX_RECONCILE, "disabled")])["metadata"]));
-        assert!(!is_hands_off(&with(&[(FLUX_RECONCILE, "enabled")])["metadata"]));
-        assert!(!is_hands_off(&json!({})));
+        assert!(is_reconcile_disabled(&with(&[(RECONCILE, "disabled")])["metadata"]));
+        assert!(is_reconcile_disabled(&with(&[(FLUX_RECONCILE, "disabled")])["metadata"]));
+        assert!(!is_reconcile_disabled(&with(&[(FLUX_RECONCILE, "enabled")])["metadata"]));
+        assert!(!is_reconcile_disabled(&json!({})));
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use crate::annotations::HOOK_DISTANCE;
+use crate::annotations::HOOK_ORDER_OFFSET;
 use crate::{GroupKind, object};
 
 /// Annotation that sets an object's stage within its bundle: an integer, 0 by default.
@@ -40,7 +40,7 @@ pub fn position(kind: &GroupKind, order: i32) -> Position {
         ("", "Namespace") => (Class::Namespaces, 0),
         ("apiextensions.k8s.io", "CustomResourceDefinition") => (Class::Definitions, 0),
         ("admissionregistration.k8s.io", _) => (Class::Webhooks, 0),
-        _ if order >= HOOK_DISTANCE / 2 => (Class::PostHooks, order),
+        _ if order >= HOOK_ORDER_OFFSET / 2 => (Class::PostHooks, order),
         _ => (Class::Main, order),
     };
     Position { class, order, rank: rank(kind) }

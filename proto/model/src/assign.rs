@@ -25,10 +25,10 @@ pub struct Fence {
 pub enum FenceError {
     #[error("update is from hub {theirs}, but this cluster belongs to hub {ours}")]
     OtherHub { ours: String, theirs: String },
-    #[error("stale update: {what} {theirs} is older than this cluster's current {what} {ours}")]
+    #[error("stale update: {field} {theirs} is older than this cluster's current {field} {ours}")]
     Older {
         /// `epoch`, `incarnation` or `generation`.
-        what: &'static str,
+        field: &'static str,
         ours: u64,
         theirs: u64,
     },
@@ -53,7 +53,7 @@ impl Fence {
         ];
         for (what, ours, theirs) in pairs {
             if theirs < ours {
-                return Err(FenceError::Older { what, ours, theirs });
+                return Err(FenceError::Older { field: what, ours, theirs });
             }
             if theirs > ours {
                 return Ok(());
@@ -73,15 +73,15 @@ pub struct Permit {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub protected: BTreeSet<GroupKind>,
     /// Whether objects annotated `drover.dev/prune: confirm` may be deleted.
-    #[serde(default, skip_serializing_if = "is_not")]
+    #[serde(default, skip_serializing_if = "is_false")]
     pub confirmed: bool,
     /// On bundle removal, leave the objects in the cluster without an owner.
-    #[serde(default, skip_serializing_if = "is_not")]
+    #[serde(default, skip_serializing_if = "is_false")]
     pub orphan: bool,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_not(flag: &bool) -> bool {
+fn is_false(flag: &bool) -> bool {
     !*flag
 }
 
@@ -120,7 +120,7 @@ pub const RULES: RuleVersions = RuleVersions { binding: 1, ordering: 1, health: 
 impl RuleVersions {
     /// Whether a spoke with these versions can run an assignment that requires `required`.
     #[must_use]
-    pub fn knows(&self, required: &Self) -> bool {
+    pub fn supports(&self, required: &Self) -> bool {
         self.binding >= required.binding && self.ordering >= required.ordering && self.health >= required.health
     }
 }
@@ -185,8 +185,8 @@ mod tests {
         assert_eq!(current.admits(&fence(1, 2, 1), false), Ok(()));
         assert_eq!(current.admits(&fence(1, 1, 7), true), Ok(()));
         assert_eq!(current.admits(&fence(1, 1, 7), false), Err(FenceError::OtherContent(7)));
-        assert!(matches!(current.admits(&fence(1, 1, 6), false), Err(FenceError::Older { what: "generation", .. })));
-        assert!(matches!(current.admits(&fence(0, 2, 9), false), Err(FenceError::Older { what: "epoch", .. })));
+        assert!(matches!(current.admits(&fence(1, 1, 6), false), Err(FenceError::Older { field: "generation", .. })));
+        assert!(matches!(current.admits(&fence(0, 2, 9), false), Err(FenceError::Older { field: "epoch", .. })));
     }
 
     #[test]

@@ -62,7 +62,7 @@ pub enum Problem {
     #[error("variable {0} has no value for this cluster; set it for the cluster or add a default to the bundle")]
     Missing(String),
     #[error("variable {name} {bad}")]
-    BadValue { name: String, bad: BadValue },
+    BadValue { name: String, bad: InvalidValue },
     #[error("${{{name}|{form}}} must be the whole value; use ${{{name}}} to embed it in a string")]
     NotAlone { name: String, form: Form },
     #[error(
@@ -80,18 +80,18 @@ pub enum Problem {
 /// A value that cannot be converted to the requested type. Never contains the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("is not a valid {form}: {expected}")]
-pub struct BadValue {
+pub struct InvalidValue {
     pub form: Form,
     /// Describes the valid values.
     pub expected: &'static str,
 }
 
 /// Checks that a value can be converted to the type of `form`.
-pub fn check_value(form: Form, value: &Value) -> Result<(), BadValue> {
+pub fn check_value(form: Form, value: &Value) -> Result<(), InvalidValue> {
     typed(form, value).map(|_| ())
 }
 
-fn typed(form: Form, value: &Value) -> Result<Json, BadValue> {
+fn typed(form: Form, value: &Value) -> Result<Json, InvalidValue> {
     let text = value.text();
     let (converted, expected) = match form {
         Form::Text => return Ok(Json::from(text)),
@@ -115,7 +115,7 @@ fn typed(form: Form, value: &Value) -> Result<Json, BadValue> {
         }
         Form::Json => (serde_json::from_str(text).ok(), "expected a single JSON value"),
     };
-    converted.ok_or(BadValue { form, expected })
+    converted.ok_or(InvalidValue { form, expected })
 }
 
 /// Binds variables into a manifest.
@@ -147,7 +147,7 @@ pub fn uses(manifest: &Json, binds: &BTreeMap<String, Binds>) -> Result<BTreeSet
 }
 
 fn sites_of(manifest: &Json, binds: &BTreeMap<String, Binds>) -> Result<Vec<Site>, BindError> {
-    if binds.is_empty() || is_left_alone(manifest) || is_flux(binds) && disables_substitution(manifest) {
+    if binds.is_empty() || is_excluded(manifest) || is_flux(binds) && disables_substitution(manifest) {
         return Ok(Vec::new());
     }
     sites(manifest, binds).map_err(|(pointer, problem)| error(manifest, &pointer, problem))
@@ -166,7 +166,7 @@ pub fn disables_substitution(manifest: &Json) -> bool {
     annotation(manifest, KEY) == Some("disabled") || object::label(manifest, KEY) == Some("disabled")
 }
 
-fn is_left_alone(manifest: &Json) -> bool {
+fn is_excluded(manifest: &Json) -> bool {
     kind_of(manifest).is("apiextensions.k8s.io", "CustomResourceDefinition")
         || annotation(manifest, BIND_ANNOTATION) == Some("disabled")
 }

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use crate::annotations::Prune;
 use crate::assign::{Entry, Fence};
-use crate::live_diff::Answer;
+use crate::live_diff::LiveDiffResponse;
 use crate::report::Report;
 use crate::suspend::Suspensions;
 use crate::{Digest, Identity, RuleVersions};
 
 /// The version of [`Recount`] that this build sends.
-pub const RECOUNTS: u32 = 1;
+pub const RECOUNT_VERSION: u32 = 1;
 
 /// A spoke's first message on a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Hello {
     /// Digest of the spoke's entries; see `assign::root`.
     pub root: Digest,
     /// Digest of the spoke's current reports; see [`reports_digest`].
-    pub level: Digest,
+    pub reports_digest: Digest,
     /// The token of the previous session; empty on the first connection.
     pub session_token: Vec<u8>,
     /// uid of the namespace `kube-system`.
@@ -36,13 +36,13 @@ pub struct Hello {
     /// The spoke's release version, for display.
     pub version: String,
     /// The supported [`crate::live_diff::VERSION`], or 0 if the spoke does not support live diffs.
-    pub asks: u32,
+    pub live_diff_version: u32,
     /// The supported [`crate::suspend::VERSION`], or 0 if the spoke ignores the hub's suspensions.
-    pub suspends: u32,
+    pub suspend_version: u32,
     /// Whether the spoke has stored suspensions from the hub. If so, the hub must send its list even when it is empty.
     pub suspended: bool,
     /// The supported [`RECOUNT_VERSION`], or 0 if the spoke cannot send recounts.
-    pub recounts: u32,
+    pub recount_version: u32,
     /// The newest [`APPLY_RULES`](crate::variant::APPLY_RULES) that it supports; 0 from a spoke that predates this field.
     pub apply_rules: u32,
 }
@@ -74,7 +74,7 @@ pub enum ToSpoke {
     /// The hub is ending the session.
     Refused(Refusal),
     /// Requests a live diff of a bundle. The spoke replies with [`ToHub::LiveDiffResponse`].
-    Ask {
+    LiveDiffRequest {
         /// Echoed in the response.
         id: u64,
         /// Full name of the bundle.
@@ -191,7 +191,7 @@ pub enum ToHub {
     Report(Report),
     /// A certificate signing request, PEM, for a renewal.
     Renew(Vec<u8>),
-    Answer(Answer),
+    LiveDiffResponse(LiveDiffResponse),
 }
 
 /// A summary of one ledger entry.
@@ -218,7 +218,7 @@ pub struct Recount {
 
 /// Digest of all of a spoke's current reports, ordered by bundle.
 #[must_use]
-pub fn level<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Digest {
+pub fn reports_digest<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Digest {
     let by_name: BTreeMap<&str, Digest> =
         reports.into_iter().map(|report| (report.bundle.as_str(), report.digest())).collect();
     Digest::of_parts(by_name.iter().flat_map(|(name, digest)| [name.as_bytes(), &digest.0[..]]))

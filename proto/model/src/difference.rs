@@ -29,7 +29,7 @@ pub fn fields(before: &Json, after: &Json) -> Vec<Field> {
 /// Whether a field of a Secret may be displayed. This is an allowlist, because a misspelled `stringdata` is still
 /// secret and an annotation can contain the whole manifest, as with `kubectl apply`.
 #[must_use]
-pub fn is_told(path: &str) -> bool {
+pub fn is_public_secret_field(path: &str) -> bool {
     let public = ["/metadata/labels", "/metadata/name", "/metadata/namespace", "/type", "/immutable"];
     public.iter().any(|start| path.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
 }
@@ -38,7 +38,7 @@ pub fn is_told(path: &str) -> bool {
 #[must_use]
 pub fn masked(fields: Vec<Field>) -> Vec<Field> {
     let mask = |field: Field| {
-        if is_told(&field.path) {
+        if is_public_secret_field(&field.path) {
             return field;
         }
         let hide = |value: Option<Json>| value.map(|_| Json::from(MASK));
@@ -56,7 +56,7 @@ fn walk(path: &str, before: Option<&Json>, after: Option<&Json>, out: &mut Vec<F
                 walk(&format!("{path}/{key}"), old.get(key), new.get(key), out);
             }
         }
-        (Some(Json::Array(old)), Some(Json::Array(new))) if named(old) && named(new) => {
+        (Some(Json::Array(old)), Some(Json::Array(new))) if has_unique_names(old) && has_unique_names(new) => {
             let find = |list: &'_ [Json], name: &str| list.iter().find(|item| name_of(item) == Some(name)).cloned();
             let names: Vec<&str> = old.iter().chain(new).filter_map(name_of).collect();
             let mut seen = BTreeSet::new();
@@ -69,7 +69,9 @@ fn walk(path: &str, before: Option<&Json>, after: Option<&Json>, out: &mut Vec<F
                 out.push(field(path, before, after));
             }
         }
-        (Some(Json::Array(old)), Some(Json::Array(new))) if old.len() == new.len() && maps(old) && maps(new) => {
+        (Some(Json::Array(old)), Some(Json::Array(new)))
+            if old.len() == new.len() && are_all_maps(old) && are_all_maps(new) =>
+        {
             for (at, (old, new)) in old.iter().zip(new).enumerate() {
                 walk(&format!("{path}[{at}]"), Some(old), Some(new), out);
             }
@@ -86,12 +88,12 @@ fn name_of(entry: &Json) -> Option<&str> {
     entry.get("name").and_then(Json::as_str)
 }
 
-fn named(list: &[Json]) -> bool {
+fn has_unique_names(list: &[Json]) -> bool {
     let names: BTreeSet<&str> = list.iter().filter_map(name_of).collect();
     names.len() == list.len()
 }
 
-fn maps(list: &[Json]) -> bool {
+fn are_all_maps(list: &[Json]) -> bool {
     list.iter().all(Json::is_object)
 }
 

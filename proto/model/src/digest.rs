@@ -12,7 +12,7 @@ pub struct Digest(pub [u8; 32]);
 
 #[derive(Debug, thiserror::Error)]
 #[error("not a SHA-256 digest: expected 64 hexadecimal digits or 32 bytes")]
-pub struct NotADigest;
+pub struct InvalidDigest;
 
 impl Digest {
     #[must_use]
@@ -58,20 +58,20 @@ impl fmt::Debug for Digest {
 }
 
 impl FromStr for Digest {
-    type Err = NotADigest;
+    type Err = InvalidDigest;
 
-    fn from_str(text: &str) -> Result<Self, NotADigest> {
+    fn from_str(text: &str) -> Result<Self, InvalidDigest> {
         let mut bytes = [0; 32];
-        hex::decode_to_slice(text, &mut bytes).map_err(|_| NotADigest)?;
+        hex::decode_to_slice(text, &mut bytes).map_err(|_| InvalidDigest)?;
         Ok(Self(bytes))
     }
 }
 
 impl TryFrom<&[u8]> for Digest {
-    type Error = NotADigest;
+    type Error = InvalidDigest;
 
-    fn try_from(bytes: &[u8]) -> Result<Self, NotADigest> {
-        Ok(Self(bytes.try_into().map_err(|_| NotADigest)?))
+    fn try_from(bytes: &[u8]) -> Result<Self, InvalidDigest> {
+        Ok(Self(bytes.try_into().map_err(|_| InvalidDigest)?))
     }
 }
 

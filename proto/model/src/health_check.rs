@@ -9,7 +9,7 @@ mod value;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-pub use expression::{BadExpression, EvaluationError, Expression};
+pub use expression::{EvaluationError, Expression, InvalidExpression};
 
 use crate::GroupKind;
 
@@ -56,7 +56,7 @@ pub enum LabelTest {
 impl LabelRule {
     /// Whether a label value meets the requirement. `None` means that the label is absent.
     #[must_use]
-    pub fn holds(&self, label: Option<&str>) -> bool {
+    pub fn matches(&self, label: Option<&str>) -> bool {
         let is_among = |values: &[String]| label.is_some_and(|label| values.iter().any(|value| value == label));
         match &self.is {
             LabelTest::In(values) => is_among(values),
@@ -71,14 +71,14 @@ impl HealthCheck {
     /// Whether the check applies to this kind. The version is ignored: the hub has already matched it against the
     /// manifests, and a cluster may serve an object at any version.
     #[must_use]
-    pub fn concerns(&self, kind: &GroupKind) -> bool {
+    pub fn applies_to_kind(&self, kind: &GroupKind) -> bool {
         GroupKind::of(&self.api_version, &self.kind) == *kind
     }
 
     /// Whether the check selects a bound or live object.
     #[must_use]
     pub fn selects(&self, kind: &GroupKind, object: &Json) -> bool {
-        self.concerns(kind) && self.is_about(object, |_| false)
+        self.applies_to_kind(kind) && self.matches_name_and_labels(object, |_| false)
     }
 
     /// Whether the check could select a manifest once its variables are bound.
@@ -87,18 +87,18 @@ impl HealthCheck {
         let is = |field, text: &str| unbound.get(field).and_then(Json::as_str) == Some(text);
         is("apiVersion", &self.api_version)
             && is("kind", &self.kind)
-            && self.is_about(unbound, |text| text.contains("${"))
+            && self.matches_name_and_labels(unbound, |text| text.contains("${"))
     }
 
     /// `is_unbound` identifies strings that contain a variable and could therefore match anything.
-    fn is_about(&self, object: &Json, is_unbound: impl Fn(&str) -> bool) -> bool {
+    fn matches_name_and_labels(&self, object: &Json, is_unbound: impl Fn(&str) -> bool) -> bool {
         let name = object.pointer("/metadata/name").and_then(Json::as_str).unwrap_or_default();
         let is_named =
             self.names.is_empty() || is_unbound(name) || self.names.iter().any(|glob| glob_matches(glob, name));
         is_named
             && self.labels.iter().all(|rule| {
                 let label = crate::object::label(object, &rule.key);
-                rule.holds(label) || label.is_some_and(&is_unbound)
+                rule.matches(label) || label.is_some_and(&is_unbound)
             })
     }
 }

@@ -28,7 +28,7 @@ pub mod token;
 pub mod variable;
 pub mod variant;
 
-pub use annotations::Wishes;
+pub use annotations::ObjectPolicy;
 pub use assign::{Assignment, Fence, Permit, RuleVersions};
 pub use digest::Digest;
 pub use health_check::HealthCheck;

@@ -36,23 +36,23 @@ pub const SYNC_NEED_BYTES_MAX: usize = 512 * 1024;
 /// Digests in one list of missing variants and bodies.
 pub const SYNC_NEED_DIGESTS_MAX: usize = 12_000;
 pub const SYNC_REPORT_BYTES_MAX: usize = 16 * 1024;
-pub const SYNC_ANSWER_BYTES_MAX: usize = 512 * 1024;
+pub const SYNC_LIVE_DIFF_BYTES_MAX: usize = 512 * 1024;
 /// Estimated size of the differences in one live diff response.
-pub const ASK_DIFF_BYTES_MAX: usize = 192 * 1024;
-pub const ASK_OBJECTS_MAX: usize = 1_000;
+pub const LIVE_DIFF_BYTES_MAX: usize = 192 * 1024;
+pub const LIVE_DIFF_OBJECTS_MAX: usize = 1_000;
 /// Fields listed per object; the rest are only counted.
-pub const ASK_FIELDS_MAX: usize = 100;
+pub const LIVE_DIFF_FIELDS_MAX: usize = 100;
 /// Length of one value, as JSON.
-pub const ASK_VALUE_BYTES_MAX: usize = 512;
-pub const ASK_POINTER_BYTES_MAX: usize = 4 * 1024;
+pub const LIVE_DIFF_VALUE_BYTES_MAX: usize = 512;
+pub const LIVE_DIFF_POINTER_BYTES_MAX: usize = 4 * 1024;
 /// Time that a spoke spends on one live diff; the remaining objects are only counted.
-pub const ASK_MILLIS_MAX: u64 = 10_000;
+pub const LIVE_DIFF_MILLIS_MAX: u64 = 10_000;
 /// How long the hub waits for a live diff response, from the moment it can send the request.
-pub const ASK_SECS_MAX: u64 = 15;
+pub const LIVE_DIFF_TIMEOUT_SECS: u64 = 15;
 /// Live diff requests queued for one cluster, each for a different bundle.
-pub const ASKS_PER_CLUSTER_MAX: usize = 16;
+pub const LIVE_DIFFS_PER_CLUSTER_MAX: usize = 16;
 /// Operators waiting for the same live diff.
-pub const ASKERS_MAX: usize = 64;
+pub const LIVE_DIFF_WAITERS_MAX: usize = 64;
 /// Largest certificate signing request or certificate chain, as PEM.
 pub const SYNC_CERTIFICATE_BYTES_MAX: usize = 16 * 1024;
 pub const HUB_ID_BYTES_MAX: usize = 64;
@@ -86,7 +86,7 @@ pub const ENROLMENTS_PER_SEC_MAX: u32 = 50;
 /// Largest enrolment request. Small, because the sender is not authenticated yet.
 pub const ENROL_MESSAGE_BYTES_MAX: usize = 32 * 1024;
 /// Largest control API response that a client accepts. It must fit the status of a whole fleet.
-pub const CONTROL_ANSWER_BYTES_MAX: usize = 512 * 1024 * 1024;
+pub const CONTROL_RESPONSE_BYTES_MAX: usize = 512 * 1024 * 1024;
 pub const CONTROL_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 32;
@@ -96,7 +96,7 @@ pub const HEADER_BYTES_MAX: u32 = 16 * 1024;
 /// Timeout for committing a spoke's recounts to the log.
 pub const RECOUNT_SECS_MAX: u64 = 30;
 /// How long a starting hub waits for the previous process to release the data directory.
-pub const CLAIM_SECS_MAX: u64 = 2;
+pub const DIR_LOCK_WAIT_SECS_MAX: u64 = 2;
 /// Time for streams and connections to close when a hub shuts down.
 pub const DRAIN_SECS_MAX: u64 = 5;
 /// How long a read waits for the applied index that it requires.
@@ -112,9 +112,9 @@ pub const SHARED_BODIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Reports queued at the leader, at most one per cluster and bundle. When the queue is full, streams stop reading.
 pub const REPORTS_WAITING_MAX: usize = 65_536;
 /// Requests (attaches, enrolments, operator commands) queued for the leader.
-pub const ASKS_WAITING_MAX: usize = 1_024;
+pub const LEADER_REQUESTS_QUEUED_MAX: usize = 1_024;
 /// Interval between full planning passes. A deletion that the guard holds may become allowed as time passes.
-pub const PLAN_AGAIN_SECS: u64 = 60;
+pub const REPLAN_INTERVAL_SECS: u64 = 60;
 
 /// Largest rendered manifest, as canonical JSON.
 pub const OBJECT_BYTES_MAX: usize = 1_572_864;
@@ -125,7 +125,7 @@ pub const DECLARATION_BYTES_MAX: usize = 1024 * 1024;
 /// Total size of one source's declaration files.
 pub const DECLARATIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Total size of one source's kustomizations and chart metadata, which are read to find each bundle's input files.
-pub const FOLLOWED_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const BUILD_FILES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Paths in the tree of one commit.
 pub const TREE_PATHS_MAX: usize = 200_000;
 /// Length of one path in a commit's tree.
@@ -145,7 +145,7 @@ pub const PATCH_BYTES_PER_BUNDLE_MAX: usize = 4 * 1024 * 1024;
 /// Different renderings of one bundle: combinations of target, overrides and early variables.
 pub const RENDERINGS_PER_BUNDLE_MAX: usize = 1_000;
 /// Concurrent renderings per source, not counting slow ones. Also limited to one per core.
-pub const RENDERINGS_AT_ONCE_MAX: usize = 8;
+pub const CONCURRENT_RENDERINGS_MAX: usize = 8;
 /// After this time a rendering counts as slow and frees its slot for the next one.
 pub const RENDERING_SLOW_SECS: u64 = 3;
 /// Concurrent slow renderings per source.
@@ -154,7 +154,7 @@ pub const RENDERINGS_SLOW_MAX: usize = 4;
 /// bundle over the limit.
 pub const RENDER_BATCH_BYTES_MAX: usize = BUNDLE_BYTES_MAX + FILE_BYTES_MAX;
 /// Concurrent batches per source.
-pub const RENDER_PARTS_MAX: usize = 2;
+pub const RENDER_BATCHES_PER_SOURCE_MAX: usize = 2;
 /// Input files held in memory for the batches of all sources.
 pub const RENDER_BATCHES_KIB_MAX: u32 = 256 * 1024;
 /// Nesting of a YAML or JSON document.
@@ -164,7 +164,7 @@ pub const YAML_NODES_MAX: usize = 2_000_000;
 /// Input files of all renderings of one source, counting a file once per rendering.
 pub const INPUT_FILES_PER_SOURCE_MAX: usize = 2_000_000;
 /// Paths scanned to find the input files of one source's bundles, counting a path once per bundle.
-pub const LOOKED_PATHS_PER_SOURCE_MAX: usize = 50_000_000;
+pub const SCANNED_PATHS_PER_SOURCE_MAX: usize = 50_000_000;
 pub const BUNDLES_PER_SOURCE_MAX: usize = 10_000;
 pub const BUNDLES_PER_CLUSTER_MAX: usize = 1_000;
 pub const CLUSTER_LABELS_MAX: usize = 64;
@@ -202,7 +202,7 @@ pub const HEALTH_STEPS_MAX: usize = 5_000;
 /// Loop steps multiplied by the object's size, so that larger objects get fewer steps.
 pub const HEALTH_WORK_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Total size of the strings and lists that a health check may concatenate with `+`.
-pub const HEALTH_MADE_BYTES_MAX: usize = 1024 * 1024;
+pub const HEALTH_CONCAT_BYTES_MAX: usize = 1024 * 1024;
 /// Health checks sent to a spoke for one bundle, including fleet-wide ones.
 pub const HEALTH_CHECKS_PER_BUNDLE_MAX: usize = 100;
 /// Health checks that one source declares for the fleet.
@@ -232,7 +232,7 @@ pub const ENTRY_BYTES_MAX: usize = 64 * 1024;
 pub const MOVES_PER_ENTRY_MAX: usize = 4_096;
 /// Clusters per bundle and log entry that are assigned the last proven release while a newer one rolls out. Each may
 /// have its own variables.
-pub const JOINS_PER_ENTRY_MAX: usize = 128;
+pub const FALLBACKS_PER_ENTRY_MAX: usize = 128;
 /// Bundles that move in one log entry because they transfer objects to each other.
 pub const MOVES_TOGETHER_MAX: usize = 64;
 /// Observations (changes of sync or health) in one log entry.
@@ -270,9 +270,9 @@ pub const AUDIT_KEPT: usize = 1_000;
 /// Operator commands waiting at the leader.
 pub const OPERATOR_QUEUE_MAX: usize = 256;
 /// Interval between garbage collections of unreferenced bodies.
-pub const COLLECT_SECS: u64 = 600;
+pub const GC_INTERVAL_SECS: u64 = 600;
 /// Bodies examined or deleted in one garbage collection batch.
-pub const COLLECT_BODIES: usize = 1_000;
+pub const GC_BATCH_BODIES: usize = 1_000;
 /// How long an unreferenced body is retained.
 pub const UNREFERENCED_BODY_SECS: u64 = 3600;
 
@@ -284,11 +284,11 @@ pub const PROBLEM_BYTES_MAX: usize = 240;
 /// Deletions that the guard always allows per bundle and cluster, regardless of the percentage.
 pub const GUARD_FLOOR_OBJECTS: u64 = 5;
 /// The window over which the guard sums deletions.
-pub const GUARD_SPAN_SECS: u64 = 24 * 3600;
+pub const GUARD_WINDOW_SECS: u64 = 24 * 3600;
 
 /// How often the leader records elapsed time in the log while a rollout is timing something. A leader change loses at
 /// most this much of a soak.
-pub const CLOCK_TOLD_SECS: u64 = 30;
+pub const CLOCK_CHECKPOINT_SECS: u64 = 30;
 /// Time without contact after which a cluster counts as silent.
 pub const SILENCE_GRACE_SECS: u64 = 60;
 /// If more than this percentage of clusters goes silent within one grace period, the hub assumes that the fault is its
@@ -299,7 +299,7 @@ pub const IMPAIRED_CLUSTERS_MIN: u64 = 5;
 /// After this time the hub drops that assumption and treats the clusters as silent.
 pub const IMPAIRED_SECS_MAX: u64 = 600;
 /// At this clock skew the leader treats maintenance windows as closed.
-pub const CLOCKS_APART_SECS_MAX: u64 = 30;
+pub const WINDOW_CLOCK_SKEW_SECS_MAX: u64 = 30;
 
 /// Lifetime of a spoke's certificate.
 pub const CERTIFICATE_SECS: u64 = 7 * 24 * 3600;
@@ -316,7 +316,7 @@ pub const CERTIFICATE_CHECK_SECS: u64 = 60;
 /// Clock skew tolerated for signatures and suspensions.
 pub const CLOCK_SKEW_SECS: u64 = 300;
 /// Certificates are backdated by this much, so that a clock jump does not lock anybody out.
-pub const CERTIFICATE_EARLY_SECS: u64 = 24 * 3600;
+pub const CERTIFICATE_BACKDATE_SECS: u64 = 24 * 3600;
 pub const JOIN_TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// Join tokens that a hub keeps.
 pub const JOIN_TOKENS_MAX: usize = 1_000;
@@ -324,7 +324,7 @@ pub const JOIN_TOKENS_MAX: usize = 1_000;
 const _: () = assert!(STATUS_BYTES_MAX < 1024 * 1024 / 2);
 const _: () = assert!(BUNDLES_PER_CLUSTER_MAX <= LOCAL_BUNDLES_MAX);
 // Each line has room for the longest name, a reason and a failure.
-const _: () = assert!(LOCAL_OBJECTS_MAX * (64 + 2 * 253 + 2 * FAILURE_BYTES_MAX) <= DOOR_ANSWER_BYTES_MAX);
+const _: () = assert!(LOCAL_OBJECTS_MAX * (64 + 2 * 253 + 2 * FAILURE_BYTES_MAX) <= ADMIN_RESPONSE_BYTES_MAX);
 // An idle spoke writes at most three times a minute.
 const _: () = assert!(LEASE_SECS / 3 >= 60 / 3);
 // The Lease holder starts no request after three fifths of the Lease without a renewal. Its last request must finish
@@ -339,8 +339,8 @@ const _: () = assert!("drover//".len() + SOURCE_NAME_BYTES_MAX + BUNDLE_NAME_BYT
 const _: () =
     assert!(PROBLEMS_PER_REPORT_MAX * (PROBLEM_BYTES_MAX + 63 + 253 + 63 + 253 + 64) + 512 <= SYNC_REPORT_BYTES_MAX);
 const _: () = assert!(OBJECT_BYTES_MAX < SYNC_BLOB_BYTES_MAX);
-const _: () = assert!(2 * ASK_DIFF_BYTES_MAX <= SYNC_ANSWER_BYTES_MAX);
-const _: () = assert!(ASK_MILLIS_MAX < ASK_SECS_MAX * 1_000);
+const _: () = assert!(2 * LIVE_DIFF_BYTES_MAX <= SYNC_LIVE_DIFF_BYTES_MAX);
+const _: () = assert!(LIVE_DIFF_MILLIS_MAX < LIVE_DIFF_TIMEOUT_SECS * 1_000);
 const _: () = assert!(
     BUNDLES_PER_CLUSTER_MAX * (SOURCE_NAME_BYTES_MAX + 1 + BUNDLE_NAME_BYTES_MAX + 2 * 34 + 8)
         <= SYNC_HOLDING_BYTES_MAX
@@ -356,21 +356,22 @@ const _: () = assert!(
         <= SYNC_MESSAGE_BYTES_MAX
 );
 const _: () = assert!(FILE_BYTES_MAX <= BUNDLE_BYTES_MAX);
-const _: () = assert!(DECLARATION_BYTES_MAX <= DECLARATIONS_BYTES_MAX && FILE_BYTES_MAX <= FOLLOWED_BYTES_MAX);
-const _: () = assert!(RENDER_PARTS_MAX * (RENDER_BATCH_BYTES_MAX / 1024) <= RENDER_BATCHES_KIB_MAX as usize);
+const _: () = assert!(DECLARATION_BYTES_MAX <= DECLARATIONS_BYTES_MAX && FILE_BYTES_MAX <= BUILD_FILES_BYTES_MAX);
+const _: () =
+    assert!(RENDER_BATCHES_PER_SOURCE_MAX * (RENDER_BATCH_BYTES_MAX / 1024) <= RENDER_BATCHES_KIB_MAX as usize);
 const _: () = assert!(RENDER_MEMORY_BYTES_MAX < RENDER_ADDRESS_BYTES_MAX);
-const _: () = assert!(RENDER_RETRY_SECS_MIN < RENDER_RETRY_SECS_MAX && RENDERING_SLOW_SECS < RENDER_HANDOVER_SECS);
-const _: () = assert!(RENDER_HANDOVER_SECS < RENDER_SECS_MAX);
-const _: () = assert!(RENDER_COMPLAINT_SHOWN_BYTES_MAX < RENDER_COMPLAINT_BYTES_MAX);
+const _: () = assert!(RENDER_RETRY_SECS_MIN < RENDER_RETRY_SECS_MAX && RENDERING_SLOW_SECS < RENDER_PUBLISH_WAIT_SECS);
+const _: () = assert!(RENDER_PUBLISH_WAIT_SECS < RENDER_SECS_MAX);
+const _: () = assert!(RENDER_STDERR_SHOWN_BYTES_MAX < RENDER_STDERR_BYTES_MAX);
 const _: () = assert!(TREE_PATHS_MAX <= INPUT_FILES_PER_SOURCE_MAX);
-const _: () = assert!(INPUT_FILES_PER_SOURCE_MAX <= LOOKED_PATHS_PER_SOURCE_MAX);
+const _: () = assert!(INPUT_FILES_PER_SOURCE_MAX <= SCANNED_PATHS_PER_SOURCE_MAX);
 const _: () = assert!(2 * ENTRY_BYTES_MAX <= APPEND_BYTES_MAX);
 const _: () = assert!(OBJECT_BYTES_MAX < BODY_BYTES_MAX);
 const _: () = assert!(BUNDLE_BYTES_MAX < DELTA_BYTES_MAX);
 const _: () = assert!(DEFECTS_PER_BUNDLE_MAX < DEFECTS_MAX);
 const _: () = assert!(HEALTH_EXPRESSION_DEPTH_MAX * 64 * 1024 <= 1024 * 1024);
 const _: () = assert!(GUARD_FLOOR_OBJECTS > 0);
-const _: () = assert!(COLLECT_SECS < UNREFERENCED_BODY_SECS);
+const _: () = assert!(GC_INTERVAL_SECS < UNREFERENCED_BODY_SECS);
 const _: () = assert!(RECONNECT_MILLIS_MIN <= RECONNECT_MILLIS_MAX);
 const _: () = assert!(PROBLEM_BYTES_MAX <= FAILURE_BYTES_MAX);
-const _: () = assert!(OBJECT_BYTES_MAX < API_ANSWER_BYTES_MAX);
+const _: () = assert!(OBJECT_BYTES_MAX < API_RESPONSE_BYTES_MAX);

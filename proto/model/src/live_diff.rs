@@ -15,7 +15,7 @@ pub const MASK: &str = "***";
 pub const VERSION: u32 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct LiveDiffResponse {
     /// The id of the request.
     pub id: u64,
     /// The diff, or an error message for the operator.
@@ -32,9 +32,9 @@ pub struct BundleDiff {
     /// The objects that differ.
     pub objects: Vec<ObjectDiff>,
     /// Number of objects that match.
-    pub same: u64,
+    pub unchanged: u64,
     /// Number of objects that were not compared because of the object or time limit.
-    pub unseen: u64,
+    pub skipped: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,26 +75,27 @@ pub struct FieldDiff {
 #[must_use]
 pub fn compare(live: &Json, bound: &Json) -> Change {
     let is = |field: &str, text: &str| bound.get(field).and_then(Json::as_str) == Some(text);
-    let mut compared = Compared { is_secret: is("apiVersion", "v1") && is("kind", "Secret"), ..Compared::default() };
+    let mut compared =
+        Comparison { is_secret: is("apiVersion", "v1") && is("kind", "Secret"), ..Comparison::default() };
     compared.walk(&mut String::new(), Some(live), Some(bound));
-    let more = compared.fields.len().saturating_sub(limits::ASK_FIELDS_MAX);
-    let fields: Vec<FieldDiff> = compared.fields.into_values().take(limits::ASK_FIELDS_MAX).collect();
+    let more = compared.fields.len().saturating_sub(limits::LIVE_DIFF_FIELDS_MAX);
+    let fields: Vec<FieldDiff> = compared.fields.into_values().take(limits::LIVE_DIFF_FIELDS_MAX).collect();
     Change::Fields { fields, more: more as u64 }
 }
 
 /// Fields that the API server maintains.
-const KEPT_BY_SERVERS: [&str; 4] =
+const SERVER_MANAGED_FIELDS: [&str; 4] =
     ["/metadata/managedFields", "/metadata/resourceVersion", "/metadata/generation", "/status"];
 
 #[derive(Default)]
-struct Compared {
+struct Comparison {
     is_secret: bool,
     fields: BTreeMap<String, FieldDiff>,
 }
 
-impl Compared {
+impl Comparison {
     fn walk(&mut self, pointer: &mut String, live: Option<&Json>, bound: Option<&Json>) {
-        if live == bound || KEPT_BY_SERVERS.contains(&pointer.as_str()) {
+        if live == bound || SERVER_MANAGED_FIELDS.contains(&pointer.as_str()) {
             return;
         }
         let depth = pointer.len();
@@ -115,24 +116,24 @@ impl Compared {
                     pointer.truncate(depth);
                 }
             }
-            _ => self.differs(pointer, live, bound),
+            _ => self.record(pointer, live, bound),
         }
     }
 
-    fn differs(&mut self, pointer: &str, live: Option<&Json>, bound: Option<&Json>) {
+    fn record(&mut self, pointer: &str, live: Option<&Json>, bound: Option<&Json>) {
         // Annotations are masked too, because a tool may store the whole Secret in one. When all of `data` is added or
         // removed, its key names are masked along with it.
-        let render = |value: &Json| match self.is_secret && !difference::is_told(pointer) {
+        let render = |value: &Json| match self.is_secret && !difference::is_public_secret_field(pointer) {
             true => MASK.to_owned(),
-            false => cut_at(value.to_string(), limits::ASK_VALUE_BYTES_MAX),
+            false => truncate(value.to_string(), limits::LIVE_DIFF_VALUE_BYTES_MAX),
         };
-        let shown = cut_at(pointer.to_owned(), limits::ASK_POINTER_BYTES_MAX);
+        let shown = truncate(pointer.to_owned(), limits::LIVE_DIFF_POINTER_BYTES_MAX);
         let field = FieldDiff { pointer: shown, live: live.map(render), bound: bound.map(render) };
         self.fields.insert(pointer.to_owned(), field);
     }
 }
 
-fn cut_at(mut text: String, max: usize) -> String {
+fn truncate(mut text: String, max: usize) -> String {
     if text.len() > max {
         let end = (0..=max - "…".len()).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         text.truncate(end);
@@ -217,13 +218,14 @@ mod tests {
 
     #[test]
     fn truncates_long_values_and_field_lists() {
-        let long = json!({"a": "ü".repeat(limits::ASK_VALUE_BYTES_MAX)});
+        let long = json!({"a": "ü".repeat(limits::LIVE_DIFF_VALUE_BYTES_MAX)});
         let diffs = fields(&long, &json!({}));
-        let value = diffs[0].1.as_ref().map(|text| (text.len() <= limits::ASK_VALUE_BYTES_MAX, text.ends_with('…')));
+        let value =
+            diffs[0].1.as_ref().map(|text| (text.len() <= limits::LIVE_DIFF_VALUE_BYTES_MAX, text.ends_with('…')));
         assert_eq!(value, Some((true, true)));
         let many: serde_json::Map<String, Json> =
-            (0..limits::ASK_FIELDS_MAX + 3).map(|n| (format!("f{n:05}"), json!(1))).collect();
+            (0..limits::LIVE_DIFF_FIELDS_MAX + 3).map(|n| (format!("f{n:05}"), json!(1))).collect();
         assert!(matches!(compare(&Json::Object(many), &json!({})), Change::Fields { fields, more: 3 }
-            if fields.len() == limits::ASK_FIELDS_MAX));
+            if fields.len() == limits::LIVE_DIFF_FIELDS_MAX));
     }
 }

@@ -3,10 +3,10 @@
 use crate::limits;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{what} name {name:?} {rule}")]
-pub struct BadName {
+#[error("{kind} name {name:?} {rule}")]
+pub struct InvalidName {
     /// `cluster`, `source` or `bundle`.
-    pub what: &'static str,
+    pub kind: &'static str,
     /// The name, truncated to 80 characters.
     pub name: String,
     /// The violated rule, worded to follow the name.
@@ -15,8 +15,8 @@ pub struct BadName {
 
 /// Checks a DNS label (RFC 1123): lower-case letters, digits and `-`, a letter or digit at both
 /// ends, at most `bytes_max` bytes.
-pub fn check_label(what: &'static str, name: &str, bytes_max: usize) -> Result<(), BadName> {
-    let reject = |rule: String| Err(BadName { what, name: name.chars().take(80).collect(), rule });
+pub fn check_label(what: &'static str, name: &str, bytes_max: usize) -> Result<(), InvalidName> {
+    let reject = |rule: String| Err(InvalidName { kind: what, name: name.chars().take(80).collect(), rule });
     let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = name.as_bytes();
     match (bytes.first(), bytes.last()) {
@@ -32,24 +32,24 @@ pub fn check_label(what: &'static str, name: &str, bytes_max: usize) -> Result<(
     Ok(())
 }
 
-pub fn check_cluster(name: &str) -> Result<(), BadName> {
+pub fn check_cluster(name: &str) -> Result<(), InvalidName> {
     check_label("cluster", name, limits::CLUSTER_NAME_BYTES_MAX)
 }
 
-pub fn check_source(name: &str) -> Result<(), BadName> {
+pub fn check_source(name: &str) -> Result<(), InvalidName> {
     check_label("source", name, limits::SOURCE_NAME_BYTES_MAX)
 }
 
 /// Checks a bundle's own name, without its source.
-pub fn check_bundle(name: &str) -> Result<(), BadName> {
+pub fn check_bundle(name: &str) -> Result<(), InvalidName> {
     check_label("bundle", name, limits::BUNDLE_NAME_BYTES_MAX)
 }
 
 /// Checks a bundle's full name, `source/bundle`.
-pub fn check_full_bundle(name: &str) -> Result<(), BadName> {
+pub fn check_full_bundle(name: &str) -> Result<(), InvalidName> {
     let Some((source, bundle)) = name.split_once('/') else {
-        return Err(BadName {
-            what: "bundle",
+        return Err(InvalidName {
+            kind: "bundle",
             name: name.chars().take(80).collect(),
             rule: "must be a full name, SOURCE/BUNDLE".into(),
         });

@@ -19,14 +19,14 @@ pub struct Object {
 
 /// The reason a manifest is invalid. Messages are worded to follow the object's name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum BadObject {
+pub enum InvalidObject {
     #[error("is not a map")]
     NotAMap,
     #[error("has no {0}")]
     Missing(&'static str),
     /// A name or namespace that would change the request path: `x/status` addresses a subresource of `x`.
     #[error("has an invalid {0}: it must not be `.` or `..`, or contain `/`, `%` or a control character")]
-    NoStep(&'static str),
+    InvalidPathSegment(&'static str),
     #[error("is {0} bytes, but the limit is {max}", max = limits::OBJECT_BYTES_MAX)]
     TooLarge(usize),
     /// Not in canonical form, so its digest would not be unique.
@@ -35,22 +35,22 @@ pub enum BadObject {
 }
 
 impl Object {
-    pub fn new(manifest: &Json) -> Result<Self, BadObject> {
+    pub fn new(manifest: &Json) -> Result<Self, InvalidObject> {
         identity(manifest)?;
         let body = canonical(manifest);
         if body.len() > limits::OBJECT_BYTES_MAX {
-            return Err(BadObject::TooLarge(body.len()));
+            return Err(InvalidObject::TooLarge(body.len()));
         }
         Ok(Self { digest: Digest::of(&body), body: body.into() })
     }
 
     /// Parses an object from the network or from disk. The bytes must be canonical JSON.
-    pub fn from_body(body: impl Into<Arc<[u8]>>) -> Result<Self, BadObject> {
+    pub fn from_body(body: impl Into<Arc<[u8]>>) -> Result<Self, InvalidObject> {
         let body = body.into();
-        let manifest: Json = serde_json::from_slice(&body).map_err(|_| BadObject::NotAMap)?;
+        let manifest: Json = serde_json::from_slice(&body).map_err(|_| InvalidObject::NotAMap)?;
         let object = Self::new(&manifest)?;
         if object.body != body {
-            return Err(BadObject::NotCanonical);
+            return Err(InvalidObject::NotCanonical);
         }
         Ok(object)
     }
@@ -63,26 +63,26 @@ impl Object {
 }
 
 /// The identity of a manifest as written. Bind it first if its name or namespace may contain variables.
-pub fn identity(manifest: &Json) -> Result<Identity, BadObject> {
+pub fn identity(manifest: &Json) -> Result<Identity, InvalidObject> {
     if !manifest.is_object() {
-        return Err(BadObject::NotAMap);
+        return Err(InvalidObject::NotAMap);
     }
     let text = |pointer, field| match manifest.pointer(pointer).and_then(Json::as_str) {
         Some(text) if !text.is_empty() => Ok(text),
-        _ => Err(BadObject::Missing(field)),
+        _ => Err(InvalidObject::Missing(field)),
     };
     let namespace = manifest.pointer("/metadata/namespace").and_then(Json::as_str).unwrap_or_default();
     Ok(Identity {
         kind: GroupKind::of(text("/apiVersion", "apiVersion")?, text("/kind", "kind")?),
-        namespace: step(namespace, "metadata.namespace")?.into(),
-        name: step(text("/metadata/name", "metadata.name")?, "metadata.name")?.into(),
+        namespace: path_segment(namespace, "metadata.namespace")?.into(),
+        name: path_segment(text("/metadata/name", "metadata.name")?, "metadata.name")?.into(),
     })
 }
 
 /// The API server requires every name, of any kind, to be a valid path segment.
-fn step<'a>(text: &'a str, field: &'static str) -> Result<&'a str, BadObject> {
+fn path_segment<'a>(text: &'a str, field: &'static str) -> Result<&'a str, InvalidObject> {
     let bad = text.contains(['/', '%']) || text.contains(char::is_control) || matches!(text, "." | "..");
-    if bad { Err(BadObject::NoStep(field)) } else { Ok(text) }
+    if bad { Err(InvalidObject::InvalidPathSegment(field)) } else { Ok(text) }
 }
 
 #[must_use]

@@ -119,7 +119,7 @@ impl Report {
 
 /// Truncates a message to `limits::PROBLEM_BYTES_MAX` bytes, at a character boundary.
 #[must_use]
-pub fn cut(text: &str) -> String {
+pub fn truncate_message(text: &str) -> String {
     let mut end = text.len().min(crate::limits::PROBLEM_BYTES_MAX);
     while !text.is_char_boundary(end) {
         end -= 1;

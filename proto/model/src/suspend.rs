@@ -17,7 +17,7 @@ pub struct Suspension {
     /// Unique among all suspensions that the hub has created for this scope.
     pub id: u64,
     /// The time remaining when the message was sent.
-    pub left_millis: u64,
+    pub remaining_millis: u64,
     pub reason: String,
     /// The operator who requested it.
     pub by: String,

@@ -14,7 +14,7 @@ pub fn utc(unix_millis: u64) -> String {
 
 /// Formats a duration in at most two units: `3d 4h`, `12m`, `5s`.
 #[must_use]
-pub fn span(secs: u64) -> String {
+pub fn format_duration(secs: u64) -> String {
     let units = [(secs / 86_400, "d"), (secs / 3_600 % 24, "h"), (secs / 60 % 60, "m"), (secs % 60, "s")];
     let first = units.iter().position(|(count, _)| *count > 0).unwrap_or(3);
     let shown = units.iter().enumerate().filter(|(at, (count, _))| *at == first || (*at == first + 1 && *count > 0));
@@ -22,7 +22,7 @@ pub fn span(secs: u64) -> String {
 }
 
 /// Parses a positive duration such as `90s`, `2h` or `1h30m` into seconds. Units may come in any order.
-pub fn parse_span(text: &str) -> Result<u64, String> {
+pub fn parse_duration(text: &str) -> Result<u64, String> {
     let secs = sum_terms(text).map(|(secs, _)| secs).filter(|secs| *secs > 0);
     secs.ok_or_else(|| format!("{text:?} is not a valid duration; use a value such as 90s, 30m, 1h30m or 7d"))
 }
@@ -71,17 +71,17 @@ mod tests {
         for (secs, text) in
             [(0, "0s"), (59, "59s"), (60, "1m"), (3_661, "1h 1m"), (86_400 + 59, "1d"), (90_061, "1d 1h")]
         {
-            assert_eq!(span(secs), text);
+            assert_eq!(format_duration(secs), text);
         }
     }
 
     #[test]
     fn parses_durations() {
         for (text, secs) in [("90s", 90), ("30m", 1_800), ("2h", 7_200), ("1h30m", 5_400), ("7d", 604_800)] {
-            assert_eq!(parse_span(text), Ok(secs));
+            assert_eq!(parse_duration(text), Ok(secs));
         }
         for text in ["", "2", "h", "2x", "-1h", "0s", "1h30", "99999999999999999999d", "999999999999999999d"] {
-            assert!(parse_span(text).is_err(), "{text}");
+            assert!(parse_duration(text).is_err(), "{text}");
         }
     }
 
@@ -93,6 +93,6 @@ mod tests {
         for text in ["", "00", "30m1h", "1h1h", "+1h", "1h 30m", "1é"] {
             assert_eq!(parse_declared_duration(text), None, "{text}");
         }
-        assert_eq!(parse_span("30m1h"), Ok(5_400));
+        assert_eq!(parse_duration("30m1h"), Ok(5_400));
     }
 }

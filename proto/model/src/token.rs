@@ -39,7 +39,7 @@ impl fmt::Debug for JoinToken {
 
 /// A parse error. Never includes any part of the token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadToken {
+pub enum InvalidToken {
     #[error("not a join token: it must start with `drv1.`; create one with `drover cluster join-token`")]
     Prefix,
     #[error("the join token is truncated or corrupt; copy it again in full, on one line")]
@@ -75,22 +75,22 @@ impl JoinToken {
     }
 
     /// Parses a token, ignoring surrounding whitespace.
-    pub fn parse(text: &str) -> Result<Self, BadToken> {
+    pub fn parse(text: &str) -> Result<Self, InvalidToken> {
         let text = text.trim();
-        let body = text.strip_prefix(PREFIX).ok_or(BadToken::Prefix)?;
+        let body = text.strip_prefix(PREFIX).ok_or(InvalidToken::Prefix)?;
         if text.len() > limits::JOIN_TOKEN_BYTES_MAX {
-            return Err(BadToken::Damaged);
+            return Err(InvalidToken::Damaged);
         }
-        let json = URL_SAFE_NO_PAD.decode(body).map_err(|_| BadToken::Damaged)?;
-        let stored: Stored = serde_json::from_slice(&json).map_err(|_| BadToken::Damaged)?;
+        let json = URL_SAFE_NO_PAD.decode(body).map_err(|_| InvalidToken::Damaged)?;
+        let stored: Stored = serde_json::from_slice(&json).map_err(|_| InvalidToken::Damaged)?;
         if stored.v != 1 {
-            return Err(BadToken::Field("a version that this spoke does not support"));
+            return Err(InvalidToken::Field("a version that this spoke does not support"));
         }
         if stored.addresses.is_empty() || !stored.addresses.iter().all(|text| is_address(text)) {
-            return Err(BadToken::Field("no valid hub address"));
+            return Err(InvalidToken::Field("no valid hub address"));
         }
         if stored.id.is_empty() || stored.secret.is_empty() {
-            return Err(BadToken::Field("no id or no secret"));
+            return Err(InvalidToken::Field("no id or no secret"));
         }
         let Stored { addresses, ca, id, secret, .. } = stored;
         Ok(Self { addresses, ca, id, secret })
@@ -130,8 +130,8 @@ mod tests {
     #[test]
     fn detects_corruption_and_hides_the_secret() {
         let text = token().encode();
-        assert_eq!(JoinToken::parse("abc"), Err(BadToken::Prefix));
-        assert_eq!(JoinToken::parse(&text[..text.len() - 9]), Err(BadToken::Damaged));
+        assert_eq!(JoinToken::parse("abc"), Err(InvalidToken::Prefix));
+        assert_eq!(JoinToken::parse(&text[..text.len() - 9]), Err(InvalidToken::Damaged));
         assert!(!format!("{:?}", token()).contains("swordfish"));
     }
 
@@ -149,7 +149,7 @@ mod tests {
             |token| token.addresses = vec!["http://hub:1".into()],
             |token| token.secret.clear(),
         ] {
-            assert!(matches!(parse_modified(change), Err(BadToken::Field(_))));
+            assert!(matches!(parse_modified(change), Err(InvalidToken::Field(_))));
         }
     }
 }

@@ -127,7 +127,8 @@ impl Ignore {
     /// Whether the rule selects a bound or live object.
     #[must_use]
     pub fn selects(&self, identity: &Identity, object: &Json) -> bool {
-        self.may_select(identity) && self.labels.iter().all(|rule| rule.holds(crate::object::label(object, &rule.key)))
+        self.may_select(identity)
+            && self.labels.iter().all(|rule| rule.matches(crate::object::label(object, &rule.key)))
     }
 }
 

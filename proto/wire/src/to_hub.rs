@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use proto_model::delta::{Recount, ToHub};
-use proto_model::live_diff::Answer;
+use proto_model::live_diff::LiveDiffResponse;
 use proto_model::{Digest, Report, limits, report};
 
 use crate::chunk::{Assembler, Encoded};
@@ -20,7 +20,7 @@ pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, Wire
             return single("ack", Kind::Ack(ack));
         }
         ToHub::Nack { generation, message } => {
-            let nack = msg::Nack { generation: *generation, message: report::cut(message) };
+            let nack = msg::Nack { generation: *generation, message: report::truncate_message(message) };
             return single("nack", Kind::Nack(nack));
         }
         ToHub::Holding(holding) => (Blob::Holding, write_holding(holding).encode_to_vec().into()),
@@ -34,7 +34,7 @@ pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, Wire
         }
         ToHub::Report(report) => (Blob::Report, msg::Report::from(report).encode_to_vec().into()),
         ToHub::Renew(csr) => (Blob::Renew, Bytes::copy_from_slice(csr)),
-        ToHub::Answer(answer) => (Blob::Answer, msg::Answer::from(answer).encode_to_vec().into()),
+        ToHub::LiveDiffResponse(answer) => (Blob::Answer, msg::Answer::from(answer).encode_to_vec().into()),
     };
     at_most(blob.name(), bytes.len(), blob.bytes_max())?;
     Ok(Encoded::blob(blob.wrap(), bytes))
@@ -113,7 +113,7 @@ impl Blob {
             Self::Need => limits::SYNC_NEED_BYTES_MAX,
             Self::Report => limits::SYNC_REPORT_BYTES_MAX,
             Self::Renew => limits::SYNC_CERTIFICATE_BYTES_MAX,
-            Self::Answer => limits::SYNC_ANSWER_BYTES_MAX,
+            Self::Answer => limits::SYNC_LIVE_DIFF_BYTES_MAX,
         }
     }
 }
@@ -151,7 +151,9 @@ fn read_blob(blob: Blob, bytes: Bytes) -> Result<ToHub, WireError> {
             }
         }
         Blob::Report => ToHub::Report(Report::try_from(decode_strict::<msg::Report>(name, bytes)?)?),
-        Blob::Answer => ToHub::Answer(Answer::try_from(decode_strict::<msg::Answer>(name, bytes)?)?),
+        Blob::Answer => {
+            ToHub::LiveDiffResponse(LiveDiffResponse::try_from(decode_strict::<msg::Answer>(name, bytes)?)?)
+        }
         Blob::Renew if bytes.is_empty() => return Err(WireError::Missing(name)),
         Blob::Renew => ToHub::Renew(bytes.into()),
     })

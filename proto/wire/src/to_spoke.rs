@@ -26,7 +26,9 @@ pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, Wire
             })));
         }
         ToSpoke::Refused(refusal) => return Ok(single(Kind::Refused((*refusal).into()))),
-        ToSpoke::Ask { id, bundle } => return Ok(single(Kind::Ask(msg::Ask { id: *id, bundle: bundle.clone() }))),
+        ToSpoke::LiveDiffRequest { id, bundle } => {
+            return Ok(single(Kind::Ask(msg::Ask { id: *id, bundle: bundle.clone() })));
+        }
         ToSpoke::Delta(delta) => (msg::Delta::from(delta).encode_to_vec().into(), Blob::Delta),
         ToSpoke::Variant(part) => (msg::VariantPart::from(part).encode_to_vec().into(), Blob::Variant),
         ToSpoke::Body(part) => (msg::BodyPart::from(part).encode_to_vec().into(), Blob::Body),
@@ -53,7 +55,7 @@ pub fn encode_move(addresses: Vec<String>) -> Result<msg::HubMessage, WireError>
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FromHub {
     /// A payload for the spoke's state machine.
-    Word(ToSpoke),
+    Payload(ToSpoke),
     /// Reconnect to one of these addresses, or to any other replica if the list is empty.
     Move(Vec<String>),
 }
@@ -75,7 +77,7 @@ impl Reader {
             Kind::Ask(ask) => {
                 self.assembler.expect_idle()?;
                 check_full_bundle(&ask.bundle)?;
-                return received(ToSpoke::Ask { id: ask.id, bundle: ask.bundle });
+                return received(ToSpoke::LiveDiffRequest { id: ask.id, bundle: ask.bundle });
             }
             Kind::Welcome(welcome) => {
                 self.assembler.expect_idle()?;
@@ -88,7 +90,7 @@ impl Reader {
             Kind::Suspensions(chunk) => (Blob::Suspensions, chunk),
         };
         let complete = self.assembler.push(blob, chunk, blob.bytes_max())?;
-        complete.map(|bytes| read_blob(blob, bytes).map(FromHub::Word)).transpose()
+        complete.map(|bytes| read_blob(blob, bytes).map(FromHub::Payload)).transpose()
     }
 }
 
@@ -137,7 +139,7 @@ fn single(kind: Kind) -> Encoded<msg::HubMessage> {
 
 #[allow(clippy::unnecessary_wraps, reason = "the shape that its callers return")]
 fn received(payload: ToSpoke) -> Result<Option<FromHub>, WireError> {
-    Ok(Some(FromHub::Word(payload)))
+    Ok(Some(FromHub::Payload(payload)))
 }
 
 fn read_welcome(welcome: msg::Welcome) -> Result<ToSpoke, WireError> {

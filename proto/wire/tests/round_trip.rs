@@ -10,7 +10,7 @@ use prost::Message as _;
 use proto_model::annotations::Prune;
 use proto_model::assign::Entry;
 use proto_model::delta::{BodyPart, Delta, HeldEntry, Hello, Recount, Refusal, ToHub, ToSpoke, VariantPart};
-use proto_model::live_diff::{Answer, BundleDiff, Change, FieldDiff, ObjectDiff};
+use proto_model::live_diff::{BundleDiff, Change, FieldDiff, LiveDiffResponse, ObjectDiff};
 use proto_model::suspend::{self, Suspension, Suspensions};
 use proto_model::{
     Assignment, Digest, Fence, GroupKind, Health, Identity, ObjectProblem, Permit, Report, RuleVersions, Sync, Value,
@@ -131,7 +131,7 @@ fn suspensions() -> impl Strategy<Value = Suspensions> {
     let scope = prop_oneof![bundle(), Just(suspend::CLUSTER.to_owned())];
     let one = (any::<u64>(), any::<u64>(), ".{0,80}", ".{0,80}").prop_map(|(id, left_millis, reason, by)| Suspension {
         id,
-        left_millis,
+        remaining_millis: left_millis,
         reason,
         by,
     });
@@ -154,15 +154,15 @@ fn hello() -> impl Strategy<Value = Hello> {
             fence,
             fence_mac,
             root,
-            level,
+            reports_digest: level,
             session_token,
             cluster_uid,
             rules,
             version,
-            asks: features.0,
-            suspends: features.1,
+            live_diff_version: features.0,
+            suspend_version: features.1,
             suspended: features.2,
-            recounts: features.3,
+            recount_version: features.3,
             apply_rules: features.3 / 2,
         })
 }
@@ -223,7 +223,7 @@ fn to_hub_payload() -> impl Strategy<Value = ToHub> {
         report().prop_map(ToHub::Report),
         bytes(limits::SYNC_CERTIFICATE_BYTES_MAX).prop_map(ToHub::Renew),
         (any::<u64>(), prop_oneof![diff().prop_map(Ok), "[ -~]{1,80}".prop_map(Err)])
-            .prop_map(|(id, outcome)| ToHub::Answer(Answer { id, outcome })),
+            .prop_map(|(id, outcome)| ToHub::LiveDiffResponse(LiveDiffResponse { id, outcome })),
     ]
 }
 
@@ -238,7 +238,13 @@ fn diff() -> impl Strategy<Value = BundleDiff> {
     ];
     let object = (identity(), change).prop_map(|(object, change)| ObjectDiff { object, change });
     (any::<u64>(), proptest::option::of(digest()), vec(object, 0..10), any::<u64>(), any::<u64>()).prop_map(
-        |(generation, variant, objects, same, unseen)| BundleDiff { generation, variant, objects, same, unseen },
+        |(generation, variant, objects, same, unseen)| BundleDiff {
+            generation,
+            variant,
+            objects,
+            unchanged: same,
+            skipped: unseen,
+        },
     )
 }
 
@@ -267,7 +273,7 @@ proptest! {
             prop_assert_eq!(&through_bytes, message);
         }
         let expected: Vec<_> =
-            payloads.into_iter().map(|payload| Ok(to_spoke::FromHub::Word(payload))).collect();
+            payloads.into_iter().map(|payload| Ok(to_spoke::FromHub::Payload(payload))).collect();
         prop_assert_eq!(decode_at_spoke(&messages), expected);
     }
 
@@ -324,7 +330,7 @@ proptest! {
         let chunk = msg::Chunk { data: blob.clone().into(), last: true };
         let message = msg::HubMessage { kind: Some(msg::hub_message::Kind::Delta(chunk)) };
         let decoded = to_spoke::Reader::default().accept(message);
-        if let Ok(Some(to_spoke::FromHub::Word(ToSpoke::Delta(read)))) = decoded {
+        if let Ok(Some(to_spoke::FromHub::Payload(ToSpoke::Delta(read)))) = decoded {
             prop_assert_eq!(msg::Delta::from(&read).encoded_len(), blob.len());
         }
     }
@@ -384,7 +390,7 @@ fn error_names_the_missing_field() {
 
 #[test]
 fn rejects_duplicate_names() {
-    let duplicate = |field, name: &str| Err(WireError::Twice { field, name: name.into() });
+    let duplicate = |field, name: &str| Err(WireError::Duplicate { field, name: name.into() });
     assert_eq!(delta_message(|delta| delta.set.push(delta.set[0].clone())), duplicate("delta.set", "main/web"));
     assert_eq!(delta_message(|delta| delta.forget.push("main/web".into())), duplicate("delta.forget", "main/web"));
     let again = |delta: &mut msg::Delta| {
@@ -411,7 +417,7 @@ fn rejects_unknown_field_in_blob() {
 #[test]
 fn rejects_unknown_enum_value_and_protocol() {
     let refused = msg::Refused { reason: 99 };
-    assert_eq!(Refusal::try_from(refused), Err(WireError::Unknown { field: "refused.reason", number: 99 }));
+    assert_eq!(Refusal::try_from(refused), Err(WireError::UnknownValue { field: "refused.reason", number: 99 }));
     assert_eq!(Refusal::try_from(msg::Refused { reason: 0 }), Err(WireError::Missing("refused.reason")));
     let hello = msg::Hello { protocol: 2, ..msg::Hello::default() };
     assert_eq!(Hello::try_from(hello), Err(WireError::Protocol { theirs: 2 }));

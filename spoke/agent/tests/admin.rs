@@ -24,7 +24,7 @@ use proto_wire::compress::compress;
 use serde_json::{Value as Json, json};
 use spoke_agent::admin::{self, AdminError};
 use spoke_core::port::{Cluster, Op, Outcome, STATUS_NAME, SYSTEM_NAMESPACE};
-use spoke_core::status::local::{Ask, Status, Suspended, Told};
+use spoke_core::status::local::{AdminRequest, AdminResponse, Status, Suspended};
 use spoke_memory::Memory;
 
 use hub::{Hub, Session, Spoke};
@@ -62,14 +62,14 @@ async fn assign(session: &Session) {
     session.send(ToSpoke::Body(BodyPart { digest: object.digest, base: None, bytes })).await;
 }
 
-async fn send(dir: &Path, request: Ask) -> Result<Told, AdminError> {
+async fn send(dir: &Path, request: AdminRequest) -> Result<AdminResponse, AdminError> {
     let dir: PathBuf = dir.to_owned();
     tokio::task::spawn_blocking(move || admin::request(&dir, request)).await.unwrap()
 }
 
 async fn status(dir: &Path) -> Status {
-    match send(dir, Ask::Status).await.unwrap() {
-        Told::Status(status) => *status,
+    match send(dir, AdminRequest::Status).await.unwrap() {
+        AdminResponse::Status(status) => *status,
         other => panic!("{other:?}"),
     }
 }
@@ -123,30 +123,30 @@ async fn status_and_suspend_work_without_the_hub() {
     .await;
     assert_eq!(lost.bundles[0].sync, "Applied");
 
-    let suspend = Ask::Suspend { bundle: Some("web".into()), secs: 3_600, reason: "night".into() };
-    let Told::Suspended(suspended) = send(&dir, suspend).await.unwrap() else { panic!("unexpected response") };
+    let suspend = AdminRequest::Suspend { bundle: Some("web".into()), secs: 3_600, reason: "night".into() };
+    let AdminResponse::Suspended(suspended) = send(&dir, suspend).await.unwrap() else { panic!("unexpected response") };
     assert!(matches!(&suspended[..], [Suspended { bundle: Some(name), .. }] if name == "main/web"));
     edit_config_map(&cluster).await;
     eventually("drift is seen", async || status(&dir).await.bundles[0].drifted.then_some(())).await;
     assert_eq!(object(&cluster, "default", "settings").await.unwrap()["data"]["key"], "theirs");
     spoke.stop().await;
-    assert!(matches!(send(&dir, Ask::Status).await, Err(AdminError::NotRunning { .. })));
+    assert!(matches!(send(&dir, AdminRequest::Status).await, Err(AdminError::NotRunning { .. })));
 
     // The suspension is in the ledger, so it survives a restart.
     let spoke = Spoke::start(dir.clone(), None, Arc::new(cluster.clone()));
     eventually("the ledger is read", async || {
-        let status = send(&dir, Ask::Status).await.ok()?;
-        matches!(status, Told::Status(status) if status.bundles.first()?.drifted).then_some(())
+        let status = send(&dir, AdminRequest::Status).await.ok()?;
+        matches!(status, AdminResponse::Status(status) if status.bundles.first()?.drifted).then_some(())
     })
     .await;
     assert_eq!(object(&cluster, "default", "settings").await.unwrap()["data"]["key"], "theirs");
-    let resumed = send(&dir, Ask::Resume { bundle: Some("main/web".into()) }).await.unwrap();
-    assert_eq!(resumed, Told::Suspended(Vec::new()));
+    let resumed = send(&dir, AdminRequest::Resume { bundle: Some("main/web".into()) }).await.unwrap();
+    assert_eq!(resumed, AdminResponse::Suspended(Vec::new()));
     eventually("drift is corrected", async || {
         (object(&cluster, "default", "settings").await?["data"]["key"] == "1").then_some(())
     })
     .await;
-    let refused = send(&dir, Ask::Explain { bundle: Some("nothing".into()) }).await.unwrap_err().to_string();
+    let refused = send(&dir, AdminRequest::Explain { bundle: Some("nothing".into()) }).await.unwrap_err().to_string();
     assert_eq!(refused, "there is no bundle nothing in this cluster; it has main/web");
     spoke.stop().await;
 }
@@ -169,7 +169,7 @@ async fn writes_status_config_map_and_events() {
     edit_config_map(&cluster).await;
     eventually("an Event names the field manager", async || {
         cluster.with_state(|state, _| {
-            let all = state.all();
+            let all = state.snapshot();
             let bodies = all.iter().filter_map(|change| match change {
                 spoke_memory::Change::Put(identity, body, _) if identity.kind.kind == "Event" => Some(body),
                 _ => None,

@@ -20,15 +20,15 @@ use crate::backend::Env;
 use crate::context::Context;
 pub use crate::effect::{Effect, Event, Now};
 use crate::ledger::store::{LedgerStore, WriteKind, WriteResult};
-use crate::ledger::suspension::{CLUSTER, Order};
+use crate::ledger::suspension::{CLUSTER, SuspensionRequest};
 use crate::lifecycle::Lifecycle;
 use crate::port::{Failure, Write};
-pub use crate::reconcile::AskPolicy;
+pub use crate::reconcile::DiffPolicy;
 use crate::reconcile::Reconciler;
 use crate::session::HubSession;
-use crate::status::event::About;
+use crate::status::event::EventSubject;
 use crate::status::local::{Explanation, Owned, Status};
-pub use crate::status::overview::Outside;
+pub use crate::status::overview::RuntimeErrors;
 use crate::status::overview::{self, resolve_bundle_name};
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
@@ -66,24 +66,24 @@ impl Agent {
     }
 
     /// Sets the cluster name shown in status output.
-    pub fn introduce(&mut self, cluster: impl Into<String>) {
+    pub fn set_cluster_name(&mut self, cluster: impl Into<String>) {
         self.cluster_name = cluster.into();
     }
 
-    pub fn set_ask_policy(&mut self, policy: AskPolicy) {
+    pub fn set_diff_policy(&mut self, policy: DiffPolicy) {
         self.reconciler.set_diff_policy(policy);
     }
 
     /// Handles one event and returns the effects to execute, in order.
     #[must_use]
     pub fn step(&mut self, event: Event, now: Now) -> Vec<Effect> {
-        self.steps([event], now)
+        self.step_batch([event], now)
     }
 
     /// Handles several events and reconciles once after the last. This is cheaper than separate steps, because reconciling a bundle
     /// visits all its objects.
     #[must_use]
-    pub fn steps(&mut self, events: impl IntoIterator<Item = Event>, now: Now) -> Vec<Effect> {
+    pub fn step_batch(&mut self, events: impl IntoIterator<Item = Event>, now: Now) -> Vec<Effect> {
         self.cx.set_time(now);
         if self.lifecycle.is_halted() {
             return Vec::new();
@@ -99,13 +99,13 @@ impl Agent {
     }
 
     #[must_use]
-    pub fn status(&self, runtime: &Outside, now: Now) -> Status {
+    pub fn status(&self, runtime: &RuntimeErrors, now: Now) -> Status {
         let mut status = self.stable_status();
         status.now_unix_millis = now.unix_millis;
-        status.idle_because = self.lifecycle.idle_reason(&runtime.lease_trouble, &runtime.ledger_trouble);
+        status.idle_because = self.lifecycle.idle_reason(&runtime.lease_error, &runtime.ledger_error);
         status.hub.is_attached = self.session.is_established();
         status.hub.since_unix_millis = self.publisher.connection_changed_unix_millis();
-        status.hub.trouble = if status.hub.is_attached { String::new() } else { runtime.hub_trouble.clone() };
+        status.hub.trouble = if status.hub.is_attached { String::new() } else { runtime.hub_error.clone() };
         status.ledger_trouble = overview::ledger_error(&self.lifecycle, &self.store, runtime, now.mono_millis);
         status
     }
@@ -157,14 +157,14 @@ impl Agent {
         match event {
             _ if self.lifecycle.is_halted() => {}
             Event::Lease(is_held) => self.on_lease(is_held),
-            Event::Started { id, records, cluster_uid } => self.on_ledger_loaded(id, &records, cluster_uid),
+            Event::LedgerLoaded { id, records, cluster_uid } => self.on_ledger_loaded(id, &records, cluster_uid),
             Event::Connected => self.session.set_connected(true),
             Event::Disconnected => self.session.set_connected(false),
             Event::Hub(message) => self.on_hub_message(message),
             Event::Stored { token, result } => self.on_stored(token, result),
             Event::Done { id, outcome } => self.with_backend(|backend, env| backend.on_response(env, id, outcome)),
             Event::Observed(event) => self.with_backend(|backend, env| backend.on_watch_event(env, event)),
-            Event::Order { id, order: request } => self.on_suspension_request(id, request),
+            Event::SuspensionRequest { id, request } => self.on_suspension_request(id, request),
             Event::Published(result) => self.publisher.on_published(result, self.cx.now()),
             Event::Recovered(result) => {
                 if self.with_backend(|backend, env| backend.on_scan_result(env, result)) {
@@ -256,7 +256,7 @@ impl Agent {
             }
             Err(error) => {
                 self.lifecycle.halt();
-                self.cx.emit(Effect::Halt { why: error.to_string() });
+                self.cx.emit(Effect::Halt { reason: error.to_string() });
             }
         }
     }
@@ -281,7 +281,7 @@ impl Agent {
                 self.session.end(&mut self.cx, refusal.message());
             }
             ToSpoke::Suspensions(all) => self.on_hub_suspensions(all),
-            ToSpoke::Ask { id, bundle } => self.session.on_diff_request(id, bundle),
+            ToSpoke::LiveDiffRequest { id, bundle } => self.session.on_diff_request(id, bundle),
             ToSpoke::Delta(_) | ToSpoke::Variant(_) | ToSpoke::Body(_) => {
                 self.session.on_change_message(&mut self.cx, &mut self.store, message);
             }
@@ -343,7 +343,7 @@ impl Agent {
         }
     }
 
-    fn on_suspension_request(&mut self, id: u64, request: Order) {
+    fn on_suspension_request(&mut self, id: u64, request: SuspensionRequest) {
         let names = self.reconciler.inspect(self.store.ledger()).bundle_names();
         let resolve = |name: &str| resolve_bundle_name(&names, name);
         let change =
@@ -365,7 +365,7 @@ impl Agent {
     }
 
     fn record_event(&mut self, scope: &str, reason: EventReason, message: &str) {
-        self.recorder.record(&mut self.cx, &self.lifecycle, About::Status, scope, reason, message);
+        self.recorder.record(&mut self.cx, &self.lifecycle, EventSubject::Status, scope, reason, message);
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::context::Context;
 use crate::ledger::store::LedgerStore;
 use crate::lifecycle::Lifecycle;
-use crate::status::event::About;
+use crate::status::event::EventSubject;
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
 
@@ -22,7 +22,7 @@ impl Env<'_> {
         Env { cx, lifecycle, store, recorder, publisher }
     }
 
-    pub(crate) fn record_event(&mut self, about: About, bundle: &str, reason: EventReason, message: &str) {
+    pub(crate) fn record_event(&mut self, about: EventSubject, bundle: &str, reason: EventReason, message: &str) {
         self.recorder.record(self.cx, self.lifecycle, about, bundle, reason, message);
     }
 }

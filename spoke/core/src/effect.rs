@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::delta::{ToHub, ToSpoke};
 
-use crate::ledger::suspension::Order;
-use crate::port::{Depth, Failure, Kind, Marked, Note, Observation, Op, Outcome, Write};
+use crate::ledger::suspension::SuspensionRequest;
+use crate::port::{Depth, Failure, Kind, KubeEvent, Marked, Observation, Op, Outcome, Write};
 use crate::status::local::Suspended;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct Now {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
     /// Response to [`Effect::Load`]. The runtime retries failed reads itself.
-    Started {
+    LedgerLoaded {
         /// Responses to any but the latest load are ignored.
         id: u64,
         /// All ledger records; empty in a new cluster.
@@ -53,9 +53,9 @@ pub enum Event {
     /// A watch event.
     Observed(Observation),
     /// A local operator asks to suspend or resume reconciliation.
-    Order {
+    SuspensionRequest {
         id: u64,
-        order: Order,
+        request: SuspensionRequest,
     },
     /// Response to [`Effect::Publish`].
     Published(Result<(), Failure>),
@@ -78,9 +78,9 @@ pub enum Effect {
     /// Send a request to the API server.
     Execute { id: u64, op: Op },
     /// Response to [`Event::SuspensionRequest`]: all suspensions once the change is durable, or the reason it was rejected.
-    Obeyed { id: u64, result: Result<Vec<Suspended>, String> },
+    SuspensionResponse { id: u64, result: Result<Vec<Suspended>, String> },
     /// Create a Kubernetes Event. Best effort, with no response.
-    Tell(Note),
+    RecordEvent(KubeEvent),
     /// Write the status ConfigMap. Best effort, one write at a time.
     Publish { data: BTreeMap<String, String> },
     /// List the objects that carry an owner label, in these kinds or, if `only` is empty, in all kinds.
@@ -88,9 +88,9 @@ pub enum Effect {
     /// Replace the set of watched kinds.
     Watch(BTreeMap<Kind, Depth>),
     /// The ledger is unreadable. The agent does nothing more until the process restarts.
-    Halt { why: String },
+    Halt { reason: String },
     /// Close the stream to the hub, send [`Event::Disconnected`] and reconnect after a delay.
-    EndSession { why: String },
+    EndSession { reason: String },
     /// Replace the timer; `None` cancels it.
     Wake { at_mono_millis: Option<u64> },
 }

@@ -26,9 +26,9 @@ const VERSION: u32 = 1;
 /// A record that is corrupt or was written in a newer format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Unreadable(String);
+pub struct UnreadableRecord(String);
 
-impl Unreadable {
+impl UnreadableRecord {
     pub(crate) fn new(message: impl Into<String>) -> Self {
         Self(message.into())
     }
@@ -61,7 +61,7 @@ pub struct Ledger {
     pub hub_suspensions: Suspensions,
     /// Whether every object with our owner label is known to be in an inventory. After the ledger or an inventory is lost, this is
     /// false until the cluster has been scanned.
-    pub is_whole: bool,
+    pub has_complete_inventories: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -101,18 +101,18 @@ impl Ledger {
             entries: self.all_entries(),
             suspensions: self.suspensions.clone(),
             hub_suspensions: self.hub_suspensions.clone(),
-            is_whole: self.is_whole,
+            is_whole: self.has_complete_inventories,
         };
         // Serializing plain structs cannot fail, and an empty record would be rejected on load.
         serde_json::to_vec(&root).unwrap_or_default()
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
-        let format: Format = serde_json::from_slice(bytes).map_err(Unreadable::root)?;
+    pub fn decode(bytes: &[u8]) -> Result<Self, UnreadableRecord> {
+        let format: Format = serde_json::from_slice(bytes).map_err(UnreadableRecord::root)?;
         if format.version != VERSION {
-            return Err(Unreadable::root(format!("format {}", format.version)));
+            return Err(UnreadableRecord::root(format!("format {}", format.version)));
         }
-        let root: Root = serde_json::from_slice(bytes).map_err(Unreadable::root)?;
+        let root: Root = serde_json::from_slice(bytes).map_err(UnreadableRecord::root)?;
         Ok(Self {
             fence: root.fence,
             fence_mac: root.fence_mac,
@@ -122,17 +122,17 @@ impl Ledger {
             lost: BTreeMap::new(),
             suspensions: root.suspensions,
             hub_suspensions: root.hub_suspensions,
-            is_whole: root.is_whole,
+            has_complete_inventories: root.is_whole,
         })
     }
 
     /// Copies the fields that a change from the hub does not set.
-    pub fn carry_over(&mut self, from: &Self) {
+    pub fn copy_local_state(&mut self, from: &Self) {
         self.session_token.clone_from(&from.session_token);
         self.cluster_uid.clone_from(&from.cluster_uid);
         self.suspensions.clone_from(&from.suspensions);
         self.hub_suspensions.clone_from(&from.hub_suspensions);
-        self.is_whole = from.is_whole;
+        self.has_complete_inventories = from.has_complete_inventories;
     }
 
     /// The digest of the entries, excluding lost ones.
@@ -142,7 +142,7 @@ impl Ledger {
     }
 
     /// Moves entries without content to `lost`, so that the hub resends them.
-    pub fn drop_lost(&mut self, has_content: impl Fn(&str, &Digest) -> bool) {
+    pub fn mark_lost(&mut self, has_content: impl Fn(&str, &Digest) -> bool) {
         let is_lost =
             |name: &String, entry: &mut Entry| variant(entry).is_some_and(|digest| !has_content(name, &digest));
         self.lost = self.entries.extract_if(.., is_lost).collect();
@@ -245,7 +245,7 @@ mod tests {
             lost: BTreeMap::new(),
             suspensions: Suspensions::new(),
             hub_suspensions: Suspensions::new(),
-            is_whole: true,
+            has_complete_inventories: true,
         }
     }
 
@@ -269,7 +269,7 @@ mod tests {
         let mut suspended = ledger();
         assert!(!String::from_utf8(suspended.encode()).unwrap().contains("suspensions"));
         let (reason, by) = ("night".to_owned(), "hub".to_owned());
-        let local = Suspension { until_unix_millis: 2, span_millis: 1, reason, by, id: 0 };
+        let local = Suspension { until_unix_millis: 2, duration_millis: 1, reason, by, id: 0 };
         suspended.hub_suspensions.insert("main/db".into(), Suspension { id: 7, ..local.clone() });
         suspended.suspensions.insert("main/web".into(), local);
         assert_eq!(Ledger::decode(&suspended.encode()).unwrap(), suspended);
@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn lost_entries_stay_in_the_stored_root() {
         let mut lossy = ledger();
-        lossy.drop_lost(|_, _| false);
+        lossy.mark_lost(|_, _| false);
         assert_eq!(lossy.root_with_lost(), Some(ledger().root()));
         assert!(!lossy.entries.contains_key("main/web"));
         assert_eq!(lossy.encode(), ledger().encode());

@@ -11,12 +11,12 @@ use std::sync::Arc;
 
 use proto_model::annotations::{self, Prune};
 use proto_model::variant::ServiceAccount;
-use proto_model::{Digest, GroupKind, Identity, Wishes};
+use proto_model::{Digest, GroupKind, Identity, ObjectPolicy};
 use serde_json::{Map, Value as Json, json};
 
 pub use crate::object::contents::Contents;
 use crate::object::{competing_manager, managed_fields, scaler};
-pub use crate::status::event::{About, Note};
+pub use crate::status::event::{EventSubject, KubeEvent};
 
 /// Label on every object that Drover owns: a hash of hub id, source and bundle, 16 hexadecimal
 /// digits.
@@ -30,7 +30,7 @@ pub const SYSTEM_NAMESPACE: &str = "drover-system";
 pub const STATUS_NAME: &str = "drover-status";
 
 /// A boxed future, so that [`Cluster`] can be a trait object.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type ClusterFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A kind at one API version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -205,13 +205,13 @@ pub struct Live {
     /// Apply).
     pub managed: BTreeMap<String, Digest>,
     /// Whether an annotation on the object disables reconciliation.
-    pub hands_off: bool,
+    pub reconcile_disabled: bool,
     /// The prune policy in its annotations.
     pub prune: Prune,
     /// Whether an autoscaler set its replicas.
     pub scaled: bool,
     /// Whether a deployment tool, such as kubectl or Helm, shares ownership of fields with a bundle.
-    pub joint: bool,
+    pub has_shared_fields: bool,
     /// Whether a bundle owns `spec.replicas`.
     pub owns_replicas: bool,
     /// Fields that were set with kubectl and that no bundle owns.
@@ -247,10 +247,10 @@ impl Live {
             finalizers: items(metadata, "finalizers").filter_map(|name| name.as_str().map(Into::into)).collect(),
             owners: marks.and_then(Json::as_str).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
             managed: digests(metadata),
-            hands_off: annotations::is_hands_off(metadata),
+            reconcile_disabled: annotations::is_reconcile_disabled(metadata),
             prune: prune(metadata),
-            scaled: scaler::has_set(metadata),
-            joint: managed_fields::are_joint(metadata),
+            scaled: scaler::is_autoscaled(metadata),
+            has_shared_fields: managed_fields::has_shared_fields(metadata),
             owns_replicas: managed_fields::is_owned_by_bundle(metadata, &["f:spec", "f:replicas"]),
             manual_fields: crate::object::manual_fields::find(metadata),
             hook_run: metadata["annotations"][proto_model::hook::RUN].as_str().map(str::to_owned),
@@ -273,7 +273,7 @@ fn items<'a>(metadata: &'a Json, key: &str) -> impl Iterator<Item = &'a Json> {
 /// Uses only metadata, because many kinds are watched by metadata alone.
 fn prune(metadata: &Json) -> Prune {
     let known = |map: &str| -> Map<String, Json> {
-        annotations::READ
+        annotations::POLICY_ANNOTATIONS
             .iter()
             .filter_map(|name| Some(((*name).to_owned(), metadata.get(map)?.get(name)?.clone())))
             .collect()
@@ -282,7 +282,7 @@ fn prune(metadata: &Json) -> Prune {
     if annotations.is_empty() && labels.is_empty() {
         return Prune::default();
     }
-    Wishes::read_live(&json!({"metadata": {"annotations": annotations, "labels": labels}})).prune
+    ObjectPolicy::read_live(&json!({"metadata": {"annotations": annotations, "labels": labels}})).prune
 }
 
 /// Digests the field set of each Drover manager. Just after an API version change a manager has one entry per version;
@@ -351,47 +351,47 @@ pub type Sink = Arc<dyn Fn(Observation) + Send + Sync>;
 /// A cluster, real or in memory. Watches carry only objects with [`OWNER_LABEL`].
 pub trait Cluster: Send + Sync + 'static {
     /// uid of the namespace `kube-system`.
-    fn uid(&self) -> Answer<'_, Result<String, Failure>>;
+    fn uid(&self) -> ClusterFuture<'_, Result<String, Failure>>;
 
     /// Executes one request.
-    fn execute(&self, op: Op) -> Answer<'_, Outcome>;
+    fn execute(&self, op: Op) -> ClusterFuture<'_, Outcome>;
 
     /// Sets the kinds to watch. Existing watches of those kinds continue, and all others stop. Every call passes the
     /// same `sink`.
     fn watch(&self, kinds: BTreeMap<Kind, Depth>, sink: Sink);
 
     /// Reads all records of the ledger.
-    fn load(&self) -> Answer<'_, Result<BTreeMap<String, Vec<u8>>, Failure>>;
+    fn load(&self) -> ClusterFuture<'_, Result<BTreeMap<String, Vec<u8>>, Failure>>;
 
     /// Writes ledger records durably. If another client changed or deleted a record since this backend last read or
     /// wrote it, fails with [`Reason::Conflict`], and the ledger must be reloaded. If the records were deleted and not
     /// replaced, fails with [`Reason::Gone`], and all of them must be written again.
-    fn store(&self, write: Write) -> Answer<'_, Result<(), Failure>>;
+    fn store(&self, write: Write) -> ClusterFuture<'_, Result<(), Failure>>;
 
     /// The reason that ledger records are spilled to the volume instead of stored in the cluster; empty if none are.
-    fn ledger_trouble(&self) -> String {
+    fn ledger_spill_reason(&self) -> String {
         String::new()
     }
 
     /// Acquires or renews the Lease in [`SYSTEM_NAMESPACE`] for `secs` seconds. Returns `Ok(false)` while another
     /// holder's lease is valid. With `secs` 0, releases the Lease if `holder` has it, so that the next spoke acquires
     /// it immediately.
-    fn lease(&self, holder: String, secs: u32) -> Answer<'_, Result<bool, Failure>>;
+    fn lease(&self, holder: String, secs: u32) -> ClusterFuture<'_, Result<bool, Failure>>;
 
     /// The listable kinds, used to find owned objects when the ledger is lost.
-    fn kinds(&self) -> Answer<'_, Result<BTreeSet<Kind>, Failure>>;
+    fn kinds(&self) -> ClusterFuture<'_, Result<BTreeSet<Kind>, Failure>>;
 
     /// The metadata of all objects of a kind that have [`OWNER_LABEL`].
-    fn owned(&self, kind: Kind) -> Answer<'_, Result<Vec<Live>, Failure>>;
+    fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>>;
 
     /// Records a Kubernetes Event, best effort.
-    fn tell(&self, event: Note) -> Answer<'_, Result<(), Failure>> {
+    fn record_event(&self, event: KubeEvent) -> ClusterFuture<'_, Result<(), Failure>> {
         drop(event);
         Box::pin(async { Ok(()) })
     }
 
     /// Writes the ConfigMap [`STATUS_NAME`], best effort.
-    fn publish(&self, data: BTreeMap<String, String>) -> Answer<'_, Result<(), Failure>> {
+    fn publish_status(&self, data: BTreeMap<String, String>) -> ClusterFuture<'_, Result<(), Failure>> {
         drop(data);
         Box::pin(async { Ok(()) })
     }
@@ -430,7 +430,7 @@ mod tests {
         let kind = Kind { kind: GroupKind::of("v1", "Secret"), version: "v1".into() };
         let policy_of = |annotations: Json| {
             let live = Live::read(&kind, &json!({"name": "n", "annotations": annotations}), None);
-            (live.prune, live.hands_off)
+            (live.prune, live.reconcile_disabled)
         };
         assert_eq!(policy_of(Json::Null), (Prune::Delete, false));
         assert_eq!(policy_of(json!({"drover.dev/prune": "keep", "other": "x"})), (Prune::Keep, false));

@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::effect::{Effect, Now};
 use crate::ledger::Ledger;
 use crate::ledger::store::LedgerStore;
-use crate::ledger::suspension::{self, CLUSTER, Order, Origin, Suspension};
+use crate::ledger::suspension::{self, CLUSTER, Origin, Suspension, SuspensionRequest};
 use crate::lifecycle::Lifecycle;
 use crate::status::local::{Suspended, time};
 use crate::status::recorder::EventReason;
@@ -61,7 +61,7 @@ impl SuspensionManager {
             self.deadlines.remove(&(Origin::Hub, scope.clone()));
             changes.push(SuspensionChange::new(scope, EventReason::RESUMED, "reconciliation resumed at the hub"));
         }
-        for (scope, suspend::Suspension { id, left_millis, reason, by }) in all {
+        for (scope, suspend::Suspension { id, remaining_millis: left_millis, reason, by }) in all {
             // A resent suspension keeps its original end time.
             if let Some(known) = previous.get(&scope).filter(|known| known.id == id) {
                 store.suspensions_mut(Origin::Hub).insert(scope, known.clone());
@@ -69,7 +69,7 @@ impl SuspensionManager {
             }
             let remaining = left_millis.min(limits::SUSPENSION_SECS_MAX * 1_000);
             let until_unix_millis = now.unix_millis.saturating_add(remaining);
-            let suspension = Suspension { until_unix_millis, span_millis: remaining, reason, by, id };
+            let suspension = Suspension { until_unix_millis, duration_millis: remaining, reason, by, id };
             let text = format!("suspended at the hub until {}", describe(&suspension));
             changes.push(SuspensionChange::new(&scope, EventReason::SUSPENDED, &text));
             self.deadlines.insert((Origin::Hub, scope.clone()), now.mono_millis + remaining);
@@ -88,7 +88,7 @@ impl SuspensionManager {
         lifecycle: &Lifecycle,
         store: &mut LedgerStore,
         id: u64,
-        request: Order,
+        request: SuspensionRequest,
         resolve: impl Fn(&str) -> Result<String, String>,
     ) -> Option<SuspensionChange> {
         let scope_of = |bundle: Option<String>| bundle.map_or(Ok(CLUSTER.to_owned()), |name| resolve(&name));
@@ -98,19 +98,19 @@ impl SuspensionManager {
                                                   cannot store the request; run `drover-spoke status` for the cause"
                     .into())
             }
-            Order::Suspend { bundle, span_millis, reason, by } => {
+            SuspensionRequest::Suspend { bundle, duration_millis: span_millis, reason, by } => {
                 let scope = suspension::check(span_millis, &reason, &by).and_then(|()| scope_of(bundle));
                 let until_unix_millis = cx.time().unix_millis.saturating_add(span_millis);
-                let suspension = Suspension { until_unix_millis, span_millis, reason, by, id: 0 };
+                let suspension = Suspension { until_unix_millis, duration_millis: span_millis, reason, by, id: 0 };
                 scope.map(|scope| self.suspend(scope, suspension, store, cx.now()))
             }
             // A bundle that no longer exists may still be suspended.
-            Order::Resume { bundle: Some(name) } if store.ledger().suspensions.contains_key(&name) => {
+            SuspensionRequest::Resume { bundle: Some(name) } if store.ledger().suspensions.contains_key(&name) => {
                 self.resume(&name, store)
             }
-            Order::Resume { bundle } => scope_of(bundle).and_then(|scope| self.resume(&scope, store)),
+            SuspensionRequest::Resume { bundle } => scope_of(bundle).and_then(|scope| self.resume(&scope, store)),
         };
-        let change = result.map_err(|error| cx.emit(Effect::Obeyed { id, result: Err(error) })).ok()?;
+        let change = result.map_err(|error| cx.emit(Effect::SuspensionResponse { id, result: Err(error) })).ok()?;
         self.unwritten.push(id);
         store.mark_root_dirty();
         Some(change)
@@ -125,7 +125,7 @@ impl SuspensionManager {
     ) -> SuspensionChange {
         let text = format!("suspended until {}", describe(&suspension));
         let change = SuspensionChange::new(&scope, EventReason::SUSPENDED, &text);
-        self.deadlines.insert((Origin::Cluster, scope.clone()), now + suspension.span_millis);
+        self.deadlines.insert((Origin::Cluster, scope.clone()), now + suspension.duration_millis);
         store.suspensions_mut(Origin::Cluster).insert(scope, suspension);
         change
     }
@@ -157,7 +157,7 @@ impl SuspensionManager {
         let (mut changes, mut is_corrected) = (Vec::new(), false);
         for origin in [Origin::Cluster, Origin::Hub] {
             store.suspensions_mut(origin).retain(|scope, suspension| {
-                let remaining = suspension.left_millis(now.unix_millis);
+                let remaining = suspension.remaining_millis(now.unix_millis);
                 let deadline = *self.deadlines.entry((origin, scope.clone())).or_insert(now.mono_millis + remaining);
                 if remaining == 0 || deadline <= now.mono_millis {
                     self.deadlines.remove(&(origin, scope.clone()));
@@ -185,7 +185,7 @@ impl SuspensionManager {
 
     pub(crate) fn next_wake(&self, ledger: &Ledger, now: Now) -> Option<u64> {
         let expiry = |(origin, scope, suspension): (Origin, &String, &Suspension)| {
-            let by_wall_clock = now.mono_millis + suspension.left_millis(now.unix_millis);
+            let by_wall_clock = now.mono_millis + suspension.remaining_millis(now.unix_millis);
             self.deadlines.get(&(origin, scope.clone())).map_or(by_wall_clock, |deadline| by_wall_clock.min(*deadline))
         };
         all(ledger).map(expiry).min()
@@ -201,7 +201,7 @@ impl SuspensionManager {
             return self.unwritten.append(&mut self.writing);
         }
         for id in self.writing.drain(..) {
-            cx.emit(Effect::Obeyed { id, result: Ok(list(ledger)) });
+            cx.emit(Effect::SuspensionResponse { id, result: Ok(list(ledger)) });
         }
     }
 
@@ -210,7 +210,7 @@ impl SuspensionManager {
         for id in self.unwritten.drain(..).chain(self.writing.drain(..)) {
             let error = "the cluster's Lease was lost before the request was stored, so it may not have taken effect; check \
                          `drover-spoke status` and try again";
-            cx.emit(Effect::Obeyed { id, result: Err(error.into()) });
+            cx.emit(Effect::SuspensionResponse { id, result: Err(error.into()) });
         }
     }
 }
@@ -239,7 +239,11 @@ pub(crate) fn problem(origin: Origin, suspension: &Suspension) -> ObjectProblem 
         Origin::Cluster => SUSPENDED_LOCALLY,
         Origin::Hub => SUSPENDED_AT_HUB,
     };
-    ObjectProblem { object: None, is_final: false, message: report::cut(&format!("{prefix}{}", describe(suspension))) }
+    ObjectProblem {
+        object: None,
+        is_final: false,
+        message: report::truncate_message(&format!("{prefix}{}", describe(suspension))),
+    }
 }
 
 /// Formats `<end time>[ by <user>][: <reason>]`.

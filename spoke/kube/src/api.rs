@@ -102,7 +102,7 @@ impl Api {
     async fn send(&self, request: Request<Body>) -> Result<Json, Error> {
         let response = self.client.send(request).await.map_err(|error| from_kube(&error))?;
         let (head, body) = response.into_parts();
-        let body = Limited::new(body, limits::API_ANSWER_BYTES_MAX).collect().await;
+        let body = Limited::new(body, limits::API_RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| unreachable(&format_args!("cannot read the response: {error}")))?.to_bytes();
         if head.status.is_success() {
             return serde_json::from_slice(&body).map_err(|error| {

@@ -35,7 +35,7 @@ fn connector() -> HttpConnector {
     connector.enforce_http(false);
     connector.set_nodelay(true);
     connector.set_keepalive(Some(Duration::from_secs(limits::API_KEEPALIVE_SECS)));
-    connector.set_keepalive_interval(Some(Duration::from_secs(limits::API_KEEPALIVE_AGAIN_SECS)));
+    connector.set_keepalive_interval(Some(Duration::from_secs(limits::API_KEEPALIVE_INTERVAL_SECS)));
     connector.set_keepalive_retries(Some(limits::API_KEEPALIVES_MAX));
     connector
 }

@@ -11,7 +11,9 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
-use spoke_core::port::{Answer, Cluster, Depth, Failure, Kind, Live, Note, Op, Outcome, Reason, Sink, Write};
+use spoke_core::port::{
+    Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, Live, Op, Outcome, Reason, Sink, Write,
+};
 
 use crate::api::{Api, Call, JSON};
 use crate::client::client;
@@ -173,7 +175,7 @@ impl Inner {
 }
 
 impl Cluster for KubeCluster {
-    fn uid(&self) -> Answer<'_, Result<String, Failure>> {
+    fn uid(&self) -> ClusterFuture<'_, Result<String, Failure>> {
         Box::pin(async move {
             let uid = self.inner.uid(&self.inner.api).await?;
             self.inner.uid.lock().clone_from(&uid);
@@ -181,7 +183,7 @@ impl Cluster for KubeCluster {
         })
     }
 
-    fn execute(&self, op: Op) -> Answer<'_, Outcome> {
+    fn execute(&self, op: Op) -> ClusterFuture<'_, Outcome> {
         Box::pin(self.inner.run(op))
     }
 
@@ -189,15 +191,15 @@ impl Cluster for KubeCluster {
         self.inner.watches.set(&self.inner, kinds, &sink);
     }
 
-    fn load(&self) -> Answer<'_, Result<BTreeMap<String, Vec<u8>>, Failure>> {
+    fn load(&self) -> ClusterFuture<'_, Result<BTreeMap<String, Vec<u8>>, Failure>> {
         Box::pin(self.inner.secrets.load(&self.inner))
     }
 
-    fn store(&self, write: Write) -> Answer<'_, Result<(), Failure>> {
+    fn store(&self, write: Write) -> ClusterFuture<'_, Result<(), Failure>> {
         Box::pin(self.inner.secrets.store(&self.inner, write))
     }
 
-    fn lease(&self, holder: String, secs: u32) -> Answer<'_, Result<bool, Failure>> {
+    fn lease(&self, holder: String, secs: u32) -> ClusterFuture<'_, Result<bool, Failure>> {
         Box::pin(async move {
             let held = self.inner.lease.renew(&self.inner, &holder, secs).await;
             let is_held = held == Ok(true) && secs > 0;
@@ -211,23 +213,23 @@ impl Cluster for KubeCluster {
         })
     }
 
-    fn ledger_trouble(&self) -> String {
+    fn ledger_spill_reason(&self) -> String {
         self.inner.secrets.spill_reason()
     }
 
-    fn kinds(&self) -> Answer<'_, Result<BTreeSet<Kind>, Failure>> {
+    fn kinds(&self) -> ClusterFuture<'_, Result<BTreeSet<Kind>, Failure>> {
         Box::pin(self.inner.discovery.listable_kinds(&self.inner.api))
     }
 
-    fn owned(&self, kind: Kind) -> Answer<'_, Result<Vec<Live>, Failure>> {
+    fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>> {
         Box::pin(async move { self.inner.owned(&kind).await })
     }
 
-    fn tell(&self, note: Note) -> Answer<'_, Result<(), Failure>> {
+    fn record_event(&self, note: KubeEvent) -> ClusterFuture<'_, Result<(), Failure>> {
         Box::pin(async move { self.inner.recorder.create_event(&self.inner, &note).await })
     }
 
-    fn publish(&self, data: BTreeMap<String, String>) -> Answer<'_, Result<(), Failure>> {
+    fn publish_status(&self, data: BTreeMap<String, String>) -> ClusterFuture<'_, Result<(), Failure>> {
         Box::pin(async move { self.inner.recorder.publish(&self.inner, &data).await })
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use proto_model::{GroupKind, Identity, limits};
 use serde_json::Value as Json;
-use spoke_core::object::contents::{Contents, Member, Survey};
+use spoke_core::object::contents::{Contents, ContentsScan, ListedObject};
 use spoke_core::port::{Failure, Kind, Outcome, Reason};
 
 use crate::api::{Api, Call, METADATA_LIST, escaped};
@@ -46,7 +46,7 @@ impl Inner {
         namespace: &str,
         inventoried: Arc<BTreeSet<String>>,
     ) -> Result<Contents, Failure> {
-        let mut survey = Survey::new(inventoried);
+        let mut survey = ContentsScan::new(inventoried);
         let (kinds, unavailable) = self.discovery.namespaced_kinds(&self.api).await?;
         for any in unavailable {
             survey.cannot_list(any.kind, "its aggregated API server is unavailable; see `kubectl get apiservices`");
@@ -82,7 +82,7 @@ impl Inner {
             Err(error) if error.is_missing_object(&subject) => return Ok(Contents::default()),
             Err(error) => return Err(error.failure(&subject)),
         };
-        let mut survey = Survey::new(inventoried);
+        let mut survey = ContentsScan::new(inventoried);
         // A CRD that was never established has no objects.
         if !is_established(&definition) {
             return Ok(survey.finish());
@@ -103,7 +103,7 @@ impl Inner {
     async fn survey_kind(
         &self,
         api: &Api,
-        survey: &mut Survey,
+        survey: &mut ContentsScan,
         resource: &Resource,
         namespace: &str,
     ) -> Result<(), Failure> {
@@ -133,7 +133,7 @@ impl Inner {
                 }
             };
             let items = page["items"].as_array().into_iter().flatten();
-            items.for_each(|item| survey.see(Member::read(kind, &item["metadata"])));
+            items.for_each(|item| survey.add(ListedObject::read(kind, &item["metadata"])));
             let token = page["metadata"]["continue"].as_str().filter(|token| !token.is_empty());
             match token.filter(|_| !survey.is_decided()) {
                 Some(token) => path = format!("{base}&continue={}", escaped(token)),

@@ -88,7 +88,7 @@ impl Discovery {
     /// Finds a kind that may just have been added or removed, using only a very recent cache entry. The server still
     /// lists a kind for a moment after its CRD is deleted, and nothing would invalidate an entry cached at that time.
     pub(crate) async fn find_fresh(&self, api: &Api, kind: &Kind) -> Result<Resource, Failure> {
-        self.find_with_max_age(api, kind, limits::DISCOVERY_ANEW_SECS).await
+        self.find_with_max_age(api, kind, limits::DISCOVERY_RECHECK_SECS).await
     }
 
     async fn find_with_max_age(&self, api: &Api, kind: &Kind, secs_max: u64) -> Result<Resource, Failure> {

@@ -108,7 +108,7 @@ impl Spill {
             );
         }
         state.reason = rejection.message.clone();
-        state.retry_at = Some(Instant::now() + Duration::from_secs(limits::LEDGER_ASIDE_SECS));
+        state.retry_at = Some(Instant::now() + Duration::from_secs(limits::LEDGER_SPILL_RETRY_SECS));
     }
 
     /// Whether it is time to try writing to the cluster again.

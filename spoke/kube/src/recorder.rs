@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use http::Method;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
-use spoke_core::port::{About, Failure, Note, STATUS_NAME, SYSTEM_NAMESPACE};
+use spoke_core::port::{EventSubject, Failure, KubeEvent, STATUS_NAME, SYSTEM_NAMESPACE};
 use spoke_core::status::local::time;
 
 use crate::api::{APPLY, Call, JSON, escaped};
@@ -33,10 +33,10 @@ impl Recorder {
         Ok(())
     }
 
-    pub(crate) async fn create_event(&self, inner: &Inner, note: &Note) -> Result<(), Failure> {
-        let status_uid = match note.about {
-            About::Status => self.status_uid(inner).await,
-            About::Object { .. } => String::new(),
+    pub(crate) async fn create_event(&self, inner: &Inner, note: &KubeEvent) -> Result<(), Failure> {
+        let status_uid = match note.subject {
+            EventSubject::Status => self.status_uid(inner).await,
+            EventSubject::Object { .. } => String::new(),
         };
         let event = event(note, status_uid);
         let namespace = event["metadata"]["namespace"].as_str().unwrap_or_default();
@@ -84,9 +84,9 @@ fn status(verb: &'static str) -> Subject {
 }
 
 /// Builds the Event. The API server requires Events about cluster-scoped objects to be in `default`.
-fn event(note: &Note, status_uid: String) -> Json {
-    let involved = match &note.about {
-        About::Object { identity, version, uid } => {
+fn event(note: &KubeEvent, status_uid: String) -> Json {
+    let involved = match &note.subject {
+        EventSubject::Object { identity, version, uid } => {
             let group = &identity.kind.group;
             let api_version = if group.is_empty() { version.clone() } else { format!("{group}/{version}") };
             json!({
@@ -94,7 +94,7 @@ fn event(note: &Note, status_uid: String) -> Json {
                 "name": identity.name, "uid": uid,
             })
         }
-        About::Status => json!({
+        EventSubject::Status => json!({
             "apiVersion": "v1", "kind": "ConfigMap", "namespace": SYSTEM_NAMESPACE,
             "name": STATUS_NAME, "uid": status_uid,
         }),
@@ -117,9 +117,9 @@ mod tests {
 
     use super::*;
 
-    fn note(about: About) -> Note {
-        Note {
-            about,
+    fn note(about: EventSubject) -> KubeEvent {
+        KubeEvent {
+            subject: about,
             is_warning: true,
             reason: "Failed",
             message: "why".into(),
@@ -133,7 +133,7 @@ mod tests {
     fn event_is_created_in_the_namespace_of_its_object() {
         let identity =
             |kind: GroupKind, namespace: &str| Identity { kind, namespace: namespace.into(), name: "x".into() };
-        let about = |identity| About::Object { identity, version: "v1".into(), uid: "u".into() };
+        let about = |identity| EventSubject::Object { identity, version: "v1".into(), uid: "u".into() };
         let of = |about| event(&note(about), "status".into());
         let deployment = of(about(identity(GroupKind::of("apps/v1", "Deployment"), "shop")));
         assert_eq!(deployment["metadata"]["namespace"], "shop");
@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(deployment["lastTimestamp"], "1970-01-01T00:01:00Z");
         let role = of(about(identity(GroupKind::of("rbac.authorization.k8s.io/v1", "ClusterRole"), "")));
         assert_eq!(role["metadata"]["namespace"], "default");
-        let status = of(About::Status);
+        let status = of(EventSubject::Status);
         assert_eq!(status["involvedObject"]["uid"], "status");
         assert_eq!(status["metadata"]["namespace"], SYSTEM_NAMESPACE);
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto_model::{GroupKind, Identity};
-use spoke_core::object::contents::{Member, Survey};
+use spoke_core::object::contents::{ContentsScan, ListedObject};
 use spoke_core::port::{Failure, Kind, Outcome};
 
 use crate::fault::Verb;
@@ -24,7 +24,7 @@ impl State {
         } else {
             defined.into_iter().collect()
         };
-        let mut survey = Survey::new(inventoried.clone());
+        let mut survey = ContentsScan::new(inventoried.clone());
         for kind in kinds {
             let namespace = if is_namespace { of.name.clone() } else { String::new() };
             let all = Identity { kind: kind.clone(), namespace: namespace.clone(), name: String::new() };
@@ -33,7 +33,7 @@ impl State {
                 continue;
             }
             let inside = self.of_kind(&kind).filter(|(one, _)| !is_namespace || one.namespace == namespace);
-            inside.for_each(|(_, stored)| survey.see(Member::read(&kind, &stored.json()["metadata"])));
+            inside.for_each(|(_, stored)| survey.add(ListedObject::read(&kind, &stored.json()["metadata"])));
             if survey.is_decided() {
                 break;
             }

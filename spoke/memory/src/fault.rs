@@ -59,17 +59,17 @@ impl Fault {
 
 impl State {
     /// Adds a fault. The first fault that matches a request applies.
-    pub fn refuse(&mut self, fault: Fault) {
+    pub fn inject_fault(&mut self, fault: Fault) {
         self.faults.push(fault);
     }
 
     /// Removes all faults.
-    pub fn allow(&mut self) {
+    pub fn clear_faults(&mut self) {
         self.faults.clear();
     }
 
     /// Sets how a workload behaves from its next change on. With `None` it becomes ready.
-    pub fn script(&mut self, identity: Identity, script: Option<Script>) {
+    pub fn set_script(&mut self, identity: Identity, script: Option<Script>) {
         match script {
             Some(script) => self.scripts.insert(identity.clone(), script),
             None => self.scripts.remove(&identity),

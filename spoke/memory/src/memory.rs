@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 use spoke_core::ledger::ROOT_KEY;
 use spoke_core::port::{
-    Answer, Cluster, Depth, Failure, Kind, Live, Note, Observation, Op, Outcome, Reason, Sink, Write,
+    Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, Live, Observation, Op, Outcome, Reason, Sink, Write,
 };
 use tokio::sync::Notify;
 
@@ -84,7 +84,7 @@ impl Memory {
             State::replay(name, contents.revision, changes.collect(), Clock::new().now())
         };
         if is_new {
-            let all = state.all();
+            let all = state.snapshot();
             let mut records: Vec<Record<'_>> = all.iter().map(Record::Change).collect();
             records.push(Record::Revision(state.revision()));
             let written = journal.append(&records).and_then(|()| journal.handle()?.sync_data());
@@ -103,7 +103,7 @@ impl Memory {
 
     /// A second client of the same cluster, which has not read the ledger yet.
     #[must_use]
-    pub fn another(&self) -> Self {
+    pub fn new_client(&self) -> Self {
         Self { shared: self.shared.clone(), seen_versions: Arc::default() }
     }
 
@@ -284,7 +284,7 @@ impl World {
         let Some(journal) = self.journal.as_mut().filter(|journal| journal.wants_compaction()) else {
             return;
         };
-        let all = self.state.all();
+        let all = self.state.snapshot();
         let mut records: Vec<Record<'_>> = all.iter().map(Record::Change).collect();
         records.extend(self.ledger.iter().map(|(key, one)| Record::Put(key, &one.value)));
         records.push(Record::Revision(self.state.revision()));
@@ -299,11 +299,11 @@ fn journal_failure(error: &std::io::Error) -> Failure {
 }
 
 impl Cluster for Memory {
-    fn uid(&self) -> Answer<'_, Result<String, Failure>> {
+    fn uid(&self) -> ClusterFuture<'_, Result<String, Failure>> {
         Box::pin(async { Ok(self.shared.access(|state, _| state.uid())) })
     }
 
-    fn execute(&self, op: Op) -> Answer<'_, Outcome> {
+    fn execute(&self, op: Op) -> ClusterFuture<'_, Outcome> {
         Box::pin(async move {
             let outcome = self.shared.access(|state, now| state.execute(&op, now));
             self.start_background_task(&mut self.shared.world.lock());
@@ -318,31 +318,31 @@ impl Cluster for Memory {
         self.start_background_task(&mut world);
     }
 
-    fn load(&self) -> Answer<'_, Result<BTreeMap<String, Vec<u8>>, Failure>> {
+    fn load(&self) -> ClusterFuture<'_, Result<BTreeMap<String, Vec<u8>>, Failure>> {
         Box::pin(async { Ok(self.read_ledger()) })
     }
 
-    fn store(&self, write: Write) -> Answer<'_, Result<(), Failure>> {
+    fn store(&self, write: Write) -> ClusterFuture<'_, Result<(), Failure>> {
         Box::pin(self.write_ledger(write))
     }
 
-    fn lease(&self, holder: String, secs: u32) -> Answer<'_, Result<bool, Failure>> {
+    fn lease(&self, holder: String, secs: u32) -> ClusterFuture<'_, Result<bool, Failure>> {
         Box::pin(async move { Ok(self.shared.access(|state, now| state.lease(&holder, secs, now))) })
     }
 
-    fn kinds(&self) -> Answer<'_, Result<BTreeSet<Kind>, Failure>> {
+    fn kinds(&self) -> ClusterFuture<'_, Result<BTreeSet<Kind>, Failure>> {
         Box::pin(async { Ok(self.shared.access(|state, _| state.kinds())) })
     }
 
-    fn owned(&self, kind: Kind) -> Answer<'_, Result<Vec<Live>, Failure>> {
+    fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>> {
         Box::pin(async move { self.shared.access(|state, _| state.owned(&kind)) })
     }
 
-    fn tell(&self, note: Note) -> Answer<'_, Result<(), Failure>> {
-        Box::pin(async move { self.shared.access(|state, now| state.tell(&note, now)) })
+    fn record_event(&self, note: KubeEvent) -> ClusterFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { self.shared.access(|state, now| state.record_event(&note, now)) })
     }
 
-    fn publish(&self, data: BTreeMap<String, String>) -> Answer<'_, Result<(), Failure>> {
+    fn publish_status(&self, data: BTreeMap<String, String>) -> ClusterFuture<'_, Result<(), Failure>> {
         Box::pin(async move { self.shared.access(|state, now| state.publish(&data, now)) })
     }
 }

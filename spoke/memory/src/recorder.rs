@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proto_model::{GroupKind, Identity, limits};
 use serde_json::json;
-use spoke_core::port::{About, Failure, Note, STATUS_NAME, SYSTEM_NAMESPACE};
+use spoke_core::port::{EventSubject, Failure, KubeEvent, STATUS_NAME, SYSTEM_NAMESPACE};
 
 use crate::state::{State, time};
 
@@ -28,15 +28,15 @@ impl State {
     ///
     /// # Errors
     /// An injected fault, or the object's namespace does not exist.
-    pub fn tell(&mut self, note: &Note, now_millis: u64) -> Result<(), Failure> {
+    pub fn record_event(&mut self, note: &KubeEvent, now_millis: u64) -> Result<(), Failure> {
         let status = Identity {
             kind: GroupKind::of("v1", "ConfigMap"),
             namespace: SYSTEM_NAMESPACE.into(),
             name: STATUS_NAME.into(),
         };
-        let (about, version, uid) = match &note.about {
-            About::Object { identity, version, uid } => (identity.clone(), version.as_str(), uid.clone()),
-            About::Status => {
+        let (about, version, uid) = match &note.subject {
+            EventSubject::Object { identity, version, uid } => (identity.clone(), version.as_str(), uid.clone()),
+            EventSubject::Status => {
                 self.ensure_namespace(SYSTEM_NAMESPACE, now_millis)?;
                 let uid = self.objects.get(&status).map(|stored| stored.uid.clone());
                 (status, "v1", uid.unwrap_or_default())
@@ -78,8 +78,8 @@ mod tests {
     #[test]
     fn number_of_events_is_bounded() {
         let mut state = State::new("edge-1");
-        let note = |number: u64| Note {
-            about: About::Status,
+        let note = |number: u64| KubeEvent {
+            subject: EventSubject::Status,
             is_warning: false,
             reason: "Applied",
             message: number.to_string(),
@@ -88,7 +88,7 @@ mod tests {
             last_unix_millis: number,
         };
         for number in 0..limits::MEMORY_EVENTS_MAX as u64 + 20 {
-            state.tell(&note(number), number).unwrap();
+            state.record_event(&note(number), number).unwrap();
         }
         let events = GroupKind::of("v1", "Event");
         let mut kept: Vec<u64> = state

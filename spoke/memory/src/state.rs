@@ -285,7 +285,7 @@ impl State {
 
     /// All objects, as changes.
     #[must_use]
-    pub fn all(&self) -> Vec<Change> {
+    pub fn snapshot(&self) -> Vec<Change> {
         let put =
             |(identity, stored): (&Identity, &Stored)| Change::Put(identity.clone(), stored.body.clone(), stored.since);
         self.objects.iter().map(put).collect()

@@ -56,7 +56,7 @@ fn is_deterministic() {
         state.execute(&apply(config_map("a", "1")), 1_000);
         state.execute(&apply(deployment("b")), 2_000);
         state.advance(10_000);
-        state.all()
+        state.snapshot()
     };
     assert_eq!(run(), run());
 }
@@ -74,7 +74,7 @@ fn fault_fails_matching_requests_a_limited_number_of_times() {
     fault.verbs = vec![Verb::Apply];
     fault.name = Some("a".into());
     fault.times = Some(1);
-    state.refuse(fault);
+    state.inject_fault(fault);
     assert!(matches!(state.execute(&apply(config_map("b", "1")), 0), Outcome::Applied(_)));
     assert_eq!(reason(state.execute(&apply(config_map("a", "1")), 0)), Reason::Webhook);
     assert!(matches!(state.execute(&apply(config_map("a", "1")), 0), Outcome::Applied(_)));
@@ -83,7 +83,7 @@ fn fault_fails_matching_requests_a_limited_number_of_times() {
 #[test]
 fn scripted_deployment_fails_after_progress_delay() {
     let mut state = State::new("one");
-    state.script(identity("apps", "Deployment", "b"), Some(Script::Fail));
+    state.set_script(identity("apps", "Deployment", "b"), Some(Script::Fail));
     state.execute(&apply(deployment("b")), 0);
     state.advance(1);
     let reasons = |state: &State| {

@@ -33,21 +33,21 @@ impl Child {
     }
 
     /// Sends a command without waiting for the response.
-    pub(crate) fn say(&mut self, command: &str) -> Result<()> {
+    pub(crate) fn send(&mut self, command: &str) -> Result<()> {
         writeln!(self.input, "{command}").and_then(|()| self.input.flush()).context("the child process exited")
     }
 
     /// Reads the next line of JSON.
-    pub(crate) fn hear(&mut self) -> Result<Json> {
+    pub(crate) fn receive(&mut self) -> Result<Json> {
         let mut line = String::new();
         self.output.read_line(&mut line).context("the child process exited")?;
         serde_json::from_str(&line).with_context(|| format!("the child process printed invalid JSON: {line:?}"))
     }
 
     /// Sends a command and waits for the response.
-    pub(crate) fn ask(&mut self, command: &str) -> Result<Json> {
-        self.say(command)?;
-        self.hear()
+    pub(crate) fn request(&mut self, command: &str) -> Result<Json> {
+        self.send(command)?;
+        self.receive()
     }
 
     pub(crate) fn signal(&self, number: i32) -> Result<()> {
@@ -65,13 +65,13 @@ impl Drop for Child {
 
 /// Prints a response to the parent process.
 #[allow(clippy::print_stdout, reason = "the parent process reads stdout")]
-pub(crate) fn answer(answer: &Json) {
+pub(crate) fn respond(answer: &Json) {
     println!("{answer}");
 }
 
 /// The commands from the parent process, until it closes stdin.
 #[must_use]
-pub(crate) fn words() -> mpsc::Receiver<String> {
+pub(crate) fn commands() -> mpsc::Receiver<String> {
     let (sender, commands) = mpsc::channel(1);
     // Reading stdin blocks, so it gets its own thread, which ends with the process.
     std::thread::spawn(move || {

@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::show;
-use crate::standalone_hub::{Lone, Took};
+use crate::standalone_hub::{CommitTiming, StandaloneHub};
 use crate::stats::Times;
 
 /// Declared clusters; each runs every bundle.
@@ -14,20 +14,20 @@ const OBJECTS: usize = 4;
 
 #[derive(Default)]
 struct Cost {
-    at_rest: Times,
+    until_idle: Times,
     cpu: Times,
 }
 
 impl Cost {
-    fn push(&mut self, timing: Took) {
-        self.at_rest.push(timing.at_rest);
+    fn push(&mut self, timing: CommitTiming) {
+        self.until_idle.push(timing.until_idle);
         self.cpu.push(timing.cpu);
     }
 }
 
 pub(crate) fn run(rounds: usize) -> Result<()> {
-    let (small, _) = Lone::start(&files(1), &[])?;
-    let (large, first) = Lone::start(&files(BUNDLES), &[])?;
+    let (small, _) = StandaloneHub::start(&files(1), &[])?;
+    let (large, first) = StandaloneHub::start(&files(BUNDLES), &[])?;
     let (mut one, mut many) = (Cost::default(), Cost::default());
     // Alternate, so that both hubs see the same machine load. The first round is a warm-up.
     for round in 0..=rounds {
@@ -41,20 +41,20 @@ pub(crate) fn run(rounds: usize) -> Result<()> {
     let ratio = |many: &Times, one: &Times| format!("{:.2}", many.median() / one.median());
     show(&[
         ("declared clusters, bundles per cluster", format!("{CLUSTERS}, 1 and {BUNDLES}")),
-        ("seen -> log idle, 1 bundle", one.at_rest.to_string()),
-        ("seen -> log idle, all bundles", many.at_rest.to_string()),
-        ("  ratio of the medians", ratio(&many.at_rest, &one.at_rest)),
+        ("seen -> log idle, 1 bundle", one.until_idle.to_string()),
+        ("seen -> log idle, all bundles", many.until_idle.to_string()),
+        ("  ratio of the medians", ratio(&many.until_idle, &one.until_idle)),
         ("hub's CPU for one commit, 1 bundle", one.cpu.to_string()),
         ("hub's CPU for one commit, all bundles", many.cpu.to_string()),
         ("  ratio of the medians", ratio(&many.cpu, &one.cpu)),
-        ("first publish of all bundles for all clusters", format!("{:.1} s", first.at_rest.as_secs_f64())),
+        ("first publish of all bundles for all clusters", format!("{:.1} s", first.until_idle.as_secs_f64())),
         ("  hub's CPU for it", format!("{:.1} s", first.cpu.as_secs_f64())),
         ("hub's memory, 1 bundle and all", format!("{} and {}", mib(&small)?, mib(&large)?)),
     ]);
     Ok(())
 }
 
-fn mib(hub: &Lone) -> Result<String> {
+fn mib(hub: &StandaloneHub) -> Result<String> {
     Ok(format!("{:.0} MiB", hub.rss_bytes()? as f64 / 1024.0 / 1024.0))
 }
 

@@ -11,28 +11,28 @@ use tests_wire::hub::Hub;
 use tests_wire::procfs;
 
 use crate::child::Child;
-use crate::metrics::Reading;
-use crate::{Shape, folder, log};
+use crate::metrics::Scrape;
+use crate::{RunSize, folder, log};
 
 /// Below the hub's rate limit for joins.
 const JOINS_PER_SEC: u64 = 40;
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// The interval between metric reads, which limits the precision of ack times.
 const POLL: Duration = Duration::from_millis(2);
 /// How long the metrics must stay unchanged for the fleet to count as idle.
-const REST: Duration = Duration::from_millis(1_500);
+const IDLE_AFTER: Duration = Duration::from_millis(1_500);
 
 /// A hub, and spokes in child processes.
 pub(crate) struct Connected {
     pub(crate) hub: Hub,
     pub(crate) spokes: Vec<Child>,
     pub(crate) metrics: SocketAddr,
-    pub(crate) shape: Shape,
+    pub(crate) shape: RunSize,
     _dir: tempfile::TempDir,
 }
 
 /// Starts the spokes with a join token, and waits until all have started.
-pub(crate) fn spokes(shape: Shape, dir: &Path, token: &str) -> Result<Vec<Child>> {
+pub(crate) fn spokes(shape: RunSize, dir: &Path, token: &str) -> Result<Vec<Child>> {
     let file = dir.join("token");
     std::fs::write(&file, token.trim())?;
     let text = |path: &Path| path.to_str().map(str::to_owned).context("the temporary folder is not UTF-8");
@@ -45,14 +45,14 @@ pub(crate) fn spokes(shape: Shape, dir: &Path, token: &str) -> Result<Vec<Child>
     };
     let mut spokes = shares.into_iter().map(start).collect::<Result<Vec<_>>>()?;
     for part in &mut spokes {
-        part.hear().context("the spokes failed to start")?;
+        part.receive().context("the spokes failed to start")?;
     }
     Ok(spokes)
 }
 
 impl Connected {
     /// Connects spokes to a hub that serves metrics, and waits until the fleet is idle.
-    pub(crate) async fn start(hub: Hub, shape: Shape) -> Result<Self> {
+    pub(crate) async fn start(hub: Hub, shape: RunSize) -> Result<Self> {
         let (temp_dir, dir) = folder()?;
         let metrics = log::metrics_address(&hub)?;
         // Clusters that Git does not declare get bundles only if their token gives them labels.
@@ -62,18 +62,18 @@ impl Connected {
         let answer = hub.execute(Command::CreateJoinToken(request)).await?;
         let spokes = spokes(shape, &dir, &answer.token)?;
         let connected = Self { hub, spokes, metrics, shape, _dir: temp_dir };
-        connected.until("all spokes are attached", |now| now.get("streams") == shape.spokes as u64)?;
-        connected.rest()?;
+        connected.wait_until("all spokes are attached", |now| now.get("streams") == shape.spokes as u64)?;
+        connected.wait_idle()?;
         Ok(connected)
     }
 
-    pub(crate) fn read(&self) -> Result<Reading> {
-        Reading::take(self.metrics)
+    pub(crate) fn read(&self) -> Result<Scrape> {
+        Scrape::fetch(self.metrics)
     }
 
     /// Polls the hub's metrics until `wanted` returns true.
-    pub(crate) fn until(&self, condition: &str, wanted: impl Fn(&Reading) -> bool) -> Result<Reading> {
-        let deadline = Instant::now() + PATIENCE;
+    pub(crate) fn wait_until(&self, condition: &str, wanted: impl Fn(&Scrape) -> bool) -> Result<Scrape> {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let now = self.read()?;
             if wanted(&now) {
@@ -85,11 +85,11 @@ impl Connected {
     }
 
     /// Waits until applies and reports stop, and returns the time of the last change.
-    pub(crate) fn rest(&self) -> Result<SystemTime> {
-        let deadline = Instant::now() + PATIENCE;
-        let state = |now: &Reading| (now.get("applied_index"), now.get("reports_total"), now.get("acks_total"));
+    pub(crate) fn wait_idle(&self) -> Result<SystemTime> {
+        let deadline = Instant::now() + TIMEOUT;
+        let state = |now: &Scrape| (now.get("applied_index"), now.get("reports_total"), now.get("acks_total"));
         let (mut last, mut at, mut since) = (state(&self.read()?), SystemTime::now(), Instant::now());
-        while since.elapsed() < REST {
+        while since.elapsed() < IDLE_AFTER {
             std::thread::sleep(5 * POLL);
             let now = state(&self.read()?);
             if now != last {
@@ -101,8 +101,8 @@ impl Connected {
     }
 
     /// Sends a command to every spoke process.
-    pub(crate) fn tell(&mut self, command: &str) -> Result<()> {
-        self.spokes.iter_mut().try_for_each(|spokes| spokes.ask(command).map(drop))
+    pub(crate) fn broadcast(&mut self, command: &str) -> Result<()> {
+        self.spokes.iter_mut().try_for_each(|spokes| spokes.request(command).map(drop))
     }
 
     /// The total CPU time of all spokes.

@@ -8,7 +8,7 @@ use tests_wire::procfs;
 
 use crate::connected::Connected;
 use crate::stats::Times;
-use crate::{Shape, log, reference, show};
+use crate::{RunSize, log, reference, show};
 
 /// How long the idle hub is measured.
 const IDLE: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ pub(crate) struct Figures {
     pub(crate) last_ack: Times,
     /// The same, with API requests blocked so that applies do not compete for CPU. In production, spokes run on other
     /// machines.
-    pub(crate) last_ack_alone: Times,
+    pub(crate) last_ack_without_applies: Times,
     /// From seeing the commit until half of the spokes have acked.
     pub(crate) half_acked: Times,
     /// From seeing the commit until it is rendered.
@@ -32,7 +32,7 @@ pub(crate) struct Figures {
     /// From making the commit until the hub sees it.
     pub(crate) seen: Times,
     /// From seeing the commit to its last log entry, when all spokes have applied and reported.
-    pub(crate) at_rest: Times,
+    pub(crate) until_idle: Times,
     /// The hub's CPU time per commit.
     pub(crate) commit_cpu: Times,
     /// The CPU time of all spokes per commit.
@@ -46,7 +46,7 @@ pub(crate) struct Figures {
     /// Bytes of the record that a spoke writes before it acks.
     pub(crate) record_bytes: u64,
     /// The hub's resident bytes with all clusters enrolled and none connected.
-    pub(crate) rss_alone: u64,
+    pub(crate) rss_disconnected: u64,
     /// The hub's resident bytes with all clusters connected.
     pub(crate) rss_connected: u64,
     /// The growth in resident bytes from before the first join until after the last commit.
@@ -54,9 +54,9 @@ pub(crate) struct Figures {
     /// The number of streams behind `rss_connected` and `rss_used`.
     pub(crate) streams: u64,
     /// From the hub's restart until all spokes have reconnected.
-    pub(crate) back_secs: f64,
+    pub(crate) reconnect_secs: f64,
     /// Delta bytes sent because of those reconnects.
-    pub(crate) back_bytes: u64,
+    pub(crate) reconnect_bytes: u64,
     /// The idle hub's CPU use, in percent of one core.
     pub(crate) idle_percent: f64,
     /// The CPU use of its Git fetches, in percent of one core.
@@ -67,7 +67,7 @@ impl Figures {
     /// Memory of one connected stream that has sent nothing but a Welcome, in bytes.
     #[must_use]
     pub(crate) fn rss_per_stream(&self) -> u64 {
-        self.rss_connected.saturating_sub(self.rss_alone) / self.streams.max(1)
+        self.rss_connected.saturating_sub(self.rss_disconnected) / self.streams.max(1)
     }
 
     /// Memory of one cluster and its stream after joining and all commits, in bytes.
@@ -77,7 +77,7 @@ impl Figures {
     }
 
     /// Prints the figures beside those of the reference.
-    pub(crate) fn show(&self, shape: Shape, reference: &reference::Figures) {
+    pub(crate) fn show(&self, shape: RunSize, reference: &reference::Figures) {
         let kib = |bytes: u64| format!("{:.1} KiB", bytes as f64 / 1024.0);
         let mib = |bytes: u64| format!("{:.1} MiB", bytes as f64 / 1024.0 / 1024.0);
         show(&[
@@ -85,26 +85,29 @@ impl Figures {
             ("commit seen -> last acked", self.last_ack.to_string()),
             ("bare tonic: sent -> last acked", reference.last_ack.to_string()),
             ("ratio of the medians", format!("{:.2}", self.last_ack.median() / reference.last_ack.median())),
-            ("  the same, nothing applied meanwhile", self.last_ack_alone.to_string()),
-            ("  ratio of the medians", format!("{:.2}", self.last_ack_alone.median() / reference.last_ack.median())),
+            ("  the same, nothing applied meanwhile", self.last_ack_without_applies.to_string()),
+            (
+                "  ratio of the medians",
+                format!("{:.2}", self.last_ack_without_applies.median() / reference.last_ack.median()),
+            ),
             ("  stage: seen -> read and rendered", self.prepared.to_string()),
             ("  stage: seen -> publishing", self.publishing.to_string()),
             ("  stage: seen -> half acked", self.half_acked.to_string()),
             ("commit made -> seen (polled every second)", self.seen.to_string()),
-            ("seen -> log idle, all reported", self.at_rest.to_string()),
+            ("seen -> log idle, all reported", self.until_idle.to_string()),
             ("hub's CPU for one commit", self.commit_cpu.to_string()),
             ("spokes' CPU for one commit, all of them", self.spokes_cpu.to_string()),
             ("reference's CPU for one broadcast", reference.cpu.to_string()),
             ("reports, log entries per commit", format!("{}, {}", self.reports, self.entries)),
             ("delta bytes per spoke", format!("{} bytes", self.delta_bytes)),
             ("ledger record per spoke, before its ack", format!("{} bytes", self.record_bytes)),
-            ("hub's memory, no spokes connected", mib(self.rss_alone)),
+            ("hub's memory, no spokes connected", mib(self.rss_disconnected)),
             ("hub's memory, all connected", mib(self.rss_connected)),
             ("  per connected stream", kib(self.rss_per_stream())),
             ("  per connected stream, after the commits", kib(self.rss_per_stream_used())),
             ("reference's memory per connected stream", kib(reference.rss_per_stream)),
-            ("all reconnected after a hub restart", format!("{:.2} s", self.back_secs)),
-            ("  delta bytes sent on reconnect", format!("{} bytes", self.back_bytes)),
+            ("all reconnected after a hub restart", format!("{:.2} s", self.reconnect_secs)),
+            ("  delta bytes sent on reconnect", format!("{} bytes", self.reconnect_bytes)),
             ("idle CPU of the hub, 10 s", format!("{:.2} % of a core", self.idle_percent)),
             ("  its Git fetches, one per second", format!("{:.2} % of a core", self.idle_fetch_percent)),
         ]);
@@ -113,7 +116,7 @@ impl Figures {
 
 struct Run(Connected);
 
-pub(crate) async fn measure(shape: Shape) -> Result<Figures> {
+pub(crate) async fn measure(shape: RunSize) -> Result<Figures> {
     let files = files();
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
     let hub = Hub::start_with_args(&files, &log::ARGS)?;
@@ -126,7 +129,7 @@ pub(crate) async fn measure(shape: Shape) -> Result<Figures> {
         run.commit(round, &mut figures)?;
     }
     for round in 1..=shape.rounds {
-        run.commit_alone(shape.rounds + round, &mut figures)?;
+        run.commit_without_applies(shape.rounds + round, &mut figures)?;
     }
     figures.rss_used = procfs::rss_bytes(run.0.hub.pid()?)?.saturating_sub(before);
     run.idle(&mut figures)?;
@@ -163,16 +166,16 @@ fn config_map(bundle: usize, object: usize, value: &str) -> String {
 impl Run {
     /// Makes a commit and measures its delivery.
     fn commit(&mut self, round: usize, figures: &mut Figures) -> Result<()> {
-        self.0.tell("mark")?;
+        self.0.broadcast("mark")?;
         let before = self.0.read()?;
         let (hub_cpu, spokes_cpu) = (procfs::cpu_time(self.0.hub.pid()?)?.own, self.0.spokes_cpu()?);
         let (head, made) = self.change(round)?;
         let (all, base) = (self.0.shape.spokes as u64, before.get("acks_total"));
-        self.0.until("half acked", |now| now.get("acks_total") - base >= all / 2)?;
+        self.0.wait_until("half acked", |now| now.get("acks_total") - base >= all / 2)?;
         let half = SystemTime::now();
-        self.0.until("all acked", |now| now.get("acks_total") - base >= all)?;
+        self.0.wait_until("all acked", |now| now.get("acks_total") - base >= all)?;
         let last = SystemTime::now();
-        let idle_at = self.0.rest()?;
+        let idle_at = self.0.wait_idle()?;
         let after = self.0.read()?;
 
         let seen = log::of_commit(&self.0.hub, "saw a new head", &head)?;
@@ -182,7 +185,7 @@ impl Run {
         figures.publishing.push(since(log::after(&self.0.hub, "publishing", seen)?));
         figures.half_acked.push(since(half));
         figures.last_ack.push(since(last));
-        figures.at_rest.push(since(idle_at));
+        figures.until_idle.push(since(idle_at));
         figures.commit_cpu.push(procfs::cpu_time(self.0.hub.pid()?)?.own.saturating_sub(hub_cpu));
         figures.spokes_cpu.push(self.0.spokes_cpu()?.saturating_sub(spokes_cpu));
         figures.delta_bytes = (after.get("sync_delta_bytes_total") - before.get("sync_delta_bytes_total")) / all;
@@ -190,7 +193,7 @@ impl Run {
         figures.entries = after.get("entries_total") - before.get("entries_total");
         let (mut writes, mut bytes) = (0, 0);
         for spokes in &mut self.0.spokes {
-            let counted = spokes.ask("counted")?;
+            let counted = spokes.request("counted")?;
             writes += counted["writes"].as_u64().unwrap_or(0);
             bytes += counted["bytes"].as_u64().unwrap_or(0);
         }
@@ -200,17 +203,17 @@ impl Run {
     }
 
     /// Measures a commit while API requests are blocked, then unblocks them.
-    fn commit_alone(&mut self, round: usize, figures: &mut Figures) -> Result<()> {
-        self.0.tell("block")?;
+    fn commit_without_applies(&mut self, round: usize, figures: &mut Figures) -> Result<()> {
+        self.0.broadcast("block")?;
         let base = self.0.read()?.get("acks_total");
         let (head, _) = self.change(round)?;
         let all = self.0.shape.spokes as u64;
-        self.0.until("all acked", |now| now.get("acks_total") - base >= all)?;
+        self.0.wait_until("all acked", |now| now.get("acks_total") - base >= all)?;
         let last = SystemTime::now();
         let seen = log::of_commit(&self.0.hub, "saw a new head", &head)?;
-        figures.last_ack_alone.push(last.duration_since(seen).unwrap_or_default());
-        self.0.tell("unblock")?;
-        self.0.rest().map(drop)
+        figures.last_ack_without_applies.push(last.duration_since(seen).unwrap_or_default());
+        self.0.broadcast("unblock")?;
+        self.0.wait_idle().map(drop)
     }
 
     /// Commits a change to one object, and returns the commit id and time.
@@ -222,7 +225,7 @@ impl Run {
     }
 
     fn idle(&self, figures: &mut Figures) -> Result<()> {
-        self.0.rest()?;
+        self.0.wait_idle()?;
         let (pid, start) = (self.0.hub.pid()?, Instant::now());
         let before = procfs::cpu_time(pid)?;
         std::thread::sleep(IDLE);
@@ -239,17 +242,17 @@ impl Run {
         }
         self.0.hub.restart()?;
         self.0.metrics = log::metrics_address(&self.0.hub)?;
-        self.0.rest()?;
-        figures.rss_alone = procfs::rss_bytes(self.0.hub.pid()?)?;
+        self.0.wait_idle()?;
+        figures.rss_disconnected = procfs::rss_bytes(self.0.hub.pid()?)?;
         let start = Instant::now();
         for spokes in &self.0.spokes {
             spokes.signal(libc::SIGCONT)?;
         }
-        self.0.until("all spokes are attached again", |now| now.get("streams") == self.0.shape.spokes as u64)?;
-        figures.back_secs = start.elapsed().as_secs_f64();
-        self.0.rest()?;
+        self.0.wait_until("all spokes are attached again", |now| now.get("streams") == self.0.shape.spokes as u64)?;
+        figures.reconnect_secs = start.elapsed().as_secs_f64();
+        self.0.wait_idle()?;
         figures.rss_connected = procfs::rss_bytes(self.0.hub.pid()?)?;
-        figures.back_bytes = self.0.read()?.get("sync_delta_bytes_total");
+        figures.reconnect_bytes = self.0.read()?.get("sync_delta_bytes_total");
         Ok(())
     }
 }

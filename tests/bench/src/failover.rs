@@ -21,16 +21,16 @@ use tonic::transport::Channel;
 
 use crate::child::Child;
 use crate::stats::Times;
-use crate::{Shape, connected, folder, show};
+use crate::{RunSize, connected, folder, show};
 
 /// How long to wait for one replica before trying another.
-const ANSWER: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between retries and between status checks.
 const POLL: Duration = Duration::from_millis(10);
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The wait after all spokes have joined, and the length of the idle measurement that follows.
-const REST: Duration = Duration::from_secs(15);
+const SETTLE: Duration = Duration::from_secs(15);
 const IDLE: Duration = Duration::from_secs(30);
 
 const BUNDLE: &str = "\
@@ -41,12 +41,12 @@ spec: {path: web, namespace: shop, targets: [{name: all, selector: {}}]}
 ";
 
 /// Kills the leader `kills` times.
-pub(crate) async fn run(shape: Shape, kills: usize) -> Result<()> {
+pub(crate) async fn run(shape: RunSize, kills: usize) -> Result<()> {
     let (_temp_dir, dir) = folder()?;
     let mut hub = Replicas::start(3, &[("drover.yaml", BUNDLE), ("web/web.yaml", &config_map("web", "first"))])?;
     let _spokes = spokes(&hub, shape, &dir)?;
-    attached(&hub, shape.spokes)?;
-    std::thread::sleep(REST);
+    wait_attached(&hub, shape.spokes)?;
+    std::thread::sleep(SETTLE);
     let idle = idle(&hub)?;
     let commits = Commits::begin(hub.fleet.repo.dir().to_path_buf())?;
     let (mut answered, mut reconnected) = (Times::default(), Times::default());
@@ -56,13 +56,13 @@ pub(crate) async fn run(shape: Shape, kills: usize) -> Result<()> {
         hub.kill(leader);
         operators.write(&format!("write {number}")).await?;
         answered.push(killed.elapsed());
-        attached(&hub, shape.spokes)?;
+        wait_attached(&hub, shape.spokes)?;
         reconnected.push(killed.elapsed());
-        hub.begin(leader)?;
+        hub.start_replica(leader)?;
         hub.wait_for("all replicas are reachable", |all| all.iter().all(|member| member["answers"] == true))?;
-        kept(&hub, number)?;
+        check_write_recorded(&hub, number)?;
     }
-    let commits = commits.end()?;
+    let commits = commits.finish()?;
     let shown = |times: &Times| format!("{times}, p99 {:.0} ms", times.percentile(99));
     show(&[
         ("leaders killed, clusters, commits", format!("{kills}, {}, {commits}", shape.spokes)),
@@ -82,7 +82,7 @@ fn idle(hub: &Replicas) -> Result<f64> {
     Ok(cpu_time()?.saturating_sub(before).as_secs_f64() / IDLE.as_secs_f64())
 }
 
-fn spokes(hub: &Replicas, shape: Shape, dir: &Path) -> Result<Vec<Child>> {
+fn spokes(hub: &Replicas, shape: RunSize, dir: &Path) -> Result<Vec<Child>> {
     let uses = shape.spokes.to_string();
     let all = ["--names", "cluster-*", "--label", "bench=true", "--uses", &uses];
     let token = hub.fleet.drover(&[&["cluster", "join-token"][..], &all[..]].concat())?;
@@ -90,8 +90,8 @@ fn spokes(hub: &Replicas, shape: Shape, dir: &Path) -> Result<Vec<Child>> {
 }
 
 /// Waits until the reachable replicas have `spokes` streams in total.
-fn attached(hub: &Replicas, spokes: usize) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+fn wait_attached(hub: &Replicas, spokes: usize) -> Result<()> {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let members = hub.members().unwrap_or_default();
         let reachable = members.iter().filter(|member| member["answers"] == true);
@@ -105,7 +105,7 @@ fn attached(hub: &Replicas, spokes: usize) -> Result<()> {
 }
 
 /// Checks that a write appears exactly once in the audit log.
-fn kept(hub: &Replicas, number: usize) -> Result<()> {
+fn check_write_recorded(hub: &Replicas, number: usize) -> Result<()> {
     let audit: Json = serde_json::from_str(&hub.fleet.drover(&["get", "audit", "-o", "json"])?)?;
     let lines = audit["audit"].as_array().context("no audit")?;
     let count = lines.iter().filter(|line| line["why"] == format!("write {number}")).count();
@@ -138,10 +138,10 @@ impl Operators {
             reason: reason.to_owned(),
             command: Some(Command::CreateJoinToken(token)),
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             for client in &self.0 {
-                let answer = tokio::time::timeout(ANSWER, client.clone().execute(request.clone())).await;
+                let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.clone().execute(request.clone())).await;
                 if answer.is_ok_and(|answer| answer.is_ok()) {
                     return Ok(());
                 }
@@ -154,7 +154,7 @@ impl Operators {
 
 /// A thread that commits once per second.
 struct Commits {
-    ends: Arc<AtomicBool>,
+    stop: Arc<AtomicBool>,
     thread: JoinHandle<Result<usize>>,
 }
 
@@ -172,11 +172,11 @@ impl Commits {
             }
             Ok(count)
         });
-        Ok(Self { ends: stop, thread })
+        Ok(Self { stop, thread })
     }
 
-    fn end(self) -> Result<usize> {
-        self.ends.store(true, Ordering::Relaxed);
+    fn finish(self) -> Result<usize> {
+        self.stop.store(true, Ordering::Relaxed);
         self.thread.join().map_err(|_| anyhow::anyhow!("the commit thread panicked"))?
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use tests_tools::process;
 
-use crate::standalone_hub::Lone;
+use crate::standalone_hub::StandaloneHub;
 use crate::stats::Times;
 use crate::{folder, show};
 
@@ -15,19 +15,19 @@ const BUNDLES: usize = 1_000;
 const FILES: usize = 100;
 
 pub(crate) fn run(rounds: usize) -> Result<()> {
-    let (hub, first) = Lone::start(&files(), &[])?;
+    let (hub, first) = StandaloneHub::start(&files(), &[])?;
     let mut incremental = Times::default();
     for round in 0..rounds {
         incremental.push(hub.commit(&[object(0, 0, &format!("round-{round}"))])?.read);
     }
     let mut reference = Times::default();
     for _ in 0..rounds.min(3) {
-        reference.push(git_alone(&hub)?);
+        reference.push(time_plain_git(&hub)?);
     }
     show(&[
         ("files, all manifests", format!("{} in {BUNDLES} bundles", BUNDLES * FILES)),
         ("first read: seen -> read and rendered", format!("{:.2} s", first.read.as_secs_f64())),
-        ("first read: seen -> log idle", format!("{:.2} s", first.at_rest.as_secs_f64())),
+        ("first read: seen -> log idle", format!("{:.2} s", first.until_idle.as_secs_f64())),
         ("Git alone: every file of the mirror read", reference.to_string()),
         ("  ratio", format!("{:.2}", first.read.as_secs_f64() * 1000.0 / reference.median())),
         ("one file changed: seen -> read and rendered", incremental.to_string()),
@@ -37,7 +37,7 @@ pub(crate) fn run(rounds: usize) -> Result<()> {
 }
 
 /// Times Git reading every file of a fresh mirror.
-fn git_alone(hub: &Lone) -> Result<Duration> {
+fn time_plain_git(hub: &StandaloneHub) -> Result<Duration> {
     let (_temp_dir, dir) = folder()?;
     let mirror = dir.join("mirror");
     let mut clone = Command::new("git");

@@ -18,42 +18,42 @@ const SHORT: Duration = Duration::from_millis(300);
 const LONG: Duration = Duration::from_millis(1_500);
 /// The pause between partitions.
 const PAUSE: Duration = Duration::from_millis(500);
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Partitions a replica `cuts` times, alternating short and long partitions.
 pub(crate) fn run(cuts: usize) -> Result<()> {
     let files: Vec<(String, String)> = (0..BUNDLES).map(declaration).collect();
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (&**path, &**text)).collect();
-    let hub = Replicas::start_frail(3, &files)?;
+    let hub = Replicas::start_with_faults(3, &files)?;
     let (mut publishes, mut elections) = (Publishes::new(&hub), [0, 0]);
     for cut in 0..cuts {
-        publishes.go_on()?;
+        publishes.start_if_idle()?;
         let is_long = cut % 2 == 1;
         let before = elected(&hub);
-        alone(&hub, hub.leader()? % 3 + 1)?;
+        partition(&hub, hub.leader()? % 3 + 1)?;
         std::thread::sleep(if is_long { LONG } else { SHORT });
-        hub.frail()?.ways.heal();
+        hub.fault_injector()?.network.heal();
         std::thread::sleep(PAUSE);
         hub.leader()?;
         if let Some(count) = elections.get_mut(usize::from(is_long)) {
             *count += elected(&hub) - before;
         }
     }
-    publishes.end()?;
+    publishes.wait()?;
     let late = hub.leader()? % 3 + 1;
-    alone(&hub, late)?;
+    partition(&hub, late)?;
     let start = Instant::now();
     publishes.begin()?;
-    publishes.end()?;
+    publishes.wait()?;
     let published = start.elapsed();
     // Wait until the leader has stopped pushing bodies to the lagging replica.
     std::thread::sleep(Duration::from_secs(limits::STRAGGLER_SECS_MAX + 1));
     let (start, before) = (Instant::now(), fetched(&hub));
-    hub.frail()?.ways.heal();
-    hub.wait_level()?;
+    hub.fault_injector()?.network.heal();
+    hub.wait_converged()?;
     let log_caught_up = start.elapsed();
     while fetched(&hub) < before + BUNDLES * OBJECTS {
-        ensure!(start.elapsed() < PATIENCE, "timed out waiting for the replica to fetch the missing bodies");
+        ensure!(start.elapsed() < TIMEOUT, "timed out waiting for the replica to fetch the missing bodies");
         std::thread::sleep(PAUSE / 10);
     }
     let bodies_caught_up = start.elapsed();
@@ -69,10 +69,10 @@ pub(crate) fn run(cuts: usize) -> Result<()> {
     Ok(())
 }
 
-fn alone(hub: &Replicas, replica: usize) -> Result<()> {
+fn partition(hub: &Replicas, replica: usize) -> Result<()> {
     for other in (1..=3).filter(|other| *other != replica) {
-        hub.frail()?.ways.cut(replica, other);
-        hub.frail()?.ways.cut(other, replica);
+        hub.fault_injector()?.network.cut(replica, other);
+        hub.fault_injector()?.network.cut(other, replica);
     }
     Ok(())
 }
@@ -114,20 +114,20 @@ impl<'a> Publishes<'a> {
         Ok(())
     }
 
-    fn is_over(&self) -> Result<bool> {
+    fn is_published(&self) -> Result<bool> {
         let status: serde_json::Value = serde_json::from_str(&self.hub.fleet.drover(&["status", "-o", "json"])?)?;
         Ok(status["sources"][0]["commit"] == *self.head)
     }
 
     /// Starts the next publish unless one is in progress.
-    fn go_on(&mut self) -> Result<()> {
-        if self.head.is_empty() || self.is_over()? { self.begin() } else { Ok(()) }
+    fn start_if_idle(&mut self) -> Result<()> {
+        if self.head.is_empty() || self.is_published()? { self.begin() } else { Ok(()) }
     }
 
-    fn end(&self) -> Result<()> {
+    fn wait(&self) -> Result<()> {
         let start = Instant::now();
-        while !self.is_over()? {
-            ensure!(start.elapsed() < PATIENCE, "timed out waiting for a publish");
+        while !self.is_published()? {
+            ensure!(start.elapsed() < TIMEOUT, "timed out waiting for a publish");
             std::thread::sleep(PAUSE / 10);
         }
         Ok(())

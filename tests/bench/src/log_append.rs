@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use hub_raft::{Lane, Leader, Machine, Network, Options, Raft, Stop, Unanswered};
+use hub_raft::{Lane, Leader, Machine, Network, Options, Raft, SendError, Stop};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -18,11 +18,11 @@ use crate::{folder, show};
 /// About the size of a report or a small move.
 const ENTRY_BYTES: usize = 256;
 /// The number of entries in the single-writer run.
-const ALONE: usize = 2_000;
+const SINGLE_WRITER_ENTRIES: usize = 2_000;
 /// The number of concurrent writers, and of entries per writer.
 const WRITERS: usize = 1_000;
-const EACH: usize = 20;
-const PATIENCE: Duration = Duration::from_secs(60);
+const ENTRIES_PER_WRITER: usize = 20;
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A state machine that counts its entries.
 #[derive(Clone, Default)]
@@ -46,48 +46,50 @@ impl Machine for Count {
 
 /// An in-process network between replicas.
 #[derive(Clone, Default)]
-struct Wires(Arc<Mutex<BTreeMap<u64, Raft<Count>>>>);
+struct LocalNetwork(Arc<Mutex<BTreeMap<u64, Raft<Count>>>>);
 
 /// One replica's connection to that network.
 #[derive(Clone)]
-struct End(Wires, u64);
+struct Endpoint(LocalNetwork, u64);
 
-impl Network for End {
-    async fn call(&self, to: u64, address: &str, _: Lane, message: Vec<u8>) -> Result<Vec<u8>, Unanswered> {
+impl Network for Endpoint {
+    async fn call(&self, to: u64, address: &str, _: Lane, message: Vec<u8>) -> Result<Vec<u8>, SendError> {
         let target = self.0.0.lock().get(&to).cloned();
-        let gone = || Unanswered::Unreachable(format!("{address} is down"));
-        target.ok_or_else(gone)?.answer(self.1, &message).await.ok_or_else(gone)
+        let gone = || SendError::Unreachable(format!("{address} is down"));
+        target.ok_or_else(gone)?.handle(self.1, &message).await.ok_or_else(gone)
     }
 }
 
-struct Log {
-    alone: Times,
+struct LogFigures {
+    single_writer: Times,
     /// Entries per second, from all writers together.
-    many: f64,
+    entries_per_sec: f64,
 }
 
 pub(crate) async fn run() -> Result<()> {
     let (_temp_dir, dir) = folder()?;
-    let (one, three) = (log_of(1, &dir.join("one")).await?, log_of(3, &dir.join("three")).await?);
+    let (one, three) = (measure_log(1, &dir.join("one")).await?, measure_log(3, &dir.join("three")).await?);
     let file = File::create(dir.join("reference"))?;
     let (mut reference, entry) = (Times::default(), vec![7; ENTRY_BYTES]);
-    for _ in 0..ALONE {
+    for _ in 0..SINGLE_WRITER_ENTRIES {
         let start = Instant::now();
         append(&file, &entry)?;
         reference.push(start.elapsed());
     }
     let (all, start) = (entry.repeat(WRITERS), Instant::now());
-    for _ in 0..EACH {
+    for _ in 0..ENTRIES_PER_WRITER {
         append(&file, &all)?;
     }
-    let grouped = (WRITERS * EACH) as f64 / start.elapsed().as_secs_f64();
-    let ratio = |log: &Log| format!("{:.1}", log.alone.median() / reference.median());
-    let share = |log: &Log| format!("{:.0} per second, {:.1} % of the file", log.many, 100.0 * log.many / grouped);
+    let grouped = (WRITERS * ENTRIES_PER_WRITER) as f64 / start.elapsed().as_secs_f64();
+    let ratio = |log: &LogFigures| format!("{:.1}", log.single_writer.median() / reference.median());
+    let share = |log: &LogFigures| {
+        format!("{:.0} per second, {:.1} % of the file", log.entries_per_sec, 100.0 * log.entries_per_sec / grouped)
+    };
     show(&[
         ("one writer: a file, written and synced", micros(&reference)),
-        ("one writer: an entry on one replica", micros(&one.alone)),
+        ("one writer: an entry on one replica", micros(&one.single_writer)),
         ("  ratio", ratio(&one)),
-        ("one writer: an entry on three replicas", micros(&three.alone)),
+        ("one writer: an entry on three replicas", micros(&three.single_writer)),
         ("  ratio", ratio(&three)),
         ("1,000 writers: a file, synced once for all", format!("{grouped:.0} per second")),
         ("1,000 writers: entries on one replica", share(&one)),
@@ -105,30 +107,30 @@ fn append(mut file: &File, bytes: &[u8]) -> Result<()> {
     file.sync_data().context("cannot sync the reference file")
 }
 
-async fn log_of(replicas: usize, dir: &Path) -> Result<Log> {
-    let network = Wires::default();
+async fn measure_log(replicas: usize, dir: &Path) -> Result<LogFigures> {
+    let network = LocalNetwork::default();
     let mut leader: Option<Raft<Count>> = None;
     for number in 0..replicas {
         let dir = dir.join(number.to_string());
-        let id = if leader.is_none() { hub_raft::found(&dir)? } else { hub_raft::join(&dir)? };
-        let raft = Raft::open(&dir, Count::default(), End(network.clone(), id), Options::default()).await?;
+        let id = if leader.is_none() { hub_raft::bootstrap(&dir)? } else { hub_raft::join(&dir)? };
+        let raft = Raft::open(&dir, Count::default(), Endpoint(network.clone(), id), Options::default()).await?;
         network.0.lock().insert(id, raft.clone());
         match &leader {
             Some(leader) => {
-                leader.admit(id, &format!("replica-{number}")).await?;
+                leader.add_learner(id, &format!("replica-{number}")).await?;
                 leader.promote(id).await?;
             }
             None => {
                 let mut leads = raft.leader();
                 let leads = leads.wait_for(|leads| matches!(leads, Leader::This { .. }));
-                drop(tokio::time::timeout(PATIENCE, leads).await.context("no leader was elected")??);
+                drop(tokio::time::timeout(ELECTION_TIMEOUT, leads).await.context("no leader was elected")??);
                 leader = Some(raft);
             }
         }
     }
     let leader = leader.context("no replica")?;
     let mut single_writer = Times::default();
-    for _ in 0..ALONE {
+    for _ in 0..SINGLE_WRITER_ENTRIES {
         let start = Instant::now();
         leader.propose(vec![7; ENTRY_BYTES]).await?;
         single_writer.push(start.elapsed());
@@ -137,7 +139,7 @@ async fn log_of(replicas: usize, dir: &Path) -> Result<Log> {
     for _ in 0..WRITERS {
         let leader = leader.clone();
         writers.spawn(async move {
-            for _ in 0..EACH {
+            for _ in 0..ENTRIES_PER_WRITER {
                 leader.propose(vec![7; ENTRY_BYTES]).await?;
             }
             anyhow::Ok(())
@@ -146,10 +148,10 @@ async fn log_of(replicas: usize, dir: &Path) -> Result<Log> {
     while let Some(written) = writers.join_next().await {
         written??;
     }
-    let entries_per_sec = (WRITERS * EACH) as f64 / start.elapsed().as_secs_f64();
+    let entries_per_sec = (WRITERS * ENTRIES_PER_WRITER) as f64 / start.elapsed().as_secs_f64();
     let all: Vec<_> = std::mem::take(&mut *network.0.lock()).into_values().collect();
     for raft in all {
         raft.shutdown().await;
     }
-    Ok(Log { alone: single_writer, many: entries_per_sec })
+    Ok(LogFigures { single_writer, entries_per_sec })
 }

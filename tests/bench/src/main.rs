@@ -61,7 +61,7 @@ struct Args {
     #[arg(long, default_value_t = 100)]
     kills: usize,
     #[command(subcommand)]
-    part: Option<Part>,
+    part: Option<ChildRole>,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -95,7 +95,7 @@ enum Measure {
 /// Subcommands that this program uses to start its child processes.
 #[derive(Subcommand)]
 #[command(hide = true)]
-enum Part {
+enum ChildRole {
     /// Run a share of the spokes
     Spokes(spokes::Args),
     /// Run the reference server
@@ -106,13 +106,13 @@ enum Part {
 
 /// The size of a run.
 #[derive(Clone, Copy)]
-struct Shape {
+struct RunSize {
     spokes: usize,
     processes: usize,
     rounds: usize,
 }
 
-impl Shape {
+impl RunSize {
     /// The first spoke number and the spoke count for each process.
     fn shares(self) -> Vec<(usize, usize)> {
         let each = self.spokes.div_ceil(self.processes);
@@ -126,15 +126,15 @@ fn main() -> Result<()> {
         .install_default()
         .map_err(|_| anyhow::anyhow!("another TLS provider is installed already"))?;
     match args.part {
-        Some(Part::Spokes(part)) => runtime(1)?.block_on(spokes::run(part)),
-        Some(Part::ReferenceServer(part)) => runtime(2)?.block_on(reference::server::run(part)),
-        Some(Part::ReferenceClients(part)) => runtime(1)?.block_on(reference::clients::run(part)),
+        Some(ChildRole::Spokes(part)) => runtime(1)?.block_on(spokes::run(part)),
+        Some(ChildRole::ReferenceServer(part)) => runtime(2)?.block_on(reference::server::run(part)),
+        Some(ChildRole::ReferenceClients(part)) => runtime(1)?.block_on(reference::clients::run(part)),
         None => measure(&args),
     }
 }
 
 fn measure(args: &Args) -> Result<()> {
-    let shape = Shape { spokes: args.spokes, processes: args.processes, rounds: args.rounds };
+    let shape = RunSize { spokes: args.spokes, processes: args.processes, rounds: args.rounds };
     for measure in Measure::value_variants() {
         if !args.only.is_empty() && !args.only.contains(measure) {
             continue;
@@ -152,7 +152,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Entries => runtime(2)?.block_on(log_append::run())?,
             Measure::Restart => runtime(2)?.block_on(restart::run())?,
             Measure::Planner => planner::run()?,
-            Measure::Waves => runtime(2)?.block_on(waves::run(Shape { spokes: args.wave, ..shape }))?,
+            Measure::Waves => runtime(2)?.block_on(waves::run(RunSize { spokes: args.wave, ..shape }))?,
             Measure::Commits => commits::run(args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,

@@ -9,16 +9,16 @@ use anyhow::{Context as _, Result};
 
 /// One scrape: values by metric name, without the `drover_hub_` prefix.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reading(BTreeMap<String, f64>);
+pub(crate) struct Scrape(BTreeMap<String, f64>);
 
-impl Reading {
-    pub(crate) fn take(address: SocketAddr) -> Result<Self> {
+impl Scrape {
+    pub(crate) fn fetch(address: SocketAddr) -> Result<Self> {
         let mut socket = TcpStream::connect(address).context("cannot connect to the metrics endpoint")?;
         socket.set_read_timeout(Some(Duration::from_secs(10)))?;
         socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: hub\r\nConnection: close\r\n\r\n")?;
         let mut text = String::new();
         socket.read_to_string(&mut text).context("cannot read the metrics")?;
-        Ok(Self(text.lines().filter_map(number).collect()))
+        Ok(Self(text.lines().filter_map(parse_sample).collect()))
     }
 
     /// A metric's value, or 0 if it is absent.
@@ -32,7 +32,7 @@ impl Reading {
     }
 }
 
-fn number(line: &str) -> Option<(String, f64)> {
+fn parse_sample(line: &str) -> Option<(String, f64)> {
     let (name, value) = line.strip_prefix("drover_hub_")?.split_once(' ')?;
     Some((name.to_owned(), value.trim().parse().ok()?))
 }

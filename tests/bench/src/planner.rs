@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use hub_core::desired::VariantMeta;
-use hub_core::desired::publish::{self, Head, Wanted};
-use hub_core::leader::proposals::Waiting;
-use hub_core::planner::Heard;
+use hub_core::desired::publish::{self, DesiredBundle, Head};
+use hub_core::leader::proposals::ProposalQueue;
+use hub_core::planner::Connectivity;
 use hub_core::planner::Maintenance;
-use hub_core::planner::facts::Shelf;
+use hub_core::planner::facts::InMemoryFacts;
 use hub_core::source::catalog::spec::{RolloutPolicySpec, Window};
-use hub_core::source::catalog::{Guard, Span};
+use hub_core::source::catalog::{DurationSpec, Guard};
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Pair, Token};
 use proto_model::variant::Settings;
@@ -39,18 +39,18 @@ const ZONES: u32 = 24;
 /// The simulated time during which only the clock advances.
 const QUIET_SECS: usize = 11 * 3_600;
 /// Falls exactly on the hour.
-const BEGINNING_UNIX_MILLIS: u64 = 1_699_999_200_000;
+const START_UNIX_MILLIS: u64 = 1_699_999_200_000;
 
 pub(crate) fn run() -> Result<()> {
     for clusters in CLUSTERS {
-        let mut bench = Stage::new(clusters)?;
+        let mut bench = PlannerBench::new(clusters)?;
         let soaked = bench.pass_canaries()?;
         let [mut report, mut disconnect, mut second, mut minute, mut hour] = std::array::from_fn(|_| Times::default());
         for round in 0..ROUNDS {
             report.push(bench.report(&bundle(round % BUNDLES))?);
         }
         for cluster in bench.all().iter().step_by(clusters / ROUNDS + 1) {
-            bench.heard.away = [cluster].into();
+            bench.liveness.disconnected = [cluster].into();
             disconnect.push(bench.tick()?);
         }
         for _ in 0..QUIET_SECS {
@@ -75,28 +75,28 @@ pub(crate) fn run() -> Result<()> {
     Ok(())
 }
 
-struct Stage {
+struct PlannerBench {
     fleet: Fleet,
-    waiting: Waiting,
-    facts: Shelf,
+    queue: ProposalQueue,
+    facts: InMemoryFacts,
     after: Pair,
-    heard: Heard,
+    liveness: Connectivity,
     maintenance: Arc<Maintenance>,
     /// Milliseconds since the start.
     now: u64,
 }
 
 /// An eight-hour window each night, spread over all time zones.
-fn nights(clusters: &RoaringBitmap) -> Maintenance {
+fn nightly_windows(clusters: &RoaringBitmap) -> Maintenance {
     let night = |zone: u32| {
         let timezone = format!("Etc/GMT{:+}", i64::from(zone) - 12);
-        let window = Window { schedule: "0 22 * * *".into(), duration: Span::minutes(8 * 60), timezone };
+        let window = Window { schedule: "0 22 * * *".into(), duration: DurationSpec::minutes(8 * 60), timezone };
         (vec![window], clusters.iter().filter(|cluster| cluster % ZONES == zone).collect())
     };
     (0..ZONES).map(night).collect()
 }
 
-fn pair(facts: &mut Shelf, name: &str) -> Pair {
+fn pair(facts: &mut InMemoryFacts, name: &str) -> Pair {
     let variables = Variables::default();
     let pair = Pair { variant: Digest::of(name.as_bytes()), variables: variables.digest() };
     facts.add_variant(pair.variant, VariantMeta::new(&Settings::default(), Vec::new()));
@@ -108,19 +108,26 @@ fn bundle(number: usize) -> String {
     format!("{SOURCE}/bundle-{number:03}")
 }
 
-impl Stage {
+impl PlannerBench {
     /// Creates a fleet in which every bundle is deployed and has started a new rollout.
     fn new(clusters: usize) -> Result<Self> {
-        let mut facts = Shelf::default();
+        let mut facts = InMemoryFacts::default();
         let (before, after) = (pair(&mut facts, "before"), pair(&mut facts, "after"));
-        let (fleet, waiting) = (Fleet::new("bench"), Waiting::new());
-        let mut bench =
-            Self { fleet, waiting, facts, after, heard: Heard::default(), maintenance: Arc::default(), now: 0 };
+        let (fleet, waiting) = (Fleet::new("bench"), ProposalQueue::new());
+        let mut bench = Self {
+            fleet,
+            queue: waiting,
+            facts,
+            after,
+            liveness: Connectivity::default(),
+            maintenance: Arc::default(),
+            now: 0,
+        };
         bench.join(clusters)?;
-        bench.maintenance = Arc::new(nights(&bench.all()));
+        bench.maintenance = Arc::new(nightly_windows(&bench.all()));
         bench.publish("before", before, None)?;
         for name in (0..BUNDLES).map(bundle) {
-            bench.say_well(&name, &bench.all(), before)?;
+            bench.report_healthy(&name, &bench.all(), before)?;
             bench.settle()?;
         }
         let policy: RolloutPolicySpec = serde_json::from_str(POLICY).context("the policy")?;
@@ -129,14 +136,14 @@ impl Stage {
     }
 
     fn join(&mut self, clusters: usize) -> Result<()> {
-        self.waiting.push(Command::Source {
+        self.queue.push(Command::Source {
             source: SOURCE.into(),
             url: String::new(),
             reference: "main".into(),
             path: String::new(),
             verified: false,
         });
-        self.waiting.push(Command::Token(Token {
+        self.queue.push(Command::Token(Token {
             id: "token".into(),
             secret: Digest::default(),
             names: vec!["*".into()],
@@ -152,37 +159,37 @@ impl Stage {
         let labels = labels.collect();
         self.settle()?;
         while let Some(declare) = publish::declare(&self.fleet, SOURCE, &labels) {
-            self.waiting.push(declare);
+            self.queue.push(declare);
             self.settle()?;
         }
         for cluster in labels.keys() {
             let key = Digest::of(cluster.as_bytes());
-            self.waiting.push(Command::Enrol { cluster: cluster.clone(), token: "token".into(), key });
+            self.queue.push(Command::Enrol { cluster: cluster.clone(), token: "token".into(), key });
         }
         self.settle()
     }
 
     fn publish(&mut self, commit: &str, pair: Pair, policy: Option<Arc<RolloutPolicySpec>>) -> Result<()> {
-        let wanted = Wanted { policy, goal: vec![(pair, self.all())], ..Wanted::default() };
+        let wanted = DesiredBundle { policy, goal: vec![(pair, self.all())], ..DesiredBundle::default() };
         let bundles = (0..BUNDLES).map(|number| (bundle(number), wanted.clone())).collect();
         let head = Head { source: SOURCE.into(), commit: commit.into(), bundles, ..Head::default() };
-        publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.waiting.push(command));
+        publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.queue.push(command));
         self.settle()
     }
 
     fn settle(&mut self) -> Result<()> {
-        self.planned().map(drop)
+        self.plan_and_apply().map(drop)
     }
 
     /// Applies all queued entries to the fleet, and returns the time spent planning.
-    fn planned(&mut self) -> Result<Duration> {
+    fn plan_and_apply(&mut self) -> Result<Duration> {
         let mut elapsed = Duration::ZERO;
         loop {
             let start = Instant::now();
-            let next = self.waiting.next(&self.fleet, &self.facts, &Guard::default(), BEGINNING_UNIX_MILLIS + self.now);
+            let next = self.queue.next(&self.fleet, &self.facts, &Guard::default(), START_UNIX_MILLIS + self.now);
             elapsed += start.elapsed();
             let Some(next) = next else { return Ok(elapsed) };
-            ensure!(next.complaints.is_empty(), "invalid plan: {:?}", next.complaints);
+            ensure!(next.invalid_moves.is_empty(), "invalid plan: {:?}", next.invalid_moves);
             self.fleet.apply(&next.entry).map_err(|refused| anyhow::anyhow!("refused: {refused}"))?;
         }
     }
@@ -192,12 +199,12 @@ impl Stage {
     }
 
     /// Clusters that were assigned a bundle's new release and have not reported on it.
-    fn under_way(&self, name: &str) -> RoaringBitmap {
+    fn updating_clusters(&self, name: &str) -> RoaringBitmap {
         let rollout = self.fleet.bundles.get(name).and_then(|bundle| bundle.rollout.as_ref());
-        rollout.into_iter().flat_map(|rollout| rollout.late.keys().copied()).collect()
+        rollout.into_iter().flat_map(|rollout| rollout.unhealthy.keys().copied()).collect()
     }
 
-    fn say_well(&mut self, name: &str, clusters: &RoaringBitmap, on: Pair) -> Result<()> {
+    fn report_healthy(&mut self, name: &str, clusters: &RoaringBitmap, on: Pair) -> Result<()> {
         for cluster in clusters {
             let (cluster, known) = self.fleet.by_number(cluster).context("no such cluster")?;
             let report = Report {
@@ -215,7 +222,7 @@ impl Stage {
                 problems_more: 0,
                 since_unix_millis: 0,
             };
-            self.waiting.report(cluster.to_owned(), known.session_id(), report);
+            self.queue.report(cluster.to_owned(), known.session_id(), report);
         }
         Ok(())
     }
@@ -224,7 +231,7 @@ impl Stage {
     fn pass_canaries(&mut self) -> Result<Times> {
         for name in (0..BUNDLES).map(bundle) {
             self.tick()?;
-            self.say_well(&name, &self.under_way(&name), self.after)?;
+            self.report_healthy(&name, &self.updating_clusters(&name), self.after)?;
             self.settle()?;
         }
         for _ in BUNDLES..SOAK_SECS {
@@ -232,37 +239,37 @@ impl Stage {
         }
         let mut times = Times::default();
         for name in (0..BUNDLES).map(bundle) {
-            ensure!(self.under_way(&name).is_empty(), "{name} advanced before its soak ended");
+            ensure!(self.updating_clusters(&name).is_empty(), "{name} advanced before its soak ended");
             times.push(self.tick()?);
-            ensure!(!self.under_way(&name).is_empty(), "{name} did not advance after its soak");
+            ensure!(!self.updating_clusters(&name).is_empty(), "{name} did not advance after its soak");
         }
         Ok(times)
     }
 
     /// Reports one updating cluster as healthy, which frees its slot for the next one.
     fn report(&mut self, name: &str) -> Result<Duration> {
-        let before = self.under_way(name);
-        self.say_well(name, &before.iter().take(1).collect(), self.after)?;
-        let elapsed = self.planned()?;
-        ensure!((self.under_way(name) - before).len() == 1, "no cluster got the free slot in {name}");
+        let before = self.updating_clusters(name);
+        self.report_healthy(name, &before.iter().take(1).collect(), self.after)?;
+        let elapsed = self.plan_and_apply()?;
+        ensure!((self.updating_clusters(name) - before).len() == 1, "no cluster got the free slot in {name}");
         Ok(elapsed)
     }
 
     /// Advances the clock by one second.
     fn tick(&mut self) -> Result<Duration> {
         self.now += 1_000;
-        let (unix_millis, start) = (BEGINNING_UNIX_MILLIS + self.now, Instant::now());
-        self.waiting.look_around(
+        let (unix_millis, start) = (START_UNIX_MILLIS + self.now, Instant::now());
+        self.queue.update_inputs(
             &self.fleet,
-            self.heard.clone(),
+            self.liveness.clone(),
             Arc::clone(&self.maintenance),
             Some(unix_millis / 60_000),
         );
         // Replan periodically like the leader, which does so for inputs that are not in the log.
-        if self.now.is_multiple_of(limits::PLAN_AGAIN_SECS * 1_000) {
-            self.waiting.plan_all();
+        if self.now.is_multiple_of(limits::REPLAN_INTERVAL_SECS * 1_000) {
+            self.queue.plan_all();
         }
-        let _ = self.waiting.mind_clocks(&self.fleet, unix_millis, self.now);
-        Ok(start.elapsed() + self.planned()?)
+        let _ = self.queue.poll_timers(&self.fleet, unix_millis, self.now);
+        Ok(start.elapsed() + self.plan_and_apply()?)
     }
 }

@@ -11,7 +11,7 @@ use tests_tools::process;
 use tests_tools::tools::{self, Program};
 
 use crate::show;
-use crate::standalone_hub::Lone;
+use crate::standalone_hub::StandaloneHub;
 use crate::stats::Times;
 
 /// The number of bundles, each with one chart.
@@ -20,13 +20,13 @@ const CHARTS: usize = 100;
 pub(crate) fn run(rounds: usize) -> Result<()> {
     let helm = tools::program(Program::Helm)?;
     let path = helm.to_str().context("the path of Helm is not UTF-8")?;
-    let (hub, _) = Lone::start(&declarations(), &["--helm", path])?;
+    let (hub, _) = StandaloneHub::start(&declarations(), &["--helm", path])?;
     let (mut rendered, mut bare) = (Times::default(), Times::default());
     for round in 0..=rounds {
         // Change every chart's templates, so that no cached render can be used.
         let charts: Vec<_> = (0..CHARTS).flat_map(|number| chart(number, &format!("round-{round}"))).collect();
         let hub_time = hub.commit(&charts)?.read;
-        let helm_time = helm_alone(&helm, hub.repository())?;
+        let helm_time = time_plain_helm(&helm, hub.repository())?;
         // The first round is a warm-up.
         if round > 0 {
             rendered.push(hub_time);
@@ -46,7 +46,7 @@ pub(crate) fn run(rounds: usize) -> Result<()> {
 }
 
 /// Times plain Helm rendering every chart in the repository.
-fn helm_alone(helm: &Path, repository: &Path) -> Result<Duration> {
+fn time_plain_helm(helm: &Path, repository: &Path) -> Result<Duration> {
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let (next, start) = (AtomicUsize::new(0), Instant::now());
     thread::scope(|scope| {

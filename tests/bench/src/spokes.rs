@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use proto_model::token::JoinToken;
 use serde_json::json;
 use spoke_agent::Config;
-use spoke_core::port::{Answer, Cluster, Depth, Failure, Kind, Live, Op, Outcome, Sink, Write};
+use spoke_core::port::{Cluster, ClusterFuture, Depth, Failure, Kind, Live, Op, Outcome, Sink, Write};
 use spoke_memory::Memory;
 use tokio::sync::watch;
 
@@ -37,7 +37,7 @@ pub(crate) struct Args {
 
 /// Ledger write counters shared by all spokes.
 #[derive(Default)]
-struct Counted {
+struct WriteCounters {
     /// Incremented by each `mark` command.
     mark: AtomicU64,
     /// The first write of each spoke after the mark, which stores the delta before the ack.
@@ -52,31 +52,31 @@ struct Counted {
 pub(crate) async fn run(args: Args) -> Result<()> {
     let token = std::fs::read_to_string(&args.token).context("the token cannot be read")?;
     let token = JoinToken::parse(&token)?;
-    let counted = Arc::new(Counted { gate: watch::Sender::new(true), ..Counted::default() });
+    let counted = Arc::new(WriteCounters { gate: watch::Sender::new(true), ..WriteCounters::default() });
     for number in args.first..args.first + args.count {
         let name = format!("cluster-{number:05}");
         let dir = args.dir.join(&name);
         let memory = Memory::open(&dir.join("cluster"), &name)?;
-        let cluster = Measured { memory, counted: Arc::clone(&counted), seen: AtomicU64::new(0) };
+        let cluster = CountingCluster { memory, counted: Arc::clone(&counted), seen: AtomicU64::new(0) };
         let config = Config::new(dir, name, Some(token.clone()));
         tokio::spawn(spoke_agent::run(config, Arc::new(cluster), std::future::pending()));
         tokio::time::sleep(Duration::from_millis(args.pace_millis)).await;
     }
-    child::answer(&json!({"started": args.count}));
-    let mut commands = child::words();
+    child::respond(&json!({"started": args.count}));
+    let mut commands = child::commands();
     while let Some(command) = commands.recv().await {
         match command.as_str() {
             "mark" => {
                 counted.first_writes.store(0, Ordering::SeqCst);
                 counted.first_bytes.store(0, Ordering::SeqCst);
                 counted.mark.fetch_add(1, Ordering::SeqCst);
-                child::answer(&json!({}));
+                child::respond(&json!({}));
             }
             "block" | "unblock" => {
                 counted.gate.send_replace(command == "unblock");
-                child::answer(&json!({}));
+                child::respond(&json!({}));
             }
-            _ => child::answer(&json!({
+            _ => child::respond(&json!({
                 "writes": counted.first_writes.load(Ordering::SeqCst),
                 "bytes": counted.first_bytes.load(Ordering::SeqCst),
             })),
@@ -86,14 +86,14 @@ pub(crate) async fn run(args: Args) -> Result<()> {
 }
 
 /// An in-memory cluster whose ledger writes are counted.
-struct Measured {
+struct CountingCluster {
     memory: Memory,
-    counted: Arc<Counted>,
+    counted: Arc<WriteCounters>,
     /// The mark at its last write.
     seen: AtomicU64,
 }
 
-impl Measured {
+impl CountingCluster {
     fn count(&self, write: &Write) {
         let mark = self.counted.mark.load(Ordering::SeqCst);
         if self.seen.swap(mark, Ordering::SeqCst) != mark {
@@ -104,12 +104,12 @@ impl Measured {
     }
 }
 
-impl Cluster for Measured {
-    fn uid(&self) -> Answer<'_, Result<String, Failure>> {
+impl Cluster for CountingCluster {
+    fn uid(&self) -> ClusterFuture<'_, Result<String, Failure>> {
         self.memory.uid()
     }
 
-    fn execute(&self, op: Op) -> Answer<'_, Outcome> {
+    fn execute(&self, op: Op) -> ClusterFuture<'_, Outcome> {
         let mut gate = self.counted.gate.subscribe();
         Box::pin(async move {
             // The sender lives as long as the process.
@@ -122,24 +122,24 @@ impl Cluster for Measured {
         self.memory.watch(kinds, sink);
     }
 
-    fn load(&self) -> Answer<'_, Result<BTreeMap<String, Vec<u8>>, Failure>> {
+    fn load(&self) -> ClusterFuture<'_, Result<BTreeMap<String, Vec<u8>>, Failure>> {
         self.memory.load()
     }
 
-    fn store(&self, write: Write) -> Answer<'_, Result<(), Failure>> {
+    fn store(&self, write: Write) -> ClusterFuture<'_, Result<(), Failure>> {
         self.count(&write);
         self.memory.store(write)
     }
 
-    fn lease(&self, holder: String, secs: u32) -> Answer<'_, Result<bool, Failure>> {
+    fn lease(&self, holder: String, secs: u32) -> ClusterFuture<'_, Result<bool, Failure>> {
         self.memory.lease(holder, secs)
     }
 
-    fn kinds(&self) -> Answer<'_, Result<BTreeSet<Kind>, Failure>> {
+    fn kinds(&self) -> ClusterFuture<'_, Result<BTreeSet<Kind>, Failure>> {
         self.memory.kinds()
     }
 
-    fn owned(&self, kind: Kind) -> Answer<'_, Result<Vec<Live>, Failure>> {
+    fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>> {
         self.memory.owned(kind)
     }
 }

@@ -8,50 +8,50 @@ use tests_wire::hub::Hub;
 use tests_wire::procfs;
 
 use crate::log;
-use crate::metrics::Reading;
+use crate::metrics::Scrape;
 
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// The polling interval, which limits the precision of the timings.
 const POLL: Duration = Duration::from_millis(10);
 /// How long the replicated log must stay unchanged for the hub to count as idle.
-const REST: Duration = Duration::from_secs(3);
+const IDLE_AFTER: Duration = Duration::from_secs(3);
 
-pub(crate) struct Lone {
+pub(crate) struct StandaloneHub {
     pub(crate) hub: Hub,
     metrics: SocketAddr,
 }
 
 /// The timings of one commit.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Took {
+pub(crate) struct CommitTiming {
     /// From seeing the commit until it is rendered.
     pub(crate) read: Duration,
     /// From seeing the commit to its last log entry.
-    pub(crate) at_rest: Duration,
+    pub(crate) until_idle: Duration,
     /// The hub's CPU time for the commit, excluding child processes.
     pub(crate) cpu: Duration,
 }
 
-impl Lone {
+impl StandaloneHub {
     /// Starts a hub on a repository with these files, and waits until it has published them.
-    pub(crate) fn start(files: &[(String, String)], args: &[&str]) -> Result<(Self, Took)> {
+    pub(crate) fn start(files: &[(String, String)], args: &[&str]) -> Result<(Self, CommitTiming)> {
         let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
         let args = [&log::ARGS[..], args].concat();
         let hub = Hub::start_with_args(&files, &args)?;
         let standalone = Self { metrics: log::metrics_address(&hub)?, hub };
         let head = standalone.hub.head()?;
-        let timing = standalone.took(&head, Duration::ZERO)?;
+        let timing = standalone.measure_commit(&head, Duration::ZERO)?;
         Ok((standalone, timing))
     }
 
     /// Commits files and waits until the hub has published them.
-    pub(crate) fn commit(&self, files: &[(String, String)]) -> Result<Took> {
+    pub(crate) fn commit(&self, files: &[(String, String)]) -> Result<CommitTiming> {
         for (path, text) in files {
             self.hub.fleet.repo.write(path, text)?;
         }
         let before = procfs::cpu_time(self.hub.pid()?)?.own;
         let head = self.hub.fleet.repo.commit("a change")?;
-        self.took(&head, before)
+        self.measure_commit(&head, before)
     }
 
     #[must_use]
@@ -60,29 +60,29 @@ impl Lone {
     }
 
     /// The current value of a metric.
-    pub(crate) fn counted(&self, name: &str) -> Result<u64> {
-        Reading::take(self.metrics).map(|now| now.get(name))
+    pub(crate) fn metric(&self, name: &str) -> Result<u64> {
+        Scrape::fetch(self.metrics).map(|now| now.get(name))
     }
 
     pub(crate) fn rss_bytes(&self) -> Result<u64> {
         procfs::rss_bytes(self.hub.pid()?)
     }
 
-    fn took(&self, head: &str, cpu_before: Duration) -> Result<Took> {
-        let read = self.logged(|| log::rendered(&self.hub, head))?;
-        self.logged(|| log::after(&self.hub, "publishing", read))?;
-        let idle_at = self.rest()?;
+    fn measure_commit(&self, head: &str, cpu_before: Duration) -> Result<CommitTiming> {
+        let read = self.wait_for_log(|| log::rendered(&self.hub, head))?;
+        self.wait_for_log(|| log::after(&self.hub, "publishing", read))?;
+        let idle_at = self.wait_idle()?;
         let seen = log::of_commit(&self.hub, "saw a new head", head)?;
-        Ok(Took {
+        Ok(CommitTiming {
             read: read.duration_since(seen).unwrap_or_default(),
-            at_rest: idle_at.duration_since(seen).unwrap_or_default(),
+            until_idle: idle_at.duration_since(seen).unwrap_or_default(),
             cpu: procfs::cpu_time(self.hub.pid()?)?.own.saturating_sub(cpu_before),
         })
     }
 
     /// Waits for a log line and returns its time.
-    fn logged(&self, line: impl Fn() -> Result<SystemTime>) -> Result<SystemTime> {
-        let deadline = Instant::now() + PATIENCE;
+    fn wait_for_log(&self, line: impl Fn() -> Result<SystemTime>) -> Result<SystemTime> {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match line() {
                 Ok(time) => return Ok(time),
@@ -93,11 +93,11 @@ impl Lone {
     }
 
     /// Waits until the replicated log stops growing, and returns the time of its last entry.
-    fn rest(&self) -> Result<SystemTime> {
-        let deadline = Instant::now() + PATIENCE;
-        let state = || Reading::take(self.metrics).map(|now| now.get("applied_index"));
+    fn wait_idle(&self) -> Result<SystemTime> {
+        let deadline = Instant::now() + TIMEOUT;
+        let state = || Scrape::fetch(self.metrics).map(|now| now.get("applied_index"));
         let (mut last, mut at, mut since) = (state()?, SystemTime::now(), Instant::now());
-        while since.elapsed() < REST {
+        while since.elapsed() < IDLE_AFTER {
             std::thread::sleep(POLL);
             let now = state()?;
             if now != last {

@@ -8,7 +8,7 @@ use tests_wire::hub::{Hub, config_map};
 
 use crate::connected::Connected;
 use crate::stats::Times;
-use crate::{Shape, log, show};
+use crate::{RunSize, log, show};
 
 /// The number of commits per strategy.
 const ROUNDS: usize = 3;
@@ -21,26 +21,26 @@ spec: {path: web, namespace: shop, targets: [{name: all, selector: {}}]}
 ";
 
 /// Each rollout strategy: its name, its wave, and whether it requires approval.
-const WAYS: [(&str, &str, bool); 3] = [
+const STRATEGIES: [(&str, &str, bool); 3] = [
     ("all at once, without waves", "{}", false),
     ("one wave, all at a time", "{approval: required, maxConcurrent: 100%}", true),
     ("one wave, a tenth at a time", "{approval: required, maxConcurrent: 10%}", true),
 ];
 
-pub(crate) async fn run(shape: Shape) -> Result<()> {
+pub(crate) async fn run(shape: RunSize) -> Result<()> {
     let files = [("drover.yaml", BUNDLE), ("web/web.yaml", &config_map("web", "first"))];
     let fleet = Connected::start(Hub::start_with_args(&files, &log::ARGS)?, shape).await?;
     show(&[("clusters, commits per strategy", format!("{}, {ROUNDS}", shape.spokes))]);
     let mut before = None;
-    for (name, wave, needs_approval) in WAYS {
+    for (name, wave, needs_approval) in STRATEGIES {
         let policy = format!(
             "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {{name: default}}\nspec: {{waves: [{wave}]}}\n"
         );
         fleet.hub.commit("rollout.drover.yaml", &policy)?;
-        fleet.rest()?;
+        fleet.wait_idle()?;
         let mut times = Times::default();
         for round in 0..ROUNDS {
-            times.push(once(&fleet, &format!("{name}, {round}"), needs_approval)?);
+            times.push(time_rollout(&fleet, &format!("{name}, {round}"), needs_approval)?);
         }
         let ratio = before.map(|before| format!(", {:.2} times as long", times.median() / before)).unwrap_or_default();
         show(&[(name, format!("{times}{ratio}"))]);
@@ -50,20 +50,20 @@ pub(crate) async fn run(shape: Shape) -> Result<()> {
 }
 
 /// Times one commit, from when clusters may be updated to the last resulting change.
-fn once(fleet: &Connected, value: &str, needs_approval: bool) -> Result<std::time::Duration> {
+fn time_rollout(fleet: &Connected, value: &str, needs_approval: bool) -> Result<std::time::Duration> {
     let acked = || Ok::<_, anyhow::Error>(fleet.read()?.get("acks_total"));
     let before = acked()?;
     let head = fleet.hub.commit("web/web.yaml", &config_map("web", value))?;
     let start = if needs_approval {
-        fleet.until("the rollout needs approval", |now| now.get("rollouts{state=\"approval\"}") == 1)?;
+        fleet.wait_until("the rollout needs approval", |now| now.get("rollouts{state=\"approval\"}") == 1)?;
         let now = SystemTime::now();
         fleet.hub.fleet.drover(&["rollout", "approve", "main/web"])?;
         now
     } else {
-        fleet.until("the hub sees the commit", |_| log::of_commit(&fleet.hub, "saw a new head", &head).is_ok())?;
+        fleet.wait_until("the hub sees the commit", |_| log::of_commit(&fleet.hub, "saw a new head", &head).is_ok())?;
         log::of_commit(&fleet.hub, "saw a new head", &head)?
     };
-    let ended = fleet.rest()?;
+    let ended = fleet.wait_idle()?;
     if needs_approval {
         let text = fleet.hub.fleet.drover(&["rollout", "describe", "web", "-o", "json"])?;
         let rollout: serde_json::Value = serde_json::from_str(&text)?;

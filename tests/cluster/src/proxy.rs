@@ -18,14 +18,14 @@ use tests_tools::Cluster;
 
 /// The method and path of a request.
 #[derive(Clone, Debug)]
-pub struct Seen {
+pub struct RequestHead {
     /// `GET`, `PATCH`, …
     pub method: String,
     /// Path and query.
     pub path: String,
 }
 
-impl Seen {
+impl RequestHead {
     /// Whether the request is a write other than a dry run.
     #[must_use]
     pub fn is_write(&self) -> bool {
@@ -34,7 +34,7 @@ impl Seen {
 
     /// Whether the request is for a bundle's object, as opposed to the spoke's own state or an Event.
     #[must_use]
-    pub fn is_of_a_bundle(&self) -> bool {
+    pub fn is_for_bundle_object(&self) -> bool {
         !self.path.contains("/drover-system/") && !self.path.contains("/events")
     }
 
@@ -46,19 +46,19 @@ impl Seen {
 
 /// The action to take on a request. It is chosen on the request's own thread, so the policy may block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ProxyAction {
     /// Forward the request and its response.
-    Pass,
+    Forward,
     /// Forward the request and discard its response.
-    Lose,
+    DropResponse,
     /// Close the connection without forwarding the request.
-    Drop,
+    DropRequest,
     /// Send this response without forwarding the request.
-    Answer(String),
+    Respond(String),
 }
 
 /// Chooses the action for each request.
-pub type Judge = Arc<dyn Fn(&Seen) -> Verdict + Send + Sync>;
+pub type ProxyPolicy = Arc<dyn Fn(&RequestHead) -> ProxyAction + Send + Sync>;
 
 /// A running proxy. Its threads exit when their connections close.
 #[derive(Debug)]
@@ -73,9 +73,9 @@ type Watches = Arc<Mutex<Vec<Weak<TcpStream>>>>;
 struct Upstream {
     address: String,
     tls: Arc<ClientConfig>,
-    judge: Judge,
+    policy: ProxyPolicy,
     /// Called after a response has been discarded.
-    lost: Arc<dyn Fn(&Seen) + Send + Sync>,
+    on_response_dropped: Arc<dyn Fn(&RequestHead) + Send + Sync>,
     watches: Watches,
 }
 
@@ -84,8 +84,8 @@ impl Proxy {
     pub fn start(
         cluster: &Cluster,
         kubeconfig: &Path,
-        judge: Judge,
-        lost: Arc<dyn Fn(&Seen) + Send + Sync>,
+        judge: ProxyPolicy,
+        lost: Arc<dyn Fn(&RequestHead) + Send + Sync>,
     ) -> Result<Self> {
         crate::conformance::World::install_provider();
         let mut config = super::site::admin_config(cluster)?;
@@ -102,7 +102,8 @@ impl Proxy {
         *server = json!({"server": format!("http://{}", listener.local_addr()?)});
         std::fs::write(kubeconfig, Json::to_string(&config)).context("write a kubeconfig")?;
         let watches = Watches::default();
-        let upstream = Arc::new(Upstream { address, tls, judge, lost, watches: watches.clone() });
+        let upstream =
+            Arc::new(Upstream { address, tls, policy: judge, on_response_dropped: lost, watches: watches.clone() });
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let (upstream, stream) = (upstream.clone(), Arc::new(stream));
@@ -133,14 +134,16 @@ impl Upstream {
     fn serve(&self, client: &Arc<TcpStream>) -> Result<()> {
         let (mut head, body) = read_request(BufReader::new(&**client))?;
         let mut parts = head.split_whitespace().map(str::to_owned);
-        let request =
-            Seen { method: parts.next().unwrap_or_default(), path: parts.next().context("no path in a request")? };
-        let verdict = (self.judge)(&request);
+        let request = RequestHead {
+            method: parts.next().unwrap_or_default(),
+            path: parts.next().context("no path in a request")?,
+        };
+        let verdict = (self.policy)(&request);
         let mut to_client = &**client;
         match verdict {
-            Verdict::Drop => return Ok(()),
-            Verdict::Answer(answer) => return to_client.write_all(answer.as_bytes()).context("answer"),
-            Verdict::Pass | Verdict::Lose => {}
+            ProxyAction::DropRequest => return Ok(()),
+            ProxyAction::Respond(answer) => return to_client.write_all(answer.as_bytes()).context("answer"),
+            ProxyAction::Forward | ProxyAction::DropResponse => {}
         }
         if request.is_watch() {
             let mut watches = self.watches.lock();
@@ -159,12 +162,12 @@ impl Upstream {
             if read == 0 {
                 break;
             }
-            if verdict == Verdict::Pass {
+            if verdict == ProxyAction::Forward {
                 to_client.write_all(&buffer[..read])?;
             }
         }
-        if verdict == Verdict::Lose {
-            (self.lost)(&request);
+        if verdict == ProxyAction::DropResponse {
+            (self.on_response_dropped)(&request);
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::process::Output;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value as Json, json};
-use tests_tools::fleet::{self, Fleet, Where};
+use tests_tools::fleet::{self, Backend, Fleet};
 use tests_tools::{Cluster, Options};
 
 /// A fleet of one cluster.
@@ -46,7 +46,7 @@ impl Site {
     /// Enrols and starts the spoke, and waits until it is connected.
     pub fn join(&mut self, kubeconfig: PathBuf) -> Result<()> {
         let name = self.name.clone();
-        self.fleet.join(&name, Where::Kube(kubeconfig))?;
+        self.fleet.join(&name, Backend::Kube(kubeconfig))?;
         self.fleet.wait("the spoke is connected", |status| connected(status, &name)).map(drop)
     }
 
@@ -157,7 +157,7 @@ impl Site {
     }
 
     /// Waits until the output of `drover-spoke status` contains `part`.
-    pub fn wait_spoke_says(&self, part: &str) -> Result<String> {
+    pub fn wait_spoke_status(&self, part: &str) -> Result<String> {
         let mut output_text = String::new();
         let waited = fleet::wait_for(&format!("drover-spoke status to print {part:?}"), || {
             output_text = String::from_utf8_lossy(&self.spoke(&["status"])?.stdout).into_owned();

@@ -14,15 +14,15 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, ensure};
 use hub_core::planner::guard::Identities;
 use hub_core::state::Fleet as State;
-use hub_server::storage::data_dir::Dir;
-use hub_server::storage::state_machine::Replicated;
+use hub_server::storage::data_dir::DataDir;
+use hub_server::storage::state_machine::FleetMachine;
 use hub_store::{Kind, SealingKey, Store};
 use proto_model::annotations::Prune;
 use proto_model::{Digest, object};
 use serde_json::{Value as Json, json};
-use spoke_core::status::local::{self, Ask, Request};
-use tests_tools::fleet::{self, Fleet, Where};
-use tests_wire::faults::{Faults, Wrong};
+use spoke_core::status::local::{self, AdminRequest, RequestEnvelope};
+use tests_tools::fleet::{self, Backend, Fleet};
+use tests_wire::faults::{FaultConfig, Faults};
 
 use crate::records::{Format, Sample};
 
@@ -68,7 +68,7 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
         (Format::JoinToken, fleet.drover(&["cluster", "join-token", "--cluster", "offline"])?.trim().into()),
         (Format::ReplicaToken, fleet.drover(&["hub", "add"])?.trim().into()),
         (Format::LockFile, fs::read(fleet.repo.dir().join("drover.lock"))?),
-        (Format::PlannerInputs, hub_core::planner::Around::default().encode()),
+        (Format::PlannerInputs, hub_core::planner::PlannerInputs::default().encode()),
     ];
     samples.extend(admin_messages(&fleet)?);
     fleet.drover(&["hub", "backup", &fleet.dir().join("backup").to_string_lossy()])?;
@@ -127,14 +127,14 @@ fn resume(folder: &Path) -> Result<(Fleet, Json)> {
 
     let clock = Faults::new(fleet.dir().join("clock"))?;
     let recorded_at = expected["recordedAtUnixMillis"].as_i64().context("no time of recording")?;
-    clock.set(Wrong { clock_millis: recorded_at - unix_millis()?, ..Wrong::default() })?;
+    clock.set(FaultConfig { clock_millis: recorded_at - unix_millis()?, ..FaultConfig::default() })?;
     fleet.env(clock.environment()?);
     move_to_free_port(&fleet)?;
     fleet.hub_args(&HUB_ARGS);
     // A new commit with the same files shows that they still render to the same variants.
     let head = fleet.repo.commit("no change")?;
     fleet.start_hub()?;
-    fleet.adopt_spoke(CLUSTER, Where::Memory)?;
+    fleet.adopt_spoke(CLUSTER, Backend::Memory)?;
     fleet.wait_settled(&head)?;
     fleet::wait_for("the spoke to report", || {
         let status = fleet.status()?;
@@ -193,11 +193,11 @@ fn goals(state: &State) -> Json {
 }
 
 fn read_state(hub_dir: &Path) -> Result<State> {
-    Ok(hub_raft::read(&Dir::new(hub_dir).raft(), Replicated::new(State::new("")))?.machine.into_fleet())
+    Ok(hub_raft::read(&DataDir::new(hub_dir).raft(), FleetMachine::new(State::new("")))?.machine.into_fleet())
 }
 
 fn open_store(hub_dir: &Path) -> Result<Store> {
-    let dir = Dir::new(hub_dir);
+    let dir = DataDir::new(hub_dir);
     Ok(Store::open(&dir.bodies(), SealingKey::load(&dir.sealing_key())?)?)
 }
 
@@ -225,15 +225,15 @@ fn bodies(hub_dir: &Path) -> Result<Vec<Sample>> {
 fn admin_messages(fleet: &Fleet) -> Result<Vec<Sample>> {
     let bundle = || Some("main/web".to_owned());
     let requests = [
-        Ask::Suspend { bundle: bundle(), secs: 600, reason: "fixture".into() },
-        Ask::Status,
-        Ask::Explain { bundle: bundle() },
-        Ask::Inventory { bundle: bundle() },
-        Ask::Resume { bundle: bundle() },
+        AdminRequest::Suspend { bundle: bundle(), secs: 600, reason: "fixture".into() },
+        AdminRequest::Status,
+        AdminRequest::Explain { bundle: bundle() },
+        AdminRequest::Inventory { bundle: bundle() },
+        AdminRequest::Resume { bundle: bundle() },
     ];
     let mut samples = Vec::new();
     for ask in requests {
-        let request = serde_json::to_string(&Request { version: local::VERSION, ask })?;
+        let request = serde_json::to_string(&RequestEnvelope { version: local::VERSION, request: ask })?;
         let mut socket = UnixStream::connect(fleet.spoke_dir(CLUSTER).join("spoke.sock"))?;
         writeln!(socket, "{request}")?;
         let mut response = String::new();

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use hub_core::desired::lock::Lock;
-use hub_core::planner::Around;
+use hub_core::planner::PlannerInputs;
 use hub_core::planner::guard::Identities;
 use hub_core::source::catalog::Catalog;
 use hub_server::replicas::ReplicaToken;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use spoke_core::ledger::Ledger;
 use spoke_core::ledger::inventory::Inventory;
 use spoke_core::ledger::pack::Content;
-use spoke_core::status::local::{Answer, Request};
+use spoke_core::status::local::{RequestEnvelope, ResponseEnvelope};
 
 const FILE: &str = "records.cbor.zst";
 
@@ -61,15 +61,15 @@ fn round_trip(format: &Format, bytes: &[u8]) -> Result<(Vec<u8>, Option<Digest>)
         Format::Catalog => (Catalog::decode(bytes)?.encode(), None),
         Format::Defects => (json::<Defects>(bytes)?, None),
         Format::Identities => (Identities::decode(bytes).context("unreadable")?.encode(), None),
-        Format::PlannerInputs => (Around::decode(bytes).context("unreadable")?.encode(), None),
+        Format::PlannerInputs => (PlannerInputs::decode(bytes).context("unreadable")?.encode(), None),
         Format::JoinToken => (JoinToken::parse(str::from_utf8(bytes)?)?.encode().into(), None),
         Format::ReplicaToken => (ReplicaToken::parse(str::from_utf8(bytes)?)?.encode().into(), None),
         Format::LockFile => {
             let text = Lock::read(bytes).map_err(|(line, message)| anyhow!("line {line}: {message}"))?.write();
             (text.split_inclusive('\n').filter(|line| !line.starts_with('#')).collect::<String>().into(), None)
         }
-        Format::AdminRequest => (json::<Request>(bytes)?, None),
-        Format::AdminResponse => (json::<Answer>(bytes)?, None),
+        Format::AdminRequest => (json::<RequestEnvelope>(bytes)?, None),
+        Format::AdminResponse => (json::<ResponseEnvelope>(bytes)?, None),
     })
 }
 

@@ -7,12 +7,12 @@ use std::rc::Rc;
 use anyhow::{Context as _, Result};
 use ciborium::Value;
 use hub_core::state::Fleet;
-use hub_core::state::command::{Act, Command, Deed, Entry};
+use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest};
 use proto_model::Digest;
 use proto_model::delta::ToHub;
 use spoke_core::ledger::inventory::Inventory;
 use tests_sim::Settings;
-use tests_sim::invariants::{Context, Invariant, Seen};
+use tests_sim::invariants::{Context, Invariant, Occurrence};
 
 use crate::records::{Format, Sample};
 use crate::replay::Log;
@@ -36,7 +36,7 @@ pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
     for seed in 0..SEEDS {
         collected.borrow_mut().keeps_every_entry = seed < COMPLETE_SEEDS;
         let observer = Box::new(Observer(Rc::clone(&collected)));
-        tests_sim::observe(Settings { seed, bug: None, is_told: false }, observer);
+        tests_sim::observe(Settings { seed, bug: None, is_traced: false }, observer);
     }
     let Collected { mut logs, samples, last, .. } = collected.take();
     logs.push(unsimulated_commands(last.context("the simulation applied no entry")?)?);
@@ -46,8 +46,13 @@ pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
 fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
     let name = fleet.sources.keys().next().context("no source")?.clone();
     let cluster = fleet.clusters.keys().next().context("no cluster")?.clone();
-    let operator = |deed: Deed| {
-        Command::Operator(Act { request: format!("{deed:?}"), who: "admin".into(), why: "fixture".into(), deed })
+    let operator = |deed: OperatorAction| {
+        Command::Operator(OperatorRequest {
+            request: format!("{deed:?}"),
+            actor: "admin".into(),
+            reason: "fixture".into(),
+            action: deed,
+        })
     };
     let source = |source: &str| Command::Source {
         source: source.into(),
@@ -66,17 +71,17 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
             session: session.number,
             apply_rules: 2,
         },
-        operator(Deed::CreateReplicaToken { id: "r1".into(), secret: digest, expires_unix_millis: u64::MAX }),
+        operator(OperatorAction::CreateReplicaToken { id: "r1".into(), secret: digest, expires_unix_millis: u64::MAX }),
         Command::JoinReplica { token: "r1".into(), replica: 7 },
-        operator(Deed::RemoveReplica(7)),
-        operator(Deed::Backup),
-        operator(Deed::RevokeCluster(cluster.clone())),
+        operator(OperatorAction::RemoveReplica(7)),
+        operator(OperatorAction::Backup),
+        operator(OperatorAction::RevokeCluster(cluster.clone())),
         Command::Declare { source: name.clone(), declared: [].into(), undeclared: [cluster.clone()].into() },
-        operator(Deed::RemoveCluster(cluster)),
+        operator(OperatorAction::RemoveCluster(cluster)),
         Command::Rendered { renderings: vec![(digest, digest)] },
         Command::Collect { renderings: vec![digest] },
         Command::Rewind { source: name.clone(), commit: commit.clone() },
-        operator(Deed::ApproveRewind { source: name.clone(), commit }),
+        operator(OperatorAction::ApproveRewind { source: name.clone(), commit }),
         source(&name),
         source("other"),
         Command::Forget { source: "other".into() },
@@ -97,14 +102,14 @@ impl Invariant for Observer {
         "fixtures"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, _: &Context<'_>) -> Result<(), String> {
         let mut collected = self.0.borrow_mut();
         let result = match seen {
-            Seen::Applied { entry, before, after } => collected.entry(entry, before, after),
-            Seen::Said { message: ToHub::Report(report), .. } => {
+            Occurrence::Applied { entry, before, after } => collected.entry(entry, before, after),
+            Occurrence::SpokeSent { message: ToHub::Report(report), .. } => {
                 collected.sample(Format::Report, &serde_json::to_vec(report).unwrap_or_default())
             }
-            Seen::Durable { key, bytes: Some(bytes), .. } => {
+            Occurrence::Durable { key, bytes: Some(bytes), .. } => {
                 let pack = key.strip_prefix("bundle/").and_then(|rest| rest.rsplit_once('/'));
                 let pack = pack.map(|(bundle, _)| Format::Pack(bundle.into()));
                 let inventory = Inventory::bundle_of(key).map(|bundle| Format::Inventory(bundle.into()));

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
-use tests_tools::fleet::{self, Fleet, Where};
+use tests_tools::fleet::{self, Backend, Fleet};
 use tests_tools::{Cluster, Options, Program, sys, tools};
 use tests_wire::hub::config_map;
 use tests_wire::replicas::Replicas;
@@ -61,7 +61,7 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout() -> Result<()> {
     upgrade.wait_until_applied(&CLUSTERS, "main/chart", &third)?;
     let reasons = ["first release", "after the upgrade", "replica 1", "replica 2", "replica 3"].map(String::from);
     // The hook deleted itself after the first install.
-    upgrade.hub.nothing_is_lost(&reasons, &CLUSTERS, &["migrate"])?;
+    upgrade.hub.check_consistency(&reasons, &CLUSTERS, &["migrate"])?;
     upgrade.restore_old_backup()?;
     upgrade.ensure_audit_contains(&audit)
 }
@@ -74,7 +74,7 @@ impl Upgrade {
         fleet.repo.copy(&tests_compat::checkout().join("tests/compat/upgrade-repository"))?;
         fleet.repo.write("web/settings.yaml", &settings("one"))?;
         let mut hub = Replicas::start_in(fleet, 3, &["--helm", &tools::program(Program::Helm)?.to_string_lossy()])?;
-        hub.fleet.join("kube", Where::Kube(kube.kubeconfig()))?;
+        hub.fleet.join("kube", Backend::Kube(kube.kubeconfig()))?;
         hub.fleet.join_all(&["memory", "dark"])?;
         let upgrade = Self { hub, kube, old, new };
         upgrade.wait_until_applied(
@@ -121,12 +121,12 @@ impl Upgrade {
         self.hub.fleet.use_programs(&self.new);
         for replica in 1..=3 {
             sys::send_signal(self.hub.pid(replica)?, libc::SIGTERM)?;
-            fleet::wait_for("the replica to stop", || Ok(!self.hub.runs(replica)?))?;
-            self.hub.begin(replica)?;
+            fleet::wait_for("the replica to stop", || Ok(!self.hub.is_running(replica)?))?;
+            self.hub.start_replica(replica)?;
             self.hub.leader()?;
             let reason = format!("replica {replica}");
             self.hub.fleet.drover(&["cluster", "join-token", "--cluster", "unused", "--reason", &reason])?;
-            self.hub.wait_level()?;
+            self.hub.wait_converged()?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
-use hub_core::source::tree::{File, GIT_MODULES, Mode, Modules, Snapshot};
+use hub_core::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules};
 use proto_model::{Digest, Health, Sync};
 
 /// A sequence of commits.
@@ -13,19 +13,19 @@ pub struct Case {
     /// Whether a simulated fleet applies the commits.
     pub has_fleet: bool,
     /// Whether rollout policies apply and simulated time passes.
-    pub is_paced: bool,
+    pub has_rollouts: bool,
     /// Whether each commit is printed as a plan against the previous one.
     pub has_plans: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Commit {
-    pub words: String,
+    pub title: String,
     pub snapshot: Snapshot,
     /// Clusters whose spokes are disconnected.
     pub silent: BTreeSet<String>,
     /// Reports to send instead of Applied and Healthy, by cluster and bundle.
-    pub said: BTreeMap<(String, String), Word>,
+    pub reports: BTreeMap<(String, String), ScriptedReport>,
     /// Bundles whose held deletions an operator approves after the fleet has settled.
     pub approved: Vec<String>,
     /// The steps to run after the commit.
@@ -34,13 +34,13 @@ pub struct Commit {
 
 /// The status that a spoke reports for a bundle.
 #[derive(Clone, Debug)]
-pub struct Word {
+pub struct ScriptedReport {
     pub sync: Sync,
     pub health: Health,
     pub message: String,
 }
 
-impl Word {
+impl ScriptedReport {
     /// Parses `CLUSTER BUNDLE SYNC HEALTH MESSAGE`.
     pub(crate) fn parse(text: &str) -> Option<((String, String), Self)> {
         let mut words = text.splitn(5, ' ');
@@ -54,12 +54,12 @@ impl Word {
 }
 
 /// A section whose content is still being read.
-enum Open {
+enum OpenSection {
     File(Mode, String, String),
     Steps(String),
 }
 
-impl Open {
+impl OpenSection {
     fn text(&mut self) -> &mut String {
         match self {
             Self::File(_, _, text) | Self::Steps(text) => text,
@@ -70,10 +70,10 @@ impl Open {
 impl Case {
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         let mut case = Self::default();
-        let mut open: Option<Open> = None;
+        let mut open: Option<OpenSection> = None;
         for (number, line) in (1..).zip(text.lines()) {
             let Some(section) = line.strip_prefix("=== ") else {
-                if let Some(text) = open.as_mut().map(Open::text) {
+                if let Some(text) = open.as_mut().map(OpenSection::text) {
                     text.push_str(line);
                     text.push('\n');
                 }
@@ -88,38 +88,39 @@ impl Case {
     }
 
     /// Starts a section. Returns it if the following lines are its content.
-    fn begin(&mut self, keyword: &str, rest: &str) -> anyhow::Result<Option<Open>> {
+    fn begin(&mut self, keyword: &str, rest: &str) -> anyhow::Result<Option<OpenSection>> {
         let mode = match keyword {
             "file" => Mode::Regular,
             "link" => Mode::Symlink,
             "submodule" => Mode::Submodule,
-            "unnamed" => Mode::Unnamed,
-            "then" => return Ok(Some(Open::Steps(String::new()))),
+            "unnamed" => Mode::InvalidName,
+            "then" => return Ok(Some(OpenSection::Steps(String::new()))),
             _ => {
-                self.note(keyword, rest)?;
+                self.directive(keyword, rest)?;
                 return Ok(None);
             }
         };
-        Ok(Some(Open::File(mode, rest.to_owned(), String::new())))
+        Ok(Some(OpenSection::File(mode, rest.to_owned(), String::new())))
     }
 
     /// Handles a section without content.
-    fn note(&mut self, keyword: &str, rest: &str) -> anyhow::Result<()> {
+    fn directive(&mut self, keyword: &str, rest: &str) -> anyhow::Result<()> {
         match keyword {
             "commit" => self.commit(rest),
             "remove" => {
                 self.last()?.snapshot.files.remove(rest).with_context(|| format!("no file {rest}"))?;
             }
             "fleet" => self.has_fleet = true,
-            "rollouts" => (self.has_fleet, self.is_paced) = (true, true),
+            "rollouts" => (self.has_fleet, self.has_rollouts) = (true, true),
             "plan" => self.has_plans = true,
             "silent" => {
                 self.last()?.silent.insert(rest.into());
             }
             "reconnect" => ensure!(self.last()?.silent.remove(rest), "{rest} is not silent"),
             "reports" => {
-                let (key, keyword) = Word::parse(rest).context("expected CLUSTER BUNDLE SYNC HEALTH MESSAGE")?;
-                self.last()?.said.insert(key, keyword);
+                let (key, keyword) =
+                    ScriptedReport::parse(rest).context("expected CLUSTER BUNDLE SYNC HEALTH MESSAGE")?;
+                self.last()?.reports.insert(key, keyword);
             }
             "approve" => self.last()?.approved.push(rest.into()),
             _ => bail!("unknown section {keyword:?}"),
@@ -130,11 +131,11 @@ impl Case {
     /// Starts a commit with the files of the previous one.
     fn commit(&mut self, text: &str) {
         let mut commit = self.commits.last().cloned().unwrap_or_default();
-        commit.words = text.into();
+        commit.title = text.into();
         commit.approved.clear();
         commit.steps.clear();
-        if self.is_paced {
-            commit.said.clear();
+        if self.has_rollouts {
+            commit.reports.clear();
         }
         self.commits.push(commit);
     }
@@ -146,17 +147,17 @@ impl Case {
         self.commits.last_mut().context("no commit")
     }
 
-    fn close(&mut self, open: &mut Option<Open>) -> anyhow::Result<()> {
+    fn close(&mut self, open: &mut Option<OpenSection>) -> anyhow::Result<()> {
         match open.take() {
             None => {}
-            Some(Open::Steps(text)) => {
+            Some(OpenSection::Steps(text)) => {
                 let steps = text.lines().filter(|line| !line.is_empty()).map(str::to_owned);
                 self.last()?.steps.extend(steps);
             }
-            Some(Open::File(mode, path, content)) => {
+            Some(OpenSection::File(mode, path, content)) => {
                 let id = Digest::of(content.as_bytes()).to_string();
                 if path == GIT_MODULES {
-                    self.last()?.snapshot.modules = Modules::read(content.as_bytes(), "");
+                    self.last()?.snapshot.submodules = Submodules::read(content.as_bytes(), "");
                 }
                 let bytes = Some(content.into_bytes().into());
                 self.last()?.snapshot.files.insert(path, File { id, mode, bytes });

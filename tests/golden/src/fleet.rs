@@ -7,31 +7,31 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use hub_core::desired::{ClusterFacts, publish};
-use hub_core::leader::proposals::Waiting;
-use hub_core::planner::facts::Shelf;
+use hub_core::leader::proposals::ProposalQueue;
+use hub_core::planner::facts::InMemoryFacts;
 use hub_core::planner::guard::{self, Facts, Identities};
-use hub_core::planner::{self, Around, Maintenance};
+use hub_core::planner::{self, Maintenance, PlannerInputs};
 use hub_core::source::catalog::Guard;
 use hub_core::state::Fleet;
-use hub_core::state::command::{Act, Command, Deed, Pair, Token};
-use hub_core::status::{self, BundleView, Connection, Defect, Memory};
-use hub_render::worktree::{Offline, SOURCE};
+use hub_core::state::command::{Command, OperatorAction, OperatorRequest, Pair, Token};
+use hub_core::status::{self, BundleView, Connection, Defect, StatusSource};
+use hub_render::worktree::{SOURCE, Worktree};
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Health, ObjectProblem, Report, Sync};
 
-use crate::case::{Commit, Word};
+use crate::case::{Commit, ScriptedReport};
 use crate::print;
 
 /// The start of simulated time, in Unix milliseconds.
 pub(crate) const NOW: u64 = 1_700_000_000_000;
 
 /// An in-memory hub and its spokes.
-pub(crate) struct Follower {
+pub(crate) struct SimulatedFleet {
     pub(crate) fleet: Fleet,
-    pub(crate) waiting: Waiting,
-    pub(crate) desk: Desk,
+    pub(crate) proposals: ProposalQueue,
+    pub(crate) replica: ReplicaState,
     /// Whether rollout policies apply.
-    pub(crate) is_paced: bool,
+    pub(crate) has_rollouts: bool,
     /// Simulated time since the start.
     pub(crate) passed_millis: u64,
     /// The value of `passed_millis` when the current leader took over.
@@ -41,41 +41,41 @@ pub(crate) struct Follower {
     pub(crate) maintenance: Arc<Maintenance>,
     /// The status lines after the previous step.
     pub(crate) shown: Vec<String>,
-    acts: u64,
+    request_count: u64,
 }
 
 /// A scripted report and the pair that it applies to; `None` for any pair.
-pub(crate) type Said = (Option<Pair>, Word);
+pub(crate) type PairReport = (Option<Pair>, ScriptedReport);
 
 /// A replica's unreplicated state.
 #[derive(Default)]
-pub(crate) struct Desk {
-    shelf: Shelf,
+pub(crate) struct ReplicaState {
+    facts: InMemoryFacts,
     pub(crate) silent: BTreeSet<String>,
     /// Clusters whose spokes reject updates, with the reason.
     pub(crate) refused: BTreeMap<String, String>,
     /// Whether the hub itself may be the cause of disconnections.
     pub(crate) is_impaired: bool,
     /// Scripted reports, by cluster and bundle.
-    pub(crate) said: BTreeMap<(String, String), Vec<Said>>,
-    pub(crate) around: Around,
+    pub(crate) scripted: BTreeMap<(String, String), Vec<PairReport>>,
+    pub(crate) planner_inputs: PlannerInputs,
     reports: BTreeMap<(String, String), Arc<Report>>,
     defects: BTreeMap<Digest, BTreeMap<String, Defect>>,
 }
 
-impl Facts for Desk {
+impl Facts for ReplicaState {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        self.shelf.identities(pair)
+        self.facts.identities(pair)
     }
     fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
-        self.shelf.depends_on(variant)
+        self.facts.depends_on(variant)
     }
-    fn said(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
+    fn last_report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
         self.report(cluster, bundle)
     }
 }
 
-impl Memory for Desk {
+impl StatusSource for ReplicaState {
     fn connection(&self, cluster: &str) -> Option<Connection> {
         let connected = !self.silent.contains(cluster);
         let nack = self.refused.get(cluster).cloned();
@@ -90,17 +90,17 @@ impl Memory for Desk {
     fn since_unix_millis(&self, _: &str, _: &str) -> Option<u64> {
         Some(NOW)
     }
-    fn around(&self) -> Around {
-        self.around.clone()
+    fn planner_inputs(&self) -> PlannerInputs {
+        self.planner_inputs.clone()
     }
     fn defects(&self, body: &Digest) -> BTreeMap<String, Defect> {
         self.defects.get(body).cloned().unwrap_or_default()
     }
 }
 
-impl Follower {
+impl SimulatedFleet {
     pub(crate) fn new(has_rollouts: bool) -> Self {
-        let mut proposals = Waiting::new();
+        let mut proposals = ProposalQueue::new();
         proposals.push(Command::Source {
             source: SOURCE.into(),
             url: "/repository".into(),
@@ -118,47 +118,53 @@ impl Follower {
         }));
         Self {
             fleet: Fleet::new("h"),
-            waiting: proposals,
-            desk: Desk::default(),
-            is_paced: has_rollouts,
+            proposals,
+            replica: ReplicaState::default(),
+            has_rollouts,
             passed_millis: 0,
             led_since_millis: 0,
             clocks_differ: false,
             maintenance: Arc::default(),
             shown: Vec::new(),
-            acts: 0,
+            request_count: 0,
         }
     }
 
     /// Publishes a commit, runs the fleet until it settles, and appends its status. Fails if the planner makes an
     /// invalid move.
-    pub(crate) fn follow(&mut self, id: &str, commit: &Commit, tree: &Offline, out: &mut String) -> anyhow::Result<()> {
-        if !self.is_paced {
-            self.desk.silent.clone_from(&commit.silent);
-            let scripted = commit.said.iter().map(|(key, status)| (key.clone(), vec![(None, status.clone())]));
-            self.desk.said = scripted.collect();
+    pub(crate) fn follow(
+        &mut self,
+        id: &str,
+        commit: &Commit,
+        tree: &Worktree,
+        out: &mut String,
+    ) -> anyhow::Result<()> {
+        if !self.has_rollouts {
+            self.replica.silent.clone_from(&commit.silent);
+            let scripted = commit.reports.iter().map(|(key, status)| (key.clone(), vec![(None, status.clone())]));
+            self.replica.scripted = scripted.collect();
         }
         let clusters = &tree.catalog().clusters;
         let declared = clusters.iter().map(|(name, item)| (name.clone(), item.labels.clone())).collect();
         self.run()?;
         while let Some(declare) = publish::declare(&self.fleet, SOURCE, &declared) {
-            self.waiting.push(declare);
+            self.proposals.push(declare);
             self.run()?;
         }
         let fresh = self.fleet.clusters.iter().filter(|(_, known)| known.key.is_none());
         let names: Vec<String> = fresh.map(|(name, _)| name.clone()).collect();
         for cluster in names {
             let key = Digest::of(cluster.as_bytes());
-            self.waiting.push(Command::Enrol { cluster, token: "token".into(), key });
+            self.proposals.push(Command::Enrol { cluster, token: "token".into(), key });
         }
         self.run()?;
         self.maintenance = Arc::new(planner::maintenance(&self.fleet, [tree.catalog()]));
         let head = self.head(id, tree)?;
-        if self.is_paced {
-            self.expect(commit, &head);
+        if self.has_rollouts {
+            self.script_reports(commit, &head);
         }
         for command in publish::publish(&self.fleet, &head) {
-            self.waiting.push(command);
+            self.proposals.push(command);
         }
         self.settle()?;
         for bundle in &commit.approved {
@@ -167,7 +173,7 @@ impl Follower {
         }
         // Writing to a `String` cannot fail.
         let _ = print::defects(tree, out);
-        if self.is_paced {
+        if self.has_rollouts {
             return self.steps(&commit.steps, out);
         }
         let _ = self.print(out);
@@ -175,19 +181,19 @@ impl Follower {
     }
 
     /// The commit's desired state, with the Fleet's cluster numbers.
-    fn head(&mut self, commit: &str, tree: &Offline) -> anyhow::Result<publish::Head> {
+    fn head(&mut self, commit: &str, tree: &Worktree) -> anyhow::Result<publish::Head> {
         let mut bundles = BTreeMap::new();
         for (name, goal) in &tree.goals().bundles {
             // Unless the case is about rollouts, a bundle without a policy updates all clusters at once.
-            let policy = Some(&goal.policy).filter(|policy| self.is_paced || !policy.has_built_in_waves()).cloned();
+            let policy = Some(&goal.policy).filter(|policy| self.has_rollouts || !policy.has_built_in_waves()).cloned();
             let (path, guard) = (goal.path.clone(), goal.guard.clone());
-            let mut desired = publish::Wanted { path, guard, policy, goal: Vec::new() };
+            let mut desired = publish::DesiredBundle { path, guard, policy, goal: Vec::new() };
             for (content, numbers) in &goal.pairs {
                 let rendered = tree.rendered(name, &content.variant);
                 let meta = rendered.with_context(|| format!("{name} is not rendered"))?.meta.clone();
-                self.desk.shelf.add_variant(content.variant, meta);
+                self.replica.facts.add_variant(content.variant, meta);
                 let pair = Pair { variant: content.variant, variables: content.variables.digest() };
-                self.desk.shelf.add_variables(pair.variables, Arc::new(content.variables.clone()));
+                self.replica.facts.add_variables(pair.variables, Arc::new(content.variables.clone()));
                 let members = tree.clusters().iter().filter(|cluster| numbers.contains(cluster.number));
                 let known = members.filter_map(|cluster| self.fleet.clusters.get(&cluster.name));
                 desired.goal.push((pair, known.map(|known| known.number).collect()));
@@ -202,7 +208,7 @@ impl Follower {
             .map(|(name, reason)| (name.clone(), Defect { message: reason.clone(), since_unix_millis: Some(NOW) }))
             .collect();
         let names = held.keys().chain(tree.goals().awaited.keys()).cloned().collect();
-        self.desk.defects.insert(defects, held);
+        self.replica.defects.insert(defects, held);
         let numbered = |cluster: &ClusterFacts| {
             Some(ClusterFacts { number: self.fleet.clusters.get(&cluster.name)?.number, ..cluster.clone() })
         };
@@ -220,9 +226,9 @@ impl Follower {
 
     /// Applies all pending proposals.
     fn run(&mut self) -> anyhow::Result<()> {
-        self.look_around();
-        while let Some(next) = self.waiting.next(&self.fleet, &self.desk, &Guard::default(), self.now()) {
-            ensure!(next.complaints.is_empty(), "invalid moves: {:?}", next.complaints);
+        self.update_planner_inputs();
+        while let Some(next) = self.proposals.next(&self.fleet, &self.replica, &Guard::default(), self.now()) {
+            ensure!(next.invalid_moves.is_empty(), "invalid moves: {:?}", next.invalid_moves);
             self.fleet.apply(&next.entry)?;
         }
         Ok(())
@@ -232,8 +238,8 @@ impl Follower {
     pub(crate) fn settle(&mut self) -> anyhow::Result<()> {
         loop {
             self.run()?;
-            self.hear();
-            if self.waiting.is_empty() {
+            self.collect_reports();
+            if self.proposals.is_empty() {
                 return Ok(());
             }
             let before = self.fleet.revision;
@@ -244,10 +250,10 @@ impl Follower {
         }
     }
 
-    fn hear(&mut self) {
+    fn collect_reports(&mut self) {
         for (cluster, known) in &self.fleet.clusters {
             let is_served = known.quarantine.is_none() && !known.revoked;
-            if !is_served || self.desk.silent.contains(cluster) || self.desk.refused.contains_key(cluster) {
+            if !is_served || self.replica.silent.contains(cluster) || self.replica.refused.contains_key(cluster) {
                 continue;
             }
             for (name, bundle) in &self.fleet.bundles {
@@ -256,12 +262,12 @@ impl Follower {
                     continue;
                 }
                 let key = (cluster.clone(), name.clone());
-                let scripted = self.desk.said.get(&key).filter(|_| assigned.is_some());
+                let scripted = self.replica.scripted.get(&key).filter(|_| assigned.is_some());
                 let scripted = scripted
                     .and_then(|scripted| scripted.iter().rev().find(|(pair, _)| pair.is_none() || *pair == assigned));
                 let report = report(name, known.generation, assigned, scripted.map(|(_, status)| status));
-                self.desk.reports.insert(key, Arc::new(report.clone()));
-                self.waiting.report(cluster.clone(), known.session_id(), report);
+                self.replica.reports.insert(key, Arc::new(report.clone()));
+                self.proposals.report(cluster.clone(), known.session_id(), report);
             }
         }
     }
@@ -269,22 +275,27 @@ impl Follower {
     pub(crate) fn approve(&mut self, bundle: &str) -> anyhow::Result<()> {
         let known = self.fleet.bundles.get(bundle).with_context(|| format!("no bundle {bundle}"))?;
         let shown = guard::held_digest(&guard::held(&self.fleet, known));
-        self.operate(Deed::ApproveDeletions { bundle: bundle.into(), shown })
+        self.operate(OperatorAction::ApproveDeletions { bundle: bundle.into(), shown })
     }
 
     /// Queues an operator's action for the next log entry.
-    pub(crate) fn operate(&mut self, action: Deed) -> anyhow::Result<()> {
-        self.acts += 1;
-        let request = format!("request-{}", self.acts);
+    pub(crate) fn operate(&mut self, action: OperatorAction) -> anyhow::Result<()> {
+        self.request_count += 1;
+        let request = format!("request-{}", self.request_count);
         ensure!(
-            self.waiting.operate(Act { request, who: "ann".into(), why: "meant".into(), deed: action }),
+            self.proposals.push_request(OperatorRequest {
+                request,
+                actor: "ann".into(),
+                reason: "meant".into(),
+                action
+            }),
             "the proposal queue is full"
         );
         Ok(())
     }
 
     fn print(&self, out: &mut String) -> std::fmt::Result {
-        for cluster in status::clusters(&self.fleet, &self.desk, &[], &[]) {
+        for cluster in status::clusters(&self.fleet, &self.replica, &[], &[]) {
             write!(out, "in {}", cluster.cluster)?;
             match &cluster.hold {
                 Some(hold) => writeln!(out, ", held ({}): {}", hold.kind.as_str(), hold.message)?,
@@ -310,13 +321,13 @@ fn print_bundle(bundle: &BundleView, out: &mut String) -> std::fmt::Result {
     Ok(())
 }
 
-fn report(bundle: &str, generation: u64, assigned: Option<Pair>, scripted: Option<&Word>) -> Report {
+fn report(bundle: &str, generation: u64, assigned: Option<Pair>, scripted: Option<&ScriptedReport>) -> Report {
     let (sync, health) = match (assigned, scripted) {
         (None, _) => (Sync::Removing, Health::Unknown),
         (Some(_), None) => (Sync::Applied, Health::Healthy),
         (Some(_), Some(status)) => (status.sync, status.health),
     };
-    let problem = |status: &Word| ObjectProblem {
+    let problem = |status: &ScriptedReport| ObjectProblem {
         object: None,
         is_final: status.sync == Sync::Failed,
         message: status.message.clone(),

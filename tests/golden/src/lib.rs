@@ -42,13 +42,13 @@ mod fleet;
 mod print;
 mod steps;
 
-pub use case::{Case, Commit, Word};
+pub use case::{Case, Commit, ScriptedReport};
 pub use print::print;
 
 use std::sync::Arc;
 
 use hub_core::source::catalog::Catalog;
-use hub_render::worktree::{Offline, Role};
+use hub_render::worktree::{SourceRole, Worktree};
 use hub_render::{Options, Programs, Renderer};
 
 /// Runs a case and returns its output. Each commit is parsed with the previous commit's catalog.
@@ -56,11 +56,11 @@ pub fn run(text: &str) -> anyhow::Result<String> {
     let mut out = String::new();
     let mut last: Option<Catalog> = None;
     let case = Case::parse(text)?;
-    let mut before: Option<Offline> = None;
-    let mut simulation = case.has_fleet.then(|| fleet::Follower::new(case.is_paced));
+    let mut before: Option<Worktree> = None;
+    let mut simulation = case.has_fleet.then(|| fleet::SimulatedFleet::new(case.has_rollouts));
     for (number, commit) in (1_u32..).zip(case.commits) {
-        let tree = Offline::after(&commit.snapshot, &Role::default(), last.as_ref(), &renderer());
-        out.push_str(&format!("## commit {}\n", commit.words));
+        let tree = Worktree::from_snapshot(&commit.snapshot, &SourceRole::default(), last.as_ref(), &renderer());
+        out.push_str(&format!("## commit {}\n", commit.title));
         match &mut simulation {
             Some(simulation) => simulation.follow(&format!("c{number}"), &commit, &tree, &mut out)?,
             None if case.has_plans => {

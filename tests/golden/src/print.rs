@@ -3,17 +3,17 @@
 use std::fmt::Write;
 
 use hub_cli::checkout::plan_text;
-use hub_cli::output::table::Look;
+use hub_cli::output::table::DisplayOptions;
 use hub_core::source::catalog::{Allowance, Guard};
-use hub_render::worktree::Offline;
+use hub_render::worktree::Worktree;
 use proto_model::{Value, Variables};
 
-pub fn print(tree: &Offline, out: &mut String) {
+pub fn print(tree: &Worktree, out: &mut String) {
     // Writing to a `String` cannot fail.
     let _ = write(tree, out);
 }
 
-pub(crate) fn defects(tree: &Offline, out: &mut String) -> std::fmt::Result {
+pub(crate) fn defects(tree: &Worktree, out: &mut String) -> std::fmt::Result {
     for defect in tree.lint() {
         write!(out, "{defect}")?;
         match &defect.bundle {
@@ -25,15 +25,15 @@ pub(crate) fn defects(tree: &Offline, out: &mut String) -> std::fmt::Result {
 }
 
 /// Appends the text output of `drover plan`.
-pub(crate) fn plan(before: &Offline, after: &Offline, out: &mut String) {
+pub(crate) fn plan(before: &Worktree, after: &Worktree, out: &mut String) {
     let plan = hub_cli::checkout::plan::document(hub_render::worktree::plan::plan(before, after), String::new(), None);
-    let look = Look { width: None, has_colour: false, is_wide: false, now_unix_millis: 0 };
+    let look = DisplayOptions { width: None, has_colour: false, is_wide: false, now_unix_millis: 0 };
     out.push_str(&plan_text::text(&plan, look));
     out.push_str(&plan_text::summary(&plan));
     out.push_str("\n\n");
 }
 
-fn write(tree: &Offline, out: &mut String) -> std::fmt::Result {
+fn write(tree: &Worktree, out: &mut String) -> std::fmt::Result {
     defects(tree, out)?;
     for cluster in tree.clusters() {
         let labels: Vec<String> = cluster.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -48,7 +48,7 @@ fn write(tree: &Offline, out: &mut String) -> std::fmt::Result {
     writeln!(out)
 }
 
-fn bundle(bundle_name: &str, tree: &Offline, out: &mut String) -> std::fmt::Result {
+fn bundle(bundle_name: &str, tree: &Worktree, out: &mut String) -> std::fmt::Result {
     let (Some(goal), Some(recipe)) = (tree.goals().bundles.get(bundle_name), tree.recipe(bundle_name)) else {
         return writeln!(out, "bundle {bundle_name} has no recipe");
     };

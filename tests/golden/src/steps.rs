@@ -5,45 +5,50 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use hub_core::desired::publish::Head;
-use hub_core::planner::Heard;
-use hub_core::planner::rollout::Stand;
-use hub_core::source::catalog::Span;
+use hub_core::planner::Connectivity;
+use hub_core::planner::rollout::WaveState;
+use hub_core::source::catalog::DurationSpec;
 use hub_core::state::Refused;
-use hub_core::state::command::{Deed, Order};
+use hub_core::state::command::{OperatorAction, RolloutAction};
 use hub_core::status::{self, BundleView, RolloutView, WaveView};
 
-use crate::case::{Commit, Word};
-use crate::fleet::{Follower, NOW};
+use crate::case::{Commit, ScriptedReport};
+use crate::fleet::{NOW, SimulatedFleet};
 
 const MINUTE_MILLIS: u64 = 60_000;
 
-impl Follower {
+impl SimulatedFleet {
     pub(crate) fn now(&self) -> u64 {
         NOW + self.passed_millis
     }
 
     /// Scripts the reports that spokes will send for this commit's content.
-    pub(crate) fn expect(&mut self, commit: &Commit, head: &Head) {
-        for ((cluster, bundle), text) in &commit.said {
+    pub(crate) fn script_reports(&mut self, commit: &Commit, head: &Head) {
+        for ((cluster, bundle), text) in &commit.reports {
             let Some(known) = self.fleet.clusters.get(cluster) else { continue };
             let goal = head.bundles.get(bundle).into_iter().flat_map(|desired| &desired.goal);
             let pair = goal.into_iter().find(|(_, clusters)| clusters.contains(known.number)).map(|(pair, _)| *pair);
-            self.desk.said.entry((cluster.clone(), bundle.clone())).or_default().push((pair, text.clone()));
+            self.replica.scripted.entry((cluster.clone(), bundle.clone())).or_default().push((pair, text.clone()));
         }
     }
 
     /// Updates the planner's inputs: connectivity, maintenance windows and the time.
-    pub(crate) fn look_around(&mut self) {
-        if !self.is_paced {
+    pub(crate) fn update_planner_inputs(&mut self) {
+        if !self.has_rollouts {
             return;
         }
-        let silent = self.desk.silent.iter().filter_map(|name| self.fleet.clusters.get(name));
+        let silent = self.replica.silent.iter().filter_map(|name| self.fleet.clusters.get(name));
         let silent: roaring::RoaringBitmap = silent.map(|known| known.number).collect();
-        let liveness = Heard { away: silent.clone(), silent, is_impaired: self.desk.is_impaired, ..Heard::default() };
+        let liveness = Connectivity {
+            disconnected: silent.clone(),
+            offline: silent,
+            is_impaired: self.replica.is_impaired,
+            ..Connectivity::default()
+        };
         let minute = (!self.clocks_differ).then(|| self.now() / MINUTE_MILLIS);
-        self.waiting.look_around(&self.fleet, liveness, Arc::clone(&self.maintenance), minute);
-        let _ = self.waiting.mind_clocks(&self.fleet, self.now(), self.passed_millis - self.led_since_millis);
-        self.desk.around = self.waiting.around().clone();
+        self.proposals.update_inputs(&self.fleet, liveness, Arc::clone(&self.maintenance), minute);
+        let _ = self.proposals.poll_timers(&self.fleet, self.now(), self.passed_millis - self.led_since_millis);
+        self.replica.planner_inputs = self.proposals.inputs().clone();
     }
 
     /// Prints the fleet's status, then runs each step and prints what it changed.
@@ -71,34 +76,34 @@ impl Follower {
         match text {
             "silent" => {
                 ensure!(self.fleet.clusters.contains_key(rest), "no cluster {rest}");
-                self.desk.silent.insert(rest.into());
+                self.replica.silent.insert(rest.into());
             }
-            "reconnect" => ensure!(self.desk.silent.remove(rest), "{rest} is not silent"),
+            "reconnect" => ensure!(self.replica.silent.remove(rest), "{rest} is not silent"),
             "reports" => {
                 let ((cluster, bundle), text) =
-                    Word::parse(rest).context("expected CLUSTER BUNDLE SYNC HEALTH MESSAGE")?;
+                    ScriptedReport::parse(rest).context("expected CLUSTER BUNDLE SYNC HEALTH MESSAGE")?;
                 let known = self.fleet.clusters.get(&cluster).with_context(|| format!("no cluster {cluster}"))?;
                 let entry = self.fleet.bundles.get(&bundle).with_context(|| format!("no bundle {bundle}"))?;
                 let pair = self.fleet.assigned(entry, known.number);
-                self.desk.said.entry((cluster, bundle)).or_default().push((pair, text));
+                self.replica.scripted.entry((cluster, bundle)).or_default().push((pair, text));
             }
             "healthy" => {
                 let (cluster, bundle) = rest.split_once(' ').context("no bundle")?;
-                let scripted = self.desk.said.remove(&(cluster.to_owned(), bundle.to_owned()));
+                let scripted = self.replica.scripted.remove(&(cluster.to_owned(), bundle.to_owned()));
                 ensure!(scripted.is_some(), "the bundle is already healthy");
             }
             "deletions" => self.approve(rest)?,
-            _ if self.befall(text, rest)? => {}
-            _ => match Span::parse(step) {
-                Some(duration) => self.pass(duration.secs * 1_000)?,
-                None => self.steer(text, rest)?,
+            _ if self.inject_fault(text, rest)? => {}
+            _ => match DurationSpec::parse(step) {
+                Some(duration) => self.advance_time(duration.secs * 1_000)?,
+                None => self.rollout_command(text, rest)?,
             },
         }
         Ok(())
     }
 
     /// Advances time minute by minute, settling the fleet after each.
-    fn pass(&mut self, millis: u64) -> anyhow::Result<()> {
+    fn advance_time(&mut self, millis: u64) -> anyhow::Result<()> {
         let end = self.passed_millis + millis;
         while self.passed_millis < end {
             self.passed_millis = end.min(self.passed_millis + MINUTE_MILLIS);
@@ -107,63 +112,65 @@ impl Follower {
         Ok(())
     }
 
-    fn steer(&mut self, text: &str, rest: &str) -> anyhow::Result<()> {
+    fn rollout_command(&mut self, text: &str, rest: &str) -> anyhow::Result<()> {
         let (name, argument) = rest.split_once(' ').unwrap_or((rest, ""));
         let bundle = self.fleet.bundles.get(name).with_context(|| format!("no bundle {name:?}"))?;
         let action = match text {
-            "approve" if !argument.is_empty() => {
-                Order::Approve { wave: argument.parse::<u32>()?.checked_sub(1).context("waves are numbered from 1")? }
-            }
+            "approve" if !argument.is_empty() => RolloutAction::Approve {
+                wave: argument.parse::<u32>()?.checked_sub(1).context("waves are numbered from 1")?,
+            },
             "approve" => {
-                let views = status::rollouts(&self.fleet, &self.desk, &[name.to_owned()]);
+                let views = status::rollouts(&self.fleet, &self.replica, &[name.to_owned()]);
                 let mut waves = views.iter().flat_map(|view| &view.waves);
-                Order::Approve {
+                RolloutAction::Approve {
                     wave: waves
-                        .find(|wave| wave.stand == Stand::Approval)
+                        .find(|wave| wave.state == WaveState::Approval)
                         .context("no wave is waiting for approval")?
                         .wave,
                 }
             }
-            "pause" => Order::Pause,
-            "resume" => Order::Resume,
-            "retry" => Order::Retry { cluster: Some(argument.to_owned()).filter(|argument| !argument.is_empty()) },
-            "skip" => Order::Skip { cluster: argument.into() },
-            "abort" => Order::Abort,
-            "supersede" => Order::Supersede,
-            "expedite" => Order::Expedite,
-            "unpin" => Order::Unpin,
+            "pause" => RolloutAction::Pause,
+            "resume" => RolloutAction::Resume,
+            "retry" => {
+                RolloutAction::Retry { cluster: Some(argument.to_owned()).filter(|argument| !argument.is_empty()) }
+            }
+            "skip" => RolloutAction::Skip { cluster: argument.into() },
+            "abort" => RolloutAction::Abort,
+            "supersede" => RolloutAction::Supersede,
+            "expedite" => RolloutAction::Expedite,
+            "unpin" => RolloutAction::Unpin,
             "rollback" => {
                 let release = bundle.releases.iter().rev().find(|release| release.commit == argument);
-                Order::RollBack { to: release.with_context(|| format!("no release of {argument}"))?.release }
+                RolloutAction::RollBack { to: release.with_context(|| format!("no release of {argument}"))?.release }
             }
             _ => bail!("unknown step"),
         };
-        let goal = self.fleet.subject(bundle, &action);
-        self.operate(Deed::Rollout { bundle: name.to_owned(), goal, order: action })
+        let goal = self.fleet.action_digest(bundle, &action);
+        self.operate(OperatorAction::Rollout { bundle: name.to_owned(), goal, action })
     }
 
     /// Prints a bundle's past rollouts, newest first.
     fn history(&self, bundle: &str, out: &mut String) -> anyhow::Result<()> {
-        let found = status::rollouts(&self.fleet, &self.desk, &[bundle.to_owned()]);
-        let past = &found.first().with_context(|| format!("{bundle} has no rollout"))?.past;
+        let found = status::rollouts(&self.fleet, &self.replica, &[bundle.to_owned()]);
+        let past = &found.first().with_context(|| format!("{bundle} has no rollout"))?.history;
         for entry in past.iter().rev() {
             let (direction, minutes) =
-                (if entry.is_back { "back" } else { "forward" }, |at: u64| at.saturating_sub(NOW) / MINUTE_MILLIS);
+                (if entry.is_rollback { "back" } else { "forward" }, |at: u64| at.saturating_sub(NOW) / MINUTE_MILLIS);
             write!(
                 out,
                 "rollout {} {direction}: {}, moved {}, ended after {}m",
                 entry.number,
-                status::last_word(&entry.state),
+                status::final_state_name(&entry.state),
                 entry.moved,
                 minutes(entry.ended_unix_millis)
             )?;
             for wave in &entry.waves {
                 write!(out, "; {} after {}m", wave.title, minutes(wave.began_unix_millis))?;
                 if let Some(by) = &wave.approved {
-                    write!(out, " by {}", by.who)?;
+                    write!(out, " by {}", by.actor)?;
                 }
             }
-            let failed = entry.failed.iter().map(|entry| format!("; {} failed: {}", entry.0, entry.why()));
+            let failed = entry.failed.iter().map(|entry| format!("; {} failed: {}", entry.0, entry.reason()));
             writeln!(out, "{}", failed.collect::<String>())?;
         }
         Ok(())
@@ -171,9 +178,9 @@ impl Follower {
 
     /// Prints the status lines that are new since the last call.
     fn show(&mut self, out: &mut String) {
-        let rollouts = status::rollouts(&self.fleet, &self.desk, &[]);
+        let rollouts = status::rollouts(&self.fleet, &self.replica, &[]);
         let mut now: Vec<String> = rollouts.iter().flat_map(rollout).collect();
-        for cluster in status::clusters(&self.fleet, &self.desk, &[], &[]) {
+        for cluster in status::clusters(&self.fleet, &self.replica, &[], &[]) {
             now.extend(cluster.bundles.iter().map(|bundle| line(&cluster.cluster, bundle)));
         }
         let changed = now.iter().filter(|line| !self.shown.contains(line));
@@ -186,8 +193,8 @@ impl Follower {
 }
 
 fn rollout(view: &RolloutView) -> Vec<String> {
-    let (number, text) = (view.rollout.number, status::word(&view.rollout.state));
-    let next = if view.has_next { "; a newer release is queued" } else { "" };
+    let (number, text) = (view.rollout.number, status::state_name(&view.rollout.state));
+    let next = if view.has_queued_goal { "; a newer release is queued" } else { "" };
     let pinned = if view.pinned.is_some() { "; pinned" } else { "" };
     let mut lines = vec![format!("{} rollout {number}: {text}{pinned}{next}", view.bundle)];
     lines.extend(view.waves.iter().map(|entry| format!("{} rollout {number}, {}", view.bundle, wave(entry))));
@@ -195,17 +202,21 @@ fn rollout(view: &RolloutView) -> Vec<String> {
 }
 
 fn wave(view: &WaveView) -> String {
-    let state = match view.stand {
-        Stand::Later => "later",
-        Stand::Approval => "waiting for approval",
-        Stand::UnderWay => "running",
-        Stand::Soaks(_) => "soaking",
-        Stand::Stopped => "stopped",
-        Stand::Done => "done",
+    let state = match view.state {
+        WaveState::Later => "later",
+        WaveState::Approval => "waiting for approval",
+        WaveState::InProgress => "running",
+        WaveState::Soaking(_) => "soaking",
+        WaveState::Stopped => "stopped",
+        WaveState::Done => "done",
     };
-    let mut text = format!("{}: {state}, {} of {} healthy", view.title, view.well, view.clusters);
-    let counts =
-        [(view.under_way, "updating"), (view.failed, "failed"), (view.silent, "silent"), (view.shut, "outside window")];
+    let mut text = format!("{}: {state}, {} of {} healthy", view.title, view.healthy, view.clusters);
+    let counts = [
+        (view.in_flight, "updating"),
+        (view.failed, "failed"),
+        (view.offline, "silent"),
+        (view.window_closed, "outside window"),
+    ];
     for (count, word) in counts.into_iter().filter(|(count, _)| *count > 0) {
         text.push_str(&format!(", {count} {word}"));
     }

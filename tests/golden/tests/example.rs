@@ -4,22 +4,22 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use hub_render::Renderer;
-use hub_render::worktree::{Offline, Role};
+use hub_render::worktree::{SourceRole, Worktree};
 
 #[test]
 fn retail_example_has_no_defects() -> Result<()> {
-    is_sound("retail", 5)
+    check_example("retail", 5)
 }
 
 #[test]
 fn edge_waves_example_has_no_defects() -> Result<()> {
-    is_sound("edge-waves", 1)
+    check_example("edge-waves", 1)
 }
 
 /// Checks an example that must have at least `bundles` bundles.
-fn is_sound(example: &str, bundles: usize) -> Result<()> {
+fn check_example(example: &str, bundles: usize) -> Result<()> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples").join(example);
-    let tree = Offline::load(&folder, &Role::default(), &Renderer::default())?;
+    let tree = Worktree::load(&folder, &SourceRole::default(), &Renderer::default())?;
     let found = tree.lint();
     let defects: Vec<String> = found.iter().filter(|found| !found.note).map(ToString::to_string).collect();
     ensure!(defects.is_empty(), "{}", defects.join("\n"));

@@ -7,7 +7,7 @@ use std::io::Write as _;
 use std::sync::Arc;
 
 use hub_core::desired::VariantMeta;
-use hub_core::planner::facts::Shelf;
+use hub_core::planner::facts::InMemoryFacts;
 use hub_core::state::command::Pair;
 use hub_core::sync::session::Item;
 use proto_model::delta::{BodyPart, ToSpoke, VariantPart};
@@ -22,10 +22,10 @@ pub(crate) const REVISION: &str = "sim.test/revision";
 pub(crate) const SITE: &str = "sim.test/site";
 
 /// The objects that a variant and its variables should produce in a cluster.
-pub type Expected = BTreeMap<Identity, Wanted>;
+pub type Expected = BTreeMap<Identity, ExpectedObject>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct ExpectedObject {
     /// Identifies the content; see [`payload`].
     pub text: String,
     /// The data of a ConfigMap, unless its bundle ignores that field.
@@ -33,14 +33,14 @@ pub struct Wanted {
     /// Annotated to be kept instead of pruned.
     pub is_kept: bool,
     /// Annotated to require approval before deletion.
-    pub is_confirmed: bool,
+    pub needs_confirmation: bool,
     /// Annotated to be created but never updated.
-    pub is_made_once: bool,
+    pub is_create_only: bool,
     /// May be deleted and recreated when an immutable field changes.
-    pub is_made_anew: bool,
+    pub may_recreate: bool,
 }
 
-impl Wanted {
+impl ExpectedObject {
     fn of(bound: &Json, settings: &Settings) -> Self {
         let has_annotation = |name: &str, value: &str| object::annotation(bound, name) == Some(value);
         let is = |kind: &str| bound.get("kind").is_some_and(|actual| actual == kind);
@@ -50,9 +50,9 @@ impl Wanted {
             text: payload(bound),
             data: bound.get("data").filter(|_| is("ConfigMap") && settings.ignore.is_empty()).cloned(),
             is_kept: has_annotation(annotations::PRUNE, "keep"),
-            is_confirmed: has_annotation(annotations::PRUNE, "confirm"),
-            is_made_once: has_annotation(annotations::APPLY, "createOnly"),
-            is_made_anew: is("Job") || allows_replace,
+            needs_confirmation: has_annotation(annotations::PRUNE, "confirm"),
+            is_create_only: has_annotation(annotations::APPLY, "createOnly"),
+            may_recreate: is("Job") || allows_replace,
         }
     }
 }
@@ -61,7 +61,7 @@ impl Wanted {
 #[derive(Debug, Default)]
 pub struct Bodies {
     bytes: BTreeMap<Digest, Arc<[u8]>>,
-    pub shelf: Shelf,
+    pub facts: InMemoryFacts,
     expected: RefCell<BTreeMap<(Digest, Digest), Arc<Expected>>>,
     packed: RefCell<Packed>,
     /// The last render of each bundle, by name and by whether it is for tier `b`.
@@ -95,7 +95,7 @@ impl Bodies {
         self.bytes.insert(digest, variant.encode().into());
         self.bytes.extend(objects.into_iter().map(|object| (object.digest, object.body)));
         if let Ok(meta) = meta {
-            self.shelf.add_variant(digest, meta);
+            self.facts.add_variant(digest, meta);
         }
         digest
     }
@@ -103,7 +103,7 @@ impl Bodies {
     pub(crate) fn add_variables(&mut self, variables: Variables) -> Digest {
         let digest = variables.digest();
         self.bytes.entry(digest).or_insert_with(|| variables.encode().into());
-        self.shelf.add_variables(digest, Arc::new(variables));
+        self.facts.add_variables(digest, Arc::new(variables));
         digest
     }
 
@@ -130,7 +130,7 @@ impl Bodies {
             if identity.namespace.is_empty() && !is_cluster_scoped {
                 identity.namespace = list.settings.namespace.clone().unwrap_or_default();
             }
-            out.insert(identity, Wanted::of(&bound, &list.settings));
+            out.insert(identity, ExpectedObject::of(&bound, &list.settings));
         }
         let out = Arc::new(out);
         self.expected.borrow_mut().insert(key, out.clone());

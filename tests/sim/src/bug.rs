@@ -30,7 +30,7 @@ pub enum Bug {
     /// A spoke sees an owner label on unowned objects.
     ForeignAdopted,
     /// Ledger recovery treats every object with an owner label as applied by Drover.
-    MarksBelieved,
+    OwnerLabelsTrusted,
     /// Objects of a suspended bundle are applied again.
     SuspendedWritten,
     /// The leader assigns new content to suspended clusters.
@@ -52,21 +52,21 @@ pub enum Bug {
     /// A rollout continues after exceeding its failure budget.
     BudgetIgnored,
     /// The leader treats closed windows as open, and open windows as closed.
-    WindowsTurned,
+    WindowsInverted,
     /// A failed release is retried without an operator request.
-    RetriedByItself,
+    RetriedAutomatically,
     /// The leader forgets clusters that run an unproven release from an interrupted rollout.
-    UntriedForgotten,
+    UnprovenForgotten,
     /// A cluster in a later wave also gets the goal.
     WavesIgnored,
     /// A rollout that is waiting for approval is marked as done.
-    NobodyAsked,
+    ApprovalSkipped,
     /// A spoke receives no watch events once the hub is gone.
-    BlindAlone,
+    NoWatchWithoutHub,
     /// A head is published as complete although one of its bundles failed to render.
-    GapUntold,
+    RenderGapHidden,
     /// Bundles do not record which objects were transferred to them.
-    TakersForgotten,
+    TransfersForgotten,
 }
 
 impl Bug {
@@ -84,7 +84,7 @@ impl Bug {
         Self::LogTailLost,
         Self::HandOverDeletes,
         Self::ForeignAdopted,
-        Self::MarksBelieved,
+        Self::OwnerLabelsTrusted,
         Self::SuspendedWritten,
         Self::SuspendedMoved,
         Self::KeepIgnored,
@@ -95,13 +95,13 @@ impl Bug {
         Self::ClockTooFast,
         Self::SlotsIgnored,
         Self::BudgetIgnored,
-        Self::WindowsTurned,
-        Self::RetriedByItself,
-        Self::UntriedForgotten,
+        Self::WindowsInverted,
+        Self::RetriedAutomatically,
+        Self::UnprovenForgotten,
         Self::WavesIgnored,
-        Self::NobodyAsked,
-        Self::BlindAlone,
-        Self::GapUntold,
-        Self::TakersForgotten,
+        Self::ApprovalSkipped,
+        Self::NoWatchWithoutHub,
+        Self::RenderGapHidden,
+        Self::TransfersForgotten,
     ];
 }

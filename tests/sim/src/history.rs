@@ -21,7 +21,7 @@ pub struct Root {
     /// Suspensions set at the hub.
     pub suspensions: Suspensions,
     /// Suspensions set locally at the cluster.
-    pub suspensions_here: Suspensions,
+    pub local_suspensions: Suspensions,
 }
 
 /// The current and past states of one cluster's ledger.
@@ -30,7 +30,7 @@ pub struct History {
     /// Durable roots, oldest first.
     pub roots: Vec<Root>,
     /// A lower bound on the number of roots that the spoke knows to be durable.
-    pub known: usize,
+    pub acknowledged: usize,
     /// Durable inventories, by bundle.
     pub inventories: BTreeMap<String, Inventory>,
 }
@@ -56,24 +56,24 @@ impl History {
             let digests = ledger.entries.iter().map(|(name, entry)| (name.clone(), entry.digest()));
             let root = assign::root(&digests.collect());
             let Ledger { fence, entries, hub_suspensions: suspensions, suspensions: suspensions_here, .. } = ledger;
-            self.roots.push(Root { fence, root, entries, suspensions, suspensions_here });
+            self.roots.push(Root { fence, root, entries, suspensions, local_suspensions: suspensions_here });
         }
         Ok(())
     }
 
     /// Marks all roots as acknowledged to the spoke.
-    pub(crate) fn told(&mut self) {
-        self.known = self.roots.len();
+    pub(crate) fn acknowledge(&mut self) {
+        self.acknowledged = self.roots.len();
     }
 
     /// Roots that the spoke may be acting on: the newest that it knows of, and those after it.
     pub fn current(&self) -> &[Root] {
-        &self.roots[self.known.saturating_sub(1).min(self.roots.len())..]
+        &self.roots[self.acknowledged.saturating_sub(1).min(self.roots.len())..]
     }
 
     /// The index of the first root in the unbroken run, ending at `root`, in which the bundle's entry is unchanged.
     #[must_use]
-    pub fn since(&self, bundle: &str, root: &Root) -> usize {
+    pub fn unchanged_since(&self, bundle: &str, root: &Root) -> usize {
         let is_other = |other: &Root| other.entries.get(bundle) != root.entries.get(bundle);
         let last = self.roots.iter().rposition(|other| std::ptr::eq(other, root));
         let before = self.roots.iter().take(last.unwrap_or_default()).rposition(is_other);
@@ -87,16 +87,16 @@ impl History {
 
     /// Whether any root that the spoke may act on gives a bundle this identity with this content.
     #[must_use]
-    pub fn gives(&self, bodies: &Bodies, bundle: &str, identity: &Identity, payload: &str) -> bool {
+    pub fn assigns(&self, bodies: &Bodies, bundle: &str, identity: &Identity, payload: &str) -> bool {
         self.current().iter().any(|root| {
             expected(bodies, root.entries.get(bundle))
-                .is_some_and(|all| all.get(identity).is_some_and(|object| is_of(&object.text, payload)))
+                .is_some_and(|all| all.get(identity).is_some_and(|object| payload_matches(&object.text, payload)))
         })
     }
 }
 
 /// Whether an applied payload matches the expected text. Empty parts match, because the spoke omits contested fields.
-fn is_of(text: &str, payload: &str) -> bool {
+fn payload_matches(text: &str, payload: &str) -> bool {
     text.split('/').zip(payload.split('/')).all(|(wanted, sent)| sent.is_empty() || sent == wanted)
 }
 

@@ -20,7 +20,7 @@ mod run;
 mod trace;
 mod world;
 
-pub use bodies::{Bodies, Expected, Wanted};
+pub use bodies::{Bodies, Expected, ExpectedObject};
 pub use bug::Bug;
 pub use counts::{Counts, Event, Fault};
 pub use history::History;

@@ -39,7 +39,7 @@ impl Rng {
     }
 
     /// A random index below `len`.
-    pub fn place(&mut self, len: usize) -> usize {
+    pub fn index(&mut self, len: usize) -> usize {
         usize::try_from(self.below(len as u64)).unwrap_or_default()
     }
 }

@@ -12,7 +12,7 @@ pub struct Settings {
     pub seed: u64,
     pub bug: Option<Bug>,
     /// Whether to record a trace.
-    pub is_told: bool,
+    pub is_traced: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -21,27 +21,27 @@ pub struct Outcome {
     pub violation: Option<Violation>,
     pub counts: Counts,
     /// The last lines of the trace, if one was recorded.
-    pub story: String,
+    pub trace: String,
 }
 
 /// How long faults are injected.
-const ROUGH_MILLIS: u64 = 45_000;
+const FAULT_MILLIS: u64 = 45_000;
 /// The time allowed for settling: several maximum retry delays, plus the pause before a contested field is corrected
 /// again.
 const SETTLE_MILLIS: u64 = 1_200_000;
 /// The length of the quiet period, in which nothing may be written.
-const REST_MILLIS: u64 = 300_000;
+const QUIET_MILLIS: u64 = 300_000;
 /// How long clusters run without a hub. Longer than the pause in correcting a contested field.
-const ALONE_MILLIS: u64 = 900_000;
+const NO_HUB_MILLIS: u64 = 900_000;
 /// The interval between checks of whether the fleet has settled.
-const LOOK_MILLIS: u64 = 2_000;
+const POLL_MILLIS: u64 = 2_000;
 
 /// Runs a seed to the end, or to the first invariant violation.
 #[must_use]
 pub fn run(settings: Settings) -> Outcome {
-    let mut world = World::new(settings.seed, settings.bug, settings.is_told);
+    let mut world = World::new(settings.seed, settings.bug, settings.is_traced);
     drive(&mut world);
-    Outcome { violation: world.violation().cloned(), counts: world.counts().clone(), story: world.story() }
+    Outcome { violation: world.violation().cloned(), counts: world.counts().clone(), trace: world.trace() }
 }
 
 /// Whether the fleet settles before the deadline without a violation.
@@ -52,23 +52,23 @@ fn settles(world: &mut World, deadline_millis: u64) -> bool {
             return true;
         }
         if world.now_millis() >= deadline_millis {
-            world.report("liveness", unsettled.join("\n  "));
+            world.report_violation("liveness", unsettled.join("\n  "));
         }
-        world.run_until(world.now_millis() + LOOK_MILLIS);
+        world.run_until(world.now_millis() + POLL_MILLIS);
     }
     false
 }
 
 fn drive(world: &mut World) {
-    world.run_until(ROUGH_MILLIS);
-    world.calm_down();
+    world.run_until(FAULT_MILLIS);
+    world.stop_faults();
     let deadline = world.now_millis() + SETTLE_MILLIS;
     // The fleet cannot settle before operators have acted and spokes have reconnected.
-    world.run_until(ROUGH_MILLIS + 60_000);
+    world.run_until(FAULT_MILLIS + 60_000);
     if !settles(world, deadline) {
         return;
     }
-    if world.has_unmarked() {
+    if world.has_unlabelled() {
         // Objects without owner labels are not watched, so wait for the next poll.
         world.run_until(world.now_millis() + limits::UNWATCHED_MILLIS);
         if !settles(world, deadline + limits::UNWATCHED_MILLIS) {
@@ -77,27 +77,28 @@ fn drive(world: &mut World) {
     }
     // Wait for deferred writes, such as inventory updates.
     world.run_until(world.now_millis() + 30_000);
-    world.rest(true);
-    world.run_until(world.now_millis() + REST_MILLIS);
-    world.rest(false);
+    world.set_quiet(true);
+    world.run_until(world.now_millis() + QUIET_MILLIS);
+    world.set_quiet(false);
     let unsettled = liveness::unsettled(world);
     if !unsettled.is_empty() {
-        return world.report("liveness", format!("the fleet became unsettled again: {}", unsettled.join("; ")));
+        return world
+            .report_violation("liveness", format!("the fleet became unsettled again: {}", unsettled.join("; ")));
     }
     // Clusters that left the fleet need not have settled.
     let clusters = world.fleet().map(|fleet| fleet.clusters.keys().cloned().collect::<Vec<_>>());
     let ledgers = hub_loss::ledgers(world, &clusters.unwrap_or_default());
     world.lose_hub();
-    world.meddle_everywhere();
-    world.run_until(world.now_millis() + ALONE_MILLIS);
+    world.cause_drift_everywhere();
+    world.run_until(world.now_millis() + NO_HUB_MILLIS);
     if let Err(message) = hub_loss::check(world, &ledgers) {
-        world.report("hub_loss", message);
+        world.report_violation("hub_loss", message);
     }
 }
 
 /// Runs a seed and shows every step to `observer`, in addition to the invariants.
 pub fn observe(settings: Settings, observer: Box<dyn crate::invariants::Invariant>) {
-    let mut world = World::new(settings.seed, settings.bug, settings.is_told);
+    let mut world = World::new(settings.seed, settings.bug, settings.is_traced);
     world.invariants.push(observer);
     drive(&mut world);
 }

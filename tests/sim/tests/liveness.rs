@@ -12,10 +12,10 @@ const SETTLED_MILLIS: u64 = 150_000;
 fn settles_and_stops_writing_without_faults() {
     for seed in 0..20 {
         let mut world = World::new(seed, None, false);
-        world.calm_down();
+        world.stop_faults();
         world.run_until(SETTLED_MILLIS);
         assert_eq!(liveness::unsettled(&world), Vec::<String>::new(), "seed {seed}");
-        world.rest(true);
+        world.set_quiet(true);
         world.run_until(3_600_000);
         assert_eq!(world.violation(), None, "seed {seed}");
     }
@@ -24,11 +24,11 @@ fn settles_and_stops_writing_without_faults() {
 #[test]
 fn corrects_drift_for_days_without_hub() {
     let mut world = World::new(3, None, false);
-    world.calm_down();
+    world.stop_faults();
     world.run_until(SETTLED_MILLIS);
     world.lose_hub();
     for day in 1..=3 {
-        world.meddle_everywhere();
+        world.cause_drift_everywhere();
         world.run_until(day * 86_400_000);
         let different: Vec<String> =
             world.clusters().iter().flat_map(|name| liveness::differences(&world, name)).collect();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::desired::publish;
-use hub_core::leader::proposals::Waiting;
+use hub_core::leader::proposals::ProposalQueue;
 use hub_core::planner;
 use hub_core::planner::guard::{Facts, Identities};
 use hub_core::source::catalog::spec::RolloutPolicySpec;
@@ -80,7 +80,7 @@ fn head(rng: &mut Rng, world: &mut World, fleet: &Fleet, commit: u64) -> publish
         let guard = Guard::default().tightened(&spec);
         bundles.insert(
             name.clone(),
-            publish::Wanted { path: name, guard, policy: policy.clone(), goal: goal.into_iter().collect() },
+            publish::DesiredBundle { path: name, guard, policy: policy.clone(), goal: goal.into_iter().collect() },
         );
     }
     publish::Head {
@@ -98,15 +98,21 @@ fn declared(rng: &mut Rng) -> BTreeMap<String, BTreeMap<String, String>> {
     names.map(|n| (format!("c{n}"), labels.clone())).collect()
 }
 
-fn drain(queue: &mut Waiting, fleet: &mut Fleet, world: &World, now: u64, context: &str) {
+fn drain(queue: &mut ProposalQueue, fleet: &mut Fleet, world: &World, now: u64, context: &str) {
     let guard = Guard::default();
-    let _ = queue.mind_clocks(fleet, now, now);
+    let _ = queue.poll_timers(fleet, now, now);
     while let Some(next) = queue.next(fleet, world, &guard, now) {
-        assert_eq!(next.complaints, [], "{context}");
+        assert_eq!(next.invalid_moves, [], "{context}");
         fleet.apply(&next.entry).unwrap();
     }
-    let everything =
-        planner::plan(&mut planner::Survey::default(), fleet, world, &guard, queue.around(), fleet.bundles.keys());
+    let everything = planner::plan(
+        &mut planner::PlannerIndex::default(),
+        fleet,
+        world,
+        &guard,
+        queue.inputs(),
+        fleet.bundles.keys(),
+    );
     assert_eq!(
         everything.groups,
         [[]; 0],
@@ -118,7 +124,7 @@ fn drain(queue: &mut Waiting, fleet: &mut Fleet, world: &World, now: u64, contex
 fn incremental_plan_equals_full_plan() {
     for seed in 0..tests_tools::quick_or_full(20, 300) {
         let mut rng = Rng::new(seed);
-        let (mut world, mut fleet, mut queue) = (World::default(), Fleet::new("h"), Waiting::new());
+        let (mut world, mut fleet, mut queue) = (World::default(), Fleet::new("h"), ProposalQueue::new());
         let mut now = 1_700_000_000_000;
         queue.push(Command::Source {
             source: "main".into(),

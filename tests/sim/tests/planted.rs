@@ -10,10 +10,10 @@ const SEEDS: u64 = 200;
 /// first.
 ///
 /// `first` is a seed that is known to show the bug. If a change to a core makes a test slow, record the seed that it prints.
-fn is_found_from(first: u64, bug: Bug, invariant: &str) {
+fn assert_detected(first: u64, bug: Bug, invariant: &str) {
     let mut others = Vec::new();
     for seed in first..first + SEEDS {
-        match run(Settings { seed, bug: Some(bug), is_told: false }).violation {
+        match run(Settings { seed, bug: Some(bug), is_traced: false }).violation {
             Some(violation) if violation.invariant == invariant => return println!("{bug:?} is found at seed {seed}"),
             Some(violation) => others.push(format!("seed {seed}: {violation}")),
             None => {}
@@ -24,162 +24,162 @@ fn is_found_from(first: u64, bug: Bug, invariant: &str) {
 
 #[test]
 fn older_health_counted() {
-    is_found_from(11, Bug::OlderHealthCounted, "stale_health");
+    assert_detected(11, Bug::OlderHealthCounted, "stale_health");
 }
 
 #[test]
 fn fence_skipped() {
-    is_found_from(9, Bug::FenceSkipped, "ledger_first");
+    assert_detected(9, Bug::FenceSkipped, "ledger_first");
 }
 
 #[test]
 fn prune_without_permit() {
-    is_found_from(0, Bug::PruneWithoutPermit, "deletes");
+    assert_detected(0, Bug::PruneWithoutPermit, "deletes");
 }
 
 #[test]
 fn ledger_after_apply() {
-    is_found_from(0, Bug::LedgerAfterApply, "ledger_first");
+    assert_detected(0, Bug::LedgerAfterApply, "ledger_first");
 }
 
 #[test]
 fn applied_before_apply() {
-    is_found_from(0, Bug::AppliedBeforeApply, "applied_reports");
+    assert_detected(0, Bug::AppliedBeforeApply, "applied_reports");
 }
 
 #[test]
 fn delete_by_name() {
-    is_found_from(4, Bug::DeleteByName, "deletes");
+    assert_detected(4, Bug::DeleteByName, "deletes");
 }
 
 #[test]
 fn wrong_base() {
-    is_found_from(0, Bug::WrongBase, "liveness");
+    assert_detected(0, Bug::WrongBase, "liveness");
 }
 
 #[test]
 fn guard_skipped() {
-    is_found_from(0, Bug::GuardSkipped, "guard");
+    assert_detected(0, Bug::GuardSkipped, "guard");
 }
 
 #[test]
 fn double_owner() {
-    is_found_from(0, Bug::DoubleOwner, "one_owner");
+    assert_detected(0, Bug::DoubleOwner, "one_owner");
 }
 
 #[test]
 fn retarget_lost() {
-    is_found_from(19, Bug::RetargetLost, "liveness");
+    assert_detected(19, Bug::RetargetLost, "liveness");
 }
 
 #[test]
 fn log_tail_lost() {
-    is_found_from(1, Bug::LogTailLost, "replay");
+    assert_detected(1, Bug::LogTailLost, "replay");
 }
 
 #[test]
 fn hand_over_deletes() {
-    is_found_from(0, Bug::HandOverDeletes, "deletes");
+    assert_detected(0, Bug::HandOverDeletes, "deletes");
 }
 
 #[test]
 fn foreign_adopted() {
-    is_found_from(1, Bug::ForeignAdopted, "one_owner");
+    assert_detected(1, Bug::ForeignAdopted, "one_owner");
 }
 
 #[test]
 fn owner_labels_trusted() {
-    is_found_from(11, Bug::MarksBelieved, "one_owner");
+    assert_detected(11, Bug::OwnerLabelsTrusted, "one_owner");
 }
 
 #[test]
 fn suspended_written() {
-    is_found_from(4, Bug::SuspendedWritten, "suspended");
+    assert_detected(4, Bug::SuspendedWritten, "suspended");
 }
 
 #[test]
 fn suspended_moved() {
-    is_found_from(4, Bug::SuspendedMoved, "suspended");
+    assert_detected(4, Bug::SuspendedMoved, "suspended");
 }
 
 #[test]
 fn keep_ignored() {
-    is_found_from(3, Bug::KeepIgnored, "deletes");
+    assert_detected(3, Bug::KeepIgnored, "deletes");
 }
 
 #[test]
 fn epoch_kept() {
-    is_found_from(2, Bug::EpochKept, "one_content");
+    assert_detected(2, Bug::EpochKept, "one_content");
 }
 
 #[test]
 fn recount_skipped() {
-    is_found_from(29, Bug::RecountSkipped, "recovery");
+    assert_detected(29, Bug::RecountSkipped, "recovery");
 }
 
 #[test]
 fn late_entry() {
-    is_found_from(591, Bug::LateEntry, "waves");
+    assert_detected(591, Bug::LateEntry, "waves");
 }
 
 #[test]
 fn session_ignored() {
-    is_found_from(213, Bug::SessionIgnored, "liveness");
+    assert_detected(213, Bug::SessionIgnored, "liveness");
 }
 
 #[test]
 fn clock_too_fast() {
-    is_found_from(5, Bug::ClockTooFast, "pacing");
+    assert_detected(5, Bug::ClockTooFast, "pacing");
 }
 
 #[test]
 fn slots_ignored() {
-    is_found_from(1, Bug::SlotsIgnored, "pacing");
+    assert_detected(1, Bug::SlotsIgnored, "pacing");
 }
 
 #[test]
 fn budget_ignored() {
-    is_found_from(24, Bug::BudgetIgnored, "budget");
+    assert_detected(24, Bug::BudgetIgnored, "budget");
 }
 
 #[test]
 fn windows_inverted() {
-    is_found_from(0, Bug::WindowsTurned, "windows");
+    assert_detected(0, Bug::WindowsInverted, "windows");
 }
 
 #[test]
 fn retried_automatically() {
-    is_found_from(51, Bug::RetriedByItself, "no_auto_retry");
+    assert_detected(51, Bug::RetriedAutomatically, "no_auto_retry");
 }
 
 #[test]
 fn unproven_forgotten() {
-    is_found_from(63, Bug::UntriedForgotten, "unproven");
+    assert_detected(63, Bug::UnprovenForgotten, "unproven");
 }
 
 #[test]
 fn waves_ignored() {
-    is_found_from(1, Bug::WavesIgnored, "waves");
+    assert_detected(1, Bug::WavesIgnored, "waves");
 }
 
 #[test]
 fn approval_skipped() {
-    is_found_from(5, Bug::NobodyAsked, "waves");
+    assert_detected(5, Bug::ApprovalSkipped, "waves");
 }
 
 #[test]
 fn no_watch_without_hub() {
-    is_found_from(0, Bug::BlindAlone, "hub_loss");
+    assert_detected(0, Bug::NoWatchWithoutHub, "hub_loss");
 }
 
 #[test]
 fn render_gap_hidden() {
-    is_found_from(17, Bug::GapUntold, "guard");
+    assert_detected(17, Bug::RenderGapHidden, "guard");
 }
 
 #[test]
 fn transfers_forgotten() {
-    is_found_from(47, Bug::TakersForgotten, "guard");
+    assert_detected(47, Bug::TransfersForgotten, "guard");
 }
 
 #[test]

@@ -7,18 +7,18 @@ use tests_sim::{Bug, Counts, Settings, run};
 
 const SEEDS: u64 = 200;
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
 /// Runs a seed again with tracing, and panics with the trace.
 fn fail(seed: u64, bug: Option<Bug>) -> ! {
-    let outcome = run(Settings { seed, bug, is_told: true });
+    let outcome = run(Settings { seed, bug, is_traced: true });
     let violation = outcome.violation.map_or_else(|| "no violation".to_owned(), |violation| violation.to_string());
     panic!(
         "{}\nseed {seed}: {violation}\nreplay it with\n  \
          DROVER_SIM_SEED={seed} cargo test -p tests-sim --test sim replay -- --nocapture\n",
-        outcome.story
+        outcome.trace
     );
 }
 
@@ -26,8 +26,8 @@ fn fail(seed: u64, bug: Option<Bug>) -> ! {
 /// and `DROVER_SIM_FIRST` the first seed.
 #[test]
 fn many_seeds() {
-    let first = number("DROVER_SIM_FIRST").unwrap_or(0);
-    let count = number("DROVER_SIM_SEEDS").unwrap_or(tests_tools::quick_or_full(40, SEEDS));
+    let first = env_number("DROVER_SIM_FIRST").unwrap_or(0);
+    let count = env_number("DROVER_SIM_SEEDS").unwrap_or(tests_tools::quick_or_full(40, SEEDS));
     let next = AtomicU64::new(first);
     // Each thread runs its own worlds; only the seed counter is shared.
     let work = || {
@@ -37,7 +37,7 @@ fn many_seeds() {
             if seed >= first + count {
                 return (counts, failed);
             }
-            let outcome = run(Settings { seed, bug: None, is_told: false });
+            let outcome = run(Settings { seed, bug: None, is_traced: false });
             match outcome.violation {
                 Some(violation) => failed.push((seed, violation.to_string())),
                 None => counts.add(&outcome.counts),
@@ -72,13 +72,13 @@ fn many_seeds() {
 /// `DROVER_SIM_BUG` plants a bug by name, and `DROVER_SIM_LINES` sets the number of trace lines kept.
 #[test]
 fn replay() {
-    let seed = number("DROVER_SIM_SEED").unwrap_or(1);
+    let seed = env_number("DROVER_SIM_SEED").unwrap_or(1);
     let planted = std::env::var("DROVER_SIM_BUG").ok();
     let bug = planted.and_then(|name| Bug::ALL.iter().copied().find(|bug| format!("{bug:?}") == name));
-    let first = run(Settings { seed, bug, is_told: true });
+    let first = run(Settings { seed, bug, is_traced: true });
     if first.violation.is_some() {
         fail(seed, bug);
     }
-    let again = run(Settings { seed, bug, is_told: true });
-    assert_eq!(first.story, again.story, "the same seed must produce the same trace");
+    let again = run(Settings { seed, bug, is_traced: true });
+    assert_eq!(first.trace, again.trace, "the same seed must produce the same trace");
 }

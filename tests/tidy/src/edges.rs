@@ -16,7 +16,7 @@ const LAYERS: &[&[&str]] = &[
     &["hub-server", "hub-cli", "spoke-agent"],
 ];
 /// Test crates may use every layer.
-const PROOFS: &str = "tests-";
+const TEST_PREFIX: &str = "tests-";
 
 /// The crates that perform no I/O.
 pub const PURE: &[&str] = &["proto-model", "hub-core", "spoke-core"];
@@ -89,7 +89,7 @@ fn parse(metadata: &Json) -> Result<Vec<Crate>> {
 
 /// Lists violations of the crate naming and layering rules.
 #[must_use]
-pub fn complaints(crates: &[Crate]) -> Vec<String> {
+pub fn violations(crates: &[Crate]) -> Vec<String> {
     let mut violations = Vec::new();
     for one in crates {
         let name = &one.name;
@@ -120,7 +120,7 @@ pub fn complaints(crates: &[Crate]) -> Vec<String> {
 }
 
 fn layer(name: &str) -> Option<usize> {
-    if name.starts_with(PROOFS) {
+    if name.starts_with(TEST_PREFIX) {
         return Some(LAYERS.len());
     }
     LAYERS.iter().position(|layer| layer.contains(&name))
@@ -145,7 +145,7 @@ mod tests {
             one("tests-sim", &[("hub-core", false), ("spoke-core", false), ("tests-tools", false)]),
             one("tests-tools", &[]),
         ];
-        assert_eq!(complaints(&fine), Vec::<String>::new());
+        assert_eq!(violations(&fine), Vec::<String>::new());
         let wrong = [
             one("proto-model", &[("hub-core", false)]),
             one("hub-core", &[("rand", false)]),
@@ -156,6 +156,6 @@ mod tests {
             one("hub-odd", &[]),
             Crate { folder: "hub/x".into(), ..one("hub-git", &[]) },
         ];
-        assert_eq!(complaints(&wrong).len(), 7, "{:#?}", complaints(&wrong));
+        assert_eq!(violations(&wrong).len(), 7, "{:#?}", violations(&wrong));
     }
 }

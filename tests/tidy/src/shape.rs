@@ -8,16 +8,16 @@ pub const FUNCTION_LINES_MAX: usize = 70;
 
 /// Lists the violations in one file.
 #[must_use]
-pub fn complaints(path: &str, text: &str) -> Vec<String> {
+pub fn violations(path: &str, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     if !text.starts_with("//!") {
         found.push(format!("{path}: does not start with a `//!` module comment"));
     }
     match syn::parse_file(text) {
         Ok(file) => {
-            let mut functions = Functions { path, complaints: found };
+            let mut functions = Functions { path, found };
             functions.visit_file(&file);
-            functions.complaints
+            functions.found
         }
         Err(error) => {
             found.push(format!("{path}:{}: {error}", error.span().start().line));
@@ -28,7 +28,7 @@ pub fn complaints(path: &str, text: &str) -> Vec<String> {
 
 struct Functions<'a> {
     path: &'a str,
-    complaints: Vec<String>,
+    found: Vec<String>,
 }
 
 impl Functions<'_> {
@@ -36,7 +36,7 @@ impl Functions<'_> {
         let (first, last) = (signature.span().start().line, block.brace_token.span.close().end().line);
         let lines = last + 1 - first;
         if lines > FUNCTION_LINES_MAX {
-            let Self { path, complaints: found } = self;
+            let Self { path, found } = self;
             found
                 .push(format!("{path}:{first}: {} has {lines} lines, more than {FUNCTION_LINES_MAX}", signature.ident));
         }
@@ -69,10 +69,10 @@ mod tests {
     #[test]
     fn long_functions_and_undocumented_files_are_found() {
         let short = "//! Doc.\nimpl X {\n    fn f() {\n    }\n}\n";
-        assert_eq!(complaints("a.rs", short), Vec::<String>::new());
+        assert_eq!(violations("a.rs", short), Vec::<String>::new());
         let body = "    let _ = 1;\n".repeat(FUNCTION_LINES_MAX);
         let long = format!("//! Doc.\nimpl X {{\nfn f() {{\n{body}}}\n}}\n");
-        assert_eq!(complaints("a.rs", &long), ["a.rs:3: f has 72 lines, more than 70"]);
-        assert_eq!(complaints("a.rs", "fn f() {}\n").len(), 1);
+        assert_eq!(violations("a.rs", &long), ["a.rs:3: f has 72 lines, more than 70"]);
+        assert_eq!(violations("a.rs", "fn f() {}\n").len(), 1);
     }
 }

@@ -4,14 +4,14 @@
 pub const FILE_BYTES_MAX: usize = 512 * 1024;
 
 /// Markers of unfinished work, split so that this file does not match them.
-const UNDONE: &[(&str, &str)] = &[("TO", "DO"), ("FIX", "ME"), ("XX", "X:"), ("HA", "CK:")];
+const UNFINISHED: &[(&str, &str)] = &[("TO", "DO"), ("FIX", "ME"), ("XX", "X:"), ("HA", "CK:")];
 
 /// Prefixes of machine-specific paths.
 const MACHINE_PATHS: &[(&str, &str)] =
     &[("/work", "/"), ("/ro", "ot/"), ("/ho", "me/"), ("/Us", "ers/"), ("/tmp/no", "tes")];
 
 /// Sources of I/O and nondeterminism, which a pure crate may not use.
-const WORLD: &[&str] = &[
+const IMPURE: &[&str] = &[
     "std::fs",
     "std::net",
     "std::env",
@@ -28,10 +28,10 @@ const WORLD: &[&str] = &[
 
 /// Lists the markers and machine-specific paths in one file.
 #[must_use]
-pub fn complaints(path: &str, text: &str) -> Vec<String> {
+pub fn violations(path: &str, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
-        for (start, end) in UNDONE {
+        for (start, end) in UNFINISHED {
             if line.contains(&format!("{start}{end}")) {
                 found.push(format!("{path}:{number}: {start}{end}: finish it, or file it where work is planned"));
             }
@@ -54,7 +54,7 @@ pub fn impurities(path: &str, text: &str) -> Vec<String> {
             break;
         }
         let code = line.split("//").next().unwrap_or_default();
-        for word in WORLD.iter().filter(|word| begins_word(code, word)) {
+        for word in IMPURE.iter().filter(|word| begins_word(code, word)) {
             found.push(format!("{path}:{number}: a pure crate must not use {word}"));
         }
     }
@@ -75,11 +75,11 @@ mod tests {
 
     #[test]
     fn finds_markers_and_machine_paths() {
-        let undone = format!("a\n// {}{}: later\n", UNDONE[0].0, UNDONE[0].1);
-        assert_eq!(complaints("a.rs", &undone).len(), 1);
+        let undone = format!("a\n// {}{}: later\n", UNFINISHED[0].0, UNFINISHED[0].1);
+        assert_eq!(violations("a.rs", &undone).len(), 1);
         let path = format!("see {}{}x\n", MACHINE_PATHS[0].0, MACHINE_PATHS[0].1);
-        assert_eq!(complaints("a.md", &path).len(), 1);
-        assert_eq!(complaints("a.rs", "the network of a home, spiffe://x/root/y\n"), Vec::<String>::new());
+        assert_eq!(violations("a.md", &path).len(), 1);
+        assert_eq!(violations("a.rs", "the network of a home, spiffe://x/root/y\n"), Vec::<String>::new());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use tests_tidy::{cycles, edges, expect_none, shape, tree, words};
 
 #[test]
 fn crates_use_only_lower_layers() -> Result<()> {
-    expect_none(&edges::complaints(&edges::crates()?))
+    expect_none(&edges::violations(&edges::crates()?))
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn functions_are_short_and_files_have_a_module_comment() -> Result<()> {
     let violations: Vec<String> = tree::files()?
         .iter()
         .filter(|file| file.is_rust())
-        .flat_map(|file| shape::complaints(&file.path, file.text().unwrap_or_default()))
+        .flat_map(|file| shape::violations(&file.path, file.text().unwrap_or_default()))
         .collect();
     expect_none(&violations)
 }
@@ -37,7 +37,7 @@ fn functions_are_short_and_files_have_a_module_comment() -> Result<()> {
 #[test]
 fn no_unfinished_work_or_machine_paths() -> Result<()> {
     let violations: Vec<String> =
-        tree::files()?.iter().filter_map(|file| Some(words::complaints(&file.path, file.text()?))).flatten().collect();
+        tree::files()?.iter().filter_map(|file| Some(words::violations(&file.path, file.text()?))).flatten().collect();
     expect_none(&violations)
 }
 

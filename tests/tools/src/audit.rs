@@ -95,7 +95,7 @@ impl From<Event> for Entry {
 pub(crate) struct Audit {
     entries: Vec<Entry>,
     /// Index into `entries` by audit ID. A watch is logged twice, when it starts and when it ends.
-    places: HashMap<String, usize>,
+    index_by_id: HashMap<String, usize>,
     bytes: u64,
     lines: usize,
 }
@@ -114,10 +114,10 @@ impl Audit {
         log.seek(SeekFrom::Start(self.bytes))?;
         let mut text = String::new();
         log.read_to_string(&mut text)?;
-        self.take(&text)
+        self.parse(&text)
     }
 
-    fn take(&mut self, text: &str) -> Result<()> {
+    fn parse(&mut self, text: &str) -> Result<()> {
         for line in text.split_inclusive('\n') {
             // The last line may still be incomplete.
             let Some(event) = line.strip_suffix('\n') else { break };
@@ -128,10 +128,10 @@ impl Audit {
             let event = &event[event.rfind(r#"{"kind":"Event""#).unwrap_or_default()..];
             let event: Event =
                 serde_json::from_str(event).with_context(|| format!("line {} is not an audit event", self.lines))?;
-            if let Some(index) = self.places.get(&event.audit_id) {
+            if let Some(index) = self.index_by_id.get(&event.audit_id) {
                 self.entries[*index] = event.into();
             } else {
-                self.places.insert(event.audit_id.clone(), self.entries.len());
+                self.index_by_id.insert(event.audit_id.clone(), self.entries.len());
                 self.entries.push(event.into());
             }
         }

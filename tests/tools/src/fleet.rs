@@ -20,18 +20,18 @@ const POLL_MAX: Duration = Duration::from_millis(500);
 
 /// Paces a polling loop. The interval grows, because polls take CPU from the programs being waited for.
 #[derive(Debug)]
-struct Patience {
-    begun: Instant,
+struct Poller {
+    started: Instant,
 }
 
-impl Patience {
+impl Poller {
     fn new() -> Self {
-        Self { begun: Instant::now() }
+        Self { started: Instant::now() }
     }
 
     /// Sleeps until the next poll. Returns false after the timeout.
     fn wait(&self) -> bool {
-        let waited = self.begun.elapsed();
+        let waited = self.started.elapsed();
         std::thread::sleep((waited / 8).clamp(POLL_MIN, POLL_MAX));
         waited < WAIT
     }
@@ -131,7 +131,7 @@ impl Repo {
 
 /// The kind of cluster that a spoke manages.
 #[derive(Clone, Debug)]
-pub enum Where {
+pub enum Backend {
     Memory,
     /// The API server in this kubeconfig.
     Kube(PathBuf),
@@ -143,7 +143,7 @@ pub struct Fleet {
     // Declared before `dir`, so that processes stop before their files are removed.
     spokes: BTreeMap<String, Process>,
     hub: Option<Process>,
-    places: BTreeMap<String, Where>,
+    backends: BTreeMap<String, Backend>,
     pub repo: Repo,
     url: Option<String>,
     hub_args: Vec<String>,
@@ -158,11 +158,11 @@ pub struct Fleet {
 impl Fleet {
     /// Initializes a hub with a new repository, without starting it.
     pub fn new() -> Result<Self> {
-        Self::found(|_| Ok("127.0.0.1:0".to_owned()))
+        Self::with_address(|_| Ok("127.0.0.1:0".to_owned()))
     }
 
     /// Like [`Fleet::new`]. `address` gets the hub's directory and returns the address to advertise.
-    pub fn found(address: impl FnOnce(&Path) -> Result<String>) -> Result<Self> {
+    pub fn with_address(address: impl FnOnce(&Path) -> Result<String>) -> Result<Self> {
         Self::init(&programs_dir()?, address)
     }
 
@@ -178,7 +178,7 @@ impl Fleet {
         let fleet = Self {
             spokes: BTreeMap::new(),
             hub: None,
-            places: BTreeMap::new(),
+            backends: BTreeMap::new(),
             repo,
             url: None,
             hub_args: Vec::new(),
@@ -270,13 +270,13 @@ impl Fleet {
         command.arg(self.hub_dir()).arg("--source").arg(source).args(["--ref", "main"]);
         command.args(&self.renderers).args(&self.hub_args).envs(self.hub_env.iter().cloned());
         let mut hub = Process::start("drover-hub", command, &log)?;
-        let poller = Patience::new();
+        let poller = Poller::new();
         loop {
             let text = std::fs::read_to_string(&log).unwrap_or_default();
             if text.contains("\"ready\":true") {
                 break;
             }
-            if let Some(status) = hub.ended()? {
+            if let Some(status) = hub.exit_status()? {
                 bail!("drover-hub exited with {status}: {text}");
             }
             ensure!(poller.wait(), "drover-hub is not ready: {text}");
@@ -297,8 +297,8 @@ impl Fleet {
     }
 
     /// Whether the hub was started and has not exited.
-    pub fn hub_runs(&mut self) -> Result<bool> {
-        let ended = self.hub.as_mut().map(Process::ended).transpose()?;
+    pub fn is_hub_running(&mut self) -> Result<bool> {
+        let ended = self.hub.as_mut().map(Process::exit_status).transpose()?;
         Ok(ended.is_some_and(|ended| ended.is_none()))
     }
 
@@ -325,16 +325,16 @@ impl Fleet {
     }
 
     /// Creates a join token for a cluster and starts its spoke.
-    pub fn join(&mut self, cluster: &str, backend: Where) -> Result<()> {
+    pub fn join(&mut self, cluster: &str, backend: Backend) -> Result<()> {
         let token = self.drover(&["cluster", "join-token", "--cluster", cluster])?;
-        self.places.insert(cluster.to_owned(), backend);
+        self.backends.insert(cluster.to_owned(), backend);
         self.start_spoke_with(cluster, Some(token.trim()))
     }
 
     /// Joins in-memory clusters and waits until all are connected, because [`Fleet::wait_settled`] ignores disconnected
     /// ones.
     pub fn join_all(&mut self, clusters: &[&str]) -> Result<()> {
-        clusters.iter().try_for_each(|cluster| self.join(cluster, Where::Memory))?;
+        clusters.iter().try_for_each(|cluster| self.join(cluster, Backend::Memory))?;
         let is_connected = |cluster: &&str| self.cluster(cluster).is_ok_and(|one| one["connected"] == true);
         wait_for("all spokes to connect", || Ok(clusters.iter().all(is_connected)))
     }
@@ -345,18 +345,18 @@ impl Fleet {
     }
 
     /// Starts a spoke whose directory was copied into [`Fleet::spoke_dir`].
-    pub fn adopt_spoke(&mut self, cluster: &str, backend: Where) -> Result<()> {
-        self.places.insert(cluster.to_owned(), backend);
+    pub fn adopt_spoke(&mut self, cluster: &str, backend: Backend) -> Result<()> {
+        self.backends.insert(cluster.to_owned(), backend);
         self.start_spoke(cluster)
     }
 
     fn start_spoke_with(&mut self, cluster: &str, token: Option<&str>) -> Result<()> {
-        let backend = self.places.get(cluster).context("this cluster never joined")?;
+        let backend = self.backends.get(cluster).context("this cluster never joined")?;
         let mut command = self.command("drover-spoke");
         command.args(["--cluster", cluster, "--dir"]).arg(self.spoke_dir(cluster));
         match backend {
-            Where::Memory => command.arg("--memory"),
-            Where::Kube(kubeconfig) => command.arg("--kubeconfig").arg(kubeconfig),
+            Backend::Memory => command.arg("--memory"),
+            Backend::Kube(kubeconfig) => command.arg("--kubeconfig").arg(kubeconfig),
         };
         if let Some(token) = token {
             command.env("DROVER_TOKEN", token);
@@ -410,7 +410,7 @@ impl Fleet {
 
     /// Polls the status until `condition` holds. A timeout quotes the last status.
     pub fn wait(&self, what: &str, mut condition: impl FnMut(&Json) -> bool) -> Result<Json> {
-        let poller = Patience::new();
+        let poller = Poller::new();
         loop {
             let status = self.status();
             if let Ok(status) = &status
@@ -460,7 +460,7 @@ pub fn bundle<'a>(status: &'a Json, cluster: &str, bundle: &str) -> Option<&'a J
 
 /// Polls until `condition` holds, for anything that the status does not show.
 pub fn wait_for(what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
-    let poller = Patience::new();
+    let poller = Poller::new();
     while !condition()? {
         ensure!(poller.wait(), "timed out waiting for {what}");
     }

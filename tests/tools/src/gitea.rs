@@ -140,14 +140,14 @@ impl Gitea {
     }
 
     /// Adds a push webhook to a repository.
-    pub fn hook(&self, repository: &str, url: &str, secret: &str) -> Result<()> {
+    pub fn add_webhook(&self, repository: &str, url: &str, secret: &str) -> Result<()> {
         let config = serde_json::json!({"url": url, "content_type": "json", "secret": secret});
         let body = serde_json::json!({"type": "gitea", "active": true, "events": ["push"], "config": config});
         self.api("POST", &format!("repos/{USER}/{repository}/hooks"), &body).map(drop)
     }
 
     /// Adds an SSH public key to the user.
-    pub fn admit(&self, public_key: &str) -> Result<()> {
+    pub fn add_ssh_key(&self, public_key: &str) -> Result<()> {
         let body = serde_json::json!({"title": "a key", "key": public_key.trim()});
         self.api("POST", "user/keys", &body).map(drop)
     }
@@ -161,7 +161,7 @@ impl Gitea {
         for role in ["AUTHOR", "COMMITTER"] {
             git.env(format!("GIT_{role}_NAME"), "Ada").env(format!("GIT_{role}_EMAIL"), "ada@example.com");
         }
-        printed(&format!("git {}", args.join(" ")), &process::output(git)?)
+        checked_stdout(&format!("git {}", args.join(" ")), &process::output(git)?)
     }
 }
 
@@ -169,7 +169,7 @@ impl Gitea {
 pub fn ssh_key(path: &Path) -> Result<()> {
     let mut keygen = Command::new(tools::program(Program::Ssh)?.with_file_name("ssh-keygen"));
     keygen.args(["-q", "-t", "ed25519", "-N", "", "-C", "test", "-f"]).arg(path);
-    printed("ssh-keygen", &process::output(keygen)?).map(drop)
+    checked_stdout("ssh-keygen", &process::output(keygen)?).map(drop)
 }
 
 /// Writes a CA and a certificate for localhost, and returns the CA.
@@ -238,10 +238,10 @@ fn command(program: &Path, dir: &Path, args: &[&str]) -> Command {
 }
 
 fn run(program: &Path, dir: &Path, args: &[&str]) -> Result<String> {
-    printed(&format!("gitea {}", args.join(" ")), &process::output(command(program, dir, args))?)
+    checked_stdout(&format!("gitea {}", args.join(" ")), &process::output(command(program, dir, args))?)
 }
 
-fn printed(what: &str, output: &Output) -> Result<String> {
+fn checked_stdout(what: &str, output: &Output) -> Result<String> {
     if !output.status.success() {
         let combined = [&output.stdout[..], &output.stderr[..]].concat();
         return Err(anyhow!(

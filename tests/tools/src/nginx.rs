@@ -30,7 +30,7 @@ pub struct Nginx {
 
 impl Nginx {
     /// Starts a proxy for `origin` (`https://HOST:PORT`), without verifying the origin's certificate.
-    pub fn before(origin: &str) -> Result<Self> {
+    pub fn proxy_for(origin: &str) -> Result<Self> {
         let dir = tempfile::tempdir().context("cannot make a directory for nginx")?;
         let mut params = CertificateParams::new(Vec::new())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

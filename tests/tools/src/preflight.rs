@@ -39,9 +39,9 @@ pub struct Check {
 #[must_use]
 pub fn check() -> Vec<Check> {
     vec![
-        Check { name: "cargo", found: runs("cargo", &["--version"], "install Rust with rustup") },
-        Check { name: "cc", found: runs("cc", &["--version"], "install a C compiler (Debian: apt install gcc)") },
-        Check { name: "git", found: runs("git", &["--version"], "install Git (Debian: apt install git)") },
+        Check { name: "cargo", found: first_line("cargo", &["--version"], "install Rust with rustup") },
+        Check { name: "cc", found: first_line("cc", &["--version"], "install a C compiler (Debian: apt install gcc)") },
+        Check { name: "git", found: first_line("git", &["--version"], "install Git (Debian: apt install git)") },
         Check { name: "go", found: go() },
         Check { name: "test tools", found: installable() },
         Check { name: "file descriptors", found: descriptors() },
@@ -60,7 +60,7 @@ pub fn require() -> Result<()> {
 }
 
 /// Runs a program and returns its first line of output.
-fn runs(program: &str, args: &[&str], remedy: &str) -> Result<String, String> {
+fn first_line(program: &str, args: &[&str], remedy: &str) -> Result<String, String> {
     let mut command = Command::new(program);
     command.args(args).env("GOTOOLCHAIN", "local");
     match process::output(command) {
@@ -87,7 +87,7 @@ fn installable() -> Result<String, String> {
 fn go() -> Result<String, String> {
     let (major, minor) = pins::go_version().ok_or("no go.mod of tests/tools names a Go version; add its `go` line")?;
     let remedy = format!("install Go {major}.{minor} or newer from https://go.dev/dl and put it into PATH");
-    let version = runs("go", &["env", "GOVERSION"], &remedy)?;
+    let version = first_line("go", &["env", "GOVERSION"], &remedy)?;
     match pins::parse_go_version(version.trim_start_matches("go")) {
         Some(found) if found >= (major, minor) => Ok(version),
         _ => Err(format!("{version} is too old; {remedy}")),
@@ -112,7 +112,7 @@ fn disk() -> Result<String, String> {
         needs.push((tools::cache_dir().map_err(|error| format!("{error:#}"))?, TOOLS_DISK_BYTES));
         // A missing Go is reported by its own check.
         for (name, bytes) in [("GOMODCACHE", MODULES_DISK_BYTES), ("GOCACHE", COMPILED_DISK_BYTES)] {
-            needs.extend(runs("go", &["env", name], "").ok().map(|path| (PathBuf::from(path), bytes)));
+            needs.extend(first_line("go", &["env", name], "").ok().map(|path| (PathBuf::from(path), bytes)));
         }
     }
     let mut file_systems: BTreeMap<u64, (PathBuf, u64)> = BTreeMap::new();

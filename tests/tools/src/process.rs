@@ -92,7 +92,7 @@ impl Process {
     }
 
     /// The exit status, or `None` while it runs.
-    pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
+    pub fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
         self.child.try_wait().with_context(|| format!("cannot tell whether {} still runs", self.name))
     }
 
@@ -117,7 +117,7 @@ impl Process {
             if accepts && sys::listens(self.pid(), port).context("cannot read /proc to find out who listens")? {
                 return Ok(Listening::Yes);
             }
-            if self.ended()?.is_some() {
+            if self.exit_status()?.is_some() {
                 if self.log_tail().contains("address already in use") {
                     return Ok(Listening::PortTaken);
                 }
@@ -131,8 +131,8 @@ impl Process {
     }
 
     /// Fails if the process has exited.
-    pub(crate) fn must_run(&mut self) -> Result<()> {
-        match self.ended()? {
+    pub(crate) fn ensure_running(&mut self) -> Result<()> {
+        match self.exit_status()? {
             None => Ok(()),
             Some(status) => bail!(self.failure(&format!("exited unexpectedly ({status})"))),
         }
@@ -188,7 +188,7 @@ pub(crate) fn last_lines(text: &str) -> String {
 
 /// Kills every child, including adopted ones (see [`sys::adopt_orphans`]) and their descendants. Call it only just
 /// before exiting: it also kills children whose handles are still held.
-pub fn end_children(timeout: Duration) -> Result<()> {
+pub fn kill_children(timeout: Duration) -> Result<()> {
     let deadline = Instant::now() + timeout;
     loop {
         let children = sys::children(std::process::id()).context("cannot list the processes in /proc")?;

@@ -20,7 +20,7 @@ fn wait_until(what: &str, condition: impl Fn() -> bool) {
 }
 
 /// A zombie does not count as running.
-fn runs(pid: u32) -> bool {
+fn is_running(pid: u32) -> bool {
     let state = |stat: String| stat.rsplit(')').next().map(|rest| rest.trim_start().starts_with('Z'));
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| state(stat) == Some(false))
 }
@@ -45,7 +45,7 @@ fn the_command_gets_the_clusters_and_sets_the_exit_code() {
     assert_eq!(output.code(), Some(7), "{printed}");
     assert_eq!(printed.matches("kubectl --kubeconfig /").count(), 2, "{printed}");
     let left: u32 = fs::read_to_string(dir.path().join("cluster-1/left-behind")).unwrap().trim().parse().unwrap();
-    assert!(!runs(left));
+    assert!(!is_running(left));
     assert!(dir.path().join("cluster-2/kubeconfig").exists(), "a directory that was named is kept");
 }
 
@@ -78,7 +78,7 @@ fn a_killed_testkube_leaves_no_process() {
     assert_eq!(children.len(), 6, "five cluster processes and the command");
     testkube.kill().unwrap();
     testkube.wait().unwrap();
-    wait_until("every process ends", || !children.iter().any(|pid| runs(*pid)));
+    wait_until("every process ends", || !children.iter().any(|pid| is_running(*pid)));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use tests_tools::fleet::run;
 
 /// The faults to inject, in the order in which the library reads them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Wrong {
+pub struct FaultConfig {
     /// The errno with which every fsync fails; 0 disables the fault.
     pub sync_errno: i32,
     /// The errno with which every file write fails; 0 disables the fault.
@@ -36,13 +36,13 @@ impl Faults {
     pub fn new(path: PathBuf) -> Result<Self> {
         let file = File::options().create(true).truncate(true).write(true).open(&path);
         let faults = Self { file: file.with_context(|| format!("cannot create {}", path.display()))?, path };
-        faults.set(Wrong::default())?;
+        faults.set(FaultConfig::default())?;
         Ok(faults)
     }
 
     /// Replaces all active faults.
-    pub fn set(&self, config: Wrong) -> Result<()> {
-        let Wrong { sync_errno, write_errno, sync_millis, clock_millis } = config;
+    pub fn set(&self, config: FaultConfig) -> Result<()> {
+        let FaultConfig { sync_errno, write_errno, sync_millis, clock_millis } = config;
         let fields = [i64::from(sync_errno), i64::from(write_errno), sync_millis, clock_millis];
         let bytes: Vec<u8> = fields.iter().flat_map(|field| field.to_ne_bytes()).collect();
         Ok(self.file.write_all_at(&bytes, 0)?)

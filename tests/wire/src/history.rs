@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 #[derive(Debug, Default)]
 pub struct History {
     /// Generation and assignment root.
-    pub held: Vec<(u64, String)>,
+    pub assignments: Vec<(u64, String)>,
     /// Object names as the log prints them.
     pub deleted: Vec<String>,
 }
@@ -29,7 +29,7 @@ impl History {
         for line in log.lines() {
             let value_of = |name| field(line, name).with_context(|| format!("no {name} in {line:?}"));
             if line.contains("holds what the hub assigned") {
-                history.held.push((value_of("generation")?.parse()?, value_of("root")?.to_owned()));
+                history.assignments.push((value_of("generation")?.parse()?, value_of("root")?.to_owned()));
             }
             if line.contains("deletes an object") {
                 let (_, rest) = line.split_once("object=").with_context(|| format!("no object in {line:?}"))?;
@@ -41,10 +41,10 @@ impl History {
 
     /// Checks the invariants. `deletes` lists the objects that may be deleted.
     pub fn check(&self, deletes: &[&str]) -> Result<()> {
-        ensure!(!self.held.is_empty(), "the spoke never accepted an assignment");
+        ensure!(!self.assignments.is_empty(), "the spoke never accepted an assignment");
         let mut known: BTreeMap<u64, &str> = BTreeMap::new();
         let mut newest = 0;
-        for (generation, root) in &self.held {
+        for (generation, root) in &self.assignments {
             ensure!(*generation >= newest, "generation {generation} came after {newest}");
             newest = *generation;
             let first = known.entry(*generation).or_insert(root);

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, bail};
 use hub_server::identity::authority::Request;
 use hub_server::identity::{Authority, Context, Identity, Name};
-use hub_server::storage::data_dir::Dir;
+use hub_server::storage::data_dir::DataDir;
 use hub_store::SealingKey;
 use proto_model::limits;
 use proto_model::token::JoinToken;
@@ -24,7 +24,7 @@ use tests_tools::fleet::Fleet;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Response, Status};
 
-use crate::PATIENCE;
+use crate::STEP_TIMEOUT;
 
 /// The context with which the hub seals its CA key on disk.
 const AUTHORITY_KEY: &[u8] = b"drover ca key";
@@ -99,7 +99,7 @@ impl Hub {
         fleet.start_hub()?;
         let context =
             serde_json::from_slice(&fs::read(fleet.context())?).context("the context file is not valid JSON")?;
-        let dir = Dir::new(fleet.hub_dir());
+        let dir = DataDir::new(fleet.hub_dir());
         let identity = Identity::load(&dir, &SealingKey::load(&dir.sealing_key())?)?;
         Ok(Self { fleet, context, identity, requests: AtomicU64::new(0) })
     }
@@ -158,7 +158,7 @@ impl Hub {
             }
             bail!("the watch ended")
         };
-        match tokio::time::timeout(PATIENCE, wait).await {
+        match tokio::time::timeout(STEP_TIMEOUT, wait).await {
             Ok(found) => found,
             Err(_) => bail!("timed out waiting for the status; last seen: {last:#?}"),
         }
@@ -215,7 +215,7 @@ impl Hub {
 
     /// Loads this hub's CA with a different hub id.
     pub fn authority_of(&self, hub_id: &str) -> Result<Authority> {
-        let dir = Dir::new(self.fleet.hub_dir());
+        let dir = DataDir::new(self.fleet.hub_dir());
         let sealed = fs::read(dir.authority_key())?;
         let key = SealingKey::load(&dir.sealing_key())?.open(AUTHORITY_KEY, &sealed)?;
         let roots = fs::read_to_string(dir.authority_certificate())?;

@@ -19,12 +19,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 /// Timeout for any single step of a test.
-pub const PATIENCE: Duration = tests_tools::fleet::WAIT;
+pub const STEP_TIMEOUT: Duration = tests_tools::fleet::WAIT;
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Polls until the condition holds, yielding to other tasks in between.
-pub async fn until(description: &str, mut predicate: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+pub async fn poll_until(description: &str, mut predicate: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
+    let deadline = Instant::now() + STEP_TIMEOUT;
     while !predicate().await? {
         ensure!(Instant::now() < deadline, "timed out waiting for: {description}");
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -20,7 +20,7 @@ use tests_tools::sys;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
-pub struct Ways {
+pub struct Network {
     addresses: BTreeMap<usize, String>,
     links: Arc<Mutex<Links>>,
 }
@@ -41,7 +41,7 @@ fn caller_of(connection: &TcpStream, dirs: &BTreeMap<usize, String>) -> Option<u
     dirs.iter().find(|(_, dir)| cmdline.split('\0').any(|arg| arg == *dir)).map(|(replica, _)| *replica)
 }
 
-impl Ways {
+impl Network {
     /// Starts a proxy for the replica whose `port` file is in `dir`. Returns the proxy's address.
     pub fn open(&mut self, replica: usize, dir: &Path) -> Result<String> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("no port is free")?;

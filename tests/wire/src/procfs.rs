@@ -23,7 +23,7 @@ impl Process {
 
     /// A zombie counts as not running.
     #[must_use]
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         stat(self.pid).is_some_and(|fields| {
             fields.get(19) == Some(&self.started) && !fields.first().is_some_and(|state| state == "Z" || state == "X")
         })
@@ -91,10 +91,10 @@ mod tests {
     fn detects_child_start_and_exit() {
         let mut child = Command::new("sleep").arg("600").spawn().unwrap();
         let seen = Process::of(child.id()).unwrap();
-        assert!(seen.runs() && descendants(std::process::id()).unwrap().contains(&seen));
+        assert!(seen.is_running() && descendants(std::process::id()).unwrap().contains(&seen));
         child.kill().unwrap();
         child.wait().unwrap();
-        assert!(!seen.runs());
+        assert!(!seen.is_running());
         assert!(rss_bytes(std::process::id()).unwrap() > 1 << 20);
         cpu_time(std::process::id()).unwrap();
     }

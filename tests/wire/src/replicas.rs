@@ -9,9 +9,9 @@ use serde_json::Value as Json;
 use tests_tools::fleet::{Fleet, WAIT, run};
 use tests_tools::process::{self, Process};
 
-use crate::faults::{Faults, Wrong};
+use crate::faults::{FaultConfig, Faults};
 use crate::history::History;
-use crate::network::Ways;
+use crate::network::Network;
 
 /// The first replica is the hub of [`Fleet`]; the others join it.
 pub struct Replicas {
@@ -20,19 +20,19 @@ pub struct Replicas {
     others: BTreeMap<usize, Process>,
     starts: usize,
     args: Vec<String>,
-    injector: Option<Frail>,
+    injector: Option<FaultInjector>,
 }
 
 /// Injects network partitions, disk faults and clock faults into replicas.
 #[derive(Default)]
-pub struct Frail {
-    pub ways: Ways,
+pub struct FaultInjector {
+    pub network: Network,
     faults: BTreeMap<usize, Faults>,
 }
 
-impl Frail {
+impl FaultInjector {
     /// Replaces the disk and clock faults of one replica.
-    pub fn set(&self, number: usize, config: Wrong) -> Result<()> {
+    pub fn set(&self, number: usize, config: FaultConfig) -> Result<()> {
         self.faults.get(&number).context("no such replica")?.set(config)
     }
 
@@ -62,16 +62,16 @@ impl Replicas {
     }
 
     /// Like [`Self::start`], with fault injection enabled. Needs a C compiler.
-    pub fn start_frail(count: usize, files: &[(&str, &str)]) -> Result<Self> {
-        let mut injector = Frail::default();
-        let mut fleet = Fleet::found(|dir| injector.ways.open(1, dir))?;
+    pub fn start_with_faults(count: usize, files: &[(&str, &str)]) -> Result<Self> {
+        let mut injector = FaultInjector::default();
+        let mut fleet = Fleet::with_address(|dir| injector.network.open(1, dir))?;
         fleet.hub_env(injector.environment(1, fleet.dir())?);
         Self::launch(fleet, Some(injector), count, files, &[])
     }
 
     fn launch(
         mut fleet: Fleet,
-        injector: Option<Frail>,
+        injector: Option<FaultInjector>,
         count: usize,
         files: &[(&str, &str)],
         args: &[&str],
@@ -90,7 +90,7 @@ impl Replicas {
         hub.wait_for("all replicas vote", |replicas| {
             replicas.len() == count && replicas.iter().all(|replica| replica["role"] != "learner")
         })?;
-        hub.name_all()?;
+        hub.update_context_addresses()?;
         Ok(hub)
     }
 
@@ -103,14 +103,14 @@ impl Replicas {
     pub fn join(&mut self, number: usize) -> Result<()> {
         let token = self.fleet.drover(&["hub", "add"])?;
         self.join_with(number, token.trim())?;
-        self.begin(number)
+        self.start_replica(number)
     }
 
     /// Initializes the data directory of a new replica from a replica token.
     pub fn join_with(&mut self, number: usize, token: &str) -> Result<()> {
         let dir = self.dir(number);
         let address = match &mut self.injector {
-            Some(injector) => injector.ways.open(number, &dir)?,
+            Some(injector) => injector.network.open(number, &dir)?,
             None => "127.0.0.1:0".to_owned(),
         };
         let mut join = self.fleet.command("drover-hub");
@@ -123,7 +123,7 @@ impl Replicas {
     }
 
     /// Starts or restarts a replica.
-    pub fn begin(&mut self, number: usize) -> Result<()> {
+    pub fn start_replica(&mut self, number: usize) -> Result<()> {
         if number == 1 {
             return self.fleet.start_hub();
         }
@@ -149,7 +149,7 @@ impl Replicas {
     }
 
     /// Fails unless the replicas were started with fault injection.
-    pub fn frail(&self) -> Result<&Frail> {
+    pub fn fault_injector(&self) -> Result<&FaultInjector> {
         self.injector.as_ref().context("these replicas were started without fault injection")
     }
 
@@ -162,8 +162,8 @@ impl Replicas {
     /// is valid.
     ///
     /// `written` lists the `--reason` of each write, and `deletes` the objects that may be deleted.
-    pub fn nothing_is_lost(&self, written: &[String], clusters: &[&str], deletes: &[&str]) -> Result<()> {
-        self.wait_level()?;
+    pub fn check_consistency(&self, written: &[String], clusters: &[&str], deletes: &[&str]) -> Result<()> {
+        self.wait_converged()?;
         let audit: Json = serde_json::from_str(&self.fleet.drover(&["get", "audit", "-o", "json"])?)?;
         let lines = audit["audit"].as_array().cloned().unwrap_or_default();
         for description in written {
@@ -190,10 +190,10 @@ impl Replicas {
         logs.filter_map(|file| std::fs::read_to_string(file.path()).ok()).collect()
     }
 
-    pub fn runs(&mut self, number: usize) -> Result<bool> {
+    pub fn is_running(&mut self, number: usize) -> Result<bool> {
         match self.others.get_mut(&number) {
-            Some(process) => Ok(process.ended()?.is_none()),
-            None => Ok(number == 1 && self.fleet.hub_runs()?),
+            Some(process) => Ok(process.exit_status()?.is_none()),
+            None => Ok(number == 1 && self.fleet.is_hub_running()?),
         }
     }
 
@@ -224,7 +224,7 @@ impl Replicas {
     }
 
     /// Waits until all replicas respond and have applied the same entries.
-    pub fn wait_level(&self) -> Result<()> {
+    pub fn wait_converged(&self) -> Result<()> {
         let entry = |replica: &Json| replica["entry"].as_u64().filter(|_| replica["answers"] == true);
         let is_converged = |replicas: &[Json]| {
             let first = replicas.first().and_then(entry);
@@ -242,7 +242,7 @@ impl Replicas {
             .find(|replica| is_leader(replica))
             .and_then(|replica| replica["address"].as_str())
             .unwrap_or_default();
-        if let Some(number) = self.injector.as_ref().and_then(|injector| injector.ways.replica(address)) {
+        if let Some(number) = self.injector.as_ref().and_then(|injector| injector.network.replica(address)) {
             return Ok(number);
         }
         let port = address.rsplit(':').next().unwrap_or_default().to_owned();
@@ -252,7 +252,7 @@ impl Replicas {
     }
 
     /// Writes the addresses of all replicas into the administrator's context.
-    pub fn name_all(&self) -> Result<()> {
+    pub fn update_context_addresses(&self) -> Result<()> {
         let addresses: Vec<Json> = self.members()?.into_iter().map(|replica| replica["address"].clone()).collect();
         let mut context: Json = serde_json::from_str(&std::fs::read_to_string(self.fleet.context())?)?;
         context["addresses"] = addresses.into();

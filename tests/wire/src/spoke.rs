@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use prost::Message as _;
 use proto_model::assign::{self, Entry, RULES};
-use proto_model::delta::{Delta, HeldEntry, Hello, Refusal, ToHub, ToSpoke, level};
+use proto_model::delta::{Delta, HeldEntry, Hello, Refusal, ToHub, ToSpoke, reports_digest};
 use proto_model::{Digest, Fence, Health, Report, Sync, Variant, limits, live_diff, suspend};
 use proto_wire::sync::HubMessage;
 use proto_wire::to_spoke::{FromHub, Reader};
@@ -18,7 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::hub::{Credentials, Hub};
-use crate::{PATIENCE, raw};
+use crate::{STEP_TIMEOUT, raw};
 
 /// Spoke state that survives reconnects.
 pub struct Spoke {
@@ -61,14 +61,14 @@ impl Spoke {
             fence: Fence::default(),
             fence_mac: Vec::new(),
             root: assign::root(&BTreeMap::new()),
-            level: level([]),
+            reports_digest: reports_digest([]),
             session_token: Vec::new(),
             cluster_uid: format!("uid-of-{cluster}"),
             rules: RULES,
             version: "test".into(),
-            asks: live_diff::VERSION,
-            suspends: suspend::VERSION,
-            recounts: 0,
+            live_diff_version: live_diff::VERSION,
+            suspend_version: suspend::VERSION,
+            recount_version: 0,
             apply_rules: 0,
             suspended: false,
         };
@@ -93,7 +93,7 @@ impl Spoke {
     /// Connects and sends Hello.
     pub async fn connect(&self, hub: &Hub) -> Result<Stream, Status> {
         let stream = self.open(hub).await?;
-        stream.say(&ToHub::Hello(self.hello.clone())).await;
+        stream.send(&ToHub::Hello(self.hello.clone())).await;
         Ok(stream)
     }
 
@@ -101,7 +101,7 @@ impl Spoke {
     pub async fn attached(hub: &Hub, cluster: &str) -> Result<(Self, Stream)> {
         let mut spoke = Self::join(hub, cluster).await?;
         let mut stream = spoke.connect(hub).await?;
-        spoke.follow(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
+        spoke.sync_until(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
         Ok((spoke, stream))
     }
 
@@ -114,17 +114,17 @@ impl Spoke {
     }
 
     /// Processes the hub's messages until `done` returns true.
-    pub async fn follow(&mut self, stream: &mut Stream, done: impl Fn(&Self) -> bool) -> Result<()> {
+    pub async fn sync_until(&mut self, stream: &mut Stream, done: impl Fn(&Self) -> bool) -> Result<()> {
         let mut pending: Option<Delta> = None;
         while !done(self) {
             match stream.next().await?.context("the stream ended")? {
                 ToSpoke::Welcome { session_token, want_holding, want_reports, .. } => {
                     self.hello.session_token = session_token;
                     if want_holding {
-                        stream.say(&ToHub::Holding(self.holding())).await;
+                        stream.send(&ToHub::Holding(self.holding())).await;
                     }
                     for report in self.reports.values().filter(|_| want_reports) {
-                        stream.say(&ToHub::Report(report.clone())).await;
+                        stream.send(&ToHub::Report(report.clone())).await;
                     }
                 }
                 ToSpoke::Delta(delta) => pending = Some(delta),
@@ -183,22 +183,22 @@ impl Spoke {
         self.entries.retain(|name, _| !delta.forget.contains(name));
         self.reports.retain(|name, _| !delta.forget.contains(name));
         let generation = delta.fence.generation;
-        stream.say(&ToHub::Ack { generation, root: delta.root }).await;
+        stream.send(&ToHub::Ack { generation, root: delta.root }).await;
         if !self.is_silent {
             for (bundle, entry) in &delta.set {
                 let report = healthy_report(bundle, entry, generation);
-                stream.say(&ToHub::Report(report.clone())).await;
+                stream.send(&ToHub::Report(report.clone())).await;
                 self.reports.insert(bundle.clone(), report);
             }
         }
         let digests = self.entries.iter().map(|(name, entry)| (name.clone(), entry.digest())).collect();
         self.hello.root = assign::root(&digests);
-        self.hello.level = level(self.reports.values());
+        self.hello.reports_digest = reports_digest(self.reports.values());
     }
 
     /// Whether any received body contains this text.
     #[must_use]
-    pub fn holds(&self, text: &str) -> bool {
+    pub fn has_body_containing(&self, text: &str) -> bool {
         self.bodies.values().any(|body| String::from_utf8_lossy(body).contains(text))
     }
 }
@@ -227,14 +227,14 @@ fn healthy_report(bundle: &str, entry: &Entry, generation: u64) -> Report {
 
 impl Stream {
     /// Sends a message. It is dropped if the hub has closed the stream.
-    pub async fn say(&self, payload: &ToHub) {
+    pub async fn send(&self, payload: &ToHub) {
         for message in to_hub::encode(payload).unwrap_or_default() {
-            self.say_bytes(message.encode_to_vec()).await;
+            self.send_bytes(message.encode_to_vec()).await;
         }
     }
 
     /// Sends bytes as one message.
-    pub async fn say_bytes(&self, bytes: impl Into<Bytes>) {
+    pub async fn send_bytes(&self, bytes: impl Into<Bytes>) {
         // A closed stream is detected on the next read.
         let _ = self.out.send(bytes.into()).await;
     }
@@ -242,14 +242,14 @@ impl Stream {
     /// The next message from the hub, or `None` if the hub closed the stream.
     pub async fn next(&mut self) -> Result<Option<ToSpoke>> {
         loop {
-            let message = timeout(PATIENCE, self.messages.message())
+            let message = timeout(STEP_TIMEOUT, self.messages.message())
                 .await
                 .context("timed out waiting for a message from the hub")??;
             let Some(message) = message else { return Ok(None) };
             self.count += 1;
             self.largest_bytes = self.largest_bytes.max(message.encoded_len());
             match self.reader.accept(message)? {
-                Some(FromHub::Word(payload)) => return Ok(Some(payload)),
+                Some(FromHub::Payload(payload)) => return Ok(Some(payload)),
                 Some(FromHub::Move(_)) => bail!("there is no other replica to move to"),
                 None => {}
             }
@@ -267,9 +267,9 @@ impl Stream {
     }
 
     /// Skips messages until a redirect to other replicas, and returns their addresses.
-    pub async fn moved(&mut self) -> Result<Vec<String>> {
+    pub async fn wait_redirect(&mut self) -> Result<Vec<String>> {
         loop {
-            let message = timeout(PATIENCE, self.messages.message())
+            let message = timeout(STEP_TIMEOUT, self.messages.message())
                 .await
                 .context("timed out waiting for a message from the hub")??;
             let message = message.context("the stream ended without a reason")?;
@@ -281,14 +281,17 @@ impl Stream {
     }
 
     /// Waits for the hub to end the stream with an error status.
-    pub async fn broken(&mut self) -> Result<Status> {
+    pub async fn wait_error(&mut self) -> Result<Status> {
         self.end().await?.context("the stream ended without an error")
     }
 
     /// Skips messages until the stream ends. Returns the error status, if any.
     pub async fn end(&mut self) -> Result<Option<Status>> {
         loop {
-            match timeout(PATIENCE, self.messages.message()).await.context("timed out waiting for the stream to end")? {
+            match timeout(STEP_TIMEOUT, self.messages.message())
+                .await
+                .context("timed out waiting for the stream to end")?
+            {
                 Ok(Some(_)) => {}
                 Ok(None) => return Ok(None),
                 Err(status) => return Ok(Some(status)),

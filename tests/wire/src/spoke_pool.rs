@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 const START_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The spokes stop when the pool is dropped.
-pub struct Crowd {
+pub struct SpokePool {
     runtime: Option<Runtime>,
     dir: PathBuf,
     spokes: Mutex<BTreeMap<String, RunningSpoke>>,
@@ -30,7 +30,7 @@ struct RunningSpoke {
     task: JoinHandle<()>,
 }
 
-impl Crowd {
+impl SpokePool {
     /// Creates an empty pool that stores its clusters and ledgers in `dir`.
     pub fn new(dir: &Path) -> Result<Self> {
         // Another test in this process may have installed it already.
@@ -47,7 +47,7 @@ impl Crowd {
     }
 
     /// Stops the named spokes and leaves their clusters unchanged.
-    pub fn go_dark(&self, names: &[String]) -> Result<()> {
+    pub fn stop_spokes(&self, names: &[String]) -> Result<()> {
         for name in names {
             let spoke = self.spokes.lock().remove(name).with_context(|| format!("{name} is not running"))?;
             // It may have exited already.
@@ -58,7 +58,7 @@ impl Crowd {
     }
 
     /// Restarts stopped spokes with their existing clusters.
-    pub fn come_back(&self, names: &[String]) -> Result<()> {
+    pub fn restart_spokes(&self, names: &[String]) -> Result<()> {
         names.iter().try_for_each(|name| self.start_spoke(name, None))
     }
 
@@ -82,7 +82,7 @@ impl Crowd {
     }
 }
 
-impl Drop for Crowd {
+impl Drop for SpokePool {
     fn drop(&mut self) {
         // Do not block: some spokes are waiting for a hub that has exited.
         if let Some(runtime) = self.runtime.take() {

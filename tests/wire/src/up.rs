@@ -11,16 +11,16 @@ use serde_json::Value as Json;
 use tests_tools::fleet::{AT_ONCE, Repo, program};
 use tests_tools::{process, sys};
 
-use crate::{PATIENCE, POLL_INTERVAL, procfs};
+use crate::{POLL_INTERVAL, STEP_TIMEOUT, procfs};
 
 /// A temporary folder and source repository for runs of `drover up`.
-pub struct Place {
+pub struct Workspace {
     pub repo: Repo,
     runs: u32,
     dir: tempfile::TempDir,
 }
 
-impl Place {
+impl Workspace {
     /// Creates the repository and commits these files.
     pub fn new(files: &[(&str, &str)]) -> Result<Self> {
         let dir = tempfile::tempdir().context("cannot create a temporary folder")?;
@@ -83,13 +83,13 @@ impl Up {
     }
 
     #[must_use]
-    pub fn told(&self) -> String {
+    pub fn stderr(&self) -> String {
         fs::read_to_string(&self.stderr).unwrap_or_default()
     }
 
     /// Waits for the first matching event.
     pub fn wait(&mut self, description: &str, predicate: impl Fn(&Json) -> bool) -> Result<Json> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + STEP_TIMEOUT;
         loop {
             // Check for exit first, so that the last events are still read afterwards.
             let ended = self.child.try_wait()?;
@@ -97,7 +97,7 @@ impl Up {
                 return Ok(event);
             }
             if ended.is_some() || Instant::now() > deadline {
-                bail!("timed out waiting for {description} ({ended:?}): {:?}\n{}", self.events()?, self.told());
+                bail!("timed out waiting for {description} ({ended:?}): {:?}\n{}", self.events()?, self.stderr());
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -121,13 +121,13 @@ impl Up {
         Ok(())
     }
 
-    pub fn wait_end(&mut self) -> Result<ExitStatus> {
-        let deadline = Instant::now() + PATIENCE;
+    pub fn wait_exit(&mut self) -> Result<ExitStatus> {
+        let deadline = Instant::now() + STEP_TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait()? {
                 return Ok(status);
             }
-            ensure!(Instant::now() < deadline, "drover up did not exit: {:?}\n{}", self.events()?, self.told());
+            ensure!(Instant::now() < deadline, "drover up did not exit: {:?}\n{}", self.events()?, self.stderr());
             std::thread::sleep(POLL_INTERVAL);
         }
     }
@@ -141,10 +141,10 @@ impl Drop for Up {
 }
 
 /// Waits until all of these processes have exited.
-pub fn wait_gone(processes: &[procfs::Process]) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+pub fn wait_all_exited(processes: &[procfs::Process]) -> Result<()> {
+    let deadline = Instant::now() + STEP_TIMEOUT;
     loop {
-        let running: Vec<u32> = processes.iter().filter(|item| item.runs()).map(|item| item.pid).collect();
+        let running: Vec<u32> = processes.iter().filter(|item| item.is_running()).map(|item| item.pid).collect();
         if running.is_empty() {
             return Ok(());
         }

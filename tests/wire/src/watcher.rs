@@ -23,14 +23,14 @@ impl Watcher {
     }
 
     /// Waits until the last printed document matches.
-    pub fn shows(&self, description: &str, predicate: impl Fn(&Json) -> bool) -> Result<()> {
+    pub fn wait_for_output(&self, description: &str, predicate: impl Fn(&Json) -> bool) -> Result<()> {
         let last = || self.printed().lines().rev().find_map(|line| serde_json::from_str::<Json>(line).ok());
         wait_for(description, || Ok(last().is_some_and(|last| predicate(&last)))).with_context(|| self.printed())
     }
 
     /// Waits for the command to exit. Returns `None` if a signal killed it.
     pub fn exit_code(&mut self) -> Result<Option<i32>> {
-        wait_for("the watch to end", || Ok(self.0.ended()?.is_some())).with_context(|| self.printed())?;
-        Ok(self.0.ended()?.and_then(|status| status.code()))
+        wait_for("the watch to end", || Ok(self.0.exit_status()?.is_some())).with_context(|| self.printed())?;
+        Ok(self.0.exit_status()?.and_then(|status| status.code()))
     }
 }

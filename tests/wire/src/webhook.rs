@@ -7,22 +7,22 @@ use anyhow::{Context as _, Result};
 use aws_lc_rs::hmac;
 use serde_json::{Value as Json, json};
 
-use crate::PATIENCE;
+use crate::STEP_TIMEOUT;
 use crate::hub::Hub;
 
 /// HTTP status and body.
-pub type Answer = (u16, Json);
+pub type HookResponse = (u16, Json);
 
 /// A push payload in the GitHub and Gitea format.
 #[must_use]
-pub fn push(url: &str, branch: &str) -> String {
+pub fn push_payload(url: &str, branch: &str) -> String {
     json!({"ref": format!("refs/heads/{branch}"), "repository": {"clone_url": url, "default_branch": "main"}})
         .to_string()
 }
 
 /// GitHub-style event and signature headers.
 #[must_use]
-pub fn signed(secret: &str, event: &str, body: &str) -> String {
+pub fn signed_headers(secret: &str, event: &str, body: &str) -> String {
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), body.as_bytes());
     format!("X-GitHub-Event: {event}\r\nX-Hub-Signature-256: sha256={}\r\n", hex::encode(tag))
 }
@@ -38,19 +38,19 @@ pub fn address(hub: &Hub, listener: &str) -> Result<SocketAddr> {
 /// Connects with the test timeout set for reads and writes.
 pub fn connect(to: SocketAddr) -> Result<TcpStream> {
     let stream = TcpStream::connect(to)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(STEP_TIMEOUT))?;
+    stream.set_write_timeout(Some(STEP_TIMEOUT))?;
     Ok(stream)
 }
 
-pub fn post(stream: &mut (impl Read + Write), path: &str, headers: &str, body: &str) -> Result<Answer> {
+pub fn post(stream: &mut (impl Read + Write), path: &str, headers: &str, body: &str) -> Result<HookResponse> {
     let length = body.len();
     write!(stream, "POST {path} HTTP/1.1\r\nHost: hub\r\nContent-Length: {length}\r\n{headers}\r\n{body}")?;
     stream.flush()?;
-    answer(stream)
+    read_response(stream)
 }
 
-pub fn answer(stream: &mut impl Read) -> Result<Answer> {
+pub fn read_response(stream: &mut impl Read) -> Result<HookResponse> {
     let (status, body) = read_text(stream)?;
     Ok((status, serde_json::from_str(&body).with_context(|| format!("response is not JSON: {body}"))?))
 }

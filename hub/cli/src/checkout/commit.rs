@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use hub_core::source::tree::is_declaration;
 use hub_render::Renderer;
-use hub_render::worktree::{Offline, Role};
+use hub_render::worktree::{SourceRole, Worktree};
 
 /// The location of a directory within its Git repository.
 #[derive(Debug)]
@@ -32,21 +32,21 @@ pub fn locate(folder: &Path) -> Result<RepoPath> {
 pub async fn load(
     repo: &RepoPath,
     reference: &str,
-    role: &Role,
-    before: Option<&Offline>,
+    role: &SourceRole,
+    before: Option<&Worktree>,
     renderer: &Renderer,
-) -> Result<(String, Offline)> {
-    let last = before.map(Offline::catalog);
+) -> Result<(String, Worktree)> {
+    let last = before.map(Worktree::catalog);
     let commit = hub_git::resolve(&repo.repository, reference).await?;
     let tree = hub_git::read(&repo.repository, &commit, &repo.path, |path, _| is_declaration(path)).await?;
     let mut snapshot = tree.snapshot;
     loop {
-        let needed = Offline::asks(&snapshot, role, last, renderer);
+        let needed = Worktree::needed_files(&snapshot, role, last, renderer);
         if needed.is_empty() {
-            return Ok((commit, Offline::after(&snapshot, role, last, renderer)));
+            return Ok((commit, Worktree::from_snapshot(&snapshot, role, last, renderer)));
         }
         // Oversized files stay without content; the code that needs one reports the error.
         hub_git::fill(&repo.repository, &mut snapshot, &needed).await?;
-        snapshot.asked.extend(needed);
+        snapshot.requested.extend(needed);
     }
 }

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use hub_core::source::catalog::Defect;
-use hub_render::worktree::Offline;
+use hub_render::worktree::Worktree;
 
 use crate::checkout::{RenderOptions, SourceOptions, suggest_root_flag};
-use crate::output::table::{Look, Tone};
+use crate::output::table::{DisplayOptions, Tone};
 use crate::output::{self, Output, defect_line, document};
 
 #[derive(clap::Args)]
@@ -27,7 +27,7 @@ pub struct Arguments {
 /// Prints defects and notes. Exits 1 if there is a defect.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let role = arguments.source_options.role()?;
-    let offline = Offline::load(&arguments.path, &role, &arguments.render_options.renderer())?;
+    let offline = Worktree::load(&arguments.path, &role, &arguments.render_options.renderer())?;
     let findings = offline.lint();
     let lint = document::Lint {
         bundles: offline.catalog().bundles.len() + offline.catalog().held.len(),
@@ -35,7 +35,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
         defects: findings.iter().map(defect).collect(),
     };
     arguments.output.show(&lint, |display| text(&lint, display))?;
-    output::write_stderr(&format!("{}; {}", summary(&lint), role.words()));
+    output::write_stderr(&format!("{}; {}", summary(&lint), role.describe()));
     suggest_root_flag(&role, &offline);
     let is_clean = lint.defects.iter().all(|defect| defect.note);
     Ok(if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -52,7 +52,7 @@ pub(super) fn defect(defect: &Defect) -> document::SourceDefect {
 }
 
 /// Formats one `file:line: message` line per finding, defects before notes.
-fn text(lint: &document::Lint, display: Look) -> String {
+fn text(lint: &document::Lint, display: DisplayOptions) -> String {
     let (notes, defects): (Vec<_>, Vec<_>) = lint.defects.iter().partition(|defect| defect.note);
     let line = |defect: &document::SourceDefect| {
         let (label, tone) = if defect.note { ("note", Tone::Faint) } else { ("defect", Tone::Bad) };

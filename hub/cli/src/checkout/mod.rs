@@ -12,8 +12,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use hub_render::worktree::{Offline, Role, RoleError};
-use hub_render::{Charts, KUBE_VERSION, Options, Programs, Renderer};
+use hub_render::worktree::{RoleError, SourceRole, Worktree};
+use hub_render::{ChartCache, KUBE_VERSION, Options, Programs, Renderer};
 
 use crate::output;
 
@@ -51,7 +51,7 @@ impl RenderOptions {
     pub fn renderer(&self) -> Renderer {
         let (helm, kustomize) = (self.helm.clone(), self.kustomize.clone());
         let programs = Programs::new(Options { helm, kustomize, ..Options::default() });
-        let mut charts = cache().map(Charts::in_folder).unwrap_or_default();
+        let mut charts = cache().map(ChartCache::in_folder).unwrap_or_default();
         if let Some(folder) = self.credentials_dir.clone() {
             charts =
                 charts.with_credentials(move |name| hub_git::access(&folder, name).map_err(|error| error.to_string()));
@@ -74,18 +74,18 @@ pub struct SourceOptions {
 
 impl SourceOptions {
     /// Reads the root source's declarations if `--root` is set.
-    pub fn role(&self) -> Result<Role, RoleError> {
+    pub fn role(&self) -> Result<SourceRole, RoleError> {
         match (&self.root, &self.name) {
-            (Some(root), Some(name)) => Role::of(root, name),
-            _ => Ok(Role::default()),
+            (Some(root), Some(name)) => SourceRole::of(root, name),
+            _ => Ok(SourceRole::default()),
         }
     }
 }
 
 /// Suggests `--root` and `--as`: a tree with bundles but no clusters is probably an additional source, which has fewer
 /// permissions than the root source.
-fn suggest_root_flag(role: &Role, tree: &Offline) {
-    if *role == Role::default() && tree.clusters().is_empty() && !tree.catalog().bundles.is_empty() {
+fn suggest_root_flag(role: &SourceRole, tree: &Worktree) {
+    if *role == SourceRole::default() && tree.clusters().is_empty() && !tree.catalog().bundles.is_empty() {
         output::write_stderr(
             "no clusters are declared here; if this is an additional source, pass --root DIR --as NAME, \
              where DIR declares Source NAME, to check it with that source's permissions",

@@ -5,15 +5,15 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use hub_render::worktree::Offline;
-use hub_render::worktree::plan::{self, What};
+use hub_render::worktree::Worktree;
+use hub_render::worktree::plan::{self, ChangeKind};
 
 use super::lint::defect;
 use super::plan_text::{markdown, summary, text};
 use super::{RenderOptions, SourceOptions, commit, suggest_root_flag};
 use crate::output;
 use crate::output::plan as document;
-use crate::output::table::Look;
+use crate::output::table::DisplayOptions;
 
 /// With `--exit-code`: the plan has changes.
 const CHANGES: u8 = 6;
@@ -64,18 +64,18 @@ pub async fn run(arguments: Arguments) -> Result<ExitCode> {
             let (commit, tree) = commit::load(&repo, reference, &role, Some(&before), &renderer).await?;
             (Some(commit), tree)
         }
-        None => (None, Offline::load_after(&arguments.source, &role, Some(before.catalog()), &renderer)?),
+        None => (None, Worktree::load_after(&arguments.source, &role, Some(before.catalog()), &renderer)?),
     };
     let plan = document(plan::plan(&before, &after), against, commit);
     match arguments.format {
-        OutputFormat::Text => output::write(&text(&plan, Look::for_stdout()))?,
+        OutputFormat::Text => output::write(&text(&plan, DisplayOptions::for_stdout()))?,
         OutputFormat::Markdown => output::write(&markdown(&plan))?,
         OutputFormat::Json => output::write_data(&output::json(&plan)?)?,
         OutputFormat::Yaml => output::write_data(&output::yaml(&plan)?)?,
     }
     match arguments.format {
-        OutputFormat::Text => output::write_stderr(&format!("{}; {}", summary(&plan), role.words())),
-        OutputFormat::Markdown | OutputFormat::Json | OutputFormat::Yaml => output::write_stderr(&role.words()),
+        OutputFormat::Text => output::write_stderr(&format!("{}; {}", summary(&plan), role.describe())),
+        OutputFormat::Markdown | OutputFormat::Json | OutputFormat::Yaml => output::write_stderr(&role.describe()),
     }
     suggest_root_flag(&role, &after);
     Ok(exit_code(&plan, arguments.exit_code))
@@ -94,19 +94,19 @@ fn exit_code(plan: &document::Plan, is_detailed: bool) -> ExitCode {
 #[must_use]
 pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> document::Plan {
     let object = |entry: plan::ObjectChange| {
-        let change = match entry.what {
-            What::Added => "added",
-            What::Changed => "changed",
-            What::Removed => "removed",
-            What::Kept => "kept",
-            What::HandedOver => "handedOver",
+        let change = match entry.kind {
+            ChangeKind::Added => "added",
+            ChangeKind::Changed => "changed",
+            ChangeKind::Removed => "removed",
+            ChangeKind::Kept => "kept",
+            ChangeKind::HandedOver => "handedOver",
         };
         let fields = entry.fields.into_iter();
         let fields = fields.map(|field| document::Field { path: field.path, before: field.before, after: field.after });
         document::Object {
             change: change.into(),
             object: entry.object.to_string(),
-            other: entry.other,
+            other: entry.other_bundle,
             confirm: entry.confirm,
             fields: fields.collect(),
         }
@@ -128,7 +128,7 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
         commit,
         changes: plan.changes.into_iter().map(change).collect(),
         holds: plan.holds.into_iter().map(hold).collect(),
-        held: plan.held.into_iter().map(|(bundle, why)| document::Held { bundle, why }).collect(),
+        held: plan.held.into_iter().map(|(bundle, why)| document::Held { bundle, reason: why }).collect(),
         defects: plan.defects.iter().map(defect).collect(),
         clusters_added: plan.clusters_added,
         clusters_removed: plan.clusters_removed,

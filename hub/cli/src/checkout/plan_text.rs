@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use proto_model::printable;
 
 use crate::output::plan::{Change, GuardHold, Object, Plan};
-use crate::output::table::{Look, Tone};
+use crate::output::table::{DisplayOptions, Tone};
 use crate::output::{count, defect_line};
 pub use comment::markdown;
 
@@ -19,7 +19,7 @@ const CLUSTERS_SHOWN: usize = 5;
 
 /// Formats the plan for a terminal.
 #[must_use]
-pub fn text(plan: &Plan, display: Look) -> String {
+pub fn text(plan: &Plan, display: DisplayOptions) -> String {
     let paint = |tone: Tone, text: &str| tone.paint(text, display.has_colour).to_string();
     let mut out = String::new();
     for defect in &plan.defects {
@@ -31,7 +31,7 @@ pub fn text(plan: &Plan, display: Look) -> String {
             out,
             "{} is held and will not change: {}",
             paint(Tone::Heading, &held.bundle),
-            printable::line(&held.why)
+            printable::line(&held.reason)
         );
     }
     for block in blocks::fold(&plan.changes) {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use hub_render::worktree::{Offline, OfflineError};
+use hub_render::worktree::{Worktree, WorktreeError};
 
 use crate::checkout::lint::defect;
 use crate::checkout::{RenderOptions, SourceOptions};
@@ -42,7 +42,7 @@ enum OutputFormat {
 /// Renders the bundle, binds the cluster's variables and prints the objects in apply order.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let (role, renderer) = (arguments.source_options.role()?, arguments.render_options.renderer());
-    let offline = Offline::load_one(&arguments.source, &role, &arguments.bundle, &renderer)?;
+    let offline = Worktree::load_one(&arguments.source, &role, &arguments.bundle, &renderer)?;
     let mut objects =
         offline.render(&arguments.bundle, &arguments.cluster).map_err(|error| add_hint(error, &offline))?;
     proto_model::apply_order::sort(&mut objects);
@@ -57,18 +57,18 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn add_hint(error: OfflineError, offline: &Offline) -> anyhow::Error {
+fn add_hint(error: WorktreeError, offline: &Worktree) -> anyhow::Error {
     match error {
-        OfflineError::Unknown(message) if !offline.is_whole() => {
+        WorktreeError::Unknown(message) if !offline.is_complete() => {
             let hint = "it may be in a declaration that has defects; run `drover lint` to list them";
             Error::NotFound(format!("{message}\n{hint}")).into()
         }
-        OfflineError::Unknown(message) => {
+        WorktreeError::Unknown(message) => {
             let hint = "check that --source points to the directory that declares it; clusters that only joined with a \
                  token are not in Git and cannot be rendered here";
             Error::NotFound(format!("{message}\n{hint}")).into()
         }
-        OfflineError::Held { ref defects, .. } => {
+        WorktreeError::Held { ref defects, .. } => {
             let lines: String = defects
                 .iter()
                 .map(defect)

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use hub_core::desired::ClusterFacts;
-use hub_core::planner::facts::Shelf;
-use hub_core::simulate::{Change, Outcome, Play, Site, simulate};
+use hub_core::planner::facts::InMemoryFacts;
+use hub_core::simulate::{Change, Outcome, Scenario, SimulatedCluster, simulate};
 use hub_core::state::command::Pair;
-use hub_render::worktree::Offline;
+use hub_render::worktree::Worktree;
 use proto_model::Digest;
-use proto_model::time::span;
+use proto_model::time::format_duration;
 use serde::Deserialize;
 
 use crate::checkout::{RenderOptions, SourceOptions, suggest_root_flag};
@@ -57,7 +57,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let live = arguments.fleet.as_deref().map(read_fleet).transpose()?;
     let joined = live.iter().flatten().map(|(name, cluster)| (name.clone(), cluster.labels.clone()));
     let role = arguments.source_options.role()?.with_joined(joined.collect());
-    let offline = Offline::load(&arguments.path, &role, &arguments.render_options.renderer())?;
+    let offline = Worktree::load(&arguments.path, &role, &arguments.render_options.renderer())?;
     suggest_root_flag(&role, &offline);
     let play = play(arguments, live.as_ref(), &offline)?;
     let outcome = simulate(play).context("the hub would reject this change")?;
@@ -70,7 +70,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
 
 /// Prints the defects and returns true if there are none. They are listed here because `drover lint` does not know the
 /// clusters from `--fleet` and may miss them.
-fn report_defects(offline: &Offline) -> bool {
+fn report_defects(offline: &Worktree) -> bool {
     let defects: Vec<_> = offline.lint().into_iter().filter(|defect| !defect.note).collect();
     for defect in defects.iter().take(DEFECTS_SHOWN) {
         let line = (defect.line != 0).then_some(defect.line);
@@ -85,7 +85,7 @@ fn report_defects(offline: &Offline) -> bool {
     defects.is_empty()
 }
 
-fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline: &Offline) -> Result<Play> {
+fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline: &Worktree) -> Result<Scenario> {
     let declared = &offline.catalog().clusters;
     let percentile = |name: &str| {
         let digest = Digest::of_parts([&arguments.seed.to_be_bytes()[..], name.as_bytes()]);
@@ -96,10 +96,16 @@ fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline
         let is_disconnected = live.and_then(|live| live.get(name)).is_some_and(|cluster| !cluster.connected);
         let maintenance = declared.get(name).map(|item| item.spec.maintenance.clone()).unwrap_or_default();
         let is_dark = is_disconnected || percentile(name) < arguments.offline;
-        Site { labels: cluster.labels.clone(), maintenance, is_dark, fails: arguments.failing.contains(name) }
+        SimulatedCluster {
+            labels: cluster.labels.clone(),
+            maintenance,
+            is_offline: is_dark,
+            fails: arguments.failing.contains(name),
+        }
     };
     let included = offline.clusters().iter().filter(|cluster| live.is_none_or(|live| live.contains_key(&cluster.name)));
-    let clusters: BTreeMap<String, Site> = included.map(|cluster| (cluster.name.clone(), site(cluster))).collect();
+    let clusters: BTreeMap<String, SimulatedCluster> =
+        included.map(|cluster| (cluster.name.clone(), site(cluster))).collect();
     if let Some(name) = arguments.failing.iter().find(|name| !clusters.contains_key(*name)) {
         return Err(Error::NotFound(format!("--fail: cluster {name:?} is not in the simulated fleet")).into());
     }
@@ -108,7 +114,7 @@ fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline
             "no clusters to simulate; declare some, or pass the output of `drover get clusters -o json` with --fleet";
         return Err(Error::NotFound(message.into()).into());
     }
-    let mut facts = Shelf::default();
+    let mut facts = InMemoryFacts::default();
     let mut bundles = BTreeMap::new();
     let wanted: BTreeSet<String> = arguments.bundles.iter().map(|name| crate::fleet::qualify_bundle(name)).collect();
     if let Some(name) = wanted.iter().find(|name| !offline.goals().bundles.contains_key(*name)) {
@@ -128,7 +134,7 @@ fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline
         }
         bundles.insert(full.clone(), change);
     }
-    Ok(Play { clusters, bundles, facts, seed: arguments.seed, start_unix_millis: time::now_unix_millis() })
+    Ok(Scenario { clusters, bundles, facts, seed: arguments.seed, start_unix_millis: time::now_unix_millis() })
 }
 
 /// The fields of `drover get clusters -o json` that the simulation uses.
@@ -171,13 +177,17 @@ fn document(outcome: &Outcome) -> Simulation {
 pub fn table(simulation: &Simulation) -> Table {
     let mut table = Table::new(&["AFTER", "BUNDLE", "EVENT"]);
     for event in &simulation.events {
-        table.push(vec![Cell::from(span(event.at_secs)), Cell::from(&event.bundle), Cell::from(&event.message)]);
+        table.push(vec![
+            Cell::from(format_duration(event.at_secs)),
+            Cell::from(&event.bundle),
+            Cell::from(&event.message),
+        ]);
     }
     table
 }
 
 fn summary(outcome: &Outcome) -> String {
-    let after = span(outcome.ended_millis / 1_000);
+    let after = format_duration(outcome.ended_millis / 1_000);
     let reached = format!("{} of {} clusters updated", outcome.reached, outcome.wanted);
     match &outcome.stopped {
         None => format!("finished after {after}; {reached}"),

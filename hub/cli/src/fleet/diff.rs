@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::qualify_bundle;
 use crate::output::detail::{Diff, DiffObject};
-use crate::output::table::{Look, Tone};
+use crate::output::table::{DisplayOptions, Tone};
 use crate::output::{Output, count, push_line};
 
 #[derive(clap::Args)]
@@ -37,7 +37,7 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
 
 /// Formats each differing object, followed by a summary line.
 #[must_use]
-pub fn text(diff: &Diff, display: Look) -> String {
+pub fn text(diff: &Diff, display: DisplayOptions) -> String {
     let mut text = String::new();
     for object in &diff.objects {
         write_object(&mut text, object, display);
@@ -55,7 +55,7 @@ pub fn text(diff: &Diff, display: Look) -> String {
     text
 }
 
-fn write_object(text: &mut String, object: &DiffObject, display: Look) {
+fn write_object(text: &mut String, object: &DiffObject, display: DisplayOptions) {
     let paint = |line: String, tone: Tone| tone.paint(&line, display.has_colour);
     let name = proto_model::printable::line(&object.object);
     match object.change.as_str() {

@@ -9,7 +9,7 @@ use proto_wire::control::{Bundle, Cluster, Defect, Problem, VariableOrigin};
 
 use super::{qualify_bundle, short_or_none, tone};
 use crate::client::Client;
-use crate::output::table::{Cell, Look, Table, Tone};
+use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{Output, count, defect_line, detail, document, non_zero, problem_line, push_line, ranking, time};
 
 #[derive(clap::Args)]
@@ -42,7 +42,12 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
 
 /// Formats the cluster, then its bundles with their holds, problems and rendering notes, worst first.
 #[must_use]
-pub fn text(cluster: &Cluster, notes: &[Defect], variables: Option<&[VariableOrigin]>, display: Look) -> String {
+pub fn text(
+    cluster: &Cluster,
+    notes: &[Defect],
+    variables: Option<&[VariableOrigin]>,
+    display: DisplayOptions,
+) -> String {
     let mut text = Tone::Heading.paint(&cluster.cluster, display.has_colour);
     text.push_str(&format!(", generation {}", cluster.generation));
     // The acknowledged generation is unknown if the spoke has not connected since the hub started.
@@ -79,7 +84,7 @@ pub fn text(cluster: &Cluster, notes: &[Defect], variables: Option<&[VariableOri
     text
 }
 
-fn write_state(text: &mut String, bundle: &Bundle, display: Look) {
+fn write_state(text: &mut String, bundle: &Bundle, display: DisplayOptions) {
     let paint = |label: &str, tone: Tone| tone.paint(label, display.has_colour);
     let age = |since| time::age(since, display.now_unix_millis);
     let _ = write!(

@@ -9,7 +9,7 @@ use proto_wire::control::{BundleSummary, Cluster, GetAudit, GetBundles, GetClust
 
 use super::{records, short};
 use crate::client::Client;
-use crate::output::table::{Cell, Look, Table, Tone};
+use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{Output, document, ranking, record};
 
 #[derive(Subcommand)]
@@ -85,7 +85,7 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
 
 /// One row per cluster, worst first.
 #[must_use]
-pub fn clusters_table(clusters: &[Cluster], display: Look) -> Table {
+pub fn clusters_table(clusters: &[Cluster], display: DisplayOptions) -> Table {
     let mut clusters: Vec<&Cluster> = clusters.iter().collect();
     clusters.sort_by_key(|cluster| ranking::cluster_rank(cluster));
     let mut heading = vec!["CLUSTER", "CONNECTED", "SEEN"];
@@ -141,7 +141,7 @@ pub fn bundles_table(bundles: &[BundleSummary]) -> Table {
 }
 
 #[must_use]
-pub fn sources_table(sources: &[Source], display: Look) -> Table {
+pub fn sources_table(sources: &[Source], display: DisplayOptions) -> Table {
     let mut table = Table::new(&["SOURCE", "COMMIT", "REF", "FETCHED", "DEFECTS", "URL", "PATH", "REASON"]);
     for source in sources {
         let defects = source.defects.iter().filter(|defect| !defect.note).count() as u64 + source.defects_more;

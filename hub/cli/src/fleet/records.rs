@@ -2,11 +2,11 @@
 
 use crate::output::record::{Audit, Token};
 use crate::output::reword::reword;
-use crate::output::table::{Cell, Look, Table};
+use crate::output::table::{Cell, DisplayOptions, Table};
 use crate::output::time;
 
 #[must_use]
-pub fn tokens_table(tokens: &[Token], display: Look) -> Table {
+pub fn tokens_table(tokens: &[Token], display: DisplayOptions) -> Table {
     let mut table = Table::new(&["TOKEN", "NAMES", "LABELS", "USED", "REMAINING", "EXPIRES"]);
     for token in tokens {
         let labels: Vec<String> = token.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -23,14 +23,14 @@ pub fn tokens_table(tokens: &[Token], display: Look) -> Table {
 }
 
 #[must_use]
-pub fn audit_table(audit: &[Audit], display: Look) -> Table {
+pub fn audit_table(audit: &[Audit], display: DisplayOptions) -> Table {
     let mut table = Table::new(&["AGE", "OPERATOR", "ACTION", "REASON"]);
     for entry in audit {
         table.push(vec![
             Cell::from(time::age(entry.unix_millis, display.now_unix_millis)),
-            Cell::from(&entry.who),
-            Cell::from(reword(&entry.what)),
-            Cell::from(entry.why.as_deref().unwrap_or_default()),
+            Cell::from(&entry.operator),
+            Cell::from(reword(&entry.action)),
+            Cell::from(entry.reason.as_deref().unwrap_or_default()),
         ]);
     }
     table

@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::output::ranking::{self, Rank};
 use crate::output::screen::Screen;
-use crate::output::table::{Cell, Look, Table, Tone};
+use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{self, Format, Output, describe_defect, document};
 
 #[derive(clap::Args)]
@@ -105,7 +105,7 @@ async fn watch(mut client: Client, arguments: &Arguments, bundles: &[String]) ->
                         Some(message) => message + "\n",
                         None => tables(&status, display),
                     };
-                    screen.draw(&arguments.output.text(&document, tables, Look::for_stdout())?)?;
+                    screen.draw(&arguments.output.text(&document, tables, DisplayOptions::for_stdout())?)?;
                     continue;
                 }
             };
@@ -116,7 +116,7 @@ async fn watch(mut client: Client, arguments: &Arguments, bundles: &[String]) ->
 
 /// Formats warnings about the hub and the sources, then one row per bundle and cluster.
 #[must_use]
-pub fn tables(status: &StatusResponse, display: Look) -> String {
+pub fn tables(status: &StatusResponse, display: DisplayOptions) -> String {
     let mut text = status.recovery.as_ref().map(recovery_warning).unwrap_or_default();
     text.extend(status.sources.iter().map(source_warnings));
     if !text.is_empty() {
@@ -131,7 +131,7 @@ pub fn tables(status: &StatusResponse, display: Look) -> String {
     text + &table(status, display).text(display)
 }
 
-fn table(status: &StatusResponse, display: Look) -> Table {
+fn table(status: &StatusResponse, display: DisplayOptions) -> Table {
     let mut rows: Vec<(Rank, &Cluster, Option<&Bundle>)> = Vec::new();
     for cluster in &status.clusters {
         if cluster.bundles.is_empty() {
@@ -157,7 +157,7 @@ fn table(status: &StatusResponse, display: Look) -> Table {
     table
 }
 
-fn bundle_row(rank: Rank, cluster: &Cluster, bundle: &Bundle, display: Look) -> Vec<Cell> {
+fn bundle_row(rank: Rank, cluster: &Cluster, bundle: &Bundle, display: DisplayOptions) -> Vec<Cell> {
     let mut row = vec![
         Cell::from(&cluster.cluster),
         Cell::from(&bundle.bundle),
@@ -176,7 +176,7 @@ fn bundle_row(rank: Rank, cluster: &Cluster, bundle: &Bundle, display: Look) -> 
     row
 }
 
-fn empty_cluster_row(cluster: &Cluster, display: Look) -> Vec<Cell> {
+fn empty_cluster_row(cluster: &Cluster, display: DisplayOptions) -> Vec<Cell> {
     let dashes = |count| std::iter::repeat_n(Cell::or_dash(None), count);
     let mut row = vec![Cell::from(&cluster.cluster)];
     row.extend(dashes(4));

@@ -55,7 +55,7 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
     let response = client.get(What::Replicas(GetReplicas {})).await?;
     let replicas: Vec<Replica> = response.replicas.into_iter().map(Replica::from).collect();
     let is_healthy =
-        replicas.iter().all(|replica| replica.answers) && replicas.iter().any(|replica| replica.role == "leader");
+        replicas.iter().all(|replica| replica.reachable) && replicas.iter().any(|replica| replica.role == "leader");
     let document = Replicas { applied_index: response.applied_index, replicas };
     arguments.output.show(&document, |display| table(&document.replicas).text(display))?;
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -63,12 +63,12 @@ pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
 
 #[must_use]
 pub fn table(replicas: &[Replica]) -> Table {
-    let newest = replicas.iter().filter_map(|replica| replica.entry).max().unwrap_or_default();
+    let newest = replicas.iter().filter_map(|replica| replica.applied_index).max().unwrap_or_default();
     let mut table = Table::new(&["REPLICA", "ROLE", "REACHABLE", "INDEX", "LAG", "CLUSTERS", "ADDRESS"]);
     for replica in replicas {
-        let (reachable, tone) = if replica.answers { ("yes", Tone::Good) } else { ("no", Tone::Bad) };
-        let entry = replica.entry.map(|entry| entry.to_string());
-        let lag = replica.entry.map(|entry| (newest - entry).to_string());
+        let (reachable, tone) = if replica.reachable { ("yes", Tone::Good) } else { ("no", Tone::Bad) };
+        let entry = replica.applied_index.map(|entry| entry.to_string());
+        let lag = replica.applied_index.map(|entry| (newest - entry).to_string());
         table.push(vec![
             Cell::from(&replica.replica),
             Cell::new(&replica.role, if replica.role == "learner" { Tone::Busy } else { Tone::Plain }),

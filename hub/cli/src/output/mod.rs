@@ -24,7 +24,7 @@ use proto_model::printable;
 use proto_wire::control::{Defect, ExecuteResponse, Problem};
 use serde::Serialize;
 
-use table::{Look, Tone};
+use table::{DisplayOptions, Tone};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -47,8 +47,8 @@ pub struct Output {
 
 impl Output {
     /// Writes `tables` or `document` to stdout, depending on the format.
-    pub fn show<T: Serialize>(self, document: &T, tables: impl FnOnce(Look) -> String) -> Result<()> {
-        let display = Look::for_stdout();
+    pub fn show<T: Serialize>(self, document: &T, tables: impl FnOnce(DisplayOptions) -> String) -> Result<()> {
+        let display = DisplayOptions::for_stdout();
         let text = self.text(document, tables, display)?;
         match self.format {
             Format::Table | Format::Wide => write(&text)?,
@@ -70,13 +70,13 @@ impl Output {
     pub fn text<T: Serialize>(
         self,
         document: &T,
-        tables: impl FnOnce(Look) -> String,
-        display: Look,
+        tables: impl FnOnce(DisplayOptions) -> String,
+        display: DisplayOptions,
     ) -> Result<String> {
         match self.format {
             Format::Table => Ok(tables(display)),
             // Wide output is never truncated; the terminal wraps long lines.
-            Format::Wide => Ok(tables(Look { is_wide: true, width: None, ..display })),
+            Format::Wide => Ok(tables(DisplayOptions { is_wide: true, width: None, ..display })),
             Format::Json => json(document),
             Format::Yaml => yaml(document),
         }
@@ -135,7 +135,7 @@ pub fn push_line(text: &mut String, line: &str) {
 
 /// Writes human-readable text to stdout, sanitized.
 pub fn write(text: &str) -> Result<()> {
-    write_data(&sanitize(text, Look::for_stdout().has_colour))
+    write_data(&sanitize(text, DisplayOptions::for_stdout().has_colour))
 }
 
 /// Writes JSON, YAML or already sanitized text to stdout unchanged.

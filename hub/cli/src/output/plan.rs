@@ -87,5 +87,6 @@ pub struct Held {
     /// Full bundle name, source/bundle.
     pub bundle: String,
     /// Why the bundle is held.
-    pub why: String,
+    #[serde(rename = "why")]
+    pub reason: String,
 }

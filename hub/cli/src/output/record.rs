@@ -52,11 +52,14 @@ pub struct Audit {
     /// When the action happened.
     pub at: Option<String>,
     /// The name in the operator's certificate, or drover-hub for the hub's own actions.
-    pub who: String,
+    #[serde(rename = "who")]
+    pub operator: String,
     /// Description of the action.
-    pub what: String,
+    #[serde(rename = "what")]
+    pub action: String,
     /// The operator's `--reason`; null if none was given.
-    pub why: Option<String>,
+    #[serde(rename = "why")]
+    pub reason: Option<String>,
     /// `at`, for relative times in the table.
     #[serde(skip)]
     pub unix_millis: u64,
@@ -81,9 +84,11 @@ pub struct Replica {
     /// One of: leader, voter, learner (still catching up, does not vote yet).
     pub role: String,
     /// Whether it is reachable from the replica that served the request.
-    pub answers: bool,
+    #[serde(rename = "answers")]
+    pub reachable: bool,
     /// Index of the last log entry that it has applied; null if unknown.
-    pub entry: Option<u64>,
+    #[serde(rename = "entry")]
+    pub applied_index: Option<u64>,
     /// Number of spokes connected to it.
     pub clusters: u64,
 }
@@ -99,8 +104,8 @@ impl From<wire::Replica> for Replica {
             replica: format!("{:016x}", replica.replica),
             address: non_empty(&replica.address),
             role: role.to_owned(),
-            answers: replica.answers,
-            entry: Some(replica.applied_index).filter(|_| replica.answers),
+            reachable: replica.answers,
+            applied_index: Some(replica.applied_index).filter(|_| replica.answers),
             clusters: replica.clusters,
         }
     }
@@ -124,9 +129,9 @@ impl From<wire::Audit> for Audit {
     fn from(entry: wire::Audit) -> Self {
         Self {
             at: rfc3339(entry.unix_millis),
-            who: entry.who,
-            what: entry.what,
-            why: non_empty(&entry.why),
+            operator: entry.who,
+            action: entry.what,
+            reason: non_empty(&entry.why),
             unix_millis: entry.unix_millis,
         }
     }

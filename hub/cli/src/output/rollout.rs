@@ -30,13 +30,16 @@ pub struct Rollout {
     /// One of: running, failed, paused, aborted, done.
     pub state: String,
     /// Who paused or aborted the rollout, and why; otherwise null.
-    pub said: Option<Attribution>,
+    #[serde(rename = "said")]
+    pub stopped_by: Option<Attribution>,
     /// The wave that exceeded its failure budget; otherwise null.
     pub failed_wave: Option<String>,
     /// Whether this rollout is a rollback.
-    pub back: bool,
+    #[serde(rename = "back")]
+    pub is_rollback: bool,
     /// Whether a newer change is queued behind this rollout.
-    pub next: bool,
+    #[serde(rename = "next")]
+    pub has_queued: bool,
     /// The release that the bundle is pinned to; null if it follows Git.
     pub pinned: Option<String>,
     /// Who pinned the bundle, and why; otherwise null.
@@ -44,14 +47,16 @@ pub struct Rollout {
     /// Who expedited the rollout (no soak times, maintenance windows or budgets), and why; otherwise null.
     pub expedited: Option<Attribution>,
     /// Whether the policy continues the rollout despite failures (onFailure: continue).
-    pub continues: bool,
+    #[serde(rename = "continues")]
+    pub continues_on_failure: bool,
     /// Whether the hub has stopped starting updates because it may itself be the reason that many clusters are not
     /// reporting.
     pub impaired: bool,
     /// Number of clusters that should run the release.
     pub clusters: u64,
     /// Number of clusters that are Applied and Healthy on the release.
-    pub well: u64,
+    #[serde(rename = "well")]
+    pub healthy: u64,
     /// Waves and their groups, in rollout order.
     pub waves: Vec<Wave>,
     /// Identifies the rollout's goal. Commands send it back so that they cannot affect a newer rollout.
@@ -65,7 +70,8 @@ pub struct Attribution {
     /// The name in the operator's certificate.
     pub who: String,
     /// The reason given; null if there is none.
-    pub why: Option<String>,
+    #[serde(rename = "why")]
+    pub reason: Option<String>,
 }
 
 /// A wave, or one group within a wave.
@@ -85,15 +91,18 @@ pub struct Wave {
     /// Number of clusters in the wave.
     pub clusters: u64,
     /// Number of clusters that are Applied and Healthy on the release.
-    pub well: u64,
+    #[serde(rename = "well")]
+    pub healthy: u64,
     /// Number of clusters that have the release but are not Applied and Healthy yet.
-    pub under_way: u64,
+    #[serde(rename = "under_way")]
+    pub updating: u64,
     /// Number of clusters that failed or missed the deadline.
     pub failed: u64,
     /// Number of clusters that are not reporting.
     pub silent: u64,
     /// Number of clusters that are waiting for a maintenance window.
-    pub shut: u64,
+    #[serde(rename = "shut")]
+    pub awaiting_window: u64,
     /// Number of clusters that are blocked by the deletion guard.
     pub held: u64,
     /// When the wave started; null if it has not.
@@ -101,9 +110,11 @@ pub struct Wave {
     /// Who approved the wave, and why; otherwise null.
     pub approved: Option<Attribution>,
     /// Up to 20 clusters that have failed, are updating or are blocking the wave.
-    pub troubles: Vec<ClusterIssue>,
+    #[serde(rename = "troubles")]
+    pub issues: Vec<ClusterIssue>,
     /// Number of such clusters that are not listed.
-    pub troubles_more: u64,
+    #[serde(rename = "troubles_more")]
+    pub issues_more: u64,
 }
 
 /// A cluster that has failed or is not healthy on the release yet.
@@ -138,15 +149,18 @@ pub struct PastRollout {
     /// Full id of the commit that introduced the release; null if not recorded.
     pub commit: Option<String>,
     /// Whether the rollout was a rollback.
-    pub back: bool,
+    #[serde(rename = "back")]
+    pub is_rollback: bool,
     /// One of: running, superseded, failed, paused, aborted, done.
     pub state: String,
     /// Who paused or aborted the rollout, and why; otherwise null.
-    pub said: Option<Attribution>,
+    #[serde(rename = "said")]
+    pub stopped_by: Option<Attribution>,
     /// When the rollout finished or was replaced; null while it is in progress.
     pub ended: Option<String>,
     /// Number of clusters that it updated.
-    pub moved: u64,
+    #[serde(rename = "moved")]
+    pub updated: u64,
     /// The waves that started.
     pub waves: Vec<PastWave>,
     /// Up to 50 clusters that failed.
@@ -199,7 +213,7 @@ pub struct Event {
 
 impl From<control::Said> for Attribution {
     fn from(attribution: control::Said) -> Self {
-        Self { who: attribution.who, why: non_empty(&attribution.why) }
+        Self { who: attribution.who, reason: non_empty(&attribution.why) }
     }
 }
 
@@ -218,16 +232,16 @@ impl From<control::Wave> for Wave {
             soaks_secs: wave.soaks_millis.div_ceil(1_000),
             slots: wave.slots,
             clusters: wave.clusters,
-            well: wave.well,
-            under_way: wave.under_way,
+            healthy: wave.well,
+            updating: wave.under_way,
             failed: wave.failed,
             silent: wave.silent,
-            shut: wave.shut,
+            awaiting_window: wave.shut,
             held: wave.held,
             began: rfc3339(wave.began_unix_millis),
             approved: wave.approved.map(Into::into),
-            troubles: wave.troubles.into_iter().map(Into::into).collect(),
-            troubles_more: wave.troubles_more,
+            issues: wave.troubles.into_iter().map(Into::into).collect(),
+            issues_more: wave.troubles_more,
         }
     }
 }
@@ -240,17 +254,17 @@ impl From<control::Rollout> for Rollout {
             release: rollout.release,
             commit: non_empty(&rollout.commit),
             state: rollout.state,
-            said: rollout.said.map(Into::into),
+            stopped_by: rollout.said.map(Into::into),
             failed_wave: non_empty(&rollout.failed_wave),
-            back: rollout.back,
-            next: rollout.next,
+            is_rollback: rollout.back,
+            has_queued: rollout.next,
             pinned: non_empty(&rollout.pinned),
             pinned_by: rollout.pinned_by.map(Into::into),
             expedited: rollout.expedited.map(Into::into),
-            continues: rollout.continues,
+            continues_on_failure: rollout.continues,
             impaired: rollout.impaired,
             clusters: rollout.clusters,
-            well: rollout.well,
+            healthy: rollout.well,
             waves: rollout.waves.into_iter().map(Into::into).collect(),
             goal: rollout.goal.to_vec(),
         }
@@ -270,11 +284,11 @@ impl From<control::PastRollout> for PastRollout {
             number: past.number,
             release: past.release,
             commit: non_empty(&past.commit),
-            back: past.back,
+            is_rollback: past.back,
             state: past.state,
-            said: past.said.map(Into::into),
+            stopped_by: past.said.map(Into::into),
             ended: rfc3339(past.ended_unix_millis),
-            moved: past.moved,
+            updated: past.moved,
             waves: past.waves.into_iter().map(wave).collect(),
             failed: past.failed.into_iter().map(Into::into).collect(),
             failed_more: past.failed_more,

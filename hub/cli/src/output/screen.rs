@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 
 use anyhow::Result;
 
-use super::table::Look;
+use super::table::DisplayOptions;
 use super::{sanitize, write_data};
 
 /// A region at the bottom of the terminal. If stdout is not a terminal, each frame is appended instead.
@@ -42,7 +42,7 @@ impl Screen {
 
     /// Replaces the previous frame.
     pub fn draw(&mut self, text: &str) -> Result<()> {
-        let text = sanitize(text, Look::for_stdout().has_colour);
+        let text = sanitize(text, DisplayOptions::for_stdout().has_colour);
         let bytes = if self.is_terminal {
             let (_, height) = self.size();
             let lines = fit(&text, height);
@@ -57,7 +57,7 @@ impl Screen {
 
     /// Prints permanent text above the redrawn region.
     pub fn print(&mut self, text: &str) -> Result<()> {
-        let text = sanitize(text, Look::for_stdout().has_colour);
+        let text = sanitize(text, DisplayOptions::for_stdout().has_colour);
         let clear = if self.is_terminal { frame(&[], self.drawn_lines) } else { String::new() };
         self.drawn_lines = 0;
         write_data(&(clear + &text))

@@ -13,7 +13,7 @@ const COLUMN_WIDTH_MIN: usize = 6;
 
 /// The terminal's capabilities and the current time. Passing them in keeps formatting functions pure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Look {
+pub struct DisplayOptions {
     /// Maximum line width; `None` for no limit.
     pub width: Option<usize>,
     pub has_colour: bool,
@@ -23,7 +23,7 @@ pub struct Look {
     pub now_unix_millis: u64,
 }
 
-impl Look {
+impl DisplayOptions {
     /// Detects the width and colour support of stdout. Respects `NO_COLOR`.
     #[must_use]
     pub fn for_stdout() -> Self {
@@ -111,7 +111,7 @@ impl Cell {
 
     /// The time since `unix_millis`, or a dash for 0, which means unknown.
     #[must_use]
-    pub fn age(unix_millis: u64, display: Look) -> Self {
+    pub fn age(unix_millis: u64, display: DisplayOptions) -> Self {
         Self::or_dash((unix_millis != 0).then(|| super::time::age(unix_millis, display.now_unix_millis)).as_deref())
     }
 }
@@ -142,13 +142,13 @@ impl Table {
 
     /// Formats the heading and the rows.
     #[must_use]
-    pub fn lines(&self, display: Look) -> Vec<String> {
+    pub fn lines(&self, display: DisplayOptions) -> Vec<String> {
         let widths = self.widths(display.width);
         std::iter::once(&self.heading).chain(&self.rows).map(|row| line(row, &widths, display.has_colour)).collect()
     }
 
     #[must_use]
-    pub fn text(&self, display: Look) -> String {
+    pub fn text(&self, display: DisplayOptions) -> String {
         self.lines(display).into_iter().map(|line| line + "\n").collect()
     }
 
@@ -212,7 +212,8 @@ pub fn truncate(text: &str, width_max: usize) -> String {
 mod tests {
     use super::*;
 
-    const DISPLAY: Look = Look { width: None, has_colour: false, is_wide: false, now_unix_millis: 0 };
+    const DISPLAY: DisplayOptions =
+        DisplayOptions { width: None, has_colour: false, is_wide: false, now_unix_millis: 0 };
 
     fn table() -> Table {
         let mut table = Table::new(&["NAME", "STATE", "WHY"]);
@@ -231,14 +232,14 @@ mod tests {
 
     #[test]
     fn shrinks_widest_column_on_narrow_terminal() {
-        let lines = table().lines(Look { width: Some(32), ..DISPLAY });
+        let lines = table().lines(DisplayOptions { width: Some(32), ..DISPLAY });
         assert_eq!(lines[2], "long-name  Failed   it has no […");
         assert!(lines.iter().all(|line| line.width() <= 32));
     }
 
     #[test]
     fn colour_codes_do_not_affect_alignment() {
-        let lines = table().lines(Look { has_colour: true, ..DISPLAY });
+        let lines = table().lines(DisplayOptions { has_colour: true, ..DISPLAY });
         assert_eq!(lines[1], "a          \x1b[32mHealthy\x1b[0m  \x1b[2m-\x1b[0m");
     }
 }

@@ -47,7 +47,7 @@ pub fn rfc3339(unix_millis: u64) -> Option<String> {
 
 /// Parses a non-zero duration such as `90s`, `2m`, `1h30m` or `1d`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    proto_model::time::parse_span(text).map(Duration::from_secs)
+    proto_model::time::parse_duration(text).map(Duration::from_secs)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::fleet::{qualify_bundle, short};
 use crate::output;
 use crate::output::rollout::{History, PastRollout};
-use crate::output::table::{Cell, Look, Table, Tone};
+use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let bundle = qualify_bundle(&arguments.bundle);
@@ -33,7 +33,7 @@ fn rollouts(current: control::Rollout) -> Vec<PastRollout> {
 
 /// Formats one row per rollout. `-o wide` adds tables of the waves and the failed clusters.
 #[must_use]
-pub fn text(rollouts: &[PastRollout], display: Look) -> String {
+pub fn text(rollouts: &[PastRollout], display: DisplayOptions) -> String {
     let mut text = table(rollouts, display).text(display);
     if !display.is_wide {
         return text;
@@ -46,7 +46,7 @@ pub fn text(rollouts: &[PastRollout], display: Look) -> String {
             let approved = wave
                 .approved
                 .as_ref()
-                .map(|action| format!("by {}{}", action.who, reason_suffix(action.why.as_deref())));
+                .map(|action| format!("by {}{}", action.who, reason_suffix(action.reason.as_deref())));
             waves.push(vec![
                 number.clone(),
                 Cell::from(&wave.title),
@@ -71,18 +71,18 @@ pub fn text(rollouts: &[PastRollout], display: Look) -> String {
 }
 
 #[must_use]
-pub fn table(rollouts: &[PastRollout], display: Look) -> Table {
+pub fn table(rollouts: &[PastRollout], display: DisplayOptions) -> Table {
     let mut table = Table::new(&["ROLLOUT", "RELEASE", "COMMIT", "AGE", "STATE", "CLUSTERS", "FAILED", "REASON"]);
     for past in rollouts {
         let failed = past.failed.len() as u64 + past.failed_more;
 
-        let reason = match (&past.said, past.failed.first()) {
+        let reason = match (&past.stopped_by, past.failed.first()) {
             (Some(action), _) if action.who == HUB_OPERATOR => {
                 "blocked: this release failed or was aborted earlier".into()
             }
-            (Some(action), _) => format!("{} by {}{}", past.state, action.who, reason_suffix(action.why.as_deref())),
+            (Some(action), _) => format!("{} by {}{}", past.state, action.who, reason_suffix(action.reason.as_deref())),
             (None, Some(first)) => format!("{}: {}", first.cluster, first.message),
-            (None, None) if past.back => "rollback".into(),
+            (None, None) if past.is_rollback => "rollback".into(),
             (None, None) => String::new(),
         };
         table.push(vec![
@@ -91,7 +91,7 @@ pub fn table(rollouts: &[PastRollout], display: Look) -> Table {
             Cell::or_dash(past.commit.as_deref().map(short)),
             Cell::age(past.began_unix_millis, display),
             Cell::from(&past.state),
-            Cell::from(past.moved.to_string()),
+            Cell::from(past.updated.to_string()),
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
             Cell::from(reason),
         ]);

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use proto_model::time::span;
+use proto_model::time::format_duration;
 use proto_wire::control::GetRollouts;
 use proto_wire::control::get_request::What;
 
@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::fleet::{qualify_bundle, short};
 use crate::output::rollout::{Attribution, Rollout, Rollouts, Wave};
 use crate::output::screen::Screen;
-use crate::output::table::{Cell, Look, Table, Tone};
+use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{self, Format, Output};
 
 #[derive(clap::Args)]
@@ -62,7 +62,7 @@ pub async fn watch(mut client: Client, arguments: Arguments) -> Result<ExitCode>
             match arguments.output.format {
                 Format::Json => output::write_data(&(serde_json::to_string(&current)? + "\n"))?,
                 Format::Yaml => output::write_data(&format!("---\n{}", output::yaml(&current)?))?,
-                Format::Table | Format::Wide => screen.draw(&text(&current, Look::for_stdout()))?,
+                Format::Table | Format::Wide => screen.draw(&text(&current, DisplayOptions::for_stdout()))?,
             }
         }
         if let Some(code) = final_exit_code(&current) {
@@ -77,7 +77,7 @@ pub async fn watch(mut client: Client, arguments: Arguments) -> Result<ExitCode>
 /// requested it, which also pins the bundle.
 fn final_exit_code(rollout: &Rollout) -> Option<ExitCode> {
     match &*rollout.state {
-        "done" if rollout.back && rollout.pinned.is_none() => Some(ExitCode::FAILURE),
+        "done" if rollout.is_rollback && rollout.pinned.is_none() => Some(ExitCode::FAILURE),
         "done" => Some(ExitCode::SUCCESS),
         "aborted" | "failed" => Some(ExitCode::FAILURE),
         _ => None,
@@ -122,7 +122,7 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
         table.push(vec![
             Cell::from(&rollout.bundle),
             Cell::new(&rollout.state, tone(&rollout.state)),
-            Cell::from(format!("{}/{}", rollout.well, rollout.clusters)),
+            Cell::from(format!("{}/{}", rollout.healthy, rollout.clusters)),
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
             Cell::or_dash(rollout.commit.as_deref().map(short)),
             Cell::or_dash(wave.map(|wave| &*wave.title)),
@@ -133,14 +133,14 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
 
 /// Formats a rollout: summary, next steps, waves, and the clusters that are not healthy yet.
 #[must_use]
-pub fn text(rollout: &Rollout, display: Look) -> String {
+pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     let state = tone(&rollout.state).paint(&rollout.state, display.has_colour);
     let commit = rollout.commit.as_deref().map(|commit| format!(" of commit {}", short(commit))).unwrap_or_default();
     let release = rollout.release.get(..12).unwrap_or(&rollout.release);
-    let target = if rollout.back { "rollback to release" } else { "release" };
+    let target = if rollout.is_rollback { "rollback to release" } else { "release" };
     let mut text = format!(
         "{}  {state}  {target} {release}{commit}  {} of {} clusters updated and healthy\n",
-        rollout.bundle, rollout.well, rollout.clusters
+        rollout.bundle, rollout.healthy, rollout.clusters
     );
     for note in [stop_notes(rollout), condition_notes(rollout)].concat() {
         output::push_line(&mut text, &note);
@@ -150,7 +150,7 @@ pub fn text(rollout: &Rollout, display: Look) -> String {
     rollout.waves.iter().for_each(|wave| table.push(row(wave)));
     text.push_str(&table.text(display));
     let mut issues = Table::new(&["CLUSTER", "STATE", "REASON"]);
-    for issue in rollout.waves.iter().flat_map(|wave| &wave.troubles) {
+    for issue in rollout.waves.iter().flat_map(|wave| &wave.issues) {
         let (label, tone) = match () {
             () if issue.failed => ("failed", Tone::Bad),
             () if issue.awaited => ("offline", Tone::Busy),
@@ -158,9 +158,9 @@ pub fn text(rollout: &Rollout, display: Look) -> String {
         };
         issues.push(vec![Cell::from(&issue.cluster), Cell::new(label, tone), Cell::from(&issue.message)]);
     }
-    if rollout.waves.iter().any(|wave| !wave.troubles.is_empty()) {
+    if rollout.waves.iter().any(|wave| !wave.issues.is_empty()) {
         let _ = write!(text, "\n{}", issues.text(display));
-        let more: u64 = rollout.waves.iter().map(|wave| wave.troubles_more).sum();
+        let more: u64 = rollout.waves.iter().map(|wave| wave.issues_more).sum();
         if more > 0 {
             let _ = writeln!(text, "and {}", output::count(more, "more cluster"));
         }
@@ -169,7 +169,7 @@ pub fn text(rollout: &Rollout, display: Look) -> String {
 }
 
 fn attribution(action: &Attribution) -> String {
-    match &action.why {
+    match &action.reason {
         Some(reason) => format!("by {}: {reason}", action.who),
         None => format!("by {}", action.who),
     }
@@ -189,12 +189,12 @@ fn stop_notes(rollout: &Rollout) -> Vec<String> {
         ));
     }
     let failed: u64 = rollout.waves.iter().map(|wave| wave.failed).sum();
-    if rollout.continues && failed > 0 {
+    if rollout.continues_on_failure && failed > 0 {
         let verb = if rollout.state == "done" { "continued" } else { "continues" };
         let clusters = output::count(failed, "cluster");
         notes.push(format!("{clusters} failed. The rollout {verb} because its policy has `onFailure: continue`."));
     }
-    match (&*rollout.state, &rollout.said) {
+    match (&*rollout.state, &rollout.stopped_by) {
         ("paused", Some(action)) => {
             notes.push(format!("Paused {}. Continue with `drover rollout resume {bundle}`.", attribution(action)))
         }
@@ -238,12 +238,12 @@ fn condition_notes(rollout: &Rollout) -> Vec<String> {
             attribution(action)
         ));
     }
-    if rollout.back && rollout.next && rollout.pinned.is_none() {
+    if rollout.is_rollback && rollout.has_queued && rollout.pinned.is_none() {
         notes.push(
             "The release in Git failed and is being rolled back. A fix is deployed once the rollback has finished."
                 .into(),
         );
-    } else if rollout.next && rollout.pinned.is_none() {
+    } else if rollout.has_queued && rollout.pinned.is_none() {
         notes.push(format!(
             "A newer change is queued behind this rollout. Start it now with `drover rollout supersede {bundle}`."
         ));
@@ -261,8 +261,8 @@ fn condition_notes(rollout: &Rollout) -> Vec<String> {
 const BAR_WIDTH: u64 = 16;
 
 fn bar(wave: &Wave) -> String {
-    let healthy = wave.well * BAR_WIDTH / wave.clusters.max(1);
-    let busy = wave.under_way + wave.failed;
+    let healthy = wave.healthy * BAR_WIDTH / wave.clusters.max(1);
+    let busy = wave.updating + wave.failed;
     // Round up, so that a few busy clusters in a large wave are still visible.
     let busy = (busy * BAR_WIDTH).div_ceil(wave.clusters.max(1)).min(BAR_WIDTH - healthy);
     let repeat = |symbol: &str, count: u64| symbol.repeat(usize::try_from(count).unwrap_or_default());
@@ -272,10 +272,10 @@ fn bar(wave: &Wave) -> String {
 fn row(wave: &Wave) -> Vec<Cell> {
     let number = |count: u64, tone| if count > 0 { Cell::new(count.to_string(), tone) } else { Cell::or_dash(None) };
     let note = match &*wave.state {
-        "soaks" => format!("{} left", span(wave.soaks_secs)),
+        "soaks" => format!("{} left", format_duration(wave.soaks_secs)),
         "approval" => "run `drover rollout approve`".into(),
         "under way" if wave.held > 0 => format!("{} blocked by the deletion guard", wave.held),
-        "under way" if wave.shut > 0 => format!("{} waiting for a maintenance window", wave.shut),
+        "under way" if wave.awaiting_window > 0 => format!("{} waiting for a maintenance window", wave.awaiting_window),
         "under way" => format!("{} at a time", wave.slots),
         _ => wave.approved.as_ref().map(|action| format!("approved {}", attribution(action))).unwrap_or_default(),
     };
@@ -283,8 +283,8 @@ fn row(wave: &Wave) -> Vec<Cell> {
         Cell::from(&wave.title),
         Cell::new(wave_state(&wave.state), tone(&wave.state)),
         Cell::new(bar(wave), tone(&wave.state)),
-        Cell::from(format!("{}/{}", wave.well, wave.clusters)),
-        number(wave.under_way, Tone::Busy),
+        Cell::from(format!("{}/{}", wave.healthy, wave.clusters)),
+        number(wave.updating, Tone::Busy),
         number(wave.failed, Tone::Bad),
         number(wave.silent, Tone::Faint),
         Cell::from(note),

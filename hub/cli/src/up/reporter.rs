@@ -9,7 +9,7 @@ use super::event::Event;
 use super::table;
 use crate::output::ranking::{self, Rank};
 use crate::output::screen::Screen;
-use crate::output::table::{Look, Tone, truncate};
+use crate::output::table::{DisplayOptions, Tone, truncate};
 use crate::output::{self, Format};
 
 /// Number of recent events shown below the table.
@@ -70,7 +70,7 @@ impl Reporter {
     pub fn state(&mut self, status: &StatusResponse, clusters: &BTreeSet<String>) -> Result<()> {
         let Self::Live { screen, events, hint } = self else { return Ok(()) };
         let (width, height) = screen.size();
-        let display = Look { width: Some(width), ..Look::for_stdout() };
+        let display = DisplayOptions { width: Some(width), ..DisplayOptions::for_stdout() };
         screen.draw(&frame(status, clusters, events, hint, height, display))
     }
 
@@ -101,7 +101,7 @@ pub fn frame(
     events: &VecDeque<String>,
     hint: &[String],
     height: usize,
-    display: Look,
+    display: DisplayOptions,
 ) -> String {
     let mut text = summary(status, clusters) + "\n\n";
     // In a short window, drop events first; the table and the hint matter more.

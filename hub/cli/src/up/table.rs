@@ -7,14 +7,19 @@ use proto_wire::control::{Bundle, Cluster, StatusResponse};
 
 use crate::fleet::{short, tone};
 use crate::output::ranking::{self, Rank};
-use crate::output::table::{Cell, Look, Table, Tone};
+use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 
 /// A healthy bundle that changed this recently keeps its own row if there is room.
 const RECENT_MILLIS: u64 = 30_000;
 
 /// Formats the table in at most `height` lines, but with at least one row per cluster.
 #[must_use]
-pub fn lines(status: &StatusResponse, clusters: &BTreeSet<String>, height: usize, display: Look) -> Vec<String> {
+pub fn lines(
+    status: &StatusResponse,
+    clusters: &BTreeSet<String>,
+    height: usize,
+    display: DisplayOptions,
+) -> Vec<String> {
     let shown: Vec<&Cluster> = status.clusters.iter().filter(|cluster| clusters.contains(&cluster.cluster)).collect();
     let unfolded = unfolded_bundles(&shown, height.saturating_sub(1), display.now_unix_millis);
     let mut table = Table::new(&["CLUSTER", "BUNDLE", "COMMIT", "SYNC", "HEALTH", "AGE", "REASON"]);
@@ -60,7 +65,7 @@ fn unfolded_bundles<'a>(
     unfolded
 }
 
-fn row(cluster: &Cluster, bundle: &Bundle, display: Look) -> Vec<Cell> {
+fn row(cluster: &Cluster, bundle: &Bundle, display: DisplayOptions) -> Vec<Cell> {
     vec![
         name(cluster),
         Cell::from(&bundle.bundle),
@@ -73,7 +78,7 @@ fn row(cluster: &Cluster, bundle: &Bundle, display: Look) -> Vec<Cell> {
 }
 
 /// Summarizes the folded bundles by the state of the worst one. The commit is shown only if they all share it.
-fn folded_row(cluster: &Cluster, folded: &[&Bundle], has_others: bool, display: Look) -> Vec<Cell> {
+fn folded_row(cluster: &Cluster, folded: &[&Bundle], has_others: bool, display: DisplayOptions) -> Vec<Cell> {
     let worst = folded.iter().min_by_key(|bundle| ranking::bundle_rank(bundle, cluster.connected));
     let Some(worst) = worst else {
         let is_untargeted = cluster.hold.is_empty() && cluster.connected;

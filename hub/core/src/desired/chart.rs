@@ -7,17 +7,17 @@ use proto_model::limits;
 
 use super::input::Subchart;
 use super::lock::Origin;
-use super::paths::{Found, Reader, join};
+use super::paths::{InputCollector, PathKind, join};
 use crate::source::yaml::{self, Data, Node};
 
 /// Adds a chart and its transitive dependencies to `reader`. Uses a queue, because a chain of dependencies can be too
 /// long for recursion.
-pub(super) fn take(root: &str, reader: &mut Reader<'_>) {
+pub(super) fn collect_files(root: &str, reader: &mut InputCollector<'_>) {
     let mut done = BTreeSet::from([root.to_owned()]);
     let mut pending = VecDeque::from([(root.to_owned(), 0)]);
     while let Some((folder, depth)) = pending.pop_front() {
         let Some(chart) = join(&folder, "Chart.yaml") else { continue };
-        if !reader.take_folder(&folder) {
+        if !reader.add_folder(&folder) {
             let max = limits::CHART_FILES_MAX;
             let message = format!("the chart has more than {max} files; move it to its own folder, or split it");
             return reader.defect(&chart, 0, &message);
@@ -40,13 +40,13 @@ pub(super) fn take(root: &str, reader: &mut Reader<'_>) {
 
 /// The file that declares a chart's dependencies (requirements.yaml for `apiVersion: v1` charts), and the line and
 /// folder of each local one. Unreadable files are left for Helm to report.
-fn dependencies(folder: &str, chart: String, reader: &mut Reader<'_>) -> (String, Vec<(u32, String)>) {
+fn dependencies(folder: &str, chart: String, reader: &mut InputCollector<'_>) -> (String, Vec<(u32, String)>) {
     let local = |dependency: &Node| {
         let repository = dependency.get("repository")?;
         Some((repository.line, join(folder, repository.text()?.strip_prefix("file://")?)?))
     };
     for file in [Some(chart.clone()), join(folder, "requirements.yaml")].into_iter().flatten() {
-        if reader.found(&file) != Found::File {
+        if reader.kind_at(&file) != PathKind::File {
             continue;
         }
         let root = reader.content(&file).and_then(|bytes| yaml::read(&bytes).ok()?.into_iter().next());
@@ -62,7 +62,7 @@ fn dependencies(folder: &str, chart: String, reader: &mut Reader<'_>) -> (String
 
 /// Adds the pinned dependencies that are not in `charts/`. The renderer reports missing ones, because only it can look
 /// into archives.
-fn pin_dependencies(folder: &str, file: &str, dependencies: &[Node], reader: &mut Reader<'_>) {
+fn pin_dependencies(folder: &str, file: &str, dependencies: &[Node], reader: &mut InputCollector<'_>) {
     let mut helm_lock = None;
     for (index, dependency) in dependencies.iter().enumerate() {
         let (name, url) = (scalar(dependency, "name"), scalar(dependency, "repository"));
@@ -85,9 +85,9 @@ fn pin_dependencies(folder: &str, file: &str, dependencies: &[Node], reader: &mu
     }
 }
 
-fn read_helm_lock(declaring_file: &str, reader: &mut Reader<'_>) -> Option<Node> {
+fn read_helm_lock(declaring_file: &str, reader: &mut InputCollector<'_>) -> Option<Node> {
     let file = format!("{}.lock", declaring_file.strip_suffix(".yaml")?);
-    let bytes = (reader.found(&file) == Found::File).then(|| reader.content(&file))??;
+    let bytes = (reader.kind_at(&file) == PathKind::File).then(|| reader.content(&file))??;
     Some(yaml::read(&bytes).ok()?.into_iter().next()?.root)
 }
 
@@ -96,9 +96,9 @@ fn is_range(version: &str) -> bool {
     numbers.split('.').count() != 3 || numbers.split('.').any(|part| part.parse::<u64>().is_err())
 }
 
-fn is_in_charts(folder: &str, name: &str, reader: &Reader<'_>) -> bool {
+fn is_in_charts(folder: &str, name: &str, reader: &InputCollector<'_>) -> bool {
     let Some(prefix) = join(folder, &format!("charts/{name}")) else { return false };
-    reader.after(&prefix).any(|rest| {
+    reader.suffixes_after(&prefix).any(|rest| {
         let suffix = rest.strip_suffix(".tgz").or(rest.strip_suffix("/Chart.yaml"));
         suffix.is_some_and(|suffix| {
             suffix.is_empty() || suffix.strip_prefix('-').is_some_and(|dependency| !is_range(dependency))
@@ -137,20 +137,20 @@ mod tests {
     #[test]
     fn limits_dependency_depth() {
         let too_deep = chain(limits::CHART_DEPTH_MAX + 1);
-        let mut reader = Reader::new(&too_deep);
-        take("c0", &mut reader);
+        let mut reader = InputCollector::new(&too_deep);
+        collect_files("c0", &mut reader);
         assert_eq!(
             reader.defects.iter().map(ToString::to_string).collect::<Vec<_>>(),
             ["c10/Chart.yaml:4: defect: chart dependency c11 is nested more than 10 deep; flatten the dependencies"]
         );
         let good = snapshot([("c0/Chart.yaml".to_owned(), "name: c".to_owned())].into_iter());
-        let mut reader = Reader::new(&good);
-        take("c0", &mut reader);
+        let mut reader = InputCollector::new(&good);
+        collect_files("c0", &mut reader);
         assert_eq!((reader.defects.len(), reader.files().len()), (0, 1));
         // Neither the work nor the stack grows with the length of the chain.
         let long = chain(20_000);
-        let mut reader = Reader::new(&long);
-        take("c0", &mut reader);
+        let mut reader = InputCollector::new(&long);
+        collect_files("c0", &mut reader);
         assert_eq!((reader.defects.len(), reader.files().len()), (1, limits::CHART_DEPTH_MAX + 1));
     }
 
@@ -164,8 +164,8 @@ mod tests {
             ("c/Chart.yaml", "name: c"),
         ];
         let all = snapshot(files.into_iter().map(|(path, text)| (path.to_owned(), text.to_owned())));
-        let mut reader = Reader::new(&all);
-        take("a", &mut reader);
+        let mut reader = InputCollector::new(&all);
+        collect_files("a", &mut reader);
         let taken: Vec<&str> = files.iter().map(|(path, _)| *path).filter(|path| !path.starts_with('c')).collect();
         assert_eq!(reader.files().iter().map(|file| &*file.path).collect::<Vec<_>>(), taken);
     }
@@ -174,8 +174,8 @@ mod tests {
     fn stops_scanning_at_the_file_limit() {
         let files = (0..3 * limits::CHART_FILES_MAX).map(|index| (format!("f/{index:06}"), String::new()));
         let large = snapshot(files.chain([("Chart.yaml".to_owned(), "name: c".to_owned())]));
-        let mut reader = Reader::new(&large);
-        take("", &mut reader);
+        let mut reader = InputCollector::new(&large);
+        collect_files("", &mut reader);
         assert_eq!(
             reader.defects[0].to_string(),
             format!(
@@ -183,6 +183,6 @@ mod tests {
                 limits::CHART_FILES_MAX
             )
         );
-        assert!(reader.looked <= limits::CHART_FILES_MAX + 1, "{} paths", reader.looked);
+        assert!(reader.scanned_paths <= limits::CHART_FILES_MAX + 1, "{} paths", reader.scanned_paths);
     }
 }

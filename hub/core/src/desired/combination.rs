@@ -8,12 +8,12 @@ use proto_model::{Digest, Variables, limits};
 use roaring::RoaringBitmap;
 use serde_json::json;
 
-use super::early_binding::Need;
+use super::early_binding::NeededVariable;
 use super::goals::ClusterFacts;
-use super::input::{How, RENDERER_VERSION, RenderInput};
-use super::recipe::{Extra, Recipe, defaults};
+use super::input::{Engine, RENDERER_VERSION, RenderInput};
+use super::recipe::{OverrideInput, Recipe, defaults};
 use super::sops;
-use super::variables::{Common, fill_optional, layers, needed_variables, optional_names};
+use super::variables::{SharedDeclarations, fill_optional, layers, needed_variables, optional_names};
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Declared, Defect};
 use crate::source::selector::Index;
@@ -41,7 +41,7 @@ pub struct Clusters<'a> {
 }
 
 /// Distinguishes renderings: the index of the engine input, the matching overrides and the early variables.
-type Shape = (usize, Vec<usize>, Variables);
+type CombinationKey = (usize, Vec<usize>, Variables);
 
 impl Recipe {
     /// The renderings that these clusters need. A bundle without clusters is rendered once with its defaults, so that
@@ -50,11 +50,11 @@ impl Recipe {
     pub fn combinations(
         &self,
         item: &Declared<BundleSpec>,
-        common: &Common<'_>,
+        common: &SharedDeclarations<'_>,
         clusters: Clusters<'_>,
         tools: &Tools,
     ) -> Result<Vec<Combination>, Vec<Defect>> {
-        let mut by_key: BTreeMap<Shape, RoaringBitmap> = BTreeMap::new();
+        let mut by_key: BTreeMap<CombinationKey, RoaringBitmap> = BTreeMap::new();
         let mut defects = Vec::new();
         let layers = layers(common, item, clusters.index);
         for ((engine_input, overrides), members) in self.groups(item, clusters.index) {
@@ -68,7 +68,7 @@ impl Recipe {
                 let names = needs.iter().map(|need| &*need.name);
                 let table = fill_optional(needed_variables(&layers, names, cluster), &optional);
                 if defects.len() < limits::DEFECTS_PER_BUNDLE_MAX {
-                    defects.extend(unfit(&table, &needs).map(|problem| {
+                    defects.extend(variable_problems(&table, &needs).map(|problem| {
                         let message =
                             format!("cluster {}: {problem}; the variable is needed at render time", cluster.name);
                         item.defect("spec.variables", message)
@@ -101,7 +101,7 @@ impl Recipe {
             provider.add_to(&mut all, common, clusters, tools);
         }
         for entry in &mut all {
-            entry.input.digest = address(&entry.input);
+            entry.input.digest = input_digest(&entry.input);
         }
         Ok(all)
     }
@@ -118,7 +118,7 @@ impl Recipe {
             }
         }
         for (position, override_spec) in item.spec.overrides.iter().enumerate() {
-            if self.extras.get(position).is_none_or(Extra::is_empty) {
+            if self.overrides.get(position).is_none_or(OverrideInput::is_empty) {
                 continue;
             }
             let matched = index.select(&override_spec.selector);
@@ -138,22 +138,24 @@ impl Recipe {
         groups
     }
 
-    fn needs(&self, engine_input: usize, overrides: &[usize]) -> BTreeSet<Need> {
-        let mut needs = self.ways.get(engine_input).map(|engine_input| engine_input.needs.clone()).unwrap_or_default();
-        needs
-            .extend(overrides.iter().filter_map(|index| self.extras.get(*index)).flat_map(|extra| extra.needs.clone()));
+    fn needs(&self, engine_input: usize, overrides: &[usize]) -> BTreeSet<NeededVariable> {
+        let mut needs =
+            self.engine_inputs.get(engine_input).map(|engine_input| engine_input.needs.clone()).unwrap_or_default();
+        needs.extend(
+            overrides.iter().filter_map(|index| self.overrides.get(*index)).flat_map(|extra| extra.needs.clone()),
+        );
         needs
     }
 
-    fn input(&self, (engine_input, overrides, early): Shape, tools: &Tools) -> RenderInput {
-        let engine_input = self.ways.get(engine_input).cloned().unwrap_or_default();
-        let overrides: Vec<_> = overrides.iter().filter_map(|index| self.extras.get(*index)).collect();
-        let mut how = engine_input.how;
-        if let How::Helm(helm) = &mut how {
+    fn input(&self, (engine_input, overrides, early): CombinationKey, tools: &Tools) -> RenderInput {
+        let engine_input = self.engine_inputs.get(engine_input).cloned().unwrap_or_default();
+        let overrides: Vec<_> = overrides.iter().filter_map(|index| self.overrides.get(*index)).collect();
+        let mut how = engine_input.engine;
+        if let Engine::Helm(helm) = &mut how {
             helm.values.extend(overrides.iter().flat_map(|extra| extra.values.clone()));
         }
         let (mut files, mut additions) = (engine_input.files, engine_input.additions);
-        if matches!(how, How::Kustomize { .. }) {
+        if matches!(how, Engine::Kustomize { .. }) {
             for extra in &overrides {
                 files.extend(extra.files.iter().cloned());
                 additions.extend(&extra.additions);
@@ -169,7 +171,7 @@ impl Recipe {
             path: self.path.clone(),
             files,
             settings: self.settings.clone(),
-            how,
+            engine: how,
             patches,
             early,
             tools: tools.clone(),
@@ -181,7 +183,10 @@ impl Recipe {
 }
 
 /// Describes each needed variable that is missing or invalid in `table`.
-fn unfit<'a>(table: &'a Variables, needs: &'a BTreeSet<Need>) -> impl Iterator<Item = String> + 'a {
+fn variable_problems<'a>(
+    table: &'a Variables,
+    needs: &'a BTreeSet<NeededVariable>,
+) -> impl Iterator<Item = String> + 'a {
     needs.iter().filter_map(|need| match table.0.get(&need.name) {
         None => Some(format!("variable {} has no value", need.name)),
         Some(value) if sops::in_text(value.text()) => {
@@ -191,7 +196,7 @@ fn unfit<'a>(table: &'a Variables, needs: &'a BTreeSet<Need>) -> impl Iterator<I
     })
 }
 
-fn address(input: &RenderInput) -> Digest {
+fn input_digest(input: &RenderInput) -> Digest {
     let RenderInput {
         digest: _,
         instance: _,
@@ -199,7 +204,7 @@ fn address(input: &RenderInput) -> Digest {
         path,
         files,
         settings,
-        how,
+        engine: how,
         patches,
         early,
         tools,
@@ -207,9 +212,9 @@ fn address(input: &RenderInput) -> Digest {
         providers,
     } = input;
     let how = match how {
-        How::Manifests => json!("manifests"),
-        How::Kustomize { root } => json!({"kustomize": root, "version": tools.kustomize}),
-        How::Helm(helm) => json!({"helm": helm, "version": tools.helm}),
+        Engine::Manifests => json!("manifests"),
+        Engine::Kustomize { root } => json!({"kustomize": root, "version": tools.kustomize}),
+        Engine::Helm(helm) => json!({"helm": helm, "version": tools.helm}),
     };
     let patched = (!patches.is_empty()).then_some(&tools.kustomize);
     let patches: Vec<String> = patches.iter().map(|patch| patch.digest.to_string()).collect();

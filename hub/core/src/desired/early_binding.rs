@@ -13,7 +13,7 @@ use serde_json::{Value as Json, json};
 
 /// A variable that a rendering needs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Need {
+pub struct NeededVariable {
     pub name: String,
     /// The type that its value must have.
     pub form: Form,
@@ -22,29 +22,29 @@ pub struct Need {
 }
 
 /// The variables that a bundle lists.
-pub type Listed = BTreeMap<String, Binds>;
+pub type ListedVariables = BTreeMap<String, Binds>;
 
 /// The kustomization fields that generate objects.
 const GENERATORS: [&str; 2] = ["configMapGenerator", "secretGenerator"];
 
 /// The variables that a values document references. Fails if a typed reference has other text around it.
-pub fn needs(values: &Json, listed: &Listed) -> Result<BTreeSet<Need>, String> {
+pub fn needs(values: &Json, listed: &ListedVariables) -> Result<BTreeSet<NeededVariable>, String> {
     // Nested under a key, no field is mistaken for an object's name or kind.
     let wrapped = json!({"values": values});
-    let uses = bind::uses(&wrapped, listed).map_err(|error| words(&error))?;
+    let uses = bind::uses(&wrapped, listed).map_err(|error| describe(&error))?;
     Ok(uses
         .into_iter()
-        .map(|entry| Need { name: entry.name, form: entry.form, has_default: entry.has_default })
+        .map(|entry| NeededVariable { name: entry.name, form: entry.form, has_default: entry.has_default })
         .collect())
 }
 
 /// Substitutes variables in a values document. Fails if a value is missing or has the wrong type.
-pub fn bind(values: &Json, variables: &Variables, listed: &Listed) -> Result<Json, String> {
+pub fn bind(values: &Json, variables: &Variables, listed: &ListedVariables) -> Result<Json, String> {
     let mut wrapped = json!({"values": values});
     if bind::is_flux(listed) {
         keep_escapes(&mut wrapped);
     }
-    let mut bound = bind::bind(&wrapped, variables, listed).map_err(|error| words(&error))?;
+    let mut bound = bind::bind(&wrapped, variables, listed).map_err(|error| describe(&error))?;
     Ok(bound.get_mut("values").map(Json::take).unwrap_or_default())
 }
 
@@ -59,11 +59,11 @@ fn keep_escapes(value: &mut Json) {
 }
 
 /// The variables that a text references, such as a file that a generator reads.
-pub fn text_needs(text: &str, listed: &Listed) -> Result<BTreeSet<Need>, String> {
+pub fn text_needs(text: &str, listed: &ListedVariables) -> Result<BTreeSet<NeededVariable>, String> {
     needs(&Json::from(text), listed)
 }
 
-pub fn bind_text(text: &str, variables: &Variables, listed: &Listed) -> Result<String, String> {
+pub fn bind_text(text: &str, variables: &Variables, listed: &ListedVariables) -> Result<String, String> {
     match bind(&Json::from(text), variables, listed)? {
         Json::String(bound) => Ok(bound),
         // The whole text was one typed reference.
@@ -72,7 +72,7 @@ pub fn bind_text(text: &str, variables: &Variables, listed: &Listed) -> Result<S
 }
 
 /// The variables that the literals of a kustomization's generators reference.
-pub fn generator_needs(kustomization: &Json, listed: &Listed) -> Result<BTreeSet<Need>, String> {
+pub fn generator_needs(kustomization: &Json, listed: &ListedVariables) -> Result<BTreeSet<NeededVariable>, String> {
     let mut found = BTreeSet::new();
     for literals in generators(kustomization).filter_map(|entry| entry.get("literals")) {
         found.extend(needs(literals, listed)?);
@@ -81,7 +81,7 @@ pub fn generator_needs(kustomization: &Json, listed: &Listed) -> Result<BTreeSet
 }
 
 /// Substitutes variables in the literals of a kustomization's generators, and nowhere else.
-pub fn bind_generators(kustomization: &Json, variables: &Variables, listed: &Listed) -> Result<Json, String> {
+pub fn bind_generators(kustomization: &Json, variables: &Variables, listed: &ListedVariables) -> Result<Json, String> {
     let mut bound = kustomization.clone();
     for field in GENERATORS {
         let all = bound.get_mut(field).and_then(Json::as_array_mut).into_iter().flatten();
@@ -96,7 +96,7 @@ pub(super) fn generators(kustomization: &Json) -> impl Iterator<Item = &Json> {
     GENERATORS.iter().filter_map(|field| kustomization.get(field)?.as_array()).flatten()
 }
 
-fn words(error: &BindError) -> String {
+fn describe(error: &BindError) -> String {
     let pointer = error.pointer.strip_prefix("/values").unwrap_or(&error.pointer);
     if pointer.is_empty() { error.problem.to_string() } else { format!("{pointer}: {}", error.problem) }
 }
@@ -109,7 +109,7 @@ mod tests {
 
     use super::*;
 
-    fn listed() -> Listed {
+    fn listed() -> ListedVariables {
         ["size", "name"].map(|name| (name.to_owned(), Binds::default())).into()
     }
 

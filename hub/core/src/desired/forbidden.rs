@@ -11,7 +11,7 @@ use crate::source::catalog::{Catalog, Defect};
 /// Reports objects that the source may not deploy to any cluster. `metas` has the renderings of each bundle, by full
 /// name.
 #[must_use]
-pub fn forbidden(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>) -> Vec<Defect> {
+pub fn forbidden_objects(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>) -> Vec<Defect> {
     let mut defects = Vec::new();
     let Some(may) = &catalog.may else { return defects };
     for (bundle_name, item) in &catalog.bundles {
@@ -19,7 +19,7 @@ pub fn forbidden(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>) -
         // Names that contain variables cannot be checked without a cluster.
         let identities = metas.flat_map(|meta| meta.identities(&Variables::default()).unwrap_or_default());
         let problems = identities.filter_map(|identity| may.problem(&identity));
-        defects.extend(problems.map(|message| item.defect("spec.path", message).holding(bundle_name)));
+        defects.extend(problems.map(|message| item.defect("spec.path", message).with_held_bundle(bundle_name)));
     }
     defects
 }

@@ -11,16 +11,16 @@ use super::combination::{Clusters, Combination, Tools};
 use super::input::RenderInput;
 use super::meta::VariantMeta;
 use super::recipe::Recipe;
-use super::source_recipes::Wanted;
-use super::variables::{Common, Layers, fill_optional, layers, needed_variables, optional_names};
+use super::source_recipes::SourceRecipes;
+use super::variables::{Layers, SharedDeclarations, fill_optional, layers, needed_variables, optional_names};
 use super::{health, sops};
 use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
 use crate::source::catalog::{Catalog, Declared, Defect, Guard, full_name};
 use crate::source::selector::Index;
-use crate::state::command::Gap;
+use crate::state::command::UnrenderedGap;
 
 /// The number of similar defects listed for one bundle. The rest are only counted.
-const SPELLED_OUT_MAX: usize = 5;
+const LISTED_DEFECTS_MAX: usize = 5;
 
 /// A cluster that can receive assignments. Clusters that are not listed keep what they have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct Goals {
     /// Inputs that are not rendered yet. Their bundles are held until they are.
     pub missing: Vec<RenderInput>,
     /// Bundles whose goals are unchanged since the last computation. They appear in no other field.
-    pub same: BTreeSet<String>,
+    pub unchanged: BTreeSet<String>,
     /// Replaced bundles whose successor is held, with that successor. They keep their objects until it can take them
     /// over.
     pub awaited: BTreeMap<String, String>,
@@ -66,7 +66,7 @@ pub struct Goals {
 
 /// The inputs of the last goals that were published.
 #[derive(Clone, Copy, Debug)]
-pub struct Last<'a> {
+pub struct PreviousGoals<'a> {
     pub inputs: Inputs<'a>,
     /// The bundles that had goals.
     pub bundles: &'a BTreeSet<String>,
@@ -82,13 +82,13 @@ pub struct BundleGoals {
     /// The bundle's folder, relative to the source's path.
     pub path: String,
     /// Variants with health checks, by digest. They must be stored before a log entry refers to them.
-    pub checked: BTreeMap<Digest, Checked>,
+    pub checked: BTreeMap<Digest, VariantWithChecks>,
 }
 
 /// A rendered variant with health checks added. They are added after rendering, so that changing a check renders
 /// nothing.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Checked {
+pub struct VariantWithChecks {
     /// The digest of the variant without the checks.
     pub rendered: Digest,
     pub variant: Variant,
@@ -109,8 +109,8 @@ pub struct Renderings {
 pub struct Inputs<'a> {
     pub catalog: &'a Catalog,
     /// Declarations that apply across sources.
-    pub common: &'a Common<'a>,
-    pub wanted: &'a Wanted,
+    pub common: &'a SharedDeclarations<'a>,
+    pub source_recipes: &'a SourceRecipes,
     /// All clusters that can receive assignments.
     pub clusters: &'a [ClusterFacts],
     pub renderings: &'a Renderings,
@@ -127,30 +127,30 @@ pub fn goals(inputs: Inputs<'_>, hub_guard: &Guard) -> Goals {
 /// Like [`goals`], but skips bundles whose inputs are the same as in `last`, so that a commit to one bundle costs only
 /// that bundle.
 #[must_use]
-pub fn goals_after(inputs: Inputs<'_>, hub_guard: &Guard, last: Option<Last<'_>>) -> Goals {
-    let last = last.filter(|last| last.inputs.has_same_world(&inputs));
-    let can_target = |cluster: &&ClusterFacts| inputs.catalog.sees(&cluster.labels);
+pub fn goals_after(inputs: Inputs<'_>, hub_guard: &Guard, last: Option<PreviousGoals<'_>>) -> Goals {
+    let last = last.filter(|last| last.inputs.has_same_shared_inputs(&inputs));
+    let can_target = |cluster: &&ClusterFacts| inputs.catalog.can_target(&cluster.labels);
     let (visible, excluded): (Vec<&ClusterFacts>, Vec<_>) = inputs.clusters.iter().partition(can_target);
     let index: Index = visible.iter().map(|cluster| (cluster.number, &cluster.labels)).collect();
     let by_number = visible.iter().map(|cluster| (cluster.number, *cluster)).collect();
     let excluded: Index = excluded.iter().map(|cluster| (cluster.number, &cluster.labels)).collect();
     let clusters = Clusters { index: &index, by_number: &by_number };
     let mut goals = Goals { held: inputs.catalog.held.clone(), ..Goals::default() };
-    goals.held.extend(inputs.wanted.held.clone());
-    for (bundle_name, recipe) in &inputs.wanted.recipes {
+    goals.held.extend(inputs.source_recipes.held.clone());
+    for (bundle_name, recipe) in &inputs.source_recipes.recipes {
         let Some(item) = inputs.catalog.bundles.get(bundle_name) else {
             continue;
         };
-        goals.defects.extend(unseen_targets(item, &index, &excluded));
-        if last.is_some_and(|last| last.has_same(bundle_name, item, recipe)) {
-            goals.same.insert(bundle_name.clone());
+        goals.defects.extend(excluded_target_notes(item, &index, &excluded));
+        if last.is_some_and(|last| last.is_unchanged(bundle_name, item, recipe)) {
+            goals.unchanged.insert(bundle_name.clone());
             continue;
         }
         let result = recipe.combinations(item, inputs.common, clusters, inputs.tools).and_then(|combinations| {
             let Some(rendered) = rendered(combinations, clusters, inputs.renderings, bundle_name, &mut goals) else {
                 return Ok(None);
             };
-            One { inputs, item, recipe, rendered, clusters }.goals(hub_guard).map(Some)
+            BundleGoalsBuilder { inputs, item, recipe, rendered, clusters }.goals(hub_guard).map(Some)
         });
         match result {
             Ok(Some(bundle)) => {
@@ -160,7 +160,7 @@ pub fn goals_after(inputs: Inputs<'_>, hub_guard: &Guard, last: Option<Last<'_>>
             Err(defects) => {
                 let reason = defects.first().map_or("the bundle has a defect", |defect| &defect.message);
                 goals.held.insert(bundle_name.clone(), reason.to_owned());
-                goals.defects.extend(defects.into_iter().map(|defect| defect.holding(bundle_name)));
+                goals.defects.extend(defects.into_iter().map(|defect| defect.with_held_bundle(bundle_name)));
             }
         }
     }
@@ -182,11 +182,11 @@ impl Renderings {
 impl Goals {
     /// The clusters for which the goals may be incomplete, because a bundle is held or a declaration is unreadable.
     #[must_use]
-    pub fn gap(&self, catalog: &Catalog, clusters: &[ClusterFacts]) -> Option<Gap> {
+    pub fn gap(&self, catalog: &Catalog, clusters: &[ClusterFacts]) -> Option<UnrenderedGap> {
         if self.held.is_empty() && catalog.boundaries.is_empty() {
             return None;
         }
-        let visible = clusters.iter().filter(|cluster| catalog.sees(&cluster.labels));
+        let visible = clusters.iter().filter(|cluster| catalog.can_target(&cluster.labels));
         let index: Index = visible.map(|cluster| (cluster.number, &cluster.labels)).collect();
         // The last valid version of a declaration does not show which clusters the invalid one selects.
         let clusters = if catalog.held.is_empty() && catalog.boundaries.is_empty() {
@@ -200,7 +200,7 @@ impl Goals {
             index.all().clone()
         };
         let is_one = self.held.len() == 1 && catalog.boundaries.is_empty();
-        Some(Gap { clusters: clusters.into(), only: self.held.keys().next().filter(|_| is_one).cloned() })
+        Some(UnrenderedGap { clusters: clusters.into(), only: self.held.keys().next().filter(|_| is_one).cloned() })
     }
 
     /// Keeps replaced bundles whose successor is held, because it cannot take over their objects yet.
@@ -216,7 +216,7 @@ impl Goals {
 
 impl Inputs<'_> {
     /// Whether the inputs that all bundles share are equal.
-    fn has_same_world(&self, other: &Inputs<'_>) -> bool {
+    fn has_same_shared_inputs(&self, other: &Inputs<'_>) -> bool {
         self.clusters == other.clusters
             && self.common == other.common
             && self.tools == other.tools
@@ -225,16 +225,16 @@ impl Inputs<'_> {
     }
 }
 
-impl Last<'_> {
-    fn has_same(&self, bundle_name: &str, item: &Declared<BundleSpec>, recipe: &Recipe) -> bool {
+impl PreviousGoals<'_> {
+    fn is_unchanged(&self, bundle_name: &str, item: &Declared<BundleSpec>, recipe: &Recipe) -> bool {
         self.bundles.contains(bundle_name)
             && self.inputs.catalog.bundles.get(bundle_name) == Some(item)
-            && self.inputs.wanted.recipes.get(bundle_name) == Some(recipe)
+            && self.inputs.source_recipes.recipes.get(bundle_name) == Some(recipe)
     }
 }
 
 /// Notes on targets that match only clusters outside the source's `may.clusters`.
-fn unseen_targets(item: &Declared<BundleSpec>, visible: &Index, excluded: &Index) -> Vec<Defect> {
+fn excluded_target_notes(item: &Declared<BundleSpec>, visible: &Index, excluded: &Index) -> Vec<Defect> {
     if excluded.all().is_empty() {
         return Vec::new();
     }
@@ -287,7 +287,7 @@ fn rendered<'a>(
 }
 
 /// Computes the goals of one bundle.
-struct One<'a> {
+struct BundleGoalsBuilder<'a> {
     inputs: Inputs<'a>,
     item: &'a Declared<BundleSpec>,
     recipe: &'a Recipe,
@@ -295,16 +295,16 @@ struct One<'a> {
     clusters: Clusters<'a>,
 }
 
-impl One<'_> {
+impl BundleGoalsBuilder<'_> {
     fn goals(&self, hub_guard: &Guard) -> Result<BundleGoals, Vec<Defect>> {
         let layers = layers(self.inputs.common, self.item, self.clusters.index);
         let mut pairs: BTreeMap<PairContent, RoaringBitmap> = BTreeMap::new();
         let (mut checked, mut found, mut forbidden) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (rendering, clusters) in &self.rendered {
-            let variant = self.checked(rendering, &mut checked)?;
+            let variant = self.add_health_checks(rendering, &mut checked)?;
             let tables = self.tables(&rendering.meta, clusters, &layers);
-            self.check(&rendering.meta, &tables, &mut found);
-            self.confine(&rendering.meta, &tables, &mut forbidden);
+            self.check_variables(&rendering.meta, &tables, &mut found);
+            self.check_permissions(&rendering.meta, &tables, &mut forbidden);
             for (variables, members) in tables {
                 *pairs.entry(PairContent { variant, variables }).or_default() |= members;
             }
@@ -327,7 +327,11 @@ impl One<'_> {
     }
 
     /// The digest of a rendering's variant after adding the health checks that can apply to its objects.
-    fn checked(&self, rendering: &Rendering, checked: &mut BTreeMap<Digest, Checked>) -> Result<Digest, Vec<Defect>> {
+    fn add_health_checks(
+        &self,
+        rendering: &Rendering,
+        checked: &mut BTreeMap<Digest, VariantWithChecks>,
+    ) -> Result<Digest, Vec<Defect>> {
         let checks = health::checks(self.item, self.inputs.common.health_checks(), &rendering.meta);
         let checks = checks.map_err(|defect| vec![defect])?;
         if checks.is_empty() {
@@ -335,7 +339,7 @@ impl One<'_> {
         }
         let variant = rendering.meta.variant(&self.recipe.settings, checks);
         let digest = variant.digest();
-        checked.insert(digest, Checked { rendered: rendering.variant, variant });
+        checked.insert(digest, VariantWithChecks { rendered: rendering.variant, variant });
         Ok(digest)
     }
 
@@ -365,7 +369,12 @@ impl One<'_> {
     }
 
     /// Checks that each table has a valid value for every reference, and that object names stay unique.
-    fn check(&self, meta: &VariantMeta, tables: &BTreeMap<Variables, RoaringBitmap>, found: &mut Vec<String>) {
+    fn check_variables(
+        &self,
+        meta: &VariantMeta,
+        tables: &BTreeMap<Variables, RoaringBitmap>,
+        found: &mut Vec<String>,
+    ) {
         for (table, clusters) in tables {
             let cluster = clusters.min().and_then(|number| self.clusters.by_number.get(&number));
             let cluster = cluster.map_or("", |cluster| &cluster.name);
@@ -373,13 +382,18 @@ impl One<'_> {
                 0 => String::new(),
                 more => format!(" and {more} more"),
             };
-            let problems = problems(meta, table);
+            let problems = variable_problems(meta, table);
             found.extend(problems.into_iter().map(|problem| format!("cluster {cluster}{more}: {problem}")));
         }
     }
 
     /// Checks the objects against the source's permissions.
-    fn confine(&self, meta: &VariantMeta, tables: &BTreeMap<Variables, RoaringBitmap>, found: &mut Vec<String>) {
+    fn check_permissions(
+        &self,
+        meta: &VariantMeta,
+        tables: &BTreeMap<Variables, RoaringBitmap>,
+        found: &mut Vec<String>,
+    ) {
         let Some(may) = &self.inputs.catalog.may else { return };
         // If no name contains a variable, all tables give the same result.
         let tables = tables.keys().take(if meta.binds_identities() { usize::MAX } else { 1 });
@@ -391,8 +405,8 @@ impl One<'_> {
     }
 
     fn shorten(&self, field: &str, mut defects: Vec<String>) -> Vec<Defect> {
-        let rest = defects.len().saturating_sub(SPELLED_OUT_MAX);
-        defects.truncate(SPELLED_OUT_MAX);
+        let rest = defects.len().saturating_sub(LISTED_DEFECTS_MAX);
+        defects.truncate(LISTED_DEFECTS_MAX);
         if rest > 0 {
             defects.push(format!("and {rest} more similar defects"));
         }
@@ -400,7 +414,7 @@ impl One<'_> {
     }
 }
 
-fn problems(meta: &VariantMeta, table: &Variables) -> Vec<String> {
+fn variable_problems(meta: &VariantMeta, table: &Variables) -> Vec<String> {
     let encrypted = table.0.iter().filter(|(_, value)| sops::in_text(value.text()));
     let mut found: Vec<String> = encrypted.map(|(name, _)| format!("variable {name} {}", sops::REFUSAL)).collect();
     for object in &meta.objects {
@@ -419,13 +433,13 @@ fn problems(meta: &VariantMeta, table: &Variables) -> Vec<String> {
         }
     }
     if found.is_empty() && meta.binds_identities() {
-        found.extend(names(meta, table));
+        found.extend(name_collisions(meta, table));
     }
     found
 }
 
 /// Reports objects whose names collide after binding.
-fn names(meta: &VariantMeta, table: &Variables) -> Vec<String> {
+fn name_collisions(meta: &VariantMeta, table: &Variables) -> Vec<String> {
     let identities = match meta.identities(table) {
         Ok(identities) => identities,
         Err(error) => return vec![error.to_string()],

@@ -17,9 +17,9 @@ pub(super) fn checks(
     meta: &VariantMeta,
 ) -> Result<Vec<HealthCheck>, Defect> {
     let own = item.spec.health.iter().flat_map(|health| &health.checks);
-    let own = (1..).zip(own).map(|(number, check)| told(check, format!("health check {number} of the bundle")));
-    let fleet = fleet.iter().rev().map(|check| told(&check.spec, format!("HealthCheck {}", check.full_name())));
-    let checks: Vec<HealthCheck> = own.chain(fleet).filter(|check| is_about_any(check, meta)).collect();
+    let own = (1..).zip(own).map(|(number, check)| to_model(check, format!("health check {number} of the bundle")));
+    let fleet = fleet.iter().rev().map(|check| to_model(&check.spec, format!("HealthCheck {}", check.full_name())));
+    let checks: Vec<HealthCheck> = own.chain(fleet).filter(|check| applies_to_any(check, meta)).collect();
     let max = limits::HEALTH_CHECKS_PER_BUNDLE_MAX;
     if checks.len() > max {
         let message = format!("{} health checks can apply to the bundle's objects; the limit is {max}", checks.len());
@@ -31,16 +31,16 @@ pub(super) fn checks(
 /// Whether a check can apply to an object of a rendering.
 #[must_use]
 pub fn is_used(check: &HealthCheckSpec, meta: &VariantMeta) -> bool {
-    is_about_any(&told(check, String::new()), meta)
+    applies_to_any(&to_model(check, String::new()), meta)
 }
 
-fn is_about_any(check: &HealthCheck, meta: &VariantMeta) -> bool {
-    let of_kind = meta.objects.iter().filter(|object| check.concerns(&object.identity.kind));
-    of_kind.into_iter().any(|object| check.may_select(&object.head()))
+fn applies_to_any(check: &HealthCheck, meta: &VariantMeta) -> bool {
+    let of_kind = meta.objects.iter().filter(|object| check.applies_to_kind(&object.identity.kind));
+    of_kind.into_iter().any(|object| check.may_select(&object.selector_fields()))
 }
 
 /// Converts a check to the form that spokes receive.
-fn told(check: &HealthCheckSpec, title: String) -> HealthCheck {
+fn to_model(check: &HealthCheckSpec, title: String) -> HealthCheck {
     HealthCheck {
         title,
         api_version: check.api_version.clone(),

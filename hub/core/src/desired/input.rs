@@ -27,7 +27,7 @@ pub struct RenderInput {
     /// The only files that the rendering can read, sorted by path.
     pub files: Vec<InputFile>,
     pub settings: Settings,
-    pub how: How,
+    pub engine: Engine,
     /// Kustomize patches, applied to the rendered objects in order.
     pub patches: Vec<Arc<Patch>>,
     /// Values to substitute in Helm values and Kustomize generator inputs before the program runs.
@@ -52,7 +52,7 @@ impl RenderInput {
     /// The charts to fetch: origin, name of the credentials, and digest.
     #[must_use]
     pub fn archives(&self) -> Vec<(&Origin, Option<&str>, Digest)> {
-        let own = if let How::Helm(helm) = &self.how { Some(&helm.chart) } else { None };
+        let own = if let Engine::Helm(helm) = &self.engine { Some(&helm.chart) } else { None };
         let subcharts = self.additions.subcharts.iter().map(|item| &item.chart);
         let inflated = self.additions.inflations.iter().map(|item| &item.helm.chart);
         own.into_iter()
@@ -142,7 +142,7 @@ pub struct InputFile {
 
 /// The engine that turns files into objects.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub enum How {
+pub enum Engine {
     /// The files are plain manifests.
     #[default]
     Manifests,

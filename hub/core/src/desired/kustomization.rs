@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::{bind, limits};
 use serde_json::Value as Json;
 
-use super::early_binding::{self, Listed, Need};
+use super::early_binding::{self, ListedVariables, NeededVariable};
 use super::input::{Additions, Base, InputFile};
-use super::paths::{Found, Reader, join};
+use super::paths::{InputCollector, PathKind, join};
 use super::remote::{RemoteBase, Remotes};
 use crate::source::catalog::Defect;
 use crate::source::tree::Snapshot;
@@ -24,46 +24,54 @@ pub(super) const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", 
 pub(super) struct Closure {
     pub(super) files: Vec<InputFile>,
     /// Variables that its generators need.
-    pub(super) needs: BTreeSet<Need>,
+    pub(super) needs: BTreeSet<NeededVariable>,
     /// Files whose content must be read before the result is complete.
-    pub(super) asks: BTreeSet<String>,
+    pub(super) needed_files: BTreeSet<String>,
     pub(super) defects: Vec<Defect>,
     pub(super) additions: Additions,
     pub(super) remotes: Remotes,
-    pub(super) looked: usize,
+    pub(super) scanned_paths: usize,
 }
 
-pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &Listed) -> Closure {
-    let reader = Reader::new(snapshot);
+pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &ListedVariables) -> Closure {
+    let reader = InputCollector::new(snapshot);
     let mut walk = Walk {
         reader,
         listed,
         needs: BTreeSet::new(),
-        done: BTreeSet::new(),
-        way: Vec::new(),
+        visited: BTreeSet::new(),
+        stack: Vec::new(),
         namespace: None,
         namespace_depth: 0,
         inheriting: BTreeMap::new(),
     };
     walk.folder(root, None);
     let Walk { mut reader, needs, .. } = walk;
-    let (asks, defects) = (std::mem::take(&mut reader.asks), std::mem::take(&mut reader.defects));
+    let (asks, defects) = (std::mem::take(&mut reader.needed_files), std::mem::take(&mut reader.defects));
     let (additions, remotes) = (std::mem::take(&mut reader.additions), std::mem::take(&mut reader.remotes));
-    Closure { looked: reader.looked, files: reader.files(), needs, asks, defects, additions, remotes }
+    Closure {
+        scanned_paths: reader.scanned_paths,
+        files: reader.files(),
+        needs,
+        needed_files: asks,
+        defects,
+        additions,
+        remotes,
+    }
 }
 
 /// The files that the kustomization in a folder reads. The list can grow until the snapshot has the content of them all.
 #[must_use]
 pub fn base_files(root: &str, snapshot: &Snapshot) -> BTreeSet<String> {
-    closure(root, snapshot, &Listed::new()).files.into_iter().map(|file| file.path).collect()
+    closure(root, snapshot, &ListedVariables::new()).files.into_iter().map(|file| file.path).collect()
 }
 
 struct Walk<'a> {
-    reader: Reader<'a>,
-    listed: &'a Listed,
-    needs: BTreeSet<Need>,
-    done: BTreeSet<String>,
-    way: Vec<String>,
+    reader: InputCollector<'a>,
+    listed: &'a ListedVariables,
+    needs: BTreeSet<NeededVariable>,
+    visited: BTreeSet<String>,
+    stack: Vec<String>,
     /// The `namespace` of the closest enclosing kustomization that sets one.
     namespace: Option<String>,
     /// The length of `stack` at that kustomization.
@@ -74,7 +82,7 @@ struct Walk<'a> {
 
 /// The location of a reference in a kustomization.
 #[derive(Clone, Copy)]
-struct Place<'p> {
+struct Location<'p> {
     file: &'p str,
     folder: &'p str,
     line: u32,
@@ -82,23 +90,23 @@ struct Place<'p> {
 
 /// The kinds of path that a field accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum May {
+enum Accepts {
     File,
     Folder,
     Both,
 }
 
 impl Walk<'_> {
-    fn folder(&mut self, folder: &str, from: Option<Place<'_>>) {
-        if let Some(location) = from.filter(|_| self.way.iter().any(|item| item == folder)) {
-            let cycle = self.way.iter().map(|item| shown(item)).collect::<Vec<_>>().join(" → ");
-            let message = format!("kustomization cycle: {cycle} → {}", shown(folder));
+    fn folder(&mut self, folder: &str, from: Option<Location<'_>>) {
+        if let Some(location) = from.filter(|_| self.stack.iter().any(|item| item == folder)) {
+            let cycle = self.stack.iter().map(|item| display_folder(item)).collect::<Vec<_>>().join(" → ");
+            let message = format!("kustomization cycle: {cycle} → {}", display_folder(folder));
             return self.reader.defect(location.file, location.line, &message);
         }
         // Each level uses stack space, both here and in Kustomize.
-        if self.way.len() >= limits::KUSTOMIZATION_DEPTH_MAX {
+        if self.stack.len() >= limits::KUSTOMIZATION_DEPTH_MAX {
             let max = limits::KUSTOMIZATION_DEPTH_MAX;
-            let message = format!("base {} is nested more than {max} deep; flatten the bases", shown(folder));
+            let message = format!("base {} is nested more than {max} deep; flatten the bases", display_folder(folder));
             let (file, line) = from.map_or((folder, 0), |location| (location.file, location.line));
             return self.reader.defect(file, line, &message);
         }
@@ -106,26 +114,28 @@ impl Walk<'_> {
             && let Some(first) = self.inheriting.get(folder)
         {
             if *first != self.namespace {
-                let message =
-                    format!("the helmCharts of {} would get two namespaces; use one bundle for each", shown(folder));
+                let message = format!(
+                    "the helmCharts of {} would get two namespaces; use one bundle for each",
+                    display_folder(folder)
+                );
                 self.reader.defect(location.file, location.line, &message);
             }
             self.inherit_namespace();
         }
-        if !self.done.insert(folder.to_owned()) {
+        if !self.visited.insert(folder.to_owned()) {
             return;
         }
-        if self.done.len() > limits::KUSTOMIZATION_FOLDERS_MAX {
+        if self.visited.len() > limits::KUSTOMIZATION_FOLDERS_MAX {
             let max = limits::KUSTOMIZATION_FOLDERS_MAX;
             let message = format!("the kustomization includes more than {max} folders; split the bundle");
             return self.reader.defect(folder, 0, &message);
         }
-        let locate = |name: &&str| join(folder, name).filter(|path| self.reader.found(path) == Found::File);
+        let locate = |name: &&str| join(folder, name).filter(|path| self.reader.kind_at(path) == PathKind::File);
         let files: Vec<String> = NAMES.iter().filter_map(locate).collect();
         let file = match files.as_slice() {
             [file] => file.clone(),
             [] => {
-                let message = format!("folder {} has no kustomization.yaml", shown(folder));
+                let message = format!("folder {} has no kustomization.yaml", display_folder(folder));
                 let (file, line) = from.map_or((folder, 0), |location| (location.file, location.line));
                 return self.reader.defect(file, line, &message);
             }
@@ -137,7 +147,7 @@ impl Walk<'_> {
                 return self.reader.defect(second, 0, &message);
             }
         };
-        self.reader.take(&file);
+        self.reader.add_file(&file);
         let Some(bytes) = self.reader.content(&file) else { return };
         match yaml::read(&bytes) {
             Err(error) => self.reader.defect(&file, error.line, &error.message),
@@ -146,32 +156,32 @@ impl Walk<'_> {
                 let Some(first) = roots.next() else {
                     return self.reader.defect(&file, 0, "the kustomization is empty; write at least `resources: []`");
                 };
-                self.way.push(folder.to_owned());
+                self.stack.push(folder.to_owned());
                 let outer = (self.namespace.clone(), self.namespace_depth);
                 if let Some(namespace) = first.root.get("namespace").and_then(Node::text) {
-                    (self.namespace, self.namespace_depth) = (Some(namespace.to_owned()), self.way.len());
+                    (self.namespace, self.namespace_depth) = (Some(namespace.to_owned()), self.stack.len());
                 }
                 self.kustomization(&file, folder, &first.root);
                 (self.namespace, self.namespace_depth) = outer;
-                self.way.pop();
+                self.stack.pop();
             }
         }
     }
 
     fn inherit_namespace(&mut self) -> Option<String> {
-        let folders = self.way.iter().skip(self.namespace_depth);
+        let folders = self.stack.iter().skip(self.namespace_depth);
         self.inheriting.extend(folders.map(|folder| (folder.clone(), self.namespace.clone())));
         self.namespace.clone()
     }
 
     fn kustomization(&mut self, file: &str, folder: &str, root: &Node) {
-        let locate = |line| Place { file, folder, line };
+        let locate = |line| Location { file, folder, line };
         for (field, accepts) in [
-            ("resources", May::Both),
-            ("bases", May::Folder),
-            ("components", May::Folder),
-            ("crds", May::File),
-            ("configurations", May::File),
+            ("resources", Accepts::Both),
+            ("bases", Accepts::Folder),
+            ("components", Accepts::Folder),
+            ("crds", Accepts::File),
+            ("configurations", Accepts::File),
         ] {
             for entry in root.list(field) {
                 if let Some(path) = entry.text() {
@@ -189,71 +199,71 @@ impl Walk<'_> {
         for field in ["patches", "patchesJson6902", "replacements"] {
             for path in root.list(field).iter().filter_map(|entry| entry.get("path")) {
                 if let Some(text) = path.text() {
-                    self.entry(locate(path.line), text, May::File);
+                    self.entry(locate(path.line), text, Accepts::File);
                 }
             }
         }
         if let Some(path) = root.at(["openapi", "path"])
             && let Some(text) = path.text()
         {
-            self.entry(locate(path.line), text, May::File);
+            self.entry(locate(path.line), text, Accepts::File);
         }
         self.generators(locate(0), root);
         self.helm_charts(locate(0), root);
     }
 
     /// Follows a URL to the copy that `drover lock` stored.
-    fn remote(&mut self, location: Place<'_>, url: &str, accepts: May) {
+    fn remote(&mut self, location: Location<'_>, url: &str, accepts: Accepts) {
         let RemoteBase { folder, path, .. } = match RemoteBase::parse(url) {
             Ok(base) => base,
             Err(message) => return self.reader.defect(location.file, location.line, message),
         };
         self.reader.remotes.bases.insert(url.to_owned());
         let digest = self.reader.lock().bases.get(url).map(|locked| locked.digest.clone());
-        let target = join(&folder, &path).filter(|target| self.reader.found(target) != Found::Nothing);
+        let target = join(&folder, &path).filter(|target| self.reader.kind_at(target) != PathKind::Missing);
         let (Some(digest), Some(target)) = (digest, target) else {
             let message =
                 format!("{url} is remote and not pinned; run `drover lock`, and commit drover.lock and drover.vendor");
             return self.reader.defect(location.file, location.line, &message);
         };
-        if !self.reader.take_folder(&folder) {
+        if !self.reader.add_folder(&folder) {
             return self.reader.defect(
                 location.file,
                 location.line,
                 "the remote bases have too many files; split the bundle",
             );
         }
-        self.entry(Place { folder: "", ..location }, &target, accepts);
+        self.entry(Location { folder: "", ..location }, &target, accepts);
         self.reader.additions.bases.insert(url.to_owned(), Base { folder, target, digest });
     }
 
     /// Follows one path in a kustomization.
-    fn entry(&mut self, location: Place<'_>, path: &str, accepts: May) {
+    fn entry(&mut self, location: Location<'_>, path: &str, accepts: Accepts) {
         let target = join(location.folder, path);
-        let found = target.as_deref().map_or(Found::Nothing, |target| self.reader.found(target));
+        let found = target.as_deref().map_or(PathKind::Missing, |target| self.reader.kind_at(target));
         let reject = |walk: &mut Self, message: &str| walk.reader.defect(location.file, location.line, message);
         match (target, found) {
-            (Some(target), Found::File) if accepts != May::Folder => self.reader.take(&target),
-            (Some(target), Found::Folder) if accepts != May::File => self.folder(&target, Some(location)),
-            (_, Found::File) => reject(self, &format!("{path} is a file, but this field needs a folder")),
-            (_, Found::Folder) => reject(self, &format!("{path} is a folder, but this field needs a file")),
-            (_, Found::Link) => {
+            (Some(target), PathKind::File) if accepts != Accepts::Folder => self.reader.add_file(&target),
+            (Some(target), PathKind::Folder) if accepts != Accepts::File => self.folder(&target, Some(location)),
+            (_, PathKind::File) => reject(self, &format!("{path} is a file, but this field needs a folder")),
+            (_, PathKind::Folder) => reject(self, &format!("{path} is a folder, but this field needs a file")),
+            (_, PathKind::Link) => {
                 reject(self, &format!("{path} goes through a symbolic link, which Drover does not follow"));
             }
-            (_, Found::Submodule) => {
+            (_, PathKind::Submodule) => {
                 reject(
                     self,
                     &format!("{path} is in a Git submodule, which Drover does not read; copy the files instead"),
                 );
             }
-            (_, Found::Nothing) if is_remote(path) => self.remote(location, path, accepts),
-            (None, Found::Nothing) => reject(self, &format!("{path} is outside the source")),
-            (Some(_), Found::Nothing) => reject(self, &format!("{path} does not exist")),
+            (_, PathKind::Missing) if is_remote(path) => self.remote(location, path, accepts),
+            (None, PathKind::Missing) => reject(self, &format!("{path} is outside the source")),
+            (Some(_), PathKind::Missing) => reject(self, &format!("{path} does not exist")),
         }
     }
 
     /// Kustomize accepts either a path or an inline document here.
-    fn file_or_inline(&mut self, location: Place<'_>, text: &str, field: &str) {
+    fn file_or_inline(&mut self, location: Location<'_>, text: &str, field: &str) {
         let is_plugin = field != "patchesStrategicMerge";
         if text.contains('\n') || text.contains(": ") || text.trim_start().starts_with('{') {
             if is_plugin {
@@ -261,18 +271,18 @@ impl Walk<'_> {
             }
             return;
         }
-        self.entry(location, text, if is_plugin { May::Both } else { May::File });
+        self.entry(location, text, if is_plugin { Accepts::Both } else { Accepts::File });
         let Some(target) = join(location.folder, text).filter(|_| is_plugin) else { return };
-        if self.reader.found(&target) == Found::File
+        if self.reader.kind_at(&target) == PathKind::File
             && let Some(bytes) = self.reader.content(&target)
         {
             let folder = location.folder;
-            self.plugin(Place { file: &target, folder, line: 0 }, &bytes);
+            self.plugin(Location { file: &target, folder, line: 0 }, &bytes);
         }
     }
 
     /// Checks the configuration of a generator or transformer. It may read files, but must not run programs.
-    fn plugin(&mut self, location: Place<'_>, bytes: &[u8]) {
+    fn plugin(&mut self, location: Location<'_>, bytes: &[u8]) {
         // Unreadable documents are left for Kustomize to report.
         for document in yaml::read(bytes).unwrap_or_default() {
             let annotations = document.root.at(["metadata", "annotations"]);
@@ -293,14 +303,14 @@ impl Walk<'_> {
                 for text in items.iter().filter_map(Node::text) {
                     let path = text.split_once('=').map_or(text, |(_, path)| path);
                     if let Some(target) = join(location.folder, path) {
-                        self.reader.take(&target);
+                        self.reader.add_file(&target);
                     }
                 }
             }
         }
     }
 
-    fn generators(&mut self, location: Place<'_>, root: &Node) {
+    fn generators(&mut self, location: Location<'_>, root: &Node) {
         let json: Json = root.to_json();
         match early_binding::generator_needs(&json, self.listed) {
             // Flux substitutes after the build, where `substitute: disabled` is visible.
@@ -315,17 +325,17 @@ impl Walk<'_> {
                 for (entry, is_named) in files.chain(envs) {
                     let Some(text) = entry.text() else { continue };
                     let path = if is_named { text.split_once('=').map_or(text, |(_, path)| path) } else { text };
-                    self.generated(Place { line: entry.line, ..location }, path);
+                    self.generator_file(Location { line: entry.line, ..location }, path);
                 }
             }
         }
     }
 
     /// Follows a file that a generator reads.
-    fn generated(&mut self, location: Place<'_>, path: &str) {
-        self.entry(location, path, May::File);
+    fn generator_file(&mut self, location: Location<'_>, path: &str) {
+        self.entry(location, path, Accepts::File);
         let Some(target) = join(location.folder, path) else { return };
-        if self.listed.is_empty() || bind::is_flux(self.listed) || self.reader.found(&target) != Found::File {
+        if self.listed.is_empty() || bind::is_flux(self.listed) || self.reader.kind_at(&target) != PathKind::File {
             return;
         }
         // Binary files have no variables.
@@ -340,7 +350,7 @@ impl Walk<'_> {
     }
 }
 
-fn shown(folder: &str) -> &str {
+fn display_folder(folder: &str) -> &str {
     if folder.is_empty() { "." } else { folder }
 }
 

@@ -161,7 +161,7 @@ impl Origin {
     /// to a repository must not be enough to make the hub call them. Malformed numeric hosts also count, because some
     /// resolvers read them as addresses.
     #[must_use]
-    pub fn is_of_this_machine(&self) -> bool {
+    pub fn is_local_host(&self) -> bool {
         let host = self.host();
         match host.parse::<IpAddr>().map(|address| address.to_canonical()) {
             Ok(IpAddr::V4(v4)) => v4.is_loopback() || v4.is_unspecified() || v4.is_link_local(),
@@ -188,7 +188,7 @@ impl Origin {
 
     /// Describes the chart for messages.
     #[must_use]
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         let url = self.url();
         format!("chart {} {} from {url}", self.chart, self.version)
     }
@@ -299,7 +299,7 @@ mod tests {
     fn detects_loopback_and_link_local_hosts() {
         let of = |repo: Option<&str>, oci: Option<&str>| {
             let (repo, oci) = (repo.map(str::to_owned), oci.map(str::to_owned));
-            Origin { repo, oci, chart: "c".into(), version: "1".into() }.is_of_this_machine()
+            Origin { repo, oci, chart: "c".into(), version: "1".into() }.is_local_host()
         };
         for host in [
             "127.0.0.1:80",

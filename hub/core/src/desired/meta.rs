@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::bind::{self, BindError, Use};
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::hook::{DELETE_HOOK_RULES, Hook};
-use proto_model::object::{BadObject, annotation, identity};
+use proto_model::object::{InvalidObject, annotation, identity};
 use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
-use proto_model::{Digest, HealthCheck, Identity, Object, Settings, Variables, Variant, Wishes};
+use proto_model::{Digest, HealthCheck, Identity, Object, ObjectPolicy, Settings, Variables, Variant};
 use serde_json::{Value as Json, json};
 
 use crate::source::kind_scope;
@@ -39,7 +39,7 @@ pub struct ObjectMeta {
     /// Its references to variables.
     pub uses: BTreeSet<Use>,
     /// The apply and prune options from its annotations.
-    pub wishes: Wishes,
+    pub policy: ObjectPolicy,
     /// Whether it is a hook that runs only when its bundle is removed.
     pub is_delete_hook: bool,
     /// Whether it has placeholders for generated values.
@@ -50,7 +50,7 @@ pub struct ObjectMeta {
 pub enum MetaError {
     /// The manifest is not a valid object.
     #[error("object {digest:?} {bad}")]
-    Object { digest: Digest, bad: BadObject },
+    Object { digest: Digest, bad: InvalidObject },
     /// A variable is used where it is not allowed.
     #[error(transparent)]
     Bind(#[from] BindError),
@@ -102,14 +102,14 @@ impl VariantMeta {
 
     /// Like [`Self::identities`], with each object's prune policy, for the deletion guard.
     pub fn removals(&self, variables: &Variables) -> Result<Identities, BindError> {
-        let prunes = self.objects.iter().map(|object| object.wishes.prune);
+        let prunes = self.objects.iter().map(|object| object.policy.prune);
         let objects = self.identities(variables)?.into_iter().zip(prunes).collect();
         Ok(Identities { objects, orphans: self.on_removal == OnRemoval::Orphan })
     }
 
     /// Whether `variables` has a value for every variable that the objects use.
     #[must_use]
-    pub fn fits(&self, variables: &Variables) -> bool {
+    pub fn has_all_variables(&self, variables: &Variables) -> bool {
         self.used().into_iter().all(|name| variables.0.contains_key(name))
     }
 
@@ -132,22 +132,22 @@ impl ObjectMeta {
         let labels = labels.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect();
         let api_version = manifest.get("apiVersion").and_then(Json::as_str).unwrap_or_default().to_owned();
         // Invalid annotations were already reported as defects of the rendering.
-        let wishes = Wishes::read_live(&manifest);
+        let wishes = ObjectPolicy::read_live(&manifest);
         let is_delete_hook = Hook::of(&manifest).is_some_and(Hook::is_delete_only);
         let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
         let uses = bind::uses(&manifest, &settings.binds)?;
-        Ok(Self { digest, identity, api_version, labels, uses, wishes, is_delete_hook, is_template })
+        Ok(Self { digest, identity, api_version, labels, uses, policy: wishes, is_delete_hook, is_template })
     }
 
     fn required_rules(&self) -> u32 {
         if self.is_delete_hook {
             return DELETE_HOOK_RULES;
         }
-        if self.wishes == Wishes::default() { 0 } else { BASELINE_APPLY_RULES }
+        if self.policy == ObjectPolicy::default() { 0 } else { BASELINE_APPLY_RULES }
     }
 
     /// A manifest with only the fields that health checks select on.
-    pub(super) fn head(&self) -> Json {
+    pub(super) fn selector_fields(&self) -> Json {
         let Identity { kind, name, .. } = &self.identity;
         json!({
             "apiVersion": self.api_version,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use proto_model::{Digest, limits};
 use serde_json::Value as Json;
 
-use super::paths::{Found, Reader, join};
-use super::recipe::{Made, Maker};
+use super::paths::{InputCollector, PathKind, join};
+use super::recipe::{RecipeBuild, RecipeBuilder};
 
 /// A patch for the rendered objects, shared by all combinations that use it.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,17 +32,17 @@ impl Patch {
 /// Enforces the limits on one bundle's patches. A file counts once per reference, because Kustomize receives that many
 /// copies.
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct PatchBudget {
     patches: usize,
     bytes: usize,
 }
 
-impl Room {
+impl PatchBudget {
     fn is_full(&self) -> bool {
         self.patches > limits::PATCHES_PER_BUNDLE_MAX || self.bytes > limits::PATCH_BYTES_PER_BUNDLE_MAX
     }
 
-    fn takes(&mut self, bytes: usize) -> Result<(), String> {
+    fn consume(&mut self, bytes: usize) -> Result<(), String> {
         let (patches_max, bytes_max) = (limits::PATCHES_PER_BUNDLE_MAX, limits::PATCH_BYTES_PER_BUNDLE_MAX);
         self.patches += 1;
         self.bytes = self.bytes.saturating_add(bytes);
@@ -56,16 +56,16 @@ impl Room {
     }
 }
 
-impl Maker<'_> {
+impl RecipeBuilder<'_> {
     pub(super) fn patches(
         &self,
         field: &str,
         patches: &[Json],
-        budget: &mut Room,
-        build: &mut Made,
+        budget: &mut PatchBudget,
+        build: &mut RecipeBuild,
     ) -> Vec<Arc<Patch>> {
         let mut inlined = Vec::new();
-        let mut reader = Reader::new(self.snapshot);
+        let mut reader = InputCollector::new(self.snapshot);
         for (index, patch) in patches.iter().enumerate() {
             if budget.is_full() {
                 break;
@@ -80,7 +80,7 @@ impl Maker<'_> {
             let mut bytes = None;
             if let Some(path) = map.remove("path") {
                 let target = path.as_str().and_then(|path| join(&build.recipe.path, path));
-                let Some(target) = target.filter(|target| reader.found(target) == Found::File) else {
+                let Some(target) = target.filter(|target| reader.kind_at(target) == PathKind::File) else {
                     build.defects.push(self.item.defect(&field, format!("patch file {path} does not exist")));
                     continue;
                 };
@@ -91,7 +91,7 @@ impl Maker<'_> {
                 name = format!("{field} ({target})");
             }
             let length = bytes.as_ref().map_or(0, |bytes| bytes.len());
-            if let Err(message) = budget.takes(length) {
+            if let Err(message) = budget.consume(length) {
                 build.defects.push(self.item.defect(&field, message));
                 continue;
             }
@@ -101,7 +101,7 @@ impl Maker<'_> {
             let (file, line) = (&self.item.file, self.item.line_of(&field));
             inlined.push(Arc::new(Patch::new(file, line, &name, Json::Object(map))));
         }
-        build.asks.append(&mut reader.asks);
+        build.needed_files.append(&mut reader.needed_files);
         build.defects.append(&mut reader.defects);
         inlined
     }

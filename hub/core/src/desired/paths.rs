@@ -17,27 +17,27 @@ use crate::source::yaml;
 
 /// The kind of entry at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum PathKind {
     File,
     Folder,
     /// A symbolic link, or a path below one.
     Link,
     /// A submodule, or a path below one.
     Submodule,
-    Nothing,
+    Missing,
 }
 
 /// Collects the input files and defects of one rendering.
 #[derive(Debug)]
-pub(super) struct Reader<'a> {
+pub(super) struct InputCollector<'a> {
     snapshot: &'a Snapshot,
     /// Blob ids by path.
     files: BTreeMap<String, String>,
     /// Files whose content is needed and has not been read yet.
-    pub(super) asks: BTreeSet<String>,
+    pub(super) needed_files: BTreeSet<String>,
     pub(super) defects: Vec<Defect>,
     /// The number of paths scanned while adding whole folders.
-    pub(super) looked: usize,
+    pub(super) scanned_paths: usize,
     pub(super) remotes: Remotes,
     pub(super) additions: Additions,
     lock: Option<Lock>,
@@ -45,14 +45,14 @@ pub(super) struct Reader<'a> {
     pub(super) values_bytes: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> InputCollector<'a> {
     pub(super) fn new(snapshot: &'a Snapshot) -> Self {
         Self {
             snapshot,
             files: BTreeMap::new(),
-            asks: BTreeSet::new(),
+            needed_files: BTreeSet::new(),
             defects: Vec::new(),
-            looked: 0,
+            scanned_paths: 0,
             remotes: Remotes::default(),
             additions: Additions::default(),
             lock: None,
@@ -61,30 +61,30 @@ impl<'a> Reader<'a> {
     }
 
     /// The kind of entry at a path. The empty path is the root.
-    pub(super) fn found(&self, path: &str) -> Found {
+    pub(super) fn kind_at(&self, path: &str) -> PathKind {
         if path.is_empty() {
-            return Found::Folder;
+            return PathKind::Folder;
         }
         if let Some(file) = self.snapshot.files.get(path) {
-            return of(file);
+            return kind_of(file);
         }
         if below(self.snapshot, path).next().is_some() {
-            return Found::Folder;
+            return PathKind::Folder;
         }
         let mut above = path;
         while let Some((parent, _)) = above.rsplit_once('/') {
             if let Some(file) = self.snapshot.files.get(parent) {
-                return match of(file) {
-                    Found::File => Found::Nothing,
+                return match kind_of(file) {
+                    PathKind::File => PathKind::Missing,
                     other => other,
                 };
             }
             above = parent;
         }
-        Found::Nothing
+        PathKind::Missing
     }
 
-    pub(super) fn take(&mut self, path: &str) {
+    pub(super) fn add_file(&mut self, path: &str) {
         if let Some(file) = self.snapshot.files.get(path) {
             self.files.insert(path.to_owned(), file.id.clone());
         }
@@ -92,12 +92,12 @@ impl<'a> Reader<'a> {
 
     /// Adds all files below a folder, and reports links, submodules and invalid names. Stops and returns `false` at the
     /// file limit for charts.
-    pub(super) fn take_folder(&mut self, folder: &str) -> bool {
+    pub(super) fn add_folder(&mut self, folder: &str) -> bool {
         for (path, file) in below(self.snapshot, folder) {
-            if self.files.len() >= limits::CHART_FILES_MAX || self.looked >= limits::CHART_LOOKED_PATHS_MAX {
+            if self.files.len() >= limits::CHART_FILES_MAX || self.scanned_paths >= limits::CHART_SCANNED_PATHS_MAX {
                 return false;
             }
-            self.looked += 1;
+            self.scanned_paths += 1;
             match file.mode {
                 Mode::Regular | Mode::Executable => {
                     self.files.insert(path.clone(), file.id.clone());
@@ -109,10 +109,10 @@ impl<'a> Reader<'a> {
                 ),
                 Mode::Submodule => {
                     let message = "is a Git submodule, which Drover does not read; copy the files instead";
-                    let (file, line, message) = self.snapshot.modules.place(path, message);
+                    let (file, line, message) = self.snapshot.submodules.locate(path, message);
                     self.defect(&file, line, &message);
                 }
-                Mode::Unnamed => self.defect(path, 0, "the file name is invalid; rename the file"),
+                Mode::InvalidName => self.defect(path, 0, "the file name is invalid; rename the file"),
             }
         }
         true
@@ -123,15 +123,15 @@ impl<'a> Reader<'a> {
         if let Some(bytes) = self.snapshot.read(path) {
             return Some(Arc::clone(bytes));
         }
-        if self.snapshot.asked.contains(path) {
-            let (max, all) = (limits::FILE_BYTES_MAX, limits::FOLLOWED_BYTES_MAX);
+        if self.snapshot.requested.contains(path) {
+            let (max, all) = (limits::FILE_BYTES_MAX, limits::BUILD_FILES_BYTES_MAX);
             let message = format!(
                 "the file is larger than {max} bytes, or the source's kustomizations, chart metadata, values \
                      and patches exceed {all} bytes in total; split it"
             );
             self.defect(path, 0, &message);
         } else {
-            self.asks.insert(path.to_owned());
+            self.needed_files.insert(path.to_owned());
         }
         None
     }
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
     /// The source's lock; empty if it is missing, invalid or not read yet.
     pub(super) fn lock(&mut self) -> &Lock {
         if self.lock.is_none()
-            && self.found(LOCK_FILE) == Found::File
+            && self.kind_at(LOCK_FILE) == PathKind::File
             && let Some(bytes) = self.content(LOCK_FILE)
         {
             match Lock::read(&bytes) {
@@ -161,8 +161,8 @@ impl<'a> Reader<'a> {
 
     /// The documents of a values file; `None` if there is no such file.
     pub(super) fn values(&mut self, folder: &str, path: &str) -> Option<Vec<Map<String, Json>>> {
-        let file = join(folder, path).filter(|file| self.found(file) == Found::File)?;
-        self.take(&file);
+        let file = join(folder, path).filter(|file| self.kind_at(file) == PathKind::File)?;
+        self.add_file(&file);
         let (bytes, mut layers) = (self.content(&file).unwrap_or_default(), Vec::new());
         let max = limits::FILE_BYTES_MAX;
         if self.values_bytes <= max {
@@ -170,7 +170,7 @@ impl<'a> Reader<'a> {
                 Err(error) => self.defect(&file, error.line, &error.message),
                 Ok((documents, _)) => {
                     for document in documents {
-                        self.values_bytes += document.root.length();
+                        self.values_bytes += document.root.expanded_size();
                         match document.root.to_json() {
                             values if sops::find(&values).is_some() => self.defect(&file, 0, sops::REFUSAL),
                             Json::Object(values) => layers.push(values),
@@ -192,7 +192,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The rest of each path that starts with a prefix.
-    pub(super) fn after(&self, prefix: &str) -> impl Iterator<Item = &str> {
+    pub(super) fn suffixes_after(&self, prefix: &str) -> impl Iterator<Item = &str> {
         self.snapshot.files.range(prefix.to_owned()..).map_while(move |(path, _)| path.strip_prefix(prefix))
     }
 
@@ -200,7 +200,7 @@ impl<'a> Reader<'a> {
     pub(super) fn defect(&mut self, file: &str, line: u32, message: &str) {
         if self.defects.len() < limits::DEFECTS_MAX {
             let message = message.to_owned();
-            self.defects.push(Defect { file: file.to_owned(), line, message, bundle: None, note: false }.shown());
+            self.defects.push(Defect { file: file.to_owned(), line, message, bundle: None, note: false }.sanitized());
         }
     }
 
@@ -209,12 +209,12 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn of(file: &File) -> Found {
+fn kind_of(file: &File) -> PathKind {
     match file.mode {
-        Mode::Regular | Mode::Executable => Found::File,
-        Mode::Symlink => Found::Link,
-        Mode::Submodule => Found::Submodule,
-        Mode::Unnamed => Found::Nothing,
+        Mode::Regular | Mode::Executable => PathKind::File,
+        Mode::Symlink => PathKind::Link,
+        Mode::Submodule => PathKind::Submodule,
+        Mode::InvalidName => PathKind::Missing,
     }
 }
 

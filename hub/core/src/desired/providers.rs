@@ -6,9 +6,9 @@ use std::sync::Arc;
 use proto_model::limits;
 
 use super::combination::{Clusters, Combination, Tools};
-use super::input::{How, Provider};
+use super::input::{Engine, Provider};
 use super::recipe::Recipe;
-use super::variables::Common;
+use super::variables::SharedDeclarations;
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Catalog, Declared, full_name};
 
@@ -40,8 +40,8 @@ pub(super) fn link(catalog: &Catalog, recipes: &mut BTreeMap<String, Recipe>) {
 }
 
 fn has_chart(recipe: &Recipe) -> bool {
-    recipe.ways.iter().any(|way| matches!(way.how, How::Helm(_)) || !way.additions.inflations.is_empty())
-        || recipe.extras.iter().any(|extra| !extra.additions.inflations.is_empty())
+    recipe.engine_inputs.iter().any(|way| matches!(way.engine, Engine::Helm(_)) || !way.additions.inflations.is_empty())
+        || recipe.overrides.iter().any(|extra| !extra.additions.inflations.is_empty())
 }
 
 fn visit(catalog: &Catalog, name: &str, seen: &mut BTreeSet<String>, order: &mut Vec<String>) {
@@ -58,7 +58,13 @@ fn visit(catalog: &Catalog, name: &str, seen: &mut BTreeSet<String>, order: &mut
 impl ProviderRecipe {
     /// Gives each combination one rendering of this bundle from its own clusters. Splitting the combination by the
     /// renderings of its dependencies would multiply the renderings of every chart.
-    pub(super) fn add_to(&self, all: &mut [Combination], common: &Common<'_>, clusters: Clusters<'_>, tools: &Tools) {
+    pub(super) fn add_to(
+        &self,
+        all: &mut [Combination],
+        common: &SharedDeclarations<'_>,
+        clusters: Clusters<'_>,
+        tools: &Tools,
+    ) {
         let own =
             self.valid.as_ref().and_then(|(item, recipe)| recipe.combinations(item, common, clusters, tools).ok());
         let own: Option<Vec<_>> = own.map(|own| {

@@ -9,12 +9,12 @@ use roaring::RoaringBitmap;
 use crate::desired::Goals;
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{BundleHead, Command, Gap, GoalPart, HeadsPart, Pair, Publish};
+use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Pair, Publish, UnrenderedGap};
 use crate::state::{Fleet, ROLLOUT_LEVEL};
 
 /// A source's goal for one bundle.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Wanted {
+pub struct DesiredBundle {
     pub path: String,
     pub guard: Guard,
     /// `None` updates all clusters at once.
@@ -33,14 +33,14 @@ pub struct Head {
     /// The digest of the body that lists the defects.
     pub defects: Digest,
     /// By full name.
-    pub bundles: BTreeMap<String, Wanted>,
+    pub bundles: BTreeMap<String, DesiredBundle>,
     /// Bundles that keep their goal, because they have a defect or did not change.
     pub held: BTreeSet<String>,
     /// The clusters for which the goals may be incomplete.
-    pub gap: Option<Gap>,
+    pub gap: Option<UnrenderedGap>,
 }
 
-impl Wanted {
+impl DesiredBundle {
     /// The release digest, which depends only on the set of variants.
     #[must_use]
     pub fn release(&self) -> Digest {
@@ -59,13 +59,13 @@ pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap
             .get(name)
             .is_none_or(|known| known.declared.as_ref() != Some(labels) || known.declaration_removed)
     };
-    let mut budget = Room::default();
+    let mut budget = EntryBudget::default();
     let declared: BTreeMap<_, _> = clusters
         .iter()
         .filter(|(name, labels)| is_new(name, labels))
         .take_while(|(name, labels)| {
             let labels: usize = labels.iter().map(|(key, value)| key.len() + value.len() + 8).sum();
-            budget.takes(name.len() + labels + 16)
+            budget.consume(name.len() + labels + 16)
         })
         .map(|(name, labels)| (name.clone(), labels.clone()))
         .collect();
@@ -75,7 +75,7 @@ pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap
         .filter(|(name, known)| {
             known.declared_by.as_deref() == Some(source) && !known.declaration_removed && !clusters.contains_key(*name)
         })
-        .take_while(|(name, _)| budget.takes(name.len() + 8))
+        .take_while(|(name, _)| budget.consume(name.len() + 8))
         .map(|(name, _)| name.clone())
         .collect();
     let changes = !declared.is_empty() || !undeclared.is_empty();
@@ -90,7 +90,7 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
     let mut parts = Vec::new();
     let id = publish_id(fleet, head);
     for (name, desired) in head.bundles.iter().filter(|(name, _)| !head.held.contains(*name)) {
-        if is_same(fleet, name, desired) {
+        if is_unchanged(fleet, name, desired) {
             continue;
         }
         bundles.push(BundleHead {
@@ -114,7 +114,7 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
         })
         .map(|(name, _)| name.clone())
         .collect();
-    let source = fleet.sources.get(&head.source).filter(|source| fleet.is_read(source));
+    let source = fleet.sources.get(&head.source).filter(|source| fleet.is_published(source));
     let known = source.and_then(|source| source.head.as_ref());
     let gap = head.gap.clone().filter(|_| fleet.level >= ROLLOUT_LEVEL);
     let same_head = known.is_some_and(|known| {
@@ -126,7 +126,7 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
     if same_head && bundles.is_empty() && removed.is_empty() {
         return Vec::new();
     }
-    let (bundles, removed, heads) = heads(id, bundles, removed);
+    let (bundles, removed, heads) = split_heads(id, bundles, removed);
     parts.extend(heads.into_iter().map(Command::Heads));
     parts.push(Command::Publish(Publish {
         publish: id,
@@ -144,19 +144,19 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
 
 /// Splits bundle heads and removed bundles by size. Returns those for the final `Publish` command, and the parts that
 /// precede it.
-fn heads(
+fn split_heads(
     publish: Digest,
     bundles: Vec<BundleHead>,
     removed: Vec<String>,
 ) -> (Vec<BundleHead>, Vec<String>, Vec<HeadsPart>) {
-    let (mut budget, mut full_parts) = (Room::default(), Vec::new());
+    let (mut budget, mut full_parts) = (EntryBudget::default(), Vec::new());
     let mut part = HeadsPart { publish, bundles: Vec::new(), gone: Vec::new() };
     let mut reserve = |part: &mut HeadsPart, bytes| {
-        if !budget.takes(bytes) {
+        if !budget.consume(bytes) {
             let next = HeadsPart { publish, bundles: Vec::new(), gone: Vec::new() };
             full_parts.push(std::mem::replace(part, next));
-            budget = Room::default();
-            budget.takes(bytes);
+            budget = EntryBudget::default();
+            budget.consume(bytes);
         }
     };
     for head in bundles {
@@ -173,13 +173,13 @@ fn heads(
 
 /// Limits a command to half a log entry, because sizes are estimates and the rest of the command needs space too.
 #[derive(Default)]
-struct Room {
+struct EntryBudget {
     bytes: usize,
 }
 
-impl Room {
+impl EntryBudget {
     /// Counts `bytes` and returns whether they fit. The first item always fits.
-    fn takes(&mut self, bytes: usize) -> bool {
+    fn consume(&mut self, bytes: usize) -> bool {
         let fits = self.bytes == 0 || self.bytes + bytes <= limits::ENTRY_BYTES_MAX / 2;
         self.bytes += bytes;
         fits
@@ -189,7 +189,7 @@ impl Room {
 /// The bundles that would exceed some cluster's limit on bundles. Those that are already deployed have priority over
 /// new ones.
 #[must_use]
-pub fn crowded(fleet: &Fleet, goals: &Goals) -> Vec<String> {
+pub fn over_bundle_limit(fleet: &Fleet, goals: &Goals) -> Vec<String> {
     if fleet.bundles.len() + goals.bundles.len() <= limits::BUNDLES_PER_CLUSTER_MAX {
         return Vec::new();
     }
@@ -220,8 +220,8 @@ fn publish_id(fleet: &Fleet, head: &Head) -> Digest {
 
 /// The rollout policy to publish; `None` until every replica supports rollouts. A bundle's first deployment cannot
 /// break anything, so it skips the soak times of the built-in waves.
-fn policy(fleet: &Fleet, name: &str, desired: &Wanted) -> Option<Arc<RolloutPolicySpec>> {
-    let policy = desired.policy.clone().filter(|policy| fleet.level >= ROLLOUT_LEVEL && !policy.is_at_once())?;
+fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<RolloutPolicySpec>> {
+    let policy = desired.policy.clone().filter(|policy| fleet.level >= ROLLOUT_LEVEL && !policy.is_all_at_once())?;
     let is_deployed = fleet.bundles.get(name).is_some_and(|bundle| !bundle.assigned.is_empty());
     if is_deployed || !policy.has_built_in_waves() {
         return Some(policy);
@@ -229,7 +229,7 @@ fn policy(fleet: &Fleet, name: &str, desired: &Wanted) -> Option<Arc<RolloutPoli
     Some(Arc::new(Arc::unwrap_or_clone(policy).without_soak()))
 }
 
-fn is_same(fleet: &Fleet, name: &str, desired: &Wanted) -> bool {
+fn is_unchanged(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> bool {
     let Some(bundle) = fleet.bundles.get(name) else {
         return false;
     };
@@ -252,7 +252,7 @@ fn is_same(fleet: &Fleet, name: &str, desired: &Wanted) -> bool {
 /// Clusters per goal part. Even if each has a distinct pair, the part fits in one log entry.
 const PART_CLUSTERS: usize = 400;
 
-fn goal_parts(publish: Digest, bundle: &str, desired: &Wanted) -> Vec<GoalPart> {
+fn goal_parts(publish: Digest, bundle: &str, desired: &DesiredBundle) -> Vec<GoalPart> {
     let all: Vec<(Pair, u32)> =
         desired.goal.iter().flat_map(|(pair, clusters)| clusters.iter().map(|cluster| (*pair, cluster))).collect();
     all.chunks(PART_CLUSTERS)

@@ -8,14 +8,14 @@ use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use proto_model::{Settings, limits};
 use serde_json::{Map, Value as Json};
 
-use super::early_binding::{self, Listed, Need};
-use super::input::{Additions, Chart, Helm, How, InputFile};
+use super::early_binding::{self, ListedVariables, NeededVariable};
+use super::input::{Additions, Chart, Engine, Helm, InputFile};
 use super::lock::{LOCK_FILE, Lock, Origin};
-use super::patch::{Patch, Room};
-use super::paths::{Found, Reader, below, join};
+use super::patch::{Patch, PatchBudget};
+use super::paths::{InputCollector, PathKind, below, join};
 use super::providers::ProviderRecipe;
 use super::remote::Remotes;
-use super::source_recipes::Rules;
+use super::source_recipes::RecipeOptions;
 use super::{chart, kustomization};
 use crate::source::catalog::spec::{BundleSpec, HelmSpec, Override};
 use crate::source::catalog::{Declared, Defect, directory};
@@ -31,39 +31,39 @@ pub struct Recipe {
     pub path: String,
     pub settings: Settings,
     /// Without duplicates.
-    pub(super) ways: Vec<Way>,
+    pub(super) engine_inputs: Vec<EngineInput>,
     /// For each target, its index in `engine_inputs`.
     pub(super) targets: Vec<usize>,
     /// Patches for every cluster.
     pub(super) patches: Vec<Arc<Patch>>,
     /// One for each override, in order.
-    pub(super) extras: Vec<Extra>,
+    pub(super) overrides: Vec<OverrideInput>,
     /// The bundles whose CRDs its charts can see.
     pub(super) providers: Vec<Arc<ProviderRecipe>>,
 }
 
 /// An engine and the files that it reads.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Way {
-    pub(super) how: How,
+pub(super) struct EngineInput {
+    pub(super) engine: Engine,
     pub(super) additions: Additions,
     pub(super) files: Vec<InputFile>,
     /// The variables needed at render time.
-    pub(super) needs: BTreeSet<Need>,
+    pub(super) needs: BTreeSet<NeededVariable>,
 }
 
 /// The additions of one override to a rendering.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Extra {
+pub(super) struct OverrideInput {
     pub(super) values: Vec<Map<String, Json>>,
     /// The files of its components.
     pub(super) files: Vec<InputFile>,
     pub(super) additions: Additions,
     pub(super) patches: Vec<Arc<Patch>>,
-    pub(super) needs: BTreeSet<Need>,
+    pub(super) needs: BTreeSet<NeededVariable>,
 }
 
-impl Extra {
+impl OverrideInput {
     pub(super) fn is_empty(&self) -> bool {
         self.values.is_empty() && self.patches.is_empty() && self.additions.components.is_empty()
     }
@@ -71,54 +71,56 @@ impl Extra {
 
 impl Recipe {
     pub fn files(&self) -> impl Iterator<Item = &InputFile> {
-        self.ways
+        self.engine_inputs
             .iter()
             .flat_map(|engine_input| &engine_input.files)
-            .chain(self.extras.iter().flat_map(|extra| &extra.files))
+            .chain(self.overrides.iter().flat_map(|extra| &extra.files))
     }
 
     /// Whether the bundle has no manifests, chart or kustomization.
     #[must_use]
-    pub fn is_without_files(&self) -> bool {
-        self.ways.iter().all(|engine_input| engine_input.files.is_empty() && engine_input.how == How::Manifests)
+    pub fn has_no_files(&self) -> bool {
+        self.engine_inputs
+            .iter()
+            .all(|engine_input| engine_input.files.is_empty() && engine_input.engine == Engine::Manifests)
     }
 
     /// The variables needed at render time.
     pub fn early_names(&self) -> impl Iterator<Item = &str> {
         let needs = self
-            .ways
+            .engine_inputs
             .iter()
             .map(|engine_input| &engine_input.needs)
-            .chain(self.extras.iter().map(|extra| &extra.needs));
+            .chain(self.overrides.iter().map(|extra| &extra.needs));
         needs.flatten().map(|need| &*need.name)
     }
 }
 
 /// The result of building a recipe.
 #[derive(Debug, Default)]
-pub(super) struct Made {
+pub(super) struct RecipeBuild {
     pub(super) recipe: Recipe,
-    pub(super) asks: BTreeSet<String>,
+    pub(super) needed_files: BTreeSet<String>,
     pub(super) defects: Vec<Defect>,
     pub(super) notes: Vec<Defect>,
     /// The number of paths scanned for its charts.
-    pub(super) looked: usize,
+    pub(super) scanned_paths: usize,
     pub(super) remotes: Remotes,
     values_bytes: usize,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Maker<'a> {
+pub(super) struct RecipeBuilder<'a> {
     pub(super) item: &'a Declared<BundleSpec>,
     pub(super) snapshot: &'a Snapshot,
     /// The folders of all bundles. A bundle's files end where another bundle begins.
-    pub(super) borders: &'a BTreeSet<String>,
-    pub(super) rules: Rules<'a>,
+    pub(super) boundaries: &'a BTreeSet<String>,
+    pub(super) rules: RecipeOptions<'a>,
 }
 
-impl Maker<'_> {
-    pub(super) fn make(&self, settings: Settings) -> Made {
-        let mut build = Made::default();
+impl RecipeBuilder<'_> {
+    pub(super) fn build(&self, settings: Settings) -> RecipeBuild {
+        let mut build = RecipeBuild::default();
         let item = self.item;
         let Some(path) = directory(&item.file, &item.spec.path) else {
             build.defects.push(item.defect("spec.path", "path is outside the source"));
@@ -126,20 +128,20 @@ impl Maker<'_> {
         };
         let listed = settings.binds.clone();
         build.recipe = Recipe { bundle: item.full_name(), path, settings, ..Recipe::default() };
-        self.ways(&listed, &mut build);
-        let mut budget = Room::default();
+        self.add_engine_inputs(&listed, &mut build);
+        let mut budget = PatchBudget::default();
         build.recipe.patches = self.patches("spec.patches", &item.spec.patches, &mut budget, &mut build);
         for (index, override_spec) in item.spec.overrides.iter().enumerate() {
             let field = format!("spec.overrides.{index}");
             let patches = self.patches(&format!("{field}.patches"), &override_spec.patches, &mut budget, &mut build);
-            let mut extra = Extra { patches, ..Extra::default() };
+            let mut extra = OverrideInput { patches, ..OverrideInput::default() };
             self.override_values(&field, override_spec, &listed, &mut extra, &mut build);
             self.override_components(&field, override_spec, &listed, &mut extra, &mut build);
-            build.recipe.extras.push(extra);
+            build.recipe.overrides.push(extra);
         }
         // Overrides that add nothing must give the same recipe as no overrides.
-        if build.recipe.extras.iter().all(Extra::is_empty) {
-            build.recipe.extras.clear();
+        if build.recipe.overrides.iter().all(OverrideInput::is_empty) {
+            build.recipe.overrides.clear();
         }
         build
     }
@@ -148,11 +150,11 @@ impl Maker<'_> {
         &self,
         field: &str,
         override_spec: &Override,
-        listed: &Listed,
-        extra: &mut Extra,
-        build: &mut Made,
+        listed: &ListedVariables,
+        extra: &mut OverrideInput,
+        build: &mut RecipeBuild,
     ) {
-        let mut reader = Reader::new(self.snapshot);
+        let mut reader = InputCollector::new(self.snapshot);
         reader.values_bytes = build.values_bytes;
         for (index, file) in override_spec.values_files.iter().enumerate() {
             match reader.values(&build.recipe.path, file) {
@@ -164,7 +166,7 @@ impl Maker<'_> {
             }
         }
         build.values_bytes = reader.values_bytes;
-        build.asks.append(&mut reader.asks);
+        build.needed_files.append(&mut reader.needed_files);
         build.defects.append(&mut reader.defects);
         extra.values.push(override_spec.values.clone());
         extra.values.retain(|values| !values.is_empty());
@@ -176,7 +178,7 @@ impl Maker<'_> {
             }
         }
         if !extra.values.is_empty()
-            && !build.recipe.ways.iter().any(|engine_input| matches!(engine_input.how, How::Helm(_)))
+            && !build.recipe.engine_inputs.iter().any(|engine_input| matches!(engine_input.engine, Engine::Helm(_)))
         {
             build.defects.push(self.item.defect(&field, "the override sets Helm values, but the bundle has no chart"));
         }
@@ -186,17 +188,22 @@ impl Maker<'_> {
         &self,
         field: &str,
         override_spec: &Override,
-        listed: &Listed,
-        extra: &mut Extra,
-        build: &mut Made,
+        listed: &ListedVariables,
+        extra: &mut OverrideInput,
+        build: &mut RecipeBuild,
     ) {
         for (index, folder) in override_spec.components.iter().enumerate() {
             let field = format!("{field}.components.{index}");
-            if !build.recipe.ways.iter().any(|engine_input| matches!(engine_input.how, How::Kustomize { .. })) {
+            if !build
+                .recipe
+                .engine_inputs
+                .iter()
+                .any(|engine_input| matches!(engine_input.engine, Engine::Kustomize { .. }))
+            {
                 let message = "components need a kustomization; add a kustomization.yaml, or use patches";
                 return build.defects.push(self.item.defect(&field, message));
             }
-            if let Way { how: How::Kustomize { root }, additions, files, needs } =
+            if let EngineInput { engine: Engine::Kustomize { root }, additions, files, needs } =
                 self.kustomize(&field, folder, listed, build)
             {
                 extra.additions.extend(&additions);
@@ -208,7 +215,7 @@ impl Maker<'_> {
     }
 
     /// Applies the bundle's settings and the hub's rules to the charts that the bundle's files name.
-    fn configure(&self, mut additions: Additions, mut remotes: Remotes, build: &mut Made) -> Additions {
+    fn configure(&self, mut additions: Additions, mut remotes: Remotes, build: &mut RecipeBuild) -> Additions {
         let render = self.item.spec.render.clone().unwrap_or_default();
         let credentials_for = |origin: &Origin| {
             let mut all = render.chart_credentials.iter();
@@ -229,8 +236,8 @@ impl Maker<'_> {
         for chart in additions.subcharts.iter_mut().map(|item| &mut item.chart).chain(inflated) {
             let Chart::Archive { origin, credentials, .. } = chart else { continue };
             *credentials = credentials_for(origin);
-            if origin.is_of_this_machine() && !self.rules.is_local {
-                let message = format!("{} is on the hub's own machine; serve it from another host", origin.words());
+            if origin.is_local_host() && !self.rules.is_local {
+                let message = format!("{} is on the hub's own machine; serve it from another host", origin.describe());
                 build.defects.push(self.item.defect("spec.path", message));
             }
         }
@@ -238,12 +245,12 @@ impl Maker<'_> {
     }
 
     /// Adds the bundle's own engine input if a target uses it, and that of each target with its own kustomization.
-    fn ways(&self, listed: &Listed, build: &mut Made) {
+    fn add_engine_inputs(&self, listed: &ListedVariables, build: &mut RecipeBuild) {
         let targets = &self.item.spec.targets;
         let own = targets.is_empty() || targets.iter().any(|target| target.kustomize.is_none());
         if own {
-            let engine_input = self.own_way(listed, build);
-            build.recipe.ways.push(engine_input);
+            let engine_input = self.own_engine_input(listed, build);
+            build.recipe.engine_inputs.push(engine_input);
         }
         for (index, target) in targets.iter().enumerate() {
             let Some(other) = &target.kustomize else {
@@ -251,16 +258,16 @@ impl Maker<'_> {
                 continue;
             };
             let engine_input = self.kustomize(&format!("spec.targets.{index}.kustomize"), &other.path, listed, build);
-            let known = build.recipe.ways.iter().position(|known| *known == engine_input);
+            let known = build.recipe.engine_inputs.iter().position(|known| *known == engine_input);
             let position = known.unwrap_or_else(|| {
-                build.recipe.ways.push(engine_input);
-                build.recipe.ways.len() - 1
+                build.recipe.engine_inputs.push(engine_input);
+                build.recipe.engine_inputs.len() - 1
             });
             build.recipe.targets.push(position);
         }
     }
 
-    fn own_way(&self, listed: &Listed, build: &mut Made) -> Way {
+    fn own_engine_input(&self, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
         let path = build.recipe.path.clone();
         let render = self.item.spec.render.clone().unwrap_or_default();
         if let Some(kustomize) = &render.kustomize {
@@ -285,33 +292,33 @@ impl Maker<'_> {
         self.manifests(build)
     }
 
-    fn kustomize(&self, field: &str, folder: &str, listed: &Listed, build: &mut Made) -> Way {
+    fn kustomize(&self, field: &str, folder: &str, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
         let Some(root) = join(&build.recipe.path, folder) else {
             build.defects.push(self.item.defect(field, format!("path {folder:?} is outside the source")));
-            return Way::default();
+            return EngineInput::default();
         };
         let closure = kustomization::closure(&root, self.snapshot, listed);
-        build.asks.extend(closure.asks);
+        build.needed_files.extend(closure.needed_files);
         // A missing kustomization is reported at the field that refers to it.
         let own = |defect: Defect| {
             if defect.file == root && defect.line == 0 { self.item.defect(field, defect.message) } else { defect }
         };
         build.defects.extend(closure.defects.into_iter().map(own));
-        build.looked += closure.looked;
+        build.scanned_paths += closure.scanned_paths;
         let additions = self.configure(closure.additions, closure.remotes, build);
-        Way { how: How::Kustomize { root }, additions, files: closure.files, needs: closure.needs }
+        EngineInput { engine: Engine::Kustomize { root }, additions, files: closure.files, needs: closure.needs }
     }
 
-    fn helm(&self, spec: &HelmSpec, listed: &Listed, build: &mut Made) -> Way {
+    fn helm(&self, spec: &HelmSpec, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
         let field = |name: &str| format!("spec.render.helm.{name}");
-        let mut reader = Reader::new(self.snapshot);
+        let mut reader = InputCollector::new(self.snapshot);
         let mut needs = BTreeSet::new();
         let chart = match Origin::of(spec) {
             Err((name, message)) => {
                 build.defects.push(self.item.defect(&field(name), message));
                 Chart::default()
             }
-            Ok(Some(origin)) if origin.is_of_this_machine() && !self.rules.is_local => {
+            Ok(Some(origin)) if origin.is_local_host() && !self.rules.is_local => {
                 let position = if origin.repo.is_some() { "repo" } else { "oci" };
                 let message = "charts on the hub's own machine are allowed only if the root source is a local path";
                 build.defects.push(self.item.defect(&field(position), message));
@@ -323,13 +330,13 @@ impl Maker<'_> {
         let mut values_files = Vec::new();
         for (index, file) in spec.values_files.iter().enumerate() {
             let target = join(&build.recipe.path, file);
-            let found = target.as_deref().map_or(Found::Nothing, |target| reader.found(target));
-            let Some(target) = target.filter(|_| found == Found::File) else {
+            let found = target.as_deref().map_or(PathKind::Missing, |target| reader.kind_at(target));
+            let Some(target) = target.filter(|_| found == PathKind::File) else {
                 let message = format!("values file {file} does not exist in the source");
                 build.defects.push(self.item.defect(&field(&format!("valuesFiles.{index}")), message));
                 continue;
             };
-            reader.take(&target);
+            reader.add_file(&target);
             if !listed.is_empty()
                 && let Some(bytes) = reader.content(&target)
             {
@@ -344,9 +351,9 @@ impl Maker<'_> {
             Ok(found) => needs.extend(found),
             Err(message) => build.defects.push(self.item.defect(&field("values"), message)),
         }
-        build.asks.append(&mut reader.asks);
+        build.needed_files.append(&mut reader.needed_files);
         build.defects.append(&mut reader.defects);
-        build.looked += reader.looked;
+        build.scanned_paths += reader.scanned_paths;
         let render = self.item.spec.render.clone().unwrap_or_default();
         let helm = Helm {
             chart,
@@ -361,18 +368,18 @@ impl Maker<'_> {
         };
         let additions =
             self.configure(std::mem::take(&mut reader.additions), std::mem::take(&mut reader.remotes), build);
-        Way { how: How::Helm(Box::new(helm)), additions, files: reader.files(), needs }
+        EngineInput { engine: Engine::Helm(Box::new(helm)), additions, files: reader.files(), needs }
     }
 
-    fn folder_chart(&self, folder: &str, reader: &mut Reader<'_>, build: &mut Made) -> Chart {
+    fn folder_chart(&self, folder: &str, reader: &mut InputCollector<'_>, build: &mut RecipeBuild) -> Chart {
         let field = "spec.render.helm.chart";
         let Some(root) = join(&build.recipe.path, folder) else {
             build.defects.push(self.item.defect(field, format!("chart {folder:?} is outside the source")));
             return Chart::default();
         };
-        let has_chart = join(&root, "Chart.yaml").is_some_and(|file| reader.found(&file) == Found::File);
+        let has_chart = join(&root, "Chart.yaml").is_some_and(|file| reader.kind_at(&file) == PathKind::File);
         if has_chart {
-            chart::take(&root, reader);
+            chart::collect_files(&root, reader);
         } else {
             let display_root = if root.is_empty() { "." } else { &root };
             let message =
@@ -386,16 +393,16 @@ impl Maker<'_> {
         &self,
         origin: &Origin,
         credentials: Option<&String>,
-        reader: &mut Reader<'_>,
-        build: &mut Made,
+        reader: &mut InputCollector<'_>,
+        build: &mut RecipeBuild,
     ) -> Chart {
         let field = "spec.render.helm.chart";
         let unpinned = || {
-            let chart = origin.words();
+            let chart = origin.describe();
             self.item
                 .defect(field, format!("{chart} is not pinned in {LOCK_FILE}; run `drover lock` and commit the file"))
         };
-        if reader.found(LOCK_FILE) != Found::File {
+        if reader.kind_at(LOCK_FILE) != PathKind::File {
             build.defects.push(unpinned());
             return Chart::default();
         }
@@ -413,13 +420,13 @@ impl Maker<'_> {
         Chart::default()
     }
 
-    fn manifests(&self, build: &mut Made) -> Way {
-        let mut engine_input = Way::default();
-        if let Some(reason) = self.is_nowhere(&build.recipe.path) {
+    fn manifests(&self, build: &mut RecipeBuild) -> EngineInput {
+        let mut engine_input = EngineInput::default();
+        if let Some(reason) = self.folder_error(&build.recipe.path) {
             build.defects.push(self.item.defect("spec.path", reason));
             return engine_input;
         }
-        match Plain::of(self, &build.recipe.path) {
+        match PlainManifests::of(self, &build.recipe.path) {
             Ok(plain) => {
                 engine_input.files = plain.files;
                 build.defects.extend(plain.defects);
@@ -432,7 +439,7 @@ impl Maker<'_> {
 
     /// The error if `path` is not a folder. A misspelled path must not look like an empty bundle, which would delete
     /// its objects.
-    fn is_nowhere(&self, path: &str) -> Option<String> {
+    fn folder_error(&self, path: &str) -> Option<String> {
         let below = format!("{path}/");
         let files = &self.snapshot.files;
         let is_folder =
@@ -455,7 +462,7 @@ impl Maker<'_> {
 }
 
 /// The variables that a values file references.
-fn file_needs(bytes: &[u8], listed: &Listed) -> Result<BTreeSet<Need>, (u32, String)> {
+fn file_needs(bytes: &[u8], listed: &ListedVariables) -> Result<BTreeSet<NeededVariable>, (u32, String)> {
     let documents = yaml::read(bytes).map_err(|error| (error.line, error.message))?;
     let mut needs = BTreeSet::new();
     for document in documents {
@@ -467,14 +474,14 @@ fn file_needs(bytes: &[u8], listed: &Listed) -> Result<BTreeSet<Need>, (u32, Str
 }
 
 /// The manifests below a bundle's path.
-struct Plain {
+struct PlainManifests {
     files: Vec<InputFile>,
     defects: Vec<Defect>,
     notes: Vec<Defect>,
 }
 
-impl Plain {
-    fn of(builder: &Maker<'_>, path: &str) -> Result<Self, Defect> {
+impl PlainManifests {
+    fn of(builder: &RecipeBuilder<'_>, path: &str) -> Result<Self, Defect> {
         let item = builder.item;
         let globs =
             |globs: &[String], field: &str| globset(globs).map_err(|error| item.defect(field, error.to_string()));
@@ -488,7 +495,7 @@ impl Plain {
         let mut found = Self { files, defects, notes };
         for (file, entry) in below(builder.snapshot, path) {
             let Some(relative) = relative(file, path) else { continue };
-            let is_nested = is_beyond(file, path, builder.borders);
+            let is_nested = is_in_nested_bundle(file, path, builder.boundaries);
             if is_nested
                 || is_vendored(file)
                 || builder.snapshot.declares(file)
@@ -504,10 +511,10 @@ impl Plain {
             match entry.mode {
                 Mode::Submodule => {
                     let message = "is a Git submodule, which Drover does not read; add it to the bundle's exclude";
-                    let (file, line, message) = builder.snapshot.modules.place(file, message);
+                    let (file, line, message) = builder.snapshot.submodules.locate(file, message);
                     found.defects.push(Defect { file, line, message, bundle: None, note: false });
                 }
-                Mode::Unnamed => found.defects.push(defect(UNNAMED)),
+                Mode::InvalidName => found.defects.push(defect(INVALID_NAME)),
                 Mode::Symlink => {
                     let link = defect(
                         "the file is a symbolic link, which Drover does not follow; add it to the bundle's exclude",
@@ -530,7 +537,7 @@ impl Plain {
     }
 }
 
-const UNNAMED: &str =
+const INVALID_NAME: &str =
     "the file name is not UTF-8, has control characters, is too long or is reserved; rename or exclude the file";
 
 pub(super) fn relative<'a>(file: &'a str, path: &str) -> Option<&'a str> {
@@ -538,7 +545,7 @@ pub(super) fn relative<'a>(file: &'a str, path: &str) -> Option<&'a str> {
 }
 
 /// Whether `file` belongs to another bundle whose folder is nested in `path`.
-pub(super) fn is_beyond(file: &str, path: &str, boundaries: &BTreeSet<String>) -> bool {
+pub(super) fn is_in_nested_bundle(file: &str, path: &str, boundaries: &BTreeSet<String>) -> bool {
     let mut directory = file;
     while let Some((parent, _)) = directory.rsplit_once('/') {
         if parent == path {
@@ -561,8 +568,11 @@ pub(super) fn globset(globs: &[String]) -> Result<GlobSet, globset::Error> {
 }
 
 /// The bundle's defaults for the needed variables; `None` if one has no default.
-pub(super) fn defaults(item: &Declared<BundleSpec>, needs: &BTreeSet<Need>) -> Option<proto_model::Variables> {
-    let value = |need: &Need| {
+pub(super) fn defaults(
+    item: &Declared<BundleSpec>,
+    needs: &BTreeSet<NeededVariable>,
+) -> Option<proto_model::Variables> {
+    let value = |need: &NeededVariable| {
         let spec = item.spec.variables.get(&need.name)?;
         Some((need.name.clone(), spec.default.as_ref()?.0.clone()))
     };

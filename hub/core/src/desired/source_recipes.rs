@@ -6,7 +6,7 @@ use proto_model::limits;
 
 use super::paths::below;
 use super::providers;
-use super::recipe::{Made, Maker, Recipe};
+use super::recipe::{Recipe, RecipeBuild, RecipeBuilder};
 use super::remote::Remotes;
 use super::settings::settings;
 use crate::source::catalog::spec::BundleSpec;
@@ -14,28 +14,28 @@ use crate::source::catalog::{Catalog, Declared, Defect, directory};
 use crate::source::tree::Snapshot;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Wanted {
+pub struct SourceRecipes {
     /// By full name of the bundle.
     pub recipes: BTreeMap<String, Recipe>,
     /// Bundles that cannot be rendered, with the reason.
     pub held: BTreeMap<String, String>,
     pub defects: Vec<Defect>,
     /// Files whose content is still needed. The caller reads them and tries again.
-    pub asks: BTreeSet<String>,
+    pub needed_files: BTreeSet<String>,
     /// The remote content that the files of bundles name, for `drover lock`.
     pub remotes: Remotes,
 }
 
 /// The hub's settings for all bundles of a source.
 #[derive(Clone, Copy, Debug)]
-pub struct Rules<'a> {
+pub struct RecipeOptions<'a> {
     /// The default Kubernetes version for charts.
     pub kube_version: &'a str,
     /// Whether the root source is a local path. Its authors then already have access to this machine.
     pub is_local: bool,
 }
 
-impl<'a> From<&'a str> for Rules<'a> {
+impl<'a> From<&'a str> for RecipeOptions<'a> {
     /// The rules for a remote source, with this Kubernetes version.
     fn from(kube_version: &'a str) -> Self {
         Self { kube_version, is_local: false }
@@ -44,53 +44,53 @@ impl<'a> From<&'a str> for Rules<'a> {
 
 /// Builds a recipe for each bundle that is not held.
 #[must_use]
-pub fn wanted(catalog: &Catalog, snapshot: &Snapshot, rules: Rules<'_>) -> Wanted {
-    Turns::default().next(catalog, snapshot, rules)
+pub fn source_recipes(catalog: &Catalog, snapshot: &Snapshot, rules: RecipeOptions<'_>) -> SourceRecipes {
+    RecipePasses::default().next(catalog, snapshot, rules)
 }
 
 /// Builds recipes in passes, with files being read between them. A bundle that needs no more files is not built again,
 /// so a long chain of files in one bundle does not slow down the others.
 #[derive(Debug, Default)]
-pub struct Turns {
+pub struct RecipePasses {
     /// By the bundle's full name.
-    known: BTreeMap<String, Known>,
+    bundles: BTreeMap<String, BundleProgress>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct BundleProgress {
     /// The number of paths below its folder, counted up to the limit.
     paths: usize,
     /// The error if the bundle exceeds the source's limit on paths.
-    over: Option<String>,
-    made: Option<Made>,
+    limit_error: Option<String>,
+    build: Option<RecipeBuild>,
 }
 
-impl Turns {
+impl RecipePasses {
     /// Runs one pass. All passes must use the same catalog. As long as `needed_files` is not empty, the other fields of
     /// the result are.
-    pub fn next(&mut self, catalog: &Catalog, snapshot: &Snapshot, rules: Rules<'_>) -> Wanted {
+    pub fn next(&mut self, catalog: &Catalog, snapshot: &Snapshot, rules: RecipeOptions<'_>) -> SourceRecipes {
         let mut boundaries: BTreeSet<String> = catalog.boundaries.clone();
         boundaries.extend(catalog.bundles.values().filter_map(|item| directory(&item.file, &item.spec.path)));
-        let (mut result, mut budget) = (Wanted::default(), Room::default());
+        let (mut result, mut budget) = (SourceRecipes::default(), SourceBudget::default());
         let bundles = || catalog.bundles.iter().filter(|(bundle_name, _)| !catalog.held.contains_key(*bundle_name));
         for (bundle_name, item) in bundles() {
-            let progress = self.known.entry(bundle_name.clone()).or_insert_with(|| {
+            let progress = self.bundles.entry(bundle_name.clone()).or_insert_with(|| {
                 let (limit_error, build) = (None, None);
-                Known { paths: budget.paths(item, snapshot), over: limit_error, made: build }
+                BundleProgress { paths: budget.count_paths(item, snapshot), limit_error, build }
             });
-            progress.over = budget.looks(progress.paths).err();
-            if progress.over.is_none() {
-                let builder = Maker { item, snapshot, borders: &boundaries, rules };
-                let complete = progress.made.take().filter(|build| build.asks.is_empty());
-                let build = progress.made.insert(complete.unwrap_or_else(|| builder.make(settings(item))));
-                budget.looked = budget.looked.saturating_add(build.looked);
-                result.asks.extend(build.asks.iter().cloned());
+            progress.limit_error = budget.consume_paths(progress.paths).err();
+            if progress.limit_error.is_none() {
+                let builder = RecipeBuilder { item, snapshot, boundaries: &boundaries, rules };
+                let complete = progress.build.take().filter(|build| build.needed_files.is_empty());
+                let build = progress.build.insert(complete.unwrap_or_else(|| builder.build(settings(item))));
+                budget.scanned_paths = budget.scanned_paths.saturating_add(build.scanned_paths);
+                result.needed_files.extend(build.needed_files.iter().cloned());
             }
         }
-        if result.asks.is_empty() {
+        if result.needed_files.is_empty() {
             for (bundle_name, item) in bundles() {
-                if let Some(progress) = self.known.remove(bundle_name) {
-                    result.take(bundle_name, item, progress, &mut budget);
+                if let Some(progress) = self.bundles.remove(bundle_name) {
+                    result.add(bundle_name, item, progress, &mut budget);
                 }
             }
             providers::link(catalog, &mut result.recipes);
@@ -99,18 +99,26 @@ impl Turns {
     }
 }
 
-impl Wanted {
-    fn take(&mut self, bundle_name: &str, item: &Declared<BundleSpec>, progress: Known, budget: &mut Room) {
-        if let Some(message) = progress.over {
+impl SourceRecipes {
+    fn add(
+        &mut self,
+        bundle_name: &str,
+        item: &Declared<BundleSpec>,
+        progress: BundleProgress,
+        budget: &mut SourceBudget,
+    ) {
+        if let Some(message) = progress.limit_error {
             return self.hold(bundle_name, item.defect("spec.path", message));
         }
-        let Some(build) = progress.made else { return };
+        let Some(build) = progress.build else { return };
         self.remotes.extend(build.remotes);
-        self.defects.extend(build.notes.into_iter().map(Defect::shown));
+        self.defects.extend(build.notes.into_iter().map(Defect::sanitized));
         if let Some(first) = build.defects.first().cloned() {
             self.hold(bundle_name, first);
-            self.defects.extend(build.defects.into_iter().skip(1).map(|defect| defect.shown().holding(bundle_name)));
-        } else if let Err(message) = budget.reads(build.recipe.files().count()) {
+            self.defects.extend(
+                build.defects.into_iter().skip(1).map(|defect| defect.sanitized().with_held_bundle(bundle_name)),
+            );
+        } else if let Err(message) = budget.consume_files(build.recipe.files().count()) {
             self.hold(bundle_name, item.defect("spec.path", message));
         } else {
             self.recipes.insert(bundle_name.to_owned(), build.recipe);
@@ -118,52 +126,52 @@ impl Wanted {
     }
 
     fn hold(&mut self, bundle_name: &str, defect: Defect) {
-        let defect = defect.shown();
+        let defect = defect.sanitized();
         self.held.insert(bundle_name.to_owned(), format!("{}: {}", defect.file, defect.message));
-        self.defects.push(defect.holding(bundle_name));
+        self.defects.push(defect.with_held_bundle(bundle_name));
     }
 }
 
 /// Enforces the limits on paths and files per source. Without them, thousands of bundles that each cover a large
 /// repository would take quadratic time.
 #[derive(Default)]
-struct Room {
-    looked: usize,
-    read: usize,
+struct SourceBudget {
+    scanned_paths: usize,
+    input_files: usize,
 }
 
-impl Room {
+impl SourceBudget {
     /// Counts the paths below a bundle's folder, stopping just past the limit.
-    fn paths(&self, item: &Declared<BundleSpec>, snapshot: &Snapshot) -> usize {
+    fn count_paths(&self, item: &Declared<BundleSpec>, snapshot: &Snapshot) -> usize {
         let Some(folder) = directory(&item.file, &item.spec.path) else { return 0 };
-        below(snapshot, &folder).take(self.left().saturating_add(1)).count()
+        below(snapshot, &folder).take(self.paths_left().saturating_add(1)).count()
     }
 
-    fn looks(&mut self, paths: usize) -> Result<(), String> {
-        const MAX: usize = limits::LOOKED_PATHS_PER_SOURCE_MAX;
-        if paths > self.left() {
+    fn consume_paths(&mut self, paths: usize) -> Result<(), String> {
+        const MAX: usize = limits::SCANNED_PATHS_PER_SOURCE_MAX;
+        if paths > self.paths_left() {
             return Err(format!(
                 "the folders of this source's bundles contain more than {MAX} paths, counted once per \
                      bundle; move the bundle to a smaller folder of its own"
             ));
         }
-        self.looked += paths;
+        self.scanned_paths += paths;
         Ok(())
     }
 
-    fn left(&self) -> usize {
-        limits::LOOKED_PATHS_PER_SOURCE_MAX.saturating_sub(self.looked)
+    fn paths_left(&self) -> usize {
+        limits::SCANNED_PATHS_PER_SOURCE_MAX.saturating_sub(self.scanned_paths)
     }
 
-    fn reads(&mut self, files: usize) -> Result<(), String> {
+    fn consume_files(&mut self, files: usize) -> Result<(), String> {
         const MAX: usize = limits::INPUT_FILES_PER_SOURCE_MAX;
-        if self.read + files > MAX {
+        if self.input_files + files > MAX {
             return Err(format!(
                 "this bundle's {files} files bring the source over its limit of {MAX} input files, counted \
                      once per bundle; move the bundle to a smaller folder of its own"
             ));
         }
-        self.read += files;
+        self.input_files += files;
         Ok(())
     }
 }

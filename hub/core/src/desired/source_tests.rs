@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use proto_model::{Digest, limits};
 
-use super::wanted;
+use super::source_recipes;
 use crate::source::catalog::spec::May;
-use crate::source::catalog::{API_VERSION, Cache, Catalog, Parsed, Span, parse, parse_within};
+use crate::source::catalog::{API_VERSION, Cache, Catalog, DurationSpec, Parsed, parse, parse_within};
 use crate::source::tree::{File, Mode, Snapshot};
 
 fn snapshot(files: &[(&str, &str)]) -> Snapshot {
@@ -30,11 +30,11 @@ fn may(text: &str) -> May {
     serde_json::from_str(text).unwrap()
 }
 
-fn of_team(text: &str, may: &May, last: Option<&Catalog>) -> Parsed {
+fn parse_team(text: &str, may: &May, last: Option<&Catalog>) -> Parsed {
     parse_within(&snapshot(&[("drover.yaml", text)]), "team", Some(may), last, &mut Cache::default())
 }
 
-fn words(parsed: &Parsed) -> Vec<String> {
+fn messages(parsed: &Parsed) -> Vec<String> {
     parsed.defects.iter().map(ToString::to_string).collect()
 }
 
@@ -48,12 +48,12 @@ fn source_declares_only_permitted_kinds() {
         document("Source", "more", "{url: \"https://h/x\"}"),
     ]
     .concat();
-    let parsed = of_team(&all, &May::default(), None);
+    let parsed = parse_team(&all, &May::default(), None);
     assert_eq!(parsed.catalog.bundles.keys().collect::<Vec<_>>(), ["team/web"]);
     assert_eq!(parsed.catalog.policies.keys().collect::<Vec<_>>(), ["team/slow"]);
     assert!(parsed.catalog.clusters.is_empty() && parsed.catalog.variable_sets.is_empty());
     assert!(parsed.catalog.sources.is_empty(), "only the root source declares sources");
-    let found = words(&parsed);
+    let found = messages(&parsed);
     assert_eq!(found.len(), 3, "{found:?}");
     assert!(found[0].starts_with("drover.yaml:11: defect: this source may not declare a VariableSet"), "{found:?}");
     assert!(
@@ -65,15 +65,15 @@ fn source_declares_only_permitted_kinds() {
         "{found:?}"
     );
 
-    let more = of_team(&all, &may(r#"{"declare": ["Bundle", "RolloutPolicy", "VariableSet"]}"#), None);
+    let more = parse_team(&all, &may(r#"{"declare": ["Bundle", "RolloutPolicy", "VariableSet"]}"#), None);
     assert_eq!(more.catalog.variable_sets.len(), 1);
     // A kind that is no longer permitted loses its last valid version, even if its file is unreadable.
     for text in [&*all, "oops: ["] {
-        let less = of_team(text, &may(r#"{"declare": ["Bundle"]}"#), Some(&more.catalog));
+        let less = parse_team(text, &may(r#"{"declare": ["Bundle"]}"#), Some(&more.catalog));
         assert!(less.catalog.variable_sets.is_empty() && less.catalog.policies.is_empty(), "{text}");
     }
     // Bundles are the exception: they are held unchanged.
-    let none = of_team(&all, &may(r#"{"declare": []}"#), Some(&more.catalog));
+    let none = parse_team(&all, &may(r#"{"declare": []}"#), Some(&more.catalog));
     assert!(none.catalog.held["team/web"].contains("may not declare a Bundle"), "{:?}", none.catalog.held);
     assert!(none.catalog.bundles.contains_key("team/web"));
     assert_eq!(none.defects.iter().filter(|defect| defect.bundle.as_deref() == Some("team/web")).count(), 1);
@@ -87,7 +87,7 @@ fn bundle_stays_within_source_permissions() {
         + &document("Bundle", "c", "{replaces: [main/web]}")
         + &document("Bundle", "d", "{serviceAccount: kube-system/admin}")
         + &document("Bundle", "e", "{serviceAccount: team-a/deployer}");
-    let parsed = of_team(&text, &limit, None);
+    let parsed = parse_team(&text, &limit, None);
     assert!(!parsed.catalog.held.contains_key("team/a"));
     assert!(
         parsed.catalog.held["team/b"].starts_with("drover.yaml:9: namespace kube-system is not allowed"),
@@ -96,7 +96,7 @@ fn bundle_stays_within_source_permissions() {
     assert!(parsed.catalog.held.contains_key("team/c"), "must not replace a bundle of another source");
     let held = &parsed.catalog.held["team/d"];
     assert!(held.contains("namespace kube-system is not allowed"), "must not impersonate a foreign account: {held}");
-    let recipes = wanted(&parsed.catalog, &snapshot(&[]), "1.33".into()).recipes;
+    let recipes = source_recipes(&parsed.catalog, &snapshot(&[]), "1.33".into()).recipes;
     assert_eq!(recipes.keys().collect::<Vec<_>>(), ["team/a", "team/e"]);
 }
 
@@ -106,7 +106,8 @@ fn source_uses_only_permitted_chart_credentials() {
         let helm = format!("{{oci: \"oci://r/charts\", chart: web, version: 1.0.0{credentials}}}");
         document("Bundle", "web", &format!("{{render: {{helm: {helm}}}}}"))
     };
-    let hold_reason = |text: &str, limit: &str| of_team(text, &may(limit), None).catalog.held.get("team/web").cloned();
+    let hold_reason =
+        |text: &str, limit: &str| parse_team(text, &may(limit), None).catalog.held.get("team/web").cloned();
     assert_eq!(hold_reason(&chart(""), "{}"), None);
     assert_eq!(hold_reason(&chart(", credentials: charts"), r#"{"credentials": ["charts"]}"#), None);
     for limit in ["{}", r#"{"credentials": ["other"]}"#] {
@@ -115,9 +116,9 @@ fn source_uses_only_permitted_chart_credentials() {
         assert!(held.contains("may.credentials"), "{held}");
     }
     // Credentials that are no longer permitted are not used for the last valid version either.
-    let before = of_team(&chart(", credentials: charts"), &may(r#"{"credentials": ["charts"]}"#), None);
-    let after = of_team(&chart(", credentials: charts"), &May::default(), Some(&before.catalog));
-    assert!(wanted(&after.catalog, &snapshot(&[]), "1.33".into()).recipes.is_empty());
+    let before = parse_team(&chart(", credentials: charts"), &may(r#"{"credentials": ["charts"]}"#), None);
+    let after = parse_team(&chart(", credentials: charts"), &May::default(), Some(&before.catalog));
+    assert!(source_recipes(&after.catalog, &snapshot(&[]), "1.33".into()).recipes.is_empty());
 }
 
 #[test]
@@ -126,18 +127,18 @@ fn invalid_source_keeps_last_valid_version() {
         parse(&snapshot(&[("drover.yaml", text)]), "main", last, &mut Cache::default())
     };
     let good = root(&document("Source", "team", "{url: \"https://h/team.git\", poll: 5m, ref: v1}"), None);
-    assert_eq!(words(&good), <[&str; 0]>::default());
+    assert_eq!(messages(&good), <[&str; 0]>::default());
     let spec = &good.catalog.sources["team"].spec;
-    assert_eq!((&*spec.reference, spec.poll), ("v1", Some(Span::minutes(5))));
+    assert_eq!((&*spec.reference, spec.poll), ("v1", Some(DurationSpec::minutes(5))));
     assert_eq!(Catalog::decode(&good.catalog.encode()).unwrap(), good.catalog);
     for broken in [document("Source", "team", "{url: \"https://me:hunter2@h/team.git\"}"), "oops: [".to_owned()] {
         let after = root(&broken, Some(&good.catalog));
         assert_eq!(after.catalog.sources["team"].spec, good.catalog.sources["team"].spec);
-        assert!(!after.defects.is_empty() && !words(&after).concat().contains("hunter2"), "{after:?}");
+        assert!(!after.defects.is_empty() && !messages(&after).concat().contains("hunter2"), "{after:?}");
     }
     assert!(root("", Some(&good.catalog)).catalog.sources.is_empty(), "a removed source is dropped");
     let own = root(&document("Source", "main", "{url: \"https://h/x\"}"), None);
-    assert!(own.catalog.sources.is_empty() && words(&own).concat().contains("taken by the root source"), "{own:?}");
+    assert!(own.catalog.sources.is_empty() && messages(&own).concat().contains("taken by the root source"), "{own:?}");
 }
 
 #[test]
@@ -193,7 +194,7 @@ fn parsing_scales_linearly() {
         for _ in 0..2 {
             let start = Instant::now();
             let parsed = parse(&snapshot, "main", None, &mut Cache::default());
-            assert_eq!(wanted(&parsed.catalog, &snapshot, "1.33".into()).recipes.len(), bundles);
+            assert_eq!(source_recipes(&parsed.catalog, &snapshot, "1.33".into()).recipes.len(), bundles);
             best = best.min(start.elapsed());
         }
         best
@@ -237,7 +238,7 @@ fn holds_bundles_over_the_scanned_path_limit() {
     (0..100_000).for_each(|index| put(format!("{:02}/{index}.yaml", index % 100), "a: 1"));
     let snapshot = Snapshot { commit: "c".into(), files, ..Snapshot::default() };
     let parsed = parse(&snapshot, "main", None, &mut Cache::default());
-    let wanted = wanted(&parsed.catalog, &snapshot, "1.33".into());
+    let wanted = source_recipes(&parsed.catalog, &snapshot, "1.33".into());
     assert_eq!((wanted.recipes.len(), wanted.held.len()), (20, 5), "{:?}", wanted.defects);
     let defect = &wanted.defects[0];
     assert!(defect.message.contains("2000000") && defect.line > 0 && defect.bundle.is_some(), "{defect}");
@@ -259,6 +260,6 @@ proptest::proptest! {
         let files = [("drover.yaml".to_owned(), file)].into();
         let snapshot = Snapshot { files, ..Snapshot::default() };
         let parsed = parse(&snapshot, "main", None, &mut Cache::default());
-        let _ = wanted(&parsed.catalog, &snapshot, "1.33".into());
+        let _ = source_recipes(&parsed.catalog, &snapshot, "1.33".into());
     }
 }

@@ -48,13 +48,13 @@ fn clusters(labels: &[(&str, &str)]) -> Vec<ClusterFacts> {
 
 fn combinations(snapshot: &Snapshot, labels: &[(&str, &str)]) -> Result<Vec<Combination>, Vec<Defect>> {
     let catalog = catalog(snapshot);
-    let wanted = wanted(&catalog, snapshot, "1.33".into());
-    assert_eq!((&wanted.defects, &wanted.asks), (&Vec::new(), &Default::default()));
+    let wanted = source_recipes(&catalog, snapshot, "1.33".into());
+    assert_eq!((&wanted.defects, &wanted.needed_files), (&Vec::new(), &Default::default()));
     let clusters = clusters(labels);
     let index: Index = clusters.iter().map(|entry| (entry.number, &entry.labels)).collect();
     let by_number = clusters.iter().map(|entry| (entry.number, entry)).collect();
     let clusters = Clusters { index: &index, by_number: &by_number };
-    let (item, common) = (&catalog.bundles["main/b"], Common::of([&catalog]));
+    let (item, common) = (&catalog.bundles["main/b"], SharedDeclarations::of([&catalog]));
     wanted.recipes["main/b"].combinations(item, &common, clusters, &Tools::default())
 }
 
@@ -94,12 +94,15 @@ fn failed_rendering_holds_only_its_bundle() {
     let files = bundle("a", "{path: a}") + "---\n" + &bundle("b", "{path: b, targets: [{selector: {}}]}");
     let snapshot = snapshot(&[("drover.yaml", &files), ("a/x.yaml", "x"), ("b/x.yaml", "x")]);
     let catalog = catalog(&snapshot);
-    let wanted = wanted(&catalog, &snapshot, "1.33".into());
+    let wanted = source_recipes(&catalog, &snapshot, "1.33".into());
     let clusters = clusters(&[("l", "x"), ("l", "y"), ("l", "z")]);
-    let (common, mut renderings, tools) = (Common::of([&catalog]), Renderings::default(), Tools::default());
+    let (common, mut renderings, tools) = (SharedDeclarations::of([&catalog]), Renderings::default(), Tools::default());
     let again = |renderings: &Renderings| {
         let (catalog, wanted, clusters) = (&catalog, &wanted, &*clusters);
-        goals(Inputs { catalog, common: &common, wanted, clusters, renderings, tools: &tools }, &Default::default())
+        goals(
+            Inputs { catalog, common: &common, source_recipes: wanted, clusters, renderings, tools: &tools },
+            &Default::default(),
+        )
     };
     let nothing = again(&renderings);
     let missing: BTreeMap<&str, Digest> = nothing.missing.iter().map(|input| (&*input.bundle, input.digest)).collect();
@@ -120,10 +123,10 @@ fn shapes(bundle: &str, files: &[(&str, &str)], labels: &[(&str, &str)]) -> Vec<
     all.extend(files);
     let snapshot = snapshot(&all);
     let shape = |item: &Combination| {
-        let how = match &item.input.how {
-            How::Manifests => "manifests".to_owned(),
-            How::Kustomize { root } => format!("kustomize {root}"),
-            How::Helm(helm) => format!("helm {}", serde_json::to_string(&helm.values).unwrap()),
+        let how = match &item.input.engine {
+            Engine::Manifests => "manifests".to_owned(),
+            Engine::Kustomize { root } => format!("kustomize {root}"),
+            Engine::Helm(helm) => format!("helm {}", serde_json::to_string(&helm.values).unwrap()),
         };
         let patches = item.input.patches.len();
         let early: Vec<String> =
@@ -207,10 +210,10 @@ fn local_charts_require_a_local_root_source() {
                 version: 1.2.3, digest: 'sha256:0000000000000000000000000000000000000000000000000000000000000000'}\n";
     let snapshot = snapshot(&[("drover.yaml", &text), ("drover.lock", lock), ("c/x", "x")]);
     let catalog = catalog(&snapshot);
-    let refused = wanted(&catalog, &snapshot, "1.33".into());
+    let refused = source_recipes(&catalog, &snapshot, "1.33".into());
     assert!(refused.recipes.is_empty() && refused.defects[0].line == 4, "{refused:?}");
     assert!(refused.defects[0].message.contains("the hub's own machine"), "{refused:?}");
-    let local = wanted(&catalog, &snapshot, Rules { kube_version: "1.33", is_local: true });
+    let local = source_recipes(&catalog, &snapshot, RecipeOptions { kube_version: "1.33", is_local: true });
     assert_eq!((local.recipes.len(), local.defects), (1, Vec::new()));
 }
 
@@ -220,11 +223,11 @@ fn program_versions_are_part_of_the_digest() {
     let snapshot = snapshot(&[("drover.yaml", &text), ("c/Chart.yaml", "name: c")]);
     let catalog = catalog(&snapshot);
     let digest_with = |helm: &str, kube: &str| {
-        let recipe = &wanted(&catalog, &snapshot, kube.into()).recipes["main/b"];
+        let recipe = &source_recipes(&catalog, &snapshot, kube.into()).recipes["main/b"];
         let (index, by_number) = (Index::default(), BTreeMap::new());
         let clusters = Clusters { index: &index, by_number: &by_number };
         let tools = Tools { helm: Some(helm.into()), kustomize: None };
-        let common = Common::default();
+        let common = SharedDeclarations::default();
         recipe.combinations(&catalog.bundles["main/b"], &common, clusters, &tools).unwrap()[0].input.digest
     };
     assert_eq!(digest_with("4.0", "1.33"), digest_with("4.0", "1.33"));
@@ -244,22 +247,22 @@ fn later_passes_rebuild_only_incomplete_bundles() {
     ];
     let whole = snapshot(&files);
     let catalog = catalog(&whole);
-    let (mut read, mut passes, mut asked) = (whole.clone(), Turns::default(), Vec::new());
+    let (mut read, mut passes, mut asked) = (whole.clone(), RecipePasses::default(), Vec::new());
     read.files.values_mut().for_each(|file| file.bytes = None);
     let last = loop {
         let wanted = passes.next(&catalog, &read, "1.33".into());
-        if wanted.asks.is_empty() {
+        if wanted.needed_files.is_empty() {
             break wanted;
         }
-        for path in &wanted.asks {
+        for path in &wanted.needed_files {
             read.files.insert(path.clone(), whole.files[path].clone());
         }
-        asked.extend(wanted.asks);
+        asked.extend(wanted.needed_files);
         // Bundle `a` is complete, so later passes must not need its files.
         read.files.remove("a/x.yaml");
     };
     assert_eq!(asked, ["b/kustomization.yaml", "c/kustomization.yaml", "d/kustomization.yaml"]);
-    assert_eq!(last, wanted(&catalog, &whole, "1.33".into()), "several passes give the same result as one");
+    assert_eq!(last, source_recipes(&catalog, &whole, "1.33".into()), "several passes give the same result as one");
 }
 
 #[test]
@@ -273,7 +276,7 @@ fn holds_charts_over_the_file_limit() {
     let file = snapshot.files["b/x"].clone();
     snapshot.files.extend((0..20_000).map(|index| (format!("c/{index:05}"), file.clone())));
     let catalog = catalog(&snapshot);
-    let wanted = wanted(&catalog, &snapshot, "1.33".into());
+    let wanted = source_recipes(&catalog, &snapshot, "1.33".into());
     assert_eq!((wanted.held.len(), wanted.recipes.len()), (60, 1));
     let defect = &wanted.defects[0];
     assert!(defect.file == "c/Chart.yaml" && defect.message.contains("more than 10000 files"), "{defect}");
@@ -291,7 +294,7 @@ fn missing_folder_is_a_defect_not_an_empty_bundle() {
     ] {
         let files = bundle("a", &format!("{{path: {path}}}"));
         let snapshot = snapshot(&[("drover.yaml", &files), ("a/x.yaml", "x"), ("a/xy/z.yaml", "x"), ("a.yaml", "x")]);
-        let wanted = wanted(&catalog(&snapshot), &snapshot, "1.33".into());
+        let wanted = source_recipes(&catalog(&snapshot), &snapshot, "1.33".into());
         let messages: Vec<&str> = wanted.defects.iter().map(|defect| &*defect.message).collect();
         assert_eq!(messages.len(), usize::from(!expected.is_empty()), "{path}: {messages:?}");
         assert!(messages.iter().all(|message| message.starts_with(expected)), "{path}: {messages:?}");
@@ -313,7 +316,7 @@ fn patch_files_are_not_manifests() {
         ("b/sub/other.yaml", "spec: {}"),
         ("b/sub/more.yaml", "kind: More"),
     ]);
-    let found = wanted(&catalog(&snapshot), &snapshot, "1.33".into());
+    let found = source_recipes(&catalog(&snapshot), &snapshot, "1.33".into());
     let files: Vec<&str> = found.recipes["main/b"].files().map(|file| &*file.path).collect();
     assert_eq!(files, ["b/sub/more.yaml", "b/web.yaml"]);
 }
@@ -339,7 +342,7 @@ fn patches_are_limited_and_shared() {
     assert_eq!((two[0].input.patches[3].line, &*two[0].input.patches[3].name), (4, "spec.patches.3 (b/large)"));
     for (count, path) in [(11, "large"), (limits::PATCHES_PER_BUNDLE_MAX + 1, "small")] {
         let snapshot = files(&patches(count, path));
-        let wanted = wanted(&catalog(&snapshot), &snapshot, "1.33".into());
+        let wanted = source_recipes(&catalog(&snapshot), &snapshot, "1.33".into());
         assert_eq!((wanted.recipes.len(), wanted.defects.len()), (0, 1));
         assert!(wanted.defects[0].message.contains("patches or"), "{:?}", wanted.defects);
     }
@@ -350,25 +353,25 @@ fn truncates_defects_that_quote_long_input() {
     let name = "n\u{7}".repeat(1_000_000);
     let text = format!("resources: ['{}']", name.replace('\u{7}', "x"));
     let snapshot = snapshot(&[("drover.yaml", &bundle("b", "{path: b}")), ("b/kustomization.yaml", &text)]);
-    let wanted = wanted(&catalog(&snapshot), &snapshot, "1.33".into());
+    let wanted = source_recipes(&catalog(&snapshot), &snapshot, "1.33".into());
     let (message, held) = (&wanted.defects[0].message, &wanted.held["main/b"]);
     assert!(message.len() <= limits::DEFECT_BYTES_MAX && message.ends_with("does not exist"), "{}", message.len());
     assert!(held.len() < 2 * limits::DEFECT_BYTES_MAX, "{}", held.len());
 }
 
 /// The inputs of `goals` for some files, with a fake rendering for each input.
-struct World {
+struct Fixture {
     catalog: Catalog,
-    wanted: Wanted,
+    wanted: SourceRecipes,
     renderings: Renderings,
     clusters: Vec<ClusterFacts>,
 }
 
-impl World {
+impl Fixture {
     fn of(files: &[(&str, &str)], labels: &[(&str, &str)]) -> Self {
         let snapshot = snapshot(files);
         let catalog = catalog(&snapshot);
-        let wanted = wanted(&catalog, &snapshot, "1.33".into());
+        let wanted = source_recipes(&catalog, &snapshot, "1.33".into());
         let mut fixture = Self { catalog, wanted, renderings: Renderings::default(), clusters: clusters(labels) };
         let missing = fixture.goals(None).missing;
         let done = |input: &RenderInput| {
@@ -379,16 +382,19 @@ impl World {
     }
 
     fn goals(&self, last: Option<&Self>) -> Goals {
-        let (common, tools) = (Common::of([&self.catalog]), Tools::default());
-        let before =
-            last.map(|last| (last, Common::of([&last.catalog]), last.catalog.bundles.keys().cloned().collect()));
-        let last = before.as_ref().map(|(last, common, bundles)| Last { inputs: last.inputs(common, &tools), bundles });
+        let (common, tools) = (SharedDeclarations::of([&self.catalog]), Tools::default());
+        let before = last.map(|last| {
+            (last, SharedDeclarations::of([&last.catalog]), last.catalog.bundles.keys().cloned().collect())
+        });
+        let last = before
+            .as_ref()
+            .map(|(last, common, bundles)| PreviousGoals { inputs: last.inputs(common, &tools), bundles });
         goals_after(self.inputs(&common, &tools), &Default::default(), last)
     }
 
-    fn inputs<'a>(&'a self, common: &'a Common<'a>, tools: &'a Tools) -> Inputs<'a> {
+    fn inputs<'a>(&'a self, common: &'a SharedDeclarations<'a>, tools: &'a Tools) -> Inputs<'a> {
         let Self { catalog, wanted, renderings, clusters } = self;
-        Inputs { catalog, common, wanted, clusters, renderings, tools }
+        Inputs { catalog, common, source_recipes: wanted, clusters, renderings, tools }
     }
 }
 
@@ -405,7 +411,7 @@ fn incremental_goals_equal_full_computation() {
     let check = "---\napiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: p}\nspec: {}\n";
     let edge = [("tier", "edge"), ("tier", "core")];
     let of = |text: &str, a: &str, labels: &[(&str, &str)]| {
-        World::of(&[("drover.yaml", text), ("a/x.yaml", a), ("b/x.yaml", "b")], labels)
+        Fixture::of(&[("drover.yaml", text), ("a/x.yaml", a), ("b/x.yaml", "b")], labels)
     };
     let base = of(&two("{}", ""), "a", &edge);
     for (next, same) in [
@@ -419,8 +425,8 @@ fn incremental_goals_equal_full_computation() {
         (of(&two("{}", check), "a", &edge), &[]),
     ] {
         let (mut found, whole, before) = (next.goals(Some(&base)), next.goals(None), base.goals(None));
-        assert_eq!(found.same.iter().collect::<Vec<_>>(), same);
-        for name in std::mem::take(&mut found.same) {
+        assert_eq!(found.unchanged.iter().collect::<Vec<_>>(), same);
+        for name in std::mem::take(&mut found.unchanged) {
             found.bundles.insert(name.clone(), before.bundles[&name].clone());
         }
         assert_eq!(found, whole);
@@ -473,10 +479,10 @@ proptest! {
             labels: catalog.clusters["c"].labels.clone(),
         };
         let index: Index = [(7, &cluster.labels)].into_iter().collect();
-        let common = Common::of([&catalog]);
+        let common = SharedDeclarations::of([&catalog]);
         let layers = layers(&common, &catalog.bundles["main/b"], &index);
         prop_assert_eq!(layers.value("v", &cluster), expected.clone().map(Value::Text));
-        let place = layers.resolve("v", &cluster).map(|found| found.place);
+        let place = layers.resolve("v", &cluster).map(|found| found.origin);
         let wanted = expected.map(|value| match value.as_str() {
             "own" => "Cluster c".to_owned(),
             "default" => "default".to_owned(),

@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::input::How;
+use super::input::Engine;
 use super::kustomization::NAMES;
 use super::paths::{below, join};
-use super::recipe::{Recipe, globset, is_beyond, relative};
-use super::source_recipes::Wanted;
+use super::recipe::{Recipe, globset, is_in_nested_bundle, relative};
+use super::source_recipes::SourceRecipes;
 use crate::source::catalog::{Catalog, directory};
 use crate::source::tree::{Snapshot, is_vendored};
 
 /// The files that no bundle reads or excludes, each with advice on how to deploy it.
 #[must_use]
-pub fn unlisted(catalog: &Catalog, wanted: &Wanted, snapshot: &Snapshot) -> BTreeMap<String, &'static str> {
+pub fn unread_files(catalog: &Catalog, wanted: &SourceRecipes, snapshot: &Snapshot) -> BTreeMap<String, &'static str> {
     let mut used: BTreeSet<String> =
         wanted.recipes.values().flat_map(Recipe::files).map(|file| file.path.clone()).collect();
     let mut boundaries = catalog.boundaries.clone();
@@ -26,13 +26,13 @@ pub fn unlisted(catalog: &Catalog, wanted: &Wanted, snapshot: &Snapshot) -> BTre
     let mut found = BTreeMap::new();
     for (name, recipe) in &wanted.recipes {
         let Some(Ok(exclude)) = catalog.bundles.get(name).map(|item| globset(&item.spec.exclude)) else { continue };
-        let is_plain = recipe.ways.iter().any(|engine_input| engine_input.how == How::Manifests);
+        let is_plain = recipe.engine_inputs.iter().any(|engine_input| engine_input.engine == Engine::Manifests);
         for (path, file) in below(snapshot, &recipe.path) {
             if !file.mode.is_file()
                 || used.contains(path)
                 || snapshot.declares(path)
                 || is_vendored(path)
-                || is_beyond(path, &recipe.path, &boundaries)
+                || is_in_nested_bundle(path, &recipe.path, &boundaries)
                 || relative(path, &recipe.path).is_none_or(|path| exclude.is_match(path))
             {
                 continue;

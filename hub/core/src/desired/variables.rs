@@ -16,7 +16,7 @@ use crate::source::selector::Index;
 #[derive(Clone, Debug)]
 pub struct Layer<'a> {
     /// For display: `default`, `VariableSet edge` or `override 1`.
-    pub place: String,
+    pub origin: String,
     /// Relative to the source's path.
     pub file: &'a str,
     pub line: u32,
@@ -29,14 +29,14 @@ pub struct Layer<'a> {
 /// The declarations that apply across sources. The first source to declare a cluster wins; for variable sets and health
 /// checks, later sources take precedence.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Common<'a> {
+pub struct SharedDeclarations<'a> {
     clusters: BTreeMap<&'a str, &'a Declared<ClusterSpec>>,
     variable_sets: Vec<&'a Declared<VariableSetSpec>>,
     health_checks: Vec<&'a Declared<HealthCheckSpec>>,
     default_policy: Option<&'a RolloutPolicySpec>,
 }
 
-impl<'a> Common<'a> {
+impl<'a> SharedDeclarations<'a> {
     /// Merges the catalogs of all sources. The root source must come first.
     #[must_use]
     pub fn of(catalogs: impl IntoIterator<Item = &'a Catalog>) -> Self {
@@ -69,7 +69,7 @@ impl<'a> Common<'a> {
 /// The layers of one bundle, highest precedence first. A Cluster's own values override them all.
 #[derive(Clone, Debug)]
 pub struct Layers<'a> {
-    common: &'a Common<'a>,
+    common: &'a SharedDeclarations<'a>,
     layers: Vec<Layer<'a>>,
 }
 
@@ -78,19 +78,19 @@ pub struct Layers<'a> {
 pub struct Resolved {
     pub value: Value,
     /// For display, as in [`Layer::origin`].
-    pub place: String,
+    pub origin: String,
     /// Relative to the source's path; empty for the built-in `cluster.*` variables.
     pub file: String,
     pub line: u32,
 }
 
 #[must_use]
-pub fn layers<'a>(common: &'a Common<'a>, bundle: &'a Declared<BundleSpec>, index: &Index) -> Layers<'a> {
+pub fn layers<'a>(common: &'a SharedDeclarations<'a>, bundle: &'a Declared<BundleSpec>, index: &Index) -> Layers<'a> {
     let names = &bundle.spec.variables;
     let mut layers = Vec::new();
     for (position, override_spec) in bundle.spec.overrides.iter().enumerate().rev() {
         layers.push(Layer {
-            place: format!("override {}", position + 1),
+            origin: format!("override {}", position + 1),
             file: &bundle.file,
             line: bundle.line_of(&format!("spec.overrides.{position}")),
             lines: BTreeMap::new(),
@@ -103,7 +103,7 @@ pub fn layers<'a>(common: &'a Common<'a>, bundle: &'a Declared<BundleSpec>, inde
         let values: BTreeMap<_, _> = bound.map(|(name, value)| (&**name, value)).collect();
         if !values.is_empty() {
             layers.push(Layer {
-                place: format!("VariableSet {}", set.name),
+                origin: format!("VariableSet {}", set.name),
                 file: &set.file,
                 line: set.line,
                 lines: values.keys().map(|name| (*name, set.line_of(&format!("spec.variables.{name}")))).collect(),
@@ -115,7 +115,7 @@ pub fn layers<'a>(common: &'a Common<'a>, bundle: &'a Declared<BundleSpec>, inde
     let defaults = names.iter().filter_map(|(name, spec)| Some((&**name, spec.default.as_ref()?)));
     let line_of = |name: &str| bundle.line_of(&format!("spec.variables.{name}"));
     layers.push(Layer {
-        place: "default".into(),
+        origin: "default".into(),
         file: &bundle.file,
         line: bundle.line_of("spec.variables"),
         lines: names.keys().map(|name| (&**name, line_of(name))).collect(),
@@ -130,7 +130,7 @@ impl Layers<'_> {
     /// The value of a variable in a cluster; `None` if no layer sets it.
     #[must_use]
     pub fn value(&self, name: &str, cluster: &ClusterFacts) -> Option<Value> {
-        if let Some(builtin) = own_fact(name, cluster) {
+        if let Some(builtin) = builtin_value(name, cluster) {
             return builtin;
         }
         if let Some(declared) = self.common.clusters.get(&*cluster.name)
@@ -150,21 +150,21 @@ impl Layers<'_> {
     /// Every value that is set for a variable in a cluster, highest precedence first.
     #[must_use]
     pub fn resolve_all(&self, name: &str, cluster: &ClusterFacts) -> Vec<Resolved> {
-        if let Some(builtin) = own_fact(name, cluster) {
+        if let Some(builtin) = builtin_value(name, cluster) {
             let origin = || "the cluster itself".to_owned();
             return builtin
-                .map(|value| Resolved { value, place: origin(), file: String::new(), line: 0 })
+                .map(|value| Resolved { value, origin: origin(), file: String::new(), line: 0 })
                 .into_iter()
                 .collect();
         }
         let declared = self.common.clusters.get(&*cluster.name).and_then(|item| {
             let value = item.spec.variables.get(name)?.0.clone();
             let line = item.line_of(&format!("spec.variables.{name}"));
-            Some(Resolved { value, place: format!("Cluster {}", item.name), file: item.file.clone(), line })
+            Some(Resolved { value, origin: format!("Cluster {}", item.name), file: item.file.clone(), line })
         });
         let layers = self.layers_of(name, cluster.number).map(|(layer, value)| Resolved {
             value: value.0.clone(),
-            place: layer.place.clone(),
+            origin: layer.origin.clone(),
             file: layer.file.to_owned(),
             line: layer.lines.get(name).copied().unwrap_or(layer.line),
         });
@@ -184,7 +184,7 @@ impl Layers<'_> {
 }
 
 /// Resolves the built-in `cluster.name` and `cluster.labels.KEY`. The outer `None` means that the name is not built in.
-fn own_fact(name: &str, cluster: &ClusterFacts) -> Option<Option<Value>> {
+fn builtin_value(name: &str, cluster: &ClusterFacts) -> Option<Option<Value>> {
     let fact = name.strip_prefix(CLUSTER)?.strip_prefix('.')?;
     Some(match fact.strip_prefix("labels.") {
         Some(label) => cluster.labels.get(label).map(|value| Value::Text(value.clone())),

@@ -11,21 +11,21 @@ use std::collections::BTreeMap;
 use proto_model::limits;
 use roaring::RoaringBitmap;
 
-use crate::planner::Heard;
+use crate::planner::Connectivity;
 
 const GRACE_MILLIS: u64 = limits::SILENCE_GRACE_SECS * 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Contact {
-    Here,
+pub enum ConnectionState {
+    Connected,
     /// Disconnected this many milliseconds ago; `None` if the time is unknown.
-    Lost(Option<u64>),
-    Never,
+    Disconnected(Option<u64>),
+    NeverEnrolled,
 }
 
 /// Many clusters that disconnected together.
 #[derive(Debug)]
-struct Loss {
+struct Outage {
     since: u64,
     missing: RoaringBitmap,
     /// The outage is over once at most this many are still missing.
@@ -34,44 +34,44 @@ struct Loss {
 
 /// All times are milliseconds on the leader's monotonic clock.
 #[derive(Debug, Default)]
-pub struct Hearing {
-    begun: Option<u64>,
-    gone: BTreeMap<u32, u64>,
-    loss: Option<Loss>,
+pub struct LivenessTracker {
+    started_at: Option<u64>,
+    disconnected_since: BTreeMap<u32, u64>,
+    outage: Option<Outage>,
     /// Since when a replica has been unreachable.
     replica_lost: Option<u64>,
 }
 
-impl Hearing {
+impl LivenessTracker {
     /// Takes a new sample. `explained` lists clusters that were just updated and are not healthy yet: if they
     /// disconnect, the release is the suspect, not the hub.
-    pub fn listen(
+    pub fn sample(
         &mut self,
-        connections: impl IntoIterator<Item = (u32, Contact)>,
+        connections: impl IntoIterator<Item = (u32, ConnectionState)>,
         explained: impl IntoIterator<Item = u32>,
         is_replica_lost: bool,
         now_millis: u64,
-    ) -> Heard {
-        let started_at = *self.begun.get_or_insert(now_millis);
+    ) -> Connectivity {
+        let started_at = *self.started_at.get_or_insert(now_millis);
         let (mut gone, mut unenrolled, mut clusters) = (BTreeMap::new(), RoaringBitmap::new(), 0_u64);
         for (cluster, connection) in connections {
             clusters += 1;
             match connection {
-                Contact::Here => {}
-                Contact::Lost(ago) => {
+                ConnectionState::Connected => {}
+                ConnectionState::Disconnected(ago) => {
                     let since = ago.map_or(started_at, |ago| now_millis.saturating_sub(ago));
-                    gone.insert(cluster, self.gone.get(&cluster).copied().unwrap_or(since));
+                    gone.insert(cluster, self.disconnected_since.get(&cluster).copied().unwrap_or(since));
                 }
-                Contact::Never => {
+                ConnectionState::NeverEnrolled => {
                     unenrolled.insert(cluster);
                 }
             }
         }
-        self.gone = gone;
-        let disconnected: RoaringBitmap = self.gone.keys().copied().collect();
+        self.disconnected_since = gone;
+        let disconnected: RoaringBitmap = self.disconnected_since.keys().copied().collect();
         let is_recent = |since: &u64| now_millis.saturating_sub(*since) < GRACE_MILLIS;
         let recent: RoaringBitmap =
-            self.gone.iter().filter(|(_, since)| is_recent(since)).map(|(cluster, _)| *cluster).collect();
+            self.disconnected_since.iter().filter(|(_, since)| is_recent(since)).map(|(cluster, _)| *cluster).collect();
         // A new leader has not heard from every cluster yet.
         let offline = if is_recent(&started_at) { RoaringBitmap::new() } else { &disconnected - &recent };
         self.replica_lost = is_replica_lost.then(|| self.replica_lost.unwrap_or(now_millis));
@@ -79,28 +79,28 @@ impl Hearing {
         // replica.
         let tolerated = if self.replica_lost.as_ref().is_some_and(is_recent) { 0 } else { tolerated(clusters) };
         let explained: RoaringBitmap = explained.into_iter().collect();
-        self.mind_losses(&disconnected, recent - explained, tolerated, now_millis);
-        Heard {
-            away: disconnected | &unenrolled,
-            silent: offline | &unenrolled,
-            unjoined: unenrolled,
-            is_impaired: self.loss.is_some(),
+        self.update_outage(&disconnected, recent - explained, tolerated, now_millis);
+        Connectivity {
+            disconnected: disconnected | &unenrolled,
+            offline: offline | &unenrolled,
+            unenrolled,
+            is_impaired: self.outage.is_some(),
         }
     }
 
-    fn mind_losses(&mut self, disconnected: &RoaringBitmap, recent: RoaringBitmap, tolerated: u64, now_millis: u64) {
-        match &mut self.loss {
+    fn update_outage(&mut self, disconnected: &RoaringBitmap, recent: RoaringBitmap, tolerated: u64, now_millis: u64) {
+        match &mut self.outage {
             Some(outage) => {
                 outage.missing |= recent;
                 outage.missing &= disconnected;
                 outage.tolerated = outage.tolerated.min(tolerated);
                 let is_long = now_millis.saturating_sub(outage.since) >= limits::IMPAIRED_SECS_MAX * 1_000;
                 if is_long || outage.missing.len() <= outage.tolerated {
-                    self.loss = None;
+                    self.outage = None;
                 }
             }
             None if recent.len() > tolerated => {
-                self.loss = Some(Loss { since: now_millis, missing: recent, tolerated });
+                self.outage = Some(Outage { since: now_millis, missing: recent, tolerated });
             }
             None => {}
         }
@@ -120,7 +120,7 @@ mod tests {
 
     /// A hundred clusters, some of them disconnected.
     struct Fleet {
-        hearing: Hearing,
+        tracker: LivenessTracker,
         gone: BTreeMap<u32, u64>,
         explained: RoaringBitmap,
         now: u64,
@@ -129,7 +129,7 @@ mod tests {
     impl Fleet {
         fn new() -> Self {
             let mut fleet = Self {
-                hearing: Hearing::default(),
+                tracker: LivenessTracker::default(),
                 gone: BTreeMap::new(),
                 explained: RoaringBitmap::new(),
                 now: 1_000_000,
@@ -139,20 +139,24 @@ mod tests {
             fleet
         }
 
-        fn after(&mut self, secs: u64) -> Heard {
-            self.hears(secs, false)
+        fn after(&mut self, secs: u64) -> Connectivity {
+            self.sample(secs, false)
         }
 
-        fn hears(&mut self, secs: u64, is_replica_lost: bool) -> Heard {
+        fn sample(&mut self, secs: u64, is_replica_lost: bool) -> Connectivity {
             self.now += secs * SECOND;
             let (now, gone) = (self.now, &self.gone);
             let connections = (0..100).map(|cluster| {
-                (cluster, gone.get(&cluster).map_or(Contact::Here, |since| Contact::Lost(Some(now - since))))
+                (
+                    cluster,
+                    gone.get(&cluster)
+                        .map_or(ConnectionState::Connected, |since| ConnectionState::Disconnected(Some(now - since))),
+                )
             });
-            self.hearing.listen(connections, &self.explained, is_replica_lost, now)
+            self.tracker.sample(connections, &self.explained, is_replica_lost, now)
         }
 
-        fn lose(&mut self, clusters: std::ops::Range<u32>) {
+        fn disconnect(&mut self, clusters: std::ops::Range<u32>) {
             self.gone.extend(clusters.map(|cluster| (cluster, self.now)));
         }
     }
@@ -160,31 +164,39 @@ mod tests {
     #[test]
     fn cluster_is_offline_after_the_grace_period() {
         let mut fleet = Fleet::new();
-        fleet.lose(0..1);
+        fleet.disconnect(0..1);
         let connectivity = fleet.after(59);
-        assert_eq!((connectivity.away.len(), connectivity.silent.len(), connectivity.is_impaired), (1, 0, false));
-        assert_eq!(fleet.after(1).silent.len(), 1);
+        assert_eq!(
+            (connectivity.disconnected.len(), connectivity.offline.len(), connectivity.is_impaired),
+            (1, 0, false)
+        );
+        assert_eq!(fleet.after(1).offline.len(), 1);
         fleet.gone.clear();
-        assert_eq!(fleet.after(1), Heard::default());
+        assert_eq!(fleet.after(1), Connectivity::default());
     }
 
     #[test]
     fn unenrolled_clusters_are_offline_without_impairment() {
-        let connections = (0..100).map(|cluster| (cluster, if cluster < 50 { Contact::Never } else { Contact::Here }));
-        let connectivity = Hearing::default().listen(connections, [], false, 0);
-        assert_eq!((connectivity.away.len(), connectivity.silent.len(), connectivity.is_impaired), (50, 50, false));
-        assert_eq!(connectivity.unjoined, (0..50).collect());
+        let connections = (0..100).map(|cluster| {
+            (cluster, if cluster < 50 { ConnectionState::NeverEnrolled } else { ConnectionState::Connected })
+        });
+        let connectivity = LivenessTracker::default().sample(connections, [], false, 0);
+        assert_eq!(
+            (connectivity.disconnected.len(), connectivity.offline.len(), connectivity.is_impaired),
+            (50, 50, false)
+        );
+        assert_eq!(connectivity.unenrolled, (0..50).collect());
     }
 
     #[test]
     fn mass_disconnection_impairs_the_hub_temporarily() {
         let mut fleet = Fleet::new();
-        fleet.lose(0..6);
+        fleet.disconnect(0..6);
         assert!(fleet.after(1).is_impaired);
         assert!(fleet.after(300).is_impaired, "the clusters are still disconnected");
         assert!(!fleet.after(300).is_impaired, "impairment ends after ten minutes");
-        assert_eq!(fleet.after(1).silent.len(), 6);
-        fleet.lose(10..16);
+        assert_eq!(fleet.after(1).offline.len(), 6);
+        fleet.disconnect(10..16);
         assert!(fleet.after(1).is_impaired);
         fleet.gone.retain(|cluster, _| *cluster < 12);
         assert!(!fleet.after(1).is_impaired, "most clusters have reconnected");
@@ -194,58 +206,58 @@ mod tests {
     fn gradual_disconnections_do_not_impair_the_hub() {
         let mut fleet = Fleet::new();
         for hour in 0..10 {
-            fleet.lose(hour * 5..hour * 5 + 5);
+            fleet.disconnect(hour * 5..hour * 5 + 5);
             assert!(!fleet.after(1).is_impaired);
             fleet.after(3_600);
         }
-        assert_eq!(fleet.after(1).silent.len(), 50);
+        assert_eq!(fleet.after(1).offline.len(), 50);
     }
 
     #[test]
     fn lost_replica_explains_only_its_own_clusters() {
         let mut fleet = Fleet::new();
-        assert!(!fleet.hears(1, true).is_impaired, "the replica served no cluster");
-        fleet.lose(0..1);
-        assert!(fleet.hears(1, true).is_impaired);
+        assert!(!fleet.sample(1, true).is_impaired, "the replica served no cluster");
+        fleet.disconnect(0..1);
+        assert!(fleet.sample(1, true).is_impaired);
         fleet.gone.clear();
-        assert!(!fleet.hears(1, true).is_impaired);
+        assert!(!fleet.sample(1, true).is_impaired);
         // A replica can stay lost for days, while sites go offline as usual.
-        fleet.hears(3_600, true);
-        fleet.lose(1..2);
-        assert!(!fleet.hears(1, true).is_impaired);
+        fleet.sample(3_600, true);
+        fleet.disconnect(1..2);
+        assert!(!fleet.sample(1, true).is_impaired);
     }
 
     #[test]
     fn impairment_from_a_lost_replica_outlasts_the_grace_period() {
         let mut fleet = Fleet::new();
-        fleet.lose(0..3);
-        assert!(fleet.hears(1, true).is_impaired);
-        assert!(fleet.hears(300, true).is_impaired, "the clusters are still disconnected");
-        assert!(!fleet.hears(300, true).is_impaired, "impairment ends after ten minutes");
-        assert_eq!(fleet.hears(1, true).silent.len(), 3);
+        fleet.disconnect(0..3);
+        assert!(fleet.sample(1, true).is_impaired);
+        assert!(fleet.sample(300, true).is_impaired, "the clusters are still disconnected");
+        assert!(!fleet.sample(300, true).is_impaired, "impairment ends after ten minutes");
+        assert_eq!(fleet.sample(1, true).offline.len(), 3);
     }
 
     #[test]
     fn disconnections_after_an_update_do_not_impair_the_hub() {
         let mut fleet = Fleet::new();
         fleet.explained = (0..30).collect();
-        fleet.lose(0..30);
+        fleet.disconnect(0..30);
         assert!(!fleet.after(1).is_impaired);
-        assert_eq!(fleet.after(60).silent.len(), 30);
+        assert_eq!(fleet.after(60).offline.len(), 30);
     }
 
     #[test]
     fn new_leader_waits_a_grace_period_and_ignores_old_disconnections() {
         let mut fleet = Fleet::new();
-        fleet.lose(0..50);
+        fleet.disconnect(0..50);
         fleet.now += 3_600 * SECOND;
-        fleet.hearing = Hearing::default();
+        fleet.tracker = LivenessTracker::default();
         let connectivity = fleet.after(0);
         assert_eq!(
-            (connectivity.away.len(), connectivity.silent.len(), connectivity.is_impaired),
+            (connectivity.disconnected.len(), connectivity.offline.len(), connectivity.is_impaired),
             (50, 0, false),
             "the clusters have been offline for an hour"
         );
-        assert_eq!(fleet.after(60).silent.len(), 50);
+        assert_eq!(fleet.after(60).offline.len(), 50);
     }
 }

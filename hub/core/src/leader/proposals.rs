@@ -11,21 +11,23 @@ pub(crate) mod clock;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use proto_model::report::cut;
+use proto_model::report::truncate_message;
 use proto_model::{Report, limits};
 
-use crate::planner::guard::{self, Facts, Losses};
-use crate::planner::{self, Around, Survey};
+use crate::planner::guard::{self, Facts, RemovalCache};
+use crate::planner::{self, PlannerIndex, PlannerInputs};
 use crate::source::catalog::Guard;
-use crate::state::command::{Act, BundleMoves, Command, Deed, Entry, Observation, Observations, Seen};
+use crate::state::command::{
+    BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest,
+};
 use crate::state::rollout::{State, Step};
 use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, SessionId, stored_text};
 
 use crate::leader::proposals::clock::Clock;
-use crate::leader::suspension_expiry::Lapses;
+use crate::leader::suspension_expiry::SuspensionTimers;
 
 #[derive(Debug, Default)]
-pub struct Waiting {
+pub struct ProposalQueue {
     reports: BTreeMap<(String, String), (SessionId, Report)>,
     commands: VecDeque<Command>,
     dirty: BTreeSet<String>,
@@ -33,20 +35,20 @@ pub struct Waiting {
     /// The hour since 1970 of the last plan. The guard counts deletions per hour, so a new hour can release holds.
     hour: u64,
     /// Bundles of the publish in progress. They become dirty when it is committed.
-    coming: BTreeSet<String>,
+    publishing: BTreeSet<String>,
     /// Planned moves that have not fitted into an entry yet.
     planned: VecDeque<Planned>,
     /// Bundles to plan again once `planned` is drained.
-    again: BTreeSet<String>,
+    replan: BTreeSet<String>,
     /// Bundles that wait for a transfer or a body. Any other change may unblock them.
     waiting: BTreeSet<String>,
     /// Whether moves go first in the next entry, so that a steady flow of reports and commands cannot starve them.
     moves_next: bool,
     stopped: bool,
-    lapses: Lapses,
+    suspension_timers: SuspensionTimers,
     clock: Clock,
-    around: Around,
-    survey: Survey,
+    inputs: PlannerInputs,
+    index: PlannerIndex,
 }
 
 /// Moves that go into one entry, with the bundle states that they were planned from.
@@ -58,7 +60,7 @@ struct Planned {
 
 impl Planned {
     /// Whether the planner would still produce the same moves.
-    fn holds(&self, fleet: &Fleet) -> bool {
+    fn is_current(&self, fleet: &Fleet) -> bool {
         self.moves.iter().zip(&self.bundles).all(|(moves, old)| {
             fleet.bundles.get(&moves.bundle).is_some_and(|now| {
                 let same_moves = now.goal.ptr_eq(&old.goal) && now.assigned.ptr_eq(&old.assigned);
@@ -75,13 +77,13 @@ impl Planned {
 }
 
 #[derive(Debug, PartialEq)]
-pub struct Next {
+pub struct Proposal {
     pub entry: Entry,
     /// Invalid moves that were left out of the entry. Any item indicates a planner bug.
-    pub complaints: Vec<guard::Complaint>,
+    pub invalid_moves: Vec<guard::InvalidMove>,
 }
 
-impl Waiting {
+impl ProposalQueue {
     /// A new leader plans everything once.
     #[must_use]
     pub fn new() -> Self {
@@ -104,7 +106,7 @@ impl Waiting {
 
     /// Queues an operator request; returns `false` if the queue is full.
     #[must_use]
-    pub fn operate(&mut self, request: Act) -> bool {
+    pub fn push_request(&mut self, request: OperatorRequest) -> bool {
         if self.commands.len() >= limits::OPERATOR_QUEUE_MAX + limits::BUNDLES_PER_SOURCE_MAX {
             return false;
         }
@@ -125,9 +127,9 @@ impl Waiting {
 
     /// Updates the timers of suspensions and rollouts, and returns the milliseconds until the next one is due.
     /// `now_mono_millis` must be monotonic and may have any origin.
-    pub fn mind_clocks(&mut self, fleet: &Fleet, now_unix_millis: u64, now_mono_millis: u64) -> Option<u64> {
-        let expiry = self.lapses.look(fleet, now_unix_millis, now_mono_millis);
-        let rollout = self.mind_rollouts(fleet, now_mono_millis);
+    pub fn poll_timers(&mut self, fleet: &Fleet, now_unix_millis: u64, now_mono_millis: u64) -> Option<u64> {
+        let expiry = self.suspension_timers.poll(fleet, now_unix_millis, now_mono_millis);
+        let rollout = self.poll_rollout_timers(fleet, now_mono_millis);
         expiry.into_iter().chain(rollout).min()
     }
 
@@ -137,13 +139,13 @@ impl Waiting {
         self.reports.is_empty()
             && self.commands.is_empty()
             && nothing_to_plan
-            && self.lapses.is_empty()
+            && self.suspension_timers.is_empty()
             && !self.clock.is_due()
     }
 
     /// The next entry to propose, if any. Commands and moves alternate and never share an entry, because moves must be
     /// planned from a `Fleet` that already includes the commands.
-    pub fn next(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard, now_unix_millis: u64) -> Option<Next> {
+    pub fn next(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard, now_unix_millis: u64) -> Option<Proposal> {
         let at_unix_millis = now_unix_millis.max(fleet.at_unix_millis);
         // Plan with the time at which the entry will be applied. In a quiet fleet the last entry can be days old, and
         // the guard's counts from then have expired.
@@ -154,7 +156,7 @@ impl Waiting {
         if moves_first {
             let moves = self.take_moves(fleet, facts, hub, &mut invalid_moves);
             if !moves.is_empty() {
-                return Some(Next { entry: entry(self.timed(fleet, moves)), complaints: invalid_moves });
+                return Some(Proposal { entry: entry(self.with_elapsed_time(fleet, moves)), invalid_moves });
             }
         }
         let mut commands = self.take_commands(fleet, facts, at_unix_millis);
@@ -162,16 +164,15 @@ impl Waiting {
         if commands.is_empty() && !moves_first {
             commands = self.take_moves(fleet, facts, hub, &mut invalid_moves);
         }
-        let commands = self.timed(fleet, commands);
-        (!commands.is_empty() || !invalid_moves.is_empty())
-            .then(|| Next { entry: entry(commands), complaints: invalid_moves })
+        let commands = self.with_elapsed_time(fleet, commands);
+        (!commands.is_empty() || !invalid_moves.is_empty()).then(|| Proposal { entry: entry(commands), invalid_moves })
     }
 
     fn take_commands(&mut self, fleet: &Fleet, facts: &impl Facts, at_unix_millis: u64) -> Vec<Command> {
         let (mut out, mut bytes) = (Vec::new(), 256);
         let mut scratch = Fleet { at_unix_millis, ..fleet.clone() };
-        let expiry = Command::Lapse(self.lapses.take(fleet));
-        if expiry != Command::Lapse(Vec::new()) && scratch.tries(&expiry) {
+        let expiry = Command::Lapse(self.suspension_timers.take(fleet));
+        if expiry != Command::Lapse(Vec::new()) && scratch.try_command(&expiry) {
             bytes += encoded_bytes(&expiry);
             self.all_dirty = true;
             out.push(expiry);
@@ -180,7 +181,7 @@ impl Waiting {
             let size = encoded_bytes(command);
             // A refusal undoes the whole entry, so a command that may be refused gets an entry of its own.
             let is_request = matches!(command, Command::Operator(_));
-            let alone = is_request || bytes + size > limits::ENTRY_BYTES_MAX || !scratch.tries(command);
+            let alone = is_request || bytes + size > limits::ENTRY_BYTES_MAX || !scratch.try_command(command);
             if alone && !out.is_empty() {
                 return out;
             }
@@ -201,35 +202,36 @@ impl Waiting {
     fn mark_dirty(&mut self, fleet: &Fleet) {
         match self.commands.front() {
             Some(Command::Heads(part)) => {
-                self.coming.extend(part.bundles.iter().map(|head| head.bundle.clone()));
-                self.coming.extend(part.gone.iter().cloned());
+                self.publishing.extend(part.bundles.iter().map(|head| head.bundle.clone()));
+                self.publishing.extend(part.gone.iter().cloned());
             }
             Some(Command::Publish(publish)) => {
                 let head = fleet.sources.get(&publish.source).and_then(|source| source.head.as_ref());
                 self.all_dirty |= head.and_then(|head| head.gap.as_ref()) != publish.gap.as_ref();
-                self.dirty.append(&mut self.coming);
+                self.dirty.append(&mut self.publishing);
                 self.dirty.extend(publish.bundles.iter().map(|head| head.bundle.clone()));
                 self.dirty.extend(publish.gone.iter().cloned());
             }
-            Some(Command::Operator(request)) => match &request.deed {
-                Deed::ApproveDeletions { bundle, .. } | Deed::Rollout { bundle, .. } => {
+            Some(Command::Operator(request)) => match &request.action {
+                OperatorAction::ApproveDeletions { bundle, .. } | OperatorAction::Rollout { bundle, .. } => {
                     self.dirty.insert(bundle.clone());
                 }
-                Deed::Suspend { bundle: Some(bundle), .. } | Deed::Resume { bundle: Some(bundle), .. } => {
+                OperatorAction::Suspend { bundle: Some(bundle), .. }
+                | OperatorAction::Resume { bundle: Some(bundle), .. } => {
                     self.dirty.insert(bundle.clone());
                 }
-                Deed::RemoveCluster(_)
-                | Deed::ReplaceCluster(_)
-                | Deed::Leave { .. }
-                | Deed::Suspend { .. }
-                | Deed::ResumeHub
-                | Deed::Resume { .. } => self.all_dirty = true,
-                Deed::CreateToken(_)
-                | Deed::Backup
-                | Deed::CreateReplicaToken { .. }
-                | Deed::RemoveReplica(_)
-                | Deed::RevokeCluster(_)
-                | Deed::ApproveRewind { .. } => {}
+                OperatorAction::RemoveCluster(_)
+                | OperatorAction::ReplaceCluster(_)
+                | OperatorAction::Leave { .. }
+                | OperatorAction::Suspend { .. }
+                | OperatorAction::ResumeHub
+                | OperatorAction::Resume { .. } => self.all_dirty = true,
+                OperatorAction::CreateToken(_)
+                | OperatorAction::Backup
+                | OperatorAction::CreateReplicaToken { .. }
+                | OperatorAction::RemoveReplica(_)
+                | OperatorAction::RevokeCluster(_)
+                | OperatorAction::ApproveRewind { .. } => {}
             },
             // A cluster that enrolls after a recovery has not resynchronized yet.
             Some(Command::Enrol { .. }) if fleet.was_recovered() => self.all_dirty = true,
@@ -255,7 +257,7 @@ impl Waiting {
             let next = u32::try_from(index.len()).unwrap_or(u32::MAX);
             let bundle = *index.entry(name.clone()).or_insert(next);
             let has_rollout = fleet.bundles.get(&name).is_some_and(|bundle| bundle.rollout.is_some());
-            if item.seen.is_none() || has_rollout {
+            if item.status.is_none() || has_rollout {
                 self.dirty.insert(name);
             }
             free_bytes = left;
@@ -263,7 +265,7 @@ impl Waiting {
         }
         if !items.is_empty() {
             // A dependency may have become ready or stopped being ready.
-            self.dirty.extend(dependents(&self.survey, fleet, facts));
+            self.dirty.extend(dependents(&self.index, fleet, facts));
         }
         let mut bundles = vec![String::new(); index.len()];
         for (name, at) in index {
@@ -279,20 +281,20 @@ impl Waiting {
         fleet: &Fleet,
         facts: &impl Facts,
         hub: &Guard,
-        invalid_moves: &mut Vec<guard::Complaint>,
+        invalid_moves: &mut Vec<guard::InvalidMove>,
     ) -> Vec<Command> {
         self.plan(fleet, facts, hub);
         let (mut out, mut bytes, mut moved) = (Vec::new(), 256, 0);
-        let mut cache = Losses::new(fleet, facts);
+        let mut cache = RemovalCache::new(fleet, facts);
         while let Some(Planned { moves, .. }) = self.planned.front() {
-            let found = guard::lint(hub, &mut cache, moves);
+            let found = guard::validate(hub, &mut cache, moves);
             if !found.is_empty() {
                 invalid_moves.extend(found);
                 self.planned.pop_front();
                 continue;
             }
             let mut moves = moves.clone();
-            moves.iter_mut().for_each(|one| one.words = last_words(fleet, facts, &self.around, one));
+            moves.iter_mut().for_each(|one| one.messages = failure_messages(fleet, facts, &self.inputs, one));
             let moves = shrink(moves);
             let clusters: u64 = moves.iter().map(|one| one.clusters.0.len()).sum();
             let clusters = usize::try_from(clusters).unwrap_or(usize::MAX);
@@ -305,15 +307,15 @@ impl Waiting {
             // Replan these bundles after the others: some moves may not have fitted, and if the guard holds all the
             // rest, a queued goal can start.
             let needs_replan =
-                |one: &BundleMoves| !one.steps.is_empty() || !one.joins.is_empty() || !one.held.is_empty();
+                |one: &BundleMoves| !one.steps.is_empty() || !one.fallbacks.is_empty() || !one.held.is_empty();
             if clusters > 0 || moves.iter().any(needs_replan) {
-                self.again.extend(moves.iter().map(|one| one.bundle.clone()));
+                self.replan.extend(moves.iter().map(|one| one.bundle.clone()));
             }
             self.planned.pop_front();
             out.extend(moves.into_iter().map(Command::Move));
         }
         if self.planned.is_empty() {
-            self.dirty.append(&mut self.again);
+            self.dirty.append(&mut self.replan);
         }
         out
     }
@@ -327,23 +329,23 @@ impl Waiting {
         let all = std::mem::take(&mut self.all_dirty) || is_later;
         if self.stopped {
             self.planned.clear();
-            self.again.clear();
+            self.replan.clear();
             return;
         }
-        if dirty.is_empty() && !all && self.planned.iter().all(|one| one.holds(fleet)) {
+        if dirty.is_empty() && !all && self.planned.iter().all(|one| one.is_current(fleet)) {
             return;
         }
         dirty.extend(self.planned.drain(..).flat_map(|one| one.moves).map(|moves| moves.bundle));
-        dirty.append(&mut self.again);
+        dirty.append(&mut self.replan);
         dirty.append(&mut self.waiting);
         // Always replan held bundles: the fleet-wide guard sums all deletions, and its limit grows with new
         // assignments.
         let held = fleet.bundles.iter().filter(|(_, bundle)| !bundle.held.is_empty());
         dirty.extend(held.map(|(name, _)| name.clone()));
-        dirty.extend(dependents(&self.survey, fleet, facts));
+        dirty.extend(dependents(&self.index, fleet, facts));
         let moves = match all {
-            true => planner::plan(&mut self.survey, fleet, facts, hub, &self.around, fleet.bundles.keys()),
-            false => planner::plan(&mut self.survey, fleet, facts, hub, &self.around, &dirty),
+            true => planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, fleet.bundles.keys()),
+            false => planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, &dirty),
         };
         self.waiting = moves.waiting;
         self.clock.again_at.retain(|name, _| !all && !dirty.contains(name));
@@ -357,36 +359,41 @@ impl Waiting {
 }
 
 /// Bundles whose rollout waits for another bundle in some cluster, or would if that bundle's status changed.
-fn dependents(index: &Survey, fleet: &Fleet, facts: &impl Facts) -> Vec<String> {
+fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &impl Facts) -> Vec<String> {
     let depend = |(name, bundle): &(&String, &Arc<Bundle>)| {
         let Some(rollout) = &bundle.rollout else { return false };
         // The fallback for a cluster that missed a release may contain objects that another bundle owns there.
-        if !rollout.waiting.is_empty() || !bundle.missed.is_empty() && rollout.state != State::Done {
+        if !rollout.blocked.is_empty() || !bundle.missed.is_empty() && rollout.state != State::Done {
             return true;
         }
         let depends = |cluster: &u32| {
             let goal = fleet.goal(bundle, *cluster).map(|pair| pair.variant);
             goal.is_some_and(|variant| facts.depends_on(&variant).is_none_or(|all| !all.is_empty()))
         };
-        let is_known = || index.depends(name, bundle);
-        !rollout.late.is_empty() && is_known().unwrap_or_else(|| rollout.late.keys().any(depends))
+        let is_known = || index.has_dependencies(name, bundle);
+        !rollout.unhealthy.is_empty() && is_known().unwrap_or_else(|| rollout.unhealthy.keys().any(depends))
     };
     fleet.bundles.iter().filter(depend).map(|(name, _)| name.clone()).collect()
 }
 
 /// The last status messages of the clusters that fail in these moves. They go into the entry because reports are not
 /// replicated.
-fn last_words(fleet: &Fleet, facts: &impl Facts, inputs: &Around, moves: &BundleMoves) -> Vec<(u32, String)> {
+fn failure_messages(
+    fleet: &Fleet,
+    facts: &impl Facts,
+    inputs: &PlannerInputs,
+    moves: &BundleMoves,
+) -> Vec<(u32, String)> {
     let Some(bundle) = fleet.bundles.get(&moves.bundle) else { return Vec::new() };
     let failed =
         moves.steps.iter().filter_map(|step| if let Step::Fail(failed) = step { Some(&failed.0) } else { None });
     let message = |cluster: u32| {
         let (name, _) = fleet.by_number(cluster)?;
-        let message = match inputs.heard.away.contains(cluster) {
+        let message = match inputs.connectivity.disconnected.contains(cluster) {
             true => stored_text::SPOKE_DISCONNECTED.to_owned(),
-            false => bundle.in_words(cluster, facts.said(name, &moves.bundle).as_deref()),
+            false => bundle.status_message(cluster, facts.last_report(name, &moves.bundle).as_deref()),
         };
-        Some((cluster, cut(&message)))
+        Some((cluster, truncate_message(&message)))
     };
     failed.flatten().take(FAILED_NAMED_MAX).filter_map(message).collect()
 }
@@ -419,21 +426,21 @@ fn shrink(mut group: Vec<BundleMoves>) -> Vec<BundleMoves> {
         for moves in &mut group {
             moves.permits.retain(|(cluster, ..)| keep.contains(*cluster));
             moves.clusters.0 &= &keep;
-            moves.stays.0 &= &keep;
-            moves.hands.0 &= &keep;
-            moves.takers.values_mut().for_each(|clusters| clusters.0 &= &keep);
-            moves.takers.retain(|_, clusters| !clusters.is_empty());
-            moves.leaves.0 &= &keep;
+            moves.keeps_objects.0 &= &keep;
+            moves.transfers.0 &= &keep;
+            moves.new_owners.values_mut().for_each(|clusters| clusters.0 &= &keep);
+            moves.new_owners.retain(|_, clusters| !clusters.is_empty());
+            moves.orphans.0 &= &keep;
             // Their permits were dropped above.
-            moves.joins.clear();
-            moves.words.clear();
+            moves.fallbacks.clear();
+            moves.messages.clear();
         }
     }
 }
 
 /// Whether a report would change `Fleet`. A replica keeps forwarding it to the leader until this is false.
 #[must_use]
-pub fn is_news(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) -> bool {
+pub fn changes_fleet(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) -> bool {
     observe(fleet, cluster, session, report).is_some()
 }
 
@@ -443,18 +450,17 @@ fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) ->
     let known = fleet.clusters.get(cluster).filter(|known| known.session_id() == session)?;
     let bundle = fleet.bundles.get(&report.bundle)?;
     let number = known.number;
-    if report.generation > known.generation || bundle.is_late(number, report.generation) {
+    if report.generation > known.generation || bundle.is_stale_report(number, report.generation) {
         return None;
     }
     let flags = u8::from(report.drifted) | u8::from(report.suspended) << 1 | u8::from(report.installed) << 2;
-    let status = Seen(report.sync, report.health, flags);
-    let observation =
-        |status| Some(Observation { cluster: number, bundle: 0, generation: report.generation, seen: status });
+    let status = Observed(report.sync, report.health, flags);
+    let observation = |status| Some(Observation { cluster: number, bundle: 0, generation: report.generation, status });
     if let Some(pair) = fleet.assigned(bundle, number) {
         if !report.is_about(pair.variant, pair.variables) {
             return None;
         }
-        let is_changed = bundle.unseen.contains_key(&number) || bundle.seen(number) != status;
+        let is_changed = bundle.unconfirmed.contains_key(&number) || bundle.observed_status(number) != status;
         return if is_changed { observation(Some(status)) } else { None };
     }
     if !bundle.removing.contains(number) {
@@ -463,5 +469,5 @@ fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) ->
     if report.variant.is_none() && report.objects == 0 {
         return observation(None);
     }
-    (bundle.seen(number) != status).then(|| observation(Some(status))).flatten()
+    (bundle.observed_status(number) != status).then(|| observation(Some(status))).flatten()
 }

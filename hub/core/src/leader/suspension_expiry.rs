@@ -8,31 +8,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::limits;
 
 use crate::state::Fleet;
-use crate::state::command::Lapsed;
+use crate::state::command::ExpiredSuspension;
 
 #[derive(Debug, Default)]
-pub(super) struct Lapses {
+pub(super) struct SuspensionTimers {
     /// The monotonic end time of each suspension, in milliseconds.
-    ends: BTreeMap<Lapsed, u64>,
+    ends: BTreeMap<ExpiredSuspension, u64>,
     /// Suspensions that have expired but are still in `Fleet`.
-    over: BTreeSet<Lapsed>,
+    expired: BTreeSet<ExpiredSuspension>,
 }
 
-impl Lapses {
+impl SuspensionTimers {
     /// Finds expired suspensions and returns the milliseconds until the next expiry.
-    pub(super) fn look(&mut self, fleet: &Fleet, now_unix_millis: u64, now_mono_millis: u64) -> Option<u64> {
+    pub(super) fn poll(&mut self, fleet: &Fleet, now_unix_millis: u64, now_mono_millis: u64) -> Option<u64> {
         let before = std::mem::take(&mut self.ends);
-        self.over.clear();
+        self.expired.clear();
         let mut next = None::<u64>;
         for (cluster, all) in &fleet.suspensions {
             for (scope, one) in all {
-                let key = Lapsed { cluster: cluster.clone(), scope: scope.clone(), id: one.id };
+                let key = ExpiredSuspension { cluster: cluster.clone(), scope: scope.clone(), id: one.id };
                 let duration = one.until_unix_millis.saturating_sub(one.at_unix_millis);
                 let by_wall = one.until_unix_millis.saturating_sub(now_unix_millis).min(duration);
                 let end = before.get(&key).copied().unwrap_or(now_mono_millis + by_wall);
                 let left = end.saturating_sub(now_mono_millis).min(by_wall);
                 if left == 0 {
-                    self.over.insert(key.clone());
+                    self.expired.insert(key.clone());
                 } else {
                     next = Some(next.map_or(left, |next| next.min(left)));
                 }
@@ -43,16 +43,16 @@ impl Lapses {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.over.is_empty()
+        self.expired.is_empty()
     }
 
     /// Takes as many expired suspensions as fit into a shared entry.
-    pub(super) fn take(&mut self, fleet: &Fleet) -> Vec<Lapsed> {
-        let is_stored = |one: &Lapsed| {
+    pub(super) fn take(&mut self, fleet: &Fleet) -> Vec<ExpiredSuspension> {
+        let is_stored = |one: &ExpiredSuspension| {
             let all = fleet.suspensions.get(&one.cluster);
             all.and_then(|all| all.get(&one.scope)).is_some_and(|known| known.id == one.id)
         };
-        let expired = std::mem::take(&mut self.over);
-        expired.into_iter().filter(is_stored).take(limits::LAPSES_PER_ENTRY_MAX).collect()
+        let expired = std::mem::take(&mut self.expired);
+        expired.into_iter().filter(is_stored).take(limits::EXPIRIES_PER_ENTRY_MAX).collect()
     }
 }

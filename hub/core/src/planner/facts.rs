@@ -12,25 +12,26 @@ use crate::planner::guard::{Facts, Identities};
 use crate::state::command::Pair;
 
 #[derive(Clone, Debug, Default)]
-pub struct Shelf {
-    variants: BTreeMap<Digest, Arc<Known>>,
+pub struct InMemoryFacts {
+    variants: BTreeMap<Digest, Arc<LoadedVariant>>,
     variables: BTreeMap<Digest, Arc<Variables>>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct LoadedVariant {
     meta: VariantMeta,
     objects: Arc<Vec<(Digest, String)>>,
     /// Precomputed if the identities do not depend on variables.
-    same: Option<Arc<Identities>>,
+    fixed_identities: Option<Arc<Identities>>,
 }
 
-impl Shelf {
+impl InMemoryFacts {
     pub fn add_variant(&mut self, digest: Digest, meta: VariantMeta) {
         let fixed =
             (!meta.binds_identities()).then(|| meta.removals(&Variables::default()).ok()).flatten().map(Arc::new);
         let objects = meta.objects.iter().map(|object| (object.digest, object.identity.to_string())).collect();
-        self.variants.insert(digest, Arc::new(Known { meta, objects: Arc::new(objects), same: fixed }));
+        self.variants
+            .insert(digest, Arc::new(LoadedVariant { meta, objects: Arc::new(objects), fixed_identities: fixed }));
     }
 
     pub fn add_variables(&mut self, digest: Digest, variables: Arc<Variables>) {
@@ -68,19 +69,19 @@ impl Shelf {
     }
 }
 
-impl Facts for Shelf {
+impl Facts for InMemoryFacts {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
         let known = self.variants.get(&pair.variant)?;
-        if let Some(fixed) = &known.same {
+        if let Some(fixed) = &known.fixed_identities {
             return Some(fixed.clone());
         }
         let variables = self.variables.get(&pair.variables)?;
         Some(Arc::new(known.meta.removals(variables).ok()?))
     }
 
-    fn fits(&self, pair: &Pair) -> bool {
+    fn has_all_variables(&self, pair: &Pair) -> bool {
         let (variant, variables) = (self.variants.get(&pair.variant), self.variables.get(&pair.variables));
-        variant.zip(variables).is_some_and(|(known, variables)| known.meta.fits(variables))
+        variant.zip(variables).is_some_and(|(known, variables)| known.meta.has_all_variables(variables))
     }
 
     fn required_rules(&self, variant: &Digest) -> Option<u32> {

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::{Digest, Permit, limits};
 use roaring::RoaringBitmap;
 
-use super::bundle_plan::Draft;
-use super::inputs::Around;
+use super::bundle_plan::BundlePlan;
+use super::inputs::PlannerInputs;
 use super::rollout;
 use crate::planner::guard::{self, Facts};
 use crate::source::catalog::Guard;
@@ -19,57 +19,58 @@ use crate::state::command::{Bits, Pair};
 use crate::state::rollout::{Rollout, State};
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Meanwhile {
+pub(super) struct Fallback {
     /// The clusters that get each pair.
-    pub(super) joins: Vec<(Pair, Bits)>,
+    pub(super) assignments: Vec<(Pair, Bits)>,
     /// As in [`crate::state::command::BundleMoves`].
     pub(super) permits: Vec<(u32, Permit, u64)>,
 }
 
 /// Plans the fallback moves of a bundle. The clusters in `start` get the goal itself.
-pub(super) fn meanwhile(
+pub(super) fn plan_fallback(
     fleet: &Fleet,
     (facts, hub): (&impl Facts, &Guard),
-    inputs: &Around,
-    plan: &Draft<'_>,
+    inputs: &PlannerInputs,
+    plan: &BundlePlan<'_>,
     start: &RoaringBitmap,
-) -> Meanwhile {
+) -> Fallback {
     let bundle = plan.bundle;
-    let is_unfinished = |one: &&Rollout| one.is_under_way() && !one.is_back || matches!(one.state, State::Aborted(_));
-    let Some(rollout) = bundle.rollout.as_deref().filter(is_unfinished) else { return Meanwhile::default() };
-    if bundle.proved.is_empty() {
-        return Meanwhile::default();
+    let is_unfinished =
+        |one: &&Rollout| one.is_in_progress() && !one.is_rollback || matches!(one.state, State::Aborted(_));
+    let Some(rollout) = bundle.rollout.as_deref().filter(is_unfinished) else { return Fallback::default() };
+    if bundle.proven.is_empty() {
+        return Fallback::default();
     }
-    let mut waiting = &plan.open - &plan.held;
-    waiting -= &plan.late;
+    let mut waiting = &plan.eligible - &plan.held;
+    waiting -= &plan.awaiting_transfer;
     waiting -= start;
-    waiting -= &inputs.heard.away;
+    waiting -= &inputs.connectivity.disconnected;
     let mut assignments: BTreeMap<Pair, RoaringBitmap> = BTreeMap::new();
     let mut permits = Vec::new();
-    let new = newcomers(fleet, plan, &waiting).into_iter();
+    let new = for_new_clusters(fleet, plan, &waiting).into_iter();
     for (cluster, pair) in new.filter(|(cluster, pair)| can_run(fleet, facts, *cluster, pair)) {
         assignments.entry(pair).or_default().insert(cluster);
     }
-    for (cluster, pair, permit) in returned(fleet, (facts, hub), inputs, plan, rollout, waiting) {
+    for (cluster, pair, permit) in for_reconnected_clusters(fleet, (facts, hub), inputs, plan, rollout, waiting) {
         assignments.entry(pair).or_default().insert(cluster);
         permits.extend((permit != Permit::default()).then_some((cluster, permit, 0)));
     }
-    Meanwhile { joins: assignments.into_iter().map(|(pair, clusters)| (pair, Bits(clusters))).collect(), permits }
+    Fallback { assignments: assignments.into_iter().map(|(pair, clusters)| (pair, Bits(clusters))).collect(), permits }
 }
 
 fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool {
-    facts.fits(pair) && guard::unsupported_rules(fleet, facts, cluster, &pair.variant).is_none()
+    facts.has_all_variables(pair) && guard::unsupported_rules(fleet, facts, cluster, &pair.variant).is_none()
 }
 
 /// Fallbacks for clusters that do not have the bundle yet. Each gets the proven variant of the clusters that share its
 /// goal variant.
-fn newcomers(fleet: &Fleet, plan: &Draft<'_>, waiting: &RoaringBitmap) -> Vec<(u32, Pair)> {
+fn for_new_clusters(fleet: &Fleet, plan: &BundlePlan<'_>, waiting: &RoaringBitmap) -> Vec<(u32, Pair)> {
     let bundle = plan.bundle;
-    let new = waiting - &plan.members.given - &bundle.removing.0;
+    let new = waiting - &plan.members.deployed - &bundle.removing.0;
     if new.is_empty() {
         return Vec::new();
     }
-    let proven = bundle.proved.iter().filter_map(|(cluster, pair)| {
+    let proven = bundle.proven.iter().filter_map(|(cluster, pair)| {
         let now = fleet.goal(bundle, *cluster)?;
         Some((now.variant, fleet.pair_of(Some(*pair))?.variant))
     });
@@ -78,15 +79,15 @@ fn newcomers(fleet: &Fleet, plan: &Draft<'_>, waiting: &RoaringBitmap) -> Vec<(u
         let goal = fleet.goal(bundle, cluster)?;
         Some((cluster, Pair { variant: *proven.get(&goal.variant)?, ..goal }))
     };
-    new.into_iter().filter_map(pair).take(limits::JOINS_PER_ENTRY_MAX).collect()
+    new.into_iter().filter_map(pair).take(limits::FALLBACKS_PER_ENTRY_MAX).collect()
 }
 
 /// Fallbacks for clusters that were offline during the last completed rollout and have reconnected.
-fn returned(
+fn for_reconnected_clusters(
     fleet: &Fleet,
     (facts, hub): (&impl Facts, &Guard),
-    inputs: &Around,
-    plan: &Draft<'_>,
+    inputs: &PlannerInputs,
+    plan: &BundlePlan<'_>,
     rollout: &Rollout,
     waiting: RoaringBitmap,
 ) -> Vec<(u32, Pair, Permit)> {
@@ -95,28 +96,30 @@ fn returned(
     if reconnected.is_empty() {
         return Vec::new();
     }
-    let groups = plan.members.places();
-    let reconnected = reconnected - inputs.shut(&rollout.policy, groups);
+    let groups = plan.members.groups();
+    let reconnected = reconnected - inputs.window_closed(&rollout.policy, groups);
     let mut eligible = Vec::new();
     for (group, members) in groups {
         // These clusters are about to get the goal.
-        let is_current = rollout.at.as_ref() == Some(group) && rollout.state == State::Running;
-        if is_current && !rollout.waits_for_word(group) {
+        let is_current = rollout.current.as_ref() == Some(group) && rollout.state == State::Running;
+        if is_current && !rollout.needs_approval(group) {
             continue;
         }
         // A connected cluster that has not reported on its assignment occupies a slot.
-        let is_busy = |cluster: &u32| bundle.unseen.contains_key(cluster) && !inputs.heard.away.contains(*cluster);
+        let is_busy = |cluster: &u32| {
+            bundle.unconfirmed.contains_key(cluster) && !inputs.connectivity.disconnected.contains(*cluster)
+        };
         let busy = members.iter().filter(is_busy).count() as u64;
         let free = rollout::slots(&rollout.policy, group, members.len()).saturating_sub(busy);
         eligible.extend((members & &reconnected).iter().take(usize::try_from(free).unwrap_or(usize::MAX)));
     }
-    eligible.truncate(limits::JOINS_PER_ENTRY_MAX);
-    let with_proven = guard::as_proved(bundle, eligible.iter().copied());
-    let all_removals = guard::Losses::new(fleet, facts).of(plan.name, &with_proven, eligible);
+    eligible.truncate(limits::FALLBACKS_PER_ENTRY_MAX);
+    let with_proven = guard::with_proven_goal(bundle, eligible.iter().copied());
+    let all_removals = guard::RemovalCache::new(fleet, facts).for_clusters(plan.name, &with_proven, eligible);
     let harmless = all_removals.into_iter().filter(|(_, removals)| guard::is_harmless(removals, [hub, &bundle.guard]));
     let moves = harmless.filter_map(|(cluster, removals)| {
         let pair =
-            fleet.pair_of(bundle.proved.get(&cluster).copied()).filter(|pair| can_run(fleet, facts, cluster, pair))?;
+            fleet.pair_of(bundle.proven.get(&cluster).copied()).filter(|pair| can_run(fleet, facts, cluster, pair))?;
         let is_free = !takes_from_others(fleet, facts, plan.name, cluster, &pair);
         is_free.then(|| (cluster, pair, removals.permit(hub)))
     });

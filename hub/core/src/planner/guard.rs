@@ -15,10 +15,10 @@ use std::sync::Arc;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Permit, Report, limits};
 
-pub(crate) use possible_transfer::{Doubt, doubt, doubted};
-pub(crate) use queued_transfers::{Queued, differences};
-pub use removal_cache::Losses;
-pub use removals::Loss;
+pub(crate) use possible_transfer::{PossibleTransfer, find_possible_transfer, possible_transfers};
+pub(crate) use queued_transfers::{QueuedTransfers, differences};
+pub use removal_cache::RemovalCache;
+pub use removals::Removals;
 
 use crate::source::catalog::Guard;
 use crate::state::command::{BundleMoves, Pair};
@@ -42,35 +42,40 @@ pub trait Facts {
     }
 
     /// Whether the pair's variable table defines every variable that its variant uses.
-    fn fits(&self, _: &Pair) -> bool {
+    fn has_all_variables(&self, _: &Pair) -> bool {
         true
     }
 
     /// The last report on a bundle from a cluster's spoke.
-    fn said(&self, _cluster: &str, _bundle: &str) -> Option<Arc<Report>> {
+    fn last_report(&self, _cluster: &str, _bundle: &str) -> Option<Arc<Report>> {
         None
     }
 
     /// An object list that a spoke reported for a lost variant.
-    fn told(&self, _: &Digest) -> Option<Arc<Identities>> {
+    fn reported_identities(&self, _: &Digest) -> Option<Arc<Identities>> {
         None
     }
 }
 
 /// The objects of a pair, from its variant or, if that is lost, from a spoke's report.
 fn identities(fleet: &Fleet, facts: &impl Facts, pair: &Pair) -> Option<Arc<Identities>> {
-    facts.identities(pair).or_else(|| facts.told(fleet.lost.get(pair)?.as_ref()?))
+    facts.identities(pair).or_else(|| facts.reported_identities(fleet.lost.get(pair)?.as_ref()?))
 }
 
 /// The removals if a cluster moved to the bundle's goal; `None` while a body is missing.
 #[must_use]
-pub fn loss(fleet: &Fleet, (name, bundle): (&str, &Bundle), cluster: u32, facts: &impl Facts) -> Option<Arc<Loss>> {
-    Losses::new(fleet, facts).of(name, bundle, [cluster]).remove(&cluster)
+pub fn removals_for(
+    fleet: &Fleet,
+    (name, bundle): (&str, &Bundle),
+    cluster: u32,
+    facts: &impl Facts,
+) -> Option<Arc<Removals>> {
+    RemovalCache::new(fleet, facts).for_clusters(name, bundle, [cluster]).remove(&cluster)
 }
 
 /// Whether a cluster that Git no longer declares keeps its assignment of a bundle, whatever the goal.
 #[must_use]
-pub fn keeps(known: &Cluster, bundle: &Bundle) -> bool {
+pub fn keeps_assignment(known: &Cluster, bundle: &Bundle) -> bool {
     known.is_undeclared() && bundle.declared
 }
 
@@ -89,19 +94,19 @@ pub fn is_approved(bundle: &Bundle, cluster: u32) -> bool {
 
 /// A copy of the bundle in which the goal of these clusters is the last proven release.
 #[must_use]
-pub fn as_proved(bundle: &Bundle, clusters: impl IntoIterator<Item = u32>) -> Bundle {
+pub fn with_proven_goal(bundle: &Bundle, clusters: impl IntoIterator<Item = u32>) -> Bundle {
     let mut copy = bundle.clone();
-    let proven = clusters.into_iter().filter_map(|cluster| Some((cluster, *bundle.proved.get(&cluster)?)));
+    let proven = clusters.into_iter().filter_map(|cluster| Some((cluster, *bundle.proven.get(&cluster)?)));
     copy.goal.extend(proven);
     copy
 }
 
 /// Whether a move deletes nothing that either guard counts or protects, and neither orphans nor transfers objects.
 #[must_use]
-pub fn is_harmless(removals: &Loss, guards: [&Guard; 2]) -> bool {
+pub fn is_harmless(removals: &Removals, guards: [&Guard; 2]) -> bool {
     let is_guarded =
         removals.counted > 0 || removals.empties || guards.iter().any(|guard| removals.is_protected(guard));
-    !is_guarded && removals.stay() == 0
+    !is_guarded && removals.surviving() == 0
 }
 
 /// The clusters whose move is held, either by the bundle's current guard or by the hub's.
@@ -109,22 +114,22 @@ pub fn is_harmless(removals: &Loss, guards: [&Guard; 2]) -> bool {
 pub fn guarded(
     bundle: &Bundle,
     hub: &Guard,
-    all_removals: &BTreeMap<u32, Arc<Loss>>,
+    all_removals: &BTreeMap<u32, Arc<Removals>>,
     now_unix_millis: u64,
 ) -> BTreeSet<u32> {
     let mut held = BTreeSet::new();
     let present = bundle.assigned.len() as u64;
     let unapproved = || all_removals.iter().filter(|(cluster, _)| !is_approved(bundle, **cluster));
     let emptied = unapproved().filter(|(_, removals)| removals.empties).count() as u64;
-    let emptied = emptied + bundle.emptied_lately(now_unix_millis);
+    let emptied = emptied + bundle.recently_emptied(now_unix_millis);
     let allowed = bundle.guard.emptied_allowed(present).min(hub.emptied_allowed(present));
     for (cluster, removals) in unapproved() {
-        let recent = bundle.deleted_lately(*cluster, now_unix_millis);
+        let recent = bundle.recently_deleted(*cluster, now_unix_millis);
         let objects = bundle.guard.deletions_allowed(removals.before).min(hub.deletions_allowed(removals.before));
         let too_many = removals.counted > 0 && recent + removals.counted > objects;
         let too_empty = removals.empties && emptied > allowed;
         // A rollback restores a release that ran without the workload, so no mistake in Git is behind it.
-        let stops_running = removals.is_last_workload && !bundle.goes_back();
+        let stops_running = removals.is_last_workload && !bundle.is_rolling_back();
         if too_many || too_empty || stops_running || removals.is_protected(&bundle.guard) || removals.is_protected(hub)
         {
             held.insert(*cluster);
@@ -155,30 +160,30 @@ pub fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &impl Facts) -> u64 {
 
 /// The number of unapproved deletions fleet-wide within the guard's time window.
 #[must_use]
-pub fn fleet_deleted_lately(fleet: &Fleet, now_unix_millis: u64) -> u64 {
+pub fn fleet_recently_deleted(fleet: &Fleet, now_unix_millis: u64) -> u64 {
     let bundles = fleet.bundles.values();
     bundles
-        .flat_map(|bundle| bundle.deleted.keys().map(|cluster| bundle.deleted_lately(*cluster, now_unix_millis)))
+        .flat_map(|bundle| bundle.deleted.keys().map(|cluster| bundle.recently_deleted(*cluster, now_unix_millis)))
         .sum()
 }
 
 /// An invalid move, which indicates a bug in the planner. Clusters are identified by number.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Complaint {
+pub enum InvalidMove {
     #[error("{0}: unknown bundle")]
     NoBundle(String),
     #[error("{bundle}: unknown cluster {cluster}")]
     NoCluster { bundle: String, cluster: u32 },
     #[error("{bundle}: the move of cluster {cluster} changes nothing")]
-    Idle { bundle: String, cluster: u32 },
+    NoChange { bundle: String, cluster: u32 },
     #[error("{bundle}: cannot compute the deletions in cluster {cluster} because a body is missing")]
-    Blind { bundle: String, cluster: u32 },
+    MissingBody { bundle: String, cluster: u32 },
     #[error("{bundle}: the permit for cluster {cluster} allows {permitted} deletions, but the move needs {needed}")]
     Permit { bundle: String, cluster: u32, permitted: u64, needed: u64 },
     #[error("{bundle}: the orphan or confirm flag of the permit for cluster {cluster} does not match the objects")]
-    Terms { bundle: String, cluster: u32 },
+    PermitFlags { bundle: String, cluster: u32 },
     #[error("{bundle}: cluster {cluster} would move before bundle {to}, which takes objects over from it")]
-    Early { bundle: String, cluster: u32, to: String },
+    BeforeNewOwner { bundle: String, cluster: u32, to: String },
     #[error("{bundle}: the deletion guard holds the move of cluster {cluster}")]
     Guarded { bundle: String, cluster: u32 },
     #[error("{bundle}: cluster {cluster} is no longer declared and must keep its assignment")]
@@ -191,75 +196,83 @@ pub enum Complaint {
 
 /// Validates moves that go into one entry, before they are proposed.
 #[must_use]
-pub fn lint(hub: &Guard, cache: &mut Losses<'_, impl Facts>, together: &[BundleMoves]) -> Vec<Complaint> {
-    together.iter().flat_map(|moves| lint_one(hub, cache, moves, together)).collect()
+pub fn validate(hub: &Guard, cache: &mut RemovalCache<'_, impl Facts>, together: &[BundleMoves]) -> Vec<InvalidMove> {
+    together.iter().flat_map(|moves| validate_bundle(hub, cache, moves, together)).collect()
 }
 
-fn lint_one(
+fn validate_bundle(
     hub: &Guard,
-    cache: &mut Losses<'_, impl Facts>,
+    cache: &mut RemovalCache<'_, impl Facts>,
     moves: &BundleMoves,
     together: &[BundleMoves],
-) -> Vec<Complaint> {
+) -> Vec<InvalidMove> {
     let fleet = cache.fleet();
     let name = || moves.bundle.clone();
     let Some(bundle) = fleet.bundles.get(&moves.bundle) else {
-        return vec![Complaint::NoBundle(name())];
+        return vec![InvalidMove::NoBundle(name())];
     };
     let mut errors = Vec::new();
     let known = moves.clusters.0.iter().filter(|cluster| fleet.by_number(*cluster).is_some());
-    let all_removals = cache.of(&moves.bundle, bundle, known);
+    let all_removals = cache.for_clusters(&moves.bundle, bundle, known);
     let permits: BTreeMap<u32, &Permit> = moves.permits.iter().map(|(one, permit, _)| (*one, permit)).collect();
     let nothing = Permit::default();
     for cluster in &moves.clusters.0 {
         let Some((cluster_name, known)) = fleet.by_number(cluster) else {
-            errors.push(Complaint::NoCluster { bundle: name(), cluster });
+            errors.push(InvalidMove::NoCluster { bundle: name(), cluster });
             continue;
         };
-        if known.is_undeclared() && (keeps(known, bundle) || !is_approved(bundle, cluster)) {
-            errors.push(Complaint::Undeclared { bundle: name(), cluster });
+        if known.is_undeclared() && (keeps_assignment(known, bundle) || !is_approved(bundle, cluster)) {
+            errors.push(InvalidMove::Undeclared { bundle: name(), cluster });
         }
-        if fleet.recovery.is_some() || bundle.stale || !fleet.is_counted(known) {
-            errors.push(Complaint::Recovering { bundle: name(), cluster });
+        if fleet.recovery.is_some() || bundle.stale || !fleet.is_resynced(known) {
+            errors.push(InvalidMove::Recovering { bundle: name(), cluster });
         }
         if fleet.suspension(cluster_name, &moves.bundle).is_some() {
-            errors.push(Complaint::Suspended { bundle: name(), cluster });
+            errors.push(InvalidMove::Suspended { bundle: name(), cluster });
         }
         if bundle.has_goal(cluster) {
-            errors.push(Complaint::Idle { bundle: name(), cluster });
+            errors.push(InvalidMove::NoChange { bundle: name(), cluster });
         }
         let Some(removals) = all_removals.get(&cluster) else {
-            errors.push(Complaint::Blind { bundle: name(), cluster });
+            errors.push(InvalidMove::MissingBody { bundle: name(), cluster });
             continue;
         };
         let permit = permits.get(&cluster).copied().unwrap_or(&nothing);
         let (permitted, needed) = (permit.deletions, removals.objects.len() as u64);
         if permitted != needed {
-            errors.push(Complaint::Permit { bundle: name(), cluster, permitted, needed });
+            errors.push(InvalidMove::Permit { bundle: name(), cluster, permitted, needed });
         }
         if permit.orphan != removals.orphans || permit.confirmed != (removals.confirms > 0) {
-            errors.push(Complaint::Terms { bundle: name(), cluster });
+            errors.push(InvalidMove::PermitFlags { bundle: name(), cluster });
         }
         let moves_too = |to: &String| together.iter().any(|one| one.bundle == *to && one.clusters.contains(cluster));
-        let early = removals.waits.iter().find(|to| !moves_too(to));
-        errors.extend(early.map(|to| Complaint::Early { bundle: name(), cluster, to: to.clone() }));
+        let early = removals.pending_owners.iter().find(|to| !moves_too(to));
+        errors.extend(early.map(|to| InvalidMove::BeforeNewOwner { bundle: name(), cluster, to: to.clone() }));
     }
     let mut held = guarded(bundle, hub, &all_removals, fleet.at_unix_millis);
-    held.extend(doubted(fleet, cache.facts(), (&moves.bundle, bundle), &all_removals));
-    let held = held.into_iter().chain(harmful(hub, cache, moves, bundle));
-    errors.extend(held.map(|cluster| Complaint::Guarded { bundle: name(), cluster }));
+    held.extend(possible_transfers(fleet, cache.facts(), (&moves.bundle, bundle), &all_removals));
+    let held = held.into_iter().chain(unsafe_fallbacks(hub, cache, moves, bundle));
+    errors.extend(held.map(|cluster| InvalidMove::Guarded { bundle: name(), cluster }));
     errors
 }
 
 /// Clusters whose fallback move would delete guarded objects or has the wrong permit.
-fn harmful(hub: &Guard, cache: &mut Losses<'_, impl Facts>, moves: &BundleMoves, bundle: &Bundle) -> Vec<u32> {
-    let joins = moves.joins.iter().flat_map(|(_, clusters)| &clusters.0);
+fn unsafe_fallbacks(
+    hub: &Guard,
+    cache: &mut RemovalCache<'_, impl Facts>,
+    moves: &BundleMoves,
+    bundle: &Bundle,
+) -> Vec<u32> {
+    let joins = moves.fallbacks.iter().flat_map(|(_, clusters)| &clusters.0);
     let returning: Vec<u32> = joins.filter(|cluster| bundle.assigned.contains_key(cluster)).collect();
     if returning.is_empty() {
         return Vec::new();
     }
-    let all_removals =
-        cache.of(&moves.bundle, &as_proved(bundle, returning.iter().copied()), returning.iter().copied());
+    let all_removals = cache.for_clusters(
+        &moves.bundle,
+        &with_proven_goal(bundle, returning.iter().copied()),
+        returning.iter().copied(),
+    );
     let is_fine = |cluster: &u32| {
         let permit = moves.permits.iter().find(|(one, ..)| one == cluster).map_or(0, |(_, permit, _)| permit.deletions);
         let removals = all_removals.get(cluster).filter(|removals| is_harmless(removals, [hub, &bundle.guard]));

@@ -4,28 +4,29 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::limits;
 
-use super::bundle_plan::{Draft, Pull};
+use super::bundle_plan::{BundlePlan, Pull};
 
 /// (plan index, cluster) of a move that gives objects to a bundle that is not assigned them yet.
-type Giver = (usize, u32);
+type OutgoingTransfer = (usize, u32);
 
 /// Delays each move whose new owners are neither in place nor moving with it.
-pub(super) fn wait(plans: &mut [Draft<'_>]) {
+pub(super) fn delay_until_owners_move(plans: &mut [BundlePlan<'_>]) {
     let by_name: BTreeMap<&str, usize> = plans.iter().enumerate().map(|(at, plan)| (plan.name, at)).collect();
-    let mut open = givers(plans);
+    let mut open = outgoing_transfers(plans);
     // Repeat, because a delayed move may be one that another move depends on.
     loop {
         let moves_too = |to: &String, cluster: u32| {
-            by_name.get(to.as_str()).and_then(|at| plans.get(*at)).is_some_and(|plan| plan.is_free(cluster))
+            by_name.get(to.as_str()).and_then(|at| plans.get(*at)).is_some_and(|plan| plan.moves_in(cluster))
         };
-        let (ready, delayed): (Vec<Giver>, Vec<Giver>) = open.into_iter().partition(|(at, cluster)| {
-            let removals = plans.get(*at).and_then(|plan| plan.losses.get(cluster));
-            removals.is_none_or(|removals| removals.waits.iter().all(|to| moves_too(to, *cluster)))
-        });
+        let (ready, delayed): (Vec<OutgoingTransfer>, Vec<OutgoingTransfer>) =
+            open.into_iter().partition(|(at, cluster)| {
+                let removals = plans.get(*at).and_then(|plan| plan.removals.get(cluster));
+                removals.is_none_or(|removals| removals.pending_owners.iter().all(|to| moves_too(to, *cluster)))
+            });
         if delayed.is_empty() {
             return;
         }
-        late_are(plans, &delayed);
+        delay(plans, &delayed);
         open = ready;
     }
 }
@@ -35,38 +36,38 @@ pub(super) fn wait(plans: &mut [Draft<'_>]) {
 /// The rollout that reaches the cluster first pulls the other along, since their waves may be in opposite orders, but
 /// never past a missing approval. A bundle without waves waits for the other's wave, and one without windows waits for
 /// the other's window. Both wait if either rollout is stopped.
-pub(super) fn go_along(plans: &mut [Draft<'_>]) {
+pub(super) fn align_transfers(plans: &mut [BundlePlan<'_>]) {
     let by_name: BTreeMap<&str, usize> = plans.iter().enumerate().map(|(at, plan)| (plan.name, at)).collect();
     let mut links: BTreeMap<u32, Vec<(usize, usize)>> = BTreeMap::new();
     for (at, plan) in plans.iter().enumerate() {
-        for (cluster, removals) in plan.losses.iter().filter(|(_, removals)| !removals.waits.is_empty()) {
-            let new_owners = removals.waits.iter().filter_map(|to| by_name.get(to.as_str()));
+        for (cluster, removals) in plan.removals.iter().filter(|(_, removals)| !removals.pending_owners.is_empty()) {
+            let new_owners = removals.pending_owners.iter().filter_map(|to| by_name.get(to.as_str()));
             links.entry(*cluster).or_default().extend(new_owners.map(|new_owner| (at, *new_owner)));
         }
     }
     for (cluster, links) in links {
-        go_along_in(plans, cluster, &links);
+        align_in_cluster(plans, cluster, &links);
     }
 }
 
-fn go_along_in(plans: &mut [Draft<'_>], cluster: u32, links: &[(usize, usize)]) {
+fn align_in_cluster(plans: &mut [BundlePlan<'_>], cluster: u32, links: &[(usize, usize)]) {
     loop {
         // A bundle that waits for a third one pulls nothing along.
-        let starts = |at: usize| plans.get(at).is_some_and(|plan| plan.is_free(cluster));
+        let starts = |at: usize| plans.get(at).is_some_and(|plan| plan.moves_in(cluster));
         let mut both_ways = links.iter().flat_map(|(one, two)| [(*one, *two), (*two, *one)]);
         let Some((one, two)) = both_ways.find(|(one, two)| starts(*one) && !starts(*two)) else { return };
         // Include indirect links: two bundles that never move at the same time may be linked only through a third.
-        let pulls = tied(links, one).into_iter().filter(|at| starts(*at)).filter_map(|at| plans.get(at));
+        let pulls = connected(links, one).into_iter().filter(|at| starts(*at)).filter_map(|at| plans.get(at));
         let pull = pulls.map(|plan| plan.pull(cluster)).reduce(Pull::and);
-        let follows = plans.get_mut(two).zip(pull).is_some_and(|(plan, pull)| plan.follow(cluster, pull));
+        let follows = plans.get_mut(two).zip(pull).is_some_and(|(plan, pull)| plan.try_joint_move(cluster, pull));
         if !follows && let Some(plan) = plans.get_mut(one) {
-            plan.stay(cluster);
+            plan.cancel_move(cluster);
         }
     }
 }
 
 /// The connected component of `one`, including itself.
-pub(crate) fn tied<T: Copy + Ord>(links: &[(T, T)], one: T) -> BTreeSet<T> {
+pub(crate) fn connected<T: Copy + Ord>(links: &[(T, T)], one: T) -> BTreeSet<T> {
     let mut all = BTreeSet::from([one]);
     let is_open = |all: &BTreeSet<T>, (one, two): &&(T, T)| all.contains(one) != all.contains(two);
     while let Some((one, two)) = links.iter().find(|link| is_open(&all, link)) {
@@ -76,25 +77,29 @@ pub(crate) fn tied<T: Copy + Ord>(links: &[(T, T)], one: T) -> BTreeSet<T> {
 }
 
 /// Partitions the plans into groups that must each go into a single entry.
-pub(super) fn groups(plans: &mut [Draft<'_>]) -> Vec<Vec<usize>> {
+pub(super) fn groups(plans: &mut [BundlePlan<'_>]) -> Vec<Vec<usize>> {
     loop {
         let groups = linked(plans);
         let Some(oversized) = groups.iter().find(|group| group.len() > limits::MOVES_TOGETHER_MAX) else {
             return groups;
         };
         // The group is too large for one entry, so the new owners move first and the previous owners later.
-        let delayed: Vec<Giver> = givers(plans).into_iter().filter(|(at, _)| oversized.contains(at)).collect();
-        late_are(plans, &delayed);
-        wait(plans);
+        let delayed: Vec<OutgoingTransfer> =
+            outgoing_transfers(plans).into_iter().filter(|(at, _)| oversized.contains(at)).collect();
+        delay(plans, &delayed);
+        delay_until_owners_move(plans);
     }
 }
 
-fn linked(plans: &[Draft<'_>]) -> Vec<Vec<usize>> {
+fn linked(plans: &[BundlePlan<'_>]) -> Vec<Vec<usize>> {
     let by_name: BTreeMap<&str, usize> = plans.iter().enumerate().map(|(at, plan)| (plan.name, at)).collect();
     let mut group_of: Vec<usize> = (0..plans.len()).collect();
-    for (at, cluster) in givers(plans) {
-        let waits =
-            plans.get(at).and_then(|plan| plan.losses.get(&cluster)).into_iter().flat_map(|removals| &removals.waits);
+    for (at, cluster) in outgoing_transfers(plans) {
+        let waits = plans
+            .get(at)
+            .and_then(|plan| plan.removals.get(&cluster))
+            .into_iter()
+            .flat_map(|removals| &removals.pending_owners);
         for other in waits.filter_map(|to| by_name.get(to.as_str())) {
             let (Some(one), Some(two)) = (group_of.get(at).copied(), group_of.get(*other).copied()) else { continue };
             if one != two {
@@ -110,19 +115,19 @@ fn linked(plans: &[Draft<'_>]) -> Vec<Vec<usize>> {
 }
 
 /// The moves that could go now and give objects to a bundle that is not assigned them yet.
-fn givers(plans: &[Draft<'_>]) -> Vec<Giver> {
+fn outgoing_transfers(plans: &[BundlePlan<'_>]) -> Vec<OutgoingTransfer> {
     let all = plans.iter().enumerate();
     let transfers = all.flat_map(|(at, plan)| {
-        let giving = plan.losers().filter(|(_, removals)| !removals.waits.is_empty());
+        let giving = plan.moving_removals().filter(|(_, removals)| !removals.pending_owners.is_empty());
         giving.map(move |(cluster, _)| (at, cluster))
     });
     transfers.collect()
 }
 
-fn late_are(plans: &mut [Draft<'_>], delayed: &[Giver]) {
+fn delay(plans: &mut [BundlePlan<'_>], delayed: &[OutgoingTransfer]) {
     for (at, cluster) in delayed {
         if let Some(plan) = plans.get_mut(*at) {
-            plan.late.insert(*cluster);
+            plan.awaiting_transfer.insert(*cluster);
         }
     }
 }

@@ -7,15 +7,16 @@ use std::sync::{Arc, OnceLock};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::rollout::{Places, Waves, by_wave};
+use super::rollout::{GroupMembers, WaveMembers, by_wave};
 use crate::source::catalog::Catalog;
 use crate::source::catalog::spec::{RolloutPolicySpec, Wave, Window, Windows};
 use crate::source::window::{self, Gate};
 use crate::state::Fleet;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Around {
-    pub heard: Heard,
+pub struct PlannerInputs {
+    #[serde(rename = "heard")]
+    pub connectivity: Connectivity,
     /// Clusters that are not listed may be updated at any time.
     maintenance: Arc<Maintenance>,
     minute: Option<u64>,
@@ -29,14 +30,17 @@ pub struct Around {
 
 /// The leader's view of which spokes are connected.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Heard {
+pub struct Connectivity {
     /// Clusters without a stream.
-    pub away: RoaringBitmap,
+    #[serde(rename = "away")]
+    pub disconnected: RoaringBitmap,
     /// Disconnected for longer than the grace period, or never connected.
-    pub silent: RoaringBitmap,
+    #[serde(rename = "silent")]
+    pub offline: RoaringBitmap,
     /// The subset of `offline` that never enrolled.
     #[serde(default)]
-    pub unjoined: RoaringBitmap,
+    #[serde(rename = "unjoined")]
+    pub unenrolled: RoaringBitmap,
     /// Whether the hub itself may be the cause of the disconnections.
     pub is_impaired: bool,
 }
@@ -56,29 +60,24 @@ struct Gates {
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Windowed {
     pub(super) open: RoaringBitmap,
-    pub(super) shut: RoaringBitmap,
+    pub(super) closed: RoaringBitmap,
 }
 
 impl Windowed {
     fn add(&mut self, gate: Gate, clusters: &RoaringBitmap) {
         match gate {
             Gate::Open => self.open |= clusters,
-            Gate::Shut(_) => self.shut |= clusters,
+            Gate::Closed(_) => self.closed |= clusters,
         }
     }
 }
 
-impl Around {
+impl PlannerInputs {
     /// The next sample. It reuses the window cache if the minute and the windows are unchanged.
-    pub(crate) fn next(&self, connectivity: Heard, maintenance: Arc<Maintenance>, minute: Option<u64>) -> Self {
-        let mut next = Self {
-            heard: connectivity,
-            maintenance,
-            minute,
-            now_millis: self.now_millis,
-            gates: Arc::clone(&self.gates),
-        };
-        if !next.has_calendar_of(self) {
+    pub(crate) fn next(&self, connectivity: Connectivity, maintenance: Arc<Maintenance>, minute: Option<u64>) -> Self {
+        let mut next =
+            Self { connectivity, maintenance, minute, now_millis: self.now_millis, gates: Arc::clone(&self.gates) };
+        if !next.has_same_calendar(self) {
             next.gates = Arc::default();
         }
         next
@@ -107,12 +106,12 @@ impl Around {
 
     /// Whether both samples have the same minute and maintenance windows.
     #[must_use]
-    pub fn has_calendar_of(&self, other: &Self) -> bool {
+    pub fn has_same_calendar(&self, other: &Self) -> bool {
         self.minute == other.minute && self.maintenance == other.maintenance
     }
 
     /// Whether a window that the policy uses has opened or closed since `before`.
-    pub(crate) fn has_turned(&self, before: &Self, policy: &RolloutPolicySpec) -> bool {
+    pub(crate) fn window_changed_since(&self, before: &Self, policy: &RolloutPolicySpec) -> bool {
         policy.waves.iter().filter_map(|wave| wave.windows.as_ref()).any(|windows| match windows {
             Windows::Own(own) => (self.gate(own) == Gate::Open) != (before.gate(own) == Gate::Open),
             Windows::Cluster => self.gates().clusters != before.gates().clusters,
@@ -120,7 +119,7 @@ impl Around {
     }
 
     fn gate(&self, windows: &[Window]) -> Gate {
-        self.minute.map_or(Gate::Shut(None), |minute| window::gate(windows, minute * 60_000))
+        self.minute.map_or(Gate::Closed(None), |minute| window::gate(windows, minute * 60_000))
     }
 
     fn gates(&self) -> &Gates {
@@ -150,21 +149,21 @@ impl Around {
 
     /// Clusters that their wave may not update now.
     #[must_use]
-    pub fn shut(&self, policy: &RolloutPolicySpec, groups: &Places) -> RoaringBitmap {
-        self.windowed(policy, &by_wave(groups)).shut
+    pub fn window_closed(&self, policy: &RolloutPolicySpec, groups: &GroupMembers) -> RoaringBitmap {
+        self.windowed(policy, &by_wave(groups)).closed
     }
 
     /// The clusters whose wave uses windows.
-    pub(super) fn windowed(&self, policy: &RolloutPolicySpec, waves: &Waves) -> Windowed {
+    pub(super) fn windowed(&self, policy: &RolloutPolicySpec, waves: &WaveMembers) -> Windowed {
         let mut found = Windowed::default();
         for (number, wave) in (0..).zip(&policy.waves) {
             let (Some(windows), Some(members)) = (&wave.windows, waves.get(&number)) else { continue };
             match windows {
                 Windows::Own(windows) => found.add(self.gate(windows), members),
                 Windows::Cluster => {
-                    let Windowed { open, shut: window_closed } = &self.gates().clusters;
+                    let Windowed { open, closed: window_closed } = &self.gates().clusters;
                     found.open |= open & members;
-                    found.shut |= window_closed & members;
+                    found.closed |= window_closed & members;
                 }
             }
         }

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use proto_model::Digest;
 use proto_model::variant::Dependency;
 
-use crate::planner::Around;
-use crate::planner::facts::Shelf;
+use crate::planner::PlannerInputs;
+use crate::planner::facts::InMemoryFacts;
 use crate::planner::guard::{Facts, Identities};
 use crate::state::command::Pair;
-use crate::status::{Connection, Memory};
+use crate::status::{Connection, StatusSource};
 
 pub(super) struct SimulatedStatus {
-    pub(super) facts: Shelf,
+    pub(super) facts: InMemoryFacts,
     pub(super) offline: BTreeSet<String>,
-    pub(super) inputs: Around,
+    pub(super) inputs: PlannerInputs,
 }
 
 impl Facts for SimulatedStatus {
@@ -28,8 +28,8 @@ impl Facts for SimulatedStatus {
     }
 }
 
-impl Memory for SimulatedStatus {
-    fn around(&self) -> Around {
+impl StatusSource for SimulatedStatus {
+    fn planner_inputs(&self) -> PlannerInputs {
         self.inputs.clone()
     }
 

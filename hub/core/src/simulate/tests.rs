@@ -6,32 +6,33 @@ use super::*;
 const POLICY: &str = r#"{"waves": [{"name": "canary", "selector": {"matchLabels": {"canary": "true"}}, "soak": "10m",
     "approval": "required"}, {"name": "rest", "maxConcurrent": 2}], "deadline": "5m"}"#;
 
-fn play(policy: &str, change: impl Fn(usize, &mut Site)) -> Outcome {
-    let mut facts = Shelf::default();
+fn run(policy: &str, change: impl Fn(usize, &mut SimulatedCluster)) -> Outcome {
+    let mut facts = InMemoryFacts::default();
     let pair = Pair { variant: Digest::of(b"new"), variables: Variables::default().digest() };
     facts.add_variant(pair.variant, VariantMeta::new(&Settings::default(), Vec::new()));
     let site = |number: usize| {
         let canary = if number == 0 { "true" } else { "false" };
-        let mut site = Site { labels: [("canary".into(), canary.into())].into(), ..Site::default() };
+        let mut site =
+            SimulatedCluster { labels: [("canary".into(), canary.into())].into(), ..SimulatedCluster::default() };
         change(number, &mut site);
         (format!("c{number}"), site)
     };
-    let clusters: BTreeMap<String, Site> = (0..6).map(site).collect();
+    let clusters: BTreeMap<String, SimulatedCluster> = (0..6).map(site).collect();
     let goal = vec![(pair, clusters.keys().cloned().collect())];
     let change = Change { policy: Arc::new(serde_json::from_str(policy).unwrap()), goal };
     let bundles = BTreeMap::from([("main/web".to_owned(), change)]);
-    simulate(Play { clusters, bundles, facts, seed: 1, start_unix_millis: 1_700_000_000_000 }).unwrap()
+    simulate(Scenario { clusters, bundles, facts, seed: 1, start_unix_millis: 1_700_000_000_000 }).unwrap()
 }
 
-fn story(outcome: &Outcome) -> Vec<&str> {
+fn messages(outcome: &Outcome) -> Vec<&str> {
     outcome.events.iter().map(|event| &*event.message).collect()
 }
 
 #[test]
 fn good_release_reaches_every_cluster_wave_by_wave() {
-    let outcome = play(POLICY, |_, _| {});
+    let outcome = run(POLICY, |_, _| {});
     assert_eq!(
-        story(&outcome),
+        messages(&outcome),
         [
             "canary needs approval (granted in this simulation)",
             "canary starts: 1 cluster",
@@ -43,14 +44,14 @@ fn good_release_reaches_every_cluster_wave_by_wave() {
     );
     assert_eq!((outcome.stopped.clone(), outcome.reached, outcome.wanted), (None, 6, 6));
     assert!(outcome.ended_millis > 600_000 && outcome.ended_millis < 1_200_000, "{}", outcome.ended_millis);
-    assert_eq!(play(POLICY, |_, _| {}), outcome, "the same seed gives the same outcome");
+    assert_eq!(run(POLICY, |_, _| {}), outcome, "the same seed gives the same outcome");
 }
 
 #[test]
 fn failed_canary_stops_the_rollout() {
-    let outcome = play(POLICY, |number, site| site.fails = number == 0);
+    let outcome = run(POLICY, |number, site| site.fails = number == 0);
     assert_eq!(outcome.reached, 1);
-    assert!(story(&outcome).contains(&"the rollout stops: too many clusters failed in canary"), "{outcome:?}");
+    assert!(messages(&outcome).contains(&"the rollout stops: too many clusters failed in canary"), "{outcome:?}");
     assert!(outcome.stopped.is_some());
     assert!(outcome.ended_millis < 600_000, "the rollout ends at its last event: {}", outcome.ended_millis);
 }
@@ -58,8 +59,8 @@ fn failed_canary_stops_the_rollout() {
 #[test]
 fn skips_offline_clusters_and_waits_for_windows() {
     let nights = r#"{"waves": [{"windows": "cluster"}]}"#;
-    let outcome = play(nights, |number, site| {
-        site.is_dark = number == 3;
+    let outcome = run(nights, |number, site| {
+        site.is_offline = number == 3;
         site.maintenance = vec![serde_json::from_str(r#"{"schedule": "0 2 * * *", "duration": "3h"}"#).unwrap()];
     });
     assert_eq!((outcome.stopped, outcome.reached, outcome.wanted), (None, 5, 6));
@@ -69,9 +70,9 @@ fn skips_offline_clusters_and_waits_for_windows() {
 #[test]
 fn rollback_is_reported_as_stopped() {
     let policy = POLICY.replace("\"deadline\"", "\"onFailure\": \"rollback\", \"deadline\"");
-    let outcome = play(&policy, |number, site| site.fails = number == 0);
+    let outcome = run(&policy, |number, site| site.fails = number == 0);
     let ends = ["c0 failed", "too many clusters failed; rolling the updated clusters back"];
-    assert!(story(&outcome).ends_with(&ends), "{outcome:?}");
+    assert!(messages(&outcome).ends_with(&ends), "{outcome:?}");
     assert_eq!(outcome.reached, 0);
     assert!(outcome.stopped.is_some_and(|reason| reason.contains("rolled back")));
     assert!(outcome.ended_millis < 600_000, "{}", outcome.ended_millis);
@@ -79,6 +80,6 @@ fn rollback_is_reported_as_stopped() {
 
 #[test]
 fn good_release_meets_a_short_deadline() {
-    let outcome = play(r#"{"waves": [{}], "deadline": "15s"}"#, |_, _| {});
+    let outcome = run(r#"{"waves": [{}], "deadline": "15s"}"#, |_, _| {});
     assert_eq!((outcome.stopped, outcome.reached), (None, 6));
 }

@@ -27,7 +27,7 @@ use proto_model::{limits, name};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-pub use amount::{Amount, Span};
+pub use amount::{Amount, DurationSpec};
 pub use guard::{Allowance, Guard, GuardSpec};
 pub(crate) use parse::directory;
 pub use parse::{Cache, Parsed, parse, parse_within};
@@ -120,8 +120,8 @@ impl Catalog {
 
     /// Whether the source's bundles may target a cluster with these labels.
     #[must_use]
-    pub fn sees(&self, labels: &BTreeMap<String, String>) -> bool {
-        self.may.as_ref().is_none_or(|may| may.sees(labels))
+    pub fn can_target(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.may.as_ref().is_none_or(|may| may.can_target(labels))
     }
 
     /// The policy that a bundle names, or else its source's `default` policy. `None` if the source has no such policy.
@@ -155,17 +155,17 @@ impl<S> Declared<S> {
 impl Defect {
     /// Marks this defect as holding `bundle`.
     #[must_use]
-    pub fn holding(self, bundle: &str) -> Self {
+    pub fn with_held_bundle(self, bundle: &str) -> Self {
         Self { bundle: Some(bundle.into()), ..self }
     }
 
     /// Prepares the defect for storage and display. It may quote arbitrary input, so it is stripped of control
     /// characters and truncated.
     #[must_use]
-    pub fn shown(mut self) -> Self {
+    pub fn sanitized(mut self) -> Self {
         const MAX: usize = limits::DEFECT_BYTES_MAX;
-        (self.file, self.message) = (shown(&self.file, MAX), shown(&self.message, MAX));
-        self.bundle = self.bundle.map(|bundle| shown(&bundle, MAX));
+        (self.file, self.message) = (sanitize(&self.file, MAX), sanitize(&self.message, MAX));
+        self.bundle = self.bundle.map(|bundle| sanitize(&bundle, MAX));
         self
     }
 
@@ -189,7 +189,7 @@ impl std::fmt::Display for Defect {
 /// Replaces control characters and truncates the text to `bytes_max`. The middle is cut, because both ends tend to
 /// matter.
 #[must_use]
-pub fn shown(text: &str, bytes_max: usize) -> String {
+pub fn sanitize(text: &str, bytes_max: usize) -> String {
     const CUT: &str = " … ";
     let clean = |part: &str| part.replace(char::is_control, " ");
     if text.len() <= bytes_max {

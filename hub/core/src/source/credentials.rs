@@ -21,7 +21,7 @@ impl Login {
     #[must_use]
     pub fn header(&self) -> Zeroizing<String> {
         match self {
-            Self::Basic { user, password } => Zeroizing::new(format!("Basic {}", *pair(user, password))),
+            Self::Basic { user, password } => Zeroizing::new(format!("Basic {}", *basic_auth(user, password))),
             Self::Bearer(token) => Zeroizing::new(format!("Bearer {}", **token)),
         }
     }
@@ -37,7 +37,7 @@ impl Login {
 
 /// Encodes `user:password` as base64, as in HTTP Basic authentication and Docker config files.
 #[must_use]
-pub fn pair(user: &str, password: &str) -> Zeroizing<String> {
+pub fn basic_auth(user: &str, password: &str) -> Zeroizing<String> {
     let pair = Zeroizing::new(format!("{user}:{password}"));
     Zeroizing::new(STANDARD.encode(pair.as_bytes()))
 }
@@ -46,17 +46,17 @@ pub fn pair(user: &str, password: &str) -> Zeroizing<String> {
 pub struct Access {
     pub name: String,
     /// Where the credentials are stored, for messages.
-    pub place: String,
+    pub location: String,
     pub login: Option<Login>,
     /// CA certificates in PEM. If set, no others are trusted.
-    pub authorities: Option<Vec<u8>>,
+    pub ca_certificates: Option<Vec<u8>>,
     /// A client certificate chain and its key, both in PEM.
-    pub client: Option<(Vec<u8>, Zeroizing<Vec<u8>>)>,
+    pub client_identity: Option<(Vec<u8>, Zeroizing<Vec<u8>>)>,
 }
 
 impl fmt::Debug for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Access").field("name", &self.name).field("location", &self.place).finish_non_exhaustive()
+        f.debug_struct("Access").field("name", &self.name).field("location", &self.location).finish_non_exhaustive()
     }
 }
 

@@ -47,7 +47,7 @@ pub enum Operator {
 
 /// A selector that Kubernetes would reject.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadSelector {
+pub enum SelectorError {
     #[error("matchExpressions on {0:?}: In and NotIn need values")]
     NoValues(String),
     #[error("matchExpressions on {0:?}: Exists and DoesNotExist take no values")]
@@ -58,23 +58,23 @@ pub enum BadSelector {
 }
 
 impl Selector {
-    pub fn check(&self) -> Result<(), BadSelector> {
+    pub fn check(&self) -> Result<(), SelectorError> {
         for (key, value) in &self.match_labels {
-            check_label(key, value).map_err(BadSelector::Label)?;
+            check_label(key, value).map_err(SelectorError::Label)?;
         }
         for Expression { key, operator, values } in &self.match_expressions {
-            check_label(key, "").map_err(BadSelector::Label)?;
+            check_label(key, "").map_err(SelectorError::Label)?;
             match operator {
                 Operator::In | Operator::NotIn if values.is_empty() => {
-                    return Err(BadSelector::NoValues(key.clone()));
+                    return Err(SelectorError::NoValues(key.clone()));
                 }
                 Operator::Exists | Operator::DoesNotExist if !values.is_empty() => {
-                    return Err(BadSelector::Values(key.clone()));
+                    return Err(SelectorError::Values(key.clone()));
                 }
                 _ => {}
             }
             for value in values {
-                check_label(key, value).map_err(BadSelector::Label)?;
+                check_label(key, value).map_err(SelectorError::Label)?;
             }
         }
         Ok(())
@@ -181,27 +181,27 @@ impl Index {
     pub fn select(&self, selector: &Selector) -> RoaringBitmap {
         let mut found = self.all.clone();
         for (key, value) in &selector.match_labels {
-            found &= self.with(key, std::slice::from_ref(value));
+            found &= self.with_value(key, std::slice::from_ref(value));
         }
         for Expression { key, operator, values } in &selector.match_expressions {
             match operator {
-                Operator::In => found &= self.with(key, values),
-                Operator::NotIn => found -= self.with(key, values),
-                Operator::Exists => found &= self.having(key),
-                Operator::DoesNotExist => found -= self.having(key),
+                Operator::In => found &= self.with_value(key, values),
+                Operator::NotIn => found -= self.with_value(key, values),
+                Operator::Exists => found &= self.with_key(key),
+                Operator::DoesNotExist => found -= self.with_key(key),
             }
         }
         found
     }
 
-    fn with(&self, key: &str, values: &[String]) -> RoaringBitmap {
+    fn with_value(&self, key: &str, values: &[String]) -> RoaringBitmap {
         let Some(known) = self.labels.get(key) else {
             return RoaringBitmap::new();
         };
         values.iter().filter_map(|value| known.get(value)).fold(RoaringBitmap::new(), |all, some| all | some)
     }
 
-    fn having(&self, key: &str) -> RoaringBitmap {
+    fn with_key(&self, key: &str) -> RoaringBitmap {
         self.labels.get(key).into_iter().flat_map(BTreeMap::values).fold(RoaringBitmap::new(), |all, some| all | some)
     }
 }

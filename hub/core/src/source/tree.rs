@@ -13,21 +13,21 @@ pub struct Snapshot {
     /// Keys are relative to the source's path, separated by `/` and without a leading slash.
     pub files: BTreeMap<String, File>,
     /// Paths whose content was requested. One that still has no content is too large or not a file.
-    pub asked: BTreeSet<String>,
+    pub requested: BTreeSet<String>,
     /// Read only if the tree has submodules.
-    pub modules: Modules,
+    pub submodules: Submodules,
 }
 
 /// The locations of submodule entries in `.gitmodules`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Modules {
+pub struct Submodules {
     /// The path of `.gitmodules` relative to the source's path, such as `../.gitmodules`.
     pub file: String,
     /// The line of each submodule, by its path relative to the source's path.
     pub lines: BTreeMap<String, u32>,
 }
 
-impl Modules {
+impl Submodules {
     /// Parses `.gitmodules` for a source in `folder` of its repository (empty for the root).
     #[must_use]
     pub fn read(bytes: &[u8], folder: &str) -> Self {
@@ -46,7 +46,7 @@ impl Modules {
 
     /// The file, line and message of a defect about a submodule: its entry in `.gitmodules` if it has one, or else its
     /// own path.
-    pub(crate) fn place(&self, path: &str, message: &str) -> (String, u32, String) {
+    pub(crate) fn locate(&self, path: &str, message: &str) -> (String, u32, String) {
         match self.lines.get(path) {
             Some(line) => (self.file.clone(), *line, format!("{path} {message}")),
             None => (path.to_owned(), 0, format!("{message} (not listed in {GIT_MODULES})")),
@@ -76,7 +76,7 @@ pub enum Mode {
     Submodule,
     /// An entry whose name is not UTF-8, has control characters, is too long or is reserved. It is never read, and its
     /// path is for display only.
-    Unnamed,
+    InvalidName,
 }
 
 impl Mode {
@@ -110,7 +110,7 @@ impl Snapshot {
 pub fn path_of(folder: &str, name: &[u8]) -> (String, bool) {
     let is_long = folder.len() + name.len() > limits::TREE_PATH_BYTES_MAX;
     match std::str::from_utf8(name) {
-        Ok(text) if !is_long && is_name(text) => (format!("{folder}{text}"), true),
+        Ok(text) if !is_long && is_valid_name(text) => (format!("{folder}{text}"), true),
         _ => {
             let escaped: String = String::from_utf8_lossy(name).escape_default().take(80).collect();
             (format!("{folder}{escaped}"), false)
@@ -118,7 +118,7 @@ pub fn path_of(folder: &str, name: &[u8]) -> (String, bool) {
     }
 }
 
-fn is_name(text: &str) -> bool {
+fn is_valid_name(text: &str) -> bool {
     !matches!(text, "" | "." | "..")
         && !text.contains('/')
         && !text.contains(char::is_control)
@@ -151,14 +151,14 @@ mod tests {
     fn locates_submodules_in_gitmodules() {
         let text =
             b"[submodule \"a\"]\n\tpath = fleet/vendor/a\n\turl = https://h/a\n[submodule \"b\"]\n  path=\"other/b\"\n";
-        let root = Modules::read(text, "");
+        let root = Submodules::read(text, "");
         assert_eq!(root.file, ".gitmodules");
         assert_eq!(root.lines, [("fleet/vendor/a".to_owned(), 2), ("other/b".to_owned(), 5)].into());
-        let below = Modules::read(text, "/fleet/");
+        let below = Submodules::read(text, "/fleet/");
         assert_eq!(below.lines, [("vendor/a".to_owned(), 2)].into());
-        assert_eq!(below.place("vendor/a", "is one"), ("../.gitmodules".into(), 2, "vendor/a is one".into()));
+        assert_eq!(below.locate("vendor/a", "is one"), ("../.gitmodules".into(), 2, "vendor/a is one".into()));
         let unnamed = ("x".into(), 0, "is one (not listed in .gitmodules)".into());
-        assert_eq!(below.place("x", "is one"), unnamed);
+        assert_eq!(below.locate("x", "is one"), unnamed);
     }
 
     #[test]

@@ -14,12 +14,12 @@ use crate::source::catalog::spec::Window;
 pub enum Gate {
     Open,
     /// Closed until this Unix time in milliseconds; `None` if no window ever opens.
-    Shut(Option<u64>),
+    Closed(Option<u64>),
 }
 
 /// Checks that the schedule and time zone are valid and that the window opens at some time.
 pub fn check(window: &Window) -> Result<(), String> {
-    let (schedule, _) = read(window)?;
+    let (schedule, _) = parse(window)?;
     // The start is arbitrary: a schedule that matches at all does so within a few years.
     let since = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
     let never = |_| format!("schedule {:?} never matches, so the window would never open", window.schedule);
@@ -29,19 +29,19 @@ pub fn check(window: &Window) -> Result<(), String> {
 /// Whether any of the windows is open at the given time. An empty list is always open.
 #[must_use]
 pub fn gate(windows: &[Window], unix_millis: u64) -> Gate {
-    let all = windows.iter().map(|window| of(window, unix_millis));
+    let all = windows.iter().map(|window| window_gate(window, unix_millis));
     all.reduce(|one, other| match (one, other) {
-        (Gate::Shut(one), Gate::Shut(other)) => Gate::Shut(one.into_iter().chain(other).min()),
+        (Gate::Closed(one), Gate::Closed(other)) => Gate::Closed(one.into_iter().chain(other).min()),
         _ => Gate::Open,
     })
     .unwrap_or(Gate::Open)
 }
 
 /// An invalid window stays closed: windows are restrictions, and validation has already reported it.
-fn of(window: &Window, unix_millis: u64) -> Gate {
-    let Ok((schedule, zone)) = read(window) else { return Gate::Shut(None) };
+fn window_gate(window: &Window, unix_millis: u64) -> Gate {
+    let Ok((schedule, zone)) = parse(window) else { return Gate::Closed(None) };
     let Some(now) = i64::try_from(unix_millis).ok().and_then(|millis| Timestamp::from_millisecond(millis).ok()) else {
-        return Gate::Shut(None);
+        return Gate::Closed(None);
     };
     let now = now.to_zoned_datetime(zone);
     let millis = |index: &ZonedDateTime| u64::try_from(index.timestamp().as_millisecond()).unwrap_or_default();
@@ -49,10 +49,10 @@ fn of(window: &Window, unix_millis: u64) -> Gate {
     if began.is_ok_and(|began| unix_millis.saturating_sub(millis(&began)) < window.duration.secs * 1_000) {
         return Gate::Open;
     }
-    Gate::Shut(schedule.find_next_occurrence(&now, false).ok().map(|next| millis(&next)))
+    Gate::Closed(schedule.find_next_occurrence(&now, false).ok().map(|next| millis(&next)))
 }
 
-fn read(window: &Window) -> Result<(croner::Cron, TimeZone), String> {
+fn parse(window: &Window) -> Result<(croner::Cron, TimeZone), String> {
     let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
     let schedule = parser.parse(&window.schedule);
     let schedule = schedule.map_err(|error| {
@@ -70,10 +70,10 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use super::*;
-    use crate::source::catalog::Span;
+    use crate::source::catalog::DurationSpec;
 
     fn window(schedule: &str, minutes: u64, timezone: &str) -> Window {
-        Window { schedule: schedule.into(), duration: Span::minutes(minutes), timezone: timezone.into() }
+        Window { schedule: schedule.into(), duration: DurationSpec::minutes(minutes), timezone: timezone.into() }
     }
 
     fn at(text: &str) -> u64 {
@@ -84,17 +84,17 @@ mod tests {
     fn opens_in_its_own_time_zone() {
         let night = [window("0 2 * * *", 180, "Asia/Seoul")];
         // 02:00 in Seoul is 17:00 UTC on the previous day.
-        assert_eq!(gate(&night, at("2026-03-01T16:59:59Z")), Gate::Shut(Some(at("2026-03-01T17:00:00Z"))));
+        assert_eq!(gate(&night, at("2026-03-01T16:59:59Z")), Gate::Closed(Some(at("2026-03-01T17:00:00Z"))));
         assert_eq!(gate(&night, at("2026-03-01T17:00:00Z")), Gate::Open);
         assert_eq!(gate(&night, at("2026-03-01T19:59:59Z")), Gate::Open);
-        assert_eq!(gate(&night, at("2026-03-01T20:00:00Z")), Gate::Shut(Some(at("2026-03-02T17:00:00Z"))));
+        assert_eq!(gate(&night, at("2026-03-01T20:00:00Z")), Gate::Closed(Some(at("2026-03-02T17:00:00Z"))));
     }
 
     #[test]
     fn accepts_sunday_as_7_and_any_open_window() {
         let days = [window("0 0 * * 7", 60, "UTC"), window("0 6 * * 1", 60, "UTC")];
         assert_eq!(gate(&days, at("2026-03-01T00:30:00Z")), Gate::Open, "a Sunday");
-        assert_eq!(gate(&days, at("2026-03-01T01:00:00Z")), Gate::Shut(Some(at("2026-03-02T06:00:00Z"))));
+        assert_eq!(gate(&days, at("2026-03-01T01:00:00Z")), Gate::Closed(Some(at("2026-03-02T06:00:00Z"))));
         assert_eq!(gate(&[], 0), Gate::Open);
     }
 
@@ -112,11 +112,11 @@ mod tests {
         {
             let invalid = window(schedule, 60, timezone);
             assert!(check(&invalid).is_err());
-            assert_eq!(gate(&[invalid], at("2026-03-01T02:30:00Z")), Gate::Shut(None));
+            assert_eq!(gate(&[invalid], at("2026-03-01T02:30:00Z")), Gate::Closed(None));
         }
         let never = window("0 0 30 2 *", 60, "UTC");
         assert!(check(&never).is_err_and(|why| why.contains("never matches")));
-        assert_eq!(gate(&[never], at("2026-03-01T02:30:00Z")), Gate::Shut(None));
+        assert_eq!(gate(&[never], at("2026-03-01T02:30:00Z")), Gate::Closed(None));
         assert_eq!(check(&window("0 0 29 2 *", 60, "UTC")), Ok(()));
     }
 

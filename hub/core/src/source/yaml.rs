@@ -68,7 +68,7 @@ impl Error {
 /// Parses all documents of a file, including empty ones. The first error fails the whole file, because half a file does
 /// not show which documents were intended.
 pub fn read(bytes: &[u8]) -> Result<Vec<Document>, Error> {
-    let text = text::of(bytes)?;
+    let text = text::decode(bytes)?;
     let text = &*text;
     if text.trim_start().starts_with('{')
         && let Ok(documents) = json::read(text)
@@ -80,7 +80,7 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Document>, Error> {
 
 /// Reads YAML as Helm does: the last value of a repeated key wins. Also returns the repeated keys.
 pub fn read_lenient(bytes: &[u8]) -> Result<(Vec<Document>, Vec<Key>), Error> {
-    parse::read(&text::of(bytes)?, true)
+    parse::read(&text::decode(bytes)?, true)
 }
 
 impl Node {
@@ -110,12 +110,12 @@ impl Node {
 
     /// The approximate size in bytes, with aliases expanded.
     #[must_use]
-    pub fn length(&self) -> usize {
+    pub fn expanded_size(&self) -> usize {
         match &self.data {
             Data::Null => 4,
             Data::Bool(_, text) | Data::Number(_, text) | Data::Text(text) => text.len() + 2,
-            Data::List(items) => items.iter().map(|item| item.length() + 1).sum(),
-            Data::Map(entries) => entries.iter().map(|(key, node)| key.text.len() + node.length() + 4).sum(),
+            Data::List(items) => items.iter().map(|item| item.expanded_size() + 1).sum(),
+            Data::Map(entries) => entries.iter().map(|(key, node)| key.text.len() + node.expanded_size() + 4).sum(),
         }
     }
 
@@ -209,7 +209,7 @@ fn check_depth(depth: usize, line: u32) -> Result<(), Error> {
     Err(Error::new(line, format!("the document is nested deeper than {} levels", limits::DOCUMENT_DEPTH_MAX)))
 }
 
-fn twice(key: &str, line: u32, first: u32) -> Error {
+fn duplicate_key(key: &str, line: u32, first: u32) -> Error {
     Error::new(line, format!("duplicate key {key:?}, first defined in line {first}"))
 }
 

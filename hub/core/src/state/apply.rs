@@ -15,7 +15,7 @@ use crate::state::command::{
 
 /// The result of one command, returned to its proposer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum CommandOutput {
     Done,
     Operator { request: String, message: String },
 }
@@ -25,39 +25,39 @@ pub enum Answer {
 pub enum Refused {
     /// The entry was built from another revision of the state.
     #[error("the entry was built from revision {made_from}, but the fleet state is at revision {now}")]
-    Parent { made_from: u64, now: u64 },
-    #[error("there is no {what} {name:?}")]
+    StaleParent { made_from: u64, now: u64 },
+    #[error("there is no {kind} {name:?}")]
     Unknown {
         /// For example `cluster`, `bundle` or `source`.
-        what: &'static str,
+        kind: &'static str,
         name: String,
     },
     /// Any other reason. The text includes the next step for the operator.
     #[error("{0}")]
-    Because(String),
+    Invalid(String),
 }
 
 impl Refused {
     pub(super) fn unknown(what: &'static str, name: &str) -> Self {
-        Self::Unknown { what, name: name.into() }
+        Self::Unknown { kind: what, name: name.into() }
     }
 }
 
 impl Fleet {
     /// Applies one entry atomically. Every replica gets the same result, including a refusal.
-    pub fn apply(&mut self, entry: &Entry) -> Result<Vec<Answer>, Refused> {
+    pub fn apply(&mut self, entry: &Entry) -> Result<Vec<CommandOutput>, Refused> {
         if entry.parent != self.revision {
-            return Err(Refused::Parent { made_from: entry.parent, now: self.revision });
+            return Err(Refused::StaleParent { made_from: entry.parent, now: self.revision });
         }
         // Work on a clone, which only copies reference counts, so that a refusal leaves no changes behind.
         let mut next = self.clone();
         next.at_unix_millis = next.at_unix_millis.max(entry.at_unix_millis);
         let mut answers = Vec::with_capacity(entry.commands.len());
         let mut moved = BTreeSet::new();
-        next.let_go_along(&entry.commands);
-        next.note_takers(&entry.commands);
+        next.extend_transfer_permits(&entry.commands);
+        next.record_new_owners(&entry.commands);
         for command in &entry.commands {
-            answers.push(next.command(command, &mut moved)?);
+            answers.push(next.apply_command(command, &mut moved)?);
         }
         for number in moved {
             next.raise_generation(number);
@@ -68,12 +68,12 @@ impl Fleet {
     }
 
     /// Applies a command to this scratch copy and returns whether it succeeded.
-    pub(crate) fn tries(&mut self, command: &Command) -> bool {
-        self.command(command, &mut BTreeSet::new()).is_ok()
+    pub(crate) fn try_command(&mut self, command: &Command) -> bool {
+        self.apply_command(command, &mut BTreeSet::new()).is_ok()
     }
 
     /// Clusters whose assignments change are added to `moved`.
-    fn command(&mut self, command: &Command, moved: &mut BTreeSet<u32>) -> Result<Answer, Refused> {
+    fn apply_command(&mut self, command: &Command, moved: &mut BTreeSet<u32>) -> Result<CommandOutput, Refused> {
         match command {
             Command::Source { source, url, reference, path, verified } => {
                 self.set_source(source, url, reference, path)?;
@@ -100,27 +100,27 @@ impl Fleet {
             Command::Token(token) => self.add_token(token)?,
             Command::Enrol { cluster, token, key } => self.enrol(cluster, token, *key)?,
             Command::Attach { cluster, session, presented, uid, incarnation } => {
-                self.is_still(cluster, *incarnation)?;
+                self.check_incarnation(cluster, *incarnation)?;
                 self.attach(cluster, *session, *presented, uid)?;
             }
             Command::Quarantine { cluster, reason, incarnation } => {
-                self.is_still(cluster, *incarnation)?;
+                self.check_incarnation(cluster, *incarnation)?;
                 self.quarantine(cluster, *reason)?;
             }
-            Command::Recount(reported) => self.recount(reported, moved)?,
+            Command::Recount(reported) => self.apply_resync(reported, moved)?,
             Command::Observe(observations) => self.observe(observations, moved)?,
-            Command::Move(moves) => self.make_moves(moves, moved)?,
-            Command::Operator(request) => return self.operate(request, moved),
-            Command::Lapse(lapsed) => self.lapse(lapsed),
-            Command::Left { cluster } => self.left(cluster)?,
+            Command::Move(moves) => self.apply_moves(moves, moved)?,
+            Command::Operator(request) => return self.apply_operator_request(request, moved),
+            Command::Lapse(lapsed) => self.expire_suspensions(lapsed),
+            Command::Left { cluster } => self.finish_cluster_removal(cluster)?,
             Command::JoinReplica { token, replica } => self.join_replica(token, *replica)?,
-            Command::Level(level) => self.raise(*level)?,
+            Command::Level(level) => self.raise_level(*level)?,
             Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
                 self.set_spoke_rules(cluster, SessionId { incarnation: *incarnation, number: *session }, *apply_rules)?;
             }
             Command::Pass(millis) => self.clock_millis += millis,
         }
-        Ok(Answer::Done)
+        Ok(CommandOutput::Done)
     }
 
     /// The staging area of a publish. Parts of any other publish are discarded.
@@ -139,7 +139,7 @@ impl Fleet {
         let staged = self.staged.take().ok_or_else(|| Refused::unknown("publish", &publish.source))?;
         let staged_parts = staged.parts.len() + staged.heads.len();
         if staged_parts != publish.parts as usize {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "only {staged_parts} of {} parts of commit {} were staged; the commit will be published again",
                 publish.parts, publish.commit
             )));
@@ -166,20 +166,20 @@ impl Fleet {
         let gone = || staged.heads.iter().flat_map(|part| &part.gone).chain(&publish.gone);
         let names = || heads().map(|head| &head.bundle).chain(gone());
         let before: Vec<_> = names().map(|name| self.bundles.get(name).map(Arc::clone)).collect();
-        heads().for_each(|head| self.begin(head, &publish.commit));
+        heads().for_each(|head| self.begin_goal(head, &publish.commit));
         for name in gone() {
             let mut bundle = self.bundle_or_new(name);
             bundle.declared = false;
             bundle.stale = false;
             bundle.goal = imbl::OrdMap::new();
-            bundle.note_release(Digest::default(), &publish.commit, at);
+            bundle.record_release(Digest::default(), &publish.commit, at);
             self.bundles.insert(name.clone(), Arc::new(bundle));
         }
         for part in &staged.parts {
             self.add_goals(part)?;
         }
         for (name, before) in names().zip(&before) {
-            self.set_out(name, before.as_deref(), &publish.commit);
+            self.handle_new_goal(name, before.as_deref(), &publish.commit);
             self.tidy_bundle(name);
         }
         self.forget_lost();
@@ -188,7 +188,7 @@ impl Fleet {
     }
 
     /// Resets a bundle's goal, which the staged parts then fill in.
-    fn begin(&mut self, head: &BundleHead, commit: &str) {
+    fn begin_goal(&mut self, head: &BundleHead, commit: &str) {
         let mut bundle = self.bundle_or_new(&head.bundle);
         bundle.goal = imbl::OrdMap::new();
         bundle.declared = true;
@@ -199,7 +199,7 @@ impl Fleet {
         if bundle.releases.is_empty() {
             bundle.guard = head.guard.clone();
         }
-        bundle.note_release(head.release, commit, self.at_unix_millis);
+        bundle.record_release(head.release, commit, self.at_unix_millis);
         self.bundles.insert(head.bundle.clone(), Arc::new(bundle));
     }
 
@@ -235,7 +235,7 @@ impl Fleet {
         for (cluster, index) in &part.clusters {
             let pair = usize::try_from(*index).ok().and_then(|index| pairs.get(index));
             let pair = pair.ok_or_else(|| {
-                Refused::Because(format!("the goal of bundle {} refers to unknown pair {index}", part.bundle))
+                Refused::Invalid(format!("the goal of bundle {} refers to unknown pair {index}", part.bundle))
             })?;
             // The cluster's removal may have started after the goals were computed.
             if self.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none()) {
@@ -267,7 +267,7 @@ impl Fleet {
     pub(super) fn tidy_bundle(&mut self, name: &str) {
         let mut bundle = self.bundle_or_new(name);
         bundle.drop_stale_approvals();
-        bundle.forget_deleted(self.at_unix_millis);
+        bundle.expire_deletion_counts(self.at_unix_millis);
         if bundle.adopt_guard() {
             bundle.held.clear();
             bundle.approved.clear();
@@ -291,10 +291,10 @@ impl Fleet {
                     .goal
                     .values()
                     .chain(bundle.assigned.values())
-                    .chain(bundle.proved.values())
+                    .chain(bundle.proven.values())
                     .chain(bundle.rejected_in.iter().map(|(_, pair)| pair))
-                    .chain(bundle.next.iter().flat_map(|next| next.goal.values()))
-                    .chain(bundle.rollout.iter().flat_map(|rollout| rollout.before.values().flatten()))
+                    .chain(bundle.queued.iter().flat_map(|next| next.goal.values()))
+                    .chain(bundle.rollout.iter().flat_map(|rollout| rollout.previous_pairs.values().flatten()))
                     .copied()
                     .chain(bundle.approved.values().filter_map(|pair| *pair).collect::<Vec<_>>())
             })
@@ -304,10 +304,10 @@ impl Fleet {
 
     /// Refuses a command about an earlier incarnation, from a replica that has not seen the replacement yet. 0 matches
     /// any.
-    fn is_still(&self, cluster: &str, incarnation: u64) -> Result<(), Refused> {
+    fn check_incarnation(&self, cluster: &str, incarnation: u64) -> Result<(), Refused> {
         let is_another = |known: &Cluster| incarnation != 0 && known.incarnation != incarnation;
         if self.clusters.get(cluster).is_some_and(is_another) {
-            return Err(Refused::Because(format!("cluster {cluster} has been replaced in the meantime")));
+            return Err(Refused::Invalid(format!("cluster {cluster} has been replaced in the meantime")));
         }
         Ok(())
     }
@@ -316,12 +316,12 @@ impl Fleet {
         let known = self.clusters.get_mut(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         // The Hello predates the replacement, so its uid and session do not belong to the new cluster.
         if known.key.is_none() {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "cluster {cluster} was replaced, and its replacement has not joined yet"
             )));
         }
         if session <= known.session {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "session {session} of {cluster} is not newer than {}",
                 known.session
             )));
@@ -337,7 +337,7 @@ impl Fleet {
     fn set_spoke_rules(&mut self, cluster: &str, session: SessionId, apply_rules: u32) -> Result<(), Refused> {
         let known = self.clusters.get_mut(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         if known.session_id() != session {
-            return Err(Refused::Because(format!("cluster {cluster} has a newer session")));
+            return Err(Refused::Invalid(format!("cluster {cluster} has a newer session")));
         }
         known.apply_rules = Some(apply_rules);
         Ok(())
@@ -365,30 +365,30 @@ impl Fleet {
             let mut bundle = (**known).clone();
             for item in items {
                 // Ignore reports that predate the current assignment.
-                if bundle.is_late(item.cluster, item.generation) {
+                if bundle.is_stale_report(item.cluster, item.generation) {
                     continue;
                 }
-                match item.seen {
+                match item.status {
                     Some(status) if bundle.assigned.contains_key(&item.cluster) => {
-                        if let Some(at) = bundle.unseen.remove(&item.cluster).filter(|_| keeps_generation) {
-                            bundle.told.insert(item.cluster, at);
+                        if let Some(at) = bundle.unconfirmed.remove(&item.cluster).filter(|_| keeps_generation) {
+                            bundle.confirmed.insert(item.cluster, at);
                         }
-                        bundle.see(item.cluster, status);
-                        bundle.hear(item.cluster, self.clock_millis);
+                        bundle.record_status(item.cluster, status);
+                        bundle.update_rollout_health(item.cluster, self.clock_millis);
                     }
                     Some(status) if bundle.removing.contains(item.cluster) => {
-                        bundle.see(item.cluster, status);
+                        bundle.record_status(item.cluster, status);
                     }
                     None if bundle.removing.contains(item.cluster) => {
-                        bundle.gone(item.cluster);
+                        bundle.mark_removed(item.cluster);
                         moved.insert(item.cluster);
                     }
                     _ => {}
                 }
             }
-            if bundle.next.is_some() {
+            if bundle.queued.is_some() {
                 // If only moves held by the guard remain, the queued goal can start.
-                self.follow_up(&mut bundle);
+                self.start_next_rollout(&mut bundle);
             }
             self.bundles.insert(name.clone(), Arc::new(bundle));
             self.tidy_bundle(name);
@@ -400,9 +400,9 @@ impl Fleet {
         if let Some(known) = self.clusters.get(name) {
             return Ok(known.clone());
         }
-        name::check_cluster(name).map_err(|error| Refused::Because(error.to_string()))?;
+        name::check_cluster(name).map_err(|error| Refused::Invalid(error.to_string()))?;
         if self.clusters.len() >= limits::CLUSTERS_MAX {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "a hub holds at most {} clusters; remove some with `drover cluster remove`",
                 limits::CLUSTERS_MAX
             )));
@@ -428,7 +428,7 @@ impl Fleet {
             quarantine: None,
             since_unix_millis: self.at_unix_millis,
             leaving: None,
-            counted_in: 0,
+            resynced_in: 0,
             apply_rules: None,
         })
     }

@@ -9,11 +9,11 @@ use proto_model::{Digest, Health, Permit, Sync, limits};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{Next, Past, Release};
+use super::{QueuedGoal, Release, RolloutRecord};
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{Bits, Seen};
-use crate::state::rollout::{Rollout, Said};
+use crate::state::command::{Bits, Observed};
+use crate::state::rollout::{Attribution, Rollout};
 
 /// Clusters are identified by number, and pairs by their number in the [`Interner`](super::Interner).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -30,21 +30,25 @@ pub struct Bundle {
     /// Clusters from which the bundle is being removed.
     pub removing: Bits,
     /// The generation of each cluster's assignment, until a report at or above that generation arrives.
-    pub unseen: OrdMap<u32, u64>,
+    #[serde(rename = "unseen")]
+    pub unconfirmed: OrdMap<u32, u64>,
     /// The same generation after such a report. It is kept because older reports can still arrive by a slower path.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    pub told: OrdMap<u32, u64>,
+    #[serde(rename = "told")]
+    pub confirmed: OrdMap<u32, u64>,
     /// The deletions that each cluster may perform; no entry means none.
     pub permits: OrdMap<u32, Permit>,
     /// Clusters where the current assignment transfers objects to other bundles and has not settled yet. If the new
     /// owner drops such an object in the meantime, this bundle is permitted to delete it too.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
-    pub handing: Bits,
+    #[serde(rename = "handing")]
+    pub transferring: Bits,
     /// Clusters that reported this bundle after a hub recovery and have had no new assignment of it since.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
-    pub found: Bits,
+    #[serde(rename = "found")]
+    pub discovered: Bits,
     /// Whether the goal predates a hub recovery and the source has not been published again.
-    #[serde(default, skip_serializing_if = "is_not")]
+    #[serde(default, skip_serializing_if = "is_false")]
     pub stale: bool,
     /// Clusters by sync, in the order of `Sync::ALL`.
     pub sync: Vec<Bits>,
@@ -68,22 +72,26 @@ pub struct Bundle {
     pub rollout: Option<Arc<Rollout>>,
     /// Earlier rollouts, newest last.
     #[serde(default, skip_serializing_if = "Vector::is_empty")]
-    pub past: Vector<Past>,
+    #[serde(rename = "past")]
+    pub history: Vector<RolloutRecord>,
     /// The goal of the last completed rollout. New clusters get it while the current rollout is in progress.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    pub proved: OrdMap<u32, u32>,
+    #[serde(rename = "proved")]
+    pub proven: OrdMap<u32, u32>,
     /// Clusters that were offline during that rollout and still run older content.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub missed: Bits,
     /// Clusters that run content from a rollout that never completed.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
-    pub untried: Bits,
+    #[serde(rename = "untried")]
+    pub unproven: Bits,
     /// A newer goal that waits for the current rollout to end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<Arc<Next>>,
+    #[serde(rename = "next")]
+    pub queued: Option<Arc<QueuedGoal>>,
     /// The release that an operator pinned with a rollback. The goal from Git stays queued until it is unpinned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pinned: Option<(Digest, Said)>,
+    pub pinned: Option<(Digest, Attribution)>,
     /// Variants of failed or aborted rollouts. A goal that contains one starts only when an operator retries it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub rejected: BTreeSet<Digest>,
@@ -113,11 +121,11 @@ pub struct GuardHold {
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_not(flag: &bool) -> bool {
+fn is_false(flag: &bool) -> bool {
     !*flag
 }
 
-fn word<T: PartialEq>(all: &[T], value: &T) -> usize {
+fn index_of<T: PartialEq>(all: &[T], value: &T) -> usize {
     all.iter().position(|one| one == value).unwrap_or_default()
 }
 
@@ -145,12 +153,12 @@ impl Bundle {
 
     #[must_use]
     pub fn with_sync(&self, sync: Sync) -> Cow<'_, RoaringBitmap> {
-        self.sync.get(word(Sync::ALL, &sync)).map_or_else(Cow::default, |bits| Cow::Borrowed(&bits.0))
+        self.sync.get(index_of(Sync::ALL, &sync)).map_or_else(Cow::default, |bits| Cow::Borrowed(&bits.0))
     }
 
     #[must_use]
     pub fn with_health(&self, health: Health) -> Cow<'_, RoaringBitmap> {
-        self.health.get(word(Health::ALL, &health)).map_or_else(Cow::default, |bits| Cow::Borrowed(&bits.0))
+        self.health.get(index_of(Health::ALL, &health)).map_or_else(Cow::default, |bits| Cow::Borrowed(&bits.0))
     }
 
     /// Unknown if the cluster has not reported.
@@ -163,20 +171,20 @@ impl Bundle {
     /// Whether a report predates the cluster's current assignment. Such a report is ignored even if the content is the
     /// same.
     #[must_use]
-    pub fn is_late(&self, cluster: u32, generation: u64) -> bool {
-        self.unseen.get(&cluster).or_else(|| self.told.get(&cluster)).is_some_and(|at| generation < *at)
+    pub fn is_stale_report(&self, cluster: u32, generation: u64) -> bool {
+        self.unconfirmed.get(&cluster).or_else(|| self.confirmed.get(&cluster)).is_some_and(|at| generation < *at)
     }
 
     /// Whether the cluster reported its current assignment as Applied and Healthy.
     #[must_use]
     pub fn is_settled(&self, cluster: u32) -> bool {
-        !self.unseen.contains_key(&cluster)
+        !self.unconfirmed.contains_key(&cluster)
             && self.sync(cluster) == Sync::Applied
             && self.health(cluster) == Health::Healthy
     }
 
     /// Clears the reported status, except for `installed`.
-    pub(super) fn forget_seen(&mut self, cluster: u32) {
+    pub(super) fn clear_status(&mut self, cluster: u32) {
         for bits in self.sync.iter_mut().chain(&mut self.health) {
             bits.0.remove(cluster);
         }
@@ -185,17 +193,17 @@ impl Bundle {
     }
 
     /// Records that the bundle is gone from a cluster. The goal stays, because Git may have added the cluster again.
-    pub(super) fn gone(&mut self, cluster: u32) {
-        self.forget_seen(cluster);
+    pub(super) fn mark_removed(&mut self, cluster: u32) {
+        self.clear_status(cluster);
         self.installed.0.remove(cluster);
         self.removing.0.remove(cluster);
         self.assigned.remove(&cluster);
-        self.unseen.remove(&cluster);
-        self.told.remove(&cluster);
-        self.handing.0.remove(cluster);
-        self.found.0.remove(cluster);
+        self.unconfirmed.remove(&cluster);
+        self.confirmed.remove(&cluster);
+        self.transferring.0.remove(cluster);
+        self.discovered.0.remove(cluster);
         self.missed.0.remove(cluster);
-        self.untried.0.remove(cluster);
+        self.unproven.0.remove(cluster);
         self.permits.remove(&cluster);
         self.held.remove(&cluster);
         self.approved.remove(&cluster);
@@ -203,16 +211,16 @@ impl Bundle {
 
     /// Removes every trace of a cluster.
     pub(super) fn forget(&mut self, cluster: u32) {
-        self.gone(cluster);
-        self.unwant(cluster);
+        self.mark_removed(cluster);
+        self.remove_from_goals(cluster);
         self.deleted.remove(&cluster);
         self.emptied.remove(&cluster);
     }
 
     /// Removes a cluster from both the current and the queued goal.
-    pub(super) fn unwant(&mut self, cluster: u32) {
+    pub(super) fn remove_from_goals(&mut self, cluster: u32) {
         self.goal.remove(&cluster);
-        if let Some(next) = self.next.as_mut().filter(|next| next.goal.contains_key(&cluster)) {
+        if let Some(next) = self.queued.as_mut().filter(|next| next.goal.contains_key(&cluster)) {
             Arc::make_mut(next).goal.remove(&cluster);
         }
     }
@@ -232,20 +240,20 @@ impl Bundle {
 
     /// Adds another bundle's permit to this one's. The cluster may still have transferred objects under this bundle,
     /// and no bundle declares them any more, so this one must delete or orphan them as the new owner would.
-    pub(super) fn let_go_along(&mut self, cluster: u32, permit: &Permit) {
+    pub(super) fn extend_permit(&mut self, cluster: u32, permit: &Permit) {
         self.permits.insert(cluster, self.permit(cluster).and(permit));
     }
 
-    pub(super) fn see(&mut self, cluster: u32, Seen(sync, health, flags): Seen) {
-        self.forget_seen(cluster);
-        if let Some(bits) = self.sync.get_mut(word(Sync::ALL, &sync)) {
+    pub(super) fn record_status(&mut self, cluster: u32, Observed(sync, health, flags): Observed) {
+        self.clear_status(cluster);
+        if let Some(bits) = self.sync.get_mut(index_of(Sync::ALL, &sync)) {
             bits.0.insert(cluster);
         }
-        if let Some(bits) = self.health.get_mut(word(Health::ALL, &health)) {
+        if let Some(bits) = self.health.get_mut(index_of(Health::ALL, &health)) {
             bits.0.insert(cluster);
         }
         if self.is_settled(cluster) {
-            self.handing.0.remove(cluster);
+            self.transferring.0.remove(cluster);
         }
         for (flag, bits) in [(1, &mut self.drifted), (2, &mut self.suspended), (4, &mut self.installed)] {
             if flags & flag != 0 {
@@ -255,34 +263,34 @@ impl Bundle {
     }
 
     /// Passes a cluster's health on to the rollout.
-    pub(super) fn hear(&mut self, cluster: u32, now_millis: u64) {
+    pub(super) fn update_rollout_health(&mut self, cluster: u32, now_millis: u64) {
         let is_healthy = self.is_settled(cluster);
         if let Some(rollout) = &mut self.rollout
             && rollout.moved.contains(cluster)
         {
-            Arc::make_mut(rollout).hear(cluster, is_healthy, now_millis);
+            Arc::make_mut(rollout).record_health(cluster, is_healthy, now_millis);
         }
     }
 
     /// The number of objects deleted from a cluster within the guard's time window.
     #[must_use]
-    pub fn deleted_lately(&self, cluster: u32, now_unix_millis: u64) -> u64 {
+    pub fn recently_deleted(&self, cluster: u32, now_unix_millis: u64) -> u64 {
         let first = now_unix_millis / 3_600_000;
-        let first = first.saturating_sub(limits::GUARD_SPAN_SECS / 3600);
+        let first = first.saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
         let list = self.deleted.get(&cluster).map(Vec::as_slice).unwrap_or_default();
         list.iter().filter(|(hour, _)| *hour > first).map(|(_, count)| count).sum()
     }
 
     /// The number of clusters emptied within the guard's time window.
     #[must_use]
-    pub fn emptied_lately(&self, now_unix_millis: u64) -> u64 {
-        let first = (now_unix_millis / 3_600_000).saturating_sub(limits::GUARD_SPAN_SECS / 3600);
+    pub fn recently_emptied(&self, now_unix_millis: u64) -> u64 {
+        let first = (now_unix_millis / 3_600_000).saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
         self.emptied.values().filter(|hour| **hour > first).count() as u64
     }
 
     pub(super) fn count_deleted(&mut self, cluster: u32, count: u64, now_unix_millis: u64) {
         let hour = now_unix_millis / 3_600_000;
-        let first = hour.saturating_sub(limits::GUARD_SPAN_SECS / 3600);
+        let first = hour.saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
         let mut list = self.deleted.get(&cluster).cloned().unwrap_or_default();
         list.retain(|(at, _)| *at > first);
         match list.last_mut() {
@@ -293,8 +301,8 @@ impl Bundle {
     }
 
     /// Drops deletion counts that are older than the guard's time window.
-    pub(super) fn forget_deleted(&mut self, now_unix_millis: u64) {
-        let first = (now_unix_millis / 3_600_000).saturating_sub(limits::GUARD_SPAN_SECS / 3600);
+    pub(super) fn expire_deletion_counts(&mut self, now_unix_millis: u64) {
+        let first = (now_unix_millis / 3_600_000).saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
         let is_recent = |list: &[(u64, u64)]| list.last().is_some_and(|(hour, _)| *hour > first);
         if !self.deleted.values().all(|list| is_recent(list)) {
             let recent = self.deleted.iter().filter(|(_, list)| is_recent(list));
@@ -387,11 +395,11 @@ impl Bundle {
             }
             self.removing.0.insert(cluster);
         }
-        self.unseen.insert(cluster, generation);
-        self.forget_seen(cluster);
-        self.found.0.remove(cluster);
+        self.unconfirmed.insert(cluster, generation);
+        self.clear_status(cluster);
+        self.discovered.0.remove(cluster);
         self.missed.0.remove(cluster);
-        self.untried.0.remove(cluster);
+        self.unproven.0.remove(cluster);
         self.held.remove(&cluster);
         if approved {
             self.approved.remove(&cluster);
@@ -401,10 +409,10 @@ impl Bundle {
 
 impl Bundle {
     /// Assigns a fallback pair to a cluster that does not have the bundle yet.
-    pub(super) fn join(&mut self, cluster: u32, pair: u32, generation: u64) {
+    pub(super) fn assign_fallback(&mut self, cluster: u32, pair: u32, generation: u64) {
         self.assigned.insert(cluster, pair);
-        self.unseen.insert(cluster, generation);
-        self.forget_seen(cluster);
+        self.unconfirmed.insert(cluster, generation);
+        self.clear_status(cluster);
     }
 
     /// Removes the bundle from a cluster and orphans its objects.
@@ -420,20 +428,20 @@ impl Bundle {
         }
         self.removing.0.insert(cluster);
         self.permits.insert(cluster, permit);
-        self.unseen.insert(cluster, generation);
-        self.forget_seen(cluster);
+        self.unconfirmed.insert(cluster, generation);
+        self.clear_status(cluster);
     }
 
     /// Whether the bundle is assigned to the cluster or still being removed from it.
-    pub(super) fn is_in(&self, cluster: u32) -> bool {
+    pub(super) fn is_deployed_to(&self, cluster: u32) -> bool {
         self.assigned.contains_key(&cluster) || self.removing.contains(cluster)
     }
 
     #[must_use]
-    pub fn seen(&self, cluster: u32) -> Seen {
+    pub fn observed_status(&self, cluster: u32) -> Observed {
         let flag = |bits: &Bits, flag| if bits.contains(cluster) { flag } else { 0 };
         let flags = flag(&self.drifted, 1) | flag(&self.suspended, 2) | flag(&self.installed, 4);
-        Seen(self.sync(cluster), self.health(cluster), flags)
+        Observed(self.sync(cluster), self.health(cluster), flags)
     }
 }
 
@@ -443,7 +451,7 @@ mod tests {
 
     use super::*;
 
-    fn written(bits: &Bits) -> Vec<u8> {
+    fn encoded(bits: &Bits) -> Vec<u8> {
         let mut out = Vec::new();
         ciborium::into_writer(bits, &mut out).unwrap();
         out
@@ -463,8 +471,8 @@ mod tests {
                     }
                 }
             }
-            assert_eq!(written(&grown), written(&read));
-            read = ciborium::from_reader(&*written(&read)).unwrap();
+            assert_eq!(encoded(&grown), encoded(&read));
+            read = ciborium::from_reader(&*encoded(&read)).unwrap();
         }
     }
 }

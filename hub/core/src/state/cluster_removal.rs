@@ -23,14 +23,14 @@ impl Fleet {
     /// Full names of the bundles that are assigned to a cluster or still being removed from it.
     #[must_use]
     pub fn bundles_in(&self, cluster: &Cluster) -> Vec<&str> {
-        let all = self.bundles.iter().filter(|(_, bundle)| bundle.is_in(cluster.number));
+        let all = self.bundles.iter().filter(|(_, bundle)| bundle.is_deployed_to(cluster.number));
         all.map(|(name, _)| &**name).collect()
     }
 
-    fn may_go(&self, name: &str) -> Result<Cluster, Refused> {
+    fn removable_cluster(&self, name: &str) -> Result<Cluster, Refused> {
         let cluster = self.clusters.get(name).ok_or_else(|| Refused::unknown("cluster", name))?;
         if cluster.declared.is_some() && !cluster.declaration_removed {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "cluster {name} is declared in Git; remove its declaration first, then run this command again"
             )));
         }
@@ -38,23 +38,23 @@ impl Fleet {
     }
 
     /// Starts a cluster's removal. It gets no further assignments, and its objects are deleted or orphaned.
-    pub(super) fn leave(
+    pub(super) fn start_cluster_removal(
         &mut self,
         name: &str,
         deletes_objects: bool,
         moved: &mut BTreeSet<u32>,
     ) -> Result<String, Refused> {
-        let mut cluster = self.may_go(name)?;
+        let mut cluster = self.removable_cluster(name)?;
         if cluster.key.is_none() {
             return self.remove_cluster(name);
         }
-        self.can_be_told(name, &cluster)?;
+        self.check_spoke_can_release(name, &cluster)?;
         let since_unix_millis = match &cluster.leaving {
             Some(one) if one.deletes_objects == deletes_objects => {
                 return Ok(stored_text::cluster_already_leaving(name, one.since_unix_millis));
             }
             Some(one) if !one.deletes_objects => {
-                return Err(Refused::Because(format!(
+                return Err(Refused::Invalid(format!(
                     "cluster {name} is already being removed with its objects left in place; delete them \
                          manually if needed"
                 )));
@@ -68,8 +68,8 @@ impl Fleet {
         self.clusters.insert(name.into(), cluster);
         for (bundle, known) in self.bundles.clone() {
             let mut next = (*known).clone();
-            next.unwant(number);
-            if !deletes_objects && next.is_in(number) {
+            next.remove_from_goals(number);
+            if !deletes_objects && next.is_deployed_to(number) {
                 next.release(number, generation);
                 moved.insert(number);
             }
@@ -82,10 +82,10 @@ impl Fleet {
     }
 
     /// Checks that the spoke can receive the removal and is allowed to act on it.
-    fn can_be_told(&self, name: &str, cluster: &Cluster) -> Result<(), Refused> {
+    fn check_spoke_can_release(&self, name: &str, cluster: &Cluster) -> Result<(), Refused> {
         if cluster.revoked || cluster.quarantine.is_some() {
             let reason = if cluster.revoked { "its certificates were revoked" } else { "its identity is quarantined" };
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "cannot tell the spoke of {name} to release its objects because {reason}; `drover cluster \
                      remove {name} --now` removes the cluster immediately and leaves Drover's owner labels on \
                      its objects"
@@ -93,26 +93,26 @@ impl Fleet {
         }
         let Some((scope, one)) = self.suspensions.get(name).and_then(|all| all.iter().next()) else { return Ok(()) };
         let bundle = if scope == proto_model::suspend::CLUSTER { String::new() } else { format!(" {scope}") };
-        Err(Refused::Because(format!(
+        Err(Refused::Invalid(format!(
             "{name}{bundle} is suspended until {}; run `drover resume {name}{bundle}` first, or wait until then",
             time::utc(one.until_unix_millis)
         )))
     }
 
     /// Completes a removal once the spoke has no bundles left.
-    pub(super) fn left(&mut self, name: &str) -> Result<(), Refused> {
+    pub(super) fn finish_cluster_removal(&mut self, name: &str) -> Result<(), Refused> {
         let cluster = self.clusters.get(name).ok_or_else(|| Refused::unknown("cluster", name))?;
         if cluster.leaving.is_none() || !self.bundles_in(cluster).is_empty() {
-            return Err(Refused::Because(format!("cluster {name} is not being removed, or still has bundles")));
+            return Err(Refused::Invalid(format!("cluster {name} is not being removed, or still has bundles")));
         }
         self.forget_cluster(&cluster.clone(), name);
-        self.note(stored_text::HUB, stored_text::cluster_left(name), "");
+        self.append_audit(stored_text::HUB, stored_text::cluster_left(name), "");
         Ok(())
     }
 
     /// Drops the cluster's record immediately. Its objects stay, with their owner labels.
     pub(super) fn remove_cluster(&mut self, name: &str) -> Result<String, Refused> {
-        let cluster = self.may_go(name)?;
+        let cluster = self.removable_cluster(name)?;
         self.forget_cluster(&cluster, name);
         Ok(stored_text::cluster_removed(name))
     }
@@ -125,7 +125,7 @@ impl Fleet {
                 // This may have been the last cluster off the goal, which activates the new guard and starts a queued
                 // goal.
                 next.adopt_guard();
-                self.follow_up(&mut next);
+                self.start_next_rollout(&mut next);
                 self.bundles.insert(bundle, Arc::new(next));
             }
         }

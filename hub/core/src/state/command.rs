@@ -16,7 +16,7 @@ use crate::state::rollout::Step;
 
 mod operator;
 
-pub use operator::{Act, Deed, Order};
+pub use operator::{OperatorAction, OperatorRequest, RolloutAction};
 
 pub const FORMAT: u8 = 1;
 
@@ -32,7 +32,7 @@ pub struct Entry {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum BadEntry {
+pub enum EntryDecodeError {
     #[error("log entry has format {0}, but this version reads only up to format {FORMAT}; upgrade this replica")]
     Format(u8),
     #[error("cannot decode log entry: {0}")]
@@ -54,11 +54,13 @@ impl Entry {
     }
 
     /// On an error the replica must stop: the entry is damaged or from a newer version.
-    pub fn decode(bytes: &[u8]) -> Result<Self, BadEntry> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, EntryDecodeError> {
         match bytes.split_first() {
-            Some((&FORMAT, rest)) => ciborium::from_reader(rest).map_err(|error| BadEntry::Decode(error.to_string())),
-            Some((&other, _)) => Err(BadEntry::Format(other)),
-            None => Err(BadEntry::Decode("no data".into())),
+            Some((&FORMAT, rest)) => {
+                ciborium::from_reader(rest).map_err(|error| EntryDecodeError::Decode(error.to_string()))
+            }
+            Some((&other, _)) => Err(EntryDecodeError::Format(other)),
+            None => Err(EntryDecodeError::Decode("no data".into())),
         }
     }
 }
@@ -151,14 +153,14 @@ pub enum Command {
         incarnation: u64,
     },
     /// Adopts the assignments that a spoke reports after a hub recovery.
-    Recount(Recounted),
+    Recount(ResyncedCluster),
     /// Records status from spoke reports.
     Observe(Observations),
     /// Changes assignments.
     Move(BundleMoves),
-    Operator(Act),
+    Operator(OperatorRequest),
     /// Ends suspensions that have expired by the leader's clocks.
-    Lapse(Vec<Lapsed>),
+    Lapse(Vec<ExpiredSuspension>),
     /// Completes a cluster's removal, after its spoke confirmed that it has no bundles left.
     Left {
         cluster: String,
@@ -185,14 +187,14 @@ pub enum Command {
 impl Command {
     /// Whether the leader generates this command itself, so that no caller waits for its result.
     #[must_use]
-    pub fn is_the_leaders(&self) -> bool {
+    pub fn is_leader_generated(&self) -> bool {
         matches!(self, Self::Observe(_) | Self::Move(_) | Self::Lapse(_) | Self::Pass(_))
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Lapsed {
+pub struct ExpiredSuspension {
     pub cluster: String,
     /// Full name of the bundle, or `*` for the whole cluster.
     pub scope: String,
@@ -241,14 +243,14 @@ pub struct Publish {
     /// removal.
     pub parts: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gap: Option<Gap>,
+    pub gap: Option<UnrenderedGap>,
 }
 
 /// The part of a commit that is unknown because bundles are defective or still rendering. Such bundles could declare
 /// any object.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Gap {
+pub struct UnrenderedGap {
     /// The clusters that those bundles target; all clusters if a declaration cannot be parsed.
     pub clusters: Bits,
     /// Full name of the bundle, if exactly one is affected.
@@ -298,14 +300,14 @@ pub enum Quarantine {
 /// The differences between a spoke's assignments and the recovered hub's record of them. May span several commands.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Recounted {
+pub struct ResyncedCluster {
     pub cluster: String,
     /// The session in which the spoke reported them.
     pub session: u64,
     /// The spoke's generation. New assignments get a higher one, so that earlier reports stay stale.
     pub generation: u64,
     /// Bundles whose assignment differs from the hub's record.
-    pub held: Vec<Counted>,
+    pub held: Vec<ResyncedBundle>,
     /// Bundles in the hub's record that the spoke does not have.
     pub gone: Vec<String>,
     pub is_last: bool,
@@ -314,7 +316,7 @@ pub struct Recounted {
 /// A spoke's assignment of one bundle.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Counted {
+pub struct ResyncedBundle {
     pub bundle: String,
     /// `None`: the bundle is being removed.
     pub run: Option<Pair>,
@@ -345,12 +347,12 @@ pub struct Observation {
     pub generation: u64,
     /// `None` when the bundle is gone from the cluster.
     #[serde(rename = "s")]
-    pub seen: Option<Seen>,
+    pub status: Option<Observed>,
 }
 
 /// The part of a report that is replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen(
+pub struct Observed(
     pub Sync,
     pub Health,
     /// Flags: 1 drifted, 2 suspended, 4 installed.
@@ -370,25 +372,31 @@ pub struct BundleMoves {
     pub held: Vec<(u64, Bits)>,
     /// Moving clusters that lose the bundle but keep or transfer some of its objects, and so do not count as emptied.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
-    pub stays: Bits,
+    #[serde(rename = "stays")]
+    pub keeps_objects: Bits,
     /// Moving clusters in which objects are transferred to another bundle.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
-    pub hands: Bits,
+    #[serde(rename = "hands")]
+    pub transfers: Bits,
     /// The bundles that become the sole owner of those objects, and in which clusters.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub takers: BTreeMap<String, Bits>,
+    #[serde(rename = "takers")]
+    pub new_owners: BTreeMap<String, Bits>,
     /// Moving clusters in which objects are orphaned because of their prune policy.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
-    pub leaves: Bits,
+    #[serde(rename = "leaves")]
+    pub orphans: Bits,
     /// Clusters that get the last proven release while they wait for their wave, because they are new or missed it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub joins: Vec<(Pair, Bits)>,
+    #[serde(rename = "joins")]
+    pub fallbacks: Vec<(Pair, Bits)>,
     /// Rollout steps, applied before the moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,
     /// The last status message of each cluster that fails in these steps, if known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub words: Vec<(u32, String)>,
+    #[serde(rename = "words")]
+    pub messages: Vec<(u32, String)>,
 }
 
 /// A set of cluster numbers, stored as roaring's own portable bytes.

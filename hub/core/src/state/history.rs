@@ -6,8 +6,8 @@ use proto_model::{Digest, ObjectProblem, Report, Sync, limits};
 use serde::{Deserialize, Serialize};
 
 use super::{Bundle, Fleet, stored_text};
-use crate::state::command::{Bits, Pair, Seen};
-use crate::state::rollout::{Rollout, Said, State, title};
+use crate::state::command::{Bits, Observed, Pair};
+use crate::state::rollout::{Attribution, Rollout, State, title};
 
 /// The maximum number of failed clusters named in a record; the rest are only counted.
 pub const FAILED_NAMED_MAX: usize = 50;
@@ -25,42 +25,44 @@ pub struct Release {
     pub clusters: BTreeMap<Digest, Bits>,
     /// The variants with which clusters took objects over from other bundles while this was the newest release.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub took: BTreeMap<Digest, Bits>,
+    #[serde(rename = "took")]
+    pub took_over: BTreeMap<Digest, Bits>,
     pub at_unix_millis: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Past {
+pub struct RolloutRecord {
     pub number: u64,
     pub release: Digest,
     /// The commit that requested it; empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub commit: String,
-    pub is_back: bool,
+    #[serde(rename = "is_back")]
+    pub is_rollback: bool,
     /// The state in which it ended or was superseded.
     pub state: State,
     /// 0 while it is in progress.
     pub ended_unix_millis: u64,
     /// The waves that started, in order.
-    pub waves: Vec<PastWave>,
+    pub waves: Vec<WaveRecord>,
     /// The number of clusters that it updated.
     pub moved: u64,
-    pub failed: Vec<Failed>,
+    pub failed: Vec<FailedCluster>,
     /// The number of failed clusters not listed in `failed`.
     pub failed_more: u64,
 }
 
 /// A failed cluster: its name, last status and last status message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Failed(pub String, pub Seen, #[serde(default)] pub String);
+pub struct FailedCluster(pub String, pub Observed, #[serde(default)] pub String);
 
-impl Failed {
+impl FailedCluster {
     /// The failure message, or the status if no message was stored.
     #[must_use]
-    pub fn why(&self) -> String {
+    pub fn reason(&self) -> String {
         match self.2.as_str() {
-            "" => state_of(self.1),
+            "" => status_name(self.1),
             stored_text::SPOKE_DISCONNECTED => "the spoke was not connected".into(),
             message => message.into(),
         }
@@ -69,22 +71,22 @@ impl Failed {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct PastWave {
+pub struct WaveRecord {
     /// The wave's name, with its group.
     pub title: String,
     pub began_unix_millis: u64,
     /// When the next wave was entered or the rollout ended; 0 if not yet or unknown.
     #[serde(default)]
     pub ended_unix_millis: u64,
-    pub approved: Option<Said>,
+    pub approved: Option<Attribution>,
 }
 
 impl Fleet {
     /// Builds the history record of a rollout. Pass 0 as the end time if it is still in progress.
     #[must_use]
-    pub fn past(&self, bundle: &Bundle, rollout: &Rollout, ended_unix_millis: u64) -> Past {
+    pub fn rollout_record(&self, bundle: &Bundle, rollout: &Rollout, ended_unix_millis: u64) -> RolloutRecord {
         let last = rollout.entered.len().saturating_sub(1);
-        let wave = |(at, (group, began)): (usize, &(crate::state::rollout::Place, u64))| PastWave {
+        let wave = |(at, (group, began)): (usize, &(crate::state::rollout::WaveGroup, u64))| WaveRecord {
             title: title(&rollout.policy, group),
             began_unix_millis: *began,
             ended_unix_millis: if at == last { ended_unix_millis } else { rollout.left.get(at).copied().unwrap_or(0) },
@@ -92,15 +94,16 @@ impl Fleet {
         };
         let named = rollout.failed.0.iter().take(FAILED_NAMED_MAX).filter_map(|cluster| {
             let (name, _) = self.by_number(cluster)?;
-            let status = rollout.failed_as.get(&cluster).copied().unwrap_or_else(|| bundle.seen(cluster));
-            let message = rollout.failed_words.get(&cluster).cloned();
-            Some(Failed(name.to_owned(), status, message.unwrap_or_default()))
+            let status =
+                rollout.failed_status.get(&cluster).copied().unwrap_or_else(|| bundle.observed_status(cluster));
+            let message = rollout.failed_messages.get(&cluster).cloned();
+            Some(FailedCluster(name.to_owned(), status, message.unwrap_or_default()))
         });
-        Past {
+        RolloutRecord {
             number: rollout.number,
             release: rollout.release,
             commit: rollout.commit.clone(),
-            is_back: rollout.is_back,
+            is_rollback: rollout.is_rollback,
             state: rollout.state.clone(),
             ended_unix_millis,
             waves: rollout.entered.iter().enumerate().map(wave).collect(),
@@ -111,12 +114,12 @@ impl Fleet {
     }
 
     /// Adds the bundle's rollout to its history, before another one replaces it.
-    pub(super) fn write_down(&self, bundle: &mut Bundle) {
+    pub(super) fn archive_rollout(&self, bundle: &mut Bundle) {
         let Some(last) = bundle.rollout.clone().filter(|last| !last.entered.is_empty()) else { return };
         let ended = if last.ended_unix_millis > 0 { last.ended_unix_millis } else { self.at_unix_millis };
-        bundle.past.push_back(self.past(bundle, &last, ended));
-        while bundle.past.len() > limits::RELEASES_KEPT {
-            bundle.past.pop_front();
+        bundle.history.push_back(self.rollout_record(bundle, &last, ended));
+        while bundle.history.len() > limits::RELEASES_KEPT {
+            bundle.history.pop_front();
         }
     }
 
@@ -128,27 +131,27 @@ impl Fleet {
     }
 }
 
-fn state_of(Seen(sync, health, _): Seen) -> String {
+fn status_name(Observed(sync, health, _): Observed) -> String {
     if sync == Sync::Applied { health.to_string() } else { sync.to_string() }
 }
 
 impl Bundle {
     /// The bundle's status in a cluster, with the first problem from the last report. The result is stored in history.
     #[must_use]
-    pub fn in_words(&self, cluster: u32, report: Option<&Report>) -> String {
-        let status = self.seen(cluster);
-        let report = report.filter(|report| !self.is_late(cluster, report.generation));
+    pub fn status_message(&self, cluster: u32, report: Option<&Report>) -> String {
+        let status = self.observed_status(cluster);
+        let report = report.filter(|report| !self.is_stale_report(cluster, report.generation));
         match report.and_then(|report| report.problems.first()) {
             Some(ObjectProblem { object: Some(object), message, .. }) => {
-                format!("{}: {object} {message}", state_of(status))
+                format!("{}: {object} {message}", status_name(status))
             }
-            Some(problem) => format!("{}: {}", state_of(status), problem.message),
-            None => state_of(status),
+            Some(problem) => format!("{}: {}", status_name(status), problem.message),
+            None => status_name(status),
         }
     }
 
     /// Adds a release unless it is the current one. Removing a bundle adds the empty release.
-    pub(super) fn note_release(&mut self, release: Digest, commit: &str, at_unix_millis: u64) {
+    pub(super) fn record_release(&mut self, release: Digest, commit: &str, at_unix_millis: u64) {
         if self.release == release {
             return;
         }
@@ -158,32 +161,32 @@ impl Bundle {
             commit: commit.into(),
             variants: BTreeSet::new(),
             clusters: BTreeMap::new(),
-            took: BTreeMap::new(),
+            took_over: BTreeMap::new(),
             at_unix_millis,
         });
-        let is_rolling_back = self.goes_back();
+        let is_rolling_back = self.is_rolling_back();
         while self.releases.len() > limits::RELEASES_KEPT {
             let Some(oldest) = self.releases.pop_front() else { return };
             let is_kept = |variant: &Digest| self.releases.iter().any(|release| release.variants.contains(variant));
             self.rejected.retain(|variant| !oldest.variants.contains(variant) || is_kept(variant));
             // Carry transfers forward, so that the guard keeps holding a rollback's deletions however many commits
             // follow.
-            for (variant, clusters) in oldest.took.into_iter().filter(|_| is_rolling_back) {
-                clusters.0.iter().for_each(|cluster| self.note_took(variant, cluster));
+            for (variant, clusters) in oldest.took_over.into_iter().filter(|_| is_rolling_back) {
+                clusters.0.iter().for_each(|cluster| self.record_takeover(variant, cluster));
             }
         }
     }
 
     /// Records that the bundle takes, or may have taken, objects over from another bundle in a cluster.
-    pub(super) fn note_took(&mut self, variant: Digest, cluster: u32) {
+    pub(super) fn record_takeover(&mut self, variant: Digest, cluster: u32) {
         if let Some(newest) = self.releases.back_mut() {
-            newest.took.entry(variant).or_default().0.insert(cluster);
+            newest.took_over.entry(variant).or_default().0.insert(cluster);
         }
     }
 
     /// The variants with which the bundle took objects over in a cluster, within the retained releases.
     pub(crate) fn took_over_with(&self, cluster: u32) -> impl Iterator<Item = Digest> {
-        let all = self.releases.iter().flat_map(|release| &release.took);
+        let all = self.releases.iter().flat_map(|release| &release.took_over);
         all.filter(move |(_, clusters)| clusters.contains(cluster)).map(|(variant, _)| *variant)
     }
 
@@ -208,10 +211,10 @@ impl Bundle {
     /// had rollouts, else the last one that was tried. A release that was only queued never ran, so it does not
     /// qualify.
     fn release_before(&self, current: &Digest) -> Option<Digest> {
-        let is_kept = |release: &Digest| release != current && self.kept(release).is_some();
-        let others = || self.past.iter().rev().filter(|one| is_kept(&one.release));
+        let is_kept = |release: &Digest| release != current && self.retained_release(release).is_some();
+        let others = || self.history.iter().rev().filter(|one| is_kept(&one.release));
         let completed = others().find(|one| one.state == State::Done).map(|one| one.release);
-        let is_tried = |release: &Digest| release == current || self.past.iter().any(|one| one.release == *release);
+        let is_tried = |release: &Digest| release == current || self.history.iter().any(|one| one.release == *release);
         let before_rollouts = || self.releases.iter().map(|one| one.release).take_while(|release| !is_tried(release));
         completed
             .or_else(|| before_rollouts().filter(is_kept).last())
@@ -219,9 +222,9 @@ impl Bundle {
     }
 
     /// Whether the rollout changes only the variables of the last completed release.
-    fn has_other_variables(&self, rollout: &Rollout) -> bool {
-        let same = self.past.iter().rev().take_while(|one| one.release == rollout.release && !one.is_back);
-        rollout.before.values().any(Option::is_some) && same.into_iter().any(|one| one.state == State::Done)
+    fn changes_only_variables(&self, rollout: &Rollout) -> bool {
+        let same = self.history.iter().rev().take_while(|one| one.release == rollout.release && !one.is_rollback);
+        rollout.previous_pairs.values().any(Option::is_some) && same.into_iter().any(|one| one.state == State::Done)
     }
 
     /// Finds a retained release by a prefix of its digest or of a commit that produced it. An empty text selects the
@@ -235,19 +238,20 @@ impl Bundle {
                 .rollout
                 .as_deref()
                 .ok_or("the bundle has no rollout policy, so it cannot be rolled back; revert the commit instead")?;
-            let keeps_release = current.is_back || self.has_other_variables(current);
-            let same = Some(current.release).filter(|release| keeps_release && self.kept(release).is_some());
+            let keeps_release = current.is_rollback || self.changes_only_variables(current);
+            let same =
+                Some(current.release).filter(|release| keeps_release && self.retained_release(release).is_some());
             let before = same.or_else(|| self.release_before(&current.release));
             return before.ok_or_else(|| "the history has no earlier release to roll back to".into());
         }
         let releases = self.releases.iter().map(|one| (one.release, &one.commit));
-        let rollouts = self.past.iter().map(|one| (one.release, &one.commit));
+        let rollouts = self.history.iter().map(|one| (one.release, &one.commit));
         let current = self.rollout.iter().map(|one| (one.release, &one.commit));
         let is_match =
             |(release, commit): &(Digest, &String)| release.to_string().starts_with(text) || commit.starts_with(text);
         // Exclude the empty release, which marks the bundle's removal.
         let matching = releases.chain(rollouts).chain(current).filter(is_match).map(|(release, _)| release);
-        let found: BTreeSet<Digest> = matching.filter(|release| self.kept(release).is_some()).collect();
+        let found: BTreeSet<Digest> = matching.filter(|release| self.retained_release(release).is_some()).collect();
         match found.len() {
             0 => Err(format!(
                 "no release or commit {text} is in the history; `drover history` lists the available releases"

@@ -10,9 +10,9 @@ use super::{Fleet, LEVEL, Refused};
 use crate::state::command::{Command, Entry};
 
 impl Fleet {
-    pub(super) fn raise(&mut self, level: u32) -> Result<(), Refused> {
+    pub(super) fn raise_level(&mut self, level: u32) -> Result<(), Refused> {
         if level <= self.level {
-            return Err(Refused::Because(format!("the hub is already at level {}", self.level)));
+            return Err(Refused::Invalid(format!("the hub is already at level {}", self.level)));
         }
         self.level = level;
         Ok(())
@@ -22,14 +22,14 @@ impl Fleet {
 /// The highest level that all voters support, if it is above the current one. An unreachable voter (`None`) prevents a
 /// raise.
 #[must_use]
-pub fn agreed(current: u32, supported: impl IntoIterator<Item = Option<u32>>) -> Option<u32> {
+pub fn next_common_level(current: u32, supported: impl IntoIterator<Item = Option<u32>>) -> Option<u32> {
     let all: Option<Vec<u32>> = supported.into_iter().collect();
     all?.into_iter().min().filter(|level| *level > current)
 }
 
 /// The level that an entry activates, if this version does not support it. The replica must then stop.
 #[must_use]
-pub fn too_new(entry: &Entry) -> Option<u32> {
+pub fn unsupported_level(entry: &Entry) -> Option<u32> {
     entry.commands.iter().find_map(|command| match command {
         Command::Level(level) if *level > LEVEL => Some(*level),
         _ => None,
@@ -42,10 +42,14 @@ mod tests {
 
     #[test]
     fn level_rises_once_every_voter_supports_it() {
-        assert_eq!(agreed(1, [Some(2), Some(1), Some(3)]), None);
-        assert_eq!(agreed(1, [Some(2), None, Some(3)]), None, "an unreachable voter may be an older version");
-        assert_eq!(agreed(1, [Some(2), Some(2), Some(3)]), Some(2));
-        assert_eq!(agreed(2, [Some(2), Some(2), Some(3)]), None);
+        assert_eq!(next_common_level(1, [Some(2), Some(1), Some(3)]), None);
+        assert_eq!(
+            next_common_level(1, [Some(2), None, Some(3)]),
+            None,
+            "an unreachable voter may be an older version"
+        );
+        assert_eq!(next_common_level(1, [Some(2), Some(2), Some(3)]), Some(2));
+        assert_eq!(next_common_level(2, [Some(2), Some(2), Some(3)]), None);
     }
 
     #[test]
@@ -53,7 +57,10 @@ mod tests {
         let mut fleet = Fleet::new("h");
         let entry = |parent, level| Entry { parent, at_unix_millis: 0, commands: vec![Command::Level(level)] };
         assert!(fleet.apply(&entry(0, fleet.level)).is_err());
-        assert_eq!((too_new(&entry(0, LEVEL)), too_new(&entry(0, LEVEL + 1))), (None, Some(LEVEL + 1)));
+        assert_eq!(
+            (unsupported_level(&entry(0, LEVEL)), unsupported_level(&entry(0, LEVEL + 1))),
+            (None, Some(LEVEL + 1))
+        );
         assert!(fleet.apply(&entry(0, LEVEL + 1)).is_ok());
         assert_eq!(fleet.level, LEVEL + 1);
         assert!(Fleet::decode(&fleet.encode()).is_err_and(|error| error.to_string().contains("upgrade")));

@@ -42,20 +42,20 @@ use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
-pub use apply::{Answer, Refused};
+pub use apply::{CommandOutput, Refused};
 pub use bundle::Bundle;
 pub use cluster_removal::Leaving;
-pub use history::{FAILED_NAMED_MAX, Failed, Past, PastWave, Release};
+pub use history::{FAILED_NAMED_MAX, FailedCluster, Release, RolloutRecord, WaveRecord};
 pub use identities::Identities;
 pub use intern::Interner;
-pub use level::{agreed, too_new};
+pub use level::{next_common_level, unsupported_level};
 pub use moves::{held, held_digest};
 pub use recovery::Recovery;
 pub use replica_tokens::ReplicaToken;
-pub use supersede::Next;
+pub use supersede::QueuedGoal;
 pub use suspend::{Suspension, Suspensions};
 
-use crate::state::command::{Gap, GoalPart, HeadsPart, Pair, Quarantine, Token};
+use crate::state::command::{GoalPart, HeadsPart, Pair, Quarantine, Token, UnrenderedGap};
 
 pub const FORMAT: u8 = 1;
 /// The highest behaviour level of [`Fleet::apply`] that this version supports.
@@ -87,7 +87,8 @@ pub struct Fleet {
     /// The fleet time until which an operator has overridden the "hub impaired" check, so that disconnected clusters
     /// count as offline.
     #[serde(default, skip_serializing_if = "crate::state::command::is_zero")]
-    pub trusts_silence_until: u64,
+    #[serde(rename = "trusts_silence_until")]
+    pub impairment_ignored_until: u64,
     pub sources: OrdMap<String, Source>,
     pub clusters: OrdMap<String, Cluster>,
     pub names: OrdMap<u32, String>,
@@ -151,7 +152,7 @@ pub struct Head {
     /// Digest of the defects body.
     pub defects: Digest,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gap: Option<Gap>,
+    pub gap: Option<UnrenderedGap>,
     /// When it was accepted.
     pub at_unix_millis: u64,
 }
@@ -202,7 +203,8 @@ pub struct Cluster {
     pub leaving: Option<Leaving>,
     /// The epoch in which its spoke last resynchronized. This happens once after each hub recovery.
     #[serde(default)]
-    pub counted_in: u64,
+    #[serde(rename = "counted_in")]
+    pub resynced_in: u64,
     /// The newest apply rules that its spoke supports; `None` until a spoke reports more than the baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apply_rules: Option<u32>,
@@ -278,14 +280,17 @@ pub struct Request {
 #[serde(deny_unknown_fields)]
 pub struct Audit {
     pub at_unix_millis: u64,
-    pub who: String,
-    pub what: String,
+    #[serde(rename = "who")]
+    pub actor: String,
+    #[serde(rename = "what")]
+    pub action: String,
     /// The operator's reason; may be empty.
-    pub why: String,
+    #[serde(rename = "why")]
+    pub reason: String,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum BadFleet {
+pub enum FleetDecodeError {
     #[error("snapshot has format {0}, but this version reads only up to format {FORMAT}; upgrade this replica")]
     Format(u8),
     #[error(
@@ -306,7 +311,7 @@ impl Fleet {
             revision: 0,
             at_unix_millis: 0,
             clock_millis: 0,
-            trusts_silence_until: 0,
+            impairment_ignored_until: 0,
             sources: OrdMap::new(),
             clusters: OrdMap::new(),
             names: OrdMap::new(),
@@ -336,14 +341,15 @@ impl Fleet {
     }
 
     /// On an error the replica must stop: the snapshot is damaged or from a newer version.
-    pub fn decode(bytes: &[u8]) -> Result<Self, BadFleet> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, FleetDecodeError> {
         match bytes.split_first() {
             Some((&FORMAT, rest)) => {
-                let fleet: Self = ciborium::from_reader(rest).map_err(|error| BadFleet::Decode(error.to_string()))?;
-                if fleet.level > LEVEL { Err(BadFleet::Level(fleet.level)) } else { Ok(fleet) }
+                let fleet: Self =
+                    ciborium::from_reader(rest).map_err(|error| FleetDecodeError::Decode(error.to_string()))?;
+                if fleet.level > LEVEL { Err(FleetDecodeError::Level(fleet.level)) } else { Ok(fleet) }
             }
-            Some((&other, _)) => Err(BadFleet::Format(other)),
-            None => Err(BadFleet::Decode("no data".into())),
+            Some((&other, _)) => Err(FleetDecodeError::Format(other)),
+            None => Err(FleetDecodeError::Decode("no data".into())),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::state::command::{BundleMoves, Command, Pair};
 use crate::state::rollout::Step;
 
 impl Fleet {
-    pub(super) fn make_moves(&mut self, moves: &BundleMoves, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
+    pub(super) fn apply_moves(&mut self, moves: &BundleMoves, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
         let at = self.at_unix_millis;
         let known = self.bundles.get(&moves.bundle).ok_or_else(|| Refused::unknown("bundle", &moves.bundle))?;
         let mut bundle = (**known).clone();
@@ -21,40 +21,42 @@ impl Fleet {
             let (rollout, now) = (Arc::make_mut(rollout), self.clock_millis);
             rollout.at_unix_millis = at;
             for step in &moves.steps {
-                rollout.take(step, now);
+                rollout.apply_step(step, now);
                 if let Step::Fail(failed) = step {
-                    rollout.failed_as.extend(failed.0.iter().map(|cluster| (cluster, known.seen(cluster))));
+                    rollout
+                        .failed_status
+                        .extend(failed.0.iter().map(|cluster| (cluster, known.observed_status(cluster))));
                 }
             }
-            for (cluster, message) in &moves.words {
-                if rollout.failed_words.len() < FAILED_NAMED_MAX || rollout.failed_words.contains_key(cluster) {
-                    rollout.failed_words.insert(*cluster, message.clone());
+            for (cluster, message) in &moves.messages {
+                if rollout.failed_messages.len() < FAILED_NAMED_MAX || rollout.failed_messages.contains_key(cluster) {
+                    rollout.failed_messages.insert(*cluster, message.clone());
                 }
             }
-            rollout.give(&moves.clusters.0, now);
+            rollout.record_assigned(&moves.clusters.0, now);
             for number in &moves.clusters.0 {
-                rollout.before.entry(number).or_insert(bundle.assigned.get(&number).copied());
+                rollout.previous_pairs.entry(number).or_insert(bundle.assigned.get(&number).copied());
             }
         }
         for number in &moves.clusters.0 {
             let (_, cluster) =
                 self.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
-            let keeps_objects = moves.stays.contains(number);
+            let keeps_objects = moves.keeps_objects.contains(number);
             let goal = bundle.goal.get(&number).copied();
             bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, at);
-            if moves.hands.contains(number) {
-                bundle.handing.0.insert(number);
+            if moves.transfers.contains(number) {
+                bundle.transferring.0.insert(number);
             }
             moved.insert(number);
         }
-        for (pair, clusters) in &moves.joins {
+        for (pair, clusters) in &moves.fallbacks {
             let pair = self.pairs.intern(*pair);
             for number in &clusters.0 {
                 let (_, cluster) =
                     self.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
                 let generation = cluster.generation + 1;
-                if !bundle.is_in(number) {
-                    bundle.join(number, pair, generation);
+                if !bundle.is_deployed_to(number) {
+                    bundle.assign_fallback(number, pair, generation);
                 } else if bundle.missed.contains(number) {
                     bundle.assign(number, Some(pair), permits.get(&number).copied(), false, generation, at);
                 } else {
@@ -63,7 +65,7 @@ impl Fleet {
                 moved.insert(number);
             }
         }
-        bundle.note_ends(&moves.steps);
+        bundle.update_proven(&moves.steps);
         let since = |number: &u32| bundle.held.get(number).map_or(at, |hold| hold.since_unix_millis);
         bundle.held = moves
             .held
@@ -71,7 +73,7 @@ impl Fleet {
             .flat_map(|(objects, clusters)| clusters.0.iter().map(|number| (number, *objects)))
             .map(|(number, objects)| (number, GuardHold { objects, since_unix_millis: since(&number) }))
             .collect();
-        self.follow_up(&mut bundle);
+        self.start_next_rollout(&mut bundle);
         self.bundles.insert(moves.bundle.clone(), Arc::new(bundle));
         self.tidy_bundle(&moves.bundle);
         Ok(())
@@ -80,12 +82,12 @@ impl Fleet {
     /// Records the variant with which each bundle takes objects over, because the previous owner may be gone by the
     /// time of a rollback. Runs before the entry's moves, while the goals are still those that the moves were planned
     /// for.
-    pub(super) fn note_takers(&mut self, commands: &[Command]) {
-        for (name, clusters) in moves_of(commands).flat_map(|moves| &moves.takers) {
+    pub(super) fn record_new_owners(&mut self, commands: &[Command]) {
+        for (name, clusters) in moves_of(commands).flat_map(|moves| &moves.new_owners) {
             let Some(new_owner) = self.bundles.get_mut(name).map(Arc::make_mut) else { continue };
             for cluster in &clusters.0 {
                 if let Some(pair) = new_owner.goal.get(&cluster).and_then(|pair| self.pairs.pair(*pair)) {
-                    new_owner.note_took(pair.variant, cluster);
+                    new_owner.record_takeover(pair.variant, cluster);
                 }
             }
         }
@@ -94,22 +96,24 @@ impl Fleet {
     /// Extends the permits of bundles with an unfinished transfer. An object that a bundle drops now may have been
     /// transferred to it by an earlier entry that has not reached the cluster yet. Runs before the entry's moves,
     /// because their own transfers were already accounted for in planning.
-    pub(super) fn let_go_along(&mut self, commands: &[Command]) {
+    pub(super) fn extend_transfer_permits(&mut self, commands: &[Command]) {
         for moves in moves_of(commands) {
             let dropped = moves.permits.iter().filter(|(_, permit, _)| permit.deletions > 0 || permit.orphan);
             let mut dropped: BTreeMap<u32, Permit> =
                 dropped.map(|(cluster, permit, _)| (*cluster, permit.clone())).collect();
             // An object that the new owner would orphan must be orphaned by the previous owner too.
-            moves.leaves.0.iter().for_each(|cluster| dropped.entry(cluster).or_default().orphan = true);
-            let others = self.bundles.iter().filter(|(name, one)| **name != moves.bundle && !one.handing.is_empty());
+            moves.orphans.0.iter().for_each(|cluster| dropped.entry(cluster).or_default().orphan = true);
+            let others =
+                self.bundles.iter().filter(|(name, one)| **name != moves.bundle && !one.transferring.is_empty());
             let mut changed = Vec::new();
             for (name, other) in others {
-                let mut affected = dropped.iter().filter(|(cluster, _)| other.handing.contains(**cluster)).peekable();
+                let mut affected =
+                    dropped.iter().filter(|(cluster, _)| other.transferring.contains(**cluster)).peekable();
                 if affected.peek().is_none() {
                     continue;
                 }
                 let mut next = (**other).clone();
-                affected.for_each(|(cluster, permit)| next.let_go_along(*cluster, permit));
+                affected.for_each(|(cluster, permit)| next.extend_permit(*cluster, permit));
                 changed.push((name.clone(), Arc::new(next)));
             }
             self.bundles.extend(changed);

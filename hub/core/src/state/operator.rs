@@ -6,10 +6,10 @@ use std::sync::Arc;
 use globset::Glob;
 use proto_model::{Digest, limits, name};
 
-use super::{Answer, Audit, Fleet, Refused, Request, TokenState, held, held_digest, stored_text};
+use super::{Audit, CommandOutput, Fleet, Refused, Request, TokenState, held, held_digest, stored_text};
 use crate::source::selector::check_label;
-use crate::state::command::{Act, Deed, Token};
-use crate::state::rollout::Said;
+use crate::state::command::{OperatorAction, OperatorRequest, Token};
+use crate::state::rollout::Attribution;
 
 impl Fleet {
     pub(super) fn add_token(&mut self, token: &Token) -> Result<(), Refused> {
@@ -22,29 +22,29 @@ impl Fleet {
             .filter(|(_, one)| one.token.expires_unix_millis > now || !(one.used.is_empty() || is_full));
         self.tokens = kept.map(|(id, one)| (id.clone(), one.clone())).collect();
         if self.tokens.len() >= limits::JOIN_TOKENS_MAX {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "a hub keeps at most {} join tokens; wait until some expire",
                 limits::JOIN_TOKENS_MAX
             )));
         }
         if token.names.is_empty() {
-            return Err(Refused::Because(
+            return Err(Refused::Invalid(
                 "a join token needs the cluster names that may use it; pass --cluster or --names".into(),
             ));
         }
         for glob in &token.names {
-            Glob::new(glob).map_err(|error| Refused::Because(format!("--names {glob:?}: {error}")))?;
+            Glob::new(glob).map_err(|error| Refused::Invalid(format!("--names {glob:?}: {error}")))?;
             // A literal that is not a valid cluster name is a typo.
             if !glob.contains(['*', '?', '[', '{', '\\']) {
-                name::check_cluster(glob).map_err(|error| Refused::Because(error.to_string()))?;
+                name::check_cluster(glob).map_err(|error| Refused::Invalid(error.to_string()))?;
             }
         }
         if token.labels.len() > limits::CLUSTER_LABELS_MAX {
             let max = limits::CLUSTER_LABELS_MAX;
-            return Err(Refused::Because(format!("a join token can have at most {max} labels")));
+            return Err(Refused::Invalid(format!("a join token can have at most {max} labels")));
         }
         for (key, value) in &token.labels {
-            check_label(key, value).map_err(|error| Refused::Because(format!("--label: {error}")))?;
+            check_label(key, value).map_err(|error| Refused::Invalid(format!("--label: {error}")))?;
         }
         let fresh = TokenState { token: token.clone(), made_at: self.revision + 1, used: imbl::OrdSet::new() };
         self.tokens.entry(token.id.clone()).or_insert(fresh);
@@ -60,7 +60,7 @@ impl Fleet {
             return Ok(());
         }
         if state.token.expires_unix_millis <= now {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "join token {token_id} has expired; create a new one with `drover cluster join-token`"
             )));
         }
@@ -70,33 +70,33 @@ impl Fleet {
             .iter()
             .any(|glob| Glob::new(glob).is_ok_and(|glob| glob.compile_matcher().is_match(cluster)));
         if !admitted {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "join token {token_id} is not valid for cluster {cluster:?}, only for {}",
                 state.token.names.join(", ")
             )));
         }
         if state.used.len() >= state.token.uses as usize && !state.used.contains(cluster) {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "join token {token_id} has reached its limit of {} uses; create a new one with `drover \
                      cluster join-token`",
                 state.used.len()
             )));
         }
         if state.made_at <= known.revoked_at {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "the certificates of cluster {cluster} were revoked, which also invalidates older join \
                      tokens for it; create a new one with `drover cluster join-token --cluster {cluster}`"
             )));
         }
         if known.key.is_some_and(|held| held != key) {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "cluster {cluster:?} is already enrolled with another key; if it was reinstalled, run \
                      `drover cluster replace {cluster}`, then join again"
             )));
         }
         known.key = Some(key);
         // The cluster may still have assignments from before this enrollment.
-        known.counted_in = 0;
+        known.resynced_in = 0;
         known.token = Some(token_id.into());
         known.token_labels = state.token.labels.clone();
         known.revoked = false;
@@ -108,12 +108,19 @@ impl Fleet {
     }
 
     /// Executes an operator request at most once. A repetition returns the stored result.
-    pub(super) fn operate(&mut self, operator_request: &Act, moved: &mut BTreeSet<u32>) -> Result<Answer, Refused> {
+    pub(super) fn apply_operator_request(
+        &mut self,
+        operator_request: &OperatorRequest,
+        moved: &mut BTreeSet<u32>,
+    ) -> Result<CommandOutput, Refused> {
         if let Some(done) = self.requests.get(&operator_request.request) {
-            return Ok(Answer::Operator { request: operator_request.request.clone(), message: done.answer.clone() });
+            return Ok(CommandOutput::Operator {
+                request: operator_request.request.clone(),
+                message: done.answer.clone(),
+            });
         }
-        let audit_line = stored_text::audit_line(self, &operator_request.deed);
-        let message = self.deed(operator_request, moved)?;
+        let audit_line = stored_text::audit_line(self, &operator_request.action);
+        let message = self.execute_action(operator_request, moved)?;
         let now = self.at_unix_millis;
         let oldest = now.saturating_sub(limits::REQUEST_KEPT_SECS * 1000);
         if self.requests.len() >= limits::REQUESTS_KEPT {
@@ -121,71 +128,78 @@ impl Fleet {
             self.requests = kept.map(|(id, one)| (id.clone(), one.clone())).collect();
         }
         if self.requests.len() >= limits::REQUESTS_KEPT {
-            return Err(Refused::Because("too many operator requests in one day; try again later".into()));
+            return Err(Refused::Invalid("too many operator requests in one day; try again later".into()));
         }
         let request = Request { at_unix_millis: now, answer: message.clone() };
         self.requests.insert(operator_request.request.clone(), request);
-        self.note(&operator_request.who, audit_line, &operator_request.why);
-        Ok(Answer::Operator { request: operator_request.request.clone(), message })
+        self.append_audit(&operator_request.actor, audit_line, &operator_request.reason);
+        Ok(CommandOutput::Operator { request: operator_request.request.clone(), message })
     }
 
-    pub(super) fn note(&mut self, actor: &str, audit_line: String, reason: &str) {
+    pub(super) fn append_audit(&mut self, actor: &str, audit_line: String, reason: &str) {
         let at_unix_millis = self.at_unix_millis;
-        self.audit.push_back(Audit { at_unix_millis, who: actor.to_owned(), what: audit_line, why: reason.to_owned() });
+        self.audit.push_back(Audit {
+            at_unix_millis,
+            actor: actor.to_owned(),
+            action: audit_line,
+            reason: reason.to_owned(),
+        });
         while self.audit.len() > limits::AUDIT_KEPT {
             self.audit.pop_front();
         }
     }
 
-    fn deed(&mut self, request: &Act, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
-        match &request.deed {
-            Deed::CreateToken(token) => {
+    fn execute_action(&mut self, request: &OperatorRequest, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
+        match &request.action {
+            OperatorAction::CreateToken(token) => {
                 self.add_token(token)?;
                 Ok(stored_text::join_token_created(&token.id))
             }
-            Deed::CreateReplicaToken { id, secret, expires_unix_millis } => {
+            OperatorAction::CreateReplicaToken { id, secret, expires_unix_millis } => {
                 self.add_replica_token(id, *secret, *expires_unix_millis)
             }
             // Membership is stored in the Raft log, outside `Fleet`. This only adds the audit line.
-            Deed::RemoveReplica(id) => Ok(stored_text::replica_removed(*id)),
-            Deed::RemoveCluster(name) => self.remove_cluster(name),
-            Deed::Leave { cluster, deletes_objects } => self.leave(cluster, *deletes_objects, moved),
-            Deed::Suspend { cluster, bundle, span_millis: duration_millis } => {
-                self.suspend(cluster, bundle.as_deref(), *duration_millis, (&request.who, &request.why))
+            OperatorAction::RemoveReplica(id) => Ok(stored_text::replica_removed(*id)),
+            OperatorAction::RemoveCluster(name) => self.remove_cluster(name),
+            OperatorAction::Leave { cluster, deletes_objects } => {
+                self.start_cluster_removal(cluster, *deletes_objects, moved)
             }
-            Deed::Resume { cluster, bundle } => self.resume(cluster, bundle.as_deref()),
-            Deed::Backup => Ok(stored_text::BACKUP_STARTED.into()),
-            Deed::ResumeHub => self.go_on(),
-            Deed::ReplaceCluster(name) => self.replace_cluster(name, moved),
-            Deed::RevokeCluster(name) => {
+            OperatorAction::Suspend { cluster, bundle, duration_millis } => {
+                self.suspend(cluster, bundle.as_deref(), *duration_millis, (&request.actor, &request.reason))
+            }
+            OperatorAction::Resume { cluster, bundle } => self.resume(cluster, bundle.as_deref()),
+            OperatorAction::Backup => Ok(stored_text::BACKUP_STARTED.into()),
+            OperatorAction::ResumeHub => self.resume_after_recovery(),
+            OperatorAction::ReplaceCluster(name) => self.replace_cluster(name, moved),
+            OperatorAction::RevokeCluster(name) => {
                 let cluster = self.clusters.get_mut(name).ok_or_else(|| Refused::unknown("cluster", name))?;
                 cluster.revoked = true;
                 cluster.revoked_at = self.revision + 1;
                 Ok(stored_text::cluster_revoked(name))
             }
-            Deed::ApproveRewind { source, commit } => {
+            OperatorAction::ApproveRewind { source, commit } => {
                 let known = self.sources.get_mut(source).ok_or_else(|| Refused::unknown("source", source))?;
                 match &mut known.rewind {
                     Some(rewind) if rewind.commit == *commit => {
                         rewind.approved = true;
                         Ok(stored_text::rewind_approved(source, commit))
                     }
-                    Some(rewind) => Err(Refused::Because(format!(
+                    Some(rewind) => Err(Refused::Invalid(format!(
                         "the rewind of source {source} that awaits approval is to commit {}, not {commit}; \
                              review that commit and approve it instead",
                         rewind.commit
                     ))),
-                    None => Err(Refused::Because(format!("source {source} has no rewind that awaits approval"))),
+                    None => Err(Refused::Invalid(format!("source {source} has no rewind that awaits approval"))),
                 }
             }
-            Deed::Rollout { bundle, goal, order: action } => {
-                let by = Said { who: request.who.clone(), why: request.why.clone() };
-                let done = self.order(bundle, *goal, action, by)?;
+            OperatorAction::Rollout { bundle, goal, action } => {
+                let by = Attribution { actor: request.actor.clone(), reason: request.reason.clone() };
+                let done = self.apply_rollout_action(bundle, *goal, action, by)?;
                 // The action may have brought the bundle to its goal, which activates the goal's guard.
                 self.tidy_bundle(bundle);
                 Ok(done)
             }
-            Deed::ApproveDeletions { bundle, shown } => self.approve_deletions(bundle, *shown),
+            OperatorAction::ApproveDeletions { bundle, shown } => self.approve_deletions(bundle, *shown),
         }
     }
 
@@ -193,7 +207,7 @@ impl Fleet {
         let known = self.bundles.get(bundle).ok_or_else(|| Refused::unknown("bundle", bundle))?;
         let held = held(self, known);
         if held.is_empty() || held_digest(&held) != shown {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "the deletions held for bundle {bundle} have changed since they were shown; review them \
                      again with `drover explain`"
             )));
@@ -210,7 +224,7 @@ impl Fleet {
     fn replace_cluster(&mut self, name: &str, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
         let cluster = self.clusters.get_mut(name).ok_or_else(|| Refused::unknown("cluster", name))?;
         if cluster.leaving.is_some() {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "cluster {name} is being removed; run `drover cluster remove {name} --now`, then join the \
                      new spoke"
             )));
@@ -230,15 +244,15 @@ impl Fleet {
         let generation = cluster.generation + 1;
         for (bundle, known) in self.bundles.clone() {
             let mut next = (*known).clone();
-            next.forget_seen(number);
+            next.clear_status(number);
             // The approval was for the previous cluster.
             next.approved.remove(&number);
             next.installed.0.remove(number);
             // Permits stay. If the same cluster re-enrolls, its deletions are still pending; a different cluster has
             // nothing to delete.
             if next.assigned.contains_key(&number) {
-                next.unseen.insert(number, generation);
-                next.hear(number, self.clock_millis);
+                next.unconfirmed.insert(number, generation);
+                next.update_rollout_health(number, self.clock_millis);
             }
             if next != *known {
                 self.bundles.insert(bundle, Arc::new(next));

@@ -14,7 +14,7 @@ use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
 use super::{Bundle, Cluster, Fleet, Refused, Source, Suspensions, stored_text};
-use crate::state::command::{Counted, Pair, Recounted};
+use crate::state::command::{Pair, ResyncedBundle, ResyncedCluster};
 
 /// The epoch of a hub that was never recovered.
 const FIRST_EPOCH: u64 = 1;
@@ -43,13 +43,13 @@ impl Fleet {
         self.bundles =
             self.bundles.iter().map(|(name, bundle)| (name.clone(), Arc::new(stale(name, bundle)))).collect();
         self.recovery = Some(Recovery { at_unix_millis: now_unix_millis, state_unix_millis });
-        self.note(stored_text::HUB, stored_text::hub_recovered(state_unix_millis), "");
+        self.append_audit(stored_text::HUB, stored_text::hub_recovered(state_unix_millis), "");
         self
     }
 
     /// Marks these variants and variable tables as lost. Lost variants are rendered again.
     #[must_use]
-    pub fn without(mut self, missing: &BTreeSet<Digest>) -> Self {
+    pub fn with_lost_bodies(mut self, missing: &BTreeSet<Digest>) -> Self {
         if missing.is_empty() {
             return self;
         }
@@ -78,40 +78,44 @@ impl Fleet {
 
     /// Whether a source has been published since the last recovery, if there was one.
     #[must_use]
-    pub fn is_read(&self, source: &Source) -> bool {
+    pub fn is_published(&self, source: &Source) -> bool {
         !self.was_recovered() || source.published_in == self.epoch
     }
 
     /// Whether the hub knows a cluster's assignments: it has resynchronized since the last recovery, if there was one.
     #[must_use]
-    pub fn is_counted(&self, cluster: &Cluster) -> bool {
-        !self.was_recovered() || cluster.counted_in == self.epoch
+    pub fn is_resynced(&self, cluster: &Cluster) -> bool {
+        !self.was_recovered() || cluster.resynced_in == self.epoch
     }
 
     /// Whether a cluster reported its assignment as Applied and Healthy. Reports from before a recovery do not count.
     #[must_use]
-    pub fn is_well(&self, bundle: &Bundle, cluster: &Cluster) -> bool {
-        self.is_counted(cluster) && bundle.is_settled(cluster.number)
+    pub fn is_healthy(&self, bundle: &Bundle, cluster: &Cluster) -> bool {
+        self.is_resynced(cluster) && bundle.is_settled(cluster.number)
     }
 
     /// Enrolled clusters that have not resynchronized yet.
-    pub fn uncounted(&self) -> impl Iterator<Item = &str> {
-        let clusters = self.clusters.iter().filter(|(_, one)| one.key.is_some() && !self.is_counted(one));
+    pub fn unsynced(&self) -> impl Iterator<Item = &str> {
+        let clusters = self.clusters.iter().filter(|(_, one)| one.key.is_some() && !self.is_resynced(one));
         clusters.map(|(name, _)| &**name)
     }
 
     /// Adopts the assignments that a spoke reported.
-    pub(super) fn recount(&mut self, reported: &Recounted, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
+    pub(super) fn apply_resync(
+        &mut self,
+        reported: &ResyncedCluster,
+        moved: &mut BTreeSet<u32>,
+    ) -> Result<(), Refused> {
         let name = &reported.cluster;
         let known = self.clusters.get(name).ok_or_else(|| Refused::unknown("cluster", name))?.clone();
         if known.session != reported.session {
-            return Err(Refused::Because(format!("cluster {name} is resynchronizing in a newer session")));
+            return Err(Refused::Invalid(format!("cluster {name} is resynchronizing in a newer session")));
         }
         let (number, held) = (known.number, known.generation.max(reported.generation));
         let orphans_objects = known.leaving.as_ref().is_some_and(|leaving| !leaving.deletes_objects);
         for one in &reported.held {
             // Git may declare the bundle, but its source has not been published since the recovery.
-            let is_unpublished = self.source_of(&one.bundle).is_some_and(|source| !self.is_read(source));
+            let is_unpublished = self.source_of(&one.bundle).is_some_and(|source| !self.is_published(source));
             let is_new = !self.bundles.contains_key(&one.bundle);
             let mut bundle = self.bundle_or_new(&one.bundle);
             bundle.stale |= is_new && is_unpublished;
@@ -121,16 +125,16 @@ impl Fleet {
             } else if let Some(pair) = one.run {
                 self.lost.remove(&pair);
             }
-            bundle.count(number, run, one);
-            bundle.keep_instead(number);
+            bundle.adopt_assignment(number, run, one);
+            bundle.drop_rejected_goal(number);
             // This may have been the last cluster that was not known to be at the goal.
             bundle.adopt_guard();
             // Transfers that were in progress before the recovery are unknown, so assume there was one.
             if self.level >= 2 {
-                bundle.handing.0.insert(number);
+                bundle.transferring.0.insert(number);
             }
             if let Some(pair) = one.run.filter(|_| self.level >= super::ROLLOUT_LEVEL) {
-                bundle.note_took(pair.variant, number);
+                bundle.record_takeover(pair.variant, number);
             }
             if orphans_objects {
                 bundle.release(number, held + 1);
@@ -139,36 +143,36 @@ impl Fleet {
         }
         for name in &reported.gone {
             let mut bundle = self.bundle_or_new(name);
-            bundle.gone(number);
-            bundle.keep_instead(number);
-            if bundle.next.is_some() {
+            bundle.mark_removed(number);
+            bundle.drop_rejected_goal(number);
+            if bundle.queued.is_some() {
                 // This may have been the last cluster that the rollback waited for.
-                self.follow_up(&mut bundle);
+                self.start_next_rollout(&mut bundle);
             }
             self.bundles.insert(name.clone(), Arc::new(bundle));
             self.tidy_bundle(name);
         }
         if let Some(known) = self.clusters.get_mut(name).filter(|_| reported.is_last) {
-            (known.counted_in, known.generation) = (self.epoch, held);
+            (known.resynced_in, known.generation) = (self.epoch, held);
             moved.insert(number);
         }
         Ok(())
     }
 
-    pub(super) fn go_on(&mut self) -> Result<String, Refused> {
+    pub(super) fn resume_after_recovery(&mut self) -> Result<String, Refused> {
         if self.recovery.take().is_none() {
-            return Err(Refused::Because("the hub is not paused for recovery, so there is nothing to resume".into()));
+            return Err(Refused::Invalid("the hub is not paused for recovery, so there is nothing to resume".into()));
         }
         let restart_timers = |bundle: &Arc<Bundle>| {
             let mut bundle = Arc::clone(bundle);
             if bundle.rollout.is_some() {
                 let rollout = Arc::make_mut(&mut bundle).rollout.as_mut();
-                rollout.into_iter().for_each(|one| Arc::make_mut(one).count_anew(self.clock_millis));
+                rollout.into_iter().for_each(|one| Arc::make_mut(one).restart_timers(self.clock_millis));
             }
             bundle
         };
         self.bundles = self.bundles.iter().map(|(name, bundle)| (name.clone(), restart_timers(bundle))).collect();
-        Ok(stored_text::hub_resumed(self.uncounted().count()))
+        Ok(stored_text::hub_resumed(self.unsynced().count()))
     }
 
     /// Drops lost pairs that no assignment or goal refers to.
@@ -185,7 +189,7 @@ impl Fleet {
     /// The suspensions to send to a spoke. `None` until a recovered hub is resumed: it may have forgotten some, and the
     /// spoke must keep honouring them.
     #[must_use]
-    pub fn suspensions_told(&self, cluster: &str) -> Option<Suspensions> {
+    pub fn suspensions_to_send(&self, cluster: &str) -> Option<Suspensions> {
         self.recovery.is_none().then(|| self.suspensions_of(cluster))
     }
 }
@@ -194,8 +198,8 @@ impl Bundle {
     /// During an automatic rollback, a cluster with nothing to return to has the failed pair as its goal. If it turns
     /// out to run something else or nothing, for example after a replacement, it keeps that and does not get the failed
     /// pair.
-    fn keep_instead(&mut self, cluster: u32) {
-        let is_rollback = self.rollout.as_ref().is_some_and(|rollout| rollout.is_back) && self.pinned.is_none();
+    fn drop_rejected_goal(&mut self, cluster: u32) {
+        let is_rollback = self.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback) && self.pinned.is_none();
         if is_rollback && self.goal.get(&cluster).is_some_and(|pair| self.rejected_in.contains(&(cluster, *pair))) {
             self.goal.remove(&cluster);
             self.goal.extend(self.assigned.get(&cluster).map(|pair| (cluster, *pair)));
@@ -203,8 +207,8 @@ impl Bundle {
     }
 
     /// Adopts a cluster's own assignment. All its reports refer to that assignment, whatever their generation.
-    fn count(&mut self, cluster: u32, run: Option<u32>, reported: &Counted) {
-        self.gone(cluster);
+    fn adopt_assignment(&mut self, cluster: u32, run: Option<u32>, reported: &ResyncedBundle) {
+        self.mark_removed(cluster);
         match run {
             Some(pair) => {
                 self.assigned.insert(cluster, pair);
@@ -216,13 +220,13 @@ impl Bundle {
         if reported.permit != proto_model::Permit::default() {
             self.permits.insert(cluster, reported.permit.clone());
         }
-        self.found.0.insert(cluster);
+        self.discovered.0.insert(cluster);
     }
 
     /// Whether a cluster reported the bundle after a recovery although it has no goal there. Removing it needs
     /// approval.
     #[must_use]
-    pub fn is_found(&self, cluster: u32) -> bool {
-        self.found.contains(cluster) && !self.goal.contains_key(&cluster)
+    pub fn is_unclaimed_after_recovery(&self, cluster: u32) -> bool {
+        self.discovered.contains(cluster) && !self.goal.contains_key(&cluster)
     }
 }

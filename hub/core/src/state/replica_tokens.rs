@@ -22,7 +22,7 @@ impl Fleet {
         self.replica_tokens = unexpired.map(|(id, one)| (id.clone(), one.clone())).collect();
         if self.replica_tokens.len() >= limits::REPLICAS_MAX {
             let max = limits::REPLICAS_MAX;
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "there are already {max} unexpired replica tokens; use one of them, or wait until some expire"
             )));
         }
@@ -40,13 +40,13 @@ impl Fleet {
             return Ok(());
         }
         if known.replica.is_some() || is_expired {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "replica token {token} has already been used or has expired; create a new one with `drover \
                      hub add`"
             )));
         }
         known.replica = Some(replica);
-        self.note(stored_text::HUB, stored_text::replica_joined(replica, token), "");
+        self.append_audit(stored_text::HUB, stored_text::replica_joined(replica, token), "");
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::state::stored_text::wave_title as title;
 
 use crate::source::catalog::spec::{Approval, RolloutPolicySpec};
-use crate::state::command::{Bits, Seen};
+use crate::state::command::{Bits, Observed};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -35,50 +35,61 @@ pub struct Rollout {
     /// A copy of the policy. Edits take effect with the next rollout.
     pub policy: RolloutPolicySpec,
     /// `None` before the first wave and after the last.
-    pub at: Option<Place>,
+    #[serde(rename = "at")]
+    pub current: Option<WaveGroup>,
     /// The clusters of the current group.
     pub members: Bits,
     /// The clusters of earlier groups.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub passed: Bits,
     /// The fleet time at which a cluster of the current group last became healthy.
-    pub well_since: u64,
+    #[serde(rename = "well_since")]
+    pub soak_start: u64,
     /// The fleet time since which each updated cluster of the current group has been healthy.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    pub well: OrdMap<u32, u64>,
+    #[serde(rename = "well")]
+    pub healthy_since: OrdMap<u32, u64>,
     /// A rollback goes through the waves in reverse and ignores soaks, windows, budgets and approvals.
-    pub is_back: bool,
+    #[serde(rename = "is_back")]
+    pub is_rollback: bool,
     /// The interned pair that each updated cluster had before.
-    pub before: OrdMap<u32, Option<u32>>,
+    #[serde(rename = "before")]
+    pub previous_pairs: OrdMap<u32, Option<u32>>,
     /// Clusters that have been assigned the goal.
     pub moved: Bits,
     /// Updated clusters that are not healthy, with the fleet time at which their deadline started.
-    pub late: OrdMap<u32, u64>,
+    #[serde(rename = "late")]
+    pub unhealthy: OrdMap<u32, u64>,
     /// Unhealthy clusters that wait for a dependency. Their deadline does not run.
-    pub waiting: Bits,
+    #[serde(rename = "waiting")]
+    pub blocked: Bits,
     /// Clusters that missed the deadline or cannot apply the goal. They stay failed until an operator retries them.
     pub failed: Bits,
     /// Failures that an operator accepted by resuming. They no longer count against the failure budget.
-    pub forgiven: Bits,
+    #[serde(rename = "forgiven")]
+    pub accepted_failures: Bits,
     /// Retried clusters. They get a full deadline, whatever they reported before.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub retried: Bits,
     /// Clusters that were offline or suspended when their wave ran. They catch up later.
-    pub aside: Bits,
+    #[serde(rename = "aside")]
+    pub deferred: Bits,
     /// Clusters that an operator excluded from this rollout.
     pub skipped: Bits,
     /// Approvals, by wave index.
-    pub approved: BTreeMap<u32, Said>,
+    pub approved: BTreeMap<u32, Attribution>,
     pub state: State,
     /// Set if an operator lifted soaks, windows and failure budgets.
-    pub expedited: Option<Said>,
+    pub expedited: Option<Attribution>,
     /// The status of each failed cluster at the time it failed.
-    pub failed_as: OrdMap<u32, Seen>,
+    #[serde(rename = "failed_as")]
+    pub failed_status: OrdMap<u32, Observed>,
     /// Their status messages, for up to `FAILED_NAMED_MAX` clusters.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    pub failed_words: OrdMap<u32, String>,
+    #[serde(rename = "failed_words")]
+    pub failed_messages: OrdMap<u32, String>,
     /// When each group started, in Unix milliseconds. For display only.
-    pub entered: Vec<(Place, u64)>,
+    pub entered: Vec<(WaveGroup, u64)>,
     /// When each of those groups ended, in Unix milliseconds; 0 if unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<u64>,
@@ -91,7 +102,7 @@ pub struct Rollout {
 /// One group of a wave. A wave without `groupBy` has a single, unnamed group. Groups roll out in the order of `Ord`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Place {
+pub struct WaveGroup {
     /// Index in the policy. The index after the last wave holds the clusters that match no wave.
     pub wave: u32,
     /// Value of the wave's `groupBy` label; empty for clusters without that label.
@@ -103,9 +114,9 @@ pub enum State {
     #[default]
     Running,
     /// This group exceeded its failure budget.
-    Failed(Place),
-    Paused(Said),
-    Aborted(Said),
+    Failed(WaveGroup),
+    Paused(Attribution),
+    Aborted(Attribution),
     /// All waves are done. Clusters that were offline or joined later still catch up.
     Done,
 }
@@ -113,32 +124,40 @@ pub enum State {
 /// The operator behind an action, and their reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Said {
-    pub who: String,
-    pub why: String,
+pub struct Attribution {
+    #[serde(rename = "who")]
+    pub actor: String,
+    #[serde(rename = "why")]
+    pub reason: String,
 }
 
 /// One state change of a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Step {
     /// The next group starts, with these clusters.
-    Enter(Place, Bits),
+    Enter(WaveGroup, Bits),
     /// The membership of the current group changed.
     Members(Bits),
     /// These updated clusters became unhealthy or went offline.
-    Late(Bits),
-    Well(Bits),
+    #[serde(rename = "Late")]
+    Unhealthy(Bits),
+    #[serde(rename = "Well")]
+    Healthy(Bits),
     /// These clusters wait for a dependency.
-    Waits(Bits),
+    #[serde(rename = "Waits")]
+    Blocked(Bits),
     /// These clusters no longer wait for a dependency, so their deadline restarts.
-    Goes(Bits),
+    #[serde(rename = "Goes")]
+    Unblocked(Bits),
     Fail(Bits),
     /// These clusters are offline or suspended during their wave.
-    Aside(Bits),
+    #[serde(rename = "Aside")]
+    Defer(Bits),
     /// These deferred clusters are available again.
-    Heard(Bits),
+    #[serde(rename = "Heard")]
+    Available(Bits),
     /// This group exceeded its failure budget.
-    Stop(Place),
+    Stop(WaveGroup),
     End,
 }
 
@@ -151,26 +170,26 @@ impl Rollout {
             release,
             commit: String::new(),
             policy,
-            at: None,
+            current: None,
             members: Bits::default(),
             passed: Bits::default(),
-            well_since: 0,
-            well: OrdMap::new(),
-            is_back: false,
-            before: OrdMap::new(),
+            soak_start: 0,
+            healthy_since: OrdMap::new(),
+            is_rollback: false,
+            previous_pairs: OrdMap::new(),
             moved: Bits::default(),
-            late: OrdMap::new(),
-            waiting: Bits::default(),
+            unhealthy: OrdMap::new(),
+            blocked: Bits::default(),
             failed: Bits::default(),
-            forgiven: Bits::default(),
+            accepted_failures: Bits::default(),
             retried: Bits::default(),
-            aside: Bits::default(),
+            deferred: Bits::default(),
             skipped: Bits::default(),
             approved: BTreeMap::new(),
             state: State::Running,
             expedited: None,
-            failed_as: OrdMap::new(),
-            failed_words: OrdMap::new(),
+            failed_status: OrdMap::new(),
+            failed_messages: OrdMap::new(),
             entered: Vec::new(),
             left: Vec::new(),
             ended_unix_millis: 0,
@@ -179,44 +198,44 @@ impl Rollout {
     }
 
     /// Records that clusters were assigned the goal, and starts their deadlines.
-    pub fn give(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
+    pub fn record_assigned(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
         let is_first = self.moved.0.is_disjoint(&self.members.0) && !self.members.0.is_disjoint(clusters);
         if let Some((_, began)) = self.entered.last_mut().filter(|_| is_first) {
             // A group starts with its first assignment, not while it waits for an approval or a window.
             *began = self.at_unix_millis;
         }
         self.moved.0 |= clusters;
-        self.aside.0 -= clusters;
-        self.late.extend(clusters.iter().map(|cluster| (cluster, now_millis)));
+        self.deferred.0 -= clusters;
+        self.unhealthy.extend(clusters.iter().map(|cluster| (cluster, now_millis)));
     }
 
-    pub fn hear(&mut self, cluster: u32, is_healthy: bool, now_millis: u64) {
+    pub fn record_health(&mut self, cluster: u32, is_healthy: bool, now_millis: u64) {
         if !self.moved.contains(cluster) {
             return;
         }
         if !is_healthy {
-            if !self.late.contains_key(&cluster) {
-                self.late.insert(cluster, now_millis);
-                self.well.remove(&cluster);
+            if !self.unhealthy.contains_key(&cluster) {
+                self.unhealthy.insert(cluster, now_millis);
+                self.healthy_since.remove(&cluster);
             }
-        } else if self.late.remove(&cluster).is_some() {
-            self.waiting.0.remove(cluster);
+        } else if self.unhealthy.remove(&cluster).is_some() {
+            self.blocked.0.remove(cluster);
             self.retried.0.remove(cluster);
             if self.members.contains(cluster) {
-                self.well_since = now_millis;
-                self.well.insert(cluster, now_millis);
+                self.soak_start = now_millis;
+                self.healthy_since.insert(cluster, now_millis);
             }
         }
     }
 
     /// Restarts all soaks and deadlines, after a period in which the clusters were not observed.
-    pub fn count_anew(&mut self, now_millis: u64) {
-        self.well_since = now_millis;
-        self.well = self.well.keys().map(|cluster| (*cluster, now_millis)).collect();
-        self.late = self.late.keys().map(|cluster| (*cluster, now_millis)).collect();
+    pub fn restart_timers(&mut self, now_millis: u64) {
+        self.soak_start = now_millis;
+        self.healthy_since = self.healthy_since.keys().map(|cluster| (*cluster, now_millis)).collect();
+        self.unhealthy = self.unhealthy.keys().map(|cluster| (*cluster, now_millis)).collect();
     }
 
-    pub fn take(&mut self, step: &Step, now_millis: u64) {
+    pub fn apply_step(&mut self, step: &Step, now_millis: u64) {
         match step {
             Step::Enter(group, members) => {
                 if let Some(last) = self.entered.len().checked_sub(1) {
@@ -224,74 +243,78 @@ impl Rollout {
                     self.left.push(self.at_unix_millis);
                 }
                 self.entered.push((group.clone(), self.at_unix_millis));
-                self.at = Some(group.clone());
+                self.current = Some(group.clone());
                 self.passed.0 |= &self.members.0;
                 self.members = members.clone();
-                self.well_since = now_millis;
-                self.well.clear();
+                self.soak_start = now_millis;
+                self.healthy_since.clear();
             }
             Step::Members(members) => {
                 // A cluster that changes groups soaks as long as the others in its new group.
                 let arrived = (&members.0 - &self.members.0) & &self.moved.0;
                 if !arrived.is_empty() {
-                    self.well_since = now_millis;
+                    self.soak_start = now_millis;
                 }
-                let healthy = arrived.iter().filter(|cluster| !self.late.contains_key(cluster));
+                let healthy = arrived.iter().filter(|cluster| !self.unhealthy.contains_key(cluster));
                 let healthy: Vec<(u32, u64)> = healthy.map(|cluster| (cluster, now_millis)).collect();
-                self.well.extend(healthy);
+                self.healthy_since.extend(healthy);
                 self.members = members.clone();
             }
-            Step::Late(clusters) => clusters.0.iter().for_each(|cluster| self.hear(cluster, false, now_millis)),
-            Step::Well(clusters) => clusters.0.iter().for_each(|cluster| self.hear(cluster, true, now_millis)),
-            Step::Waits(clusters) => self.waiting.0 |= &clusters.0,
-            Step::Goes(clusters) => {
-                self.waiting.0 -= &clusters.0;
-                let unhealthy = clusters.0.iter().filter(|cluster| self.late.contains_key(cluster));
+            Step::Unhealthy(clusters) => {
+                clusters.0.iter().for_each(|cluster| self.record_health(cluster, false, now_millis))
+            }
+            Step::Healthy(clusters) => {
+                clusters.0.iter().for_each(|cluster| self.record_health(cluster, true, now_millis))
+            }
+            Step::Blocked(clusters) => self.blocked.0 |= &clusters.0,
+            Step::Unblocked(clusters) => {
+                self.blocked.0 -= &clusters.0;
+                let unhealthy = clusters.0.iter().filter(|cluster| self.unhealthy.contains_key(cluster));
                 let unhealthy: Vec<u32> = unhealthy.collect();
-                self.late.extend(unhealthy.into_iter().map(|cluster| (cluster, now_millis)));
+                self.unhealthy.extend(unhealthy.into_iter().map(|cluster| (cluster, now_millis)));
             }
             Step::Fail(clusters) => {
                 self.failed.0 |= &clusters.0;
                 self.retried.0 -= &clusters.0;
             }
-            Step::Aside(clusters) => self.aside.0 |= &clusters.0,
-            Step::Heard(clusters) => self.aside.0 -= &clusters.0,
+            Step::Defer(clusters) => self.deferred.0 |= &clusters.0,
+            Step::Available(clusters) => self.deferred.0 -= &clusters.0,
             Step::Stop(group) => self.state = State::Failed(group.clone()),
             Step::End => {
                 self.state = State::Done;
                 self.ended_unix_millis = self.at_unix_millis;
-                self.at = None;
+                self.current = None;
                 self.members = Bits::default();
-                self.well.clear();
+                self.healthy_since.clear();
             }
         }
     }
 
     /// Whether the rollout has completed this group.
     #[must_use]
-    pub fn has_passed(&self, group: &Place) -> bool {
-        let is_behind = |at: &Place| if self.is_back { group > at } else { group < at };
-        self.state == State::Done || self.at.as_ref().is_some_and(is_behind)
+    pub fn has_passed(&self, group: &WaveGroup) -> bool {
+        let is_behind = |at: &WaveGroup| if self.is_rollback { group > at } else { group < at };
+        self.state == State::Done || self.current.as_ref().is_some_and(is_behind)
     }
 
     /// Whether soaks, windows and failure budgets are ignored.
     #[must_use]
-    pub fn is_hasty(&self) -> bool {
-        self.is_back || self.expedited.is_some()
+    pub fn skips_gates(&self) -> bool {
+        self.is_rollback || self.expedited.is_some()
     }
 
     /// Whether this group requires an approval that has not been given.
     #[must_use]
-    pub fn waits_for_word(&self, group: &Place) -> bool {
+    pub fn needs_approval(&self, group: &WaveGroup) -> bool {
         let wave = self.policy.waves.get(group.wave as usize);
-        let is_required = wave.is_some_and(|wave| wave.approval == Approval::Required) && !self.is_back;
+        let is_required = wave.is_some_and(|wave| wave.approval == Approval::Required) && !self.is_rollback;
         is_required && !self.approved.contains_key(&group.wave)
     }
 
     /// The number of clusters that occupy a concurrency slot: updated, not healthy yet, and neither failed nor skipped.
     #[must_use]
-    pub fn under_way(&self) -> u64 {
+    pub fn in_flight(&self) -> u64 {
         let counts = |cluster: &&u32| !self.failed.contains(**cluster) && !self.skipped.contains(**cluster);
-        self.late.keys().filter(counts).count() as u64
+        self.unhealthy.keys().filter(counts).count() as u64
     }
 }

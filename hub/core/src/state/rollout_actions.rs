@@ -13,11 +13,11 @@ use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 
 use super::{Bundle, Fleet, Refused, Release, stored_text};
-use crate::state::command::{Order, Pair};
-use crate::state::rollout::{Rollout, Said, State};
+use crate::state::command::{Pair, RolloutAction};
+use crate::state::rollout::{Attribution, Rollout, State};
 
-fn gone_on(bundle: &str) -> Refused {
-    Refused::Because(format!(
+fn rollout_changed(bundle: &str) -> Refused {
+    Refused::Invalid(format!(
         "the rollout of {bundle} has changed since it was shown; check it again with `drover rollout \
              describe {bundle}`"
     ))
@@ -25,53 +25,61 @@ fn gone_on(bundle: &str) -> Refused {
 
 impl Fleet {
     /// Executes an action, unless `goal` no longer matches [`Self::action_digest`].
-    pub(super) fn order(&mut self, name: &str, goal: Digest, action: &Order, by: Said) -> Result<String, Refused> {
+    pub(super) fn apply_rollout_action(
+        &mut self,
+        name: &str,
+        goal: Digest,
+        action: &RolloutAction,
+        by: Attribution,
+    ) -> Result<String, Refused> {
         let known = self.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
         let mut bundle = (**known).clone();
         match action {
-            Order::RollBack { .. } if goal != self.subject(&bundle, action) => return Err(gone_on(name)),
-            Order::RollBack { to } => return self.roll_back(name, bundle, *to, by),
-            Order::Unpin => return self.unpin(name, bundle),
+            RolloutAction::RollBack { .. } if goal != self.action_digest(&bundle, action) => {
+                return Err(rollout_changed(name));
+            }
+            RolloutAction::RollBack { to } => return self.roll_back(name, bundle, *to, by),
+            RolloutAction::Unpin => return self.unpin(name, bundle),
             _ => {}
         }
         let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.goal == goal);
-        let mut rollout = rollout.cloned().ok_or_else(|| gone_on(name))?;
-        let clusters = self.those(&bundle, &rollout, action)?;
-        if matches!((action, &rollout.state), (Order::Resume, State::Running)) {
+        let mut rollout = rollout.cloned().ok_or_else(|| rollout_changed(name))?;
+        let clusters = self.action_targets(&bundle, &rollout, action)?;
+        if matches!((action, &rollout.state), (RolloutAction::Resume, State::Running)) {
             // Resuming a running rollout overrides the "hub impaired" check for a limited time.
-            self.trusts_silence_until = self.clock_millis + limits::IMPAIRED_SECS_MAX * 1_000;
+            self.impairment_ignored_until = self.clock_millis + limits::IMPAIRED_SECS_MAX * 1_000;
         }
-        let retries_all = matches!(action, Order::Retry { cluster: None }) && clusters.is_empty();
-        if retries_all && rollout.is_back && bundle.next.is_some() && bundle.pinned.is_none() {
-            return Ok(self.try_again(name, bundle));
+        let retries_all = matches!(action, RolloutAction::Retry { cluster: None }) && clusters.is_empty();
+        if retries_all && rollout.is_rollback && bundle.queued.is_some() && bundle.pinned.is_none() {
+            return Ok(self.retry_rolled_back(name, bundle));
         }
-        let message = rollout.order(action, &clusters, by, self.clock_millis).map_err(Refused::Because)?;
+        let message = rollout.apply_action(action, &clusters, by, self.clock_millis).map_err(Refused::Invalid)?;
         match action {
-            Order::Abort => self.reject(&mut bundle, &known.goal, &rollout),
+            RolloutAction::Abort => self.reject(&mut bundle, &known.goal, &rollout),
             // During a rollback, a retry applies to the rollback itself, so the rejected content stays rejected.
-            Order::Retry { cluster: None } if !rollout.is_back => bundle.let_try_again(),
-            Order::Supersede if bundle.pinned.is_some() => {
+            RolloutAction::Retry { cluster: None } if !rollout.is_rollback => bundle.clear_rejected(),
+            RolloutAction::Supersede if bundle.pinned.is_some() => {
                 let reason = format!(
                     "bundle {name} is pinned to a release; run `drover rollback {name} --unpin` to follow Git again"
                 );
-                return Err(Refused::Because(reason));
+                return Err(Refused::Invalid(reason));
             }
             _ => {}
         }
         bundle.rollout = Some(Arc::new(rollout));
-        if matches!(action, Order::Supersede) && bundle.next.is_none() {
-            return Err(Refused::Because(format!("no newer release is queued behind the rollout of {name}")));
+        if matches!(action, RolloutAction::Supersede) && bundle.queued.is_none() {
+            return Err(Refused::Invalid(format!("no newer release is queued behind the rollout of {name}")));
         }
-        self.follow_up(&mut bundle);
+        self.start_next_rollout(&mut bundle);
         self.bundles.insert(name.into(), Arc::new(bundle));
         Ok(stored_text::rollout_result(name, &message))
     }
 
     /// Allows rolled-back content to be deployed again.
-    fn try_again(&mut self, name: &str, mut bundle: Bundle) -> String {
-        bundle.let_try_again();
-        self.follow_up(&mut bundle);
-        let starts_now = bundle.next.is_none();
+    fn retry_rolled_back(&mut self, name: &str, mut bundle: Bundle) -> String {
+        bundle.clear_rejected();
+        self.start_next_rollout(&mut bundle);
+        let starts_now = bundle.queued.is_none();
         self.bundles.insert(name.into(), Arc::new(bundle));
         stored_text::retried_after_rollback(name, starts_now)
     }
@@ -79,35 +87,35 @@ impl Fleet {
     fn unpin(&mut self, name: &str, mut bundle: Bundle) -> Result<String, Refused> {
         let pinned = bundle.pinned.take();
         let (release, _) =
-            pinned.ok_or_else(|| Refused::Because(format!("bundle {name} is not pinned; it already follows Git")))?;
-        self.follow_up(&mut bundle);
+            pinned.ok_or_else(|| Refused::Invalid(format!("bundle {name} is not pinned; it already follows Git")))?;
+        self.start_next_rollout(&mut bundle);
         self.bundles.insert(name.into(), Arc::new(bundle));
         Ok(stored_text::unpinned(name, release))
     }
 
     /// Rolls a bundle back to a retained release and pins it there.
-    fn roll_back(&mut self, name: &str, mut bundle: Bundle, to: Digest, by: Said) -> Result<String, Refused> {
-        let Some(release) = bundle.kept(&to).cloned() else {
+    fn roll_back(&mut self, name: &str, mut bundle: Bundle, to: Digest, by: Attribution) -> Result<String, Refused> {
+        let Some(release) = bundle.retained_release(&to).cloned() else {
             let short = to.short();
             let reason = format!(
                 "bundle {name} has no release {short} in its history; `drover history {name}` lists the \
                  available releases"
             );
-            return Err(Refused::Because(reason));
+            return Err(Refused::Invalid(reason));
         };
         if bundle.rollout.is_none() {
             let reason =
                 format!("bundle {name} has no rollout policy, so it cannot be rolled back; revert the commit instead");
-            return Err(Refused::Because(reason));
+            return Err(Refused::Invalid(reason));
         }
-        let goal = self.as_of(&bundle, &release);
-        if let Some(rollout) = bundle.rollout.clone().filter(|rollout| !rollout.is_back) {
+        let goal = self.rollback_pairs(&bundle, &release);
+        if let Some(rollout) = bundle.rollout.clone().filter(|rollout| !rollout.is_rollback) {
             let deployed = bundle.goal.clone();
             self.reject(&mut bundle, &deployed, &rollout);
         }
         let goal: OrdMap<u32, u32> =
             goal.into_iter().map(|(cluster, pair)| (cluster, self.pairs.intern(pair))).collect();
-        self.set_back(&mut bundle, goal);
+        self.start_rollback(&mut bundle, goal);
         bundle.pinned = Some((to, by));
         self.bundles.insert(name.into(), Arc::new(bundle));
         Ok(stored_text::rolled_back(name, to, &release.commit))
@@ -116,7 +124,7 @@ impl Fleet {
     /// The pair that each cluster would run after a rollback to `release`: its earlier pair if that is still known,
     /// otherwise the release's variant with the current variables.
     #[must_use]
-    pub fn as_of(&self, bundle: &Bundle, release: &Release) -> Vec<(u32, Pair)> {
+    pub fn rollback_pairs(&self, bundle: &Bundle, release: &Release) -> Vec<(u32, Pair)> {
         let back = |(cluster, pair): (&u32, &u32)| {
             let was = release.clusters.iter().find(|(_, clusters)| clusters.contains(*cluster));
             // A cluster that joined later gets the release's variant if there is only one, and otherwise keeps its
@@ -126,8 +134,8 @@ impl Fleet {
             let Some(variant) = was.map(|(variant, _)| variant).or(only) else {
                 return Some((*cluster, self.pairs.pair(*bundle.assigned.get(cluster)?)?));
             };
-            let before = bundle.rollout.as_ref().and_then(|rollout| rollout.before.get(cluster)?.as_ref());
-            let known = before.into_iter().chain(bundle.proved.get(cluster)).chain(bundle.assigned.get(cluster));
+            let before = bundle.rollout.as_ref().and_then(|rollout| rollout.previous_pairs.get(cluster)?.as_ref());
+            let known = before.into_iter().chain(bundle.proven.get(cluster)).chain(bundle.assigned.get(cluster));
             let known = known.filter_map(|pair| self.pairs.pair(*pair)).find(|pair| pair.variant == *variant);
             Some((*cluster, known.unwrap_or(Pair { variant: *variant, ..now })))
         };
@@ -135,18 +143,18 @@ impl Fleet {
     }
 
     /// The clusters that an action applies to.
-    fn those(&self, bundle: &Bundle, rollout: &Rollout, action: &Order) -> Result<Vec<u32>, Refused> {
+    fn action_targets(&self, bundle: &Bundle, rollout: &Rollout, action: &RolloutAction) -> Result<Vec<u32>, Refused> {
         match action {
-            Order::Skip { cluster } | Order::Retry { cluster: Some(cluster) } => {
+            RolloutAction::Skip { cluster } | RolloutAction::Retry { cluster: Some(cluster) } => {
                 let known = self.clusters.get(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
-                if !bundle.goal.contains_key(&known.number) && !bundle.is_in(known.number) {
-                    return Err(Refused::Because(format!(
+                if !bundle.goal.contains_key(&known.number) && !bundle.is_deployed_to(known.number) {
+                    return Err(Refused::Invalid(format!(
                         "this bundle neither targets cluster {cluster} nor is deployed there"
                     )));
                 }
                 Ok(vec![known.number])
             }
-            Order::Retry { cluster: None } => Ok(rollout.failed.0.iter().collect()),
+            RolloutAction::Retry { cluster: None } => Ok(rollout.failed.0.iter().collect()),
             _ => Ok(Vec::new()),
         }
     }
@@ -191,7 +199,7 @@ impl Fleet {
 }
 
 impl Bundle {
-    fn let_try_again(&mut self) {
+    fn clear_rejected(&mut self) {
         self.rejected.clear();
         self.rejected_in = OrdSet::new();
     }
@@ -199,19 +207,19 @@ impl Bundle {
     /// Finds a release that the bundle can roll back to. If it is retained several times, for different clusters, the
     /// newest wins.
     #[must_use]
-    pub fn kept(&self, release: &Digest) -> Option<&Release> {
+    pub fn retained_release(&self, release: &Digest) -> Option<&Release> {
         self.releases.iter().rev().find(|one| one.release == *release && !one.variants.is_empty())
     }
 }
 
 impl Rollout {
     /// Gives failed clusters a full deadline again, during which an apply failure does not fail them.
-    fn wait_anew(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
+    fn restart_deadlines(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
         self.failed.0 -= clusters;
-        self.forgiven.0 -= clusters;
+        self.accepted_failures.0 -= clusters;
         let has_goal = clusters & &self.moved.0;
         self.retried.0 |= &has_goal;
-        self.late.extend(has_goal.iter().map(|cluster| (cluster, now_millis)));
+        self.unhealthy.extend(has_goal.iter().map(|cluster| (cluster, now_millis)));
     }
 
     /// Retries failed or skipped clusters.
@@ -226,7 +234,7 @@ impl Rollout {
             if !self.failed.contains(*cluster) {
                 return Err("this cluster has neither failed nor been skipped".into());
             }
-            self.wait_anew(&RoaringBitmap::from([*cluster]), now_millis);
+            self.restart_deadlines(&RoaringBitmap::from([*cluster]), now_millis);
         }
         if matches!(self.state, State::Failed(_)) {
             self.state = State::Running;
@@ -235,16 +243,22 @@ impl Rollout {
     }
 
     /// Returns the result or the refusal, as text for the operator.
-    fn order(&mut self, action: &Order, clusters: &[u32], by: Said, now_millis: u64) -> Result<String, String> {
-        let is_over = !self.is_under_way();
+    fn apply_action(
+        &mut self,
+        action: &RolloutAction,
+        clusters: &[u32],
+        by: Attribution,
+        now_millis: u64,
+    ) -> Result<String, String> {
+        let is_over = !self.is_in_progress();
         match (action, &self.state) {
-            (Order::Retry { cluster: None }, State::Aborted(_)) => {
+            (RolloutAction::Retry { cluster: None }, State::Aborted(_)) => {
                 self.state = State::Running;
-                let unhealthy: RoaringBitmap = self.late.keys().copied().collect();
-                self.wait_anew(&(&self.failed.0 | &unhealthy), now_millis);
+                let unhealthy: RoaringBitmap = self.unhealthy.keys().copied().collect();
+                self.restart_deadlines(&(&self.failed.0 | &unhealthy), now_millis);
                 return Ok(stored_text::RETRIED_AFTER_ABORT.into());
             }
-            (_, State::Done) if !matches!(action, Order::Retry { .. } | Order::Skip { .. }) => {
+            (_, State::Done) if !matches!(action, RolloutAction::Retry { .. } | RolloutAction::Skip { .. }) => {
                 return Err("the rollout has already finished".into());
             }
             (_, State::Aborted(_)) => {
@@ -253,34 +267,34 @@ impl Rollout {
             _ => {}
         }
         Ok(match action {
-            Order::Pause => {
+            RolloutAction::Pause => {
                 self.state = State::Paused(by);
                 stored_text::PAUSED.into()
             }
-            Order::Resume if self.state == State::Running => stored_text::resumed_while_impaired(),
-            Order::Resume => {
+            RolloutAction::Resume if self.state == State::Running => stored_text::resumed_while_impaired(),
+            RolloutAction::Resume => {
                 let had_failed = matches!(self.state, State::Failed(_));
                 self.state = State::Running;
                 if !had_failed {
                     return Ok(stored_text::RESUMED.into());
                 }
-                self.forgiven.0 |= &self.failed.0;
+                self.accepted_failures.0 |= &self.failed.0;
                 stored_text::RESUMED_AFTER_FAILURE.into()
             }
             // The index after the last wave is valid: it holds the clusters that match no wave.
-            Order::Approve { wave } if *wave as usize > self.policy.waves.len() => {
+            RolloutAction::Approve { wave } if *wave as usize > self.policy.waves.len() => {
                 return Err(format!("the rollout policy has no wave {}", u64::from(*wave) + 1));
             }
-            Order::Approve { wave } => {
+            RolloutAction::Approve { wave } => {
                 self.approved.insert(*wave, by);
                 stored_text::wave_approved(*wave)
             }
-            Order::Retry { .. } => self.retry(clusters, now_millis)?,
-            Order::Skip { cluster } => {
+            RolloutAction::Retry { .. } => self.retry(clusters, now_millis)?,
+            RolloutAction::Skip { cluster } => {
                 self.skipped.0.extend(clusters);
                 stored_text::cluster_skipped(cluster)
             }
-            Order::Expedite => {
+            RolloutAction::Expedite => {
                 self.expedited = Some(by);
                 if matches!(self.state, State::Paused(_)) {
                     return Ok(stored_text::EXPEDITED_WHILE_PAUSED.into());
@@ -288,11 +302,11 @@ impl Rollout {
                 self.state = State::Running;
                 stored_text::EXPEDITED.into()
             }
-            Order::Abort | Order::Supersede if !is_over => {
+            RolloutAction::Abort | RolloutAction::Supersede if !is_over => {
                 self.state = State::Aborted(by);
                 stored_text::ABORTED.into()
             }
-            Order::Abort | Order::Supersede | Order::RollBack { .. } | Order::Unpin => {
+            RolloutAction::Abort | RolloutAction::Supersede | RolloutAction::RollBack { .. } | RolloutAction::Unpin => {
                 return Err("the rollout has already ended".into());
             }
         })

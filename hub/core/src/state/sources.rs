@@ -6,11 +6,11 @@ use super::{Fleet, Refused, Rewind, Source, stored_text};
 
 impl Fleet {
     pub(super) fn set_source(&mut self, source: &str, url: &str, reference: &str, path: &str) -> Result<(), Refused> {
-        name::check_source(source).map_err(|error| Refused::Because(error.to_string()))?;
+        name::check_source(source).map_err(|error| Refused::Invalid(error.to_string()))?;
         let known = self.sources.get(source);
         let same = known.is_some_and(|one| one.url == url && one.reference == reference && one.path == path);
         if known.is_none() && self.sources.len() > limits::SOURCES_MAX {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "a hub can follow at most {} additional sources",
                 limits::SOURCES_MAX
             )));
@@ -18,7 +18,7 @@ impl Fleet {
         if !same {
             if let Some(head) = known.and_then(|one| one.head.as_ref()) {
                 let head = &head.commit;
-                self.note(stored_text::HUB, stored_text::source_moved(source, head), "");
+                self.append_audit(stored_text::HUB, stored_text::source_moved(source, head), "");
             }
             let fresh = Source { url: url.into(), reference: reference.into(), path: path.into(), ..Source::default() };
             self.sources.insert(source.into(), fresh);
@@ -32,7 +32,7 @@ impl Fleet {
         if let Some((remaining, _)) =
             self.bundles.range(prefix.clone()..).next().filter(|(name, _)| name.starts_with(&prefix))
         {
-            return Err(Refused::Because(format!("source {source} still has bundle {remaining}")));
+            return Err(Refused::Invalid(format!("source {source} still has bundle {remaining}")));
         }
         self.sources.remove(source).map(drop).ok_or_else(|| Refused::unknown("source", source))
     }

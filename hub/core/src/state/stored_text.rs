@@ -2,7 +2,7 @@
 //!
 //! **Do not reword these.** They are replicated state. Replicas compare state digests and stop the minority, so a replica
 //! with other text would be stopped after an upgrade. New wording needs a new [`LEVEL`](super::LEVEL), with the old text kept
-//! for lower levels. The same holds for [`time::utc`], [`time::span`] and [`Digest::short`]. Refusals are not stored and
+//! for lower levels. The same holds for [`time::utc`], [`time::format_duration`] and [`Digest::short`]. Refusals are not stored and
 //! may change freely.
 
 use proto_model::suspend::CLUSTER;
@@ -10,8 +10,8 @@ use proto_model::{Digest, limits, time};
 
 use super::Fleet;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{Deed, Order};
-use crate::state::rollout::Place;
+use crate::state::command::{OperatorAction, RolloutAction};
+use crate::state::rollout::WaveGroup;
 
 /// The author of audit lines that no operator caused.
 pub(crate) const HUB: &str = "drover-hub";
@@ -29,7 +29,7 @@ pub(super) const ABORTED: &str = "ended where it was";
 
 /// The name of a wave and its group, as history and status show it.
 #[must_use]
-pub fn wave_title(policy: &RolloutPolicySpec, group: &Place) -> String {
+pub fn wave_title(policy: &RolloutPolicySpec, group: &WaveGroup) -> String {
     let wave = policy.waves.get(group.wave as usize);
     let name = match wave.and_then(|wave| wave.name.as_ref()) {
         Some(name) => name.clone(),
@@ -39,63 +39,68 @@ pub fn wave_title(policy: &RolloutPolicySpec, group: &Place) -> String {
     if group.group.is_empty() { name } else { format!("{name}, {}", group.group) }
 }
 
-pub(super) fn audit_line(fleet: &Fleet, action: &Deed) -> String {
+pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
     let text = describe_action(action);
-    let Deed::Rollout { bundle, order: kind, .. } = action else { return text };
+    let OperatorAction::Rollout { bundle, action: kind, .. } = action else { return text };
     let rollout = fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_deref());
-    let Some(rollout) = rollout.filter(|_| !matches!(kind, Order::RollBack { .. } | Order::Unpin)) else {
+    let Some(rollout) = rollout.filter(|_| !matches!(kind, RolloutAction::RollBack { .. } | RolloutAction::Unpin))
+    else {
         return text;
     };
     let group = match kind {
-        Order::Approve { wave } => Some(Place { wave: *wave, group: String::new() }),
-        _ => rollout.at.clone(),
+        RolloutAction::Approve { wave } => Some(WaveGroup { wave: *wave, group: String::new() }),
+        _ => rollout.current.clone(),
     };
     let at = group.map(|group| format!(", {}", wave_title(&rollout.policy, &group))).unwrap_or_default();
     format!("{text}: number {}, release {}{at}", rollout.number, rollout.release.short())
 }
 
-fn describe_action(action: &Deed) -> String {
+fn describe_action(action: &OperatorAction) -> String {
     match action {
-        Deed::CreateToken(token) => {
+        OperatorAction::CreateToken(token) => {
             format!("made join token {} for {}", token.id, token.names.join(", "))
         }
-        Deed::RemoveCluster(cluster) => format!("removed cluster {cluster}"),
-        Deed::Leave { cluster, deletes_objects: false } => format!("let cluster {cluster} leave"),
-        Deed::CreateReplicaToken { id, .. } => format!("made replica token {id}"),
-        Deed::RemoveReplica(id) => format!("removed replica {id:016x} of the hub"),
-        Deed::Leave { cluster, deletes_objects: true } => {
+        OperatorAction::RemoveCluster(cluster) => format!("removed cluster {cluster}"),
+        OperatorAction::Leave { cluster, deletes_objects: false } => format!("let cluster {cluster} leave"),
+        OperatorAction::CreateReplicaToken { id, .. } => format!("made replica token {id}"),
+        OperatorAction::RemoveReplica(id) => format!("removed replica {id:016x} of the hub"),
+        OperatorAction::Leave { cluster, deletes_objects: true } => {
             format!("let cluster {cluster} leave, and its objects be deleted")
         }
-        Deed::Suspend { cluster, bundle, span_millis: duration_millis } => {
-            format!("suspended {} for {}", target(cluster, bundle.as_deref()), time::span(duration_millis / 1_000))
+        OperatorAction::Suspend { cluster, bundle, duration_millis } => {
+            format!(
+                "suspended {} for {}",
+                target(cluster, bundle.as_deref()),
+                time::format_duration(duration_millis / 1_000)
+            )
         }
-        Deed::Backup => "took a backup of the hub".into(),
-        Deed::ResumeHub => "let the hub go on after its recovery".into(),
-        Deed::Resume { cluster, bundle } => format!("resumed {}", target(cluster, bundle.as_deref())),
-        Deed::ReplaceCluster(cluster) => format!("replaced cluster {cluster}"),
-        Deed::RevokeCluster(cluster) => format!("revoked cluster {cluster}"),
-        Deed::ApproveRewind { source, commit } => {
+        OperatorAction::Backup => "took a backup of the hub".into(),
+        OperatorAction::ResumeHub => "let the hub go on after its recovery".into(),
+        OperatorAction::Resume { cluster, bundle } => format!("resumed {}", target(cluster, bundle.as_deref())),
+        OperatorAction::ReplaceCluster(cluster) => format!("replaced cluster {cluster}"),
+        OperatorAction::RevokeCluster(cluster) => format!("revoked cluster {cluster}"),
+        OperatorAction::ApproveRewind { source, commit } => {
             format!("approved the rewind of {source} to {commit}")
         }
-        Deed::Rollout { bundle, order: kind, .. } => rollout_action(kind, bundle),
-        Deed::ApproveDeletions { bundle, .. } => format!("approved deletions of {bundle}"),
+        OperatorAction::Rollout { bundle, action: kind, .. } => rollout_action(kind, bundle),
+        OperatorAction::ApproveDeletions { bundle, .. } => format!("approved deletions of {bundle}"),
     }
 }
 
-fn rollout_action(action: &Order, bundle: &str) -> String {
+fn rollout_action(action: &RolloutAction, bundle: &str) -> String {
     let rollout = format!("the rollout of {bundle}");
     match action {
-        Order::Pause => format!("paused {rollout}"),
-        Order::Resume => format!("resumed {rollout}"),
-        Order::Approve { wave } => format!("approved wave {} of {rollout}", wave + 1),
-        Order::Retry { cluster: None } => format!("retried {rollout}"),
-        Order::Retry { cluster: Some(cluster) } => format!("retried {cluster} in {rollout}"),
-        Order::Skip { cluster } => format!("skipped {cluster} in {rollout}"),
-        Order::Abort => format!("aborted {rollout}"),
-        Order::Supersede => format!("superseded {rollout}"),
-        Order::Expedite => format!("expedited {rollout}"),
-        Order::RollBack { to } => format!("rolled {bundle} back to release {}", to.short()),
-        Order::Unpin => format!("let {bundle} follow Git again"),
+        RolloutAction::Pause => format!("paused {rollout}"),
+        RolloutAction::Resume => format!("resumed {rollout}"),
+        RolloutAction::Approve { wave } => format!("approved wave {} of {rollout}", wave + 1),
+        RolloutAction::Retry { cluster: None } => format!("retried {rollout}"),
+        RolloutAction::Retry { cluster: Some(cluster) } => format!("retried {cluster} in {rollout}"),
+        RolloutAction::Skip { cluster } => format!("skipped {cluster} in {rollout}"),
+        RolloutAction::Abort => format!("aborted {rollout}"),
+        RolloutAction::Supersede => format!("superseded {rollout}"),
+        RolloutAction::Expedite => format!("expedited {rollout}"),
+        RolloutAction::RollBack { to } => format!("rolled {bundle} back to release {}", to.short()),
+        RolloutAction::Unpin => format!("let {bundle} follow Git again"),
     }
 }
 

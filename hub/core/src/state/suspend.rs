@@ -9,7 +9,7 @@ use proto_model::suspend::CLUSTER;
 use serde::{Deserialize, Serialize};
 
 use super::{Fleet, Refused, stored_text};
-use crate::state::command::Lapsed;
+use crate::state::command::ExpiredSuspension;
 
 /// The suspensions of a cluster, by scope: a full bundle name or [`CLUSTER`].
 pub type Suspensions = BTreeMap<String, Suspension>;
@@ -19,8 +19,10 @@ pub type Suspensions = BTreeMap<String, Suspension>;
 pub struct Suspension {
     /// The revision that created it, which identifies it to the spoke.
     pub id: u64,
-    pub who: String,
-    pub why: String,
+    #[serde(rename = "who")]
+    pub actor: String,
+    #[serde(rename = "why")]
+    pub reason: String,
     pub at_unix_millis: u64,
     pub until_unix_millis: u64,
 }
@@ -40,18 +42,18 @@ impl Fleet {
         found.map(|(scope, one)| (&**scope, one)).max_by_key(|(_, one)| one.until_unix_millis)
     }
 
-    pub(super) fn lapse(&mut self, expired: &[Lapsed]) {
-        for Lapsed { cluster, scope, id } in expired {
+    pub(super) fn expire_suspensions(&mut self, expired: &[ExpiredSuspension]) {
+        for ExpiredSuspension { cluster, scope, id } in expired {
             let mut all = self.suspensions_of(cluster);
             if all.get(scope).is_some_and(|one| one.id == *id) {
                 all.remove(scope);
-                self.keep_suspensions(cluster, all);
-                self.note(stored_text::HUB, stored_text::suspension_expired(cluster, scope), "");
+                self.store_suspensions(cluster, all);
+                self.append_audit(stored_text::HUB, stored_text::suspension_expired(cluster, scope), "");
             }
         }
     }
 
-    fn keep_suspensions(&mut self, cluster: &str, kept: Suspensions) {
+    fn store_suspensions(&mut self, cluster: &str, kept: Suspensions) {
         if kept.is_empty() {
             self.suspensions.remove(cluster);
         } else if self.suspensions.get(cluster) != Some(&kept) {
@@ -70,8 +72,8 @@ impl Fleet {
         let known = self.clusters.get(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         if let Some(name) = bundle {
             let found = self.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
-            if !found.is_in(known.number) && !found.goal.contains_key(&known.number) {
-                return Err(Refused::Because(format!(
+            if !found.is_deployed_to(known.number) && !found.goal.contains_key(&known.number) {
+                return Err(Refused::Invalid(format!(
                     "bundle {name} neither targets cluster {cluster} nor is deployed there; `drover explain \
                          {cluster}` lists its bundles"
                 )));
@@ -79,23 +81,23 @@ impl Fleet {
         }
         let days = limits::SUSPENSION_SECS_MAX / 86_400;
         if duration_millis == 0 || duration_millis > limits::SUSPENSION_SECS_MAX * 1_000 {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "the duration of a suspension must be greater than zero and at most {days} days; to extend \
                      it, suspend again before it ends"
             )));
         }
         if reason.len() > limits::REASON_BYTES_MAX || reason.chars().any(char::is_control) {
             let max = limits::REASON_BYTES_MAX;
-            return Err(Refused::Because(format!("the reason must be one line of at most {max} bytes")));
+            return Err(Refused::Invalid(format!("the reason must be one line of at most {max} bytes")));
         }
         let scope = bundle.unwrap_or(CLUSTER);
         let mut all = self.suspensions_of(cluster);
         let until_unix_millis = self.at_unix_millis.saturating_add(duration_millis);
         let (id, at_unix_millis) = (self.revision + 1, self.at_unix_millis);
-        let one = Suspension { id, who: actor.into(), why: reason.into(), at_unix_millis, until_unix_millis };
+        let one = Suspension { id, actor: actor.into(), reason: reason.into(), at_unix_millis, until_unix_millis };
         all.insert(scope.into(), one);
         if all.len() > limits::SUSPENSIONS_PER_CLUSTER_MAX {
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "cluster {cluster} already has {} suspensions; suspend the whole cluster instead",
                 limits::SUSPENSIONS_PER_CLUSTER_MAX
             )));
@@ -117,11 +119,11 @@ impl Fleet {
         if ended.is_none() {
             let others = if others.is_empty() { "none".to_owned() } else { others.join(", ") };
             let target = stored_text::scope_name(cluster, scope);
-            return Err(Refused::Because(format!(
+            return Err(Refused::Invalid(format!(
                 "{target} is not suspended at the hub; hub suspensions for this cluster: {others}"
             )));
         }
-        self.keep_suspensions(cluster, all);
+        self.store_suspensions(cluster, all);
         Ok(stored_text::resumed(cluster, scope, &others))
     }
 }

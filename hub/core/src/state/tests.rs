@@ -8,13 +8,13 @@ use proto_model::variant::Dependency;
 use proto_model::{Digest, GroupKind, Health, Identity, Report, Sync, limits};
 
 use super::*;
-use crate::desired::publish::{self, Wanted};
-use crate::leader::proposals::Waiting;
+use crate::desired::publish::{self, DesiredBundle};
+use crate::leader::proposals::ProposalQueue;
 use crate::planner::guard;
 use crate::planner::guard::{Facts, Identities};
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{Act, Command, Deed, Entry, Pair, Token};
+use crate::state::command::{Command, Entry, OperatorAction, OperatorRequest, Pair, Token};
 
 mod atomicity;
 mod budgets;
@@ -69,7 +69,7 @@ fn names(count: usize) -> Vec<String> {
 
 struct Hub {
     fleet: Fleet,
-    waiting: Waiting,
+    queue: ProposalQueue,
     facts: FakeFacts,
     now: u64,
     /// Applied to every published bundle.
@@ -79,9 +79,9 @@ struct Hub {
 impl Hub {
     fn new(clusters: &[&str]) -> Self {
         let fleet = Fleet::new("h");
-        let waiting = Waiting::new();
-        let mut hub = Self { fleet, waiting, facts: FakeFacts::default(), now: 1_700_000_000_000, policy: None };
-        hub.waiting.push(Command::Source {
+        let waiting = ProposalQueue::new();
+        let mut hub = Self { fleet, queue: waiting, facts: FakeFacts::default(), now: 1_700_000_000_000, policy: None };
+        hub.queue.push(Command::Source {
             source: "main".into(),
             url: "/r".into(),
             reference: "main".into(),
@@ -96,14 +96,14 @@ impl Hub {
         let labels = |_: &&str| BTreeMap::from([("a".to_owned(), "b".to_owned())]);
         let declared = clusters.iter().map(|name| ((*name).to_owned(), labels(name))).collect();
         if let Some(declare) = publish::declare(&self.fleet, "main", &declared) {
-            self.waiting.push(declare);
+            self.queue.push(declare);
         }
         self.run();
     }
 
     fn run(&mut self) {
-        while let Some(next) = self.waiting.next(&self.fleet, &self.facts, &Guard::default(), self.now) {
-            assert_eq!(next.complaints, []);
+        while let Some(next) = self.queue.next(&self.fleet, &self.facts, &Guard::default(), self.now) {
+            assert_eq!(next.invalid_moves, []);
             let bytes = next.entry.encode();
             let entry = Entry::decode(&bytes).unwrap();
             assert_eq!(entry, next.entry);
@@ -120,7 +120,7 @@ impl Hub {
 
     fn publish_to(&mut self, commit: &str, bundles: &[(&str, Pair)], to: &[&str]) {
         for command in self.commands(commit, bundles, to) {
-            self.waiting.push(command);
+            self.queue.push(command);
         }
         self.run();
     }
@@ -136,7 +136,7 @@ impl Hub {
                 .map(|(name, pair)| {
                     let goal = vec![(*pair, clusters.clone())];
                     let policy = self.policy.clone();
-                    let wanted = Wanted { path: (*name).into(), guard: Guard::default(), policy, goal };
+                    let wanted = DesiredBundle { path: (*name).into(), guard: Guard::default(), policy, goal };
                     (format!("main/{name}"), wanted)
                 })
                 .collect(),
@@ -150,10 +150,10 @@ impl Hub {
         let none = crate::source::catalog::Allowance { percent: None, count: Some(0) };
         let strict = Guard { max_deleted_objects: none, ..Guard::default() };
         let goal = vec![(web, to.iter().map(|name| self.fleet.clusters[*name].number).collect())];
-        let wanted = Wanted { path: "web".into(), guard: strict.clone(), goal, ..Wanted::default() };
+        let wanted = DesiredBundle { path: "web".into(), guard: strict.clone(), goal, ..DesiredBundle::default() };
         let bundles = BTreeMap::from([("main/web".to_owned(), wanted)]);
         let head = publish::Head { source: "main".into(), commit: commit.into(), bundles, ..publish::Head::default() };
-        publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.waiting.push(command));
+        publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.queue.push(command));
         self.run();
         strict
     }
@@ -167,7 +167,7 @@ impl Hub {
     }
 
     /// Applied and Healthy at the first generation.
-    fn a_report(&self, pair: &Pair) -> Report {
+    fn healthy_report(&self, pair: &Pair) -> Report {
         Report {
             bundle: String::new(),
             generation: 1,
@@ -190,28 +190,29 @@ impl Hub {
     }
 
     fn report(&mut self, cluster: &str, bundle: &str, generation: u64, pair: Option<Pair>) {
-        let about = self.a_report(&pair.unwrap_or(Pair { variant: Digest::default(), variables: Digest::default() }));
+        let about =
+            self.healthy_report(&pair.unwrap_or(Pair { variant: Digest::default(), variables: Digest::default() }));
         let about = Report { bundle: format!("main/{bundle}"), generation, ..about };
         let report = match pair {
             Some(_) => about,
             None => Report { variant: None, sync: Sync::Removing, objects: 0, ..about },
         };
-        self.waiting.report(cluster.into(), self.session(cluster), report);
+        self.queue.report(cluster.into(), self.session(cluster), report);
         self.run();
     }
 
-    fn approve(&mut self, bundle: &str, request: &str) -> Vec<Answer> {
+    fn approve(&mut self, bundle: &str, request: &str) -> Vec<CommandOutput> {
         let full = format!("main/{bundle}");
         let known = self.bundle(bundle);
         let shown = held_digest(&held(&self.fleet, &known));
-        let operator_request = Act {
+        let operator_request = OperatorRequest {
             request: request.into(),
-            who: "ann".into(),
-            why: "meant".into(),
-            deed: Deed::ApproveDeletions { bundle: full, shown },
+            actor: "ann".into(),
+            reason: "meant".into(),
+            action: OperatorAction::ApproveDeletions { bundle: full, shown },
         };
-        assert!(self.waiting.operate(operator_request));
-        let next = self.waiting.next(&self.fleet, &self.facts, &Guard::default(), self.now).unwrap();
+        assert!(self.queue.push_request(operator_request));
+        let next = self.queue.next(&self.fleet, &self.facts, &Guard::default(), self.now).unwrap();
         let answers = self.fleet.apply(&next.entry).unwrap();
         self.run();
         answers
@@ -258,7 +259,7 @@ fn emptied_repository_is_held_until_approved() {
     assert_eq!(hub.bundle("web").held.len(), 2, "emptying a cluster is held however few objects it has");
     assert_eq!(hub.bundle("web").assigned.len(), 2);
     let first = hub.approve("web", "r1");
-    assert!(matches!(&first[..], [Answer::Operator { .. }]));
+    assert!(matches!(&first[..], [CommandOutput::Operator { .. }]));
     assert_eq!(hub.bundle("web").removing.0.len(), 2);
     assert_eq!(hub.bundle("web").permit(0).deletions, 2);
     let generation = hub.generation("a");
@@ -293,12 +294,12 @@ fn label_change_is_guarded_like_a_commit() {
         catalog: Digest::of(b"c1"),
         bundles: BTreeMap::from([(
             "main/web".to_owned(),
-            Wanted { path: "web".into(), goal: vec![(pair, [0].into())], ..Wanted::default() },
+            DesiredBundle { path: "web".into(), goal: vec![(pair, [0].into())], ..DesiredBundle::default() },
         )]),
         ..publish::Head::default()
     };
     for command in publish::publish(&hub.fleet, &head) {
-        hub.waiting.push(command);
+        hub.queue.push(command);
     }
     hub.run();
     assert!(hub.bundle("web").held.contains_key(&1));
@@ -355,7 +356,7 @@ fn undeclared_cluster_keeps_its_assignments() {
     let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c1", &[("web", pair)]);
     let only_a = BTreeMap::from([("a".to_owned(), BTreeMap::from([("a".into(), "b".into())]))]);
-    hub.waiting.push(publish::declare(&hub.fleet, "main", &only_a).unwrap());
+    hub.queue.push(publish::declare(&hub.fleet, "main", &only_a).unwrap());
     hub.run();
     assert!(hub.fleet.clusters["b"].declaration_removed);
     let old = hub.facts.variant("ConfigMap", &names(3));
@@ -381,11 +382,11 @@ fn token(uses: u32) -> Token {
     }
 }
 
-fn operator(request: &str, action: Deed) -> Command {
-    Command::Operator(Act { request: request.into(), who: "ann".into(), why: String::new(), deed: action })
+fn operator(request: &str, action: OperatorAction) -> Command {
+    Command::Operator(OperatorRequest { request: request.into(), actor: "ann".into(), reason: String::new(), action })
 }
 
-fn apply(fleet: &mut Fleet, command: Command) -> Result<Vec<Answer>, Refused> {
+fn apply(fleet: &mut Fleet, command: Command) -> Result<Vec<CommandOutput>, Refused> {
     let entry = Entry { parent: fleet.revision, at_unix_millis: 1, commands: vec![command] };
     fleet.apply(&entry)
 }
@@ -401,8 +402,12 @@ fn enrollment_checks_name_key_and_use_count() {
     apply(&mut fleet, enrol("edge-1", 1)).unwrap();
     assert!(apply(&mut fleet, enrol("edge-2", 2)).is_err(), "used up");
     assert!(apply(&mut fleet, enrol("edge-1", 3)).is_err(), "another key holds the name");
-    let replace =
-        Act { request: "r".into(), who: "ann".into(), why: String::new(), deed: Deed::ReplaceCluster("edge-1".into()) };
+    let replace = OperatorRequest {
+        request: "r".into(),
+        actor: "ann".into(),
+        reason: String::new(),
+        action: OperatorAction::ReplaceCluster("edge-1".into()),
+    };
     apply(&mut fleet, Command::Operator(replace)).unwrap();
     assert_eq!(fleet.clusters["edge-1"].incarnation, 2);
     apply(&mut fleet, enrol("edge-1", 3)).unwrap();
@@ -429,7 +434,7 @@ fn revoked_cluster_needs_a_newer_token() {
     apply(&mut fleet, token("joined")).unwrap();
     apply(&mut fleet, token("unused")).unwrap();
     apply(&mut fleet, enrol("joined", 1)).unwrap();
-    apply(&mut fleet, operator("r1", Deed::RevokeCluster("edge-1".into()))).unwrap();
+    apply(&mut fleet, operator("r1", OperatorAction::RevokeCluster("edge-1".into()))).unwrap();
     for old in ["joined", "unused"] {
         let error = apply(&mut fleet, enrol(old, 1)).unwrap_err().to_string();
         assert!(error.contains("revoked") && error.contains("drover cluster join-token"), "{error}");
@@ -438,7 +443,7 @@ fn revoked_cluster_needs_a_newer_token() {
     apply(&mut fleet, enrol("fresh", 1)).unwrap();
     assert!(!fleet.clusters["edge-1"].revoked);
     // A replacement allows a new key, but not the old tokens.
-    apply(&mut fleet, operator("r2", Deed::ReplaceCluster("edge-1".into()))).unwrap();
+    apply(&mut fleet, operator("r2", OperatorAction::ReplaceCluster("edge-1".into()))).unwrap();
     assert!(apply(&mut fleet, enrol("unused", 2)).is_err());
     apply(&mut fleet, enrol("fresh", 2)).unwrap();
 }
@@ -449,14 +454,14 @@ fn reused_cluster_name_gets_a_new_incarnation() {
     apply(&mut fleet, Command::Token(token(9))).unwrap();
     let enrol = Command::Enrol { cluster: "edge-1".into(), token: "t".into(), key: Digest([1; 32]) };
     apply(&mut fleet, enrol.clone()).unwrap();
-    apply(&mut fleet, operator("r1", Deed::ReplaceCluster("edge-1".into()))).unwrap();
+    apply(&mut fleet, operator("r1", OperatorAction::ReplaceCluster("edge-1".into()))).unwrap();
     assert_eq!(fleet.clusters["edge-1"].incarnation, 2);
     // A Hello from just before the replacement must not set the new cluster's UID.
     let late =
         Command::Attach { cluster: "edge-1".into(), session: 1, presented: 0, uid: "old".into(), incarnation: 0 };
     assert!(apply(&mut fleet, late).unwrap_err().to_string().contains("was replaced"));
     assert_eq!(fleet.clusters["edge-1"].uid, None);
-    apply(&mut fleet, operator("r2", Deed::RemoveCluster("edge-1".into()))).unwrap();
+    apply(&mut fleet, operator("r2", OperatorAction::RemoveCluster("edge-1".into()))).unwrap();
     apply(&mut fleet, enrol).unwrap();
     assert_eq!(fleet.clusters["edge-1"].incarnation, 3);
 }
@@ -466,7 +471,7 @@ fn refuses_entry_with_a_stale_parent() {
     let mut fleet = Fleet::new("h");
     let entry = Entry { parent: 7, at_unix_millis: 1, commands: vec![Command::Token(token(1))] };
     let before = fleet.clone();
-    assert_eq!(fleet.apply(&entry), Err(Refused::Parent { made_from: 7, now: 0 }));
+    assert_eq!(fleet.apply(&entry), Err(Refused::StaleParent { made_from: 7, now: 0 }));
     assert_eq!(fleet, before);
 }
 

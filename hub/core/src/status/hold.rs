@@ -7,10 +7,10 @@ use proto_model::protocol_text::{NOT_OWNED, OWNED_BY_BUNDLE, SPOKE_TOO_OLD, WAIT
 use proto_model::report::ObjectProblem;
 use proto_model::{Health, Sync, time};
 
-use super::rollout_holds::Turns;
-use super::{BundleView, ClusterBundle, Connection, Defect, Memory};
-use crate::planner::guard::{self, Doubt};
-use crate::state::command::{Gap, Quarantine};
+use super::rollout_holds::RolloutHolds;
+use super::{BundleView, ClusterBundle, Connection, Defect, StatusSource};
+use crate::planner::guard::{self, PossibleTransfer};
+use crate::state::command::{Quarantine, UnrenderedGap};
 use crate::state::{Cluster, Fleet, Leaving, SPOKE_RULES_LEVEL};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Hold {
     /// For rollout holds: the cluster's wave and group.
     pub wave: Option<String>,
     /// For `Wave` and `Failed`: the wave that is running or has failed.
-    pub behind: Option<String>,
+    pub blocking_wave: Option<String>,
     /// For `Slot`: the concurrency limit.
     pub slots: Option<u64>,
     /// For `Dependency` and `Owner`: the full name of the other bundle.
@@ -120,7 +120,7 @@ pub(super) fn hold(kind: HoldKind, since: Option<u64>, message: impl Into<String
         until_unix_millis: None,
         by: None,
         wave: None,
-        behind: None,
+        blocking_wave: None,
         slots: None,
         bundle: None,
         objects: Vec::new(),
@@ -194,15 +194,15 @@ fn of_leaving(leaving: &Leaving, connection: Option<&Connection>) -> Hold {
 
 pub(super) fn of_bundle(
     fleet: &Fleet,
-    replica: &impl Memory,
-    holds: &Turns<'_>,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
     target: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
     if let Some(hold) = of_recovery(fleet, target, view) {
         return Some(hold);
     }
-    if let Some(held) = target.bundle.held.get(&target.known.number) {
+    if let Some(held) = target.bundle.held.get(&target.record.number) {
         return Some(of_guard(fleet, replica, target, held.since_unix_millis));
     }
     if let Some(hold) = of_old_spoke(fleet, replica, target) {
@@ -213,13 +213,13 @@ pub(super) fn of_bundle(
     // real cause.
     let is_being_removed = view.goal_variant.is_none();
     if (rollout_hold.is_none() || is_being_removed)
-        && let Some(hold) = of_successor(fleet, replica, holds, target)
+        && let Some(hold) = of_outgoing_transfer(fleet, replica, holds, target)
     {
         return Some(hold);
     }
     // A problem with the cluster itself is more useful than its position in the rollout.
     let specific =
-        of_state(target, view).or(rollout_hold).or_else(|| of_predecessor(fleet, replica, holds, target, view));
+        of_state(target, view).or(rollout_hold).or_else(|| of_incoming_transfer(fleet, replica, holds, target, view));
     specific.or_else(|| {
         let Defect { message, since_unix_millis } = target.defect?;
         let message = format!("{message} (the cluster keeps its current release until this is fixed)");
@@ -228,15 +228,15 @@ pub(super) fn of_bundle(
 }
 
 /// The goal needs a feature that the connected spoke lacks. An offline spoke may be upgraded by the time it connects.
-fn of_old_spoke(fleet: &Fleet, replica: &impl Memory, target: &ClusterBundle<'_>) -> Option<Hold> {
-    let number = target.known.number;
+fn of_old_spoke(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let number = target.record.number;
     let is_connected = target.connection.is_some_and(|one| one.connected);
     let goal = fleet.goal(target.bundle, number).filter(|_| is_connected && !target.bundle.has_goal(number))?;
     let required = guard::unsupported_rules(fleet, replica, number, &goal.variant)?;
     let next_step = if fleet.level < SPOKE_RULES_LEVEL {
         "finish upgrading the hub replicas, then upgrade drover-spoke in this cluster".to_owned()
     } else {
-        format!("the spoke supports version {}; upgrade drover-spoke in this cluster", target.known.supported_rules())
+        format!("the spoke supports version {}; upgrade drover-spoke in this cluster", target.record.supported_rules())
     };
     let message =
         format!("the new release needs apply rules version {required}: {next_step}. Other bundles are not held");
@@ -256,9 +256,9 @@ fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>, view: &BundleView) -> 
         return Some(hold(HoldKind::Recovery, Some(recovery.at_unix_millis), message));
     }
     let message = if target.bundle.stale {
-        let source = target.full.split('/').next().unwrap_or_default();
+        let source = target.name.split('/').next().unwrap_or_default();
         format!("the hub was recovered and has not read source {source} since; the cluster keeps its current release")
-    } else if target.known.key.is_some() && !fleet.is_counted(target.known) {
+    } else if target.record.key.is_some() && !fleet.is_resynced(target.record) {
         "the hub was recovered and the spoke has not reported its assignments since; the cluster keeps its \
              current release"
             .into()
@@ -273,7 +273,7 @@ pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<
     if view.is_settled() {
         return None;
     }
-    let of_cluster = || of_cluster(target.known, target.connection);
+    let of_cluster = || of_cluster(target.record, target.connection);
     let suspended = || view.suspensions.first().map(super::suspension::hold_of);
     // Off the goal, a suspension is what blocks the update. At the goal, a cluster hold better explains the unknown
     // health.
@@ -323,18 +323,23 @@ fn of_report(view: &BundleView) -> Option<Hold> {
 }
 
 /// The hold for objects that move to a bundle that is not updated yet, or that involve another bundle's queued goal.
-fn of_successor(fleet: &Fleet, replica: &impl Memory, holds: &Turns<'_>, target: &ClusterBundle<'_>) -> Option<Hold> {
-    let (bundle, number) = (target.bundle, target.known.number);
-    if bundle.has_goal(number) || guard::keeps(target.known, bundle) {
+fn of_outgoing_transfer(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
+    target: &ClusterBundle<'_>,
+) -> Option<Hold> {
+    let (bundle, number) = (target.bundle, target.record.number);
+    if bundle.has_goal(number) || guard::keeps_assignment(target.record, bundle) {
         return None;
     }
-    if let Some(hold) = holds.behind_queued(replica, target) {
+    if let Some(hold) = holds.queued_transfer_hold(replica, target) {
         return Some(hold);
     }
-    let removals = guard::loss(fleet, (target.full, bundle), number, replica)?;
-    let new_owner = removals.waits.first()?;
-    let objects = removals.handed.get(new_owner).map_or(0, Vec::len);
-    let more = match removals.waits.len() - 1 {
+    let removals = guard::removals_for(fleet, (target.name, bundle), number, replica)?;
+    let new_owner = removals.pending_owners.first()?;
+    let objects = removals.transferred.get(new_owner).map_or(0, Vec::len);
+    let more = match removals.pending_owners.len() - 1 {
         0 => String::new(),
         more => format!(" (and {more} more)"),
     };
@@ -343,40 +348,40 @@ fn of_successor(fleet: &Fleet, replica: &impl Memory, holds: &Turns<'_>, target:
     let message = format!(
         "{objects} to bundle {new_owner}{more}, which must be updated first to avoid deleting and recreating \
              {them}; {}",
-        holds.why_not(replica, target, new_owner)
+        holds.next_step(replica, target, new_owner)
     );
     Some(Hold { bundle: Some(new_owner.clone()), ..hold(HoldKind::Owner, None, message) })
 }
 
 /// The hold for objects that another bundle has not released yet.
-fn of_predecessor(
+fn of_incoming_transfer(
     fleet: &Fleet,
-    replica: &impl Memory,
-    holds: &Turns<'_>,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
     target: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
-    let number = target.known.number;
+    let number = target.record.number;
     if view.is_at_goal {
         return None;
     }
     let gives = |(name, bundle): &(&String, &std::sync::Arc<crate::state::Bundle>)| {
         let is_off = !bundle.has_goal(number);
         is_off
-            && guard::loss(fleet, (name.as_str(), &***bundle), number, replica)
-                .is_some_and(|removals| removals.waits.contains(target.full))
+            && guard::removals_for(fleet, (name.as_str(), &***bundle), number, replica)
+                .is_some_and(|removals| removals.pending_owners.contains(target.name))
     };
     let (old_owner, _) = fleet.bundles.iter().find(gives)?;
     let message = format!(
         "this bundle takes objects over from bundle {old_owner}, which has not been updated in this cluster yet; {}",
-        holds.why_not(replica, target, old_owner)
+        holds.next_step(replica, target, old_owner)
     );
     Some(Hold { bundle: Some(old_owner.clone()), ..hold(HoldKind::Owner, None, message) })
 }
 
-fn of_guard(fleet: &Fleet, replica: &impl Memory, target: &ClusterBundle<'_>, since: u64) -> Hold {
-    let (bundle, number) = (target.bundle, target.known.number);
-    let removals = guard::loss(fleet, (target.full, bundle), number, replica).unwrap_or_default();
+fn of_guard(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>, since: u64) -> Hold {
+    let (bundle, number) = (target.bundle, target.record.number);
+    let removals = guard::removals_for(fleet, (target.name, bundle), number, replica).unwrap_or_default();
     let total = removals.objects.len() as u64;
     let all = if removals.empties {
         ", which is everything the bundle has in this cluster"
@@ -390,13 +395,14 @@ fn of_guard(fleet: &Fleet, replica: &impl Memory, target: &ClusterBundle<'_>, si
         0 => String::new(),
         confirms => format!(" (drover.dev/prune: confirm on {confirms} of them)"),
     };
-    let surviving = match removals.stay() {
+    let surviving = match removals.surviving() {
         0 => String::new(),
         surviving => format!("; {surviving} more would be kept or moved to another bundle"),
     };
-    let transfer = guard::doubt(fleet, replica, (target.full, bundle), number, &removals);
-    let transfer =
-        transfer.map(|transfer| format!("{}. Otherwise, ", in_doubt(target, transfer, them))).unwrap_or_default();
+    let transfer = guard::find_possible_transfer(fleet, replica, (target.name, bundle), number, &removals);
+    let transfer = transfer
+        .map(|transfer| format!("{}. Otherwise, ", describe_possible_transfer(target, transfer, them)))
+        .unwrap_or_default();
     let approved = if guard::is_approved(bundle, number) { " (approved)" } else { "" };
     Hold {
         objects: removals.objects.iter().take(OBJECTS_SHOWN).map(ToString::to_string).collect(),
@@ -407,33 +413,33 @@ fn of_guard(fleet: &Fleet, replica: &impl Memory, target: &ClusterBundle<'_>, si
             format!(
                 "held by the deletion guard{approved}: {total} {objects} would be deleted{all}{confirm_note}{surviving}; \
                      {transfer}review {them}, then run `drover rollout approve {} --deletions`",
-                target.full
+                target.name
             ),
         )
     }
 }
 
 /// Explains why the objects may still be wanted, and how to keep them.
-fn in_doubt(target: &ClusterBundle<'_>, transfer: Doubt<'_>, them: &str) -> String {
-    let name = target.full;
+fn describe_possible_transfer(target: &ClusterBundle<'_>, transfer: PossibleTransfer<'_>, them: &str) -> String {
+    let name = target.name;
     match transfer {
-        Doubt::Unrendered(Gap { only: Some(other), .. }) => {
+        PossibleTransfer::Unrendered(UnrenderedGap { only: Some(other), .. }) => {
             format!(
                 "bundle {other} is not rendered yet and may now declare {them}; `drover status` shows why it \
                      is not rendered"
             )
         }
-        Doubt::Unrendered(_) => format!(
+        PossibleTransfer::Unrendered(_) => format!(
             "some bundles of this source are not rendered yet and may now declare {them}; `drover status` \
                  shows why they are not rendered"
         ),
-        Doubt::WantedAgain(object) => {
+        PossibleTransfer::WantedAgain(object) => {
             format!(
                 "a newer commit declares {object} again; run `drover rollout supersede {name}` to roll that \
                      commit out now"
             )
         }
-        Doubt::TakenOver(object) => {
+        PossibleTransfer::TakenOver(object) => {
             let unpin = target.bundle.pinned.as_ref().map(|_| format!("`drover rollback {name} --unpin` and "));
             format!(
                 "{object} may have been taken over from another bundle. To keep it, revert the commit that \
@@ -441,7 +447,7 @@ fn in_doubt(target: &ClusterBundle<'_>, transfer: Doubt<'_>, them: &str) -> Stri
                 unpin.unwrap_or_default()
             )
         }
-        Doubt::WantedOf(object, other) => format!(
+        PossibleTransfer::WantedBy(object, other) => format!(
             "{object} moves to bundle {other} once that bundle follows Git again; run `drover explain {} \
                  {other}` to see why it does not",
             target.cluster

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use proto_model::{Digest, time};
 use roaring::RoaringBitmap;
 
-use super::Memory;
-use super::rollout_holds::{Turns, with_readable_state};
-use crate::planner::rollout::{self, Sight, Stand};
-use crate::state::rollout::{Place, Rollout, Said, State, title};
-use crate::state::{Bundle, Fleet, Past};
+use super::StatusSource;
+use super::rollout_holds::{RolloutHolds, with_readable_state};
+use crate::planner::rollout::{self, RolloutInputs, WaveState};
+use crate::state::rollout::{Attribution, Rollout, State, WaveGroup, title};
+use crate::state::{Bundle, Fleet, RolloutRecord};
 
 /// The maximum number of problem clusters named per wave; the rest are only counted.
 const NAMED_MAX: usize = 20;
@@ -20,15 +20,15 @@ pub struct RolloutView {
     pub rollout: Arc<Rollout>,
     pub clusters: u64,
     /// The number of clusters that are Applied and Healthy on the goal.
-    pub well: u64,
+    pub healthy: u64,
     /// One item per group, in rollout order.
     pub waves: Vec<WaveView>,
-    pub has_next: bool,
-    pub pinned: Option<(Digest, Said)>,
+    pub has_queued_goal: bool,
+    pub pinned: Option<(Digest, Attribution)>,
     /// Whether the hub itself may be the cause of disconnections.
     pub is_impaired: bool,
     /// Earlier rollouts, newest last.
-    pub past: Vec<Past>,
+    pub history: Vec<RolloutRecord>,
 }
 
 /// The progress of one wave, or of one group in it. The counts are numbers of clusters.
@@ -37,32 +37,32 @@ pub struct WaveView {
     pub title: String,
     /// Index in the policy, as used by approvals.
     pub wave: u32,
-    pub stand: Stand,
+    pub state: WaveState,
     /// The remaining soak time; 0 if the wave is not soaking.
-    pub soaks_millis: u64,
+    pub soak_remaining_millis: u64,
     /// The concurrency limit.
     pub slots: u64,
     pub clusters: u64,
     /// Applied and Healthy on the goal.
-    pub well: u64,
+    pub healthy: u64,
     /// Assigned the goal, but not healthy yet.
-    pub under_way: u64,
+    pub in_flight: u64,
     pub failed: u64,
-    pub silent: u64,
+    pub offline: u64,
     /// Waiting for a maintenance window.
-    pub shut: u64,
+    pub window_closed: u64,
     /// Held by the deletion guard.
     pub held: u64,
     /// 0 if the wave has not started.
     pub began_unix_millis: u64,
-    pub approved: Option<Said>,
-    pub troubles: Vec<Trouble>,
-    pub troubles_more: u64,
+    pub approved: Option<Attribution>,
+    pub problems: Vec<ClusterProblem>,
+    pub problems_more: u64,
 }
 
 /// A cluster that failed, is not healthy yet, or blocks its wave.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct ClusterProblem {
     pub cluster: String,
     pub has_failed: bool,
     /// Whether the wave waits for this cluster, which is unavailable and not updated yet.
@@ -72,8 +72,8 @@ pub struct Trouble {
 
 /// The rollouts of the bundles in `only`, or of all bundles if it is empty.
 #[must_use]
-pub fn rollouts(fleet: &Fleet, replica: &impl Memory, only: &[String]) -> Vec<RolloutView> {
-    let holds = Turns::new(fleet, replica.around());
+pub fn rollouts(fleet: &Fleet, replica: &impl StatusSource, only: &[String]) -> Vec<RolloutView> {
+    let holds = RolloutHolds::new(fleet, replica.planner_inputs());
     let wanted = fleet.bundles.iter().filter(|(name, _)| only.is_empty() || only.contains(name));
     wanted
         .filter_map(|(name, bundle)| {
@@ -86,61 +86,62 @@ pub fn rollouts(fleet: &Fleet, replica: &impl Memory, only: &[String]) -> Vec<Ro
 struct ViewBuilder<'a, M> {
     fleet: &'a Fleet,
     memory: &'a M,
-    turns: &'a Turns<'a>,
+    turns: &'a RolloutHolds<'a>,
     name: &'a str,
     bundle: &'a Bundle,
     rollout: &'a Arc<Rollout>,
 }
 
-impl<M: Memory> ViewBuilder<'_, M> {
+impl<M: StatusSource> ViewBuilder<'_, M> {
     fn view(&self) -> RolloutView {
         let (bundle, rollout) = (self.bundle, self.rollout);
-        let groups = self.turns.places(self.name, bundle, rollout);
-        let inputs = self.turns.around();
+        let groups = self.turns.groups(self.name, bundle, rollout);
+        let inputs = self.turns.inputs();
         let all = || groups.values().flatten();
         let off_goal: RoaringBitmap = all().filter(|at| !bundle.has_goal(*at)).collect();
         let has_goal: RoaringBitmap = all().collect::<RoaringBitmap>() - &off_goal;
         let is_healthy =
-            |at: &u32| self.fleet.by_number(*at).is_some_and(|(_, known)| self.fleet.is_well(bundle, known));
+            |at: &u32| self.fleet.by_number(*at).is_some_and(|(_, known)| self.fleet.is_healthy(bundle, known));
         let settled: RoaringBitmap = has_goal.iter().filter(is_healthy).collect();
-        let healthy = settled - &inputs.heard.away;
+        let healthy = settled - &inputs.connectivity.disconnected;
         let none = RoaringBitmap::new();
-        let window_closed = if rollout.is_hasty() { none.clone() } else { inputs.shut(&rollout.policy, &groups) };
-        let rollout_inputs = Sight {
-            places: &groups,
-            off: &off_goal,
+        let window_closed =
+            if rollout.skips_gates() { none.clone() } else { inputs.window_closed(&rollout.policy, &groups) };
+        let rollout_inputs = RolloutInputs {
+            groups: &groups,
+            off_goal: &off_goal,
             held: &bundle.held.keys().copied().collect(),
-            left_alone: &none,
+            excluded: &none,
             suspended: &none,
-            away: &inputs.heard.away,
-            silent: &inputs.heard.silent,
-            unjoined: &inputs.heard.unjoined,
-            well: &healthy,
-            broken: &none,
+            disconnected: &inputs.connectivity.disconnected,
+            offline: &inputs.connectivity.offline,
+            unenrolled: &inputs.connectivity.unenrolled,
+            healthy: &healthy,
+            apply_failed: &none,
             blocked: &none,
-            shut: &window_closed,
+            window_closed: &window_closed,
             now_millis: inputs.now_millis,
-            is_impaired: inputs.heard.is_impaired,
+            is_impaired: inputs.connectivity.is_impaired,
         };
         RolloutView {
             bundle: self.name.to_owned(),
             rollout: with_readable_state(bundle, rollout),
             clusters: all().count() as u64,
-            well: healthy.len(),
+            healthy: healthy.len(),
             waves: groups.keys().map(|group| self.wave(group, &rollout_inputs)).collect(),
-            has_next: bundle.next.is_some(),
+            has_queued_goal: bundle.queued.is_some(),
             pinned: bundle.pinned.clone(),
-            is_impaired: inputs.heard.is_impaired,
-            past: bundle.past.iter().cloned().collect(),
+            is_impaired: inputs.connectivity.is_impaired,
+            history: bundle.history.iter().cloned().collect(),
         }
     }
 
-    fn wave(&self, group: &Place, inputs: &Sight<'_>) -> WaveView {
+    fn wave(&self, group: &WaveGroup, inputs: &RolloutInputs<'_>) -> WaveView {
         let rollout = self.rollout;
-        let members = inputs.places.get(group).cloned().unwrap_or_default();
-        let (state, slots) = rollout::stand(rollout, inputs, group);
-        let healthy = &members & inputs.well;
-        let in_flight = (&members & &rollout.moved.0) - inputs.off - &healthy;
+        let members = inputs.groups.get(group).cloned().unwrap_or_default();
+        let (state, slots) = rollout::wave_state(rollout, inputs, group);
+        let healthy = &members & inputs.healthy;
+        let in_flight = (&members & &rollout.moved.0) - inputs.off_goal - &healthy;
         let failed = &members & &rollout.failed.0;
         let awaited = rollout::awaited(rollout, inputs, group) - &failed;
         let mut problems: Vec<u32> = (&(&in_flight | &failed) | &awaited).iter().collect();
@@ -150,30 +151,34 @@ impl<M: Memory> ViewBuilder<'_, M> {
         WaveView {
             title: title(&rollout.policy, group),
             wave: group.wave,
-            stand: state,
-            soaks_millis: if let Stand::Soaks(until) = state { until.saturating_sub(inputs.now_millis) } else { 0 },
-            slots,
-            clusters: members.len(),
-            well: healthy.len(),
-            under_way: (&in_flight - &failed).len(),
-            failed: failed.len(),
-            silent: members.intersection_len(inputs.silent),
-            shut: if state == Stand::UnderWay {
-                ((&members & inputs.off) & ((inputs.shut - inputs.silent) - inputs.held)).len()
+            state,
+            soak_remaining_millis: if let WaveState::Soaking(until) = state {
+                until.saturating_sub(inputs.now_millis)
             } else {
                 0
             },
-            held: (&members & inputs.off).intersection_len(inputs.held),
+            slots,
+            clusters: members.len(),
+            healthy: healthy.len(),
+            in_flight: (&in_flight - &failed).len(),
+            failed: failed.len(),
+            offline: members.intersection_len(inputs.offline),
+            window_closed: if state == WaveState::InProgress {
+                ((&members & inputs.off_goal) & ((inputs.window_closed - inputs.offline) - inputs.held)).len()
+            } else {
+                0
+            },
+            held: (&members & inputs.off_goal).intersection_len(inputs.held),
             began_unix_millis: began.map_or(0, |(_, at)| *at),
             approved: rollout.approved.get(&group.wave).cloned(),
-            troubles: problems.iter().take(NAMED_MAX).filter_map(|at| self.problem(*at, &awaited, inputs)).collect(),
-            troubles_more: problems.len().saturating_sub(NAMED_MAX) as u64,
+            problems: problems.iter().take(NAMED_MAX).filter_map(|at| self.problem(*at, &awaited, inputs)).collect(),
+            problems_more: problems.len().saturating_sub(NAMED_MAX) as u64,
         }
     }
 
-    fn problem(&self, cluster: u32, awaited: &RoaringBitmap, inputs: &Sight<'_>) -> Option<Trouble> {
+    fn problem(&self, cluster: u32, awaited: &RoaringBitmap, inputs: &RolloutInputs<'_>) -> Option<ClusterProblem> {
         let (name, _) = self.fleet.by_number(cluster)?;
-        Some(Trouble {
+        Some(ClusterProblem {
             cluster: name.to_owned(),
             has_failed: self.rollout.failed.contains(cluster),
             is_awaited: awaited.contains(cluster),
@@ -182,34 +187,34 @@ impl<M: Memory> ViewBuilder<'_, M> {
     }
 
     /// A cluster's problem, from its spoke's report if there is one.
-    fn problem_message(&self, name: &str, cluster: u32, inputs: &Sight<'_>) -> String {
-        if inputs.away.contains(cluster) {
+    fn problem_message(&self, name: &str, cluster: u32, inputs: &RolloutInputs<'_>) -> String {
+        if inputs.disconnected.contains(cluster) {
             return "the spoke is not connected".into();
         }
-        if self.rollout.failed.contains(cluster) && inputs.off.contains(cluster) {
+        if self.rollout.failed.contains(cluster) && inputs.off_goal.contains(cluster) {
             return "the spoke was offline when its wave started".into();
         }
         // For a cluster that already has the goal, the spoke's report is more useful.
-        let suspension = self.fleet.suspension(name, self.name).filter(|_| inputs.off.contains(cluster));
+        let suspension = self.fleet.suspension(name, self.name).filter(|_| inputs.off_goal.contains(cluster));
         if let Some((_, one)) = suspension {
             return format!("suspended until {}", time::utc(one.until_unix_millis));
         }
         if self.bundle.is_settled(cluster) {
             return "healthy again".into();
         }
-        self.bundle.in_words(cluster, self.memory.report(name, self.name).as_deref())
+        self.bundle.status_message(cluster, self.memory.report(name, self.name).as_deref())
     }
 }
 
 /// The state name of a past rollout. One that was still running when it was replaced is "superseded".
 #[must_use]
-pub fn last_word(state: &State) -> &'static str {
-    if *state == State::Running { "superseded" } else { word(state) }
+pub fn final_state_name(state: &State) -> &'static str {
+    if *state == State::Running { "superseded" } else { state_name(state) }
 }
 
 /// The state name used in JSON output and metric labels.
 #[must_use]
-pub fn word(state: &State) -> &'static str {
+pub fn state_name(state: &State) -> &'static str {
     match state {
         State::Running => "running",
         State::Failed(_) => "failed",

@@ -9,126 +9,126 @@ use proto_model::{Digest, time};
 use roaring::RoaringBitmap;
 
 use super::hold::{Hold, HoldKind, hold};
-use super::{BundleView, ClusterBundle, Memory};
-use crate::planner::guard::{Losses, Queued};
-use crate::planner::rollout::{self, Places, Sight, Wait, wave_label};
-use crate::planner::{self, Around};
+use super::{BundleView, ClusterBundle, StatusSource};
+use crate::planner::guard::{QueuedTransfers, RemovalCache};
+use crate::planner::rollout::{self, GroupMembers, RolloutInputs, WaitReason, wave_label};
+use crate::planner::{self, PlannerInputs};
 use crate::source::window::Gate;
-use crate::state::rollout::{Place, Rollout, Said, State, title};
+use crate::state::rollout::{Attribution, Rollout, State, WaveGroup, title};
 use crate::state::{Bundle, Fleet, stored_text};
 
 /// Caches wave groups and cross-bundle waits for the duration of one status request.
-pub(super) struct Turns<'a> {
+pub(super) struct RolloutHolds<'a> {
     fleet: &'a Fleet,
-    around: Around,
-    places: RefCell<BTreeMap<String, Rc<Places>>>,
-    shut: RefCell<BTreeMap<String, Rc<RoaringBitmap>>>,
+    inputs: PlannerInputs,
+    groups: RefCell<BTreeMap<String, Rc<GroupMembers>>>,
+    window_closed: RefCell<BTreeMap<String, Rc<RoaringBitmap>>>,
     awaited: RefCell<BTreeMap<String, BTreeSet<&'a str>>>,
-    ties: OnceCell<Ties<'a>>,
-    queued: RefCell<Option<Queued>>,
-    behind: RefCell<BTreeMap<String, Vec<(String, RoaringBitmap)>>>,
+    transfers: OnceCell<PendingTransfers<'a>>,
+    queued: RefCell<Option<QueuedTransfers>>,
+    awaited_queued_goals: RefCell<BTreeMap<String, Vec<(String, RoaringBitmap)>>>,
 }
 
-impl<'a> Turns<'a> {
-    pub(super) fn new(fleet: &'a Fleet, mut inputs: Around) -> Self {
+impl<'a> RolloutHolds<'a> {
+    pub(super) fn new(fleet: &'a Fleet, mut inputs: PlannerInputs) -> Self {
         // A replica that has just started has not received the leader's time yet.
         inputs.now_millis = inputs.now_millis.max(fleet.clock_millis);
         Self {
             fleet,
-            around: inputs,
-            places: RefCell::default(),
-            shut: RefCell::default(),
+            inputs,
+            groups: RefCell::default(),
+            window_closed: RefCell::default(),
             awaited: RefCell::default(),
-            ties: OnceCell::new(),
+            transfers: OnceCell::new(),
             queued: RefCell::default(),
-            behind: RefCell::default(),
+            awaited_queued_goals: RefCell::default(),
         }
     }
 
-    pub(super) fn around(&self) -> &Around {
-        &self.around
+    pub(super) fn inputs(&self) -> &PlannerInputs {
+        &self.inputs
     }
 
-    pub(super) fn places(&self, name: &str, bundle: &Bundle, rollout: &Rollout) -> Rc<Places> {
-        let mut all = self.places.borrow_mut();
+    pub(super) fn groups(&self, name: &str, bundle: &Bundle, rollout: &Rollout) -> Rc<GroupMembers> {
+        let mut all = self.groups.borrow_mut();
         let known = all.entry(name.to_owned());
-        Rc::clone(known.or_insert_with(|| Rc::new(planner::places(self.fleet, bundle, &rollout.policy))))
+        Rc::clone(known.or_insert_with(|| Rc::new(planner::wave_groups(self.fleet, bundle, &rollout.policy))))
     }
 
-    fn shut(&self, name: &str, rollout: &Rollout, groups: &Places) -> Rc<RoaringBitmap> {
-        let mut all = self.shut.borrow_mut();
+    fn window_closed(&self, name: &str, rollout: &Rollout, groups: &GroupMembers) -> Rc<RoaringBitmap> {
+        let mut all = self.window_closed.borrow_mut();
         let known = all.entry(name.to_owned());
-        Rc::clone(known.or_insert_with(|| Rc::new(self.around.shut(&rollout.policy, groups))))
+        Rc::clone(known.or_insert_with(|| Rc::new(self.inputs.window_closed(&rollout.policy, groups))))
     }
 
     /// The best available wall-clock time.
     fn unix_millis(&self) -> u64 {
-        self.fleet.at_unix_millis.max(self.around.minute().unwrap_or_default() * 60_000)
+        self.fleet.at_unix_millis.max(self.inputs.minute().unwrap_or_default() * 60_000)
     }
 
     /// The hold that the bundle's rollout places on a cluster, if any.
     pub(super) fn hold(&self, target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
         let rollout =
             &*with_readable_state(target.bundle, target.bundle.rollout.as_ref().filter(|_| !view.is_at_goal)?);
-        if target.bundle.next.is_some() && target.bundle.has_goal(target.known.number) {
-            return Some(behind_next(target, rollout));
+        if target.bundle.queued.is_some() && target.bundle.has_goal(target.record.number) {
+            return Some(queued_goal_hold(target, rollout));
         }
-        let (none, groups) = (RoaringBitmap::new(), self.places(target.full, target.bundle, rollout));
-        let inputs = Sight {
-            places: &groups,
-            off: &none,
+        let (none, groups) = (RoaringBitmap::new(), self.groups(target.name, target.bundle, rollout));
+        let inputs = RolloutInputs {
+            groups: &groups,
+            off_goal: &none,
             held: &none,
-            left_alone: &none,
+            excluded: &none,
             suspended: &none,
-            away: &self.around.heard.away,
-            silent: &self.around.heard.silent,
-            unjoined: &self.around.heard.unjoined,
-            well: &none,
-            broken: &none,
+            disconnected: &self.inputs.connectivity.disconnected,
+            offline: &self.inputs.connectivity.offline,
+            unenrolled: &self.inputs.connectivity.unenrolled,
+            healthy: &none,
+            apply_failed: &none,
             blocked: &none,
-            shut: &self.shut(target.full, rollout, &groups),
-            now_millis: self.around.now_millis,
-            is_impaired: self.around.heard.is_impaired,
+            window_closed: &self.window_closed(target.name, rollout, &groups),
+            now_millis: self.inputs.now_millis,
+            is_impaired: self.inputs.connectivity.is_impaired,
         };
-        let cluster = target.known.number;
-        let Some(wait) = rollout::why(rollout, &inputs, cluster) else {
+        let cluster = target.record.number;
+        let Some(wait) = rollout::wait_reason(rollout, &inputs, cluster) else {
             // The pinned release may use variables that this cluster no longer defines.
-            return target.bundle.pinned.as_ref().map(|pinned| held_back(target.full, pinned));
+            return target.bundle.pinned.as_ref().map(|pinned| pinned_hold(target.name, pinned));
         };
         let own = groups.iter().find(|(_, members)| members.contains(cluster)).map(|(own, _)| own);
-        let (policy, now_millis) = (&rollout.policy, self.around.now_millis);
-        let (kind, message) = words(target.full, rollout, &wait, now_millis);
+        let (policy, now_millis) = (&rollout.policy, self.inputs.now_millis);
+        let (kind, message) = describe_wait(target.name, rollout, &wait, now_millis);
         let mut hold = Hold { wave: own.map(|own| title(policy, own)), ..hold(kind, None, message) };
         match wait {
-            Wait::Window => {
-                let gate = self.around.gate_of(own.and_then(|own| policy.waves.get(own.wave as usize)), cluster);
-                hold.until_unix_millis = if let Gate::Shut(opens) = gate { opens } else { None };
-                hold.message = self.closed(gate);
+            WaitReason::Window => {
+                let gate = self.inputs.gate_of(own.and_then(|own| policy.waves.get(own.wave as usize)), cluster);
+                hold.until_unix_millis = if let Gate::Closed(opens) = gate { opens } else { None };
+                hold.message = self.window_message(gate);
             }
-            Wait::Wave { at, soaks_until_millis, .. } => {
-                hold.behind = at.map(|at| title(policy, &at));
+            WaitReason::Wave { current: at, soaks_until_millis, .. } => {
+                hold.blocking_wave = at.map(|at| title(policy, &at));
                 hold.until_unix_millis =
                     soaks_until_millis.map(|until| self.unix_millis() + until.saturating_sub(now_millis));
             }
-            Wait::Failed(at) => hold.behind = Some(title(policy, &at)),
-            Wait::Slot { slots } => hold.slots = Some(slots),
-            Wait::Paused(by) | Wait::Aborted(by) => hold.by = Some(by.who),
-            Wait::Approval { .. } | Wait::Offline | Wait::Skipped | Wait::Impaired => {}
+            WaitReason::Failed(at) => hold.blocking_wave = Some(title(policy, &at)),
+            WaitReason::Slot { slots } => hold.slots = Some(slots),
+            WaitReason::Paused(by) | WaitReason::Aborted(by) => hold.by = Some(by.actor),
+            WaitReason::Approval { .. } | WaitReason::Offline | WaitReason::Skipped | WaitReason::Impaired => {}
         }
         Some(hold)
     }
 
     /// The hold for a transfer with another bundle whose new goal is still queued.
-    pub(super) fn behind_queued(&self, replica: &impl Memory, target: &ClusterBundle<'_>) -> Option<Hold> {
+    pub(super) fn queued_transfer_hold(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
         let find = || {
             let mut queued = self.queued.borrow_mut();
             let queued = queued.get_or_insert_default();
-            queued.follow(self.fleet, replica);
-            queued.awaited(self.fleet, replica, target.full, target.bundle)
+            queued.update(self.fleet, replica);
+            queued.awaited(self.fleet, replica, target.name, target.bundle)
         };
-        let mut behind = self.behind.borrow_mut();
-        let mut awaited = behind.entry(target.full.to_owned()).or_insert_with(find).iter();
-        let (other, _) = awaited.find(|(_, clusters)| clusters.contains(target.known.number))?;
+        let mut behind = self.awaited_queued_goals.borrow_mut();
+        let mut awaited = behind.entry(target.name.to_owned()).or_insert_with(find).iter();
+        let (other, _) = awaited.find(|(_, clusters)| clusters.contains(target.record.number))?;
         let until = match self.fleet.bundles.get(other)?.pinned {
             Some(_) => format!("is pinned to an older release; run `drover rollback {other} --unpin`"),
             None => format!("is still in an older rollout; run `drover rollout supersede {other}` to end it"),
@@ -139,9 +139,9 @@ impl<'a> Turns<'a> {
     }
 
     /// The next step for an operator when this bundle waits for `other`.
-    pub(super) fn why_not(&self, replica: &impl Memory, target: &ClusterBundle<'_>, other: &str) -> String {
-        let mut missing = self.words_missing(replica, target.full, target.known.number).into_iter();
-        match missing.find(|(unapproved, _)| self.is_crossed(replica, target.full, unapproved)) {
+    pub(super) fn next_step(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>, other: &str) -> String {
+        let mut missing = self.missing_approvals(replica, target.name, target.record.number).into_iter();
+        match missing.find(|(unapproved, _)| self.is_deadlocked(replica, target.name, unapproved)) {
             Some((unapproved, wave)) => {
                 format!("this needs an approval: `drover rollout approve {unapproved} --wave {}`", wave + 1)
             }
@@ -150,18 +150,18 @@ impl<'a> Turns<'a> {
     }
 
     /// The cluster's wave in a bundle's rollout, if that wave has not started and needs approval.
-    fn unasked(&self, name: &str, cluster: u32) -> Option<u32> {
+    fn unapproved_wave(&self, name: &str, cluster: u32) -> Option<u32> {
         let bundle = self.fleet.bundles.get(name)?;
         let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.state == State::Running)?;
-        let groups = self.places(name, bundle, rollout);
+        let groups = self.groups(name, bundle, rollout);
         let (group, _) = groups.iter().find(|(_, members)| members.contains(cluster))?;
-        let comes_later = !rollout.has_passed(group) && rollout.at.as_ref() != Some(group);
-        (comes_later && rollout.waits_for_word(group)).then_some(group.wave)
+        let comes_later = !rollout.has_passed(group) && rollout.current.as_ref() != Some(group);
+        (comes_later && rollout.needs_approval(group)).then_some(group.wave)
     }
 
     /// Whether `other` waits for this bundle, directly or indirectly. That is a deadlock: `other` would ask for its
     /// approval only on reaching the wave, which it never does.
-    fn is_crossed(&self, replica: &impl Memory, name: &str, other: &str) -> bool {
+    fn is_deadlocked(&self, replica: &impl StatusSource, name: &str, other: &str) -> bool {
         let (mut open, mut seen) = (vec![other], BTreeSet::from([other]));
         while let Some(waiting) = open.pop() {
             let awaited = self.awaited(replica, waiting);
@@ -175,7 +175,7 @@ impl<'a> Turns<'a> {
 
     /// The bundles that this bundle's current wave waits for: those with a later wave that needs approval, and
     /// dependencies that are not updated yet.
-    fn awaited(&self, replica: &impl Memory, name: &str) -> BTreeSet<&'a str> {
+    fn awaited(&self, replica: &impl StatusSource, name: &str) -> BTreeSet<&'a str> {
         let bundle = self.fleet.bundles.get(name);
         let Some((bundle, rollout)) = bundle.and_then(|one| Some((one, one.rollout.as_ref()?))) else {
             return BTreeSet::new();
@@ -187,39 +187,43 @@ impl<'a> Turns<'a> {
             others.filter(move |(_, other)| !other.has_goal(at)).map(|(other, _)| other.as_str())
         };
         let find = || {
-            let is_stalled = rollout.under_way() <= rollout.waiting.0.len();
-            let approvals =
-                rollout.members.0.iter().filter(|_| is_stalled).flat_map(|at| self.words_missing(replica, name, at));
-            approvals.map(|(other, _)| other).chain(rollout.waiting.0.iter().flat_map(needed)).collect()
+            let is_stalled = rollout.in_flight() <= rollout.blocked.0.len();
+            let approvals = rollout
+                .members
+                .0
+                .iter()
+                .filter(|_| is_stalled)
+                .flat_map(|at| self.missing_approvals(replica, name, at));
+            approvals.map(|(other, _)| other).chain(rollout.blocked.0.iter().flat_map(needed)).collect()
         };
         self.awaited.borrow_mut().entry(name.to_owned()).or_insert_with(find).clone()
     }
 
     /// The bundles that must update together with this one in a cluster, and whose wave there has not started and needs
     /// approval.
-    fn words_missing(&self, replica: &impl Memory, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
+    fn missing_approvals(&self, replica: &impl StatusSource, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
         let others = self.fleet.bundles.keys().filter(|other| *other != name);
         let mut missing: Vec<_> =
-            others.filter_map(|other| Some((other.as_str(), self.unasked(other, cluster)?))).collect();
+            others.filter_map(|other| Some((other.as_str(), self.unapproved_wave(other, cluster)?))).collect();
         if !missing.is_empty() {
-            let transfers = self.ties.get_or_init(|| ties(self.fleet, replica)).get(&cluster);
-            let together = planner::tied(transfers.map(Vec::as_slice).unwrap_or_default(), name);
+            let transfers = self.transfers.get_or_init(|| pending_transfers(self.fleet, replica)).get(&cluster);
+            let together = planner::connected(transfers.map(Vec::as_slice).unwrap_or_default(), name);
             missing.retain(|(other, _)| together.contains(other));
         }
         missing
     }
 
-    fn closed(&self, gate: Gate) -> String {
-        match (gate, self.around.minute()) {
+    fn window_message(&self, gate: Gate) -> String {
+        match (gate, self.inputs.minute()) {
             (_, None) => "the clocks of the hub replicas disagree, so all maintenance windows count as closed; \
                      synchronize the clocks"
                 .into(),
-            (Gate::Shut(Some(opens)), Some(minute)) => {
+            (Gate::Closed(Some(opens)), Some(minute)) => {
                 let left = (opens / 1_000).saturating_sub(minute * 60);
                 format!(
                     "waiting for the maintenance window, which opens at {} (in {})",
                     time::utc(opens),
-                    time::span(left)
+                    time::format_duration(left)
                 )
             }
             _ => "the maintenance window never opens; check its schedule".into(),
@@ -229,30 +233,34 @@ impl<'a> Turns<'a> {
 
 /// The rollout for display. If the hub itself aborted it, the frozen reason in the state is replaced with a clear one.
 pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Arc<Rollout> {
-    let is_blocked = |by: &Said| by.who == stored_text::HUB && by.why == stored_text::REPEATS_FAILED_CONTENT;
+    let is_blocked =
+        |by: &Attribution| by.actor == stored_text::HUB && by.reason == stored_text::REPEATS_FAILED_CONTENT;
     if !matches!(&rollout.state, State::Aborted(by) if is_blocked(by)) {
         return Arc::clone(rollout);
     }
-    let last_attempt = bundle.past.iter().rev().find(|record| record.release == rollout.release && !record.is_back);
+    let last_attempt =
+        bundle.history.iter().rev().find(|record| record.release == rollout.release && !record.is_rollback);
     let outcome = match last_attempt.map(|record| &record.failed[..]) {
         Some([only]) => format!("failed on {}", only.0),
         Some([first, ..]) => format!("failed on {} and other clusters", first.0),
         _ => "failed, was aborted or was rolled back earlier".into(),
     };
     let reason = format!("Git still asks for a release that {outcome}");
-    let state = State::Aborted(Said { who: stored_text::HUB.into(), why: reason });
+    let state = State::Aborted(Attribution { actor: stored_text::HUB.into(), reason });
     Arc::new(Rollout { state, ..(**rollout).clone() })
 }
 
 /// Pending transfers as (previous owner, new owner), by cluster.
-type Ties<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
+type PendingTransfers<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
 
-fn ties<'a>(fleet: &'a Fleet, replica: &impl Memory) -> Ties<'a> {
-    let (mut cache, mut transfers) = (Losses::new(fleet, replica), Ties::new());
+fn pending_transfers<'a>(fleet: &'a Fleet, replica: &impl StatusSource) -> PendingTransfers<'a> {
+    let (mut cache, mut transfers) = (RemovalCache::new(fleet, replica), PendingTransfers::new());
     for (old_owner, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
         let off_goal = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
-        for (cluster, removals) in cache.of(old_owner, bundle, off_goal) {
-            for (new_owner, _) in removals.waits.iter().filter_map(|new_owner| fleet.bundles.get_key_value(new_owner)) {
+        for (cluster, removals) in cache.for_clusters(old_owner, bundle, off_goal) {
+            for (new_owner, _) in
+                removals.pending_owners.iter().filter_map(|new_owner| fleet.bundles.get_key_value(new_owner))
+            {
                 transfers.entry(cluster).or_default().push((old_owner, new_owner));
             }
         }
@@ -260,20 +268,20 @@ fn ties<'a>(fleet: &'a Fleet, replica: &impl Memory) -> Ties<'a> {
     transfers
 }
 
-fn held_back(bundle: &str, (release, attribution): &(Digest, Said)) -> Hold {
-    let (release, by) = (release.short(), said(attribution));
+fn pinned_hold(bundle: &str, (release, attribution): &(Digest, Attribution)) -> Hold {
+    let (release, by) = (release.short(), attributed_to(attribution));
     let message =
         format!("pinned to release {release} {by}; run `drover rollback {bundle} --unpin` to follow Git again");
-    Hold { by: Some(attribution.who.clone()), ..hold(HoldKind::Pinned, None, message) }
+    Hold { by: Some(attribution.actor.clone()), ..hold(HoldKind::Pinned, None, message) }
 }
 
 /// The hold for a cluster that has the current rollout's goal while a newer goal is queued.
-fn behind_next(target: &ClusterBundle<'_>, rollout: &Rollout) -> Hold {
-    let bundle = target.full;
+fn queued_goal_hold(target: &ClusterBundle<'_>, rollout: &Rollout) -> Hold {
+    let bundle = target.name;
     if let Some(pinned) = &target.bundle.pinned {
-        return held_back(bundle, pinned);
+        return pinned_hold(bundle, pinned);
     }
-    if rollout.is_back {
+    if rollout.is_rollback {
         let message =
             "the release in Git failed and is being rolled back; a fix can roll out once the rollback has finished";
         return hold(HoldKind::Failed, None, message);
@@ -285,46 +293,49 @@ fn behind_next(target: &ClusterBundle<'_>, rollout: &Rollout) -> Hold {
     hold(HoldKind::Wave, None, message)
 }
 
-fn said(Said { who: actor, why: reason }: &Said) -> String {
+fn attributed_to(Attribution { actor, reason }: &Attribution) -> String {
     if reason.is_empty() { format!("by {actor}") } else { format!("by {actor}: {reason}") }
 }
 
 /// Includes the commit if it is known, so that the command cannot approve a newer release.
-fn approve(bundle: &str, rollout: &Rollout) -> String {
+fn approval_hint(bundle: &str, rollout: &Rollout) -> String {
     match rollout.commit.get(..10) {
         Some(commit) => format!("is waiting for approval: `drover rollout approve {bundle} --commit {commit}`"),
         None => format!("is waiting for approval: `drover rollout approve {bundle}`"),
     }
 }
 
-fn words(bundle: &str, rollout: &Rollout, wait: &Wait, now_millis: u64) -> (HoldKind, String) {
+fn describe_wait(bundle: &str, rollout: &Rollout, wait: &WaitReason, now_millis: u64) -> (HoldKind, String) {
     let policy = &rollout.policy;
     match wait {
-        Wait::Wave { place: group, at, soaks_until_millis, is_asked: awaits_approval } => {
+        WaitReason::Wave { group, current: at, soaks_until_millis, awaits_approval } => {
             let before = at.as_ref().map_or_else(|| "the first wave".into(), |at| wave_label(policy, at));
             let progress = match soaks_until_millis {
                 Some(until) => {
-                    format!("is soaking for another {}", time::span(until.saturating_sub(now_millis).div_ceil(1_000)))
+                    format!(
+                        "is soaking for another {}",
+                        time::format_duration(until.saturating_sub(now_millis).div_ceil(1_000))
+                    )
                 }
-                None if *awaits_approval => approve(bundle, rollout),
+                None if *awaits_approval => approval_hint(bundle, rollout),
                 None => "is running".into(),
             };
             (HoldKind::Wave, format!("waiting for {}; {before} {progress}", wave_label(policy, group)))
         }
-        Wait::Slot { slots } => {
+        WaitReason::Slot { slots } => {
             (HoldKind::Slot, format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)"))
         }
-        Wait::Approval { wave: number } => {
-            let group = Place { wave: *number, group: String::new() };
+        WaitReason::Approval { wave: number } => {
+            let group = WaveGroup { wave: *number, group: String::new() };
             let name = wave_label(policy, &group);
-            (HoldKind::Approval, format!("{name} {}", approve(bundle, rollout)))
+            (HoldKind::Approval, format!("{name} {}", approval_hint(bundle, rollout)))
         }
-        Wait::Window => (HoldKind::Window, "the maintenance window is closed".into()),
-        Wait::Offline => {
+        WaitReason::Window => (HoldKind::Window, "the maintenance window is closed".into()),
+        WaitReason::Offline => {
             (HoldKind::Offline, "the spoke is not connected; the cluster is updated when it reconnects".into())
         }
-        Wait::Skipped => (HoldKind::Skipped, "an operator skipped this cluster in the current rollout".into()),
-        Wait::Failed(group) => {
+        WaitReason::Skipped => (HoldKind::Skipped, "an operator skipped this cluster in the current rollout".into()),
+        WaitReason::Failed(group) => {
             let name = wave_label(policy, group);
             let next = format!(
                 "push a fix or run `drover rollback {bundle}` (`drover rollout resume {bundle}` would deploy \
@@ -332,9 +343,9 @@ fn words(bundle: &str, rollout: &Rollout, wait: &Wait, now_millis: u64) -> (Hold
             );
             (HoldKind::Failed, format!("too many clusters failed in {name}; {next}"))
         }
-        Wait::Paused(by) => (HoldKind::Paused, format!("the rollout was paused {}", said(by))),
-        Wait::Aborted(by) => (HoldKind::Aborted, format!("the rollout was aborted {}", said(by))),
-        Wait::Impaired => {
+        WaitReason::Paused(by) => (HoldKind::Paused, format!("the rollout was paused {}", attributed_to(by))),
+        WaitReason::Aborted(by) => (HoldKind::Aborted, format!("the rollout was aborted {}", attributed_to(by))),
+        WaitReason::Impaired => {
             let reason = "the rollout is on hold because clusters disconnected together and the hub may be the cause";
             (HoldKind::Impaired, format!("{reason}; if the hub is healthy, run `drover rollout resume {bundle}`"))
         }

@@ -3,7 +3,7 @@
 use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
 
-use super::{ClusterBundle, Connection, Defect, Memory, defects, hold};
+use super::{ClusterBundle, Connection, Defect, StatusSource, defects, hold};
 use crate::planner::guard;
 use crate::state::command::Bits;
 use crate::state::{Bundle, Fleet};
@@ -32,7 +32,7 @@ pub struct BundleSummary {
 
 /// Summarizes all bundles. Settled clusters are counted from bitmaps; only the others are examined one by one.
 #[must_use]
-pub fn bundles(fleet: &Fleet, replica: &impl Memory) -> Vec<BundleSummary> {
+pub fn bundles(fleet: &Fleet, replica: &impl StatusSource) -> Vec<BundleSummary> {
     let connections = Connections::of(fleet, replica);
     let defects = defects(fleet, replica);
     let summary = |(name, bundle)| summary(fleet, replica, &connections, (name, bundle), defects.get(name));
@@ -46,7 +46,7 @@ struct Connections {
 }
 
 impl Connections {
-    fn of(fleet: &Fleet, replica: &impl Memory) -> Self {
+    fn of(fleet: &Fleet, replica: &impl StatusSource) -> Self {
         let mut all: Vec<(u32, Option<Connection>)> =
             fleet.clusters.iter().map(|(name, known)| (known.number, replica.connection(name))).collect();
         all.sort_by_key(|(number, _)| *number);
@@ -63,7 +63,7 @@ impl Connections {
 
 fn summary(
     fleet: &Fleet,
-    replica: &impl Memory,
+    replica: &impl StatusSource,
     connections: &Connections,
     (name, bundle): (&String, &Bundle),
     defect: Option<&Defect>,
@@ -87,7 +87,7 @@ fn summary(
     let is_held = |number: &u32| {
         let Some((cluster, known)) = fleet.by_number(*number) else { return false };
         let connection = connections.get(*number);
-        is_held(fleet, replica, &ClusterBundle { cluster, known, full: name, bundle, connection, defect })
+        is_held(fleet, replica, &ClusterBundle { cluster, record: known, name, bundle, connection, defect })
     };
     let held = unsettled.iter().filter(is_held).count() as u64;
     BundleSummary {
@@ -106,9 +106,9 @@ fn summary(
 }
 
 /// Whether an unsettled cluster has a hold.
-fn is_held(fleet: &Fleet, replica: &impl Memory, target: &ClusterBundle<'_>) -> bool {
+fn is_held(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> bool {
     // Counting a guard hold does not require computing its deletions.
-    if target.defect.is_some() || target.bundle.held.contains_key(&target.known.number) {
+    if target.defect.is_some() || target.bundle.held.contains_key(&target.record.number) {
         return true;
     }
     let is_held = |view: &super::BundleView| !view.is_at_goal && target.bundle.rollout.is_some();

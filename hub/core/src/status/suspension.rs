@@ -11,7 +11,7 @@ use crate::state::{Fleet, Suspension};
 
 /// The scope, times, actor and reason are known only for suspensions set at the hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Suspended {
+pub struct SuspensionView {
     /// Whether it was set at the hub, as opposed to in the cluster.
     pub at_hub: bool,
     pub whole_cluster: bool,
@@ -32,9 +32,9 @@ pub(super) fn of_bundle(
     connection: Option<&Connection>,
     reported_suspended: bool,
     report: Option<&Report>,
-) -> Vec<Suspended> {
+) -> Vec<SuspensionView> {
     let found = fleet.suspension(cluster, bundle);
-    let mut all: Vec<Suspended> =
+    let mut all: Vec<SuspensionView> =
         found.map(|(scope, one)| at_hub(cluster, scope, one, connection, reported_suspended)).into_iter().collect();
     let problems = report.into_iter().flat_map(|report| &report.problems);
     let mut details =
@@ -47,7 +47,7 @@ pub(super) fn of_bundle(
         }
         None => return all,
     };
-    all.push(Suspended {
+    all.push(SuspensionView {
         at_hub: false,
         whole_cluster: false,
         since_unix_millis: None,
@@ -66,7 +66,7 @@ pub(super) fn of_cluster(fleet: &Fleet, cluster: &str, connection: Option<&Conne
     Some(hold_of(&at_hub(cluster, CLUSTER, one, connection, true)))
 }
 
-pub(super) fn hold_of(one: &Suspended) -> Hold {
+pub(super) fn hold_of(one: &SuspensionView) -> Hold {
     Hold {
         until_unix_millis: one.until_unix_millis,
         by: Some(one.by.clone()).filter(|by| !by.is_empty()),
@@ -81,11 +81,11 @@ fn at_hub(
     one: &Suspension,
     connection: Option<&Connection>,
     is_confirmed: bool,
-) -> Suspended {
+) -> SuspensionView {
     let whole_cluster = scope == CLUSTER;
     let bundle = if whole_cluster { String::new() } else { format!(" {scope}") };
     let scope_note = if whole_cluster { " (whole cluster)" } else { "" };
-    let reason = if one.why.is_empty() { String::new() } else { format!(": {}", one.why) };
+    let reason = if one.reason.is_empty() { String::new() } else { format!(": {}", one.reason) };
     let until = time::utc(one.until_unix_millis);
     let is_ignored = connection.is_some_and(|one| one.connected && one.ignores_suspensions);
     let ignored = match () {
@@ -93,16 +93,16 @@ fn at_hub(
         () if !is_confirmed => " (not yet confirmed by the spoke, which corrects drift until then)",
         () => "",
     };
-    Suspended {
+    SuspensionView {
         at_hub: true,
         whole_cluster,
         since_unix_millis: Some(one.at_unix_millis),
         until_unix_millis: Some(one.until_unix_millis),
-        by: one.who.clone(),
-        reason: one.why.clone(),
+        by: one.actor.clone(),
+        reason: one.reason.clone(),
         message: format!(
             "suspended until {until} by {}{scope_note}{reason}; run `drover resume {cluster}{bundle}` to end it{ignored}",
-            one.who
+            one.actor
         ),
         is_ignored,
     }

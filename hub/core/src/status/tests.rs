@@ -6,9 +6,11 @@ mod rollout_holds;
 use proto_model::{GroupKind, Identity, ObjectProblem};
 
 use super::*;
-use crate::desired::publish::{self, Wanted};
+use crate::desired::publish::{self, DesiredBundle};
 use crate::planner::guard::Identities;
-use crate::state::command::{Act, Command, Deed, Entry, Observation, Observations, Pair, Quarantine, Seen};
+use crate::state::command::{
+    Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Pair, Quarantine,
+};
 
 #[derive(Default)]
 struct Fixture {
@@ -37,7 +39,7 @@ impl Facts for Fixture {
     }
 }
 
-impl Memory for Fixture {
+impl StatusSource for Fixture {
     fn connection(&self, cluster: &str) -> Option<Connection> {
         self.connections.get(cluster).cloned()
     }
@@ -82,8 +84,11 @@ impl Fixture {
     }
 
     fn publish(&mut self, commit: &str, variant: Option<&str>) {
-        let wanted =
-            |variant| Wanted { path: "web".into(), goal: vec![(pair(variant), [0].into())], ..Wanted::default() };
+        let wanted = |variant| DesiredBundle {
+            path: "web".into(),
+            goal: vec![(pair(variant), [0].into())],
+            ..DesiredBundle::default()
+        };
         let head = publish::Head {
             source: "main".into(),
             commit: commit.into(),
@@ -116,7 +121,7 @@ impl Fixture {
         let flags = u8::from(suspended) << 1;
         self.apply(Command::Observe(Observations {
             bundles: vec!["main/web".into()],
-            items: vec![Observation { cluster: 0, bundle: 0, generation, seen: Some(Seen(sync, health, flags)) }],
+            items: vec![Observation { cluster: 0, bundle: 0, generation, status: Some(Observed(sync, health, flags)) }],
         }));
         let problems = problem.map(|message| ObjectProblem { object: None, is_final: false, message: message.into() });
         let report = Report {
@@ -296,7 +301,8 @@ fn replaced_cluster_does_not_show_old_reports() {
     fixture.since.insert("main/web".into(), 3_000);
     fixture.see("v1", Sync::Waiting, Health::Progressing, Some("waits for bundle main/db (healthy)"));
     let (request, actor, reason) = ("r".into(), "w".into(), String::new());
-    let operator_request = Act { request, who: actor, why: reason, deed: Deed::ReplaceCluster("a".into()) };
+    let operator_request =
+        OperatorRequest { request, actor, reason, action: OperatorAction::ReplaceCluster("a".into()) };
     let commands = vec![Command::Operator(operator_request)];
     fixture.fleet.apply(&Entry { parent: fixture.fleet.revision, at_unix_millis: 6_000, commands }).unwrap();
     let shown = fixture.bundle();
@@ -352,9 +358,14 @@ fn summary_counts_every_kind_of_hold() {
 }
 
 impl Fixture {
-    fn act(&mut self, action: Deed) {
+    fn act(&mut self, action: OperatorAction) {
         let request = format!("r{}", self.fleet.requests.len());
-        self.apply(Command::Operator(Act { request, who: "ada".into(), why: "an audit".into(), deed: action }));
+        self.apply(Command::Operator(OperatorRequest {
+            request,
+            actor: "ada".into(),
+            reason: "an audit".into(),
+            action,
+        }));
     }
 
     fn suspensions(&self) -> Vec<String> {
@@ -366,7 +377,11 @@ impl Fixture {
 fn suspension_shows_end_actor_origin_and_resume_command() {
     let mut fixture = Fixture::new();
     fixture.see("v1", Sync::Applied, Health::Healthy, None);
-    fixture.act(Deed::Suspend { cluster: "a".into(), bundle: Some("main/web".into()), span_millis: 3_600_000 });
+    fixture.act(OperatorAction::Suspend {
+        cluster: "a".into(),
+        bundle: Some("main/web".into()),
+        duration_millis: 3_600_000,
+    });
     let message = "suspended until 1970-01-01T01:00:05Z by ada: an audit; run `drover resume a main/web` to end it";
     let unconfirmed = format!("{message} (not yet confirmed by the spoke, which corrects drift until then)");
     assert_eq!((fixture.hold(), fixture.suspensions()), ("none".into(), vec![unconfirmed.clone()]));
@@ -378,7 +393,7 @@ fn suspension_shows_end_actor_origin_and_resume_command() {
     let local = "suspended in the cluster until 1970-01-01T02:00:00Z by root: night; run `drover-spoke resume` there \
              to end it";
     assert_eq!(fixture.suspensions(), [message, local]);
-    fixture.act(Deed::Resume { cluster: "a".into(), bundle: Some("main/web".into()) });
+    fixture.act(OperatorAction::Resume { cluster: "a".into(), bundle: Some("main/web".into()) });
     assert_eq!(fixture.hold(), format!("suspended ? {local}"));
 }
 
@@ -386,7 +401,7 @@ fn suspension_shows_end_actor_origin_and_resume_command() {
 fn suspension_notes_a_spoke_that_is_too_old() {
     let mut fixture = Fixture::new();
     fixture.see("v1", Sync::Applied, Health::Healthy, None);
-    fixture.act(Deed::Suspend { cluster: "a".into(), bundle: None, span_millis: 3_600_000 });
+    fixture.act(OperatorAction::Suspend { cluster: "a".into(), bundle: None, duration_millis: 3_600_000 });
     fixture.connections.get_mut("a").unwrap().ignores_suspensions = true;
     assert!(!fixture.bundle().suspended);
     assert!(
@@ -401,7 +416,7 @@ fn suspension_notes_a_spoke_that_is_too_old() {
 fn removal_hold_shows_what_it_waits_for() {
     let mut fixture = Fixture::new();
     fixture.apply(publish::declare(&fixture.fleet, "main", &BTreeMap::new()).unwrap());
-    fixture.act(Deed::Leave { cluster: "a".into(), deletes_objects: false });
+    fixture.act(OperatorAction::Leave { cluster: "a".into(), deletes_objects: false });
     assert!(
         fixture.hold().starts_with("leaving 5000 the cluster is being removed: its objects stay"),
         "{}",

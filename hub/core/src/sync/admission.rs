@@ -11,7 +11,7 @@ use crate::state::command::{Command, Quarantine};
 use crate::state::{Cluster, Fleet, SPOKE_RULES_LEVEL, SessionId};
 
 /// Verifies the fences and session tokens that this hub issued.
-pub trait Vouch {
+pub trait MacVerifier {
     /// Whether this hub issued this fence to this cluster.
     fn knows_fence(&self, cluster: &str, fence: &Fence, mac: &[u8]) -> bool;
     /// The session number in a token, if this hub issued it to this cluster.
@@ -33,7 +33,7 @@ impl Admitted {
             session: self.session.number,
             presented: self.presented,
             uid: hello.cluster_uid.clone(),
-            incarnation: said(fleet, self.session.incarnation),
+            incarnation: stored_incarnation(fleet, self.session.incarnation),
         }
     }
 }
@@ -54,11 +54,15 @@ pub fn spoke_rules(fleet: &Fleet, cluster: &str, session: SessionId, reported: u
 
 #[must_use]
 pub fn quarantine(fleet: &Fleet, known: &Cluster, cluster: &str, reason: Quarantine) -> Command {
-    Command::Quarantine { cluster: cluster.to_owned(), reason, incarnation: said(fleet, known.incarnation) }
+    Command::Quarantine {
+        cluster: cluster.to_owned(),
+        reason,
+        incarnation: stored_incarnation(fleet, known.incarnation),
+    }
 }
 
 /// Replicas below level 2 cannot decode an entry that includes the incarnation.
-fn said(fleet: &Fleet, incarnation: u64) -> u64 {
+fn stored_incarnation(fleet: &Fleet, incarnation: u64) -> u64 {
     if fleet.level >= 2 { incarnation } else { 0 }
 }
 
@@ -74,7 +78,7 @@ pub enum Denied {
 
 /// Checks that the holder of a certificate may be served. Runs at Hello, on every change of `Fleet` and at each
 /// renewal, because a resumed TLS session skips the certificate verifier.
-pub fn standing<'a>(fleet: &'a Fleet, cluster: &str, key: Digest) -> Result<&'a Cluster, Refusal> {
+pub fn check_identity<'a>(fleet: &'a Fleet, cluster: &str, key: Digest) -> Result<&'a Cluster, Refusal> {
     let known = fleet.clusters.get(cluster).ok_or(Refusal::Removed)?;
     // After a replacement no key is valid until the new cluster enrolls.
     if known.revoked || known.key != Some(key) {
@@ -93,7 +97,7 @@ pub fn admit(
     known: &Cluster,
     cluster: &str,
     hello: &Hello,
-    mac: &impl Vouch,
+    mac: &impl MacVerifier,
     confirmed: u64,
 ) -> Result<Admitted, Denied> {
     if !hello.fence.hub_id.is_empty() {
@@ -118,7 +122,7 @@ pub fn admit(
         mac.read_session(cluster, known.incarnation, &hello.session_token).unwrap_or(0)
     };
     // A recovered hub has forgotten sessions, so a newer token is expected until the cluster has resynchronized.
-    if presented > known.session && fleet.is_counted(known) {
+    if presented > known.session && fleet.is_resynced(known) {
         return Err(Denied::Ahead);
     }
     // Any number of Welcomes may have been lost. A token is too old only once the spoke has presented or confirmed a
@@ -151,9 +155,9 @@ mod tests {
     const HUB: &str = "ab12";
 
     /// Uses the plain input as its MAC.
-    struct Said;
+    struct FakeMac;
 
-    impl Said {
+    impl FakeMac {
         fn fence(cluster: &str, fence: &Fence) -> Vec<u8> {
             format!("{cluster} {fence:?}").into_bytes()
         }
@@ -163,7 +167,7 @@ mod tests {
         }
     }
 
-    impl Vouch for Said {
+    impl MacVerifier for FakeMac {
         fn knows_fence(&self, cluster: &str, fence: &Fence, mac: &[u8]) -> bool {
             Self::fence(cluster, fence) == mac
         }
@@ -174,7 +178,7 @@ mod tests {
     }
 
     fn admit(fleet: &Fleet, known: &Cluster, hello: &Hello, confirmed: u64) -> Result<u64, Denied> {
-        super::admit(fleet, known, "a", hello, &Said, confirmed).map(|admitted| {
+        super::admit(fleet, known, "a", hello, &FakeMac, confirmed).map(|admitted| {
             assert_eq!(admitted.session.number, known.session.max(admitted.presented) + 1);
             admitted.presented
         })
@@ -199,7 +203,7 @@ mod tests {
             quarantine: None,
             since_unix_millis: 0,
             leaving: None,
-            counted_in: 0,
+            resynced_in: 0,
             apply_rules: None,
         }
     }
@@ -209,15 +213,15 @@ mod tests {
             fence: Fence::default(),
             fence_mac: Vec::new(),
             root: assign::root(&std::collections::BTreeMap::new()),
-            level: Digest::of(b""),
-            session_token: session.map(|one| Said::session("a", 1, one)).unwrap_or_default(),
+            reports_digest: Digest::of(b""),
+            session_token: session.map(|one| FakeMac::session("a", 1, one)).unwrap_or_default(),
             cluster_uid: "uid".into(),
             rules: RULES,
             version: "1".into(),
-            asks: 0,
-            suspends: 0,
+            live_diff_version: 0,
+            suspend_version: 0,
             suspended: false,
-            recounts: 0,
+            recount_version: 0,
             apply_rules: 0,
         }
     }
@@ -256,7 +260,7 @@ mod tests {
         assert_eq!(admitted(5, Some(6), 0), Err(Denied::Ahead));
         let fence = Fence { hub_id: HUB.into(), epoch: 1, incarnation: 1, generation: 4 };
         let mut ahead = hello(Some(5));
-        ahead.fence_mac = Said::fence("a", &fence);
+        ahead.fence_mac = FakeMac::fence("a", &fence);
         ahead.fence = fence;
         let denied = admit(&Fleet::new(HUB), &cluster(5), &ahead, 5);
         assert_eq!(denied, Err(Denied::Ahead));
@@ -267,11 +271,11 @@ mod tests {
         let fleet = Fleet::new(HUB).recovered(1_700_000_000_000);
         let fence = Fence { hub_id: HUB.into(), epoch: 1, incarnation: 1, generation: 9 };
         let mut ahead = hello(Some(8));
-        ahead.fence_mac = Said::fence("a", &fence);
+        ahead.fence_mac = FakeMac::fence("a", &fence);
         ahead.fence = fence;
         assert_eq!(admit(&fleet, &cluster(5), &ahead, 5), Ok(8));
         // After the resync, a newer token is refused again.
-        let resynced = Cluster { counted_in: fleet.epoch, ..cluster(5) };
+        let resynced = Cluster { resynced_in: fleet.epoch, ..cluster(5) };
         assert_eq!(admit(&fleet, &resynced, &ahead, 5), Err(Denied::Ahead));
     }
 
@@ -287,7 +291,7 @@ mod tests {
     fn quarantines_a_forged_fence_and_a_different_cluster() {
         let fence = Fence { hub_id: HUB.into(), epoch: 1, incarnation: 1, generation: 3 };
         let mut known = hello(Some(5));
-        known.fence_mac = Said::fence("a", &fence);
+        known.fence_mac = FakeMac::fence("a", &fence);
         known.fence = fence;
         assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &known, 5), Ok(5));
 
@@ -311,15 +315,15 @@ mod tests {
     fn refuses_removed_replaced_revoked_and_quarantined_clusters() {
         let mut fleet = Fleet::new(HUB);
         let key = Digest::of(b"key");
-        assert_eq!(standing(&fleet, "a", key).err(), Some(Refusal::Removed));
+        assert_eq!(check_identity(&fleet, "a", key).err(), Some(Refusal::Removed));
         fleet.clusters.insert("a".into(), cluster(1));
-        assert!(standing(&fleet, "a", key).is_ok());
+        assert!(check_identity(&fleet, "a", key).is_ok());
         fleet.clusters.insert("a".into(), Cluster { key: None, ..cluster(1) });
-        assert_eq!(standing(&fleet, "a", key).err(), Some(Refusal::Revoked));
+        assert_eq!(check_identity(&fleet, "a", key).err(), Some(Refusal::Revoked));
         fleet.clusters.insert("a".into(), Cluster { revoked: true, ..cluster(1) });
-        assert_eq!(standing(&fleet, "a", key).err(), Some(Refusal::Revoked));
+        assert_eq!(check_identity(&fleet, "a", key).err(), Some(Refusal::Revoked));
         let quarantine = Some(Quarantine::OtherCluster);
         fleet.clusters.insert("a".into(), Cluster { quarantine, ..cluster(1) });
-        assert_eq!(standing(&fleet, "a", key).err(), Some(Refusal::OtherCluster));
+        assert_eq!(check_identity(&fleet, "a", key).err(), Some(Refusal::OtherCluster));
     }
 }

@@ -9,7 +9,7 @@ use proto_model::{Digest, Variables, limits};
 
 use crate::planner::guard::Identities;
 use crate::state::Fleet;
-use crate::state::command::{Counted, Pair, Recounted};
+use crate::state::command::{Pair, ResyncedBundle, ResyncedCluster};
 
 /// Keeps each command below the size limit of an entry.
 const BUNDLES_PER_COMMAND: usize = 100;
@@ -20,7 +20,7 @@ pub trait Bodies {
     /// Whether a variant and all its objects are stored.
     fn has_variant(&self, digest: &Digest) -> bool;
     /// An object list that spokes reported for a lost variant.
-    fn told(&self, digest: &Digest) -> Option<Arc<Identities>>;
+    fn reported_identities(&self, digest: &Digest) -> Option<Arc<Identities>>;
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ pub struct Spoke<'a> {
 #[derive(Debug)]
 pub struct Difference {
     /// In log order. There is always at least one, because an unchanged cluster must be marked as resynchronized too.
-    pub commands: Vec<Recounted>,
+    pub commands: Vec<ResyncedCluster>,
     /// Encoded variable tables that the commands refer to.
     pub variables: Vec<Vec<u8>>,
     /// Encoded object lists of lost variants that the commands refer to.
@@ -56,15 +56,17 @@ pub fn compare(fleet: &Fleet, spoke: Spoke<'_>, reported: Vec<Recount>, bodies: 
             continue;
         }
         held.push(match entry {
-            Entry::Remove(permit) => Counted { bundle, run: None, permit, objects: None },
+            Entry::Remove(permit) => ResyncedBundle { bundle, run: None, permit, objects: None },
             Entry::Run(run) => {
                 let pair = Pair { variant: run.variant, variables: add(&mut tables, run.variables.encode()) };
                 let mut all = Identities { objects, orphans };
-                if let Some(before) = fleet.lost.get(&pair).and_then(|reported| bodies.told(reported.as_ref()?)) {
+                if let Some(before) =
+                    fleet.lost.get(&pair).and_then(|reported| bodies.reported_identities(reported.as_ref()?))
+                {
                     all.join(&before);
                 }
                 let objects = is_lost.then(|| add(&mut lists, all.encode()));
-                Counted { bundle, run: Some(pair), permit: run.permit, objects }
+                ResyncedBundle { bundle, run: Some(pair), permit: run.permit, objects }
             }
         });
     }
@@ -77,14 +79,14 @@ fn add(bodies: &mut Vec<Vec<u8>>, body: Vec<u8>) -> Digest {
     digest
 }
 
-fn commands(mut held: Vec<Counted>, mut gone: Vec<String>, spoke: Spoke<'_>) -> Vec<Recounted> {
+fn commands(mut held: Vec<ResyncedBundle>, mut gone: Vec<String>, spoke: Spoke<'_>) -> Vec<ResyncedCluster> {
     let mut all = Vec::new();
     loop {
         let rest =
             (held.split_off(held.len().min(BUNDLES_PER_COMMAND)), gone.split_off(gone.len().min(BUNDLES_PER_COMMAND)));
         let is_last = rest.0.is_empty() && rest.1.is_empty();
         let Spoke { cluster, session, generation } = spoke;
-        all.push(Recounted { cluster: cluster.to_owned(), session, generation, held, gone, is_last });
+        all.push(ResyncedCluster { cluster: cluster.to_owned(), session, generation, held, gone, is_last });
         if is_last {
             return all;
         }
@@ -100,7 +102,8 @@ mod tests {
 
     #[test]
     fn splits_many_bundles_and_marks_the_last_command() {
-        let one = |n| Counted { bundle: format!("main/b{n}"), run: None, permit: Permit::default(), objects: None };
+        let one =
+            |n| ResyncedBundle { bundle: format!("main/b{n}"), run: None, permit: Permit::default(), objects: None };
         let spoke = Spoke { cluster: "a", session: 3, generation: 7 };
         let all = commands((0..250).map(one).collect(), vec!["main/gone".into()], spoke);
         let sizes: Vec<(usize, usize, bool)> =

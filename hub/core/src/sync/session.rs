@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use proto_model::assign::{self, Entry};
 use proto_model::delta::{Delta, HeldEntry, Hello, Recount, Refusal, ToHub};
-use proto_model::live_diff::Answer;
+use proto_model::live_diff::LiveDiffResponse;
 use proto_model::{Digest, Fence, Report, Variables, limits, suspend};
 
-use crate::planner::facts::Shelf;
+use crate::planner::facts::InMemoryFacts;
 use crate::state::{Bundle, Cluster, Fleet, Suspensions};
 
 /// The assignments that a spoke should have.
@@ -31,7 +31,8 @@ impl Target {
     #[must_use]
     pub fn of(fleet: &Fleet, known: &Cluster, variables: impl Fn(&Digest) -> Option<Arc<Variables>>) -> Option<Self> {
         let entries = Arc::new(fleet.entries(known, variables)?);
-        let is_claimed = |bundle: &&Arc<Bundle>| bundle.found.contains(known.number) && !bundle.has_goal(known.number);
+        let is_claimed =
+            |bundle: &&Arc<Bundle>| bundle.discovered.contains(known.number) && !bundle.has_goal(known.number);
         let claimed = fleet.bundles.values().filter(is_claimed);
         let claimed = claimed.filter_map(|bundle| Some(fleet.assigned(bundle, known.number)?.variant)).collect();
         Some(Self { fence: fleet.fence(known), entries, claimed })
@@ -48,7 +49,7 @@ pub trait Variants {
     fn objects(&self, variant: &Digest) -> Option<Arc<Vec<(Digest, String)>>>;
 }
 
-impl Variants for Shelf {
+impl Variants for InMemoryFacts {
     fn objects(&self, variant: &Digest) -> Option<Arc<Vec<(Digest, String)>>> {
         self.object_list(variant)
     }
@@ -80,37 +81,37 @@ pub enum Item {
 /// Converts suspensions to remaining durations for a spoke. A clock that was set back never extends one beyond its
 /// original duration.
 #[must_use]
-pub fn told(all: &Suspensions, now_unix_millis: u64) -> suspend::Suspensions {
+pub fn remaining_suspensions(all: &Suspensions, now_unix_millis: u64) -> suspend::Suspensions {
     let remaining = all.iter().map(|(scope, one)| {
         let left_millis = one.until_unix_millis.saturating_sub(now_unix_millis.max(one.at_unix_millis));
-        let (reason, by) = (one.why.clone(), one.who.clone());
-        (scope.clone(), suspend::Suspension { id: one.id, left_millis, reason, by })
+        let (reason, by) = (one.reason.clone(), one.actor.clone());
+        (scope.clone(), suspend::Suspension { id: one.id, remaining_millis: left_millis, reason, by })
     });
-    remaining.filter(|(_, one)| one.left_millis > 0).collect()
+    remaining.filter(|(_, one)| one.remaining_millis > 0).collect()
 }
 
 /// The meaning of a spoke's message for the rest of the hub.
 #[derive(Clone, Debug, PartialEq)]
-pub enum News {
+pub enum SessionEvent {
     /// The spoke has stored this generation durably.
     Acked(u64),
     /// The spoke rejected this generation, with a reason, and keeps its previous assignments.
     Nacked(u64, String),
     /// The spoke's assignment of one bundle, during a resync.
-    Recount(Recount),
+    ResyncItem(Recount),
     /// The spoke has sent all its assignments.
-    Recounted,
+    ResyncComplete,
     Report(Report),
     /// A certificate signing request, PEM.
     Renew(Vec<u8>),
     /// The response to a live diff request.
-    Answer(Answer),
+    Answer(LiveDiffResponse),
     /// A protocol violation; the stream must be closed.
-    Protocol(&'static str),
+    ProtocolError(&'static str),
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct InFlightDelta {
     fence: Fence,
     root: Digest,
     held: BTreeMap<String, HeldEntry>,
@@ -121,7 +122,7 @@ struct UnderWay {
     /// Parts that the spoke requested. A set, so that a repeated request is answered once.
     needed: BTreeSet<(Part, Digest)>,
     /// The bodies that the spoke may request, computed on its first request.
-    may_have: Option<BTreeSet<Digest>>,
+    allowed_bodies: Option<BTreeSet<Digest>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,7 +131,7 @@ enum Part {
     Body,
 }
 
-impl UnderWay {
+impl InFlightDelta {
     /// Answers a request with the full part, but only if it is assigned to the spoke's own cluster. Knowing a digest
     /// grants no access.
     fn part(&mut self, (part, digest): (Part, Digest), variants: &impl Variants) -> Option<Item> {
@@ -139,7 +140,7 @@ impl UnderWay {
         match part {
             Part::Variant => own.contains(&digest).then_some(Item::Variant { digest, base: None }),
             Part::Body => {
-                let allowed = self.may_have.get_or_insert_with(|| {
+                let allowed = self.allowed_bodies.get_or_insert_with(|| {
                     let lists = own.iter().filter_map(|variant| variants.objects(variant));
                     lists.flat_map(|list| list.iter().map(|(body, _)| *body).collect::<Vec<_>>()).collect()
                 });
@@ -154,18 +155,18 @@ pub struct Session {
     /// `None` while the hub does not know the spoke's assignments and is resynchronizing.
     target: Option<Target>,
     /// Whether the result of the resync is in the log.
-    is_counted: bool,
+    is_resynced: bool,
     fence: Fence,
     held: Option<BTreeMap<String, HeldEntry>>,
     items: VecDeque<Item>,
-    under_way: Option<UnderWay>,
+    in_flight: Option<InFlightDelta>,
     refused: Option<u64>,
-    asked_again: Option<u64>,
-    heeds: bool,
+    relisted_generation: Option<u64>,
+    supports_suspensions: bool,
     /// The suspensions that the spoke has; `None` if unknown.
-    told: Option<Suspensions>,
+    sent_suspensions: Option<Suspensions>,
     /// Suspensions to send before anything but the Welcome.
-    to_tell: Option<Suspensions>,
+    unsent_suspensions: Option<Suspensions>,
 }
 
 impl Session {
@@ -173,7 +174,7 @@ impl Session {
     /// resynchronize first. `level` is the digest of the reports that this replica has cached.
     pub fn open(hello: &Hello, target: Option<Target>, level: Option<Digest>) -> Result<Self, Refusal> {
         // Every released spoke can resynchronize. The planner checks other features per bundle.
-        if target.is_none() && hello.recounts == 0 {
+        if target.is_none() && hello.recount_version == 0 {
             return Err(Refusal::TooOld);
         }
         let fresh = hello.fence.hub_id.is_empty();
@@ -187,25 +188,25 @@ impl Session {
             if hello.root == assign::root(&BTreeMap::new()) {
                 return Some(BTreeMap::new());
             }
-            (hello.root == target.root() && !fresh).then(|| holding(&target.entries))
+            (hello.root == target.root() && !fresh).then(|| held_entries(&target.entries))
         });
         let welcome = Item::Welcome {
             want_holding: held.is_none(),
-            want_reports: level != Some(hello.level),
+            want_reports: level != Some(hello.reports_digest),
             want_recount: target.is_none(),
         };
         let mut session = Self {
             target,
-            is_counted: false,
+            is_resynced: false,
             fence: hello.fence.clone(),
             held,
             items: VecDeque::from([welcome]),
-            under_way: None,
+            in_flight: None,
             refused: None,
-            asked_again: None,
-            heeds: hello.suspends > 0,
-            told: (!hello.suspended).then(Suspensions::new),
-            to_tell: None,
+            relisted_generation: None,
+            supports_suspensions: hello.suspend_version > 0,
+            sent_suspensions: (!hello.suspended).then(Suspensions::new),
+            unsent_suspensions: None,
         };
         session.advance();
         Ok(session)
@@ -213,13 +214,13 @@ impl Session {
 
     /// Records that the resync is in the log. If there is still no target after that, the cluster has enrolled again,
     /// and only a new session repeats the resync.
-    pub fn counted(&mut self) {
-        self.is_counted = true;
+    pub fn mark_resynced(&mut self) {
+        self.is_resynced = true;
     }
 
     #[must_use]
-    pub fn is_counting(&self) -> bool {
-        self.target.is_none() && !self.is_counted
+    pub fn is_resyncing(&self) -> bool {
+        self.target.is_none() && !self.is_resynced
     }
 
     /// Call this when the assignments change.
@@ -232,47 +233,50 @@ impl Session {
 
     /// Queues the cluster's suspensions if they changed and the spoke supports them.
     pub fn suspend(&mut self, all: &Suspensions) {
-        if self.heeds && self.told.as_ref() != Some(all) {
-            self.told = Some(all.clone());
-            self.to_tell = Some(all.clone());
+        if self.supports_suspensions && self.sent_suspensions.as_ref() != Some(all) {
+            self.sent_suspensions = Some(all.clone());
+            self.unsent_suspensions = Some(all.clone());
         }
     }
 
-    pub fn receive(&mut self, message: ToHub) -> Option<News> {
+    pub fn receive(&mut self, message: ToHub) -> Option<SessionEvent> {
         match message {
-            ToHub::Hello(_) => Some(News::Protocol("second Hello in one session")),
+            ToHub::Hello(_) => Some(SessionEvent::ProtocolError("second Hello in one session")),
             ToHub::Holding(entries) => {
-                if self.held.is_some() || self.under_way.is_some() {
+                if self.held.is_some() || self.in_flight.is_some() {
                     return None;
                 }
                 self.held = Some(entries);
                 self.advance();
-                self.target.is_none().then_some(News::Recounted)
+                self.target.is_none().then_some(SessionEvent::ResyncComplete)
             }
-            ToHub::Recount(_) if self.target.is_some() => Some(News::Protocol("unrequested Recount message")),
-            ToHub::Recount(recount) => Some(News::Recount(recount)),
+            ToHub::Recount(_) if self.target.is_some() => {
+                Some(SessionEvent::ProtocolError("unrequested Recount message"))
+            }
+            ToHub::Recount(recount) => Some(SessionEvent::ResyncItem(recount)),
             ToHub::Need { variants, bodies } => {
-                let Some(in_flight) = &mut self.under_way else {
-                    return Some(News::Protocol("Need message without a delta in flight"));
+                let Some(in_flight) = &mut self.in_flight else {
+                    return Some(SessionEvent::ProtocolError("Need message without a delta in flight"));
                 };
                 let variants = variants.into_iter().map(|digest| (Part::Variant, digest));
                 let bodies = bodies.into_iter().map(|digest| (Part::Body, digest));
                 in_flight.needed.extend(variants.chain(bodies));
-                (in_flight.needed.len() > limits::SYNC_NEED_DIGESTS_MAX)
-                    .then_some(News::Protocol("Need message requests more digests than a delta can contain"))
+                (in_flight.needed.len() > limits::SYNC_NEED_DIGESTS_MAX).then_some(SessionEvent::ProtocolError(
+                    "Need message requests more digests than a delta can contain",
+                ))
             }
             ToHub::Ack { generation, root } => self.acked(generation, root),
             ToHub::Nack { generation, message } => self.nacked(generation, message),
-            ToHub::Report(report) => Some(News::Report(report)),
-            ToHub::Renew(csr) => Some(News::Renew(csr)),
-            ToHub::Answer(answer) => Some(News::Answer(answer)),
+            ToHub::Report(report) => Some(SessionEvent::Report(report)),
+            ToHub::Renew(csr) => Some(SessionEvent::Renew(csr)),
+            ToHub::LiveDiffResponse(answer) => Some(SessionEvent::Answer(answer)),
         }
     }
 
     /// Resends a rejected generation, because the cause may have been temporary.
-    pub fn try_again(&mut self) {
+    pub fn retry_rejected(&mut self) {
         if self.refused.take().is_some() {
-            self.asked_again = None;
+            self.relisted_generation = None;
             self.advance();
         }
     }
@@ -281,14 +285,14 @@ impl Session {
         loop {
             // Suspensions precede a delta, so that the spoke never starts suspended work. Only a Welcome goes earlier.
             if !matches!(self.items.front(), Some(Item::Welcome { .. }))
-                && let Some(all) = self.to_tell.take()
+                && let Some(all) = self.unsent_suspensions.take()
             {
                 return Some(Item::Suspensions(all));
             }
             if let Some(item) = self.items.pop_front() {
                 return Some(item);
             }
-            let in_flight = self.under_way.as_mut()?;
+            let in_flight = self.in_flight.as_mut()?;
             if let Some(needed) = in_flight.needed.pop_first() {
                 self.items.extend(in_flight.part(needed, variants));
                 continue;
@@ -301,56 +305,56 @@ impl Session {
     /// Whether the spoke has exactly the current assignments.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        self.target.as_ref().is_some_and(|target| self.fence == target.fence) && self.under_way.is_none()
+        self.target.as_ref().is_some_and(|target| self.fence == target.fence) && self.in_flight.is_none()
     }
 
     /// Whether the spoke has durably stored the assignments of this fence.
     #[must_use]
     pub fn holds(&self, fence: &Fence) -> bool {
-        self.fence == *fence && self.under_way.is_none()
+        self.fence == *fence && self.in_flight.is_none()
     }
 
     #[must_use]
-    pub fn is_under_way(&self) -> bool {
-        self.under_way.is_some()
+    pub fn has_delta_in_flight(&self) -> bool {
+        self.in_flight.is_some()
     }
 
-    fn acked(&mut self, generation: u64, root: Digest) -> Option<News> {
-        let in_flight = self.under_way.take()?;
+    fn acked(&mut self, generation: u64, root: Digest) -> Option<SessionEvent> {
+        let in_flight = self.in_flight.take()?;
         if in_flight.fence.generation != generation || in_flight.root != root {
-            self.under_way = Some(in_flight);
-            return Some(News::Protocol("Ack does not match the delta that was sent"));
+            self.in_flight = Some(in_flight);
+            return Some(SessionEvent::ProtocolError("Ack does not match the delta that was sent"));
         }
         self.held = Some(in_flight.held);
         self.fence = in_flight.fence;
         self.items.clear();
         self.advance();
-        Some(News::Acked(generation))
+        Some(SessionEvent::Acked(generation))
     }
 
     /// After a Nack the spoke's assignments are uncertain, so it is asked to list them. A generation that is rejected
     /// twice is not resent until [`Self::retry_rejected`].
-    fn nacked(&mut self, generation: u64, message: String) -> Option<News> {
-        self.under_way.take()?;
+    fn nacked(&mut self, generation: u64, message: String) -> Option<SessionEvent> {
+        self.in_flight.take()?;
         self.items.clear();
-        if self.asked_again == Some(generation) {
+        if self.relisted_generation == Some(generation) {
             self.refused = Some(generation);
         } else {
-            self.asked_again = Some(generation);
+            self.relisted_generation = Some(generation);
             self.held = None;
             self.items.push_back(Item::Welcome { want_holding: true, want_reports: false, want_recount: false });
         }
-        Some(News::Nacked(generation, message))
+        Some(SessionEvent::Nacked(generation, message))
     }
 
     /// Starts a delta if the spoke is behind the target and none is in flight.
     fn advance(&mut self) {
         let (Some(held), Some(target)) = (&self.held, &self.target) else { return };
         let generation = target.fence.generation;
-        if self.under_way.is_some() || self.fence == target.fence || self.refused == Some(generation) {
+        if self.in_flight.is_some() || self.fence == target.fence || self.refused == Some(generation) {
             return;
         }
-        let wanted = holding(&target.entries);
+        let wanted = held_entries(&target.entries);
         let changed =
             target.entries.iter().filter(|(name, _)| held.get(*name).map(|one| one.digest) != digest_of(&wanted, name));
         let set: BTreeMap<String, Entry> = changed.map(|(name, entry)| (name.clone(), entry.clone())).collect();
@@ -374,7 +378,7 @@ impl Session {
             set,
             forget,
         }));
-        self.under_way = Some(UnderWay {
+        self.in_flight = Some(InFlightDelta {
             fence: target.fence.clone(),
             root,
             // A bundle that is being removed stays in the ledger until that is done, and serves as a base too.
@@ -383,12 +387,12 @@ impl Session {
             bundles,
             sent: BTreeSet::new(),
             needed: BTreeSet::new(),
-            may_have: None,
+            allowed_bodies: None,
         });
     }
 }
 
-fn holding(entries: &BTreeMap<String, Entry>) -> BTreeMap<String, HeldEntry> {
+fn held_entries(entries: &BTreeMap<String, Entry>) -> BTreeMap<String, HeldEntry> {
     entries
         .iter()
         .map(|(name, entry)| {
@@ -411,7 +415,7 @@ fn digest_of(held: &BTreeMap<String, HeldEntry>, name: &str) -> Option<Digest> {
 
 /// The items for a variant and for those of its bodies that the replaced variant lacks.
 fn parts(
-    in_flight: &mut UnderWay,
+    in_flight: &mut InFlightDelta,
     variant: Digest,
     replaced: Option<Digest>,
     variants: &impl Variants,

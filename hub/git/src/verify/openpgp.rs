@@ -9,7 +9,7 @@ use pgp::packet::{KeyFlags, Signature, SignatureType};
 use pgp::types::{KeyDetails, Tag};
 use proto_model::limits;
 
-use crate::error::Distrust;
+use crate::error::SignatureError;
 
 pub(super) type Key = SignedPublicKey;
 
@@ -22,36 +22,36 @@ pub(super) fn parse(block: &str) -> Result<Vec<Key>, String> {
 }
 
 /// Checks that one of the keys signed `payload` and is still valid at `now` (Unix seconds).
-pub(super) fn verify(keys: &[Key], signature: &str, payload: &[u8], now: i64) -> Result<(), Distrust> {
-    let invalid = |error: pgp::errors::Error| Distrust::Bad(error.to_string());
+pub(super) fn verify(keys: &[Key], signature: &str, payload: &[u8], now: i64) -> Result<(), SignatureError> {
+    let invalid = |error: pgp::errors::Error| SignatureError::Invalid(error.to_string());
     let (signature, _) = DetachedSignature::from_armor_single(signature.as_bytes()).map_err(invalid)?;
     let signature = signature.signature;
     if !matches!(signature.typ(), Some(SignatureType::Binary | SignatureType::Text)) {
-        return Err(Distrust::Bad("it is not a document signature".to_owned()));
+        return Err(SignatureError::Invalid("it is not a document signature".to_owned()));
     }
     if !signature.hash_alg().is_some_and(is_strong) {
-        return Err(Distrust::Unsupported("its hash is weaker than SHA-256".to_owned()));
+        return Err(SignatureError::Unsupported("its hash is weaker than SHA-256".to_owned()));
     }
     let mut results = Vec::new();
     for key in keys {
-        let subkeys = key.public_subkeys.iter().filter(|subkey| is_named(&signature, &subkey.key));
+        let subkeys = key.public_subkeys.iter().filter(|subkey| is_issuer(&signature, &subkey.key));
         for subkey in subkeys {
             let verified = signature.verify(&subkey.key, payload).map_err(invalid);
-            results.push(verified.and_then(|()| judge(key, keys, Some(subkey), &signature, now)));
+            results.push(verified.and_then(|()| check_key(key, keys, Some(subkey), &signature, now)));
         }
-        if is_named(&signature, &key.primary_key) {
+        if is_issuer(&signature, &key.primary_key) {
             let verified = signature.verify(&key.primary_key, payload).map_err(invalid);
-            results.push(verified.and_then(|()| judge(key, keys, None, &signature, now)));
+            results.push(verified.and_then(|()| check_key(key, keys, None, &signature, now)));
         }
     }
-    verdict(results, || issuer(&signature))
+    combine(results, || issuer(&signature))
 }
 
 /// Combines the results for several copies of a key. A revocation in any copy wins; otherwise one valid copy is enough.
-fn verdict(results: Vec<Result<(), Distrust>>, issuer: impl FnOnce() -> String) -> Result<(), Distrust> {
-    let is_revoked = |one: &Result<(), Distrust>| matches!(one, Err(Distrust::Revoked(_)));
+fn combine(results: Vec<Result<(), SignatureError>>, issuer: impl FnOnce() -> String) -> Result<(), SignatureError> {
+    let is_revoked = |one: &Result<(), SignatureError>| matches!(one, Err(SignatureError::Revoked(_)));
     let deciding = results.iter().position(is_revoked).or_else(|| results.iter().position(Result::is_ok)).unwrap_or(0);
-    results.into_iter().nth(deciding).unwrap_or_else(|| Err(Distrust::UnknownKey(issuer())))
+    results.into_iter().nth(deciding).unwrap_or_else(|| Err(SignatureError::UnknownKey(issuer())))
 }
 
 fn is_strong(hash: HashAlgorithm) -> bool {
@@ -66,7 +66,7 @@ fn is_strong(hash: HashAlgorithm) -> bool {
 }
 
 /// Whether the signature names this key as its issuer.
-fn is_named(signature: &Signature, key: &impl KeyDetails) -> bool {
+fn is_issuer(signature: &Signature, key: &impl KeyDetails) -> bool {
     let fingerprints = signature.issuer_fingerprint();
     if fingerprints.is_empty() {
         return signature.issuer_key_id().into_iter().any(|id| *id == key.legacy_key_id());
@@ -82,23 +82,24 @@ fn issuer(signature: &Signature) -> String {
 }
 
 /// Checks that the key behind a correct signature is valid for signing. `all` may contain other copies of it.
-fn judge(
+fn check_key(
     key: &Key,
     all: &[Key],
     subkey: Option<&SignedPublicSubKey>,
     signature: &Signature,
     now: i64,
-) -> Result<(), Distrust> {
+) -> Result<(), SignatureError> {
     let primary = &key.primary_key;
     let name = || subkey.map_or_else(|| primary.fingerprint(), |subkey| subkey.key.fingerprint()).to_string();
     let copies = all.iter().filter(|copy| copy.primary_key.fingerprint() == primary.fingerprint());
     let mut revocations = copies.flat_map(|copy| &copy.details.revocation_signatures);
     if revocations.any(|revocation| revocation.verify_key(primary).is_ok()) {
-        return Err(Distrust::Revoked(name()));
+        return Err(SignatureError::Revoked(name()));
     }
-    let self_signed = about(key).ok_or_else(|| Distrust::Bad("its key has no valid self-signature".to_owned()))?;
-    if has_ended(self_signed, secs(primary.created_at()), now) {
-        return Err(Distrust::Expired(name()));
+    let self_signed = newest_self_signature(key)
+        .ok_or_else(|| SignatureError::Invalid("its key has no valid self-signature".to_owned()))?;
+    if has_expired(self_signed, secs(primary.created_at()), now) {
+        return Err(SignatureError::Expired(name()));
     }
     let (may_sign, key_created) = match subkey {
         // A key without usage flags may be used for anything.
@@ -109,12 +110,13 @@ fn judge(
             let verified = |binding: &&Signature| binding.verify_subkey_binding(primary, &subkey.key).is_ok();
             let of = |kind| subkey.signatures.iter().filter(move |found| found.typ() == Some(kind)).filter(verified);
             if of(SignatureType::SubkeyRevocation).next().is_some() {
-                return Err(Distrust::Revoked(name()));
+                return Err(SignatureError::Revoked(name()));
             }
             let binding = of(SignatureType::SubkeyBinding).max_by_key(|binding| created(binding));
-            let binding = binding.ok_or_else(|| Distrust::Bad("its subkey is not bound to its key".to_owned()))?;
-            if has_ended(binding, secs(subkey.key.created_at()), now) {
-                return Err(Distrust::Expired(name()));
+            let binding =
+                binding.ok_or_else(|| SignatureError::Invalid("its subkey is not bound to its key".to_owned()))?;
+            if has_expired(binding, secs(subkey.key.created_at()), now) {
+                return Err(SignatureError::Expired(name()));
             }
             let back_signature = binding.embedded_signature();
             let is_mutual = back_signature
@@ -123,21 +125,21 @@ fn judge(
         }
     };
     if !may_sign {
-        return Err(Distrust::Bad(format!("the key {} is not for signing", name())));
+        return Err(SignatureError::Invalid(format!("the key {} is not for signing", name())));
     }
     let signed_at = created(signature);
     if signed_at < secs(key_created) || signed_at > now + limits::CLOCK_SKEW_SECS as i64 {
-        return Err(Distrust::Bad("it is dated before its key was created, or in the future".to_owned()));
+        return Err(SignatureError::Invalid("it is dated before its key was created, or in the future".to_owned()));
     }
     let lifetime = signature.signature_expiration_time().map_or(0, |lifetime| i64::from(lifetime.as_secs()));
     if lifetime > 0 && signed_at + lifetime <= now {
-        return Err(Distrust::Expired(name()));
+        return Err(SignatureError::Expired(name()));
     }
     Ok(())
 }
 
 /// The newest valid self-signature, on the key itself or on one of its user ids.
-fn about(key: &Key) -> Option<&Signature> {
+fn newest_self_signature(key: &Key) -> Option<&Signature> {
     let primary = &key.primary_key;
     let direct = key.details.direct_signatures.iter();
     let direct = direct.filter(|found| found.typ() == Some(SignatureType::Key) && found.verify_key(primary).is_ok());
@@ -151,7 +153,7 @@ fn about(key: &Key) -> Option<&Signature> {
 }
 
 /// Whether a key created at `key_created` has expired.
-fn has_ended(self_signed: &Signature, key_created: i64, now: i64) -> bool {
+fn has_expired(self_signed: &Signature, key_created: i64, now: i64) -> bool {
     let lifetime = self_signed.key_expiration_time().map_or(0, |lifetime| i64::from(lifetime.as_secs()));
     lifetime > 0 && key_created + lifetime <= now
 }

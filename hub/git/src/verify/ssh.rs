@@ -3,7 +3,7 @@
 use ssh_key::public::KeyData;
 use ssh_key::{HashAlg, PublicKey, SshSig};
 
-use crate::error::Distrust;
+use crate::error::SignatureError;
 
 /// The signature namespace that Git uses.
 const NAMESPACE: &str = "git";
@@ -13,7 +13,7 @@ const NAMESPACE: &str = "git";
 pub(super) struct Key {
     key: PublicKey,
     /// The key's `namespaces` option excludes Git.
-    is_for_other: bool,
+    excludes_git: bool,
     /// Validity period, in Unix seconds.
     after: Option<i64>,
     before: Option<i64>,
@@ -27,7 +27,7 @@ impl Key {
         let start = start.ok_or("expected an SSH public key, an allowed_signers line or an armored OpenPGP key")?;
         let text = words[start..].join(" ");
         let key = PublicKey::from_openssh(&text).map_err(|error| format!("invalid SSH public key: {error}"))?;
-        let mut found = Self { key, is_for_other: false, after: None, before: None };
+        let mut found = Self { key, excludes_git: false, after: None, before: None };
         if start == 2 {
             for option in split(&words[1], |c| c == ',') {
                 found.option(&option)?;
@@ -41,7 +41,7 @@ impl Key {
         let value = value.trim_matches('"');
         match name.to_ascii_lowercase().as_str() {
             "namespaces" => {
-                self.is_for_other = !value.split(',').any(|pattern| matches!(pattern.trim(), NAMESPACE | "*"));
+                self.excludes_git = !value.split(',').any(|pattern| matches!(pattern.trim(), NAMESPACE | "*"));
             }
             "valid-after" => self.after = Some(time(name, value)?),
             "valid-before" => self.before = Some(time(name, value)?),
@@ -56,20 +56,20 @@ impl Key {
 }
 
 /// Checks that one of the keys signed `payload` and was valid at `time` (Unix seconds).
-pub(super) fn verify(keys: &[Key], signature: &str, payload: &[u8], time: i64) -> Result<(), Distrust> {
+pub(super) fn verify(keys: &[Key], signature: &str, payload: &[u8], time: i64) -> Result<(), SignatureError> {
     let invalid = |error: ssh_key::Error| match error {
         ssh_key::Error::AlgorithmUnknown | ssh_key::Error::AlgorithmUnsupported { .. } => {
-            Distrust::Unsupported(error.to_string())
+            SignatureError::Unsupported(error.to_string())
         }
-        error => Distrust::Bad(error.to_string()),
+        error => SignatureError::Invalid(error.to_string()),
     };
     let signature = SshSig::from_pem(signature.trim_end().as_bytes()).map_err(invalid)?;
     let signer: &KeyData = signature.public_key();
     let fingerprint = signer.fingerprint(HashAlg::Sha256).to_string();
-    let mut matching = keys.iter().filter(|key| key.key.key_data() == signer && !key.is_for_other).peekable();
-    let Some(first) = matching.peek() else { return Err(Distrust::UnknownKey(fingerprint)) };
+    let mut matching = keys.iter().filter(|key| key.key.key_data() == signer && !key.excludes_git).peekable();
+    let Some(first) = matching.peek() else { return Err(SignatureError::UnknownKey(fingerprint)) };
     first.key.verify(NAMESPACE, payload, &signature).map_err(invalid)?;
-    if matching.any(|key| key.is_valid_at(time)) { Ok(()) } else { Err(Distrust::Expired(fingerprint)) }
+    if matching.any(|key| key.is_valid_at(time)) { Ok(()) } else { Err(SignatureError::Expired(fingerprint)) }
 }
 
 fn is_key_type(word: &str) -> bool {

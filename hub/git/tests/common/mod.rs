@@ -153,9 +153,9 @@ pub(crate) async fn still_reads(mirror: &Mirror, commit: &str) {
 
 /// The behaviour of a test server.
 #[derive(Clone)]
-pub(crate) enum Answer {
+pub(crate) enum Behavior {
     /// A normal Git server, optionally requiring this `Authorization` header.
-    Git { root: PathBuf, asks: Option<&'static str> },
+    Git { root: PathBuf, authorization: Option<&'static str> },
     /// A Git server that fails when the pack is requested.
     Faulty { root: PathBuf, fault: Fault },
     /// With the protocol features of one kind of host.
@@ -165,9 +165,9 @@ pub(crate) enum Answer {
     /// Responds to every request with these bytes.
     Bytes(&'static [u8]),
     /// Redirects to another base URL.
-    Elsewhere(String),
+    Redirect(String),
     /// Always responds 401, and records each `Authorization` header (empty if missing).
-    Nosy(Arc<Mutex<Vec<String>>>),
+    RecordLogins(Arc<Mutex<Vec<String>>>),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -237,7 +237,7 @@ impl Fault {
 }
 
 /// Starts a server on a free port. Its threads end with the test binary.
-pub(crate) fn serve(behavior: Answer) -> SocketAddr {
+pub(crate) fn serve(behavior: Behavior) -> SocketAddr {
     serve_over(behavior, |stream| Some(Box::new(stream)))
 }
 
@@ -245,7 +245,7 @@ pub(crate) trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
 pub(crate) fn serve_over(
-    behavior: Answer,
+    behavior: Behavior,
     over: impl Fn(TcpStream) -> Option<Box<dyn Stream>> + Send + Sync + 'static,
 ) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -264,35 +264,35 @@ pub(crate) fn serve_over(
     address
 }
 
-const ASKS: &[u8] = b"HTTP/1.1 401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"git\"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+const UNAUTHORIZED: &[u8] = b"HTTP/1.1 401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"git\"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 
-fn respond(stream: &mut dyn Stream, behavior: &Answer) {
+fn respond(stream: &mut dyn Stream, behavior: &Behavior) {
     let Some(request) = Request::read(stream) else { return };
     let response = match behavior {
-        Answer::Hang => loop {
+        Behavior::Hang => loop {
             thread::park();
         },
-        Answer::Host { root, host } => host.respond(request, root),
-        Answer::Bytes(bytes) => bytes.to_vec(),
-        Answer::Elsewhere(base) => {
+        Behavior::Host { root, host } => host.respond(request, root),
+        Behavior::Bytes(bytes) => bytes.to_vec(),
+        Behavior::Redirect(base) => {
             // The query imitates a signed URL.
             let to = format!("{base}{}?{}&signature=s3cret", request.path, request.query);
             format!("HTTP/1.1 301 Moved\r\nLocation: {to}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
                 .into_bytes()
         }
-        Answer::Nosy(logins) => {
+        Behavior::RecordLogins(logins) => {
             logins.lock().unwrap().push(request.headers.get("authorization").cloned().unwrap_or_default());
-            ASKS.to_vec()
+            UNAUTHORIZED.to_vec()
         }
-        Answer::Faulty { root, fault } => {
+        Behavior::Faulty { root, fault } => {
             let response = request.run_backend(root);
             let required = request.body.windows(13).any(|part| part == b"command=fetch");
             if required { fault.respond(stream, response) } else { response }
         }
-        Answer::Git { root, asks: required } => {
+        Behavior::Git { root, authorization: required } => {
             let sent = request.headers.get("authorization").map(String::as_str);
             match required {
-                Some(required) if sent != Some(required) => ASKS.to_vec(),
+                Some(required) if sent != Some(required) => UNAUTHORIZED.to_vec(),
                 _ => request.run_backend(root),
             }
         }

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use hub_raft::{Alone, Machine, Network, OpenError, Options, Raft, Stop};
+use hub_raft::{Machine, Network, NoPeers, OpenError, Options, Raft, Stop};
 
 /// Entries are eight bytes, a number; an entry of another length cannot be decoded.
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(crate) async fn open(dir: &Path) -> Raft<List> {
 
 /// Opens a replica, retrying while the previous user of the directory is still closing it.
 pub(crate) async fn open_with(dir: &Path, options: Options) -> Result<Raft<List>, OpenError> {
-    open_on(dir, Alone, options).await
+    open_on(dir, NoPeers, options).await
 }
 
 pub(crate) async fn open_on(dir: &Path, network: impl Network, options: Options) -> Result<Raft<List>, OpenError> {

@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 /// A temporary file of this age was left by a process that was killed while writing it.
-const LEFT_AGE_MIN: Duration = Duration::from_secs(3_600);
+const ABANDONED_AGE_MIN: Duration = Duration::from_secs(3_600);
 
 /// Records a use of the chart in its modification time.
-pub(super) fn used(chart: &Path) {
+pub(super) fn touch(chart: &Path) {
     // If this fails, the chart is only evicted sooner.
     let _ = File::open(chart).and_then(|file| file.set_modified(SystemTime::now()));
 }
 
 /// Evicts charts other than `newest` until the cache fits. Errors are ignored, because they only cost disk space.
-pub(super) fn make(newest: &Path, bytes_max: u64) {
+pub(super) fn evict(newest: &Path, bytes_max: u64) {
     let Some(entries) = newest.parent().and_then(|folder| fs::read_dir(folder).ok()) else { return };
     let (mut charts, mut total): (Vec<(SystemTime, u64, PathBuf)>, u64) = (Vec::new(), 0);
     for entry in entries.flatten() {
@@ -24,7 +24,7 @@ pub(super) fn make(newest: &Path, bytes_max: u64) {
         if path.extension().is_some_and(|extension| extension == "tgz") {
             total = total.saturating_add(metadata.len());
             charts.push((time, metadata.len(), path));
-        } else if metadata.is_file() && time.elapsed().is_ok_and(|age| age > LEFT_AGE_MIN) {
+        } else if metadata.is_file() && time.elapsed().is_ok_and(|age| age > ABANDONED_AGE_MIN) {
             let _ = fs::remove_file(&path);
         }
     }
@@ -56,11 +56,11 @@ mod tests {
         };
         let (a, b, c) = (write("a.tgz", 9_000), write("b.tgz", 8_000), write("c.tgz", 7_000));
         let (abandoned, writing) = (write(".tmp1", 9_000), write(".tmp2", 1));
-        used(&a);
-        make(&c, 200);
+        touch(&a);
+        evict(&c, 200);
         assert!(a.exists() && !b.exists() && c.exists(), "the recently used chart stays");
         assert!(!abandoned.exists() && writing.exists());
-        make(&c, 0);
+        evict(&c, 0);
         assert!(!a.exists() && c.exists(), "the newest chart is never evicted");
     }
 }

@@ -1,7 +1,7 @@
 //! Substitutes early variables into the inputs of Helm and Kustomize. Values are inserted after parsing, so that they
 //! cannot inject YAML syntax.
 
-use hub_core::desired::early_binding::{self, Listed};
+use hub_core::desired::early_binding::{self, ListedVariables};
 use hub_core::source::yaml;
 use proto_model::Variables;
 use proto_model::bind::{CLUSTER, is_flux};
@@ -9,12 +9,12 @@ use proto_model::variant::Binds;
 use serde_json::Value as Json;
 
 /// The early variables of one rendering.
-pub(crate) struct Early<'a> {
+pub(crate) struct EarlyVariables<'a> {
     variables: &'a Variables,
-    listed: Listed,
+    listed: ListedVariables,
 }
 
-impl<'a> Early<'a> {
+impl<'a> EarlyVariables<'a> {
     pub(crate) fn of(variables: &'a Variables) -> Self {
         let listed = |name: &String| match name.split_once('.') {
             Some((CLUSTER, _)) => CLUSTER.to_owned(),
@@ -24,7 +24,7 @@ impl<'a> Early<'a> {
     }
 
     /// Uses the syntax of a bundle that lists these variables.
-    pub(crate) fn with_syntax(mut self, binds: &Listed) -> Self {
+    pub(crate) fn with_syntax(mut self, binds: &ListedVariables) -> Self {
         self.listed.values_mut().for_each(|item| item.flux = is_flux(binds));
         self
     }
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn binds_only_known_names() {
         let variables = variables(&[("n", "3"), ("cluster.name", "edge")]);
-        let early = Early::of(&variables);
+        let early = EarlyVariables::of(&variables);
         let bound = early.json(&json!({"a": "${n|int}", "metadata": {"name": "x-${cluster.name}-${other}"}})).unwrap();
         assert_eq!(bound, json!({"a": 3, "metadata": {"name": "x-edge-${other}"}}));
         assert_eq!(early.text("a ${n} b").unwrap(), "a 3 b");
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn values_cannot_inject_yaml() {
         let variables = variables(&[("n", "x\nadmin: true")]);
-        let early = Early::of(&variables);
+        let early = EarlyVariables::of(&variables);
         let bound = early.values_file(b"a: ${n}\n").unwrap();
         assert_eq!(serde_json::from_slice::<Json>(&bound).unwrap(), json!({"a": "x\nadmin: true"}));
     }
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn reports_line_of_invalid_value() {
         let variables = variables(&[("n", "x")]);
-        let (line, reason) = Early::of(&variables).values_file(b"a:\n  b: 1\n  c: ${n|int}\n").unwrap_err();
+        let (line, reason) = EarlyVariables::of(&variables).values_file(b"a:\n  b: 1\n  c: ${n|int}\n").unwrap_err();
         assert!(line == 3 && reason.contains("/a/c"), "{line}: {reason}");
     }
 }

@@ -26,9 +26,10 @@ pub(crate) fn folder_digest(files: &Files, folder: &str) -> String {
     format!("sha256:{}", Digest::of_parts(parts))
 }
 
-pub(crate) const POINTER: &str = "the file is a Git LFS pointer, which Drover does not resolve; commit the file itself";
+pub(crate) const LFS_POINTER_ERROR: &str =
+    "the file is a Git LFS pointer, which Drover does not resolve; commit the file itself";
 
-pub(crate) fn is_pointer(bytes: &[u8]) -> bool {
+pub(crate) fn is_lfs_pointer(bytes: &[u8]) -> bool {
     bytes.starts_with(b"version https://git-lfs.github.com/")
 }
 
@@ -62,8 +63,8 @@ pub(crate) fn collect(
 ) -> Result<Files, Vec<Defect>> {
     let (mut files, mut defects) = (Files::new(), Vec::new());
     for (path, bytes) in within_limits(input, read, &mut defects) {
-        if is_pointer(&bytes) && is_needed(path) {
-            defects.push(Defect { line: 1, ..at_file(path, POINTER) });
+        if is_lfs_pointer(&bytes) && is_needed(path) {
+            defects.push(Defect { line: 1, ..at_file(path, LFS_POINTER_ERROR) });
             continue;
         }
         files.insert(path.to_owned(), bytes);

@@ -13,28 +13,28 @@ use proto_model::{GroupKind, Identity, Object, limits};
 use serde_json::Value as Json;
 
 use crate::engine::input;
-use crate::error::{at_file, held, shorten};
-use crate::manifest::document::{self, Placed};
+use crate::error::{at_file, hold_bundle, truncate_defects};
+use crate::manifest::document::{self, Manifest};
 use crate::manifest::{hooks, validate};
 use crate::rendered::Rendered;
 
 /// Renders a bundle of plain manifests. `read` returns the content of a file.
 pub fn render(input: &RenderInput, read: impl Fn(&str) -> Option<Arc<[u8]>>) -> Result<Rendered, Vec<Defect>> {
     let mut defects = Vec::new();
-    let documents = placed(input, read, &mut defects);
+    let documents = read_manifests(input, read, &mut defects);
     finish(input, documents, defects, Vec::new())
 }
 
 /// The last step of every engine: maps hooks, validates and normalizes the manifests, and builds the variant.
 pub(crate) fn finish(
     input: &RenderInput,
-    documents: Vec<Placed>,
+    documents: Vec<Manifest>,
     mut defects: Vec<Defect>,
     earlier_notes: Vec<Defect>,
 ) -> Result<Rendered, Vec<Defect>> {
-    let hooks::Mapped { placed: documents, mut notes } = hooks::map(documents, &mut defects);
+    let hooks::Mapped { manifests: documents, mut notes } = hooks::map(documents, &mut defects);
     notes.extend(earlier_notes);
-    shorten(&mut notes);
+    truncate_defects(&mut notes);
     let documents = within_limits(input, documents, &mut defects);
     let scopes = Scopes::of(&documents);
     let (mut objects, mut metas) = (Vec::new(), Vec::new());
@@ -43,7 +43,7 @@ pub(crate) fn finish(
         let Ok(Identity { kind, .. }) = identity(&document.node.to_json()) else {
             continue;
         };
-        validate::look(document, &kind, &mut defects);
+        validate::check(document, &kind, &mut defects);
         let manifest = clean(document.node.to_json(), &kind, input.settings.namespace.as_deref(), &scopes);
         note_duplicate(document, &manifest, &mut seen, &mut defects);
         match Object::new(&manifest) {
@@ -54,24 +54,24 @@ pub(crate) fn finish(
                 }
                 Err(error) => defects.push(cannot_bind(document, &error)),
             },
-            Err(bad) => defects.push(document.defect([], format!("{} {bad}", document.words()))),
+            Err(bad) => defects.push(document.defect([], format!("{} {bad}", document.display_name()))),
         }
     }
     if !defects.is_empty() {
-        return Err(held(input, defects));
+        return Err(hold_bundle(input, defects));
     }
     let meta = VariantMeta::new(&input.settings, metas);
     let variant = meta.variant(&input.settings, Vec::new());
-    let notes = notes.into_iter().take(limits::DEFECTS_MAX).map(Defect::shown).collect();
+    let notes = notes.into_iter().take(limits::DEFECTS_MAX).map(Defect::sanitized).collect();
     Ok(Rendered { variant, objects, meta, notes, generated: Default::default() })
 }
 
 /// Parses the bundle's files in order, within the size limits.
-pub(crate) fn placed(
+pub(crate) fn read_manifests(
     input: &RenderInput,
     read: impl Fn(&str) -> Option<Arc<[u8]>>,
     defects: &mut Vec<Defect>,
-) -> Vec<Placed> {
+) -> Vec<Manifest> {
     let mut documents = Vec::new();
     for (path, bytes) in input::within_limits(input, read, defects) {
         match document::read(path, &bytes) {
@@ -93,7 +93,7 @@ pub(crate) fn is_fleet_config(path: &str, bytes: &[u8]) -> bool {
         && yaml::read(bytes).is_ok_and(|documents| documents.iter().all(|document| is_config(&document.root)))
 }
 
-fn within_limits(input: &RenderInput, documents: Vec<Placed>, defects: &mut Vec<Defect>) -> Vec<Placed> {
+fn within_limits(input: &RenderInput, documents: Vec<Manifest>, defects: &mut Vec<Defect>) -> Vec<Manifest> {
     let (found, max) = (documents.len(), limits::VARIANT_OBJECTS_MAX);
     if found <= max {
         return documents;
@@ -102,7 +102,7 @@ fn within_limits(input: &RenderInput, documents: Vec<Placed>, defects: &mut Vec<
     Vec::new()
 }
 
-fn cannot_bind(document: &Placed, error: &MetaError) -> Defect {
+fn cannot_bind(document: &Manifest, error: &MetaError) -> Defect {
     let pointer = match error {
         MetaError::Bind(error) => error.pointer.as_str(),
         MetaError::Object { .. } => "",
@@ -113,7 +113,7 @@ fn cannot_bind(document: &Placed, error: &MetaError) -> Defect {
 }
 
 fn note_duplicate(
-    document: &Placed,
+    document: &Manifest,
     manifest: &Json,
     seen: &mut BTreeMap<Identity, (String, u32)>,
     defects: &mut Vec<Defect>,
@@ -133,7 +133,7 @@ fn note_duplicate(
 struct Scopes(BTreeMap<GroupKind, Scope>);
 
 impl Scopes {
-    fn of(documents: &[Placed]) -> Self {
+    fn of(documents: &[Manifest]) -> Self {
         let crds = documents.iter().filter_map(|document| {
             let text = |path: &[&str]| document.node.at(path.iter().copied()).and_then(Node::text);
             if text(&["kind"]) != Some("CustomResourceDefinition") {

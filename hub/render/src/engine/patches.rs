@@ -9,24 +9,28 @@ use proto_model::Identity;
 use proto_model::object::identity;
 use serde_json::{Value as Json, json};
 
-use crate::engine::pipeline::{failed, printed};
-use crate::error::{Unrendered, at_file};
-use crate::exec::{Failure, Runs, Tool};
-use crate::manifest::document::Placed;
+use crate::engine::pipeline::{run_error, to_yaml_stream};
+use crate::error::{RenderError, at_file};
+use crate::exec::{Failure, Runner, Tool};
+use crate::manifest::document::Manifest;
 use crate::manifest::output;
-use crate::redact::{discreet, one_line};
+use crate::redact::{one_line, redact};
 
 const OBJECTS: &str = "objects.yaml";
 
 /// Applies an input's patches. An error names the patch but never quotes it, because it may patch a Secret.
-pub(crate) fn apply(runner: Runs<'_>, input: &RenderInput, manifests: Vec<Placed>) -> Result<Vec<Placed>, Unrendered> {
+pub(crate) fn apply(
+    runner: Runner<'_>,
+    input: &RenderInput,
+    manifests: Vec<Manifest>,
+) -> Result<Vec<Manifest>, RenderError> {
     let file = &input.path;
     runner.programs.require(Tool::Kustomize, file)?;
-    let objects = printed(&manifests);
-    let out = match patched(runner, input, &input.patches, &objects) {
+    let objects = to_yaml_stream(&manifests);
+    let out = match run_kustomize(runner, input, &input.patches, &objects) {
         Ok(out) => out,
-        Err(Failure::Complaint(text)) => return Err(vec![defect(runner, input, &objects, &text)].into()),
-        Err(failure) => return Err(failed(Tool::Kustomize, file, &failure)),
+        Err(Failure::Stderr(text)) => return Err(vec![locate_failure(runner, input, &objects, &text)].into()),
+        Err(failure) => return Err(run_error(Tool::Kustomize, file, &failure)),
     };
     let mut files: BTreeMap<Identity, (String, u32)> = BTreeMap::new();
     for object in manifests {
@@ -45,7 +49,12 @@ pub(crate) fn apply(runner: Runs<'_>, input: &RenderInput, manifests: Vec<Placed
 }
 
 /// Runs Kustomize with some of an input's patches, and returns its output.
-fn patched(runner: Runs<'_>, input: &RenderInput, patches: &[Arc<Patch>], objects: &str) -> Result<Vec<u8>, Failure> {
+fn run_kustomize(
+    runner: Runner<'_>,
+    input: &RenderInput,
+    patches: &[Arc<Patch>],
+    objects: &str,
+) -> Result<Vec<u8>, Failure> {
     let contents: Vec<&Json> = patches.iter().map(|patch| &patch.content).collect();
     let kustomization = json!({
         "apiVersion": "kustomize.config.k8s.io/v1beta1",
@@ -54,28 +63,28 @@ fn patched(runner: Runs<'_>, input: &RenderInput, patches: &[Arc<Patch>], object
         "sortOptions": {"order": "fifo"},
         "patches": contents,
     });
-    let work_dir = runner.programs.work()?;
+    let work_dir = runner.programs.work_dir()?;
     for (path, text) in [("kustomization.yaml", &*kustomization.to_string()), (OBJECTS, objects)] {
-        let written = work_dir.lay_out(path, text.as_bytes());
+        let written = work_dir.write_input(path, text.as_bytes());
         written.map_err(|error| Failure::Start(format!("cannot write the objects to be patched: {error}")))?;
     }
     let version = input.tools.kustomize.as_deref();
     let args = vec!["build".into(), ".".into()];
     runner.run(Tool::Kustomize, version, &work_dir, args).map_err(|failure| match failure {
-        Failure::Complaint(text) => Failure::Complaint(work_dir.strip(&text)),
+        Failure::Stderr(text) => Failure::Stderr(work_dir.strip(&text)),
         other => other,
     })
 }
 
 /// Finds the first failing patch by bisection. Patches apply in sequence, so it is the last one in the shortest failing
 /// prefix.
-fn defect(runner: Runs<'_>, input: &RenderInput, objects: &str, text: &str) -> Defect {
+fn locate_failure(runner: Runner<'_>, input: &RenderInput, objects: &str, text: &str) -> Defect {
     let (mut good, mut bad, mut text) = (0, input.patches.len(), text.to_owned());
     while bad - good > 1 {
         let middle = good + (bad - good) / 2;
-        match patched(runner, input, &input.patches[..middle], objects) {
+        match run_kustomize(runner, input, &input.patches[..middle], objects) {
             Ok(_) => good = middle,
-            Err(Failure::Complaint(other)) => (bad, text) = (middle, other),
+            Err(Failure::Stderr(other)) => (bad, text) = (middle, other),
             // Kustomize could not run, so report the error for the patches as a whole.
             Err(_) => break,
         }
@@ -94,5 +103,5 @@ fn reason(text: &str) -> String {
     if text.contains("unable to parse SM or JSON patch") {
         return "it is neither a strategic merge patch nor a JSON patch; check its YAML syntax".into();
     }
-    one_line(discreet(text).trim_start_matches("Error: "))
+    one_line(redact(text).trim_start_matches("Error: "))
 }

@@ -7,12 +7,12 @@ use proto_model::{Digest, limits};
 
 use crate::engine::helm::capabilities::defined_by;
 use crate::engine::input::Read;
-use crate::error::{Unrendered, at_file};
-use crate::exec::Runs;
+use crate::error::{RenderError, at_file};
+use crate::exec::Runner;
 
 /// The APIs that an input's providers define. Fails if a provider does not render, because continuing without its APIs
 /// could delete objects from clusters.
-pub(crate) fn apis(runner: Runs<'_>, input: &RenderInput, read: Read<'_>) -> Result<BTreeSet<String>, Unrendered> {
+pub(crate) fn apis(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Result<BTreeSet<String>, RenderError> {
     let (mut all, mut key, cache) = (BTreeSet::new(), Digest::default(), &runner.programs.crd_apis);
     for (index, provider) in input.providers.iter().enumerate() {
         let failed = |is_transient| {
@@ -20,7 +20,7 @@ pub(crate) fn apis(runner: Runs<'_>, input: &RenderInput, read: Read<'_>) -> Res
                 "the chart checks for custom APIs, and its dependency {} does not render; fix that bundle first",
                 provider.bundle
             );
-            Unrendered { defects: vec![at_file(&input.path, message)], passes: is_transient }
+            RenderError { defects: vec![at_file(&input.path, message)], is_transient }
         };
         let own = provider.input.as_deref().ok_or_else(|| failed(false))?;
         // The key covers contents because the file ids of a working tree are only paths.
@@ -32,7 +32,8 @@ pub(crate) fn apis(runner: Runs<'_>, input: &RenderInput, read: Read<'_>) -> Res
             continue;
         }
         let own = RenderInput { providers: input.providers[..index].to_vec(), ..own.clone() };
-        let rendered = runner.programs.render(&own, read, runner.is_wanted).map_err(|error| failed(error.passes))?;
+        let rendered =
+            runner.programs.render(&own, read, runner.is_wanted).map_err(|error| failed(error.is_transient))?;
         let defined: BTreeSet<String> =
             rendered.objects.iter().flat_map(|object| defined_by(&object.manifest())).collect();
         all.extend(defined.iter().cloned());

@@ -25,7 +25,7 @@ pub(super) struct Request {
     pub(super) program: Option<PathBuf>,
     pub(super) args: Vec<String>,
     /// `None` disables the network.
-    pub(super) online: Option<Online>,
+    pub(super) online: Option<NetworkAccess>,
     /// Files and folders that it may read.
     pub(super) read: Vec<PathBuf>,
     /// Folders that it may write to.
@@ -40,7 +40,7 @@ pub(super) struct Request {
 
 /// The additional access of a program that uses the network.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Online {
+pub(super) struct NetworkAccess {
     /// Files and folders that it may read.
     pub(super) read: Vec<PathBuf>,
     /// Passed in the child's environment and not serialized: any local user can read arguments, and these may contain a
@@ -68,17 +68,17 @@ pub fn child_main() -> Option<ExitCode> {
     }
     let request = args.next().and_then(|text| serde_json::from_str(text.to_str()?).ok());
     let Some(request) = request else { return Some(ExitCode::FAILURE) };
-    let Err(reason) = become_program(&request);
+    let Err(reason) = exec_program(&request);
     // The parent may already have exited.
     let _ = writeln!(std::io::stderr(), "{reason}");
     Some(ExitCode::FAILURE)
 }
 
-fn become_program(request: &Request) -> Result<std::convert::Infallible, String> {
+fn exec_program(request: &Request) -> Result<std::convert::Infallible, String> {
     // Enter the namespace first: that requires a single-threaded process, and the change of credentials would clear the
     // parent-death signal.
     let network = request.online.is_none() && sandbox::leave_network();
-    die_with(request.parent)?;
+    exit_with_parent(request.parent)?;
     for (resource, limit) in [
         (Resource::Core, 0),
         (Resource::Cpu, request.cpu_secs),
@@ -86,7 +86,7 @@ fn become_program(request: &Request) -> Result<std::convert::Infallible, String>
         (Resource::As, request.address_bytes),
         (Resource::Nofile, request.files_open),
     ] {
-        limited(resource, limit)?;
+        set_limit(resource, limit)?;
     }
     let mut read = request.read.clone();
     read.extend(request.online.iter().flat_map(|online| online.read.clone()));
@@ -101,7 +101,7 @@ fn become_program(request: &Request) -> Result<std::convert::Infallible, String>
     Err(format!("{} cannot be started: {error}", program.display()))
 }
 
-fn die_with(parent: u32) -> Result<(), String> {
+fn exit_with_parent(parent: u32) -> Result<(), String> {
     set_parent_process_death_signal(Some(Signal::KILL))
         .map_err(|error| format!("cannot set the parent-death signal: {error}"))?;
     // If the parent exited before the call above, the signal would never be sent.
@@ -110,7 +110,7 @@ fn die_with(parent: u32) -> Result<(), String> {
 }
 
 /// Also lowers the hard limit, so that the program cannot raise it again. Keeps an existing lower limit.
-fn limited(resource: Resource, limit: u64) -> Result<(), String> {
+fn set_limit(resource: Resource, limit: u64) -> Result<(), String> {
     let before = rustix::process::getrlimit(resource).maximum;
     let limit = Some(before.map_or(limit, |before| before.min(limit)));
     setrlimit(resource, Rlimit { current: limit, maximum: limit })

@@ -26,9 +26,9 @@ use proto_model::{Digest, limits};
 pub use child::{CHILD_ARG, child_main};
 pub(crate) use run::Failure;
 pub use run::Limits;
-pub(crate) use work_dir::Work;
+pub(crate) use work_dir::WorkDir;
 
-use child::{Enforced, Online, Request};
+use child::{Enforced, NetworkAccess, Request};
 use run::{Job, Secret, run};
 use scratch::Scratch;
 
@@ -73,24 +73,24 @@ pub struct Options {
 pub struct Programs {
     options: Options,
     scratch: Mutex<Option<Arc<Scratch>>>,
-    helm: Mutex<Option<Found>>,
-    kustomize: Mutex<Option<Found>>,
+    helm: Mutex<Option<Executable>>,
+    kustomize: Mutex<Option<Executable>>,
     enforced: OnceLock<Enforced>,
     /// Caches the APIs that the CRDs of a rendering define, because many charts depend on the same few bundles.
     pub(crate) crd_apis: Mutex<BTreeMap<Digest, BTreeSet<String>>>,
 }
 
 #[derive(Clone, Debug)]
-struct Found {
+struct Executable {
     path: PathBuf,
-    stamp: Stamp,
+    stamp: FileStamp,
     /// The version, or why it is not supported.
     version: Result<String, String>,
 }
 
 /// Detects that a file was replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Stamp {
+struct FileStamp {
     inode: u64,
     bytes: u64,
     /// Seconds and nanoseconds.
@@ -100,14 +100,14 @@ struct Stamp {
 const WORK_PREFIX: &str = "work-";
 
 /// The options that differ between runs.
-struct Circumstances<'a> {
-    online: Option<Online>,
+struct RunOptions<'a> {
+    online: Option<NetworkAccess>,
     stdin: Option<Secret>,
     /// The run is cancelled when this returns `false`.
     is_wanted: &'a dyn Fn() -> bool,
 }
 
-impl Default for Circumstances<'_> {
+impl Default for RunOptions<'_> {
     fn default() -> Self {
         Self { online: None, stdin: None, is_wanted: &|| true }
     }
@@ -115,28 +115,28 @@ impl Default for Circumstances<'_> {
 
 /// Runs programs for one rendering, until it is cancelled.
 #[derive(Clone, Copy)]
-pub(crate) struct Runs<'a> {
+pub(crate) struct Runner<'a> {
     pub(crate) programs: &'a Programs,
     pub(crate) is_wanted: &'a dyn Fn() -> bool,
 }
 
-impl Runs<'_> {
+impl Runner<'_> {
     /// Runs a program in the input folder of `work_dir` and returns its stdout. Fails if the program is no longer at
     /// `version`, because its output would be cached under the wrong digest.
     pub(crate) fn run(
         &self,
         tool: Tool,
         version: Option<&str>,
-        work_dir: &Work,
+        work_dir: &WorkDir,
         args: Vec<String>,
     ) -> Result<Vec<u8>, Failure> {
-        let (path, now) = self.programs.found(tool).map_err(Failure::Start)?;
+        let (path, now) = self.programs.locate(tool).map_err(Failure::Start)?;
         if let Some(version) = version.filter(|version| *version != now) {
             return Err(Failure::Start(format!(
                 "its version changed from {version} to {now}; the rendering will be retried"
             )));
         }
-        let options = Circumstances { is_wanted: self.is_wanted, ..Circumstances::default() };
+        let options = RunOptions { is_wanted: self.is_wanted, ..RunOptions::default() };
         self.programs.run_with(Some(&path), work_dir, args, options)
     }
 }
@@ -151,24 +151,24 @@ impl Programs {
     /// Helm's version, such as `4.3.1`; `None` if it is missing or unsupported.
     #[must_use]
     pub fn helm_version(&self) -> Option<String> {
-        self.found(Tool::Helm).ok().map(|(_, version)| version)
+        self.locate(Tool::Helm).ok().map(|(_, version)| version)
     }
 
     /// Kustomize's version, such as `5.8.1`; `None` if it is missing or unsupported.
     #[must_use]
     pub fn kustomize_version(&self) -> Option<String> {
-        self.found(Tool::Kustomize).ok().map(|(_, version)| version)
+        self.locate(Tool::Kustomize).ok().map(|(_, version)| version)
     }
 
     /// Why a program cannot be used, with the next step; `None` if it is usable.
     #[must_use]
     pub fn problem(&self, tool: Tool) -> Option<String> {
-        self.found(tool).err()
+        self.locate(tool).err()
     }
 
     /// Warnings about sandbox restrictions that this system cannot enforce, to be logged once.
     #[must_use]
-    pub fn open_doors(&self) -> Vec<&'static str> {
+    pub fn sandbox_warnings(&self) -> Vec<&'static str> {
         let Enforced { files, network } = self.enforced();
         let files = (!files).then_some(
             "sandbox incomplete: helm and kustomize can read every file that this process can, because the \
@@ -182,9 +182,9 @@ impl Programs {
     }
 
     /// Creates an empty work directory for one rendering.
-    pub(crate) fn work(&self) -> Result<Work, Failure> {
+    pub(crate) fn work_dir(&self) -> Result<WorkDir, Failure> {
         let scratch = self.scratch().map_err(Failure::Start)?;
-        Work::new(&scratch.folder, WORK_PREFIX).map_err(|error| {
+        WorkDir::new(&scratch.folder, WORK_PREFIX).map_err(|error| {
             // The scratch folder may have been removed. The next call recreates it.
             *self.scratch.lock() = None;
             Failure::Start(format!("cannot create a work directory in {}: {error}", scratch.folder.display()))
@@ -196,7 +196,7 @@ impl Programs {
         if let Some(scratch) = &*slot {
             return Ok(Arc::clone(scratch));
         }
-        let created = Arc::new(Scratch::make(self.options.scratch.as_deref())?);
+        let created = Arc::new(Scratch::new(self.options.scratch.as_deref())?);
         Ok(Arc::clone(slot.insert(created)))
     }
 
@@ -204,32 +204,27 @@ impl Programs {
     fn run_online(
         &self,
         tool: Tool,
-        work_dir: &Work,
+        work_dir: &WorkDir,
         args: Vec<String>,
-        online: Online,
+        online: NetworkAccess,
         stdin: Option<Secret>,
     ) -> Result<Vec<u8>, Failure> {
-        let (path, _) = self.found(tool).map_err(Failure::Start)?;
-        self.run_with(
-            Some(&path),
-            work_dir,
-            args,
-            Circumstances { online: Some(online), stdin, ..Circumstances::default() },
-        )
+        let (path, _) = self.locate(tool).map_err(Failure::Start)?;
+        self.run_with(Some(&path), work_dir, args, RunOptions { online: Some(online), stdin, ..RunOptions::default() })
     }
 
-    fn run_file(&self, program: Option<&Path>, work_dir: &Work, args: Vec<String>) -> Result<Vec<u8>, Failure> {
-        self.run_with(program, work_dir, args, Circumstances::default())
+    fn run_file(&self, program: Option<&Path>, work_dir: &WorkDir, args: Vec<String>) -> Result<Vec<u8>, Failure> {
+        self.run_with(program, work_dir, args, RunOptions::default())
     }
 
     fn run_with(
         &self,
         program: Option<&Path>,
-        work_dir: &Work,
+        work_dir: &WorkDir,
         args: Vec<String>,
-        options: Circumstances<'_>,
+        options: RunOptions<'_>,
     ) -> Result<Vec<u8>, Failure> {
-        let Circumstances { online, stdin, is_wanted } = options;
+        let RunOptions { online, stdin, is_wanted } = options;
         let mut env = environment(work_dir.home(), &self.options.limits);
         env.extend(online.iter().flat_map(|online| online.variables.clone()));
         let run_limits = self.options.limits;
@@ -252,25 +247,25 @@ impl Programs {
 
     fn enforced(&self) -> Enforced {
         *self.enforced.get_or_init(|| {
-            let stdout = self.work().and_then(|work_dir| self.run_file(None, &work_dir, Vec::new()));
+            let stdout = self.work_dir().and_then(|work_dir| self.run_file(None, &work_dir, Vec::new()));
             stdout.ok().and_then(|line| serde_json::from_slice(&line).ok()).unwrap_or_default()
         })
     }
 
     /// The path and version of a program.
-    fn found(&self, tool: Tool) -> Result<(PathBuf, String), String> {
+    fn locate(&self, tool: Tool) -> Result<(PathBuf, String), String> {
         let (slot, configured) = match tool {
             Tool::Helm => (&self.helm, &self.options.helm),
             Tool::Kustomize => (&self.kustomize, &self.options.kustomize),
         };
         let path = find(tool, configured.as_deref())?;
-        let stamp = Stamp::of(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let stamp = FileStamp::of(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         // Holding the lock makes other threads wait for the version instead of querying it too.
         let mut slot = slot.lock();
         let known = slot.take().filter(|found| found.path == path && found.stamp == stamp);
         let found = match known {
             Some(found) => found,
-            None => Found { version: self.ask(tool, &path)?, stamp, path: path.clone() },
+            None => Executable { version: self.query_version(tool, &path)?, stamp, path: path.clone() },
         };
         let version = slot.insert(found).version.clone();
         version.map(|version| (path, version))
@@ -278,20 +273,20 @@ impl Programs {
 
     /// Queries a program's version. The inner error means that it is unsupported; the outer one is transient and must
     /// not be cached.
-    fn ask(&self, tool: Tool, path: &Path) -> Result<Result<String, String>, String> {
-        let args = version::question(tool).iter().map(|arg| (*arg).to_owned()).collect();
+    fn query_version(&self, tool: Tool, path: &Path) -> Result<Result<String, String>, String> {
+        let args = version::version_args(tool).iter().map(|arg| (*arg).to_owned()).collect();
         let with_path = |reason: String| format!("{} {reason}", path.display());
-        match self.work().and_then(|work_dir| self.run_file(Some(path), &work_dir, args)) {
+        match self.work_dir().and_then(|work_dir| self.run_file(Some(path), &work_dir, args)) {
             Ok(stdout) => Ok(version::check(tool, &String::from_utf8_lossy(&stdout)).map_err(with_path)),
             Err(failure) => {
                 let reason = with_path(format!("failed to report its version: {failure}"));
-                if failure.passes() { Err(reason) } else { Ok(Err(reason)) }
+                if failure.is_transient() { Err(reason) } else { Ok(Err(reason)) }
             }
         }
     }
 }
 
-impl Stamp {
+impl FileStamp {
     fn of(path: &Path) -> std::io::Result<Self> {
         let found = std::fs::metadata(path)?;
         Ok(Self { inode: found.ino(), bytes: found.len(), modified: (found.mtime(), found.mtime_nsec()) })

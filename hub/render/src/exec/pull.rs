@@ -8,14 +8,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use hub_core::desired::lock::Origin;
-use hub_core::source::credentials::{Access, Login, pair};
+use hub_core::source::credentials::{Access, Login, basic_auth};
 use proto_model::limits;
 use serde_json::{Map, json};
 use zeroize::Zeroizing;
 
-use super::child::Online;
+use super::child::NetworkAccess;
 use super::run::{Failure, Secret};
-use super::work_dir::Work;
+use super::work_dir::WorkDir;
 use super::{Programs, Tool};
 use crate::redact::one_line;
 
@@ -43,16 +43,16 @@ const DOCKER: (&str, &str) = ("registry-1.docker.io", "https://index.docker.io/v
 impl Programs {
     /// Downloads a chart's archive. Blocks while Helm runs.
     pub fn pull(&self, origin: &Origin, access: Option<&Access>) -> Result<Vec<u8>, String> {
-        let reason = match self.pulled(origin, access) {
+        let reason = match self.try_pull(origin, access) {
             Ok(archive) => return Ok(archive),
-            Err(Failure::Start(reason) | Failure::Complaint(reason)) => reason,
+            Err(Failure::Start(reason) | Failure::Stderr(reason)) => reason,
             Err(other) => format!("helm {other}"),
         };
         let reason = first_line(&reason);
-        let next_step = if is_refusal(&reason) {
-            advice(origin, access)
+        let next_step = if is_auth_error(&reason) {
+            auth_advice(origin, access)
         } else if reason.contains("x509: ") {
-            distrust(origin, access)
+            ca_advice(origin, access)
         } else {
             String::new()
         };
@@ -60,32 +60,32 @@ impl Programs {
         Err(one_line(&without_secret(reason, access)) + &next_step)
     }
 
-    fn pulled(&self, origin: &Origin, access: Option<&Access>) -> Result<Vec<u8>, Failure> {
-        let work_dir = self.work()?;
+    fn try_pull(&self, origin: &Origin, access: Option<&Access>) -> Result<Vec<u8>, Failure> {
+        let work_dir = self.work_dir()?;
         let folder = work_dir.home().join("charts");
         let failed = |error: io::Error| Failure::Start(format!("{}: {error}", folder.display()));
         std::fs::create_dir_all(&folder).map_err(failed)?;
         let mut tls_args = Vec::new();
         if let Some(access) = access {
-            tls_args = lay_out(&work_dir, origin, access).map_err(failed)?;
+            tls_args = write_credentials(&work_dir, origin, access).map_err(failed)?;
             if let Some(repo) = &origin.repo {
-                let (args, password) = registration(repo, access, &tls_args)?;
-                self.run_online(Tool::Helm, &work_dir, args, online(), password)?;
+                let (args, password) = repo_add_arguments(repo, access, &tls_args)?;
+                self.run_online(Tool::Helm, &work_dir, args, network_access(), password)?;
                 // `helm repo add` has stored the TLS flags.
                 tls_args.clear();
             }
         }
         let args = arguments(origin, access.is_some(), &folder).into_iter().chain(tls_args).collect();
-        self.run_online(Tool::Helm, &work_dir, args, online(), None)?;
+        self.run_online(Tool::Helm, &work_dir, args, network_access(), None)?;
         let mut files = std::fs::read_dir(&folder).map_err(failed)?.flatten().map(|entry| entry.path());
         let archive = files.find(|path| path.extension().is_some_and(|end| end == "tgz"));
-        let archive = archive.ok_or_else(|| Failure::Complaint("helm pull produced no archive".into()))?;
+        let archive = archive.ok_or_else(|| Failure::Stderr("helm pull produced no archive".into()))?;
         let length = std::fs::metadata(&archive).map_err(failed)?.len();
         let max = limits::FILE_BYTES_MAX;
         if usize::try_from(length).is_ok_and(|length| length <= max) {
             return std::fs::read(&archive).map_err(failed);
         }
-        Err(Failure::Complaint(format!("the chart's archive has {length} bytes; the limit is {max}")))
+        Err(Failure::Stderr(format!("the chart's archive has {length} bytes; the limit is {max}")))
     }
 }
 
@@ -105,27 +105,27 @@ fn arguments(origin: &Origin, is_registered: bool, folder: &Path) -> Vec<String>
 }
 
 /// Writes the credential files, and returns the flags for those that have no default location.
-fn lay_out(work_dir: &Work, origin: &Origin, access: &Access) -> io::Result<Vec<String>> {
+fn write_credentials(work_dir: &WorkDir, origin: &Origin, access: &Access) -> io::Result<Vec<String>> {
     let mut args = Vec::new();
     let mut name = |flag: &str, path: PathBuf| args.extend([flag.to_owned(), path.to_string_lossy().into_owned()]);
-    if let Some(authorities) = &access.authorities {
-        name("--ca-file", work_dir.keep("keys/ca.pem", authorities)?);
+    if let Some(authorities) = &access.ca_certificates {
+        name("--ca-file", work_dir.write_private("keys/ca.pem", authorities)?);
     }
-    if let Some((certificate, key)) = &access.client {
-        name("--cert-file", work_dir.keep("keys/client.pem", certificate)?);
-        name("--key-file", work_dir.keep("keys/client.key", key)?);
+    if let Some((certificate, key)) = &access.client_identity {
+        name("--cert-file", work_dir.write_private("keys/client.pem", certificate)?);
+        name("--key-file", work_dir.write_private("keys/client.key", key)?);
     }
     if let (Some(oci), Some(login)) = (&origin.oci, &access.login) {
-        work_dir.keep(REGISTRIES, registries(oci, login).as_bytes())?;
+        work_dir.write_private(REGISTRIES, registry_config(oci, login).as_bytes())?;
     }
     Ok(args)
 }
 
 /// A Docker config file with a login for this registry only.
-fn registries(oci: &str, login: &Login) -> Zeroizing<String> {
+fn registry_config(oci: &str, login: &Login) -> Zeroizing<String> {
     let host = oci.strip_prefix("oci://").unwrap_or(oci).split('/').next().unwrap_or_default();
     let entry = match login {
-        Login::Basic { user, password } => json!({"auth": *pair(user, password)}),
+        Login::Basic { user, password } => json!({"auth": *basic_auth(user, password)}),
         Login::Bearer(token) => json!({"registrytoken": **token}),
     };
     let names = [host].into_iter().chain((host == DOCKER.0).then_some(DOCKER.1));
@@ -135,7 +135,11 @@ fn registries(oci: &str, login: &Login) -> Zeroizing<String> {
 
 /// The arguments of `helm repo add`, and the password for its stdin. It fetches the index at once, so invalid
 /// credentials fail here.
-fn registration(repo: &str, access: &Access, tls_args: &[String]) -> Result<(Vec<String>, Option<Secret>), Failure> {
+fn repo_add_arguments(
+    repo: &str,
+    access: &Access,
+    tls_args: &[String],
+) -> Result<(Vec<String>, Option<Secret>), Failure> {
     let mut args: Vec<String> = ["repo", "add", REPOSITORY, repo].map(ToOwned::to_owned).into();
     args.extend(tls_args.iter().cloned());
     match &access.login {
@@ -145,26 +149,26 @@ fn registration(repo: &str, access: &Access, tls_args: &[String]) -> Result<(Vec
             Ok((args, Some(Zeroizing::new(password.as_bytes().to_vec()))))
         }
         Some(Login::Bearer(_)) => {
-            let Access { name, place, .. } = access;
+            let Access { name, location: place, .. } = access;
             let reason = format!(
                 "credentials {name} ({place}) have a bearerToken, which Helm supports only for OCI \
                      registries; provide username and password, or a token"
             );
-            Err(Failure::Complaint(reason))
+            Err(Failure::Stderr(reason))
         }
     }
 }
 
-fn online() -> Online {
+fn network_access() -> NetworkAccess {
     let variables = NETWORK_VARIABLES.iter();
     let variables: Vec<(String, String)> =
         variables.filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?))).collect();
-    let read = NETWORK_FILES.iter().map(PathBuf::from).chain(authorities(&variables)).collect();
-    Online { read, variables }
+    let read = NETWORK_FILES.iter().map(PathBuf::from).chain(ca_paths(&variables)).collect();
+    NetworkAccess { read, variables }
 }
 
 /// The CA paths in the environment. `SSL_CERT_DIR` may be a list.
-fn authorities(variables: &[(String, String)]) -> Vec<PathBuf> {
+fn ca_paths(variables: &[(String, String)]) -> Vec<PathBuf> {
     let paths = |(name, value): &(String, String)| match name.as_str() {
         "SSL_CERT_FILE" => vec![PathBuf::from(value)],
         "SSL_CERT_DIR" => value.split(':').filter(|path| !path.is_empty()).map(PathBuf::from).collect(),
@@ -182,7 +186,7 @@ fn first_line(text: &str) -> String {
 }
 
 /// Whether the error means missing or rejected credentials.
-fn is_refusal(reason: &str) -> bool {
+fn is_auth_error(reason: &str) -> bool {
     const WORDS: [&str; 5] = ["401", "403", "unauthorized", "forbidden", "denied"];
     let reason = reason.to_lowercase();
     // Match whole words, because ports and digests can contain these numbers.
@@ -190,30 +194,30 @@ fn is_refusal(reason: &str) -> bool {
     words.any(|word| WORDS.contains(&word)) || reason.contains("credential not found")
 }
 
-fn advice(origin: &Origin, access: Option<&Access>) -> String {
+fn auth_advice(origin: &Origin, access: Option<&Access>) -> String {
     match access {
-        Some(Access { name, place, .. }) => format!(
+        Some(Access { name, location: place, .. }) => format!(
             "; the server rejected credentials {name} ({place}): provide a user and token that may read this \
                  chart"
         ),
-        None => format!("; if the server requires authentication, set {}", naming(origin)),
+        None => format!("; if the server requires authentication, set {}", credentials_field(origin)),
     }
 }
 
 /// The next step for a certificate from an unknown CA.
-fn distrust(origin: &Origin, access: Option<&Access>) -> String {
+fn ca_advice(origin: &Origin, access: Option<&Access>) -> String {
     match access {
-        Some(Access { name, place, .. }) => {
+        Some(Access { name, location: place, .. }) => {
             format!("; add the server's CA certificate to ca.pem of credentials {name} ({place})")
         }
         None => format!(
             "; if the server uses a private CA, add it to ca.pem in a credentials folder, and set {}",
-            naming(origin)
+            credentials_field(origin)
         ),
     }
 }
 
-fn naming(origin: &Origin) -> String {
+fn credentials_field(origin: &Origin) -> String {
     format!(
         "`render.chartCredentials: {{URL: NAME}}` for a dependency or helmCharts, or otherwise `credentials: \
              NAME` beside {}",
@@ -226,7 +230,7 @@ fn without_secret(text: String, access: Option<&Access>) -> String {
     let Some(login) = access.and_then(|access| access.login.as_ref()) else { return text };
     let mut text = text.replace(login.secret(), "***");
     if let Login::Basic { user, password } = login {
-        text = text.replace(&**pair(user, password), "***");
+        text = text.replace(&**basic_auth(user, password), "***");
     }
     text
 }
@@ -243,7 +247,7 @@ mod tests {
 
     fn access() -> Access {
         let login = Login::Basic { user: "ada".into(), password: Zeroizing::new("hunter2".into()) };
-        Access { name: "charts".into(), place: "/c/charts".into(), login: Some(login), ..Access::default() }
+        Access { name: "charts".into(), location: "/c/charts".into(), login: Some(login), ..Access::default() }
     }
 
     #[test]
@@ -261,38 +265,40 @@ mod tests {
     #[test]
     fn arguments_contain_no_secret() {
         let tls_args = ["--ca-file".to_owned(), "/k/ca.pem".to_owned()];
-        let (args, password) = registration("https://c.example.com", &access(), &tls_args).unwrap();
+        let (args, password) = repo_add_arguments("https://c.example.com", &access(), &tls_args).unwrap();
         let args = args.join(" ");
         let expected = "repo add private https://c.example.com --ca-file /k/ca.pem --username=ada --password-stdin";
         assert_eq!(args, expected);
         assert_eq!(password.unwrap().as_slice(), b"hunter2");
         let bearer = Access { login: Some(Login::Bearer(Zeroizing::new("x".into()))), ..access() };
-        let error = registration("https://c.example.com", &bearer, &[]).err().unwrap().to_string();
+        let error = repo_add_arguments("https://c.example.com", &bearer, &[]).err().unwrap().to_string();
         assert!(error.contains("charts (/c/charts)") && error.contains("username"), "{error}");
     }
 
     #[test]
     fn registry_config_has_only_that_registry() {
         let login = access().login.unwrap();
-        let file = |oci: &str| registries(oci, &login).to_string();
+        let file = |oci: &str| registry_config(oci, &login).to_string();
         assert_eq!(
             file("oci://r.example.com:5000/a/b"),
             r#"{"auths":{"r.example.com:5000":{"auth":"YWRhOmh1bnRlcjI="}}}"#
         );
         assert!(file("oci://registry-1.docker.io/x").contains("https://index.docker.io/v1/"));
         let token = Login::Bearer(Zeroizing::new("tok".into()));
-        assert_eq!(*registries("oci://r/x", &token), r#"{"auths":{"r":{"registrytoken":"tok"}}}"#);
+        assert_eq!(*registry_config("oci://r/x", &token), r#"{"auths":{"r":{"registrytoken":"tok"}}}"#);
     }
 
     #[test]
     fn auth_error_names_credentials_but_no_secret() {
         let repo = origin(Some("https://c.example.com"), None);
-        assert!(is_refusal("failed to fetch https://x : 401 Unauthorized") && is_refusal("status code 403: denied"));
-        assert!(!is_refusal("dial tcp 127.0.0.1:40123: connection refused") && !is_refusal("no such host"));
-        assert!(advice(&repo, Some(&access())).contains("credentials charts (/c/charts)"));
-        assert!(advice(&repo, None).contains("`credentials: NAME` beside repo"));
-        assert!(distrust(&repo, None).ends_with("otherwise `credentials: NAME` beside repo"));
-        assert!(distrust(&repo, Some(&access())).ends_with("ca.pem of credentials charts (/c/charts)"));
+        assert!(
+            is_auth_error("failed to fetch https://x : 401 Unauthorized") && is_auth_error("status code 403: denied")
+        );
+        assert!(!is_auth_error("dial tcp 127.0.0.1:40123: connection refused") && !is_auth_error("no such host"));
+        assert!(auth_advice(&repo, Some(&access())).contains("credentials charts (/c/charts)"));
+        assert!(auth_advice(&repo, None).contains("`credentials: NAME` beside repo"));
+        assert!(ca_advice(&repo, None).ends_with("otherwise `credentials: NAME` beside repo"));
+        assert!(ca_advice(&repo, Some(&access())).ends_with("ca.pem of credentials charts (/c/charts)"));
         let redacted = without_secret("said hunter2 and YWRhOmh1bnRlcjI=".into(), Some(&access()));
         assert_eq!(redacted, "said *** and ***");
     }
@@ -305,10 +311,10 @@ mod tests {
             variable("SSL_CERT_DIR", "/b::/c"),
             variable("HTTPS_PROXY", "http://user:hunter2@proxy:3128"),
         ];
-        let read = authorities(&variables);
+        let read = ca_paths(&variables);
         assert_eq!(read, ["/a/ca.pem", "/b", "/c"].map(PathBuf::from));
         // The request is passed as an argument, which any local user can read.
-        let request = serde_json::to_string(&Online { read, variables }).unwrap_or_default();
+        let request = serde_json::to_string(&NetworkAccess { read, variables }).unwrap_or_default();
         assert!(request.contains("/b") && !request.contains("hunter2"), "{request}");
     }
 }

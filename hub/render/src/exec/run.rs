@@ -43,18 +43,18 @@ pub(crate) enum Failure {
     #[error("cannot be started: {0}")]
     Start(String),
     #[error("timed out after {0} s; simplify the templates, or split the bundle")]
-    Time(u64),
+    Timeout(u64),
     #[error("exceeded the memory limit of {0} bytes; simplify the templates, or split the bundle")]
     Memory(u64),
     #[error("exceeded the output limit of {0} bytes; simplify the templates, or split the bundle")]
     Output(usize),
     #[error("was cancelled because the rendering is no longer needed")]
-    Unwanted,
+    Cancelled,
     #[error("was killed by the kernel: it exceeded {0} s of CPU time, or the host ran out of memory")]
     Killed(u64),
     /// The program exited with this error output.
     #[error("{0}")]
-    Complaint(String),
+    Stderr(String),
 }
 
 /// Passed through a pipe, because other users can read a program's arguments and its children inherit its environment.
@@ -62,8 +62,8 @@ pub(super) type Secret = Zeroizing<Vec<u8>>;
 
 impl Failure {
     /// Whether a retry may succeed. On a busy host, valid input can exceed the time and memory limits.
-    pub(crate) const fn passes(&self) -> bool {
-        matches!(self, Self::Start(_) | Self::Time(_) | Self::Memory(_) | Self::Killed(_) | Self::Unwanted)
+    pub(crate) const fn is_transient(&self) -> bool {
+        matches!(self, Self::Start(_) | Self::Timeout(_) | Self::Memory(_) | Self::Killed(_) | Self::Cancelled)
     }
 }
 
@@ -80,10 +80,10 @@ pub(super) struct Job<'a> {
 }
 
 /// A message from a pipe's reader thread.
-enum Said {
-    Out(Vec<u8>),
-    Complaint(Vec<u8>),
-    TooMuch,
+enum PipeEvent {
+    Stdout(Vec<u8>),
+    Stderr(Vec<u8>),
+    Overflow,
 }
 
 /// Runs a program to completion and returns its stdout.
@@ -93,14 +93,14 @@ pub(super) fn run(job: Job<'_>) -> Result<Vec<u8>, Failure> {
         // A program that exits early reports its own error.
         let _ = pipe.write_all(secret);
     }
-    let events = listen(&mut child, job.limits.output_bytes);
-    let output = attend(&child, &events, &job);
+    let events = read_pipes(&mut child, job.limits.output_bytes);
+    let output = supervise(&child, &events, &job);
     if output.is_err() {
-        end(&child);
+        kill(&child);
     }
     let status = child.wait().map_err(|error| Failure::Start(error.to_string()))?;
     let (stdout, stderr) = output?;
-    judge(status, stdout, &stderr, &job.limits)
+    classify(status, stdout, &stderr, &job.limits)
 }
 
 fn start(job: &Job<'_>) -> Result<Child, Failure> {
@@ -115,16 +115,16 @@ fn start(job: &Job<'_>) -> Result<Child, Failure> {
 }
 
 /// Reads stdout and stderr in separate threads, because a full pipe would block the program.
-fn listen(child: &mut Child, output_bytes: usize) -> Receiver<Said> {
+fn read_pipes(child: &mut Child, output_bytes: usize) -> Receiver<PipeEvent> {
     let (sender, events) = channel();
     let stdout = child.stdout.take().map(|pipe| Box::new(pipe) as Box<dyn Read + Send>);
     let stderr = child.stderr.take().map(|pipe| Box::new(pipe) as Box<dyn Read + Send>);
-    let spawn_reader = |pipe: Option<Box<dyn Read + Send>>, sender: Sender<Said>, max, is_stdout| {
+    let spawn_reader = |pipe: Option<Box<dyn Read + Send>>, sender: Sender<PipeEvent>, max, is_stdout| {
         let serve = move || {
             let events = match (pipe.map(|pipe| read_to(pipe, max)).unwrap_or_default(), is_stdout) {
-                (Some(bytes), true) => Said::Out(bytes),
-                (None, true) => Said::TooMuch,
-                (bytes, false) => Said::Complaint(bytes.unwrap_or_default()),
+                (Some(bytes), true) => PipeEvent::Stdout(bytes),
+                (None, true) => PipeEvent::Overflow,
+                (bytes, false) => PipeEvent::Stderr(bytes.unwrap_or_default()),
             };
             // The receiver is gone if the program was killed.
             let _ = sender.send(events);
@@ -133,7 +133,7 @@ fn listen(child: &mut Child, output_bytes: usize) -> Receiver<Said> {
         let _ = thread::Builder::new().name("render-reader".into()).spawn(serve);
     };
     spawn_reader(stdout, sender.clone(), output_bytes, true);
-    spawn_reader(stderr, sender, limits::RENDER_COMPLAINT_BYTES_MAX, false);
+    spawn_reader(stderr, sender, limits::RENDER_STDERR_BYTES_MAX, false);
     events
 }
 
@@ -147,15 +147,15 @@ fn read_to(pipe: impl Read, max: usize) -> Option<Vec<u8>> {
 }
 
 /// Waits for both pipes to close, while enforcing the limits and checking for cancellation.
-fn attend(child: &Child, events: &Receiver<Said>, job: &Job<'_>) -> Result<(Vec<u8>, Vec<u8>), Failure> {
+fn supervise(child: &Child, events: &Receiver<PipeEvent>, job: &Job<'_>) -> Result<(Vec<u8>, Vec<u8>), Failure> {
     let limits = &job.limits;
     let deadline = Instant::now() + Duration::from_secs(limits.secs);
     let (mut stdout, mut stderr) = (None, None);
     loop {
         match events.recv_timeout(Duration::from_millis(limits::RENDER_POLL_MILLIS)) {
-            Ok(Said::Out(bytes)) => stdout = Some(bytes),
-            Ok(Said::Complaint(bytes)) => stderr = Some(bytes),
-            Ok(Said::TooMuch) => return Err(Failure::Output(limits.output_bytes)),
+            Ok(PipeEvent::Stdout(bytes)) => stdout = Some(bytes),
+            Ok(PipeEvent::Stderr(bytes)) => stderr = Some(bytes),
+            Ok(PipeEvent::Overflow) => return Err(Failure::Output(limits.output_bytes)),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Err(Failure::Start("cannot read its output".into())),
         }
@@ -163,10 +163,10 @@ fn attend(child: &Child, events: &Receiver<Said>, job: &Job<'_>) -> Result<(Vec<
             return Ok((std::mem::take(stdout), std::mem::take(stderr)));
         }
         if Instant::now() > deadline {
-            return Err(Failure::Time(limits.secs));
+            return Err(Failure::Timeout(limits.secs));
         }
         if !(job.is_wanted)() {
-            return Err(Failure::Unwanted);
+            return Err(Failure::Cancelled);
         }
         if resident_bytes(child.id()) > limits.memory_bytes {
             return Err(Failure::Memory(limits.memory_bytes));
@@ -184,14 +184,14 @@ fn resident_bytes(pid: u32) -> u64 {
 }
 
 /// Kills the program's process group. The child has not been reaped yet, so its id cannot have been reused.
-fn end(child: &Child) {
+fn kill(child: &Child) {
     if let Some(pid) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
         // It may already have exited.
         let _ = kill_process_group(pid, Signal::KILL);
     }
 }
 
-fn judge(status: ExitStatus, stdout: Vec<u8>, stderr: &[u8], limits: &Limits) -> Result<Vec<u8>, Failure> {
+fn classify(status: ExitStatus, stdout: Vec<u8>, stderr: &[u8], limits: &Limits) -> Result<Vec<u8>, Failure> {
     if status.success() {
         return Ok(stdout);
     }
@@ -200,5 +200,5 @@ fn judge(status: ExitStatus, stdout: Vec<u8>, stderr: &[u8], limits: &Limits) ->
     }
     let text = String::from_utf8_lossy(stderr);
     let text = text.trim();
-    Err(Failure::Complaint(if text.is_empty() { format!("exited with {status}") } else { text.to_owned() }))
+    Err(Failure::Stderr(if text.is_empty() { format!("exited with {status}") } else { text.to_owned() }))
 }

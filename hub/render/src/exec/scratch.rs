@@ -15,7 +15,7 @@ use super::{WORK_PREFIX, work_dir};
 
 const PREFIX: &str = "drover-render-";
 /// The file that a process keeps locked in its temporary folder.
-const HELD: &str = "held";
+const LOCK_FILE: &str = "held";
 /// A younger folder may belong to a process that has not locked it yet.
 const AGE_MIN: Duration = Duration::from_secs(60);
 
@@ -28,10 +28,10 @@ pub(super) struct Scratch {
 
 impl Scratch {
     /// Prepares the folder, removing the leftovers of earlier processes.
-    pub(super) fn make(configured: Option<&Path>) -> Result<Self, String> {
+    pub(super) fn new(configured: Option<&Path>) -> Result<Self, String> {
         let parent = std::env::temp_dir();
         let created = match configured {
-            Some(folder) => Self::given(folder),
+            Some(folder) => Self::configured(folder),
             None => Self::temporary(&parent),
         };
         created.map_err(|error| {
@@ -39,9 +39,9 @@ impl Scratch {
         })
     }
 
-    fn given(folder: &Path) -> io::Result<Self> {
+    fn configured(folder: &Path) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
-        work_dir::empty(folder, WORK_PREFIX)?;
+        work_dir::remove_leftovers(folder, WORK_PREFIX)?;
         // Programs need absolute paths without symbolic links.
         Ok(Self { folder: folder.canonicalize()?, _temporary: None })
     }
@@ -50,7 +50,7 @@ impl Scratch {
         sweep(parent);
         let mut builder = tempfile::Builder::new();
         let created = builder.prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)?;
-        let lock = File::create_new(created.path().join(HELD))?;
+        let lock = File::create_new(created.path().join(LOCK_FILE))?;
         lock.try_lock()?;
         Ok(Self { folder: created.path().canonicalize()?, _temporary: Some((created, lock)) })
     }
@@ -63,7 +63,7 @@ fn sweep(parent: &Path) {
     for entry in entries.flatten() {
         let is_ours = entry.file_name().to_string_lossy().starts_with(PREFIX)
             && entry.metadata().is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == own && is_old(&metadata));
-        if is_ours && !is_held(&entry.path()) {
+        if is_ours && !is_locked(&entry.path()) {
             // Another process may be removing it too.
             let _ = fs::remove_dir_all(entry.path());
         }
@@ -74,8 +74,8 @@ fn is_old(metadata: &fs::Metadata) -> bool {
     metadata.modified().is_ok_and(|time| time.elapsed().is_ok_and(|age| age > AGE_MIN))
 }
 
-fn is_held(folder: &Path) -> bool {
-    match File::open(folder.join(HELD)) {
+fn is_locked(folder: &Path) -> bool {
+    match File::open(folder.join(LOCK_FILE)) {
         Ok(file) => file.try_lock().is_err(),
         Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
@@ -100,7 +100,7 @@ mod tests {
         for folder in [&abandoned, &fresh] {
             fs::create_dir_all(folder.join("work-1/in")).unwrap();
         }
-        fs::write(abandoned.join(HELD), "").unwrap();
+        fs::write(abandoned.join(LOCK_FILE), "").unwrap();
         age(&abandoned);
         let used = Scratch::temporary(parent.path()).unwrap();
         age(&used.folder);

@@ -3,7 +3,7 @@
 use super::Tool;
 
 /// The oldest supported (major, minor) version, and the newest supported major version.
-const fn tried(tool: Tool) -> ((u64, u64), u64) {
+const fn supported_range(tool: Tool) -> ((u64, u64), u64) {
     match tool {
         Tool::Helm => ((3, 14), 4),
         Tool::Kustomize => ((5, 0), 5),
@@ -11,7 +11,7 @@ const fn tried(tool: Tool) -> ((u64, u64), u64) {
 }
 
 /// The arguments that make a program print its version.
-pub(super) const fn question(tool: Tool) -> &'static [&'static str] {
+pub(super) const fn version_args(tool: Tool) -> &'static [&'static str] {
     match tool {
         Tool::Helm => &["version", "--template", "{{.Version}}"],
         Tool::Kustomize => &["version"],
@@ -20,7 +20,7 @@ pub(super) const fn question(tool: Tool) -> &'static [&'static str] {
 
 /// Extracts the version, such as `4.3.1`, from a program's output. Fails if it is not supported.
 pub(super) fn check(tool: Tool, output: &str) -> Result<String, String> {
-    let ((major_min, minor_min), major_max) = tried(tool);
+    let ((major_min, minor_min), major_max) = supported_range(tool);
     let supported = format!("{tool} {major_min}.{minor_min} up to {major_max}.x");
     let Some((text, (major, minor))) = output.split_whitespace().find_map(parse) else {
         return Err(format!("reported no recognizable version; install {supported}"));

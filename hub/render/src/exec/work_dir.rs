@@ -9,13 +9,13 @@ use tempfile::TempDir;
 
 /// A private folder that is removed on drop.
 #[derive(Debug)]
-pub(crate) struct Work {
+pub(crate) struct WorkDir {
     input: PathBuf,
     home: PathBuf,
     folder: TempDir,
 }
 
-impl Work {
+impl WorkDir {
     pub(super) fn new(parent: &Path, prefix: &str) -> io::Result<Self> {
         let folder = TempDir::with_prefix_in(prefix, parent)?;
         let (input, home) = (folder.path().join("in"), folder.path().join("home"));
@@ -33,7 +33,7 @@ impl Work {
     }
 
     /// Writes an input file. The path must be relative and stay inside the input folder.
-    pub(crate) fn lay_out(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn write_input(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
         let is_inside = Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
         if !is_inside || path.is_empty() {
             return Err(io::Error::other("the path is outside the work directory"));
@@ -46,7 +46,7 @@ impl Work {
     }
 
     /// Writes a file with mode 0600 to the program's home, and returns its path.
-    pub(super) fn keep(&self, path: &str, bytes: &[u8]) -> io::Result<PathBuf> {
+    pub(super) fn write_private(&self, path: &str, bytes: &[u8]) -> io::Result<PathBuf> {
         let target = self.home.join(path);
         if let Some(parent) = target.parent() {
             fs::create_dir_all(parent)?;
@@ -65,7 +65,7 @@ impl Work {
 }
 
 /// Removes the work directories of an earlier process.
-pub(super) fn empty(parent: &Path, prefix: &str) -> io::Result<()> {
+pub(super) fn remove_leftovers(parent: &Path, prefix: &str) -> io::Result<()> {
     for entry in fs::read_dir(parent)?.flatten() {
         if entry.file_name().to_string_lossy().starts_with(prefix) {
             fs::remove_dir_all(entry.path())?;
@@ -82,11 +82,11 @@ mod tests {
     #[test]
     fn rejects_paths_outside_the_folder() {
         let parent = tempfile::tempdir().unwrap();
-        let work = Work::new(parent.path(), "work-").unwrap();
-        work.lay_out("a/b.yaml", b"x").unwrap();
+        let work = WorkDir::new(parent.path(), "work-").unwrap();
+        work.write_input("a/b.yaml", b"x").unwrap();
         assert_eq!(fs::read(work.input().join("a/b.yaml")).unwrap(), b"x");
         for path in ["../x", "/x", "a/../../x", ""] {
-            assert!(work.lay_out(path, b"x").is_err(), "{path}");
+            assert!(work.write_input(path, b"x").is_err(), "{path}");
         }
         drop(work);
         assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 0);
@@ -97,7 +97,7 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         fs::create_dir_all(parent.path().join("work-1/in")).unwrap();
         fs::create_dir(parent.path().join("other")).unwrap();
-        empty(parent.path(), "work-").unwrap();
+        remove_leftovers(parent.path(), "work-").unwrap();
         assert!(parent.path().join("other").exists() && !parent.path().join("work-1").exists());
     }
 }

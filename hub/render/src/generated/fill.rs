@@ -12,7 +12,7 @@ use proto_model::{Digest, Object, object};
 use serde_json::{Value as Json, json};
 
 use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, child_pointer};
-use crate::error::{Unrendered, at_file, held};
+use crate::error::{RenderError, at_file, hold_bundle};
 use crate::manifest::validate::CERTIFICATE_REVISION;
 use crate::rendered::{GeneratedValues, Rendered};
 
@@ -41,9 +41,9 @@ pub fn instantiate(
     input: &RenderInput,
     template: &[Object],
     previous: &[Object],
-    generate: impl FnOnce() -> Result<GeneratedValues, Unrendered>,
-) -> Result<Rendered, Unrendered> {
-    let defect = |message: String| Unrendered::from(held(input, vec![at_file(&input.path, message)]));
+    generate: impl FnOnce() -> Result<GeneratedValues, RenderError>,
+) -> Result<Rendered, RenderError> {
+    let defect = |message: String| RenderError::from(hold_bundle(input, vec![at_file(&input.path, message)]));
     let manifests = template.iter().map(Object::manifest).enumerate();
     let marked = manifests.filter(|(_, manifest)| object::annotation(manifest, GENERATED).is_some());
     let mut marked: Vec<(usize, Vec<Field>, Json)> =

@@ -2,13 +2,13 @@
 
 use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{Data, Node};
-use proto_model::Wishes;
+use proto_model::ObjectPolicy;
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::hook::Hook;
 use serde_json::Value as Json;
 
 use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, child_pointer};
-use crate::manifest::document::Placed;
+use crate::manifest::document::Manifest;
 use crate::manifest::hooks;
 use crate::rendered::GeneratedValues;
 
@@ -27,12 +27,12 @@ struct Difference {
 /// Turns `first` into the template, appends its generated values to `values`, and returns a note for each object that
 /// has any. Fails if the renderings differ in something other than text, such as a name or the number of objects.
 pub(crate) fn mask(
-    first: &mut [Placed],
-    second: &[Placed],
+    first: &mut [Manifest],
+    second: &[Manifest],
     values: &mut GeneratedValues,
 ) -> Result<Vec<Defect>, Defect> {
     let differences = compare(first, second)?;
-    let mut found = Found(values.0.drain(..).map(|value| (value, String::new())).collect());
+    let mut found = FoundValues(values.0.drain(..).map(|value| (value, String::new())).collect());
     let mut notes = std::collections::BTreeMap::new();
     // Whole values first, so that they are recognised inside other text whatever characters they contain.
     for current in differences.iter().filter(|current| !current.is_checksum() && current.is_whole()) {
@@ -53,8 +53,10 @@ pub(crate) fn mask(
         if !current.is_checksum() {
             let expiry =
                 if is_beside_certificate { "; certificates are not renewed, see docs/guides/helm.md" } else { "" };
-            let message =
-                format!("{} has generated values, which each cluster gets once and keeps{expiry}", object.words());
+            let message = format!(
+                "{} has generated values, which each cluster gets once and keeps{expiry}",
+                object.display_name()
+            );
             notes.insert(current.object, object.defect([], message).as_note());
         }
     }
@@ -62,7 +64,7 @@ pub(crate) fn mask(
     Ok(notes.into_values().collect())
 }
 
-fn compare(first: &mut [Placed], second: &[Placed]) -> Result<Vec<Difference>, Defect> {
+fn compare(first: &mut [Manifest], second: &[Manifest]) -> Result<Vec<Difference>, Defect> {
     let next_step = "only generated text can be kept; set the value explicitly in the chart's values";
     if let Some(last) = first.last().or(second.last()).filter(|_| first.len() != second.len()) {
         return Err(last.defect([], format!("the number of objects differs between two renderings; {next_step}")));
@@ -87,9 +89,10 @@ fn compare(first: &mut [Placed], second: &[Placed]) -> Result<Vec<Difference>, D
                     let read = |text| Text::read(ours["kind"].as_str().unwrap_or_default(), &pointer, text);
                     differences.push(Difference { object, first: read(a), second: read(b), pointer });
                 }
-                None if !is_identity && Wishes::read_live(&ours).create_only => {}
+                None if !is_identity && ObjectPolicy::read_live(&ours).create_only => {}
                 _ => {
-                    let message = format!("{}: {pointer} differs between two renderings; {next_step}", current.words());
+                    let message =
+                        format!("{}: {pointer} differs between two renderings; {next_step}", current.display_name());
                     return Err(current.defect([], message));
                 }
             }
@@ -143,9 +146,9 @@ impl Difference {
 
 /// Each generated value, as the first and the second rendering have it.
 #[derive(Default)]
-struct Found(Vec<(String, String)>);
+struct FoundValues(Vec<(String, String)>);
 
-impl Found {
+impl FoundValues {
     fn number(&mut self, first: &str, second: &str) -> usize {
         self.0.iter().position(|(a, b)| a == first && b == second).unwrap_or_else(|| {
             self.0.push((first.to_owned(), second.to_owned()));

@@ -7,11 +7,11 @@ use proto_model::generated::{GENERATED, KEEP_DATA};
 use serde_json::{Value as Json, json};
 
 use super::*;
-use crate::manifest::document::{self, Placed};
+use crate::manifest::document::{self, Manifest};
 use crate::manifest::validate::CERTIFICATE_REVISION;
 use crate::rendered::GeneratedValues;
 
-fn placed(manifests: &[Json]) -> Vec<Placed> {
+fn placed(manifests: &[Json]) -> Vec<Manifest> {
     manifests.iter().flat_map(|item| document::read("chart.yaml", item.to_string().as_bytes()).unwrap()).collect()
 }
 
@@ -114,5 +114,5 @@ fn rejects_random_name_except_on_hooks() {
     );
     let mut first = named("db-abc", &hook);
     mask(&mut first, &named("db-xyz", &hook), &mut GeneratedValues::default()).unwrap();
-    assert_eq!(first[0].words(), "Pod db-run");
+    assert_eq!(first[0].display_name(), "Pod db-run");
 }

@@ -8,7 +8,7 @@ use crate::manifest::hooks;
 
 /// A manifest and its location.
 #[derive(Clone, Debug)]
-pub struct Placed {
+pub struct Manifest {
     /// Relative to the source's path.
     pub file: String,
     /// The first line, starting at 1; 0 for the output of Helm or Kustomize.
@@ -16,7 +16,7 @@ pub struct Placed {
     pub node: Node,
 }
 
-impl Placed {
+impl Manifest {
     /// A defect located at the field `path`, or at the manifest if it has no such field.
     #[must_use]
     pub fn defect<'a>(&self, path: impl IntoIterator<Item = &'a str>, message: impl Into<String>) -> Defect {
@@ -31,7 +31,7 @@ impl Placed {
 
     /// The kind and name, for messages.
     #[must_use]
-    pub fn words(&self) -> String {
+    pub fn display_name(&self) -> String {
         let text = |path: &[&str]| {
             let text = self.node.at(path.iter().copied()).and_then(Node::text).unwrap_or("?");
             // Messages are printed to terminals.
@@ -42,7 +42,7 @@ impl Placed {
 }
 
 /// Parses the manifests of one file, skipping empty documents. Any other document that is not a manifest is a defect.
-pub fn read(file: &str, bytes: &[u8]) -> Result<Vec<Placed>, Vec<Defect>> {
+pub fn read(file: &str, bytes: &[u8]) -> Result<Vec<Manifest>, Vec<Defect>> {
     let defect =
         |line, message: String| vec![Defect { file: file.to_owned(), line, message, bundle: None, note: false }];
     if bytes.starts_with(b"version https://git-lfs.github.com/") {
@@ -52,30 +52,30 @@ pub fn read(file: &str, bytes: &[u8]) -> Result<Vec<Placed>, Vec<Defect>> {
         ));
     }
     let documents = yaml::read(bytes).map_err(|error| {
-        let message = format!("{}; if the file is not a manifest, {}", error.message, exclude(file));
+        let message = format!("{}; if the file is not a manifest, {}", error.message, exclude_advice(file));
         defect(error.line, message)
     })?;
-    place(file, documents)
+    from_documents(file, documents)
 }
 
 /// The manifests of parsed documents.
-pub(crate) fn place(file: &str, documents: Vec<yaml::Document>) -> Result<Vec<Placed>, Vec<Defect>> {
+pub(crate) fn from_documents(file: &str, documents: Vec<yaml::Document>) -> Result<Vec<Manifest>, Vec<Defect>> {
     let (mut manifests, mut defects) = (Vec::new(), Vec::new());
     for document in documents {
         if !document.root.is_null() {
-            let manifest = Placed { file: file.to_owned(), line: document.line, node: document.root };
+            let manifest = Manifest { file: file.to_owned(), line: document.line, node: document.root };
             flatten(manifest, &mut manifests, &mut defects);
         }
     }
     if defects.is_empty() { Ok(manifests) } else { Err(defects) }
 }
 
-fn exclude(file: &str) -> String {
+fn exclude_advice(file: &str) -> String {
     let name = file.rsplit('/').next().unwrap_or(file);
     format!("add \"**/{name}\" to the bundle's exclude")
 }
 
-fn flatten(mut manifest: Placed, manifests: &mut Vec<Placed>, defects: &mut Vec<Defect>) {
+fn flatten(mut manifest: Manifest, manifests: &mut Vec<Manifest>, defects: &mut Vec<Defect>) {
     let text = |field| manifest.node.get(field).and_then(Node::text).unwrap_or_default();
     let (kind, version) = (text("kind"), text("apiVersion"));
     // kubectl accepts a `List` without an apiVersion.
@@ -88,12 +88,12 @@ fn flatten(mut manifest: Placed, manifests: &mut Vec<Placed>, defects: &mut Vec<
         };
         let message = format!(
             "the document has no {missing}, so it is not a manifest; correct it, or {}",
-            exclude(&manifest.file)
+            exclude_advice(&manifest.file)
         );
         defects.push(manifest.defect([], message));
         return;
     }
-    if let Some(message) = other_tools(version, &manifest.file) {
+    if let Some(message) = tool_config_error(version, &manifest.file) {
         defects.push(manifest.defect(["apiVersion"], message));
         return;
     }
@@ -106,33 +106,33 @@ fn flatten(mut manifest: Placed, manifests: &mut Vec<Placed>, defects: &mut Vec<
                 inherit(&mut node, "kind", item_kind);
                 inherit(&mut node, "apiVersion", version);
             }
-            flatten(Placed { file: manifest.file.clone(), line: item.line, node }, manifests, defects);
+            flatten(Manifest { file: manifest.file.clone(), line: item.line, node }, manifests, defects);
         }
         return;
     }
-    hooks::name(&mut manifest.node);
-    if let Some(defect) = unnamed(&manifest) {
+    hooks::assign_name(&mut manifest.node);
+    if let Some(defect) = name_defect(&manifest) {
         defects.push(defect);
         return;
     }
     match identity(&manifest.node.to_json()) {
         Ok(_) => manifests.push(manifest),
         Err(error) => {
-            let message = format!("{} {error}", manifest.words());
+            let message = format!("{} {error}", manifest.display_name());
             defects.push(manifest.defect(["metadata"], message));
         }
     }
 }
 
 /// Checks that a manifest has a fixed name. An exported object has both `name` and `generateName`, which is fine.
-fn unnamed(manifest: &Placed) -> Option<Defect> {
+fn name_defect(manifest: &Manifest) -> Option<Defect> {
     let field = |name| manifest.node.at(["metadata", name]).filter(|node| !node.is_null());
     if field("generateName").is_some() && field("name").is_none() {
         let message = "generateName would create a new object on every apply; set metadata.name";
         return Some(manifest.defect(["metadata", "generateName"], message));
     }
     ["name", "namespace"].into_iter().find(|name| field(name).is_some_and(|node| node.text().is_none())).map(|name| {
-        let message = format!("{}: metadata.{name} must be a string; quote it", manifest.words());
+        let message = format!("{}: metadata.{name} must be a string; quote it", manifest.display_name());
         manifest.defect(["metadata", name], message)
     })
 }
@@ -147,13 +147,13 @@ fn list_items(list: &Node) -> Option<&[Node]> {
 }
 
 /// The error for a document that configures Drover or Kustomize and is not meant for a cluster.
-fn other_tools(version: &str, file: &str) -> Option<String> {
+fn tool_config_error(version: &str, file: &str) -> Option<String> {
     match version.split_once('/').map_or("", |(group, _)| group) {
         "drover.dev" => {
             Some("this Drover declaration is in a manifest file; move it to drover.yaml or NAME.drover.yaml".into())
         }
         "kustomize.config.k8s.io" => {
-            Some(format!("the document is Kustomize configuration, not a manifest; {}", exclude(file)))
+            Some(format!("the document is Kustomize configuration, not a manifest; {}", exclude_advice(file)))
         }
         _ => None,
     }

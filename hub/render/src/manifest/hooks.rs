@@ -6,14 +6,14 @@
 
 use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{Data, Key, Node};
-use proto_model::annotations::{HOOK_DELETE, HOOK_DISTANCE};
+use proto_model::annotations::{HOOK_DELETE, HOOK_ORDER_OFFSET};
 pub(crate) use proto_model::hook::HOOK;
 use proto_model::hook::{ARGO_HOOK, CONTENT, HELM_HOOK, HELM_WEIGHT, Hook};
 use proto_model::object::identity;
-use proto_model::{Digest, Wishes};
+use proto_model::{Digest, ObjectPolicy};
 use serde_json::Value as Json;
 
-use crate::manifest::document::Placed;
+use crate::manifest::document::Manifest;
 
 /// Annotation that orders objects inside a bundle.
 pub(crate) const ORDER: &str = "drover.dev/order";
@@ -29,7 +29,7 @@ const NAME_DIGITS: usize = 8;
 
 /// The objects to apply, and notes on those that were left out.
 pub(crate) struct Mapped {
-    pub(crate) placed: Vec<Placed>,
+    pub(crate) manifests: Vec<Manifest>,
     pub(crate) notes: Vec<Defect>,
 }
 
@@ -43,7 +43,7 @@ enum Phase {
 
 /// How an object's hook annotations are translated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Fate {
+enum HookMapping {
     /// Not a hook.
     Plain,
     /// The phase, the weight and the [`HOOK_DELETE`] policy, which is empty to keep the hook.
@@ -53,78 +53,80 @@ enum Fate {
     /// Not applied, with the reason.
     LeftOut(String),
     /// The name of an invalid annotation, and the problem.
-    Wrong(&'static str, String),
+    Invalid(&'static str, String),
 }
 
 /// Translates the hooks of a rendering into Drover's annotations.
-pub(crate) fn map(manifests: Vec<Placed>, defects: &mut Vec<Defect>) -> Mapped {
+pub(crate) fn map(manifests: Vec<Manifest>, defects: &mut Vec<Defect>) -> Mapped {
     let (mut kept, mut on_delete, mut notes) = (Vec::new(), Vec::new(), Vec::new());
     for object in manifests {
-        let mapping = fate(&object.node);
+        let mapping = classify(&object.node);
         match mapping {
-            Fate::OnDelete => on_delete.push(object),
-            Fate::Plain => kept.push((object, None)),
-            Fate::Hook(phase, order, policy) => {
+            HookMapping::OnDelete => on_delete.push(object),
+            HookMapping::Plain => kept.push((object, None)),
+            HookMapping::Hook(phase, order, policy) => {
                 note_unknown_policy(&object, &mut notes);
                 kept.push((object, Some((phase, order, policy))));
             }
-            Fate::LeftOut(reason) => {
-                let message = format!("{} is left out: {reason}", object.words());
+            HookMapping::LeftOut(reason) => {
+                let message = format!("{} is left out: {reason}", object.display_name());
                 notes.push(object.defect(["metadata", "annotations"], message).as_note());
             }
-            Fate::Wrong(annotation, reason) => {
-                let message = format!("{}: annotation {annotation} {reason}", object.words());
+            HookMapping::Invalid(annotation, reason) => {
+                let message = format!("{}: annotation {annotation} {reason}", object.display_name());
                 defects.push(object.defect(["metadata", "annotations", annotation], message));
             }
         }
     }
     let has_hooks = kept.iter().any(|(_, hook)| hook.is_some());
     let content = has_hooks.then(|| {
-        let all: Json = kept.iter().map(|(object, _)| counted(object)).collect();
+        let all: Json = kept.iter().map(|(object, _)| digest_content(object)).collect();
         Digest::of_json(&all).short()
     });
     let manifests = kept.into_iter().map(|(mut object, hook)| {
         if let (Some((phase, order, policy)), Some(content)) = (hook, &content) {
-            carry_out(&mut object.node, phase, order, content);
+            annotate(&mut object.node, phase, order, content);
             if !policy.is_empty() {
                 set(&mut object.node, &["metadata", "annotations"], HOOK_DELETE, &policy);
             }
         }
         object
     });
-    let mut manifests: Vec<Placed> = manifests.collect();
+    let mut manifests: Vec<Manifest> = manifests.collect();
     for hook in on_delete {
         let is_shared = identity(&hook.node.to_json()).is_ok_and(|identity| identity.kind.is_shared());
-        if is_shared || manifests.iter().any(|other| other.words() == hook.words()) {
+        if is_shared || manifests.iter().any(|other| other.display_name() == hook.display_name()) {
             let reason =
                 if is_shared { "namespaces and CRDs cannot be hooks" } else { "another object has the same name" };
-            let message = format!("delete hook {} is left out: {reason}", hook.words());
+            let message = format!("delete hook {} is left out: {reason}", hook.display_name());
             notes.push(hook.defect(["metadata", "name"], message).as_note());
         } else {
             manifests.push(hook);
         }
     }
-    Mapped { placed: manifests, notes }
+    Mapped { manifests, notes }
 }
 
 /// Whether an object is never applied, like a chart's test.
 pub(crate) fn is_left_out(node: &Node) -> bool {
-    matches!(fate(node), Fate::LeftOut(_))
+    matches!(classify(node), HookMapping::LeftOut(_))
 }
 
 /// An object's contribution to the digest that reruns hooks. A create-only object contributes only its identity.
-fn counted(item: &Placed) -> Json {
+fn digest_content(item: &Manifest) -> Json {
     let object = item.node.to_json();
     match identity(&object) {
-        Ok(identity) if Wishes::read(&object).is_ok_and(|policy| policy.create_only) => identity.to_string().into(),
+        Ok(identity) if ObjectPolicy::read(&object).is_ok_and(|policy| policy.create_only) => {
+            identity.to_string().into()
+        }
         _ => object,
     }
 }
 
 /// Replaces a hook's `generateName` with a stable name. Argo CD uses `generateName` to create a new object per run; in
 /// Drover, the content digest in the Job triggers the new run.
-pub(crate) fn name(node: &mut Node) {
-    let is_hook = [HOOK, ARGO_HOOK, HELM_HOOK].iter().any(|annotation| text(node, annotation).is_some());
+pub(crate) fn assign_name(node: &mut Node) {
+    let is_hook = [HOOK, ARGO_HOOK, HELM_HOOK].iter().any(|annotation| annotation_value(node, annotation).is_some());
     let named = |field: &str| node.at(["metadata", field]).and_then(Node::text);
     let Some(prefix) = named("generateName").filter(|_| is_hook && named("name").is_none()) else { return };
     let name = format!("{prefix}{}", &Digest::of_json(&node.to_json()).to_string()[..NAME_DIGITS]);
@@ -135,29 +137,29 @@ pub(crate) fn name(node: &mut Node) {
 }
 
 /// Helm ignores an unknown policy, and users cannot edit a chart that they take by version.
-fn note_unknown_policy(object: &Placed, notes: &mut Vec<Defect>) {
-    let policies = text(&object.node, HELM_DELETE).unwrap_or_default().split(',').map(str::trim);
+fn note_unknown_policy(object: &Manifest, notes: &mut Vec<Defect>) {
+    let policies = annotation_value(&object.node, HELM_DELETE).unwrap_or_default().split(',').map(str::trim);
     for policy in policies.filter(|policy| !policy.is_empty() && !HELM_POLICIES.contains(policy)) {
-        let message = format!("{}: unknown {HELM_DELETE} {policy:?} is ignored, as in Helm", object.words());
+        let message = format!("{}: unknown {HELM_DELETE} {policy:?} is ignored, as in Helm", object.display_name());
         notes.push(object.defect(["metadata", "annotations", HELM_DELETE], message).as_note());
     }
 }
 
-fn fate(node: &Node) -> Fate {
+fn classify(node: &Node) -> HookMapping {
     // As in Argo CD, its own hooks win over Helm's.
-    let mapping = if let Some(hook) = text(node, HOOK) {
-        own(node, hook)
-    } else if let Some(hook) = text(node, ARGO_HOOK) {
-        argo(node, hook)
+    let mapping = if let Some(hook) = annotation_value(node, HOOK) {
+        drover_hook(node, hook)
+    } else if let Some(hook) = annotation_value(node, ARGO_HOOK) {
+        argo_hook(node, hook)
     } else {
-        text(node, HELM_HOOK).map_or(Fate::Plain, |hook| helm(node, hook))
+        annotation_value(node, HELM_HOOK).map_or(HookMapping::Plain, |hook| helm_hook(node, hook))
     };
     match mapping {
-        Fate::Hook(phase, number, _) => {
-            goes(node).map_or_else(|invalid| invalid, |policy| Fate::Hook(phase, number, policy))
+        HookMapping::Hook(phase, number, _) => {
+            delete_policy(node).map_or_else(|invalid| invalid, |policy| HookMapping::Hook(phase, number, policy))
         }
-        Fate::Plain if text(node, HOOK_DELETE).is_some() => {
-            Fate::Wrong(HOOK_DELETE, format!("applies only to hooks; add {HOOK}, or remove the annotation"))
+        HookMapping::Plain if annotation_value(node, HOOK_DELETE).is_some() => {
+            HookMapping::Invalid(HOOK_DELETE, format!("applies only to hooks; add {HOOK}, or remove the annotation"))
         }
         other => other,
     }
@@ -165,20 +167,20 @@ fn fate(node: &Node) -> Fate {
 
 /// A hook's delete policy as a value of [`HOOK_DELETE`]. As in Argo CD, Helm's annotation also applies to Argo CD
 /// hooks. `before-hook-creation` needs no value, because Drover always does that.
-fn goes(node: &Node) -> Result<String, Fate> {
-    if let Some(own) = text(node, HOOK_DELETE) {
+fn delete_policy(node: &Node) -> Result<String, HookMapping> {
+    if let Some(own) = annotation_value(node, HOOK_DELETE) {
         return Ok(own.to_owned());
     }
     let values = [(HELM_DELETE, HELM_POLICIES), (ARGO_DELETE, ["BeforeHookCreation", "HookSucceeded", "HookFailed"])];
     let mut policy = [false; 3];
     for (annotation, known) in values {
-        let value = text(node, annotation).unwrap_or_default();
+        let value = annotation_value(node, annotation).unwrap_or_default();
         for entry in value.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
             let Some(index) = known.iter().position(|object| *object == entry) else {
                 if annotation == HELM_DELETE {
                     continue;
                 }
-                return Err(Fate::Wrong(
+                return Err(HookMapping::Invalid(
                     annotation,
                     format!("has unknown value {entry:?}; expected one of {}", known.join(", ")),
                 ));
@@ -191,20 +193,23 @@ fn goes(node: &Node) -> Result<String, Fate> {
     Ok(values.map(|(_, entry)| entry).collect::<Vec<_>>().join(","))
 }
 
-fn own(node: &Node, hook: &str) -> Fate {
+fn drover_hook(node: &Node, hook: &str) -> HookMapping {
     let phase = match hook {
         "pre" => Phase::Pre,
         "post" => Phase::Post,
-        _ => return Fate::Wrong(HOOK, "must be pre or post".into()),
+        _ => return HookMapping::Invalid(HOOK, "must be pre or post".into()),
     };
-    staged(phase, number(node, ORDER))
+    with_weight(phase, number(node, ORDER))
 }
 
-fn argo(node: &Node, hook: &str) -> Fate {
+fn argo_hook(node: &Node, hook: &str) -> HookMapping {
     let values: Vec<&str> = hook.split(',').map(str::trim).collect();
     let known = ["PreSync", "Sync", "PostSync", "Skip", "SyncFail", "PreDelete", "PostDelete"];
     if let Some(entry) = values.iter().find(|entry| !known.contains(entry)) {
-        return Fate::Wrong(ARGO_HOOK, format!("has unknown value {entry:?}; expected one of {}", known.join(", ")));
+        return HookMapping::Invalid(
+            ARGO_HOOK,
+            format!("has unknown value {entry:?}; expected one of {}", known.join(", ")),
+        );
     }
     let has = |entry| values.contains(&entry);
     let phase = if has("PreSync") {
@@ -214,15 +219,15 @@ fn argo(node: &Node, hook: &str) -> Fate {
     } else if has("PostSync") {
         Phase::Post
     } else if Hook::Argo(hook).runs_on_delete() {
-        return Fate::OnDelete;
+        return HookMapping::OnDelete;
     } else {
-        return Fate::LeftOut(format!("{ARGO_HOOK}: {hook} is not supported by Drover"));
+        return HookMapping::LeftOut(format!("{ARGO_HOOK}: {hook} is not supported by Drover"));
     };
-    staged(phase, number(node, SYNC_WAVE))
+    with_weight(phase, number(node, SYNC_WAVE))
 }
 
 /// Like Helm, this skips an object with an unknown event and reads an invalid weight as 0.
-fn helm(node: &Node, hook: &str) -> Fate {
+fn helm_hook(node: &Node, hook: &str) -> HookMapping {
     let lower = hook.to_ascii_lowercase();
     let values: Vec<&str> = lower.split(',').map(str::trim).collect();
     let known = [
@@ -240,43 +245,46 @@ fn helm(node: &Node, hook: &str) -> Fate {
         "crd-install",
     ];
     if let Some(entry) = values.iter().find(|entry| !known.contains(entry)) {
-        return Fate::LeftOut(format!("{HELM_HOOK} has unknown value {entry:?}; expected one of {}", known.join(", ")));
+        return HookMapping::LeftOut(format!(
+            "{HELM_HOOK} has unknown value {entry:?}; expected one of {}",
+            known.join(", ")
+        ));
     }
     let phase = if let Some(phase) = Hook::Helm(hook).derived_phase() {
         if phase == "pre" { Phase::Pre } else { Phase::Post }
     } else if Hook::Helm(hook).runs_on_delete() {
-        return Fate::OnDelete;
+        return HookMapping::OnDelete;
     } else if values.iter().any(|entry| entry.starts_with("test")) {
-        return Fate::LeftOut(format!("it is a test of the chart ({HELM_HOOK}: {hook})"));
+        return HookMapping::LeftOut(format!("it is a test of the chart ({HELM_HOOK}: {hook})"));
     } else {
-        return Fate::LeftOut(format!("{HELM_HOOK}: {hook} is not supported by Drover"));
+        return HookMapping::LeftOut(format!("{HELM_HOOK}: {hook} is not supported by Drover"));
     };
-    staged(phase, number(node, HELM_WEIGHT).or(Ok(0)))
+    with_weight(phase, number(node, HELM_WEIGHT).or(Ok(0)))
 }
 
-fn staged(phase: Phase, number: Result<i32, Fate>) -> Fate {
+fn with_weight(phase: Phase, number: Result<i32, HookMapping>) -> HookMapping {
     match number {
-        Ok(number) => Fate::Hook(phase, number, String::new()),
+        Ok(number) => HookMapping::Hook(phase, number, String::new()),
         Err(invalid) => invalid,
     }
 }
 
-fn number(node: &Node, annotation: &'static str) -> Result<i32, Fate> {
-    let Some(text) = text(node, annotation) else { return Ok(0) };
-    text.trim().parse().map_err(|_| Fate::Wrong(annotation, "must be a quoted integer".into()))
+fn number(node: &Node, annotation: &'static str) -> Result<i32, HookMapping> {
+    let Some(text) = annotation_value(node, annotation) else { return Ok(0) };
+    text.trim().parse().map_err(|_| HookMapping::Invalid(annotation, "must be a quoted integer".into()))
 }
 
 /// A hook's apply order. Pre and post hooks are offset far from all other objects, and the weight orders them among
 /// themselves.
 fn order(phase: Phase, number: i32) -> i32 {
     match phase {
-        Phase::Pre => number.clamp(1 - HOOK_DISTANCE, HOOK_DISTANCE - 1) - HOOK_DISTANCE,
+        Phase::Pre => number.clamp(1 - HOOK_ORDER_OFFSET, HOOK_ORDER_OFFSET - 1) - HOOK_ORDER_OFFSET,
         Phase::Main => number,
-        Phase::Post => number.clamp(1 - HOOK_DISTANCE, HOOK_DISTANCE - 1) + HOOK_DISTANCE,
+        Phase::Post => number.clamp(1 - HOOK_ORDER_OFFSET, HOOK_ORDER_OFFSET - 1) + HOOK_ORDER_OFFSET,
     }
 }
 
-fn carry_out(node: &mut Node, phase: Phase, number: i32, content: &str) {
+fn annotate(node: &mut Node, phase: Phase, number: i32, content: &str) {
     let is_job = node.get("kind").and_then(Node::text) == Some("Job");
     set(node, &["metadata", "annotations"], ORDER, &order(phase, number).to_string());
     match phase {
@@ -289,7 +297,7 @@ fn carry_out(node: &mut Node, phase: Phase, number: i32, content: &str) {
     }
 }
 
-fn text<'a>(node: &'a Node, annotation: &str) -> Option<&'a str> {
+fn annotation_value<'a>(node: &'a Node, annotation: &str) -> Option<&'a str> {
     node.at(["metadata", "annotations", annotation]).and_then(Node::text)
 }
 

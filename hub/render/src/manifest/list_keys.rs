@@ -74,7 +74,7 @@ const LISTS: &[(&str, &str, &str, &[&str])] = &[
 ];
 
 /// A list entry with the same key as an earlier one.
-pub(crate) struct Twice {
+pub(crate) struct DuplicateKey {
     /// The path of the list, for messages.
     pub(crate) list: String,
     pub(crate) key: String,
@@ -83,7 +83,7 @@ pub(crate) struct Twice {
     pub(crate) first: u32,
 }
 
-pub(crate) fn duplicates(kind: &GroupKind, manifest: &Node) -> Vec<Twice> {
+pub(crate) fn duplicates(kind: &GroupKind, manifest: &Node) -> Vec<DuplicateKey> {
     let mut found = Vec::new();
     for (group, name, prefix) in POD_SPECS {
         if kind.is(group, name) {
@@ -145,7 +145,7 @@ fn without_repeats(env: Vec<Node>, repeated: &mut Vec<String>) -> Vec<Node> {
     kept.into_iter().flatten().collect()
 }
 
-fn visit(manifest: &Node, path: &str, keys: &[&str], found: &mut Vec<Twice>) {
+fn visit(manifest: &Node, path: &str, keys: &[&str], found: &mut Vec<DuplicateKey>) {
     let mut nodes = vec![manifest];
     for step in path.split('.') {
         nodes = match step {
@@ -161,7 +161,7 @@ fn visit(manifest: &Node, path: &str, keys: &[&str], found: &mut Vec<Twice>) {
             };
             if let Some(first) = seen.get(&key) {
                 let list = path.replace(".*", "");
-                found.push(Twice { list, key, line: item.line, first: *first });
+                found.push(DuplicateKey { list, key, line: item.line, first: *first });
             } else {
                 seen.insert(key, item.line);
             }

@@ -4,11 +4,15 @@ use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{self, Data, Node};
 
 use crate::error::at_file;
-use crate::manifest::document::{self, Placed};
+use crate::manifest::document::{self, Manifest};
 use crate::manifest::list_keys;
 
 /// Parses a program's output. `file_of` maps a line of the output to the source file that produced it.
-pub(crate) fn read(program: &str, output: &[u8], file_of: impl Fn(u32) -> String) -> Result<Vec<Placed>, Vec<Defect>> {
+pub(crate) fn read(
+    program: &str,
+    output: &[u8],
+    file_of: impl Fn(u32) -> String,
+) -> Result<Vec<Manifest>, Vec<Defect>> {
     locate(program, document::read("", output), file_of)
 }
 
@@ -17,13 +21,14 @@ pub(crate) fn read_chart(
     output: &[u8],
     file_of: impl Fn(u32) -> String,
     notes: &mut Vec<Defect>,
-) -> Result<Vec<Placed>, Vec<Defect>> {
+) -> Result<Vec<Manifest>, Vec<Defect>> {
     let parsed =
         yaml::read_lenient(output).map_err(|error| vec![Defect { line: error.line, ..at_file("", error.message) }]);
     let manifests = parsed.and_then(|(documents, repeated)| {
-        let mut manifests = document::place("", documents)?;
-        let mut note = |object: &Placed, field: String| {
-            let message = format!("{}: the chart sets {field} more than once; the last value is used", object.words());
+        let mut manifests = document::from_documents("", documents)?;
+        let mut note = |object: &Manifest, field: String| {
+            let message =
+                format!("{}: the chart sets {field} more than once; the last value is used", object.display_name());
             notes.push(at_file(&file_of(object.line), message).as_note());
         };
         for key in repeated.iter().take(proto_model::limits::DEFECTS_PER_BUNDLE_MAX) {
@@ -60,16 +65,16 @@ fn path_to(node: &Node, target: &yaml::Key) -> Option<String> {
 /// Replaces lines of a program's output with files of the source.
 fn locate(
     program: &str,
-    read: Result<Vec<Placed>, Vec<Defect>>,
+    read: Result<Vec<Manifest>, Vec<Defect>>,
     file_of: impl Fn(u32) -> String,
-) -> Result<Vec<Placed>, Vec<Defect>> {
+) -> Result<Vec<Manifest>, Vec<Defect>> {
     let renamed = |line: u32| (file_of(line), 0);
     match read {
         Ok(manifests) => Ok(manifests
             .into_iter()
             .map(|object| {
                 let (file, line) = renamed(object.line);
-                Placed { file, line, node: without_lines(object.node) }
+                Manifest { file, line, node: without_lines(object.node) }
             })
             .collect()),
         Err(defects) => Err(defects

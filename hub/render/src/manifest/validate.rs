@@ -8,9 +8,9 @@ use proto_model::annotations::{self, RECONCILE, REPLACE};
 use proto_model::assign::is_protected;
 use proto_model::bind::{BIND_ANNOTATION, STAMP_ANNOTATION};
 use proto_model::generated::{GENERATED, TEMPLATE};
-use proto_model::{GroupKind, Wishes};
+use proto_model::{GroupKind, ObjectPolicy};
 
-use crate::manifest::document::Placed;
+use crate::manifest::document::Manifest;
 use crate::manifest::hooks::{HOOK, ORDER, SYNC_WAVE};
 use crate::manifest::list_keys;
 
@@ -21,9 +21,9 @@ const FLUX_RECONCILE: &str = "kustomize.toolkit.fluxcd.io/reconcile";
 const FLUX_APPLY: &str = "kustomize.toolkit.fluxcd.io/ssa";
 
 /// Appends the defects of one manifest.
-pub(crate) fn look(manifest: &Placed, kind: &GroupKind, defects: &mut Vec<Defect>) {
+pub(crate) fn check(manifest: &Manifest, kind: &GroupKind, defects: &mut Vec<Defect>) {
     for field in ["labels", "annotations"] {
-        texts(manifest, field, defects);
+        check_string_map(manifest, field, defects);
     }
     if let Some(Node { data: Data::Map(entries), .. }) = manifest.node.at(["metadata", "annotations"]) {
         for (key, value) in entries {
@@ -32,20 +32,21 @@ pub(crate) fn look(manifest: &Placed, kind: &GroupKind, defects: &mut Vec<Defect
             }
         }
     }
-    wishes(manifest, kind, defects);
+    check_policy(manifest, kind, defects);
     if let Some(sops) = manifest.node.get("sops")
         && sops.get("mac").is_some()
     {
-        let message = format!("{} {}", manifest.words(), sops::REFUSAL);
+        let message = format!("{} {}", manifest.display_name(), sops::REFUSAL);
         defects.push(manifest.defect(["sops"], message));
     } else if let Some(field) = sops::find(&manifest.node.to_json()) {
         defects.push(
-            manifest.defect(field.split('/').skip(1), format!("{}: {field} {}", manifest.words(), sops::REFUSAL)),
+            manifest
+                .defect(field.split('/').skip(1), format!("{}: {field} {}", manifest.display_name(), sops::REFUSAL)),
         );
     }
     for duplicate in list_keys::duplicates(kind, &manifest.node) {
-        let list_keys::Twice { list, key, line, first } = duplicate;
-        let object = manifest.words();
+        let list_keys::DuplicateKey { list, key, line, first } = duplicate;
+        let object = manifest.display_name();
         // Output of Helm or Kustomize has no lines.
         let location = if first == 0 { String::new() } else { format!(", first in line {first}") };
         let message = format!("{object}: {list} has {key} twice{location}");
@@ -54,8 +55,8 @@ pub(crate) fn look(manifest: &Placed, kind: &GroupKind, defects: &mut Vec<Defect
 }
 
 /// Labels and annotations must be strings. Null counts as the empty string.
-fn texts(manifest: &Placed, field: &str, defects: &mut Vec<Defect>) {
-    let object = manifest.words();
+fn check_string_map(manifest: &Manifest, field: &str, defects: &mut Vec<Defect>) {
+    let object = manifest.display_name();
     match manifest.node.at(["metadata", field]).map(|node| &node.data) {
         None | Some(Data::Null) => {}
         Some(Data::Map(entries)) => {
@@ -70,8 +71,8 @@ fn texts(manifest: &Placed, field: &str, defects: &mut Vec<Defect>) {
     }
 }
 
-fn annotation(manifest: &Placed, name: &str, value: &str) -> Option<String> {
-    let object = manifest.words();
+fn annotation(manifest: &Manifest, name: &str, value: &str) -> Option<String> {
+    let object = manifest.display_name();
     match name {
         ORDER | SYNC_WAVE => {
             value.parse::<i32>().is_err().then(|| format!("{object}: annotation {name} must be a quoted integer"))
@@ -86,14 +87,14 @@ fn annotation(manifest: &Placed, name: &str, value: &str) -> Option<String> {
         annotations::WAIT_FOR_ENDPOINTS => (!matches!(value, "true" | "false"))
             .then(|| format!("{object}: annotation {name} must be \"true\" or \"false\"")),
         STAMP_ANNOTATION => Some(format!("{object}: annotation {name} is set by Drover; remove it")),
-        RECONCILE => Some(hands_off(&object, name)),
-        FLUX_RECONCILE if value.eq_ignore_ascii_case("disabled") => Some(hands_off(&object, name)),
-        FLUX_APPLY if value.eq_ignore_ascii_case("ignore") => Some(hands_off(&object, name)),
-        _ if annotations::READ.contains(&name) => value.contains("${").then(|| {
+        RECONCILE => Some(suspend_annotation_error(&object, name)),
+        FLUX_RECONCILE if value.eq_ignore_ascii_case("disabled") => Some(suspend_annotation_error(&object, name)),
+        FLUX_APPLY if value.eq_ignore_ascii_case("ignore") => Some(suspend_annotation_error(&object, name)),
+        _ if annotations::POLICY_ANNOTATIONS.contains(&name) => value.contains("${").then(|| {
             format!("{object}: annotation {name} is read before variables are substituted, so it cannot be {value:?}")
         }),
         _ if name.starts_with("drover.dev/") => {
-            let own = annotations::READ.into_iter().filter(|known| known.starts_with("drover.dev/"));
+            let own = annotations::POLICY_ANNOTATIONS.into_iter().filter(|known| known.starts_with("drover.dev/"));
             let known: Vec<&str> = own.chain([ORDER, HOOK, BIND_ANNOTATION]).collect();
             Some(format!("{object}: {}", hub_core::source::yaml::unknown("annotation", name, &known)))
         }
@@ -102,7 +103,7 @@ fn annotation(manifest: &Placed, name: &str, value: &str) -> Option<String> {
 }
 
 /// In Git, such an annotation would reach every cluster and block all later updates of the object.
-fn hands_off(object: &str, name: &str) -> String {
+fn suspend_annotation_error(object: &str, name: &str) -> String {
     format!(
         "{object}: annotation {name} suspends one object in one cluster, so set it on the live object and not \
              in Git; to stop deploying the object, remove it from the bundle"
@@ -110,12 +111,13 @@ fn hands_off(object: &str, name: &str) -> String {
 }
 
 /// Checks that the apply and prune annotations have known values and are allowed for the kind.
-fn wishes(manifest: &Placed, kind: &GroupKind, defects: &mut Vec<Defect>) {
+fn check_policy(manifest: &Manifest, kind: &GroupKind, defects: &mut Vec<Defect>) {
     let mut defect = |annotation, message: String| {
-        defects
-            .push(manifest.defect(["metadata", "annotations", annotation], format!("{}: {message}", manifest.words())));
+        defects.push(
+            manifest.defect(["metadata", "annotations", annotation], format!("{}: {message}", manifest.display_name())),
+        );
     };
-    match Wishes::read(&manifest.node.to_json()) {
+    match ObjectPolicy::read(&manifest.node.to_json()) {
         // Already reported by `annotation`.
         Err(error) if error.value.contains("${") => {}
         Err(error) => defect(error.annotation, error.to_string()),

@@ -7,10 +7,10 @@ use hub_core::source::catalog::Defect;
 use proto_model::Identity;
 use roaring::RoaringBitmap;
 
-use super::Offline;
+use super::Worktree;
 
-impl Offline {
-    pub(super) fn owned_twice(&self, defects: &mut BTreeSet<Defect>) {
+impl Worktree {
+    pub(super) fn duplicate_owner_notes(&self, defects: &mut BTreeSet<Defect>) {
         let mut owners: BTreeMap<Identity, Vec<(&str, RoaringBitmap)>> = BTreeMap::new();
         for (bundle_name, identities, clusters) in self.owned() {
             for identity in identities.into_iter().filter(|identity| !identity.kind.is_shared()) {

@@ -50,7 +50,7 @@ fn needed(checkout: &Path, root: &str) -> Result<BTreeSet<String>, TreeError> {
     let mut snapshot = tree::paths(checkout)?;
     loop {
         let files = base_files(root, &snapshot);
-        let unread = &files - &snapshot.asked;
+        let unread = &files - &snapshot.requested;
         if unread.is_empty() {
             return Ok(files);
         }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use hub_core::desired::{Recipe, Wanted, unlisted};
+use hub_core::desired::{Recipe, SourceRecipes, unread_files};
 use hub_core::source::catalog::{API_VERSION, Catalog, Defect};
 use hub_core::source::tree::{Snapshot, is_declaration, is_vendored};
 use proto_model::limits;
@@ -14,8 +14,8 @@ use crate::error::at_file;
 
 const DOCUMENTATION_AND_SCRIPTS: [&str; 4] = [".md", ".rst", ".adoc", ".sh"];
 
-pub(super) fn notes(root: &Path, catalog: &Catalog, wanted: &Wanted, snapshot: &Snapshot) -> Vec<Defect> {
-    let unlisted = unlisted(catalog, wanted, snapshot);
+pub(super) fn notes(root: &Path, catalog: &Catalog, wanted: &SourceRecipes, snapshot: &Snapshot) -> Vec<Defect> {
+    let unlisted = unread_files(catalog, wanted, snapshot);
     let mut notes = Vec::new();
     for (path, file) in &snapshot.files {
         let name = path.rsplit('/').next().unwrap_or(path).to_lowercase();

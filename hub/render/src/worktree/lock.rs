@@ -7,12 +7,12 @@ use std::{fs, io};
 
 use hub_core::desired::lock::{LOCK_FILE, Lock, Locked, LockedBase, Origin};
 use hub_core::desired::remote::{RemoteBase, Remotes};
-use hub_core::desired::{Wanted, wanted};
+use hub_core::desired::{SourceRecipes, source_recipes};
 use hub_core::source::catalog::{Cache, Catalog, parse};
 use hub_core::source::tree::{File, Mode, Snapshot, VENDOR_FOLDER, is_declaration, is_vendored};
 use proto_model::{Digest, limits};
 
-use super::{SOURCE, fetch_base, rules, tree};
+use super::{SOURCE, fetch_base, recipe_options, tree};
 use crate::engine::helm::version_of;
 use crate::engine::input::{Files, folder_digest, join};
 use crate::renderer::Renderer;
@@ -69,13 +69,13 @@ struct Locker<'a> {
 
 impl Locker<'_> {
     /// Repeats until nothing is new, because a remote base can name further bases and charts.
-    fn pin_all(&mut self, catalog: &Catalog) -> Result<Wanted, String> {
+    fn pin_all(&mut self, catalog: &Catalog) -> Result<SourceRecipes, String> {
         loop {
             let so_far = self.outcome.lock.clone();
             self.put(LOCK_FILE.into(), so_far.write().into_bytes().into());
-            let mut wanted = wanted(catalog, &self.snapshot, rules(self.renderer));
-            if !wanted.asks.is_empty() {
-                tree::read(self.root, &mut self.snapshot, wanted.asks).map_err(|error| error.to_string())?;
+            let mut wanted = source_recipes(catalog, &self.snapshot, recipe_options(self.renderer));
+            if !wanted.needed_files.is_empty() {
+                tree::read(self.root, &mut self.snapshot, wanted.needed_files).map_err(|error| error.to_string())?;
                 continue;
             }
             add_declared_charts(catalog, &mut wanted.remotes)?;
@@ -111,7 +111,7 @@ impl Locker<'_> {
         if old.map(|old| old.digest) != Some(digest) {
             let action = if old.is_some() { "changed" } else { "pinned" };
             let version = resolved.as_ref().map(|version| format!(" at {version}")).unwrap_or_default();
-            self.outcome.changes.push(format!("{action} {}{version} sha256:{digest}", origin.words()));
+            self.outcome.changes.push(format!("{action} {}{version} sha256:{digest}", origin.describe()));
         }
         self.outcome.lock.charts.push(Locked { origin: origin.clone(), digest, resolved });
         Ok(())
@@ -150,7 +150,7 @@ impl Locker<'_> {
             if *is_partial {
                 lock.charts.push(chart.clone());
             } else {
-                changes.push(format!("removed {}", chart.origin.words()));
+                changes.push(format!("removed {}", chart.origin.describe()));
             }
         }
         for (url, locked) in self.before.bases.iter().filter(|(url, _)| !used.bases.contains_key(*url)) {

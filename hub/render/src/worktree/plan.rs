@@ -7,17 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_core::desired::{BundleGoals, PairContent};
-use hub_core::planner::guard::{self, Identities, Loss};
+use hub_core::planner::guard::{self, Identities, Removals};
 use hub_core::source::catalog::{Defect, Guard};
 use hub_core::state::Bundle;
-use hub_core::state::command::Gap;
+use hub_core::state::command::UnrenderedGap;
 use proto_model::annotations::Prune;
 use proto_model::difference::{self, Field};
 use proto_model::object::identity;
 use proto_model::{GroupKind, Identity};
 use serde_json::Value as Json;
 
-use super::Offline;
+use super::Worktree;
 use fold::Folds;
 use owners::Owners;
 
@@ -48,7 +48,7 @@ pub struct Change {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum What {
+pub enum ChangeKind {
     Added,
     Changed,
     Removed,
@@ -60,10 +60,10 @@ pub enum What {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ObjectChange {
-    pub what: What,
+    pub kind: ChangeKind,
     pub object: Identity,
     /// The full name of the bundle that the object is transferred to or, if it is added, from.
-    pub other: Option<String>,
+    pub other_bundle: Option<String>,
     /// Whether its deletion needs confirmation.
     pub confirm: bool,
     /// The changed fields. Values of Secrets are masked.
@@ -84,9 +84,9 @@ pub struct GuardHold {
 
 /// The effect of `after` on a fleet that has fully applied `before`.
 #[must_use]
-pub fn plan(before: &Offline, after: &Offline) -> Plan {
+pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
     let old: BTreeSet<&Defect> = before.defects.iter().collect();
-    let names = |tree: &Offline| tree.clusters.iter().map(|entry| entry.name.clone()).collect::<BTreeSet<_>>();
+    let names = |tree: &Worktree| tree.clusters.iter().map(|entry| entry.name.clone()).collect::<BTreeSet<_>>();
     let (old_names, new_names) = (names(before), names(after));
     let mut plan = Plan {
         defects: after.defects.iter().filter(|entry| !entry.note && !old.contains(entry)).cloned().collect(),
@@ -102,8 +102,15 @@ pub fn plan(before: &Offline, after: &Offline) -> Plan {
         // Held bundles do not change.
         if !after.goals.held.contains_key(bundle) && !after.goals.awaited.contains_key(bundle) {
             let kept = &plan.clusters_removed;
-            let compare =
-                Compare { before, after, bundle, kept, gap: gap.as_ref(), was_of: &old_owners, is_of: &new_owners };
+            let compare = BundleComparison {
+                before,
+                after,
+                bundle,
+                removed_clusters: kept,
+                gap: gap.as_ref(),
+                old_owners: &old_owners,
+                new_owners: &new_owners,
+            };
             compare.run(&mut plan.changes, &mut plan.holds);
         }
     }
@@ -111,31 +118,31 @@ pub fn plan(before: &Offline, after: &Offline) -> Plan {
 }
 
 /// A cluster's content before and after the change.
-type Way<'a> = (Option<&'a PairContent>, Option<&'a PairContent>);
+type Transition<'a> = (Option<&'a PairContent>, Option<&'a PairContent>);
 
 /// Compares one bundle between two trees.
-struct Compare<'a> {
-    before: &'a Offline,
-    after: &'a Offline,
+struct BundleComparison<'a> {
+    before: &'a Worktree,
+    after: &'a Worktree,
     bundle: &'a str,
     /// Clusters that are no longer declared.
-    kept: &'a [String],
+    removed_clusters: &'a [String],
     /// The clusters for which the goals of `after` may be incomplete.
-    gap: Option<&'a Gap>,
-    was_of: &'a Owners<'a>,
-    is_of: &'a Owners<'a>,
+    gap: Option<&'a UnrenderedGap>,
+    old_owners: &'a Owners<'a>,
+    new_owners: &'a Owners<'a>,
 }
 
-impl<'a> Compare<'a> {
+impl<'a> BundleComparison<'a> {
     fn run(&self, changes: &mut Vec<Change>, holds: &mut Vec<GuardHold>) {
-        let mut transitions: BTreeMap<Way<'a>, Vec<&'a str>> = BTreeMap::new();
-        for (cluster, transition) in self.ways() {
+        let mut transitions: BTreeMap<Transition<'a>, Vec<&'a str>> = BTreeMap::new();
+        for (cluster, transition) in self.transitions() {
             if transition.0 != transition.1 {
                 transitions.entry(transition).or_default().push(cluster);
             }
         }
         let mut found: Vec<Change> = Vec::new();
-        let mut losses: BTreeMap<&str, Arc<Loss>> = BTreeMap::new();
+        let mut losses: BTreeMap<&str, Arc<Removals>> = BTreeMap::new();
         let mut folds = Folds::default();
         for (transition @ (old, new), clusters) in transitions {
             let (old_identities, new_identities) =
@@ -143,10 +150,10 @@ impl<'a> Compare<'a> {
             let (old, new) = (self.objects(self.before, old), self.objects(self.after, new));
             let all = differences(&old, &new);
             // Clusters with the same content can still differ in which other bundles claim the objects.
-            let mut groups: Vec<(Arc<Loss>, Vec<ObjectChange>, Vec<String>)> = Vec::new();
+            let mut groups: Vec<(Arc<Removals>, Vec<ObjectChange>, Vec<String>)> = Vec::new();
             for cluster in clusters {
-                let loss = self.is_of.loss(self.bundle, cluster, &old_identities, new_identities.as_ref());
-                let objects = self.told(&all, cluster, &loss, &old_identities);
+                let loss = self.new_owners.loss(self.bundle, cluster, &old_identities, new_identities.as_ref());
+                let objects = self.changes_for_cluster(&all, cluster, &loss, &old_identities);
                 let same = groups.iter_mut().find(|(known, told, _)| **known == loss && *told == objects);
                 let loss = match same {
                     Some((known, _, names)) => {
@@ -176,14 +183,14 @@ impl<'a> Compare<'a> {
         }
         found.sort_by(|a, b| (b.clusters.len(), &a.clusters).cmp(&(a.clusters.len(), &b.clusters)));
         changes.extend(found);
-        holds.extend(self.guarded(&losses));
+        holds.extend(self.guard_holds(&losses));
     }
 
     /// Each cluster's content before and after. A cluster that is no longer declared keeps its content.
-    fn ways(&self) -> BTreeMap<&'a str, Way<'a>> {
-        let mut transitions: BTreeMap<&'a str, Way<'a>> = BTreeMap::new();
+    fn transitions(&self) -> BTreeMap<&'a str, Transition<'a>> {
+        let mut transitions: BTreeMap<&'a str, Transition<'a>> = BTreeMap::new();
         for (cluster, content) in contents(self.before, self.bundle) {
-            let new = self.kept.iter().any(|kept| kept == cluster).then_some(content);
+            let new = self.removed_clusters.iter().any(|kept| kept == cluster).then_some(content);
             transitions.insert(cluster, (Some(content), new));
         }
         for (cluster, content) in contents(self.after, self.bundle) {
@@ -193,29 +200,37 @@ impl<'a> Compare<'a> {
     }
 
     /// Refines the differences for one cluster, marking objects as deleted, kept or transferred.
-    fn told(&self, all: &[ObjectChange], cluster: &str, loss: &Loss, old_identities: &Identities) -> Vec<ObjectChange> {
+    fn changes_for_cluster(
+        &self,
+        all: &[ObjectChange],
+        cluster: &str,
+        loss: &Removals,
+        old_identities: &Identities,
+    ) -> Vec<ObjectChange> {
         let mut changes = all.to_vec();
         for entry in &mut changes {
-            match entry.what {
-                What::Added => entry.other = self.was_of.other(&entry.object, cluster, self.bundle).map(str::to_owned),
-                What::Removed => {
-                    let to = loss.handed.iter().find(|(_, objects)| objects.contains(&entry.object));
+            match entry.kind {
+                ChangeKind::Added => {
+                    entry.other_bundle = self.old_owners.other(&entry.object, cluster, self.bundle).map(str::to_owned)
+                }
+                ChangeKind::Removed => {
+                    let to = loss.transferred.iter().find(|(_, objects)| objects.contains(&entry.object));
                     if let Some((to, _)) = to {
-                        (entry.what, entry.other) = (What::HandedOver, Some(to.clone()));
+                        (entry.kind, entry.other_bundle) = (ChangeKind::HandedOver, Some(to.clone()));
                     } else if loss.kept.contains(&entry.object) {
-                        entry.what = What::Kept;
+                        entry.kind = ChangeKind::Kept;
                     } else {
                         entry.confirm = old_identities.objects.get(&entry.object) == Some(&Prune::Confirm);
                     }
                 }
-                What::Changed | What::Kept | What::HandedOver => {}
+                ChangeKind::Changed | ChangeKind::Kept | ChangeKind::HandedOver => {}
             }
         }
         changes
     }
 
     /// The identities in `content`, with their prune policies.
-    fn identities(&self, tree: &Offline, content: Option<&PairContent>) -> Identities {
+    fn identities(&self, tree: &Worktree, content: Option<&PairContent>) -> Identities {
         let known = content.and_then(|content| {
             let rendered = tree.rendered(self.bundle, &content.variant)?;
             rendered.meta.removals(&content.variables).ok()
@@ -223,22 +238,25 @@ impl<'a> Compare<'a> {
         known.unwrap_or_default()
     }
 
-    fn objects(&self, tree: &Offline, content: Option<&PairContent>) -> BTreeMap<Identity, Json> {
+    fn objects(&self, tree: &Worktree, content: Option<&PairContent>) -> BTreeMap<Identity, Json> {
         let bound = content.and_then(|content| tree.bound(self.bundle, content).ok()).unwrap_or_default();
         let namespace = content
             .and_then(|content| tree.rendered(self.bundle, &content.variant))
             .and_then(|rendered| rendered.variant.settings.namespace.clone());
-        bound.into_iter().filter_map(|object| Some((placed(&object, namespace.as_deref())?, object))).collect()
+        bound
+            .into_iter()
+            .filter_map(|object| Some((identity_in_namespace(&object, namespace.as_deref())?, object)))
+            .collect()
     }
 
     /// The deletions that the guard would hold. Like the hub, this uses the guard settings from before the change.
-    fn guarded(&self, losses: &BTreeMap<&'a str, Arc<Loss>>) -> Vec<GuardHold> {
+    fn guard_holds(&self, losses: &BTreeMap<&'a str, Arc<Removals>>) -> Vec<GuardHold> {
         let Some(goal) = self.before.goals.bundles.get(self.bundle) else { return Vec::new() };
         let numbers: BTreeMap<&str, u32> =
             self.before.clusters.iter().map(|entry| (&*entry.name, entry.number)).collect();
         let assigned = goal.pairs.iter().flat_map(|(_, clusters)| clusters).map(|cluster| (cluster, 0_u32));
         let bundle = Bundle { assigned: assigned.collect(), guard: goal.guard.clone(), ..Bundle::default() };
-        let by_number: BTreeMap<u32, (&str, &Arc<Loss>)> =
+        let by_number: BTreeMap<u32, (&str, &Arc<Removals>)> =
             losses.iter().filter_map(|(name, loss)| Some((*numbers.get(name)?, (*name, loss)))).collect();
         let only = by_number.iter().map(|(number, (_, loss))| (*number, Arc::clone(loss))).collect();
         let mut held = guard::guarded(&bundle, &Guard::default(), &only, 0);
@@ -265,7 +283,7 @@ impl<'a> Compare<'a> {
 }
 
 /// The clusters of a bundle, each with its content.
-fn contents<'a>(tree: &'a Offline, bundle: &str) -> impl Iterator<Item = (&'a str, &'a PairContent)> {
+fn contents<'a>(tree: &'a Worktree, bundle: &str) -> impl Iterator<Item = (&'a str, &'a PairContent)> {
     let goal: Option<&BundleGoals> = tree.goals.bundles.get(bundle);
     let pairs = goal.into_iter().flat_map(|goal| &goal.pairs);
     pairs.flat_map(|(content, numbers)| {
@@ -275,7 +293,7 @@ fn contents<'a>(tree: &'a Offline, bundle: &str) -> impl Iterator<Item = (&'a st
 }
 
 /// An object's identity, with the namespace that the spoke would give it.
-fn placed(object: &Json, namespace: Option<&str>) -> Option<Identity> {
+fn identity_in_namespace(object: &Json, namespace: Option<&str>) -> Option<Identity> {
     let mut id = identity(object).ok()?;
     let may_be_namespaced =
         hub_core::source::kind_scope::scope(&id.kind) != Some(hub_core::source::kind_scope::Scope::Cluster);
@@ -293,12 +311,12 @@ fn differences(old: &BTreeMap<Identity, Json>, new: &BTreeMap<Identity, Json>) -
             (Some(before), Some(after)) if before == after => continue,
             (Some(before), Some(after)) => {
                 let fields = difference::fields(before, after);
-                (What::Changed, if is_secret(&id.kind) { difference::masked(fields) } else { fields })
+                (ChangeKind::Changed, if is_secret(&id.kind) { difference::masked(fields) } else { fields })
             }
-            (None, _) => (What::Added, Vec::new()),
-            (_, None) => (What::Removed, Vec::new()),
+            (None, _) => (ChangeKind::Added, Vec::new()),
+            (_, None) => (ChangeKind::Removed, Vec::new()),
         };
-        found.push(ObjectChange { what: kind, object: id.clone(), other: None, confirm: false, fields });
+        found.push(ObjectChange { kind, object: id.clone(), other_bundle: None, confirm: false, fields });
     }
     found
 }

@@ -15,7 +15,7 @@ use super::tree::{self, TreeError};
 pub const SOURCE: &str = "main";
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Role {
+pub struct SourceRole {
     pub(super) source: String,
     /// The root source's catalog; `None` if the tree is the root source.
     pub(super) root: Option<Box<Catalog>>,
@@ -33,14 +33,14 @@ pub enum RoleError {
     Undeclared(String),
 }
 
-impl Default for Role {
+impl Default for SourceRole {
     /// The root source.
     fn default() -> Self {
         Self { source: SOURCE.into(), root: None, may: None, joined: BTreeMap::new() }
     }
 }
 
-impl Role {
+impl SourceRole {
     /// The role of the source `name`, as declared by the root source in the folder `root`.
     pub fn of(root: &Path, name: &str) -> Result<Self, RoleError> {
         let mut snapshot = tree::paths(root)?;
@@ -69,7 +69,7 @@ impl Role {
 
     /// Describes the role for messages.
     #[must_use]
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         match self.root {
             None => "read as the root source".to_owned(),
             Some(_) => format!("read as source {}, restricted by its `may` permissions", self.source),
@@ -79,7 +79,7 @@ impl Role {
     /// The labels of all clusters, by name.
     pub(super) fn clusters(&self, own: &Catalog) -> BTreeMap<String, BTreeMap<String, String>> {
         let mut all = self.joined.clone();
-        for (name, item) in &self.fleet(own).clusters {
+        for (name, item) in &self.root_catalog(own).clusters {
             let labels = item.labels.iter().map(|(label, value)| (label.clone(), value.clone()));
             all.entry(name.clone()).or_default().extend(labels);
         }
@@ -87,7 +87,7 @@ impl Role {
     }
 
     /// The catalog that declares the clusters, which is the root source's.
-    pub(super) fn fleet<'a>(&'a self, own: &'a Catalog) -> &'a Catalog {
+    pub(super) fn root_catalog<'a>(&'a self, own: &'a Catalog) -> &'a Catalog {
         self.root.as_deref().unwrap_or(own)
     }
 }
@@ -97,7 +97,7 @@ impl Role {
 mod tests {
     use super::*;
     use crate::renderer::Renderer;
-    use crate::worktree::Offline;
+    use crate::worktree::Worktree;
 
     const CLUSTERS: &str = "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {name: a, labels: {team: a}}\n---\n\
                             apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {name: b, labels: {team: b}}\n---\n";
@@ -118,8 +118,8 @@ mod tests {
         tree(&[("drover.yaml", bundle), ("app.yaml", &object)])
     }
 
-    fn read(folder: &tempfile::TempDir, role: &Role) -> (Offline, Vec<String>) {
-        let worktree = Offline::load(folder.path(), role, &Renderer::default()).unwrap();
+    fn read(folder: &tempfile::TempDir, role: &SourceRole) -> (Worktree, Vec<String>) {
+        let worktree = Worktree::load(folder.path(), role, &Renderer::default()).unwrap();
         let defects =
             worktree.lint().into_iter().filter(|defect| !defect.note).map(|defect| defect.to_string()).collect();
         (worktree, defects)
@@ -128,10 +128,10 @@ mod tests {
     #[test]
     fn restricts_only_additional_sources() {
         let (mine, theirs) = (team("team-a"), team("kube-system"));
-        assert!(read(&theirs, &Role::default()).1.is_empty(), "the root source is unrestricted");
+        assert!(read(&theirs, &SourceRole::default()).1.is_empty(), "the root source is unrestricted");
         // The object is rejected whether or not any cluster is declared.
         for root in [tree(&[("drover.yaml", &(CLUSTERS.to_owned() + TEAM))]), tree(&[("drover.yaml", TEAM)])] {
-            let role = Role::of(root.path(), "team").unwrap();
+            let role = SourceRole::of(root.path(), "team").unwrap();
             assert!(read(&mine, &role).1.is_empty());
             let found = read(&theirs, &role).1;
             assert!(found.len() == 1 && found[0].starts_with("drover.yaml:1: defect: "), "{found:?}");
@@ -142,12 +142,12 @@ mod tests {
     #[test]
     fn targets_only_permitted_clusters_of_the_root() {
         let root = tree(&[("drover.yaml", &(CLUSTERS.to_owned() + TEAM))]);
-        let (worktree, defects) = read(&team("team-a"), &Role::of(root.path(), "team").unwrap());
+        let (worktree, defects) = read(&team("team-a"), &SourceRole::of(root.path(), "team").unwrap());
         assert!(defects.is_empty(), "{defects:?}");
         assert_eq!(worktree.render("app", "a").map(|objects| objects.len()).unwrap(), 1);
         let unseen = worktree.render("app", "b").unwrap_err().to_string();
         assert_eq!(unseen, "bundle team/app has no target that matches cluster b");
-        let (root_itself, _) = read(&root, &Role::default());
+        let (root_itself, _) = read(&root, &SourceRole::default());
         assert_eq!(root_itself.clusters().len(), 2);
     }
 
@@ -156,7 +156,7 @@ mod tests {
         let labels = |team: &str| BTreeMap::from([("team".to_owned(), team.to_owned())]);
         let joined = BTreeMap::from([("a".to_owned(), labels("b")), ("c".to_owned(), labels("a"))]);
         let root = tree(&[("drover.yaml", &(CLUSTERS.to_owned() + TEAM))]);
-        let (worktree, _) = read(&team("team-a"), &Role::of(root.path(), "team").unwrap().with_joined(joined));
+        let (worktree, _) = read(&team("team-a"), &SourceRole::of(root.path(), "team").unwrap().with_joined(joined));
         let is_deployed = |cluster: &str| worktree.render("app", cluster).is_ok();
         assert!(is_deployed("a") && !is_deployed("b") && is_deployed("c"), "declared labels take precedence");
     }
@@ -164,9 +164,9 @@ mod tests {
     #[test]
     fn reports_undeclared_source() {
         let root = tree(&[("drover.yaml", &TEAM.replace("url: ", "uri: "))]);
-        let reason = Role::of(root.path(), "team").unwrap_err().to_string();
+        let reason = SourceRole::of(root.path(), "team").unwrap_err().to_string();
         assert!(reason.contains("\"team\"") && reason.contains("drover.yaml:5: defect: "), "{reason}");
-        let missing = Role::of(&root.path().join("absent"), "team").unwrap_err();
+        let missing = SourceRole::of(&root.path().join("absent"), "team").unwrap_err();
         assert!(matches!(missing, RoleError::Tree(_)), "{missing}");
     }
 }

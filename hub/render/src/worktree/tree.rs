@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use hub_core::source::tree::{File, GIT_MODULES, Mode, Modules, Snapshot, path_of};
+use hub_core::source::tree::{File, GIT_MODULES, Mode, Snapshot, Submodules, path_of};
 use proto_model::limits;
 
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +38,7 @@ pub(super) fn paths(root: &Path) -> Result<Snapshot, TreeError> {
             let (below, is_valid_name) = path_of(&prefix, name.as_encoded_bytes());
             let kind = entry.file_type().map_err(failed)?;
             let mode = if !is_valid_name {
-                Mode::Unnamed
+                Mode::InvalidName
             } else if kind.is_symlink() {
                 Mode::Symlink
             } else if kind.is_dir() && entry.path().join(".git").exists() {
@@ -58,22 +58,22 @@ pub(super) fn paths(root: &Path) -> Result<Snapshot, TreeError> {
         }
     }
     if snapshot.files.values().any(|file| file.mode == Mode::Submodule) {
-        snapshot.modules = modules(root);
+        snapshot.submodules = modules(root);
     }
     Ok(snapshot)
 }
 
 /// Reads `.gitmodules` of the repository that contains `root`. An unreadable file counts as empty.
-fn modules(root: &Path) -> Modules {
-    let Ok(root) = root.canonicalize() else { return Modules::default() };
+fn modules(root: &Path) -> Submodules {
+    let Ok(root) = root.canonicalize() else { return Submodules::default() };
     let Some(repository) = root.ancestors().find(|above| above.join(".git").exists()) else {
-        return Modules::default();
+        return Submodules::default();
     };
     let folder = root.strip_prefix(repository).unwrap_or(Path::new("")).to_string_lossy();
     let file = repository.join(GIT_MODULES);
     let is_small = fs::metadata(&file).is_ok_and(|found| found.len() <= limits::FILE_BYTES_MAX as u64);
     let bytes = if is_small { fs::read(&file).unwrap_or_default() } else { Vec::new() };
-    Modules::read(&bytes, &folder)
+    Submodules::read(&bytes, &folder)
 }
 
 /// Reads the content of `paths`. As in the hub, files over the size limit get none.
@@ -89,6 +89,6 @@ pub(super) fn read(root: &Path, snapshot: &mut Snapshot, paths: BTreeSet<String>
             file.bytes = Some(fs::read(&full_path).map_err(failed)?.into());
         }
     }
-    snapshot.asked.extend(paths);
+    snapshot.requested.extend(paths);
     Ok(())
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use hub_core::desired::ObjectMeta;
-use hub_core::desired::early_binding::Listed;
+use hub_core::desired::early_binding::ListedVariables;
 use hub_core::source::catalog::Defect;
 use hub_core::source::kind_scope::scope;
 use proto_model::bind::{self, Form};
 use proto_model::object::annotation;
 use serde_json::Value as Json;
 
-use super::Offline;
+use super::Worktree;
 
 /// Fields of built-in kinds that accept only numbers.
 const NUMBERS: [&str; 12] = [
@@ -29,7 +29,7 @@ const NUMBERS: [&str; 12] = [
 ];
 const OPT_IN: &str = "set `variableSyntax: flux` in the bundle to read it as Flux does";
 
-impl Offline {
+impl Worktree {
     pub(super) fn variable_notes(&self, defects: &mut BTreeSet<Defect>) {
         for (name, variants) in &self.rendered {
             let Some(item) = self.catalog.bundles.get(name) else { continue };
@@ -37,7 +37,9 @@ impl Offline {
                 for (object, meta) in rendered.objects.iter().zip(&rendered.meta.objects) {
                     for message in messages(&object.manifest(), meta, &rendered.meta.binds) {
                         defects.insert(
-                            item.defect("spec.variables", format!("{}: {message}", meta.identity)).shown().as_note(),
+                            item.defect("spec.variables", format!("{}: {message}", meta.identity))
+                                .sanitized()
+                                .as_note(),
                         );
                     }
                 }
@@ -46,7 +48,7 @@ impl Offline {
     }
 }
 
-fn messages(manifest: &Json, meta: &ObjectMeta, listed: &Listed) -> Vec<String> {
+fn messages(manifest: &Json, meta: &ObjectMeta, listed: &ListedVariables) -> Vec<String> {
     let (mut messages, kind) = (Vec::new(), &meta.identity.kind);
     for used in meta.uses.iter().filter(|used| used.form == Form::Text && used.pointer.starts_with("/spec/")) {
         let (pointer, name) = (&used.pointer, &used.name);
@@ -63,7 +65,7 @@ fn messages(manifest: &Json, meta: &ObjectMeta, listed: &Listed) -> Vec<String> 
     messages
 }
 
-fn visit(value: &Json, path: &str, listed: &Listed, messages: &mut Vec<String>) {
+fn visit(value: &Json, path: &str, listed: &ListedVariables, messages: &mut Vec<String>) {
     match value {
         Json::Array(items) => {
             items.iter().enumerate().for_each(|(index, item)| visit(item, &format!("{path}/{index}"), listed, messages))
@@ -75,7 +77,7 @@ fn visit(value: &Json, path: &str, listed: &Listed, messages: &mut Vec<String>) 
 }
 
 /// Describes the first of Flux's forms in a text that is not read as Flux reads it.
-fn flux_form(text: &str, listed: &Listed) -> Option<String> {
+fn flux_form(text: &str, listed: &ListedVariables) -> Option<String> {
     let is_flux = bind::is_flux(listed);
     text.split("${").zip(text.split("${").skip(1)).find_map(|(before, reference)| {
         let (name, rest) = reference.split_at(reference.find(['}', '|', ':', '=', '/', '%', '#', '^', ','])?);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use hub_core::state::Fleet;
 use hub_core::state::command::Command;
-use hub_core::sync::admission::standing;
+use hub_core::sync::admission::check_identity;
 use proto_model::token::is_address;
 use proto_model::{Digest, limits};
 use proto_wire::enroll::enroll_server::Enroll;
@@ -123,7 +123,8 @@ impl Enroll for EnrollService {
             return Err(Status::permission_denied("the signing request is not for the enrolled key"));
         }
         let state = self.log.state();
-        standing(state.fleet(), cluster, peer.key).map_err(|refusal| Status::permission_denied(refusal.message()))?;
+        check_identity(state.fleet(), cluster, peer.key)
+            .map_err(|refusal| Status::permission_denied(refusal.message()))?;
         info!(cluster, "cluster renewed its certificate");
         self.sign(&request, cluster)
     }

@@ -66,7 +66,7 @@ pub enum Error {
     #[error("the backup was written by a newer version (format {0}, this version reads {VERSION}); upgrade drover-hub")]
     TooNew(u32),
     #[error(transparent)]
-    Fleet(#[from] hub_core::state::BadFleet),
+    Fleet(#[from] hub_core::state::FleetDecodeError),
     #[error(transparent)]
     Identity(#[from] identity::Error),
     #[error(transparent)]

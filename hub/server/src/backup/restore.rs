@@ -12,12 +12,12 @@ use zeroize::Zeroizing;
 use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, END, Error, FLEET, MAC_KEY, RestoreSummary, VERSION};
 use crate::identity::{self, Keys};
 use crate::runtime::unix_millis;
-use crate::storage::{Dir, gc};
+use crate::storage::{DataDir, gc};
 
 /// Creates the directory of a single-replica hub from a backup. Everything is durable on return; an interrupted run
 /// leaves the init marker behind. Blocks.
 pub fn restore(
-    dir: &Dir,
+    dir: &DataDir,
     advertise: &[String],
     context: Option<&Path>,
     backup: impl Read,
@@ -36,8 +36,8 @@ pub fn restore(
     let replicas = about.replicas.iter().filter_map(|id| u64::from_str_radix(id, 16).ok()).collect();
     let (state_unix_millis, clusters) = (fleet.at_unix_millis, fleet.clusters.len());
     let fleet = fleet.recovered(unix_millis());
-    let index = about.applied_index.saturating_add(limits::RECOVERY_ENTRIES_LEFT_OUT);
-    hub_raft::found_with(&dir.raft(), &fleet.encode(), (fleet.epoch, index), replicas)?;
+    let index = about.applied_index.saturating_add(limits::RECOVERY_ENTRIES_SKIPPED);
+    hub_raft::bootstrap_from(&dir.raft(), &fleet.encode(), (fleet.epoch, index), replicas)?;
     let keys = Keys { authority: parts.authority_key, mac: parts.mac_key };
     let restored = identity::Restored { hub_id: &about.hub_id, roots: &parts.roots, keys: &keys };
     let context = identity::restore(dir, advertise, &restored, &sealing, context, SystemTime::now())?;

@@ -183,7 +183,7 @@ fn params(common_name: &str, now: SystemTime, secs: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
-    params.not_before = OffsetDateTime::from(now - Duration::from_secs(limits::CERTIFICATE_EARLY_SECS));
+    params.not_before = OffsetDateTime::from(now - Duration::from_secs(limits::CERTIFICATE_BACKDATE_SECS));
     params.not_after = OffsetDateTime::from(now + Duration::from_secs(secs));
     params
 }

@@ -9,7 +9,7 @@ use super::{
     AUTHORITY_KEY, Authority, Context, DIR_VERSION, Error, HubFile, Identity, Keys, MAC_KEY, Name, Role, damaged, file,
     hosts, mac, random, random_hex,
 };
-use crate::storage::data_dir::{Dir, State, sync_dir, write_durably};
+use crate::storage::data_dir::{DataDir, State, sync_dir, write_durably};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Init {
@@ -20,7 +20,7 @@ pub struct Init {
 
 /// Creates a new hub: id, keys, CA, an empty log and the first administrator's context. Everything is durable on
 /// return; an interrupted run leaves the init marker behind.
-pub async fn init(dir: &Dir, advertise: &[String], context: Option<&Path>, now: SystemTime) -> Result<Init, Error> {
+pub async fn init(dir: &DataDir, advertise: &[String], context: Option<&Path>, now: SystemTime) -> Result<Init, Error> {
     begin(dir, advertise)?;
     let hub_id = random_hex(16)?;
     let sealing = SealingKey::create(&dir.sealing_key())?;
@@ -38,7 +38,7 @@ pub async fn init(dir: &Dir, advertise: &[String], context: Option<&Path>, now: 
 }
 
 /// Starts initializing an empty directory. Returns the address at which other replicas will reach this one.
-pub fn begin(dir: &Dir, advertise: &[String]) -> Result<String, Error> {
+pub fn begin(dir: &DataDir, advertise: &[String]) -> Result<String, Error> {
     let root = dir.root().to_path_buf();
     hosts(advertise)?;
     match dir.state().map_err(|source| file(&root, source))? {
@@ -54,7 +54,7 @@ pub fn begin(dir: &Dir, advertise: &[String]) -> Result<String, Error> {
 
 /// Writes the hub's identity, which completes the initialization.
 pub fn finish(
-    dir: &Dir,
+    dir: &DataDir,
     hub_id: &str,
     advertise: &[String],
     roots: &[u8],
@@ -81,7 +81,7 @@ pub struct Restored<'a> {
 
 /// Completes [`begin`] with the keys from a backup. Returns the path of a new administrator context for `advertise`.
 pub fn restore(
-    dir: &Dir,
+    dir: &DataDir,
     advertise: &[String],
     hub: &Restored<'_>,
     sealing: &SealingKey,
@@ -99,7 +99,7 @@ pub fn restore(
 }
 
 /// Issues a certificate and context file for another operator.
-pub fn operator(dir: &Dir, name: &str, role: Role, context: &Path, now: SystemTime) -> Result<(), Error> {
+pub fn operator(dir: &DataDir, name: &str, role: Role, context: &Path, now: SystemTime) -> Result<(), Error> {
     HubFile::load(dir)?;
     let sealing = SealingKey::load(&dir.sealing_key())?;
     let Identity { hub, authority, .. } = Identity::load(dir, &sealing)?;
@@ -109,7 +109,7 @@ pub fn operator(dir: &Dir, name: &str, role: Role, context: &Path, now: SystemTi
 }
 
 /// The advertised addresses, with port 0 replaced by the recorded port. Picks and records a free port if there is none.
-fn addresses(dir: &Dir, advertise: &[String]) -> Result<Vec<String>, Error> {
+fn addresses(dir: &DataDir, advertise: &[String]) -> Result<Vec<String>, Error> {
     if !advertise.iter().any(|address| address.ends_with(":0")) {
         return Ok(advertise.to_vec());
     }
@@ -169,7 +169,7 @@ mod tests {
     #[tokio::test]
     async fn init_succeeds_only_once() {
         let temp = tempfile::tempdir().unwrap();
-        let dir = Dir::new(temp.path().join("hub"));
+        let dir = DataDir::new(temp.path().join("hub"));
         assert!(matches!(HubFile::load(&dir), Err(Error::NotInitialised(_))));
         let now = SystemTime::now();
         let created = init(&dir, &advertise(), None, now).await.unwrap();
@@ -189,7 +189,7 @@ mod tests {
     #[tokio::test]
     async fn detects_interrupted_init() {
         let temp = tempfile::tempdir().unwrap();
-        let dir = Dir::new(temp.path());
+        let dir = DataDir::new(temp.path());
         init(&dir, &advertise(), None, SystemTime::now()).await.unwrap();
         // Simulate a power failure before the last step of `init`.
         std::fs::remove_file(dir.hub_file()).unwrap();
@@ -202,7 +202,7 @@ mod tests {
     #[tokio::test]
     async fn port_zero_is_resolved_once() {
         let temp = tempfile::tempdir().unwrap();
-        let dir = Dir::new(temp.path());
+        let dir = DataDir::new(temp.path());
         let open = ["127.0.0.1:0".to_owned()];
         let created = init(&dir, &open, None, SystemTime::now()).await.unwrap();
         let port = std::fs::read_to_string(dir.port()).unwrap();
@@ -216,7 +216,7 @@ mod tests {
     #[tokio::test]
     async fn invalid_addresses_leave_no_files() {
         let temp = tempfile::tempdir().unwrap();
-        let dir = Dir::new(temp.path().join("hub"));
+        let dir = DataDir::new(temp.path().join("hub"));
         for invalid in ["hub", "hub:x", ":1", "hub:99999"] {
             let created = init(&dir, &[invalid.to_owned()], None, SystemTime::now()).await;
             assert!(matches!(created, Err(Error::BadHost(_))), "{invalid}");
@@ -227,7 +227,7 @@ mod tests {
     #[tokio::test]
     async fn rejects_directory_of_newer_version() {
         let temp = tempfile::tempdir().unwrap();
-        let dir = Dir::new(temp.path());
+        let dir = DataDir::new(temp.path());
         init(&dir, &advertise(), None, SystemTime::now()).await.unwrap();
         std::fs::write(dir.hub_file(), br#"{"version": 2, "later": true}"#).unwrap();
         assert!(matches!(HubFile::load(&dir), Err(Error::TooNew { found: 2, .. })));

@@ -1,7 +1,7 @@
 //! Computes MACs over fences and session counters, so that the hub can tell values it issued from forged ones.
 
 use aws_lc_rs::hmac;
-use hub_core::sync::admission::Vouch;
+use hub_core::sync::admission::MacVerifier;
 use proto_model::Fence;
 use zeroize::Zeroizing;
 
@@ -41,7 +41,7 @@ impl Mac {
     }
 }
 
-impl Vouch for Mac {
+impl MacVerifier for Mac {
     fn knows_fence(&self, cluster: &str, fence: &Fence, mac: &[u8]) -> bool {
         hmac::verify(&self.key, &fence_message(cluster, fence), mac).is_ok()
     }

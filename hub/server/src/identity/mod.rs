@@ -15,7 +15,7 @@ use hub_store::SealingKey;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::storage::data_dir::{Dir, State};
+use crate::storage::data_dir::{DataDir, State};
 
 pub use authority::Authority;
 pub use context::Context;
@@ -106,7 +106,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    pub fn load(dir: &Dir, sealing: &SealingKey) -> Result<Self, Error> {
+    pub fn load(dir: &DataDir, sealing: &SealingKey) -> Result<Self, Error> {
         let hub = HubFile::load(dir)?;
         let roots = text(dir.authority_certificate())?;
         let keys = Keys {
@@ -122,7 +122,7 @@ impl Identity {
 }
 
 impl HubFile {
-    pub fn load(dir: &Dir) -> Result<Self, Error> {
+    pub fn load(dir: &DataDir) -> Result<Self, Error> {
         let root = dir.root().to_path_buf();
         match dir.state().map_err(|source| file(&root, source))? {
             State::Ready => {}

@@ -26,7 +26,7 @@ impl LeaderLoop {
         relay.enqueue(self.status.reports());
         let (mut queue, mut in_flight) = (VecDeque::<QueuedCommand>::new(), JoinSet::new());
         let mut interval = tokio::time::interval(Duration::from_secs(1));
-        let mut recheck = tokio::time::interval(Duration::from_secs(limits::RELAY_AGAIN_SECS));
+        let mut recheck = tokio::time::interval(Duration::from_secs(limits::RELAY_RETRY_SECS));
         loop {
             let role = *self.role.borrow_and_update();
             let leader = match role {

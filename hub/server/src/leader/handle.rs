@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hub_core::state::SessionId;
-use hub_core::state::command::{Act, Command};
+use hub_core::state::command::{Command, OperatorRequest};
 use parking_lot::Mutex;
 use proto_model::{Report, limits};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -50,7 +50,7 @@ impl From<CommandError> for Status {
 
 pub(super) enum LeaderRequest {
     Command(Command, Responder),
-    Operate(Act, Responder),
+    Operate(OperatorRequest, Responder),
     Publish(Arc<PreparedCommit>),
     Forget(String),
     StopPlanning,
@@ -69,7 +69,7 @@ impl LeaderHandle {
         missing: watch::Receiver<MissingRenderings>,
         terms: watch::Receiver<Option<u64>>,
     ) -> (Self, mpsc::Receiver<LeaderRequest>, Arc<ReportQueue>) {
-        let (requests, receiver) = mpsc::channel(limits::ASKS_WAITING_MAX);
+        let (requests, receiver) = mpsc::channel(limits::LEADER_REQUESTS_QUEUED_MAX);
         let reports = Arc::new(ReportQueue::default());
         (Self { requests, reports: Arc::clone(&reports), missing, terms }, receiver, reports)
     }
@@ -85,7 +85,7 @@ impl LeaderHandle {
     }
 
     /// Like [`Self::command`], but fails with `Busy` if too many operator requests are queued.
-    pub(crate) async fn operate(&self, act: Act) -> Result<CommandOutput, CommandError> {
+    pub(crate) async fn operate(&self, act: OperatorRequest) -> Result<CommandOutput, CommandError> {
         self.call(|responder| LeaderRequest::Operate(act, responder)).await
     }
 

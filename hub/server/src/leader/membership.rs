@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hub_core::state::command::Command;
-use hub_core::state::{LEVEL, agreed};
+use hub_core::state::{LEVEL, next_common_level};
 use hub_raft::{ChangeError, Member};
 use proto_model::limits;
 use proto_wire::peer::ReadyRequest;
@@ -46,7 +46,7 @@ impl MembershipManager {
     }
 
     pub(crate) async fn run(self) {
-        let mut interval = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
+        let mut interval = tokio::time::interval(Duration::from_millis(limits::MEMBERSHIP_POLL_MILLIS));
         let mut stop = self.stop.clone();
         loop {
             tokio::select! {
@@ -58,7 +58,7 @@ impl MembershipManager {
             self.metrics.voters.set(i64::try_from(voters).unwrap_or(i64::MAX));
             self.metrics.recovering.set(i64::from(self.log.state().fleet().recovery.is_some()));
             if self.raft.was_removed(self.replicas.own_id()) {
-                self.raft.end_as_removed();
+                self.raft.stop_as_removed();
             }
             self.check_disk(&members);
             self.announce_address().await;
@@ -77,7 +77,7 @@ impl MembershipManager {
     /// Stops this replica if its disk keeps failing and the others have a quorum. As leader it would block all
     /// progress.
     fn check_disk(&self, members: &[Member]) {
-        let grace = Duration::from_secs(limits::DISK_REFUSED_SECS_MAX);
+        let grace = Duration::from_secs(limits::DISK_FAILING_SECS_MAX);
         if self.bodies.disk_failing_since().is_none_or(|since| since.elapsed() < grace) {
             return;
         }
@@ -86,7 +86,7 @@ impl MembershipManager {
         let reachable =
             voters.clone().filter(|one| one.id != own_id && self.status.remote().progress(one.id).is_some());
         if reachable.count() > voters.count() / 2 {
-            self.raft.end(DISK_FAILING);
+            self.raft.stop(DISK_FAILING);
         }
     }
 
@@ -95,7 +95,7 @@ impl MembershipManager {
         let own_id = self.replicas.own_id();
         let supports = |id| if id == own_id { Some(LEVEL) } else { self.status.remote().level(id) };
         let voters = members.iter().filter(|member| member.votes).map(|member| supports(member.id));
-        let Some(level) = agreed(self.log.state().fleet().level, voters) else { return };
+        let Some(level) = next_common_level(self.log.state().fleet().level, voters) else { return };
         match self.leader.command(Command::Level(level)).await {
             Ok(_) => info!(level, "all replicas are upgraded; raised the feature level"),
             Err(error) => debug!(%error, level, "cannot raise the feature level yet"),

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::leader::liveness::{Contact, Hearing};
-use hub_core::leader::proposals::Waiting;
+use hub_core::leader::liveness::{ConnectionState, LivenessTracker};
+use hub_core::leader::proposals::ProposalQueue;
 use hub_core::planner;
 use hub_core::source::catalog::Catalog;
 use hub_core::state::{Bundle, Fleet};
-use hub_core::status::Memory as _;
+use hub_core::status::StatusSource as _;
 use proto_model::{Digest, limits};
 use tracing::{info, warn};
 
@@ -25,7 +25,7 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct RolloutMonitor {
-    tracker: Hearing,
+    tracker: LivenessTracker,
     sampled_at: Option<Instant>,
     catalogs: BTreeMap<Digest, Arc<Catalog>>,
     /// Bundles without an active rollout. An entry is valid as long as the bundle is the same `Arc`.
@@ -39,7 +39,7 @@ impl RolloutMonitor {
     pub(super) fn sample(
         &mut self,
         fleet: &Fleet,
-        queue: &mut Waiting,
+        queue: &mut ProposalQueue,
         (status, replicas, bodies): (&StatusStore, &Replicas, &BodyCache),
         now_mono_millis: u64,
     ) -> bool {
@@ -52,28 +52,28 @@ impl RolloutMonitor {
         }
         self.sampled_at = Some(Instant::now());
         let rollouts = fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref());
-        let explained = rollouts.flat_map(|rollout| rollout.late.keys().copied());
+        let explained = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied());
         let now = unix_millis();
         let contacts = fleet.clusters.iter().map(|(name, known)| {
             let contact = match status.connection(name) {
-                _ if known.key.is_none() => Contact::Never,
-                Some(one) if one.connected => Contact::Here,
-                Some(one) => Contact::Lost(Some(now.saturating_sub(one.seen_unix_millis))),
-                None => Contact::Lost(None),
+                _ if known.key.is_none() => ConnectionState::NeverEnrolled,
+                Some(one) if one.connected => ConnectionState::Connected,
+                Some(one) => ConnectionState::Disconnected(Some(now.saturating_sub(one.seen_unix_millis))),
+                None => ConnectionState::Disconnected(None),
             };
             (known.number, contact)
         });
         let is_replica_lost = replicas.others().iter().any(|member| status.remote().progress(member.id).is_none());
-        let liveness = self.tracker.listen(contacts, explained, is_replica_lost, now_mono_millis);
-        self.log_impaired(liveness.is_impaired, liveness.away.len());
+        let liveness = self.tracker.sample(contacts, explained, is_replica_lost, now_mono_millis);
+        self.log_impaired(liveness.is_impaired, liveness.disconnected.len());
         // A clock that is behind the log or far from the other replicas' clocks cannot be trusted.
-        let max_skew = limits::CLOCKS_APART_SECS_MAX * 1_000;
+        let max_skew = limits::WINDOW_CLOCK_SKEW_SECS_MAX * 1_000;
         let is_skewed = fleet.at_unix_millis > now + max_skew || status.remote().max_clock_skew_millis() > max_skew;
         self.log_skew(is_skewed);
         let minute = (!is_skewed).then_some(now / 60_000);
         self.load_catalogs(fleet, bodies);
         let maintenance = planner::maintenance(fleet, self.catalogs.values().map(|catalog| &**catalog));
-        queue.look_around(fleet, liveness, Arc::new(maintenance), minute);
+        queue.update_inputs(fleet, liveness, Arc::new(maintenance), minute);
         true
     }
 
@@ -84,7 +84,7 @@ impl RolloutMonitor {
             if self.idle.get(name).is_some_and(|known| Arc::ptr_eq(known, bundle)) {
                 return false;
             }
-            let is_active = bundle.has_news();
+            let is_active = bundle.rollout_needs_monitoring();
             if !is_active {
                 self.idle.insert(name.clone(), Arc::clone(bundle));
             }

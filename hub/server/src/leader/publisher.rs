@@ -8,7 +8,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use hub_core::desired::publish::{self, Head};
-use hub_core::desired::{self, ClusterFacts, Common, Goals, Inputs, RenderInput, Renderings, Tools};
+use hub_core::desired::{self, ClusterFacts, Goals, Inputs, RenderInput, Renderings, SharedDeclarations, Tools};
 use hub_core::source::catalog::{Catalog, Defect, Guard};
 use hub_core::state::command::{Command, Entry, Pair};
 use hub_core::state::{Cluster, Fleet};
@@ -35,7 +35,7 @@ pub(crate) struct PreparedCommit {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) catalog_digest: Digest,
     /// The render recipes of its bundles.
-    pub(crate) wanted: Arc<desired::Wanted>,
+    pub(crate) wanted: Arc<desired::SourceRecipes>,
     pub(crate) renderings: Renderings,
     /// The Helm and Kustomize versions used.
     pub(crate) tools: Tools,
@@ -283,7 +283,7 @@ impl Publisher {
             DiffItem::Add(_, one) | DiffItem::Remove(_, one) => facts(one).is_some(),
             // After a recovery, a resynced cluster may have reported bundles that their source must evaluate.
             DiffItem::Update { old: (_, old), new: (_, new) } => {
-                facts(old) != facts(new) || old.counted_in != new.counted_in
+                facts(old) != facts(new) || old.resynced_in != new.resynced_in
             }
         });
         self.clusters = clusters.clone();
@@ -359,14 +359,15 @@ fn plan(
         GoalInputs { head, all, clusters: assignable(fleet).collect(), bundles: BTreeSet::new(), error_count: 0 };
     let common = computed.common();
     let before = last.filter(|_| is_below_limit).map(|last| (last, last.common()));
-    let last =
-        before.as_ref().map(|(last, common)| desired::Last { inputs: last.inputs(common), bundles: &last.bundles });
+    let last = before
+        .as_ref()
+        .map(|(last, common)| desired::PreviousGoals { inputs: last.inputs(common), bundles: &last.bundles });
     let mut goals = desired::goals_after(computed.inputs(&common), guard, last);
     let missing = std::mem::take(&mut goals.missing);
     if !is_below_limit {
         hold_crowded(fleet, &computed.head.catalog, &mut goals);
     }
-    let bundles = goals.bundles.keys().chain(&goals.same).cloned().collect();
+    let bundles = goals.bundles.keys().chain(&goals.unchanged).cloned().collect();
     let known = fleet.sources.get(&computed.head.source).and_then(|source| source.head.as_ref());
     let before = known.and_then(|head| bodies.defects(&head.defects));
     let mut defects = computed.head.defects.clone();
@@ -384,23 +385,23 @@ fn plan(
 }
 
 impl GoalInputs {
-    fn common(&self) -> Common<'_> {
-        Common::of(self.all.iter().map(|catalog| &**catalog))
+    fn common(&self) -> SharedDeclarations<'_> {
+        SharedDeclarations::of(self.all.iter().map(|catalog| &**catalog))
     }
 
-    fn inputs<'a>(&'a self, common: &'a Common<'a>) -> Inputs<'a> {
+    fn inputs<'a>(&'a self, common: &'a SharedDeclarations<'a>) -> Inputs<'a> {
         let PreparedCommit { catalog, wanted, renderings, tools, .. } = &*self.head;
-        Inputs { catalog, common, wanted, clusters: &self.clusters, renderings, tools }
+        Inputs { catalog, common, source_recipes: wanted, clusters: &self.clusters, renderings, tools }
     }
 }
 
 /// Holds bundles that would put a cluster over its bundle limit.
 fn hold_crowded(fleet: &Fleet, catalog: &Catalog, goals: &mut Goals) {
-    for name in publish::crowded(fleet, goals) {
+    for name in publish::over_bundle_limit(fleet, goals) {
         let max = limits::BUNDLES_PER_CLUSTER_MAX;
         let message = format!("a selected cluster would run more than {max} bundles; select fewer clusters");
         if let Some(item) = catalog.bundles.get(&name) {
-            goals.defects.push(item.defect("spec.targets", message.clone()).holding(&name));
+            goals.defects.push(item.defect("spec.targets", message.clone()).with_held_bundle(&name));
         }
         goals.bundles.remove(&name);
         goals.held.insert(name, message);
@@ -439,7 +440,8 @@ fn store(computed: &GoalInputs, goals: Goals, defects: &Defects, bodies: &BodyCa
             put.push((variables, Kind::Variables, table));
             pairs.push((Pair { variant: content.variant, variables }, clusters));
         }
-        let wanted = publish::Wanted { path: goal.path, guard: goal.guard, policy: Some(goal.policy), goal: pairs };
+        let wanted =
+            publish::DesiredBundle { path: goal.path, guard: goal.guard, policy: Some(goal.policy), goal: pairs };
         bundles.insert(name, wanted);
     }
     let put: Vec<(Digest, Kind, &[u8])> = put.iter().map(|(digest, kind, body)| (*digest, *kind, &**body)).collect();
@@ -451,7 +453,7 @@ fn store(computed: &GoalInputs, goals: Goals, defects: &Defects, bodies: &BodyCa
         defects: defects_digest,
         bundles,
         // Unchanged bundles keep their goals, like held ones.
-        held: goals.held.into_keys().chain(goals.same).chain(goals.awaited.into_keys()).collect(),
+        held: goals.held.into_keys().chain(goals.unchanged).chain(goals.awaited.into_keys()).collect(),
         gap,
     })
 }

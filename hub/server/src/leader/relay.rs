@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::leader::proposals::is_news;
+use hub_core::leader::proposals::changes_fleet;
 use hub_core::state::SessionId;
 use hub_core::state::command::{Command, Entry};
 use proto_model::{Report, limits};
@@ -33,7 +33,7 @@ struct PendingReport {
 
 impl PendingReport {
     fn is_due(&self, to: u64) -> bool {
-        let interval = Duration::from_secs(limits::RELAY_AGAIN_SECS);
+        let interval = Duration::from_secs(limits::RELAY_RETRY_SECS);
         self.sent.is_none_or(|(at, leader)| leader != to || at.elapsed() >= interval)
     }
 }
@@ -85,7 +85,7 @@ impl Relay {
             return;
         }
         for (cluster, session, report) in reports {
-            if is_news(state.fleet(), &cluster, session, &report) {
+            if changes_fleet(state.fleet(), &cluster, session, &report) {
                 let key = (cluster, report.bundle.clone());
                 self.pending.entry(key).or_insert(PendingReport { session, report, sent: None });
             }
@@ -100,7 +100,7 @@ impl Relay {
     /// Sends the reports that are due, after dropping those that Fleet already reflects or does not need.
     pub(crate) async fn send_reports(&mut self, to: u64) {
         let state = FleetState::of(&self.applied.borrow());
-        self.pending.retain(|(cluster, _), one| is_news(state.fleet(), cluster, one.session, &one.report));
+        self.pending.retain(|(cluster, _), one| changes_fleet(state.fleet(), cluster, one.session, &one.report));
         let due = self.pending.iter().filter(|(_, one)| one.is_due(to));
         let due: Vec<ReportKey> = due.map(|(key, _)| key.clone()).collect();
         for part in due.chunks(limits::RELAYED_REPORTS_MAX) {

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::leader::proposals::{Next, Waiting};
+use hub_core::leader::proposals::{Proposal, ProposalQueue};
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry};
 use hub_raft::{Leader as Role, ProposeError};
@@ -31,7 +31,7 @@ type Settled = (u64, Vec<(String, String)>);
 /// Everything that is discarded when leadership ends.
 pub(super) struct LeaderTerm<'a> {
     shared: &'a mut LeaderLoop,
-    queue: Waiting,
+    queue: ProposalQueue,
     /// The caller of each queued command, in queue order; `None` for the publisher's commands.
     responders: VecDeque<Option<Responder>>,
     publisher: Publisher,
@@ -50,7 +50,7 @@ impl<'a> LeaderTerm<'a> {
             Publisher::new(Arc::clone(bodies), Arc::clone(status), Arc::clone(metrics), guard.clone(), missing.clone());
         let mut term = Self {
             shared,
-            queue: Waiting::new(),
+            queue: ProposalQueue::new(),
             responders: VecDeque::new(),
             publisher,
             monitor: RolloutMonitor::default(),
@@ -78,7 +78,7 @@ impl<'a> LeaderTerm<'a> {
     }
 
     async fn serve(&mut self) -> End {
-        let mut replan = tokio::time::interval(Duration::from_secs(limits::PLAN_AGAIN_SECS));
+        let mut replan = tokio::time::interval(Duration::from_secs(limits::REPLAN_INTERVAL_SECS));
         loop {
             // Finish queued work first; new events are taken in between entries.
             match self.step().await {
@@ -113,20 +113,20 @@ impl<'a> LeaderTerm<'a> {
         let mono_millis = u64::try_from(self.shared.start.elapsed().as_millis()).unwrap_or(u64::MAX / 2);
         let handles = (&*self.shared.status, &self.shared.replicas, &*self.shared.bodies);
         let has_rollouts = self.monitor.sample(fleet, &mut self.queue, handles, mono_millis);
-        let due_millis = self.queue.mind_clocks(fleet, unix_millis(), mono_millis).unwrap_or(u64::MAX);
+        let due_millis = self.queue.poll_timers(fleet, unix_millis(), mono_millis).unwrap_or(u64::MAX);
         // Cap the wait, because the wall clock may be changed in the meantime.
-        let max_wait = if has_rollouts { monitor::INTERVAL } else { Duration::from_secs(limits::PLAN_AGAIN_SECS) };
+        let max_wait = if has_rollouts { monitor::INTERVAL } else { Duration::from_secs(limits::REPLAN_INTERVAL_SECS) };
         self.next_tick = max_wait.min(Duration::from_millis(due_millis));
-        self.shared.status.set_planner_inputs(self.queue.around());
+        self.shared.status.set_planner_inputs(self.queue.inputs());
         self.shared.metrics.rollouts(fleet);
-        self.shared.metrics.impaired.set(i64::from(has_rollouts && self.queue.around().heard.is_impaired));
+        self.shared.metrics.impaired.set(i64::from(has_rollouts && self.queue.inputs().connectivity.is_impaired));
     }
 
     fn enqueue(&mut self, request: LeaderRequest) {
         match request {
             LeaderRequest::Command(command, responder) => self.push(command, Some(responder)),
             LeaderRequest::Operate(act, responder) => {
-                if self.queue.operate(act) {
+                if self.queue.push_request(act) {
                     self.responders.push_back(Some(responder));
                 } else {
                     let _ = responder.send(Err(CommandError::Busy));
@@ -169,7 +169,7 @@ impl<'a> LeaderTerm<'a> {
             self.oldest_report = None;
             return Ok(false);
         };
-        for complaint in &next.complaints {
+        for complaint in &next.invalid_moves {
             error!(%complaint, "invalid moves were dropped from a log entry; this is a bug in drover-hub");
         }
         if next.entry.commands.is_empty() {
@@ -180,7 +180,7 @@ impl<'a> LeaderTerm<'a> {
     }
 
     /// Runs on the blocking pool, because planning may read many bodies from disk.
-    async fn plan_entry(&mut self, state: FleetState) -> Result<Option<Next>, String> {
+    async fn plan_entry(&mut self, state: FleetState) -> Result<Option<Proposal>, String> {
         let mut queue = std::mem::take(&mut self.queue);
         let (status, guard) = (Arc::clone(&self.shared.status), self.shared.guard.clone());
         let work = spawn_blocking(move || {
@@ -200,7 +200,7 @@ impl<'a> LeaderTerm<'a> {
     }
 
     async fn propose(&mut self, entry: Entry) -> Result<(), End> {
-        let requested = entry.commands.iter().filter(|command| !command.is_the_leaders()).count();
+        let requested = entry.commands.iter().filter(|command| !command.is_leader_generated()).count();
         let responders: Vec<Option<Responder>> =
             self.responders.drain(..requested.min(self.responders.len())).collect();
         let observes = entry.commands.iter().any(|one| matches!(one, Command::Observe(_)));
@@ -220,7 +220,7 @@ impl<'a> LeaderTerm<'a> {
             self.shared.metrics.report_lag.observe(at.elapsed().as_secs_f64());
         }
         let result = match proposed {
-            Ok(proposed) => self.outcome(&entry, proposed.index, &proposed.answer),
+            Ok(proposed) => self.outcome(&entry, proposed.index, &proposed.response),
             Err(ProposeError::Stopped { reason }) => {
                 respond_all(responders, &Err(CommandError::Stopped));
                 return Err(End::Failed(format!("the Raft log stopped: {reason}")));

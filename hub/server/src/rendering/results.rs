@@ -27,7 +27,7 @@ use crate::fetch_limiter::FetchLimiter;
 use crate::runtime::{panicked, sleep_until_some};
 use crate::storage::{BodyCache, RenderNote};
 
-const SUBMIT_DEADLINE: Duration = Duration::from_secs(limits::RENDER_HANDOVER_SECS);
+const SUBMIT_DEADLINE: Duration = Duration::from_secs(limits::RENDER_PUBLISH_WAIT_SECS);
 
 pub(crate) struct RenderResults {
     service: Arc<RenderService>,
@@ -61,7 +61,7 @@ struct SourceQuotas {
 
 impl Default for SourceQuotas {
     fn default() -> Self {
-        let batches = Arc::new(Semaphore::new(limits::RENDER_PARTS_MAX));
+        let batches = Arc::new(Semaphore::new(limits::RENDER_BATCHES_PER_SOURCE_MAX));
         Self { scheduler: Arc::default(), fetches: Arc::default(), batches }
     }
 }
@@ -247,7 +247,7 @@ impl RenderResults {
         let of = |(input, bundle): &(Digest, String)| {
             let failed = self.failed.get(input).map_or(&[][..], |defects| defects);
             let found = failed.iter().chain(self.retries.defects(input));
-            found.map(|defect| defect.clone().holding(bundle)).collect::<Vec<_>>()
+            found.map(|defect| defect.clone().with_held_bundle(bundle)).collect::<Vec<_>>()
         };
         inputs.iter().flat_map(of).collect()
     }
@@ -260,7 +260,8 @@ impl RenderResults {
     pub(crate) fn notes(&self, inputs: &[(Digest, String)]) -> Vec<RenderNote> {
         let notes_of = |(rendering, bundle): &(Digest, String)| {
             let notes = self.notes_by_input.as_ref().and_then(|all| all.get(rendering)).into_iter().flatten();
-            let note = |note: &Defect| RenderNote { note: note.clone().holding(bundle), rendering: *rendering };
+            let note =
+                |note: &Defect| RenderNote { note: note.clone().with_held_bundle(bundle), rendering: *rendering };
             notes.map(note).collect::<Vec<_>>()
         };
         inputs.iter().flat_map(notes_of).collect()

@@ -56,7 +56,7 @@ impl Default for Scheduler {
     fn default() -> Self {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         let slow_after = Duration::from_secs(limits::RENDERING_SLOW_SECS);
-        Self::new(cores.min(limits::RENDERINGS_AT_ONCE_MAX), limits::RENDERINGS_SLOW_MAX, slow_after)
+        Self::new(cores.min(limits::CONCURRENT_RENDERINGS_MAX), limits::RENDERINGS_SLOW_MAX, slow_after)
     }
 }
 

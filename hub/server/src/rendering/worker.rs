@@ -11,7 +11,7 @@ use hub_core::desired::lock::{LOCK_FILE, Origin};
 use hub_core::desired::{RenderInput, Rendering};
 use hub_core::source::catalog::Defect;
 use hub_core::source::tree::Snapshot;
-use hub_render::{Rendered, Unrendered};
+use hub_render::{RenderError, Rendered};
 use hub_store::Kind;
 use parking_lot::Mutex;
 use proto_model::{Digest, Object};
@@ -34,9 +34,9 @@ pub(super) enum RenderOutcome {
     Transient(Vec<Defect>),
 }
 
-impl From<Unrendered> for RenderOutcome {
-    fn from(unrendered: Unrendered) -> Self {
-        let Unrendered { defects, passes } = unrendered;
+impl From<RenderError> for RenderOutcome {
+    fn from(unrendered: RenderError) -> Self {
+        let RenderError { defects, is_transient: passes } = unrendered;
         if passes { Self::Transient(defects) } else { Self::Defective(defects) }
     }
 }
@@ -107,7 +107,7 @@ impl RenderSteps {
             (is_wanted() || !matches!(outcome, RenderOutcome::Transient(_))).then_some(outcome)
         };
         Self {
-            is_cached: Box::new(move |input| checker.renderer.is_here(input)),
+            is_cached: Box::new(move |input| checker.renderer.is_cached(input)),
             fetch: Box::new(move |input| fetcher.renderer.fetch(input)),
             render: Box::new(render),
         }
@@ -165,7 +165,7 @@ pub(super) fn internal_failure(input: &RenderInput, reason: String) -> RenderOut
 }
 
 fn at_file(file: &str, message: String) -> Defect {
-    Defect { file: file.to_owned(), line: 0, message, bundle: None, note: false }.shown()
+    Defect { file: file.to_owned(), line: 0, message, bundle: None, note: false }.sanitized()
 }
 
 impl BatchRun {
@@ -228,19 +228,19 @@ fn store(rendered: Rendered, bodies: &BodyCache) -> Result<Rendering, String> {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use hub_core::desired::{Chart, Helm, How};
+    use hub_core::desired::{Chart, Engine, Helm};
 
     use super::super::jobs::{JobEvent, Jobs};
     use super::*;
 
     fn input(bundle: &str, combination: u8, chart: Option<&str>) -> RenderInput {
         let origin = |chart: &str| Origin { repo: None, oci: None, chart: chart.to_owned(), version: "1".into() };
-        let how = chart.map_or(How::Manifests, |chart| {
+        let how = chart.map_or(Engine::Manifests, |chart| {
             let chart = Chart::Archive { origin: Box::new(origin(chart)), credentials: None, digest: Digest::of(b"x") };
-            How::Helm(Box::new(Helm { chart, ..Helm::default() }))
+            Engine::Helm(Box::new(Helm { chart, ..Helm::default() }))
         });
         let digest = Digest::of(&[bundle.as_bytes(), &[combination]].concat());
-        RenderInput { digest, bundle: bundle.into(), how, ..RenderInput::default() }
+        RenderInput { digest, bundle: bundle.into(), engine: how, ..RenderInput::default() }
     }
 
     /// The outcome of each input, in order.

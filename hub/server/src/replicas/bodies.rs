@@ -51,7 +51,7 @@ impl Replicas {
             tasks.spawn(async move {
                 let (started, mut was_logged) = (Instant::now(), false);
                 while let Err(status) = this.send_missing(member.id, &bodies, &shared).await {
-                    let is_slow = started.elapsed() >= Duration::from_secs(limits::SPREAD_SLOW_SECS);
+                    let is_slow = started.elapsed() >= Duration::from_secs(limits::BODY_REPLICATION_SLOW_SECS);
                     if is_slow && !std::mem::replace(&mut was_logged, true) {
                         warn!(replica = %ReplicaId(member.id), reason = status.message(), "cannot send bodies to a replica; retrying");
                     }
@@ -140,7 +140,7 @@ impl BodySync {
                 () = self.bodies.missing_added() => {}
                 _ = interval.tick() => {
                     let now = self.log.state().fleet().sources.clone();
-                    if !now.ptr_eq(&sources) || checked.elapsed() >= Duration::from_secs(limits::COLLECT_SECS) {
+                    if !now.ptr_eq(&sources) || checked.elapsed() >= Duration::from_secs(limits::GC_INTERVAL_SECS) {
                         (checked, sources) = (Instant::now(), now);
                         self.check_missing().await;
                     }
@@ -159,7 +159,7 @@ impl BodySync {
             }
             if !remaining.is_empty() {
                 debug!(bodies = remaining.len(), "no reachable replica has the requested bodies");
-                tokio::time::sleep(Duration::from_secs(limits::BODIES_WANTED_SECS)).await;
+                tokio::time::sleep(Duration::from_secs(limits::MISSING_BODIES_RETRY_SECS)).await;
                 // Retry only bodies that the log references: a spoke may ask for ones that were collected long ago.
                 self.check_missing().await;
             }

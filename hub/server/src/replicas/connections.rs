@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
-use hub_raft::{Lane, Network, Unanswered};
+use hub_raft::{Lane, Network, SendError};
 use parking_lot::Mutex;
 use proto_model::limits;
 use proto_wire::SERVER_NAME;
@@ -105,18 +105,18 @@ impl PeerConnections {
 }
 
 impl Network for PeerConnections {
-    async fn call(&self, to: u64, address: &str, lane: Lane, message: Vec<u8>) -> Result<Vec<u8>, Unanswered> {
+    async fn call(&self, to: u64, address: &str, lane: Lane, message: Vec<u8>) -> Result<Vec<u8>, SendError> {
         let mut client = self.client(to, address, Traffic::Log(lane)).map_err(|status| unanswered(&status))?;
         let response = client.log(LogMessage { message: message.into(), to }).await;
         response.map(|response| response.into_inner().message.into()).map_err(|status| unanswered(&status))
     }
 }
 
-fn unanswered(status: &Status) -> Unanswered {
+fn unanswered(status: &Status) -> SendError {
     if is_removed_error(status) {
-        return Unanswered::Removed;
+        return SendError::Removed;
     }
-    Unanswered::Unreachable(status.message().to_owned())
+    SendError::Unreachable(status.message().to_owned())
 }
 
 /// Whether the error means that this replica was removed from the hub.

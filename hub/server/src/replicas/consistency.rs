@@ -33,7 +33,7 @@ impl DigestHistory {
     fn add(&self, entry: StateDigest) {
         let mut digests = self.0.lock();
         digests.push_back(entry);
-        while digests.len() > limits::AGREE_MARKS {
+        while digests.len() > limits::CONSISTENCY_DIGESTS_KEPT {
             digests.pop_front();
         }
     }
@@ -104,7 +104,7 @@ pub(crate) async fn run(replicas: Replicas, status: Arc<StatusStore>, metrics: A
             );
         }
         if verdict == Verdict::Outvoted {
-            return replicas.raft.end(OUTVOTED);
+            return replicas.raft.stop(OUTVOTED);
         }
         before = verdict;
         tokio::select! {
@@ -151,7 +151,10 @@ mod tests {
     fn keeps_only_the_latest_digests() {
         let digests = DigestHistory::default();
         (1..=20).for_each(|revision| digests.add(digest_at(revision, "a")));
-        assert_eq!((digests.all().len(), digests.newest()), (limits::AGREE_MARKS, Some(digest_at(20, "a"))));
+        assert_eq!(
+            (digests.all().len(), digests.newest()),
+            (limits::CONSISTENCY_DIGESTS_KEPT, Some(digest_at(20, "a")))
+        );
         assert_eq!(StateDigest::of(&digest_at(20, "a").into()), Some(digest_at(20, "a")));
         assert_eq!(StateDigest::of(&peer::Mark::default()), None);
     }

@@ -13,7 +13,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 use tonic::{Response, Status};
 
 use crate::identity::{self, Error, Keys};
-use crate::storage::Dir;
+use crate::storage::DataDir;
 
 const PREFIX: &str = "drvr1.";
 
@@ -47,7 +47,7 @@ impl ReplicaToken {
 
 /// Creates the data directory of a joining replica and returns the hub id. After an interruption, remove the directory
 /// and use a new token.
-pub async fn join(dir: &Dir, advertise: &[String], token: &ReplicaToken) -> Result<String, Error> {
+pub async fn join(dir: &DataDir, advertise: &[String], token: &ReplicaToken) -> Result<String, Error> {
     let address = identity::begin(dir, advertise)?;
     let replica = crate::storage::state_machine::create_joining_log(dir).await?;
     let request = JoinRequest { token_id: token.id.clone(), secret: token.secret.clone(), replica, address };

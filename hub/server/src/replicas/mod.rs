@@ -70,7 +70,7 @@ impl Replicas {
 
     /// Handles a Raft message from replica `from`. `None` if it is invalid.
     pub(crate) async fn handle_raft_message(&self, from: u64, message: &[u8]) -> Option<Vec<u8>> {
-        self.raft.answer(from, message).await
+        self.raft.handle(from, message).await
     }
 
     /// Records whether the leader accepted the reports last forwarded to it.
@@ -150,13 +150,15 @@ impl Replicas {
     async fn change_here(&self, id: u64, address: Option<&str>) -> Result<(), Status> {
         for _ in 0..limits::MEMBER_TRIES_MAX {
             let changed = match address {
-                Some(address) => self.raft.admit(id, address).await,
+                Some(address) => self.raft.add_learner(id, address).await,
                 None => self.raft.remove(id).await,
             };
             match changed {
                 Ok(()) => return Ok(()),
                 // Membership changes are serialized, and the previous one may still be in progress.
-                Err(ChangeError::Busy) => tokio::time::sleep(Duration::from_millis(limits::TEND_MILLIS)).await,
+                Err(ChangeError::Busy) => {
+                    tokio::time::sleep(Duration::from_millis(limits::MEMBERSHIP_POLL_MILLIS)).await
+                }
                 Err(error @ (ChangeError::NotLeader | ChangeError::Stopped(_))) => {
                     return Err(Status::unavailable(error.to_string()));
                 }
@@ -218,7 +220,7 @@ fn no_leader() -> Status {
 }
 
 pub(crate) async fn with_timeout<T>(response: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    let limit = Duration::from_secs(limits::REPLICA_ANSWER_SECS_MAX);
+    let limit = Duration::from_secs(limits::REPLICA_RESPONSE_SECS_MAX);
     let timed_out =
         |_| Err(Status::unavailable(format!("another replica did not answer within {} s", limit.as_secs())));
     timeout(limit, response).await.unwrap_or_else(timed_out)

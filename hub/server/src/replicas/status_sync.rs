@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_core::planner::Around;
+use hub_core::planner::PlannerInputs;
 use hub_core::state::LEVEL;
 use hub_core::status::Connection;
 use prost::Message as _;
@@ -21,7 +21,7 @@ use crate::status::{ClusterSnapshot, SourceState, StateDigest, StatusStore};
 use crate::storage::LogReader;
 
 /// The minimum time between updates, and the delay before reconnecting.
-const RETRY_DELAY: Duration = Duration::from_millis(limits::REMEMBER_MILLIS_MIN);
+const RETRY_DELAY: Duration = Duration::from_millis(limits::STATUS_SYNC_MILLIS_MIN);
 
 #[derive(Clone)]
 pub(crate) struct StatusSync {
@@ -65,7 +65,7 @@ impl StatusSync {
                     _ = leader.changed() => {}
                     _ = applied.changed() => {}
                     // Send periodically even without changes, so that clocks can be compared.
-                    () = tokio::time::sleep(Duration::from_secs(limits::CLOCKS_APART_SECS_MAX / 3)) => {}
+                    () = tokio::time::sleep(Duration::from_secs(limits::WINDOW_CLOCK_SKEW_SECS_MAX / 3)) => {}
                 }
             };
             tokio::select! {
@@ -80,7 +80,7 @@ impl StatusSync {
     pub(crate) async fn run(self) {
         let mut tasks = JoinSet::new();
         let mut receivers = std::collections::BTreeMap::new();
-        let mut interval = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
+        let mut interval = tokio::time::interval(Duration::from_millis(limits::MEMBERSHIP_POLL_MILLIS));
         let mut stop = self.stop.clone();
         loop {
             tokio::select! {
@@ -115,7 +115,7 @@ impl StatusSync {
                 warn!(replica = %ReplicaId(id), reason = status, "replica is unreachable");
             }
             if ended.is_err_and(|status| connections::is_removed_error(&status)) {
-                self.replicas.raft.end_as_removed();
+                self.replicas.raft.stop_as_removed();
             }
             was_reachable = is_reachable;
             self.status.remote().mark_unreachable(id);
@@ -138,7 +138,7 @@ impl StatusSync {
             if memory.unix_millis > 0 {
                 self.status.remote().set_clock(id, memory.unix_millis);
             }
-            if let Some(inputs) = Around::decode(&memory.around) {
+            if let Some(inputs) = PlannerInputs::decode(&memory.around) {
                 self.status.set_planner_inputs(&inputs);
             }
             self.status.remote().merge(id, clusters, sources, memory.applied_index);
@@ -157,7 +157,7 @@ fn split_messages(clusters: &[(String, ClusterSnapshot)]) -> Vec<Vec<ClusterMemo
     for (name, one) in clusters {
         let one = encode_cluster(name, one);
         bytes += one.encoded_len();
-        if bytes > limits::REMEMBERED_BYTES_MAX {
+        if bytes > limits::STATUS_SYNC_BYTES_MAX {
             bytes = one.encoded_len();
             parts.push(Vec::new());
         }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use hub_core::source::catalog::Catalog;
 use hub_core::source::catalog::spec::May;
-use hub_git::{Place, Signers};
+use hub_git::{Locality, Signers};
 use hub_store::Kind;
 use proto_model::{Digest, limits};
 use tokio::task::spawn_blocking;
@@ -133,5 +133,5 @@ impl SourceConfig {
 }
 
 fn is_local(url: &str) -> bool {
-    hub_git::place(url) == Place::Local
+    hub_git::locality(url) == Locality::Local
 }

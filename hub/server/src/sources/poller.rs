@@ -56,7 +56,7 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
             () = sleep_until_some(poller.preparer.due()) => Wakeup::Retry,
             () = poller.preparer.wait_for_results() => Wakeup::LateResults,
             () = trigger.fired() => {
-                schedule.hooked();
+                schedule.on_webhook();
                 // Webhook fetches are rate-limited, so one may not be due yet.
                 continue;
             }
@@ -68,7 +68,7 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
                 approved(state_machine::fleet(now), &name, submitted.as_deref()).is_some_and(|commit| last_approved.as_deref() != Some(commit))
             }) => {
                 last_approved = approved(state_machine::fleet(&now), &name, submitted.as_deref()).map(str::to_owned);
-                schedule.poke();
+                schedule.poll_now();
                 Wakeup::Poll
             }
         };
@@ -105,7 +105,7 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
 }
 
 fn schedule(spec: &SourceConfig) -> Schedule {
-    let schedule = Schedule::new(hub_git::place(&spec.url));
+    let schedule = Schedule::new(hub_git::locality(&spec.url));
     match spec.poll {
         Some(poll) => schedule.polled_every(u64::try_from(poll.as_millis()).unwrap_or(u64::MAX)),
         None => schedule,

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hub_core::desired::{
-    self, ClusterFacts, Clusters, Combination, Common, Recipe, RenderInput, Renderings, Rules, Tools, Turns,
+    self, ClusterFacts, Clusters, Combination, Recipe, RecipeOptions, RecipePasses, RenderInput, Renderings,
+    SharedDeclarations, Tools,
 };
 use hub_core::source::catalog::{self, Catalog, Defect};
 use hub_core::source::selector::Index;
@@ -199,8 +200,9 @@ impl Preparer {
     fn still_rendering(&self, catalog: &Catalog, inputs: &[(Digest, String)]) -> BTreeSet<Defect> {
         let running = inputs.iter().filter(|(input, _)| self.results.is_in_flight(input));
         let message = "is still being rendered";
-        let defect =
-            |bundle: &String| Some(catalog.bundles.get(bundle)?.defect("spec.render", message).holding(bundle));
+        let defect = |bundle: &String| {
+            Some(catalog.bundles.get(bundle)?.defect("spec.render", message).with_held_bundle(bundle))
+        };
         running.filter_map(|(_, bundle)| defect(bundle)).collect()
     }
 
@@ -217,27 +219,27 @@ impl Preparer {
     }
 
     /// Computes the render recipes, loading the files that they refer to.
-    async fn wanted(&self, catalog: &Arc<Catalog>, snapshot: &mut Snapshot) -> Result<desired::Wanted, String> {
-        let mut budget = limits::FOLLOWED_BYTES_MAX as u64;
+    async fn wanted(&self, catalog: &Arc<Catalog>, snapshot: &mut Snapshot) -> Result<desired::SourceRecipes, String> {
+        let mut budget = limits::BUILD_FILES_BYTES_MAX as u64;
         // Files can refer to further files. The nesting limit of charts and kustomizations bounds this loop.
-        let mut resolver = Turns::default();
+        let mut resolver = RecipePasses::default();
         loop {
             let (known, catalog) = (std::mem::take(snapshot), Arc::clone(catalog));
             let (rendering, is_local) = (Arc::clone(&self.service.rendering), self.is_local());
             let work = spawn_blocking(move || {
-                let rules = Rules { kube_version: &rendering.renderer().kube_version, is_local };
+                let rules = RecipeOptions { kube_version: &rendering.renderer().kube_version, is_local };
                 let wanted = resolver.next(&catalog, &known, rules);
                 (known, wanted, resolver)
             });
             let (known, wanted, after) = work.await.map_err(|_| panicked("computing render recipes"))?;
             (*snapshot, resolver) = (known, after);
-            if wanted.asks.is_empty() {
+            if wanted.needed_files.is_empty() {
                 return Ok(wanted);
             }
             // A requested file that stays unloaded is too large, which the bundle that needs it reports.
-            snapshot.asked.extend(wanted.asks.iter().cloned());
-            let sizes = sizes(&self.mirror, snapshot, &wanted.asks).await?;
-            let (paths, remaining) = first_within(wanted.asks, &sizes, budget);
+            snapshot.requested.extend(wanted.needed_files.iter().cloned());
+            let sizes = sizes(&self.mirror, snapshot, &wanted.needed_files).await?;
+            let (paths, remaining) = first_within(wanted.needed_files, &sizes, budget);
             budget = remaining;
             self.fill(snapshot, &paths).await?;
         }
@@ -272,7 +274,7 @@ fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
         let number = known.map_or(number, |known| known.number);
         clusters.insert(name.clone(), ClusterFacts { number, name: name.clone(), labels });
     }
-    clusters.into_values().filter(|one| catalog.sees(&one.labels)).collect()
+    clusters.into_values().filter(|one| catalog.can_target(&one.labels)).collect()
 }
 
 /// The render inputs that these clusters need. Errors are skipped here and reported when goals are computed.
@@ -285,7 +287,7 @@ fn combinations(
     let index: Index = clusters.iter().map(|one| (one.number, &one.labels)).collect();
     let by_number = clusters.iter().map(|one| (one.number, one)).collect();
     let clusters = Clusters { index: &index, by_number: &by_number };
-    let common = Common::of([catalog]);
+    let common = SharedDeclarations::of([catalog]);
     let of_one = |(full, recipe): (&String, &Recipe)| {
         recipe.combinations(catalog.bundles.get(full)?, &common, clusters, tools).ok()
     };

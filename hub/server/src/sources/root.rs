@@ -21,10 +21,10 @@ use super::{SourceConfig, SourceService};
 use crate::ROOT_SOURCE;
 use crate::args::Run;
 use crate::runtime::stopping;
-use crate::storage::Dir;
+use crate::storage::DataDir;
 
 /// Starts the source tasks for each term as leader, until the hub stops.
-pub(crate) async fn run(service: Arc<SourceService>, dir: Dir, args: Run, fetcher: Fetcher) {
+pub(crate) async fn run(service: Arc<SourceService>, dir: DataDir, args: Run, fetcher: Fetcher) {
     let (mut terms, mut stop) = (service.leader.terms(), service.stop.clone());
     let dirs = SourceDirs { mirrors: dir.sources(), credentials: args.credentials_dir.clone() };
     loop {
@@ -55,8 +55,8 @@ async fn until(terms: &mut watch::Receiver<Option<u64>>, condition: impl FnMut(&
     }
 }
 
-async fn follow_root(service: Arc<SourceService>, dir: Dir, args: Run, fetcher: Fetcher) {
-    let retry_interval = Duration::from_secs(limits::PLAN_AGAIN_SECS);
+async fn follow_root(service: Arc<SourceService>, dir: DataDir, args: Run, fetcher: Fetcher) {
+    let retry_interval = Duration::from_secs(limits::REPLAN_INTERVAL_SECS);
     loop {
         match record(&service, &dir, &args).await {
             Ok(Some(spec)) => return follow(service, spec, fetcher).await,
@@ -74,7 +74,7 @@ async fn follow_root(service: Arc<SourceService>, dir: Dir, args: Run, fetcher: 
 }
 
 /// Records the root source in the log and returns its configuration.
-async fn record(service: &Arc<SourceService>, dir: &Dir, args: &Run) -> anyhow::Result<Option<SourceConfig>> {
+async fn record(service: &Arc<SourceService>, dir: &DataDir, args: &Run) -> anyhow::Result<Option<SourceConfig>> {
     let Some(spec) = spec(service.log.state().fleet(), dir, args)? else { return Ok(None) };
     let command = Command::Source {
         source: spec.name.clone(),
@@ -87,7 +87,7 @@ async fn record(service: &Arc<SourceService>, dir: &Dir, args: &Run) -> anyhow::
     Ok(Some(spec))
 }
 
-fn spec(fleet: &Fleet, dir: &Dir, args: &Run) -> anyhow::Result<Option<SourceConfig>> {
+fn spec(fleet: &Fleet, dir: &DataDir, args: &Run) -> anyhow::Result<Option<SourceConfig>> {
     let known = fleet.sources.get(ROOT_SOURCE);
     let (url, reference, path) = match (&args.source, known) {
         (Some(url), _) => (absolute(url)?, args.reference.clone(), args.path.trim_matches('/').to_owned()),

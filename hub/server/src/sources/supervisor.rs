@@ -36,7 +36,7 @@ pub(super) struct SourceDirs {
 /// Reconciles the pollers with the declared sources until the hub stops.
 pub(super) async fn supervise(service: Arc<SourceService>, dirs: SourceDirs, fetcher: Fetcher) {
     let (mut stop, mut applied) = (service.stop.clone(), service.log.subscribe());
-    let retry_interval = Duration::from_secs(limits::PLAN_AGAIN_SECS);
+    let retry_interval = Duration::from_secs(limits::REPLAN_INTERVAL_SECS);
     let mut supervisor = Supervisor {
         service,
         dirs,

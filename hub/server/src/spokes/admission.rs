@@ -14,7 +14,7 @@ use crate::identity::Peer;
 /// Checks a Hello against Fleet and returns the session to open.
 pub(super) async fn admitted(server: &SpokeServer, cluster: &str, peer: &Peer, hello: &Hello) -> Result<Admitted, End> {
     let state = server.log.state();
-    let known = match admission::standing(state.fleet(), cluster, peer.key) {
+    let known = match admission::check_identity(state.fleet(), cluster, peer.key) {
         Ok(known) => known,
         // A follower may not have applied a recent enrollment yet, so only the leader refuses.
         Err(_) if !server.replicas.is_leader() => return Err(End::Redirect),

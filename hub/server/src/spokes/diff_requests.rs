@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use proto_model::limits;
-use proto_model::live_diff::{Answer, BundleDiff};
+use proto_model::live_diff::{BundleDiff, LiveDiffResponse};
 use tokio::sync::oneshot;
 
 /// The spoke's diff, or its reason for refusing.
@@ -44,7 +44,7 @@ impl DiffRequests {
         if let Some(request) = state.waiting.iter_mut().find(|request| request.bundle == bundle) {
             return request.join(waiter).then_some(answer);
         }
-        if state.waiting.len() >= limits::ASKS_PER_CLUSTER_MAX {
+        if state.waiting.len() >= limits::LIVE_DIFFS_PER_CLUSTER_MAX {
             return None;
         }
         state.waiting.push_back(DiffRequest { bundle: bundle.to_owned(), waiters: vec![waiter] });
@@ -54,7 +54,7 @@ impl DiffRequests {
     /// The next request to send, unless one is in flight and has not timed out.
     pub(crate) fn next(&self, now: Instant) -> Option<(u64, String)> {
         let mut state = self.state.lock();
-        let timeout = Duration::from_secs(limits::ASK_SECS_MAX);
+        let timeout = Duration::from_secs(limits::LIVE_DIFF_TIMEOUT_SECS);
         if state.in_flight.as_ref().is_some_and(|(_, since, _)| now.duration_since(*since) < timeout) {
             return None;
         }
@@ -72,7 +72,7 @@ impl DiffRequests {
     }
 
     /// Delivers the spoke's response. One that does not match the request in flight is ignored.
-    pub(crate) fn respond(&self, answer: Answer) {
+    pub(crate) fn respond(&self, answer: LiveDiffResponse) {
         let mut state = self.state.lock();
         let Some((_, _, request)) = state.in_flight.take_if(|(id, _, _)| *id == answer.id) else { return };
         drop(state);
@@ -98,7 +98,7 @@ impl DiffRequest {
 
     fn join(&mut self, waiter: oneshot::Sender<Outcome>) -> bool {
         self.waiters.retain(|waiter| !waiter.is_closed());
-        let has_capacity = self.waiters.len() < limits::ASKERS_MAX;
+        let has_capacity = self.waiters.len() < limits::LIVE_DIFF_WAITERS_MAX;
         if has_capacity {
             self.waiters.push(waiter);
         }
@@ -112,8 +112,8 @@ mod tests {
 
     use super::*;
 
-    fn answer(id: u64, same: u64) -> Answer {
-        Answer { id, outcome: Ok(BundleDiff { same, ..BundleDiff::default() }) }
+    fn answer(id: u64, same: u64) -> LiveDiffResponse {
+        LiveDiffResponse { id, outcome: Ok(BundleDiff { unchanged: same, ..BundleDiff::default() }) }
     }
 
     #[test]
@@ -128,7 +128,7 @@ mod tests {
         assert!(first.try_recv().is_err(), "the response is for another request");
         diffs.respond(answer(1, 3));
         for one in [&mut first, &mut third] {
-            assert_eq!(one.try_recv().unwrap().unwrap().same, 3);
+            assert_eq!(one.try_recv().unwrap().unwrap().unchanged, 3);
         }
         assert_eq!(diffs.next(now), Some((2, "main/b".into())));
         diffs.close();
@@ -142,7 +142,7 @@ mod tests {
         drop(diffs.request("main/b"));
         let _last = diffs.request("main/c").unwrap();
         assert_eq!(diffs.next(now), Some((1, "main/a".into())));
-        let later = now + Duration::from_secs(limits::ASK_SECS_MAX);
+        let later = now + Duration::from_secs(limits::LIVE_DIFF_TIMEOUT_SECS);
         assert_eq!(diffs.next(later), Some((2, "main/c".into())));
     }
 
@@ -150,9 +150,9 @@ mod tests {
     fn queue_is_bounded() {
         let diffs = DiffRequests::default();
         let kept: Vec<_> =
-            (0..limits::ASKS_PER_CLUSTER_MAX).map(|n| diffs.request(&format!("main/{n}")).unwrap()).collect();
+            (0..limits::LIVE_DIFFS_PER_CLUSTER_MAX).map(|n| diffs.request(&format!("main/{n}")).unwrap()).collect();
         assert!(diffs.request("main/one-more").is_none());
-        let joined: Vec<_> = (1..limits::ASKERS_MAX).map(|_| diffs.request("main/0").unwrap()).collect();
+        let joined: Vec<_> = (1..limits::LIVE_DIFF_WAITERS_MAX).map(|_| diffs.request("main/0").unwrap()).collect();
         assert!(diffs.request("main/0").is_none());
         drop((kept, joined));
         assert!(diffs.request("main/one-more").is_some());

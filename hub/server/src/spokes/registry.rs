@@ -53,7 +53,8 @@ impl SpokeRegistry {
             return None;
         }
         let (changed, displaced, diffs) = (Notify::new(), Notify::new(), DiffRequests::default());
-        let stream = Arc::new(StreamHandle { session, changed, displaced, diffs, diff_version: hello.asks });
+        let stream =
+            Arc::new(StreamHandle { session, changed, displaced, diffs, diff_version: hello.live_diff_version });
         if let Some(old) = spoke.stream.replace(Arc::clone(&stream)) {
             old.displaced.notify_one();
         }

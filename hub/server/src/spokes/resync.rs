@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use hub_core::planner::guard::{Facts as _, Identities};
 use hub_core::state::SessionId;
-use hub_core::state::command::{Command, Recounted};
+use hub_core::state::command::{Command, ResyncedCluster};
 use hub_core::sync::resync::{self, Difference, Spoke};
 use hub_store::{Kind, StoreError};
 use proto_model::delta::Recount;
@@ -70,8 +70,8 @@ impl resync::Bodies for Stored<'_> {
         gc::is_complete(self.0.store(), digest).unwrap_or(false)
     }
 
-    fn told(&self, digest: &Digest) -> Option<Arc<Identities>> {
-        self.0.told(digest)
+    fn reported_identities(&self, digest: &Digest) -> Option<Arc<Identities>> {
+        self.0.reported_identities(digest)
     }
 }
 
@@ -81,7 +81,7 @@ fn compare(
     server: &SpokeServer,
     spoke: Spoke<'_>,
     bundles: Vec<Recount>,
-) -> Result<(Vec<Recounted>, Vec<Digest>), StoreError> {
+) -> Result<(Vec<ResyncedCluster>, Vec<Digest>), StoreError> {
     let state = server.log.state();
     let Difference { commands, variables, identities } =
         resync::compare(state.fleet(), spoke, bundles, &Stored(&server.bodies));

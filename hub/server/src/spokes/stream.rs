@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use hub_core::leader::proposals::is_news;
+use hub_core::leader::proposals::changes_fleet;
 use hub_core::state::command::Command;
 use hub_core::state::{Cluster, Fleet, SessionId};
 use hub_core::sync::admission;
-use hub_core::sync::session::{Item, News, Session, Target, told};
+use hub_core::sync::session::{Item, Session, SessionEvent, Target, remaining_suspensions};
 use prost::Message as _;
 use proto_model::delta::{Hello, Refusal, ToHub, ToSpoke};
 use proto_model::{Fence, Report, limits};
@@ -181,7 +181,7 @@ impl<'a> SpokeStream<'a> {
         }
         // The spoke does not resend reports that this replica has, so submit them under the new session.
         for report in server.status.reports_of(cluster) {
-            if is_news(server.log.state().fleet(), cluster, session, &report) {
+            if changes_fleet(server.log.state().fleet(), cluster, session, &report) {
                 server.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
             }
         }
@@ -197,17 +197,17 @@ impl<'a> SpokeStream<'a> {
         stream: Arc<StreamHandle>,
     ) -> Result<Self, End> {
         let state = server.log.state();
-        let known = admission::standing(state.fleet(), cluster, peer.key).map_err(End::Refused)?;
+        let known = admission::check_identity(state.fleet(), cluster, peer.key).map_err(End::Refused)?;
         if known.incarnation != id.incarnation {
             return Err(End::Refused(Refusal::Retry));
         }
-        let target = match state.fleet().is_counted(known) {
+        let target = match state.fleet().is_resynced(known) {
             true => Some(target(server, state.fleet(), known).ok_or(End::Refused(Refusal::Retry))?),
             false => None,
         };
         let fence = target.as_ref().map(|target| target.fence.clone()).unwrap_or_default();
         let mut session = Session::open(hello, target, server.status.report_digest(cluster)).map_err(End::Refused)?;
-        state.fleet().suspensions_told(cluster).iter().for_each(|all| session.suspend(all));
+        state.fleet().suspensions_to_send(cluster).iter().for_each(|all| session.suspend(all));
         if session.is_current() {
             // No delta will be sent, so no ack will come.
             let held = fence.generation;
@@ -251,7 +251,7 @@ impl<'a> SpokeStream<'a> {
                 () = isolated.as_mut() => Err(End::Redirect),
                 () = expired.as_mut() => Err(End::Refused(Refusal::Retry)),
                 _ = retry.tick() => {
-                    self.session.try_again();
+                    self.session.retry_rejected();
                     self.refresh()
                 }
                 () = stream.changed.notified() => self.refresh(),
@@ -284,7 +284,7 @@ impl<'a> SpokeStream<'a> {
         }
         let Some(item) = self.session.next(&*self.server.bodies) else {
             if let Some((id, bundle)) = self.stream.diffs.next(Instant::now()) {
-                self.sending = Some(sending(&encoded(&ToSpoke::Ask { id, bundle })?, false));
+                self.sending = Some(sending(&encoded(&ToSpoke::LiveDiffRequest { id, bundle })?, false));
             }
             return Ok(());
         };
@@ -303,7 +303,9 @@ impl<'a> SpokeStream<'a> {
             }
             Item::Variant { digest, base } => sending(&require_part(bodies.variant_part(digest, base), &digest)?, true),
             Item::Body { digest, base } => sending(&require_part(bodies.body_part(digest, base), &digest)?, true),
-            Item::Suspensions(all) => sending(&encoded(&ToSpoke::Suspensions(told(&all, unix_millis())))?, false),
+            Item::Suspensions(all) => {
+                sending(&encoded(&ToSpoke::Suspensions(remaining_suspensions(&all, unix_millis())))?, false)
+            }
             Item::Refused(reason) => return Err(End::Refused(reason)),
         });
         Ok(())
@@ -357,7 +359,7 @@ impl<'a> SpokeStream<'a> {
         self.server.registry.confirm(self.cluster, self.id);
         match self.session.receive(incoming) {
             None => {}
-            Some(News::Acked(generation)) => {
+            Some(SessionEvent::Acked(generation)) => {
                 self.server.metrics.acks.inc();
                 self.server.status.update_connection(self.cluster, |connection| {
                     connection.acked_generation = generation;
@@ -365,19 +367,19 @@ impl<'a> SpokeStream<'a> {
                 });
                 return self.refresh();
             }
-            Some(News::Nacked(generation, message)) => {
+            Some(SessionEvent::Nacked(generation, message)) => {
                 warn!(cluster = self.cluster, generation, "the spoke rejected a delta: {message}");
                 let nack = Some(message);
                 self.server.status.update_connection(self.cluster, |connection| connection.nack = nack);
                 return self.refresh();
             }
-            Some(News::Recount(recount)) => {
+            Some(SessionEvent::ResyncItem(recount)) => {
                 let fits = self.resync.add(recount);
                 return fits
                     .then_some(())
                     .ok_or_else(|| End::ProtocolError("the resync exceeds the size limits of a cluster".into()));
             }
-            Some(News::Recounted) => {
+            Some(SessionEvent::ResyncComplete) => {
                 let resync = std::mem::take(&mut self.resync);
                 let result = resync.finish(self.server, self.cluster, self.id, self.hello_generation);
                 let result = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), result).await;
@@ -385,10 +387,10 @@ impl<'a> SpokeStream<'a> {
                     warn!(cluster = self.cluster, reason, "cannot record the cluster's resync; the spoke will retry");
                     return Err(End::Refused(Refusal::Retry));
                 }
-                self.session.counted();
+                self.session.mark_resynced();
                 return self.refresh();
             }
-            Some(News::Report(report)) => {
+            Some(SessionEvent::Report(report)) => {
                 self.server.metrics.reports.inc();
                 // Reports for unknown bundles must not take up the leader's queue.
                 let is_known = self.server.log.state().fleet().bundles.contains_key(&report.bundle);
@@ -396,9 +398,9 @@ impl<'a> SpokeStream<'a> {
                     self.server.leader.report(self.cluster, self.id, report, Instant::now()).await;
                 }
             }
-            Some(News::Renew(csr)) => self.renew(&csr)?,
-            Some(News::Answer(answer)) => self.stream.diffs.respond(answer),
-            Some(News::Protocol(what)) => return Err(End::ProtocolError(what.into())),
+            Some(SessionEvent::Renew(csr)) => self.renew(&csr)?,
+            Some(SessionEvent::Answer(answer)) => self.stream.diffs.respond(answer),
+            Some(SessionEvent::ProtocolError(what)) => return Err(End::ProtocolError(what.into())),
         }
         Ok(())
     }
@@ -406,7 +408,7 @@ impl<'a> SpokeStream<'a> {
     /// Checks that the spoke may still be served, and updates its target from Fleet.
     fn refresh(&mut self) -> Result<(), End> {
         let state = self.server.log.state();
-        let known = admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
+        let known = admission::check_identity(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
         if known.incarnation != self.id.incarnation {
             return Err(End::Refused(Refusal::Retry));
         }
@@ -414,17 +416,17 @@ impl<'a> SpokeStream<'a> {
         if known.session > self.id.number {
             return Err(End::Refused(Refusal::Displaced));
         }
-        state.fleet().suspensions_told(self.cluster).iter().for_each(|all| self.session.suspend(all));
+        state.fleet().suspensions_to_send(self.cluster).iter().for_each(|all| self.session.suspend(all));
         // The cluster needs a resync, which can only be requested at the start of a session.
-        if !state.fleet().is_counted(known) && !self.session.is_counting() {
+        if !state.fleet().is_resynced(known) && !self.session.is_resyncing() {
             return Err(End::Refused(Refusal::Retry));
         }
         // There is no target until the resync is complete.
-        if state.fleet().fence(known) == self.fence || !state.fleet().is_counted(known) {
+        if state.fleet().fence(known) == self.fence || !state.fleet().is_resynced(known) {
             return Ok(());
         }
         // Only one delta is in flight. The next one is computed after its ack, however often Fleet changes until then.
-        if self.session.is_under_way() {
+        if self.session.has_delta_in_flight() {
             return Ok(());
         }
         // If a body is missing, it has been requested, and the stream is woken when it arrives.
@@ -438,7 +440,7 @@ impl<'a> SpokeStream<'a> {
     /// Issues a new certificate for the enrolled key. A different key must join with a token.
     fn renew(&mut self, csr: &[u8]) -> Result<(), End> {
         let state = self.server.log.state();
-        admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
+        admission::check_identity(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
         let request = Request::parse(csr).map_err(|error| End::ProtocolError(error.to_string()))?;
         if request.key() != self.peer.key {
             return Err(End::ProtocolError("a renewal must be for the enrolled key".into()));

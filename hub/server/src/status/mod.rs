@@ -10,11 +10,11 @@ mod remote;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::planner::Around;
+use hub_core::planner::PlannerInputs;
 use hub_core::state::SessionId;
 use hub_core::status::Connection;
 use parking_lot::Mutex;
-use proto_model::delta::{Hello, level};
+use proto_model::delta::{Hello, reports_digest};
 use proto_model::protocol_text::SUSPENDED_LOCALLY;
 use proto_model::{Digest, Health, Report, Sync, limits, suspend};
 use tokio::sync::watch;
@@ -88,7 +88,7 @@ impl StatusStore {
     }
 
     /// Stores the planner inputs sampled by the leader, which may be this replica.
-    pub(crate) fn set_planner_inputs(&self, inputs: &Around) {
+    pub(crate) fn set_planner_inputs(&self, inputs: &PlannerInputs) {
         if self.inputs.set(inputs) {
             self.notify();
         }
@@ -99,7 +99,7 @@ impl StatusStore {
         self.inputs.stop_clock();
     }
 
-    pub(crate) fn planner_inputs(&self) -> Around {
+    pub(crate) fn planner_inputs(&self) -> PlannerInputs {
         self.inputs.now()
     }
 
@@ -125,7 +125,7 @@ impl StatusStore {
     /// resends them.
     pub(crate) fn open_session(&self, cluster: &str, session: SessionId, hello: &Hello) {
         self.update(cluster, |entry| {
-            if level(entry.reports.values().map(|report| &**report)) != hello.level {
+            if reports_digest(entry.reports.values().map(|report| &**report)) != hello.reports_digest {
                 entry.reports.clear();
             }
             entry.session = session;
@@ -133,7 +133,7 @@ impl StatusStore {
                 connected: true,
                 seen_unix_millis: unix_millis(),
                 version: hello.version.clone(),
-                ignores_suspensions: hello.suspends < suspend::VERSION,
+                ignores_suspensions: hello.suspend_version < suspend::VERSION,
                 ..Connection::default()
             };
         });
@@ -157,7 +157,7 @@ impl StatusStore {
     pub(crate) fn report_digest(&self, cluster: &str) -> Option<Digest> {
         let clusters = self.clusters.lock();
         let entry = clusters.get(cluster)?;
-        Some(level(entry.reports.values().map(|report| &**report)))
+        Some(reports_digest(entry.reports.values().map(|report| &**report)))
     }
 
     /// The bundles that the spoke reports as suspended locally, optionally restricted to `bundle`.

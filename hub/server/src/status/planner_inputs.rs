@@ -2,15 +2,15 @@
 
 use std::time::Instant;
 
-use hub_core::planner::Around;
+use hub_core::planner::PlannerInputs;
 use parking_lot::Mutex;
 
 /// The latest inputs, and when they arrived; `None` while the clock is stopped.
 #[derive(Debug, Default)]
-pub(super) struct LatestInputs(Mutex<Option<(Around, Option<Instant>)>>);
+pub(super) struct LatestInputs(Mutex<Option<(PlannerInputs, Option<Instant>)>>);
 
-fn advanced((inputs, since): &(Around, Option<Instant>)) -> Around {
-    let since = since.filter(|_| !inputs.heard.is_impaired);
+fn advanced((inputs, since): &(PlannerInputs, Option<Instant>)) -> PlannerInputs {
+    let since = since.filter(|_| !inputs.connectivity.is_impaired);
     let elapsed = since.map_or(0, |since| u64::try_from(since.elapsed().as_millis()).unwrap_or_default());
     let mut inputs = inputs.clone();
     inputs.now_millis += elapsed;
@@ -19,10 +19,11 @@ fn advanced((inputs, since): &(Around, Option<Instant>)) -> Around {
 
 impl LatestInputs {
     /// Stores new inputs. Returns whether anything other than the time changed.
-    pub(super) fn set(&self, inputs: &Around) -> bool {
+    pub(super) fn set(&self, inputs: &PlannerInputs) -> bool {
         let mut latest = self.0.lock();
-        let is_same =
-            latest.as_ref().is_some_and(|(before, _)| before.heard == inputs.heard && before.has_calendar_of(inputs));
+        let is_same = latest
+            .as_ref()
+            .is_some_and(|(before, _)| before.connectivity == inputs.connectivity && before.has_same_calendar(inputs));
         *latest = Some((inputs.clone(), Some(Instant::now())));
         !is_same
     }
@@ -36,7 +37,7 @@ impl LatestInputs {
     }
 
     /// The latest inputs, with the clock advanced to now.
-    pub(super) fn now(&self) -> Around {
+    pub(super) fn now(&self) -> PlannerInputs {
         let latest = self.0.lock();
         latest.as_ref().map(advanced).unwrap_or_default()
     }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::planner::Around;
+use hub_core::planner::PlannerInputs;
 use hub_core::planner::guard::{Facts, Identities};
 use hub_core::state::command::Pair;
-use hub_core::status::{Connection, Defect, Memory};
+use hub_core::status::{Connection, Defect, StatusSource};
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Report};
 
@@ -18,8 +18,8 @@ impl Facts for StatusStore {
         self.bodies.identities(pair)
     }
 
-    fn fits(&self, pair: &Pair) -> bool {
-        self.bodies.fits(pair)
+    fn has_all_variables(&self, pair: &Pair) -> bool {
+        self.bodies.has_all_variables(pair)
     }
 
     fn required_rules(&self, variant: &Digest) -> Option<u32> {
@@ -30,16 +30,16 @@ impl Facts for StatusStore {
         self.bodies.depends_on(variant)
     }
 
-    fn said(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
-        Memory::report(self, cluster, bundle)
+    fn last_report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
+        StatusSource::report(self, cluster, bundle)
     }
 
-    fn told(&self, body: &Digest) -> Option<Arc<Identities>> {
-        self.bodies.told(body)
+    fn reported_identities(&self, body: &Digest) -> Option<Arc<Identities>> {
+        self.bodies.reported_identities(body)
     }
 }
 
-impl Memory for StatusStore {
+impl StatusSource for StatusStore {
     fn connection(&self, cluster: &str) -> Option<Connection> {
         let mut connection = match self.is_remote(cluster) {
             true => self.remote.with_cluster(cluster, |_, one| one.connection.clone())?,
@@ -69,7 +69,7 @@ impl Memory for StatusStore {
         since.filter(|at| *at > 0)
     }
 
-    fn around(&self) -> Around {
+    fn planner_inputs(&self) -> PlannerInputs {
         self.inputs.now()
     }
 

@@ -116,7 +116,7 @@ impl BodyCache {
     /// Requests a body from the other replicas.
     pub(crate) fn mark_missing(&self, digest: Digest) {
         let mut missing = self.missing.lock();
-        if missing.len() < limits::BODIES_WANTED_MAX {
+        if missing.len() < limits::MISSING_BODIES_MAX {
             missing.insert(digest);
             self.missing_added.notify_one();
         }
@@ -138,7 +138,7 @@ impl BodyCache {
         pinned.retain(|_, at| now.saturating_duration_since(*at) < grace);
         let old: Vec<Digest> = digests.iter().filter(|digest| !pinned.contains_key(*digest)).copied().collect();
         // The lock is held during the deletion, so a concurrent `put` stores its body again afterwards.
-        self.store.collect(&old)
+        self.store.remove(&old)
     }
 
     pub(crate) fn store(&self) -> &Arc<Store> {
@@ -243,9 +243,9 @@ impl Facts for BodyCache {
         })
     }
 
-    fn fits(&self, pair: &Pair) -> bool {
+    fn has_all_variables(&self, pair: &Pair) -> bool {
         let (meta, variables) = (self.meta(&pair.variant), self.variables(&pair.variables));
-        meta.zip(variables).is_some_and(|(meta, variables)| meta.fits(&variables))
+        meta.zip(variables).is_some_and(|(meta, variables)| meta.has_all_variables(&variables))
     }
 
     fn required_rules(&self, variant: &Digest) -> Option<u32> {
@@ -256,7 +256,7 @@ impl Facts for BodyCache {
         self.meta(variant).map(|meta| meta.depends_on.clone())
     }
 
-    fn told(&self, body: &Digest) -> Option<Arc<Identities>> {
+    fn reported_identities(&self, body: &Digest) -> Option<Arc<Identities>> {
         self.reported.get_or(*body, || {
             let out = Identities::decode(&self.get(body)?)?;
             let bytes = out.objects.len() * 192 + 128;

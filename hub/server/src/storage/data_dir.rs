@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug)]
-pub struct Dir {
+pub struct DataDir {
     root: PathBuf,
 }
 
@@ -21,7 +21,7 @@ pub enum State {
     Foreign,
 }
 
-impl Dir {
+impl DataDir {
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn state_reflects_init_progress() {
         let temp = tempfile::tempdir().unwrap();
-        let dir = Dir::new(temp.path().join("hub"));
+        let dir = DataDir::new(temp.path().join("hub"));
         assert_eq!(dir.state().unwrap(), State::Empty);
         dir.create().unwrap();
         assert_eq!(dir.state().unwrap(), State::Empty);
@@ -186,7 +186,7 @@ mod tests {
     #[test]
     fn lock_is_exclusive() {
         let temp = tempfile::tempdir().unwrap();
-        let dir = Dir::new(temp.path());
+        let dir = DataDir::new(temp.path());
         let held = dir.lock().unwrap();
         assert_eq!(dir.lock().unwrap_err().kind(), io::ErrorKind::WouldBlock);
         drop(held);

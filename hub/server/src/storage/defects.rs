@@ -33,7 +33,7 @@ pub struct RenderNote {
 impl Defects {
     /// A bundle that was already defective in `before`, the previous commit's list, keeps its timestamp.
     pub(crate) fn of(all: Vec<Defect>, before: Option<&Self>, now_unix_millis: u64) -> Self {
-        let (all, more) = truncate_defects(all.into_iter().map(Defect::shown).collect());
+        let (all, more) = truncate_defects(all.into_iter().map(Defect::sanitized).collect());
         let mut found = Self { defects: all, more, ..Self::default() };
         let was_held: BTreeSet<&String> = before.iter().flat_map(|before| before.held_bundles()).collect();
         let since = |bundle: &&String| match was_held.contains(bundle) {

@@ -25,7 +25,7 @@ use crate::runtime::StopSignal;
 pub(crate) async fn run(log: LogReader, bodies: Arc<BodyCache>, mut stop: StopSignal) {
     let mut unreferenced = Unreferenced::default();
 
-    let mut interval = tokio::time::interval(Duration::from_secs(limits::COLLECT_SECS));
+    let mut interval = tokio::time::interval(Duration::from_secs(limits::GC_INTERVAL_SECS));
     loop {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
@@ -79,7 +79,7 @@ fn collect(
     let needed = needed(fleet, bodies.store())?;
     let (mut removed, mut after) = (0, None);
     loop {
-        let page = bodies.store().list(after.as_ref(), limits::COLLECT_BODIES)?;
+        let page = bodies.store().list(after.as_ref(), limits::GC_BATCH_BODIES)?;
         let Some(last) = page.last() else { return Ok(removed) };
         after = Some(*last);
         let expired = unreferenced.expired(&page, &needed, now);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hub_core::state::command::Entry;
-use hub_core::state::{Answer, Fleet, LEVEL, Refused, too_new};
+use hub_core::state::{CommandOutput, Fleet, LEVEL, Refused, unsupported_level};
 use hub_raft::{InitError, Machine, Stop};
 use proto_model::limits;
 use serde::{Deserialize, Serialize};
@@ -13,20 +13,20 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tonic::Status;
 
-use super::data_dir::Dir;
+use super::data_dir::DataDir;
 
-pub type Raft = hub_raft::Raft<Replicated>;
+pub type Raft = hub_raft::Raft<FleetMachine>;
 /// The state machine and the index of its last applied entry.
-pub type Applied = hub_raft::Applied<Replicated>;
+pub type Applied = hub_raft::Applied<FleetMachine>;
 
 #[derive(Clone)]
-pub struct Replicated {
+pub struct FleetMachine {
     fleet: Fleet,
     /// Fleet at the last revision at which replicas compare state digests.
     checkpoint: Option<Arc<Fleet>>,
 }
 
-impl Replicated {
+impl FleetMachine {
     pub fn new(fleet: Fleet) -> Self {
         Self { fleet, checkpoint: None }
     }
@@ -48,18 +48,18 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    fn of(result: Result<Vec<Answer>, Refused>) -> Self {
+    fn of(result: Result<Vec<CommandOutput>, Refused>) -> Self {
         match result {
             Ok(answers) => Self::Done(
                 answers
                     .into_iter()
                     .filter_map(|answer| match answer {
-                        Answer::Done => None,
-                        Answer::Operator { request, message } => Some((request, message)),
+                        CommandOutput::Done => None,
+                        CommandOutput::Operator { request, message } => Some((request, message)),
                     })
                     .collect(),
             ),
-            Err(Refused::Parent { .. }) => Self::Stale,
+            Err(Refused::StaleParent { .. }) => Self::Stale,
             Err(refused) => Self::Refused(refused.to_string()),
         }
     }
@@ -69,10 +69,10 @@ impl Outcome {
     }
 }
 
-impl Machine for Replicated {
+impl Machine for FleetMachine {
     fn apply(&mut self, _: u64, entry: &[u8]) -> Result<Vec<u8>, Stop> {
         let entry = Entry::decode(entry).map_err(|error| Stop(error.to_string()))?;
-        if let Some(level) = too_new(&entry) {
+        if let Some(level) = unsupported_level(&entry) {
             let message = format!(
                 "the hub moved to feature level {level}, but this version supports only up to {LEVEL}; \
                      upgrade drover-hub"
@@ -80,7 +80,9 @@ impl Machine for Replicated {
             return Err(Stop(message));
         }
         let outcome = Outcome::of(self.fleet.apply(&entry));
-        if matches!(outcome, Outcome::Done(_)) && self.fleet.revision.is_multiple_of(limits::AGREE_REVISIONS) {
+        if matches!(outcome, Outcome::Done(_))
+            && self.fleet.revision.is_multiple_of(limits::CONSISTENCY_CHECK_REVISIONS)
+        {
             self.checkpoint = Some(Arc::new(self.fleet.clone()));
         }
         serde_json::to_vec(&outcome).map_err(|error| Stop(error.to_string()))
@@ -103,7 +105,7 @@ pub fn fleet(applied: &Applied) -> &Fleet {
 #[derive(Clone)]
 pub struct FleetState {
     pub index: u64,
-    machine: Arc<Replicated>,
+    machine: Arc<FleetMachine>,
 }
 
 impl FleetState {
@@ -153,16 +155,16 @@ impl LogReader {
 }
 
 /// Creates the log of a new hub and returns the id of its first replica.
-pub async fn create_log(dir: &Dir) -> Result<u64, InitError> {
-    make(dir, hub_raft::found).await
+pub async fn create_log(dir: &DataDir) -> Result<u64, InitError> {
+    make(dir, hub_raft::bootstrap).await
 }
 
 /// Creates the log of a joining replica and returns its id.
-pub async fn create_joining_log(dir: &Dir) -> Result<u64, InitError> {
+pub async fn create_joining_log(dir: &DataDir) -> Result<u64, InitError> {
     make(dir, hub_raft::join).await
 }
 
-async fn make(dir: &Dir, make: fn(&Path) -> Result<u64, InitError>) -> Result<u64, InitError> {
+async fn make(dir: &DataDir, make: fn(&Path) -> Result<u64, InitError>) -> Result<u64, InitError> {
     let path = dir.raft();
     match spawn_blocking(move || make(&path)).await {
         Ok(result) => result,

@@ -9,10 +9,10 @@ use std::time::Duration;
 use hub_git::{CHILD_ARG, Fetcher};
 use hub_server::args::Run;
 use hub_server::identity::{self, Context};
-use hub_server::storage::data_dir::Dir;
+use hub_server::storage::data_dir::DataDir;
 use hub_server::{Running, start_with};
 use proto_model::assign::{self, Entry, RULES};
-use proto_model::delta::{Delta, HeldEntry, Hello, Refusal, ToHub, ToSpoke, level};
+use proto_model::delta::{Delta, HeldEntry, Hello, Refusal, ToHub, ToSpoke, reports_digest};
 use proto_model::token::JoinToken;
 use proto_model::{Digest, Fence, Health, Report, Sync, live_diff};
 use proto_wire::control::control_client::ControlClient;
@@ -44,7 +44,7 @@ impl World {
     pub async fn start(files: &[(&str, &str)]) -> Self {
         let temp = tempfile::tempdir().unwrap();
         git(&temp.path().join("repo"), &["init", "-q", "-b", "main"]);
-        let dir = Dir::new(temp.path().join("hub"));
+        let dir = DataDir::new(temp.path().join("hub"));
         let open = ["127.0.0.1:0".to_owned()];
         let created = identity::init(&dir, &open, None, std::time::SystemTime::now()).await.unwrap();
         let context = serde_json::from_slice(&std::fs::read(created.context).unwrap()).unwrap();
@@ -58,8 +58,8 @@ impl World {
         world
     }
 
-    pub fn hub_dir(&self) -> Dir {
-        Dir::new(self.temp.path().join("hub"))
+    pub fn hub_dir(&self) -> DataDir {
+        DataDir::new(self.temp.path().join("hub"))
     }
 
     pub fn repo(&self) -> std::path::PathBuf {
@@ -248,14 +248,14 @@ impl Spoke {
             fence: self.fence.clone(),
             fence_mac: self.fence_mac.clone(),
             root: assign::root(&digests),
-            level: level(self.reports.values()),
+            reports_digest: reports_digest(self.reports.values()),
             session_token: self.session_token.clone(),
             cluster_uid: format!("uid-of-{}", self.cluster),
             rules: RULES,
             version: "test".into(),
-            asks: self.asks,
-            suspends: 0,
-            recounts: 0,
+            live_diff_version: self.asks,
+            suspend_version: 0,
+            recount_version: 0,
             apply_rules: 0,
             suspended: false,
         }
@@ -377,7 +377,7 @@ impl Stream {
         loop {
             let message = tokio::time::timeout(TIMEOUT, self.messages.message()).await.expect("a message from the hub");
             match self.reader.accept(message.ok()??).unwrap() {
-                Some(FromHub::Word(item)) => return Some(item),
+                Some(FromHub::Payload(item)) => return Some(item),
                 Some(FromHub::Move(_)) => panic!("unexpected Move"),
                 None => {}
             }

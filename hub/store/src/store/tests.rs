@@ -65,7 +65,7 @@ fn missing_list_and_remove() {
     stored.sort_unstable();
     assert_eq!(store.list(None, 3).unwrap(), stored[..3]);
     assert_eq!(store.list(Some(&stored[2]), 3).unwrap(), stored[3..]);
-    assert_eq!(store.collect(&[stored[0], absent, stored[0]]).unwrap(), 1);
+    assert_eq!(store.remove(&[stored[0], absent, stored[0]]).unwrap(), 1);
     assert_eq!(store.missing(stored.clone()).unwrap(), stored[..1]);
 }
 
@@ -105,7 +105,7 @@ fn detects_every_changed_byte_and_a_put_repairs_it() {
             assert_eq!(&*store.get(&digest).unwrap().unwrap(), body);
         }
         tamper(&store, &digest, |record| record.truncate(3));
-        assert!(matches!(store.get(&digest), Err(StoreError::Damaged { .. })));
+        assert!(matches!(store.get(&digest), Err(StoreError::Corrupt { .. })));
     }
 }
 

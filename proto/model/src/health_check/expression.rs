@@ -37,7 +37,7 @@ pub struct Expression {
 
 /// A compile error. Messages are worded to follow the name of the field that contains the expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadExpression {
+pub enum InvalidExpression {
     #[error("is {0} bytes long, but the limit is {max}; shorten it", max = limits::HEALTH_EXPRESSION_BYTES_MAX)]
     TooLong(usize),
     #[error("is nested more than {max} levels deep; simplify it", max = limits::HEALTH_EXPRESSION_DEPTH_MAX)]
@@ -51,7 +51,7 @@ pub enum BadExpression {
     #[error("constructs unknown type {0:?}")]
     UnknownType(String),
     #[error("does not evaluate to a boolean; add a comparison")]
-    NoBoolean,
+    NotBoolean,
 }
 
 /// An evaluation error. It may quote the expression, but never object content.
@@ -59,21 +59,21 @@ pub enum BadExpression {
 pub enum EvaluationError {
     #[error("exceeded the limit of {max} loop steps", max = limits::HEALTH_STEPS_MAX)]
     TooManySteps,
-    #[error("concatenated more than {max} bytes of strings and lists", max = limits::HEALTH_MADE_BYTES_MAX)]
-    TooMuchMade,
+    #[error("concatenated more than {max} bytes of strings and lists", max = limits::HEALTH_CONCAT_BYTES_MAX)]
+    AllocationLimit,
     #[error("result is not a boolean")]
-    NoBoolean,
+    NotBoolean,
     #[error("field {0:?} does not exist")]
     NoField(String),
     /// A value has the wrong type or is out of range.
     #[error("{0}")]
-    Misfit(&'static str),
+    InvalidOperand(&'static str),
 }
 
 impl Expression {
-    pub fn compile(text: &str) -> Result<Self, BadExpression> {
+    pub fn compile(text: &str) -> Result<Self, InvalidExpression> {
         if text.len() > limits::HEALTH_EXPRESSION_BYTES_MAX {
-            return Err(BadExpression::TooLong(text.len()));
+            return Err(InvalidExpression::TooLong(text.len()));
         }
         check_nesting(text)?;
         // The parser is third-party code and its input is untrusted.
@@ -84,15 +84,15 @@ impl Expression {
             Ok(Ok(root)) => root,
             Ok(Err(errors)) => {
                 let first = errors.errors.first().map(|error| format!("column {}: {}", error.pos.1 + 1, error.msg));
-                return Err(BadExpression::Syntax(first.unwrap_or_else(|| "syntax error".into())));
+                return Err(InvalidExpression::Syntax(first.unwrap_or_else(|| "syntax error".into())));
             }
-            Err(_) => return Err(BadExpression::Syntax("syntax error".into())),
+            Err(_) => return Err(InvalidExpression::Syntax("syntax error".into())),
         };
         prepare(&mut root, limits::HEALTH_EXPRESSION_DEPTH_MAX, &mut vec![OBJECT.to_owned()])?;
         match &root.expr {
-            Expr::List(_) | Expr::Map(_) => return Err(BadExpression::NoBoolean),
+            Expr::List(_) | Expr::Map(_) => return Err(InvalidExpression::NotBoolean),
             Expr::Literal(literal) if !matches!(literal, LiteralValue::Boolean(_)) => {
-                return Err(BadExpression::NoBoolean);
+                return Err(InvalidExpression::NotBoolean);
             }
             _ => {}
         }
@@ -100,11 +100,11 @@ impl Expression {
     }
 
     /// Evaluates the expression against an object.
-    pub fn holds(&self, object: &Json) -> Result<bool, EvaluationError> {
+    pub fn evaluate(&self, object: &Json) -> Result<bool, EvaluationError> {
         // One step may read the whole object, so larger objects get fewer steps.
         let steps = (limits::HEALTH_WORK_BYTES_MAX / value::bytes(object).max(1)).min(limits::HEALTH_STEPS_MAX);
         let left = Arc::new(AtomicUsize::new(steps));
-        let bytes_left = Arc::new(AtomicUsize::new(limits::HEALTH_MADE_BYTES_MAX));
+        let bytes_left = Arc::new(AtomicUsize::new(limits::HEALTH_CONCAT_BYTES_MAX));
         let mut context = Context::with_env(Arc::clone(&ENVIRONMENT));
         let steps = Arc::clone(&left);
         let step =
@@ -126,13 +126,13 @@ impl Expression {
         let result = Value::resolve_val(&self.root, &context);
         // `||` and `&&` can swallow errors, so check the budgets directly.
         if bytes_left.load(Ordering::Relaxed) == 0 {
-            return Err(EvaluationError::TooMuchMade);
+            return Err(EvaluationError::AllocationLimit);
         }
         if left.load(Ordering::Relaxed) == 0 {
             return Err(EvaluationError::TooManySteps);
         }
         match result {
-            Ok(value) => value.downcast_ref::<CelBool>().map(|value| *value.inner()).ok_or(EvaluationError::NoBoolean),
+            Ok(value) => value.downcast_ref::<CelBool>().map(|value| *value.inner()).ok_or(EvaluationError::NotBoolean),
             Err(error) => Err(self.explain(&error)),
         }
     }
@@ -143,13 +143,13 @@ impl Expression {
             ExecutionError::NoSuchKey(key) if self.text.contains(key.as_str()) => {
                 EvaluationError::NoField(key.as_ref().clone())
             }
-            ExecutionError::NoSuchKey(_) => EvaluationError::Misfit("map key does not exist"),
-            ExecutionError::IndexOutOfBounds(_) => EvaluationError::Misfit("index out of bounds"),
+            ExecutionError::NoSuchKey(_) => EvaluationError::InvalidOperand("map key does not exist"),
+            ExecutionError::IndexOutOfBounds(_) => EvaluationError::InvalidOperand("index out of bounds"),
             ExecutionError::DivisionByZero(_) | ExecutionError::RemainderByZero(_) => {
-                EvaluationError::Misfit("division by zero")
+                EvaluationError::InvalidOperand("division by zero")
             }
-            ExecutionError::Overflow(..) => EvaluationError::Misfit("numeric overflow"),
-            _ => EvaluationError::Misfit("a value has an unexpected type"),
+            ExecutionError::Overflow(..) => EvaluationError::InvalidOperand("numeric overflow"),
+            _ => EvaluationError::InvalidOperand("a value has an unexpected type"),
         }
     }
 }
@@ -171,7 +171,7 @@ fn length(value: &Value) -> usize {
 }
 
 /// Limits bracket depth before the recursive parser sees the text.
-fn check_nesting(text: &str) -> Result<(), BadExpression> {
+fn check_nesting(text: &str) -> Result<(), InvalidExpression> {
     let mut depth = 0_usize;
     for item in text.bytes() {
         match item {
@@ -180,21 +180,21 @@ fn check_nesting(text: &str) -> Result<(), BadExpression> {
             _ => {}
         }
         if depth > limits::HEALTH_EXPRESSION_DEPTH_MAX {
-            return Err(BadExpression::TooDeep);
+            return Err(InvalidExpression::TooDeep);
         }
     }
     Ok(())
 }
 
 /// Validates an expression and instruments its loops to count steps. `names` are the variables in scope.
-fn prepare(node: &mut IdedExpr, depth: usize, names: &mut Vec<String>) -> Result<(), BadExpression> {
-    let depth = depth.checked_sub(1).ok_or(BadExpression::TooDeep)?;
+fn prepare(node: &mut IdedExpr, depth: usize, names: &mut Vec<String>) -> Result<(), InvalidExpression> {
+    let depth = depth.checked_sub(1).ok_or(InvalidExpression::TooDeep)?;
     match &mut node.expr {
         Expr::Unspecified | Expr::Literal(_) => Ok(()),
         Expr::Ident(name) => {
             let name = name.trim_start_matches('.');
             let is_known = names.iter().any(|known| known == name) || TYPES.contains(&name);
-            if is_known { Ok(()) } else { Err(BadExpression::Unknown(name.to_owned())) }
+            if is_known { Ok(()) } else { Err(InvalidExpression::Unknown(name.to_owned())) }
         }
         Expr::Select(select) => prepare(&mut select.operand, depth, names),
         Expr::Call(call) => prepare_call(call, depth, names),
@@ -204,17 +204,17 @@ fn prepare(node: &mut IdedExpr, depth: usize, names: &mut Vec<String>) -> Result
                 prepare(&mut entry.key, depth, names)?;
                 prepare(&mut entry.value, depth, names)
             }
-            EntryExpr::StructField(_) => Err(BadExpression::UnknownType(String::new())),
+            EntryExpr::StructField(_) => Err(InvalidExpression::UnknownType(String::new())),
         }),
-        Expr::Struct(bytes_left) => Err(BadExpression::UnknownType(bytes_left.type_name.clone())),
+        Expr::Struct(bytes_left) => Err(InvalidExpression::UnknownType(bytes_left.type_name.clone())),
         Expr::Comprehension(item) => prepare_loop(item, depth, names),
     }
 }
 
-fn prepare_call(call: &mut CallExpr, depth: usize, names: &mut Vec<String>) -> Result<(), BadExpression> {
+fn prepare_call(call: &mut CallExpr, depth: usize, names: &mut Vec<String>) -> Result<(), InvalidExpression> {
     let is_operator = call.func_name.contains(|item: char| !item.is_ascii_alphanumeric() && !matches!(item, '_' | '.'));
     if !is_operator && !FUNCTIONS.contains(&call.func_name.as_str()) {
-        return Err(BadExpression::UnknownFunction(call.func_name.clone()));
+        return Err(InvalidExpression::UnknownFunction(call.func_name.clone()));
     }
     if let Some(target) = &mut call.target {
         prepare(target, depth, names)?;
@@ -228,7 +228,7 @@ fn prepare_call(call: &mut CallExpr, depth: usize, names: &mut Vec<String>) -> R
     Ok(())
 }
 
-fn prepare_loop(item: &mut ComprehensionExpr, depth: usize, names: &mut Vec<String>) -> Result<(), BadExpression> {
+fn prepare_loop(item: &mut ComprehensionExpr, depth: usize, names: &mut Vec<String>) -> Result<(), InvalidExpression> {
     prepare(&mut item.iter_range, depth, names)?;
     prepare(&mut item.accu_init, depth, names)?;
     let outside = names.len();

@@ -18,8 +18,8 @@ fn ready(status: &str) -> Json {
 }
 
 #[track_caller]
-fn holds(text: &str) -> Result<bool, EvaluationError> {
-    Expression::compile(text).unwrap().holds(&ready("True"))
+fn evaluate(text: &str) -> Result<bool, EvaluationError> {
+    Expression::compile(text).unwrap().evaluate(&ready("True"))
 }
 
 #[test]
@@ -42,8 +42,8 @@ fn evaluates_supported_expressions() {
         "object.status.conditions[1].type.endsWith('y')",
         "object.status.readyReplicas + 1 >= object.spec.replicas",
     ] {
-        assert_eq!(holds(text), Ok(true), "{text}");
-        assert_eq!(holds(&format!("!({text})")), Ok(false), "{text}");
+        assert_eq!(evaluate(text), Ok(true), "{text}");
+        assert_eq!(evaluate(&format!("!({text})")), Ok(false), "{text}");
     }
 }
 
@@ -65,17 +65,17 @@ fn rejects_invalid_expressions_at_compile_time() {
         assert!(message.split('|').any(|message| error.contains(message)), "{text}: {error}");
     }
     let long = format!("'{}' == ''", "x".repeat(limits::HEALTH_EXPRESSION_BYTES_MAX));
-    assert!(matches!(Expression::compile(&long), Err(BadExpression::TooLong(_))));
+    assert!(matches!(Expression::compile(&long), Err(InvalidExpression::TooLong(_))));
 }
 
 #[test]
 fn errors_name_fields_and_never_content() {
-    assert_eq!(holds("object.status.error == ''").unwrap_err().to_string(), "field \"error\" does not exist");
+    assert_eq!(evaluate("object.status.error == ''").unwrap_err().to_string(), "field \"error\" does not exist");
     // The key comes from the object.
-    assert_eq!(holds("object.spec[object.status.phase] == 1").unwrap_err().to_string(), "map key does not exist");
-    assert_eq!(holds("object.status.phase"), Err(EvaluationError::NoBoolean));
+    assert_eq!(evaluate("object.spec[object.status.phase] == 1").unwrap_err().to_string(), "map key does not exist");
+    assert_eq!(evaluate("object.status.phase"), Err(EvaluationError::NotBoolean));
     for text in ["object.status.phase > 3", "object.status.phase.all(x, true)", "object.status.conditions[9] == 1"] {
-        let message = holds(text).unwrap_err().to_string();
+        let message = evaluate(text).unwrap_err().to_string();
         assert!(!message.contains("Running"), "{text}: {message}");
     }
 }
@@ -95,13 +95,17 @@ fn limits_loop_steps() {
         format!("{items}.map(x#, INNER, 1).size() > 0"),
     ] {
         let text = nested("true", &each);
-        assert_eq!(Expression::compile(&text).unwrap().holds(&json!({})), Err(EvaluationError::TooManySteps), "{text}");
+        assert_eq!(
+            Expression::compile(&text).unwrap().evaluate(&json!({})),
+            Err(EvaluationError::TooManySteps),
+            "{text}"
+        );
         // An operator must not swallow the error.
         let text = format!("{text} || true");
-        assert_eq!(Expression::compile(&text).unwrap().holds(&json!({})), Err(EvaluationError::TooManySteps));
+        assert_eq!(Expression::compile(&text).unwrap().evaluate(&json!({})), Err(EvaluationError::TooManySteps));
     }
     let long = json!({"items": vec![1; limits::HEALTH_STEPS_MAX - 1]});
-    let holds = |text: &str, object| Expression::compile(text).unwrap().holds(object);
+    let holds = |text: &str, object| Expression::compile(text).unwrap().evaluate(object);
     assert_eq!(holds("object.items.all(x, x == 1)", &long), Ok(true));
     let too_long = json!({"items": vec![1; limits::HEALTH_STEPS_MAX + 1]});
     assert_eq!(holds("object.items.all(x, x == 1)", &too_long), Err(EvaluationError::TooManySteps));
@@ -114,8 +118,8 @@ fn limits_loop_steps() {
 
 #[test]
 fn limits_concatenation() {
-    let large = json!({"keys": vec![1; 100], "text": "x".repeat(limits::HEALTH_MADE_BYTES_MAX / 8)});
-    let holds = |text: &str| Expression::compile(text).unwrap().holds(&large);
+    let large = json!({"keys": vec![1; 100], "text": "x".repeat(limits::HEALTH_CONCAT_BYTES_MAX / 8)});
+    let holds = |text: &str| Expression::compile(text).unwrap().evaluate(&large);
     assert_eq!(holds("size(object.text + 'y') > 1 && object.keys.map(k, k + 1).size() == 100"), Ok(true));
     assert_eq!(holds("[1] + [2] == [1, 2] && 1 + 2 == 3 && 'a' + 'b' == 'ab' && 1.0 + 0.5 == 1.5"), Ok(true));
     for text in [
@@ -123,8 +127,8 @@ fn limits_concatenation() {
         "size(object.text + object.text + object.text + object.text + object.text) > 0",
         "object.keys.map(k, object.keys.map(i, object.text) + object.keys.map(i, object.text)).size() > 0",
     ] {
-        assert_eq!(holds(text), Err(EvaluationError::TooMuchMade), "{text}");
-        assert_eq!(holds(&format!("{text} || true")), Err(EvaluationError::TooMuchMade), "{text}");
+        assert_eq!(holds(text), Err(EvaluationError::AllocationLimit), "{text}");
+        assert_eq!(holds(&format!("{text} || true")), Err(EvaluationError::AllocationLimit), "{text}");
     }
 }
 
@@ -172,7 +176,7 @@ fn deep_nesting_does_not_overflow_the_stack() {
     let run = small.spawn(move || {
         for text in deep.into_iter().chain(texts) {
             if let Ok(expression) = Expression::compile(&text) {
-                let _ = expression.holds(&json!({"a": [1]}));
+                let _ = expression.evaluate(&json!({"a": [1]}));
             }
         }
     });
@@ -236,7 +240,7 @@ proptest::proptest! {
     #[test]
     fn arbitrary_text_does_not_panic(text in "[a-c.()\\[\\]{}'?:&|!+<=,0-9 \\n\"\\\\-]{0,60}") {
         if let Ok(expression) = Expression::compile(&text) {
-            let _ = expression.holds(&serde_json::json!({"a": 1}));
+            let _ = expression.evaluate(&serde_json::json!({"a": 1}));
         }
     }
 }

@@ -13,9 +13,9 @@ pub const RENDER_ADDRESS_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
 /// Standard output of one process.
 pub const RENDER_OUTPUT_BYTES_MAX: usize = BUNDLE_BYTES_MAX;
 /// Standard error of one process.
-pub const RENDER_COMPLAINT_BYTES_MAX: usize = 256 * 1024;
+pub const RENDER_STDERR_BYTES_MAX: usize = 256 * 1024;
 /// Length of the standard error excerpt shown to the user.
-pub const RENDER_COMPLAINT_SHOWN_BYTES_MAX: usize = 800;
+pub const RENDER_STDERR_SHOWN_BYTES_MAX: usize = 800;
 /// Largest file that a process may write.
 pub const RENDER_FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Open files of one process.
@@ -24,7 +24,7 @@ pub const RENDER_FILES_OPEN_MAX: u64 = 1_024;
 pub const RENDER_POLL_MILLIS: u64 = 10;
 /// How long a head waits for its renderings before it is published without the unfinished ones. Those are published as
 /// they finish, within the same delay.
-pub const RENDER_HANDOVER_SECS: u64 = 10;
+pub const RENDER_PUBLISH_WAIT_SECS: u64 = 10;
 /// Initial backoff after a transient rendering failure; doubles each time.
 pub const RENDER_RETRY_SECS_MIN: u64 = 10;
 /// Maximum backoff after a transient rendering failure.
@@ -32,11 +32,11 @@ pub const RENDER_RETRY_SECS_MAX: u64 = 900;
 /// Files of one chart, its subcharts included.
 pub const CHART_FILES_MAX: usize = 10_000;
 /// Total size of the cached archives of remote charts.
-pub const CHARTS_KEPT_BYTES_MAX: u64 = 1 << 30;
+pub const CHART_CACHE_BYTES_MAX: u64 = 1 << 30;
 /// Nesting depth of subcharts, whether unpacked or archived.
 pub const CHART_DEPTH_MAX: usize = 10;
 /// Paths scanned to find the files of a chart and its dependencies, counting a folder once per chart.
-pub const CHART_LOOKED_PATHS_MAX: usize = 10 * CHART_FILES_MAX;
+pub const CHART_SCANNED_PATHS_MAX: usize = 10 * CHART_FILES_MAX;
 /// Direct and indirect `dependsOn` bundles whose CRDs a chart sees.
 pub const CRD_PROVIDERS_MAX: usize = 64;
 /// Renderings whose CRDs are cached for the charts that depend on them.

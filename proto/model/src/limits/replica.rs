@@ -17,7 +17,7 @@ pub const REPLICA_CONNECT_MILLIS_MAX: u64 = 2_000;
 /// Idle time before a replica is pinged, and the timeout of that ping.
 pub const REPLICA_PING_MILLIS: u64 = 2_000;
 /// Timeout of a request to another replica, unless the request waits for the log.
-pub const REPLICA_ANSWER_SECS_MAX: u64 = 10;
+pub const REPLICA_RESPONSE_SECS_MAX: u64 = 10;
 /// HTTP/2 flow-control window between replicas.
 pub const REPLICA_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Bodies queried or requested in one message.
@@ -27,13 +27,13 @@ pub const BODIES_BATCH_BYTES: usize = 8 * 1024 * 1024;
 /// How long to wait for a slow replica once the others have stored the bodies. It fetches the missing ones later.
 pub const STRAGGLER_SECS_MAX: u64 = 30;
 /// Time after which replicating bodies to a majority is reported as slow.
-pub const SPREAD_SLOW_SECS: u64 = 5;
+pub const BODY_REPLICATION_SLOW_SECS: u64 = 5;
 /// How long a replica's disk may keep failing before the replica leaves the work to the others.
-pub const DISK_REFUSED_SECS_MAX: u64 = 3;
+pub const DISK_FAILING_SECS_MAX: u64 = 3;
 /// Missing bodies that a replica tracks; the next full scan finds the rest.
-pub const BODIES_WANTED_MAX: usize = 100_000;
+pub const MISSING_BODIES_MAX: usize = 100_000;
 /// Delay before asking again for bodies that no other replica had.
-pub const BODIES_WANTED_SECS: u64 = 2;
+pub const MISSING_BODIES_RETRY_SECS: u64 = 2;
 /// How long a read waits for the leader's log index before it is served from local state.
 pub const LEADER_INDEX_MILLIS_MAX: u64 = 1_000;
 /// How long a command waits while no leader is known. Longer than an election.
@@ -45,15 +45,15 @@ pub const RELAYED_MAX: usize = 256;
 /// Reports in one message to the leader.
 pub const RELAYED_REPORTS_MAX: usize = 500;
 /// Delay before a report that has not appeared in the log is forwarded again.
-pub const RELAY_AGAIN_SECS: u64 = 5;
+pub const RELAY_RETRY_SECS: u64 = 5;
 /// Minimum interval between two status sync messages from a replica.
-pub const REMEMBER_MILLIS_MIN: u64 = 250;
+pub const STATUS_SYNC_MILLIS_MIN: u64 = 250;
 /// Size of one status sync message. A single cluster's status may exceed it.
-pub const REMEMBERED_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub const STATUS_SYNC_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Replicas compare their state digests once per this many Fleet revisions.
-pub const AGREE_REVISIONS: u64 = 1_000;
+pub const CONSISTENCY_CHECK_REVISIONS: u64 = 1_000;
 /// State digests retained for comparison with replicas that are ahead or behind.
-pub const AGREE_MARKS: usize = 8;
+pub const CONSISTENCY_DIGESTS_KEPT: usize = 8;
 /// Size of one chunk of a streamed backup.
 pub const BACKUP_PART_BYTES: usize = 256 * 1024;
 /// Backup chunks queued for the client.
@@ -61,9 +61,9 @@ pub const BACKUP_PARTS_WAITING_MAX: usize = 4;
 /// Size of the Fleet snapshot in a backup.
 pub const BACKUP_FLEET_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Log indexes that a recovered hub skips, so that its index exceeds any that operators have already seen.
-pub const RECOVERY_ENTRIES_LEFT_OUT: u64 = 1_000_000;
+pub const RECOVERY_ENTRIES_SKIPPED: u64 = 1_000_000;
 /// Interval between checks for learners to promote to voters.
-pub const TEND_MILLIS: u64 = 500;
+pub const MEMBERSHIP_POLL_MILLIS: u64 = 500;
 /// Attempts at a membership change while another is in progress.
 pub const MEMBER_TRIES_MAX: usize = 12;
 /// Log entries that a learner may lag by when it is promoted.
@@ -79,6 +79,6 @@ pub const REPLICA_TOKEN_SECS: u64 = 3_600;
 const _: () = assert!(HUB_ADDRESSES_BYTES_MAX + SESSION_TOKEN_BYTES_MAX + 128 <= SYNC_MESSAGE_BYTES_MAX);
 const _: () = assert!(APPEND_BYTES_MAX + 2 * ENTRY_BYTES_MAX < REPLICA_MESSAGE_BYTES_MAX);
 const _: () =
-    assert!(BUNDLES_PER_CLUSTER_MAX * SYNC_REPORT_BYTES_MAX + REMEMBERED_BYTES_MAX < REPLICA_MESSAGE_BYTES_MAX);
+    assert!(BUNDLES_PER_CLUSTER_MAX * SYNC_REPORT_BYTES_MAX + STATUS_SYNC_BYTES_MAX < REPLICA_MESSAGE_BYTES_MAX);
 const _: () = assert!(SNAPSHOT_PART_BYTES + 64 * 1024 < REPLICA_MESSAGE_BYTES_MAX);
 const _: () = assert!(BODY_BYTES_MAX + 1024 < REPLICA_MESSAGE_BYTES_MAX);

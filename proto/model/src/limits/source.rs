@@ -53,28 +53,28 @@ pub const POLL_SECS_MAX: u64 = 24 * 3600;
 pub const POLL_BACKOFF_SECS_MAX: u64 = 600;
 
 /// Largest webhook body. This is GitHub's maximum.
-pub const HOOK_BYTES_MAX: usize = 25 * 1024 * 1024;
+pub const WEBHOOK_BYTES_MAX: usize = 25 * 1024 * 1024;
 /// Larger webhook bodies count as large; nearly all are smaller.
-pub const HOOK_SMALL_BYTES_MAX: usize = 1024 * 1024;
+pub const WEBHOOK_SMALL_BYTES_MAX: usize = 1024 * 1024;
 /// Large webhook bodies read concurrently; further senders are asked to retry.
-pub const HOOKS_LARGE_MAX: usize = 2;
+pub const LARGE_WEBHOOKS_MAX: usize = 2;
 /// Webhook signatures verified concurrently; further ones wait.
-pub const HOOKS_DECIDED_AT_ONCE_MAX: usize = 2;
-pub const HOOK_HEADER_BYTES_MAX: usize = 16 * 1024;
+pub const WEBHOOK_VERIFICATIONS_MAX: usize = 2;
+pub const WEBHOOK_HEADER_BYTES_MAX: usize = 16 * 1024;
 /// Open webhook connections; further ones are closed.
-pub const HOOK_CONNECTIONS_MAX: usize = 64;
-pub const HOOK_HEADER_SECS_MAX: u64 = 3;
-pub const HOOK_BODY_SECS_MAX: u64 = 8;
+pub const WEBHOOK_CONNECTIONS_MAX: usize = 64;
+pub const WEBHOOK_HEADER_SECS_MAX: u64 = 3;
+pub const WEBHOOK_BODY_SECS_MAX: u64 = 8;
 /// Total time for one webhook connection, including the TLS handshake and the response.
-pub const HOOK_SECS_MAX: u64 = 15;
+pub const WEBHOOK_SECS_MAX: u64 = 15;
 /// Webhooks handled per second; further senders are asked to retry.
-pub const HOOKS_PER_SEC_MAX: u32 = 50;
+pub const WEBHOOKS_PER_SEC_MAX: u32 = 50;
 /// Minimum interval between two webhook-triggered fetches of a source.
-pub const HOOK_FETCH_MILLIS_MIN: u64 = 1_000;
+pub const WEBHOOK_FETCH_MILLIS_MIN: u64 = 1_000;
 /// Largest webhook secret file.
-pub const HOOK_SECRET_BYTES_MAX: u64 = 4 * 1024;
+pub const WEBHOOK_SECRET_BYTES_MAX: u64 = 4 * 1024;
 /// Secrets in one such file: the current one, and others during a rotation.
-pub const HOOK_SECRETS_MAX: usize = 4;
+pub const WEBHOOK_SECRETS_MAX: usize = 4;
 
 // A fresh mirror plus the accepted head must stay below the mirror limit. The old and new mirrors are mapped at the
 // same time.
@@ -85,6 +85,6 @@ const _: () = assert!(2 * (FETCH_OBJECT_BYTES_MAX as u64) < FETCH_MEMORY_BYTES_M
 // A file, its delta base and the deltas are in memory at the same time.
 const _: () = assert!(4 * FILE_BYTES_MAX <= UNPACK_BYTES_MAX && 4 * TREE_BYTES_MAX <= UNPACK_BYTES_MAX);
 const _: () = assert!(UNPACK_BYTES_MAX <= FETCH_OBJECT_BYTES_MAX);
-const _: () = assert!(HOOK_SMALL_BYTES_MAX < HOOK_BYTES_MAX);
-const _: () = assert!(HOOK_HEADER_SECS_MAX + HOOK_BODY_SECS_MAX < HOOK_SECS_MAX);
+const _: () = assert!(WEBHOOK_SMALL_BYTES_MAX < WEBHOOK_BYTES_MAX);
+const _: () = assert!(WEBHOOK_HEADER_SECS_MAX + WEBHOOK_BODY_SECS_MAX < WEBHOOK_SECS_MAX);
 const _: () = assert!(POLL_SECS_MIN <= POLL_LOCAL_SECS && POLL_REMOTE_SECS <= POLL_SECS_MAX);

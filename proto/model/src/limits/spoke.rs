@@ -10,7 +10,7 @@ pub const LEDGER_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// how long a newly added status subresource goes unnoticed.
 pub const DISCOVERY_SECS_MAX: u64 = 3_600;
 /// Maximum age of cached discovery when checking whether a kind exists. One response covers all kinds of a group.
-pub const DISCOVERY_ANEW_SECS: u64 = 5;
+pub const DISCOVERY_RECHECK_SECS: u64 = 5;
 /// API group versions in the discovery cache.
 pub const DISCOVERY_ENTRIES_MAX: usize = 1_000;
 /// Page size of list requests.
@@ -23,13 +23,13 @@ pub const WATCH_REQUEST_SECS: u32 = 1_800;
 /// Idle time before the first TCP keepalive probe to the API server.
 pub const API_KEEPALIVE_SECS: u64 = 30;
 /// Interval between keepalive probes.
-pub const API_KEEPALIVE_AGAIN_SECS: u64 = 10;
+pub const API_KEEPALIVE_INTERVAL_SECS: u64 = 10;
 /// Unanswered probes after which a connection counts as broken.
 pub const API_KEEPALIVES_MAX: u32 = 3;
 /// Delay before inventory recovery searches again in kinds that it was forbidden to list.
-pub const SEARCH_AGAIN_MILLIS: u64 = 3_600_000;
+pub const SEARCH_RETRY_MILLIS: u64 = 3_600_000;
 /// The same delay after a transient list failure.
-pub const SEARCH_AGAIN_MILLIS_MIN: u64 = 300_000;
+pub const SEARCH_RETRY_MILLIS_MIN: u64 = 300_000;
 /// Unlistable kinds that a recovery message names.
 pub const SEARCH_KINDS_NAMED_MAX: usize = 5;
 /// Poll interval for a Healthy object that the spoke is forbidden to watch.
@@ -57,10 +57,10 @@ pub const STREAMED_LIST_SILENCE_MILLIS: u64 = 10_000;
 /// Maximum backoff for a failed watch.
 pub const WATCH_RETRY_MILLIS_MAX: u64 = 30_000;
 /// Largest API server response that is read.
-pub const API_ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const API_RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const FAILURE_BYTES_MAX: usize = 1_024;
 /// Delay before retrying ledger records that were spilled to the volume because a webhook rejected their Secrets.
-pub const LEDGER_ASIDE_SECS: u64 = 30;
+pub const LEDGER_SPILL_RETRY_SECS: u64 = 30;
 /// Concurrent API server requests, excluding watches, the Lease and the ledger.
 pub const API_REQUESTS_MAX: usize = 8;
 /// Extra requests reserved for bundles that have none in flight, so that one bundle stuck at a slow webhook cannot
@@ -81,7 +81,7 @@ pub const RETRY_AFTER_MILLIS_MAX: u64 = 300_000;
 /// Corrections of the same fields within [`CONFLICT_WINDOW_MILLIS`] after which they count as being in conflict.
 pub const CORRECTIONS_MAX: u32 = 3;
 /// The window over which corrections of one object are counted.
-pub const CONTEST_MILLIS: u64 = 600_000;
+pub const CONFLICT_WINDOW_MILLIS: u64 = 600_000;
 /// How long a custom resource counts as Progressing while it has no status, if its kind has a status subresource.
 pub const STATUS_WAIT_MILLIS: u64 = 60_000;
 /// Unexplained dry-run failures of one object after which the real write is attempted anyway.
@@ -112,7 +112,7 @@ pub const RENEWAL_RETRY_SECS: u64 = 600;
 /// Addresses of a hub that a spoke keeps.
 pub const HUB_ADDRESSES_MAX: usize = 16;
 /// Messages other than reports that a spoke queues for the hub.
-pub const SPOKE_WORDS_MAX: usize = 64;
+pub const SPOKE_OUTBOX_MAX: usize = 64;
 /// Hub messages queued for a spoke's event loop.
 pub const SPOKE_INBOX_MAX: usize = 16;
 /// Watch events processed in one iteration of the event loop.
@@ -129,32 +129,32 @@ pub const SUSPENSION_SECS_MAX: u64 = 30 * 24 * 3600;
 /// Suspensions that the hub stores per cluster, for the whole cluster and for single bundles.
 pub const SUSPENSIONS_PER_CLUSTER_MAX: usize = 64;
 /// Expired suspensions recorded in one log entry.
-pub const LAPSES_PER_ENTRY_MAX: usize = 64;
+pub const EXPIRIES_PER_ENTRY_MAX: usize = 64;
 /// Encoded size of all of a cluster's suspensions.
 pub const SYNC_SUSPENSIONS_BYTES_MAX: usize = 256 * 1024;
 /// Concurrent connections to the admin socket.
-pub const DOOR_CONNECTIONS_MAX: usize = 4;
-pub const DOOR_REQUEST_BYTES_MAX: usize = 8 * 1024;
-pub const DOOR_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub const ADMIN_CONNECTIONS_MAX: usize = 4;
+pub const ADMIN_REQUEST_BYTES_MAX: usize = 8 * 1024;
+pub const ADMIN_RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Timeout of one admin socket request, including the response.
-pub const DOOR_SECS_MAX: u64 = 15;
+pub const ADMIN_TIMEOUT_SECS: u64 = 15;
 /// Bundles listed in one admin response, and in the status ConfigMap.
 pub const LOCAL_BUNDLES_MAX: usize = 2_000;
 pub const LOCAL_OBJECTS_MAX: usize = 5_000;
 /// Bundle names suggested when the requested bundle does not exist.
 pub const LOCAL_NAMES_SHOWN_MAX: usize = 10;
 /// Length of an Event's message; the API server accepts 1,024 bytes.
-pub const NOTE_BYTES_MAX: usize = 1_000;
-pub const BUNDLE_NOTES_PER_MINUTE_MAX: u32 = 10;
-pub const NOTES_PER_MINUTE_MAX: u32 = 60;
+pub const EVENT_BYTES_MAX: usize = 1_000;
+pub const BUNDLE_EVENTS_PER_MINUTE_MAX: u32 = 10;
+pub const EVENTS_PER_MINUTE_MAX: u32 = 60;
 /// Identical Events within this period are counted instead of recorded again.
-pub const NOTE_REPEAT_MILLIS: u64 = 600_000;
+pub const EVENT_DEDUP_MILLIS: u64 = 600_000;
 /// How long deletions are batched into one Event.
-pub const NOTE_GATHER_MILLIS: u64 = 10_000;
+pub const EVENT_BATCH_MILLIS: u64 = 10_000;
 /// Events remembered for deduplication.
-pub const NOTES_REMEMBERED_MAX: usize = 500;
+pub const EVENT_DEDUP_ENTRIES_MAX: usize = 500;
 /// Event writes in flight; further Events are dropped.
-pub const NOTES_UNDER_WAY_MAX: usize = 4;
+pub const EVENTS_IN_FLIGHT_MAX: usize = 4;
 /// Events that the in-memory cluster retains.
 pub const MEMORY_EVENTS_MAX: usize = 200;
 /// Total size of the data in the `drover-status` ConfigMap.
@@ -162,10 +162,10 @@ pub const STATUS_BYTES_MAX: usize = 384 * 1024;
 /// Minimum interval between two writes of that ConfigMap.
 pub const STATUS_MILLIS_MIN: u64 = 5_000;
 /// How long changes are batched into one write of that ConfigMap.
-pub const STATUS_GATHER_MILLIS: u64 = 2_000;
+pub const STATUS_BATCH_MILLIS: u64 = 2_000;
 /// Maximum backoff after a failed write of that ConfigMap.
 pub const STATUS_RETRY_MILLIS_MAX: u64 = 600_000;
 /// How long the hub may be unreachable before the spoke reports it in the cluster.
 pub const HUB_LOST_MILLIS: u64 = 300_000;
 /// Time for in-flight work to finish when a spoke shuts down.
-pub const SPOKE_END_SECS_MAX: u64 = 5;
+pub const SPOKE_SHUTDOWN_SECS_MAX: u64 = 5;

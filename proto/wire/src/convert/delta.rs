@@ -58,7 +58,7 @@ impl TryFrom<msg::Delta> for Delta {
 }
 
 fn check_unique(field: &'static str, seen: &mut BTreeSet<String>, name: &str) -> Result<(), WireError> {
-    if seen.insert(name.to_owned()) { Ok(()) } else { Err(WireError::Twice { field, name: name.to_owned() }) }
+    if seen.insert(name.to_owned()) { Ok(()) } else { Err(WireError::Duplicate { field, name: name.to_owned() }) }
 }
 
 pub(super) fn write_entry(bundle: &str, entry: &Entry) -> msg::Entry {
@@ -129,7 +129,7 @@ fn read_variables(variables: Vec<msg::Variable>) -> Result<Variables, WireError>
             Wire::Boolean(value) => Value::Bool(value),
         };
         if table.insert(name.clone(), value).is_some() {
-            return Err(WireError::Twice { field: "assignment.variables", name });
+            return Err(WireError::Duplicate { field: "assignment.variables", name });
         }
     }
     Ok(Variables(table))
@@ -152,7 +152,7 @@ impl TryFrom<msg::Permit> for Permit {
             let kind = GroupKind::try_from(kind)?;
             let name = kind.to_string();
             if !protected.insert(kind) {
-                return Err(WireError::Twice { field: "permit.protected", name });
+                return Err(WireError::Duplicate { field: "permit.protected", name });
             }
         }
         Ok(Self { deletions: permit.deletions, protected, confirmed: permit.confirmed, orphan: permit.orphan })

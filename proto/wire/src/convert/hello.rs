@@ -17,15 +17,15 @@ impl From<&Hello> for msg::Hello {
             fence: Some((&hello.fence).into()),
             fence_mac: Bytes::copy_from_slice(&hello.fence_mac),
             root: digest_bytes(&hello.root),
-            level: digest_bytes(&hello.level),
+            level: digest_bytes(&hello.reports_digest),
             session_token: Bytes::copy_from_slice(&hello.session_token),
             cluster_uid: hello.cluster_uid.clone(),
             rules: Some(hello.rules.into()),
             version: hello.version.clone(),
-            asks: hello.asks,
-            suspends: hello.suspends,
+            asks: hello.live_diff_version,
+            suspends: hello.suspend_version,
             suspended: hello.suspended,
-            recounts: hello.recounts,
+            recounts: hello.recount_version,
             apply_rules: hello.apply_rules,
         }
     }
@@ -47,15 +47,15 @@ impl TryFrom<msg::Hello> for Hello {
             fence: required("hello.fence", hello.fence)?.try_into()?,
             fence_mac: hello.fence_mac.into(),
             root: digest("hello.root", &hello.root)?,
-            level: digest("hello.level", &hello.level)?,
+            reports_digest: digest("hello.level", &hello.level)?,
             session_token: token.into(),
             cluster_uid: required_text("hello.cluster_uid", uid, limits::CLUSTER_UID_BYTES_MAX)?,
             rules: required("hello.rules", hello.rules)?.try_into()?,
             version: hello.version,
-            asks: hello.asks,
-            suspends: hello.suspends,
+            live_diff_version: hello.asks,
+            suspend_version: hello.suspends,
             suspended: hello.suspended,
-            recounts: hello.recounts,
+            recount_version: hello.recounts,
             apply_rules: hello.apply_rules,
         })
     }
@@ -80,7 +80,7 @@ pub(crate) fn read_holding(holding: msg::Holding) -> Result<BTreeMap<String, Hel
             variant: optional_digest("holding.variant", &entry.variant)?,
         };
         if entries.insert(entry.bundle.clone(), held).is_some() {
-            return Err(WireError::Twice { field: "holding.entries", name: entry.bundle });
+            return Err(WireError::Duplicate { field: "holding.entries", name: entry.bundle });
         }
     }
     Ok(entries)
@@ -107,8 +107,8 @@ impl TryFrom<msg::Refused> for Refusal {
 
     fn try_from(refused: msg::Refused) -> Result<Self, WireError> {
         let field = "refused.reason";
-        let reason =
-            msg::Refusal::try_from(refused.reason).map_err(|_| WireError::Unknown { field, number: refused.reason })?;
+        let reason = msg::Refusal::try_from(refused.reason)
+            .map_err(|_| WireError::UnknownValue { field, number: refused.reason })?;
         Ok(match reason {
             msg::Refusal::Unspecified => return Err(WireError::Missing(field)),
             msg::Refusal::Revoked => Self::Revoked,

@@ -1,7 +1,7 @@
 //! Converts a spoke's live diff response to and from protobuf.
 
 use proto_model::limits;
-use proto_model::live_diff::{Answer, BundleDiff, Change, FieldDiff, ObjectDiff};
+use proto_model::live_diff::{BundleDiff, Change, FieldDiff, LiveDiffResponse, ObjectDiff};
 
 use super::report::{read_identity, write_identity};
 use super::{WireError, at_most, optional_bytes, optional_digest, required, required_text};
@@ -9,8 +9,8 @@ use crate::sync as msg;
 use crate::sync::answer::Outcome;
 use crate::sync::object_diff::Change as Kind;
 
-impl From<&Answer> for msg::Answer {
-    fn from(answer: &Answer) -> Self {
+impl From<&LiveDiffResponse> for msg::Answer {
+    fn from(answer: &LiveDiffResponse) -> Self {
         let outcome = match &answer.outcome {
             Ok(diff) => Outcome::Diff(write_diff(diff)),
             Err(reason) => Outcome::Refused(reason.clone()),
@@ -19,7 +19,7 @@ impl From<&Answer> for msg::Answer {
     }
 }
 
-impl TryFrom<msg::Answer> for Answer {
+impl TryFrom<msg::Answer> for LiveDiffResponse {
     type Error = WireError;
 
     fn try_from(answer: msg::Answer) -> Result<Self, WireError> {
@@ -52,19 +52,19 @@ fn write_diff(diff: &BundleDiff) -> msg::BundleDiff {
         generation: diff.generation,
         variant: optional_bytes(diff.variant.as_ref()),
         objects: objects.collect(),
-        same: diff.same,
-        unseen: diff.unseen,
+        same: diff.unchanged,
+        unseen: diff.skipped,
     }
 }
 
 fn read_diff(diff: msg::BundleDiff) -> Result<BundleDiff, WireError> {
-    at_most("answer.objects", diff.objects.len(), limits::ASK_OBJECTS_MAX)?;
+    at_most("answer.objects", diff.objects.len(), limits::LIVE_DIFF_OBJECTS_MAX)?;
     Ok(BundleDiff {
         generation: diff.generation,
         variant: optional_digest("answer.variant", &diff.variant)?,
         objects: diff.objects.into_iter().map(read_object).collect::<Result<_, _>>()?,
-        same: diff.same,
-        unseen: diff.unseen,
+        unchanged: diff.same,
+        skipped: diff.unseen,
     })
 }
 
@@ -74,7 +74,7 @@ fn read_object(object: msg::ObjectDiff) -> Result<ObjectDiff, WireError> {
         Kind::Unwanted(_) => Change::Unwanted,
         Kind::Unknown(reason) => Change::Unknown(required_text("object.unknown", reason, limits::FAILURE_BYTES_MAX)?),
         Kind::Fields(msg::Fields { fields, more }) => {
-            at_most("object.fields", fields.len(), limits::ASK_FIELDS_MAX)?;
+            at_most("object.fields", fields.len(), limits::LIVE_DIFF_FIELDS_MAX)?;
             Change::Fields { fields: fields.into_iter().map(read_field).collect::<Result<_, _>>()?, more }
         }
     };
@@ -82,9 +82,9 @@ fn read_object(object: msg::ObjectDiff) -> Result<ObjectDiff, WireError> {
 }
 
 fn read_field(field: msg::FieldDiff) -> Result<FieldDiff, WireError> {
-    at_most("field.pointer", field.pointer.len(), limits::ASK_POINTER_BYTES_MAX)?;
+    at_most("field.pointer", field.pointer.len(), limits::LIVE_DIFF_POINTER_BYTES_MAX)?;
     for value in [&field.live, &field.bound].into_iter().flatten() {
-        at_most("field.value", value.len(), limits::ASK_VALUE_BYTES_MAX)?;
+        at_most("field.value", value.len(), limits::LIVE_DIFF_VALUE_BYTES_MAX)?;
     }
     Ok(FieldDiff { pointer: field.pointer, live: field.live, bound: field.bound })
 }

@@ -13,7 +13,7 @@ mod suspend;
 
 use bytes::Bytes;
 use prost::Message;
-use proto_model::name::BadName;
+use proto_model::name::InvalidName;
 use proto_model::{Digest, Fence, GroupKind, RuleVersions};
 
 use crate::chunk::ChunkError;
@@ -31,7 +31,7 @@ pub enum WireError {
     Digest(&'static str),
     /// An enum value that this version does not know.
     #[error("{field} has the unknown value {number}; the peer may be running a newer version")]
-    Unknown { field: &'static str, number: i32 },
+    UnknownValue { field: &'static str, number: i32 },
     /// A message type or a field that this version does not know.
     #[error("{0} has a field that this version does not know; upgrade the receiving side first")]
     UnknownField(&'static str),
@@ -44,9 +44,9 @@ pub enum WireError {
         max: usize,
     },
     #[error("{field} contains a duplicate: {name}")]
-    Twice { field: &'static str, name: String },
+    Duplicate { field: &'static str, name: String },
     #[error(transparent)]
-    Name(#[from] BadName),
+    Name(#[from] InvalidName),
     #[error(transparent)]
     Chunk(#[from] ChunkError),
     #[error("peer uses sync protocol {theirs}, but this side uses {ours}; upgrade the older", ours = crate::PROTOCOL)]

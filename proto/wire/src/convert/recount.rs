@@ -38,7 +38,7 @@ impl TryFrom<msg::Recount> for Recount {
             let identity = read_identity(required("recount.identity", object.identity)?)?;
             let name = identity.to_string();
             if objects.insert(identity, read_prune(object.prune)?).is_some() {
-                return Err(WireError::Twice { field, name });
+                return Err(WireError::Duplicate { field, name });
             }
         }
         Ok(Self { bundle, entry, objects, orphans: recount.orphans })
@@ -58,7 +58,7 @@ impl From<Prune> for msg::Prune {
 
 fn read_prune(number: i32) -> Result<Prune, WireError> {
     let field = "recount.prune";
-    match msg::Prune::try_from(number).map_err(|_| WireError::Unknown { field, number })? {
+    match msg::Prune::try_from(number).map_err(|_| WireError::UnknownValue { field, number })? {
         msg::Prune::Unspecified => Err(WireError::Missing(field)),
         msg::Prune::Delete => Ok(Prune::Delete),
         msg::Prune::First => Ok(Prune::First),

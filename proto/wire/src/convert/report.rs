@@ -113,5 +113,5 @@ fn read_health(number: i32) -> Result<Health, WireError> {
 }
 
 fn unknown(field: &'static str, number: i32) -> WireError {
-    if number == 0 { WireError::Missing(field) } else { WireError::Unknown { field, number } }
+    if number == 0 { WireError::Missing(field) } else { WireError::UnknownValue { field, number } }
 }

@@ -11,7 +11,7 @@ pub(crate) fn write_suspensions(suspensions: &Suspensions) -> msg::Suspensions {
     let write = |(scope, entry): (&String, &Suspension)| msg::Suspension {
         bundle: if scope == CLUSTER { String::new() } else { scope.clone() },
         id: entry.id,
-        left_millis: entry.left_millis,
+        left_millis: entry.remaining_millis,
         reason: entry.reason.clone(),
         by: entry.by.clone(),
     };
@@ -32,9 +32,9 @@ pub(crate) fn read_suspensions(message: msg::Suspensions) -> Result<Suspensions,
             entry.bundle
         };
         let suspension =
-            Suspension { id: entry.id, left_millis: entry.left_millis, reason: entry.reason, by: entry.by };
+            Suspension { id: entry.id, remaining_millis: entry.left_millis, reason: entry.reason, by: entry.by };
         if suspensions.insert(scope.clone(), suspension).is_some() {
-            return Err(WireError::Twice { field, name: scope });
+            return Err(WireError::Duplicate { field, name: scope });
         }
     }
     Ok(suspensions)

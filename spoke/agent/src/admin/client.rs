@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use proto_model::limits;
-use spoke_core::status::local::{Answer, Ask, Request, Told, VERSION};
+use spoke_core::status::local::{AdminRequest, AdminResponse, RequestEnvelope, ResponseEnvelope, VERSION};
 
 use super::{SOCKET, TIMEOUT};
 
@@ -31,24 +31,24 @@ pub enum AdminError {
 }
 
 /// Sends a request to the spoke that is running with this state directory. Blocks, with a timeout.
-pub fn request(dir: &Path, command: Ask) -> Result<Told, AdminError> {
+pub fn request(dir: &Path, command: AdminRequest) -> Result<AdminResponse, AdminError> {
     let dir_text = || dir.display().to_string();
     let stream =
         UnixStream::connect(dir.join(SOCKET)).map_err(|cause| AdminError::NotRunning { dir: dir_text(), cause })?;
     let line = exchange(stream, command).map_err(|cause| AdminError::NoResponse { dir: dir_text(), cause })?;
-    let response: Answer = serde_json::from_str(&line)
+    let response: ResponseEnvelope = serde_json::from_str(&line)
         .map_err(|error| AdminError::Version { dir: dir_text(), cause: error.to_string() })?;
-    response.told.map_err(AdminError::Refused)
+    response.result.map_err(AdminError::Refused)
 }
 
-fn exchange(mut stream: UnixStream, command: Ask) -> io::Result<String> {
+fn exchange(mut stream: UnixStream, command: AdminRequest) -> io::Result<String> {
     stream.set_read_timeout(Some(2 * TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;
-    let mut line = serde_json::to_vec(&Request { version: VERSION, ask: command })?;
+    let mut line = serde_json::to_vec(&RequestEnvelope { version: VERSION, request: command })?;
     line.push(b'\n');
     stream.write_all(&line)?;
     let mut response = String::new();
-    let bytes_max = limits::DOOR_ANSWER_BYTES_MAX as u64 + 1;
+    let bytes_max = limits::ADMIN_RESPONSE_BYTES_MAX as u64 + 1;
     BufReader::new(stream.take(bytes_max)).read_line(&mut response)?;
     if response.ends_with('\n') { Ok(response) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
 }

@@ -11,4 +11,4 @@ pub use client::{AdminError, request};
 /// File name of the socket in the state directory.
 pub const SOCKET: &str = "spoke.sock";
 
-const TIMEOUT: Duration = Duration::from_secs(proto_model::limits::DOOR_SECS_MAX);
+const TIMEOUT: Duration = Duration::from_secs(proto_model::limits::ADMIN_TIMEOUT_SECS);

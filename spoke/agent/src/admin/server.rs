@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use proto_model::limits;
 use spoke_core::agent::Event;
-use spoke_core::ledger::suspension::Order;
-use spoke_core::status::local::{Answer, Ask, Request, Suspended, Told, VERSION};
+use spoke_core::ledger::suspension::SuspensionRequest;
+use spoke_core::status::local::{AdminRequest, AdminResponse, RequestEnvelope, ResponseEnvelope, Suspended, VERSION};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -21,12 +21,12 @@ use tracing::{debug, info, warn};
 
 use super::{SOCKET, TIMEOUT};
 
-pub(crate) type Reply = oneshot::Sender<Result<Told, String>>;
+pub(crate) type Reply = oneshot::Sender<Result<AdminResponse, String>>;
 
 /// A request on its way to the event loop.
 #[derive(Debug)]
 pub(crate) struct Call {
-    pub(crate) request: Ask,
+    pub(crate) request: AdminRequest,
     /// The client may have disconnected by the time of the reply.
     pub(crate) reply: Reply,
 }
@@ -49,19 +49,19 @@ impl AdminServer {
     }
 
     /// Keeps `reply` until [`Self::complete`], and returns the event that passes the command to the agent.
-    pub(crate) fn submit(&mut self, order: Order, reply: Reply) -> Event {
+    pub(crate) fn submit(&mut self, order: SuspensionRequest, reply: Reply) -> Event {
         // Forget clients that have timed out.
         self.pending.retain(|_, reply| !reply.is_closed());
         self.last_id += 1;
         self.pending.insert(self.last_id, reply);
         info!(?order, "received a command on the admin socket");
-        Event::Order { id: self.last_id, order }
+        Event::SuspensionRequest { id: self.last_id, request: order }
     }
 
     pub(crate) fn complete(&mut self, id: u64, result: Result<Vec<Suspended>, String>) {
         if let Some(reply) = self.pending.remove(&id) {
             // The client may have disconnected.
-            let _ = reply.send(result.map(Told::Suspended));
+            let _ = reply.send(result.map(AdminResponse::Suspended));
         }
     }
 }
@@ -90,7 +90,7 @@ impl AdminSocket {
 
     /// Forwards requests to the event loop until the future is dropped.
     pub(crate) async fn serve(self, requests: mpsc::Sender<Call>) {
-        let permits = Arc::new(Semaphore::new(limits::DOOR_CONNECTIONS_MAX));
+        let permits = Arc::new(Semaphore::new(limits::ADMIN_CONNECTIONS_MAX));
         while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
             match self.listener.accept().await {
                 Ok((stream, _)) => {
@@ -123,7 +123,7 @@ impl Drop for AdminSocket {
 async fn handle_connection(stream: UnixStream, requests: mpsc::Sender<Call>) -> io::Result<()> {
     let (read, mut write) = stream.into_split();
     let mut line = Vec::new();
-    let bytes_max = limits::DOOR_REQUEST_BYTES_MAX as u64;
+    let bytes_max = limits::ADMIN_REQUEST_BYTES_MAX as u64;
     let mut read = tokio::io::BufReader::new(read.take(bytes_max + 1));
     timeout(TIMEOUT, read.read_until(b'\n', &mut line)).await.map_err(|_| io::ErrorKind::TimedOut)??;
     let result = match parse_request(&line) {
@@ -134,9 +134,9 @@ async fn handle_connection(stream: UnixStream, requests: mpsc::Sender<Call>) -> 
     write.shutdown().await
 }
 
-fn parse_request(line: &[u8]) -> Result<Ask, String> {
-    if line.len() > limits::DOOR_REQUEST_BYTES_MAX {
-        return Err(format!("the request is longer than {} bytes", limits::DOOR_REQUEST_BYTES_MAX));
+fn parse_request(line: &[u8]) -> Result<AdminRequest, String> {
+    if line.len() > limits::ADMIN_REQUEST_BYTES_MAX {
+        return Err(format!("the request is longer than {} bytes", limits::ADMIN_REQUEST_BYTES_MAX));
     }
     #[derive(serde::Deserialize)]
     struct Format {
@@ -152,12 +152,12 @@ fn parse_request(line: &[u8]) -> Result<Ask, String> {
             env!("CARGO_PKG_VERSION")
         ));
     }
-    let request: Request = serde_json::from_slice(line).map_err(|error| format!("invalid request: {error}"))?;
-    Ok(request.ask)
+    let request: RequestEnvelope = serde_json::from_slice(line).map_err(|error| format!("invalid request: {error}"))?;
+    Ok(request.request)
 }
 
-async fn forward(request: Ask, requests: mpsc::Sender<Call>) -> Result<Told, String> {
-    let is_change = matches!(request, Ask::Suspend { .. } | Ask::Resume { .. });
+async fn forward(request: AdminRequest, requests: mpsc::Sender<Call>) -> Result<AdminResponse, String> {
+    let is_change = matches!(request, AdminRequest::Suspend { .. } | AdminRequest::Resume { .. });
     let (sender, receiver) = oneshot::channel();
     let shutting_down = || "the spoke is shutting down".to_owned();
     let wait = async {
@@ -165,7 +165,7 @@ async fn forward(request: Ask, requests: mpsc::Sender<Call>) -> Result<Told, Str
         receiver.await.map_err(|_| shutting_down())?
     };
     timeout(TIMEOUT, wait).await.unwrap_or_else(|_| {
-        let secs = limits::DOOR_SECS_MAX;
+        let secs = limits::ADMIN_TIMEOUT_SECS;
         Err(if is_change {
             format!(
                 "the change is in effect, but could not be written to the ledger within {secs} s and would \
@@ -177,14 +177,14 @@ async fn forward(request: Ask, requests: mpsc::Sender<Call>) -> Result<Told, Str
     })
 }
 
-fn encode(result: Result<Told, String>) -> Vec<u8> {
+fn encode(result: Result<AdminResponse, String>) -> Vec<u8> {
     let encoded = |result| {
-        let mut bytes = serde_json::to_vec(&Answer { version: VERSION, told: result }).unwrap_or_default();
+        let mut bytes = serde_json::to_vec(&ResponseEnvelope { version: VERSION, result }).unwrap_or_default();
         bytes.push(b'\n');
         bytes
     };
     let bytes = encoded(result);
-    if bytes.len() > limits::DOOR_ANSWER_BYTES_MAX {
+    if bytes.len() > limits::ADMIN_RESPONSE_BYTES_MAX {
         return encoded(Err("the response is too large; name a single bundle".into()));
     }
     bytes
@@ -202,22 +202,22 @@ mod tests {
     #[test]
     fn rejects_malformed_requests() {
         let error = |line: &str| parse_request(line.as_bytes()).unwrap_err();
-        assert_eq!(parse_request(b"{\"version\":1,\"ask\":\"status\"}\n").unwrap(), Ask::Status);
+        assert_eq!(parse_request(b"{\"version\":1,\"ask\":\"status\"}\n").unwrap(), AdminRequest::Status);
         assert!(error("{\"version\":2,\"ask\":{\"dance\":1}}").contains("protocol version 2"));
         assert!(error("{\"version\":1,\"ask\":\"dance\"}").contains("unknown variant"));
         assert!(error("GET / HTTP/1.1\r\n").contains("not a line of JSON"));
         assert!(error("").contains("not a line of JSON"));
-        assert!(error(&"x".repeat(limits::DOOR_REQUEST_BYTES_MAX + 1)).contains("longer than"));
+        assert!(error(&"x".repeat(limits::ADMIN_REQUEST_BYTES_MAX + 1)).contains("longer than"));
     }
 
     #[test]
     fn error_without_running_spoke_names_socket_and_remedy() {
         let dir = tempfile::tempdir().unwrap();
-        let error = client::request(dir.path(), Ask::Status).unwrap_err().to_string();
+        let error = client::request(dir.path(), AdminRequest::Status).unwrap_err().to_string();
         assert!(error.contains("spoke.sock: No such file") && error.contains("--dir or DROVER_DIR"), "{error}");
         // A killed process leaves a stale socket behind.
         drop(std::os::unix::net::UnixListener::bind(dir.path().join(SOCKET)).unwrap());
-        let error = client::request(dir.path(), Ask::Status).unwrap_err().to_string();
+        let error = client::request(dir.path(), AdminRequest::Status).unwrap_err().to_string();
         assert!(error.contains("refused"), "{error}");
     }
 
@@ -239,16 +239,17 @@ mod tests {
         let (sender, mut requests) = mpsc::channel(1);
         let socket = tokio::spawn(AdminSocket::open(dir.path()).unwrap().serve(sender));
         // Idle connections use up the connection limit until they are closed.
-        let idle: Vec<BlockingStream> = (0..limits::DOOR_CONNECTIONS_MAX + 2)
+        let idle: Vec<BlockingStream> = (0..limits::ADMIN_CONNECTIONS_MAX + 2)
             .map(|_| BlockingStream::connect(dir.path().join(SOCKET)).unwrap())
             .collect();
         let path = dir.path().to_owned();
-        let pending = tokio::task::spawn_blocking(move || client::request(&path, Ask::Resume { bundle: None }));
+        let pending =
+            tokio::task::spawn_blocking(move || client::request(&path, AdminRequest::Resume { bundle: None }));
         drop(idle);
         let Call { request, reply } = requests.recv().await.unwrap();
-        assert_eq!(request, Ask::Resume { bundle: None });
-        reply.send(Ok(Told::Suspended(Vec::new()))).unwrap();
-        assert_eq!(pending.await.unwrap().unwrap(), Told::Suspended(Vec::new()));
+        assert_eq!(request, AdminRequest::Resume { bundle: None });
+        reply.send(Ok(AdminResponse::Suspended(Vec::new()))).unwrap();
+        assert_eq!(pending.await.unwrap().unwrap(), AdminResponse::Suspended(Vec::new()));
         socket.abort();
     }
 }

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand, ValueEnum};
 use proto_model::token::JoinToken;
-use spoke_core::agent::AskPolicy;
-use spoke_core::status::local::time::parse_span;
+use spoke_core::agent::DiffPolicy;
+use spoke_core::status::local::time::parse_duration;
 
 /// Reconciles one cluster with the bundles that its hub assigns.
 ///
@@ -68,7 +68,7 @@ pub(crate) struct SuspendArgs {
     /// Bundle to suspend. Default: the whole cluster
     pub(crate) bundle: Option<String>,
     /// Duration of the suspension, such as 30m, 2h or 7d; at most 30 days
-    #[arg(long = "for", value_name = "DURATION", value_parser = parse_span)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) secs: u64,
     /// Reason for the suspension, shown in status output
     #[arg(long)]
@@ -145,7 +145,7 @@ pub(crate) enum AskMode {
     Diff,
 }
 
-impl From<AskMode> for AskPolicy {
+impl From<AskMode> for DiffPolicy {
     fn from(ask: AskMode) -> Self {
         match ask {
             AskMode::None => Self::None,

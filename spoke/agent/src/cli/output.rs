@@ -4,8 +4,8 @@ use std::io::Write as _;
 
 use anyhow::Context as _;
 use spoke_core::status::local::text::{self, flags, line, table};
-use spoke_core::status::local::time::{span, utc};
-use spoke_core::status::local::{Bundle, Explanation, Object, Owned, State, Status, Suspended, Trouble};
+use spoke_core::status::local::time::{format_duration, utc};
+use spoke_core::status::local::{Bundle, Explanation, Object, Owned, RetryStatus, State, Status, Suspended};
 
 pub(super) fn write_stdout(text: &str) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
@@ -87,7 +87,7 @@ fn hub(status: &Status) -> String {
     let hub = &status.hub;
     let id = if hub.id.is_empty() { "unknown".to_owned() } else { line(&hub.id) };
     let since = hub.since_unix_millis.map_or_else(String::new, |at| {
-        format!(" for {} (since {})", span(status.now_unix_millis.saturating_sub(at) / 1_000), utc(at))
+        format!(" for {} (since {})", format_duration(status.now_unix_millis.saturating_sub(at) / 1_000), utc(at))
     });
     let state = if hub.is_attached { "connected" } else { "UNREACHABLE" };
     let reason = if hub.trouble.is_empty() { String::new() } else { format!(": {}", line(&hub.trouble)) };
@@ -102,7 +102,7 @@ fn is_healthy(bundle: &Bundle) -> bool {
 fn row(bundle: &Bundle, now: u64) -> Vec<String> {
     let since = match bundle.since_unix_millis {
         0 => String::new(),
-        at => span(now.saturating_sub(at) / 1_000),
+        at => format_duration(now.saturating_sub(at) / 1_000),
     };
     vec![
         bundle.bundle.clone(),
@@ -171,12 +171,12 @@ fn reason(object: &Object) -> String {
     parts.join("; ")
 }
 
-fn format_error(error: &Trouble) -> String {
+fn format_error(error: &RetryStatus) -> String {
     let attempts = match error.attempts {
         0 | 1 => String::new(),
         attempts => format!("{attempts} attempts, "),
     };
-    format!("{} ({attempts}next retry in {})", line(&error.message), span(error.retry_secs))
+    format!("{} ({attempts}next retry in {})", line(&error.message), format_duration(error.retry_secs))
 }
 
 pub(super) fn inventory(bundles: &[Owned]) -> String {
@@ -209,7 +209,7 @@ pub(super) fn suspended(all: &[Suspended]) -> String {
 }
 
 fn with_remaining_time(one: &Suspended, now: u64) -> String {
-    let remaining = span(one.until_unix_millis.saturating_sub(now) / 1_000);
+    let remaining = format_duration(one.until_unix_millis.saturating_sub(now) / 1_000);
     format!("{} ({remaining} left)", text::suspended(one))
 }
 
@@ -299,7 +299,7 @@ mod tests {
             reason: "is missing".into(),
             changed_by: Some("kubectl-edit".into()),
             contested: None,
-            trouble: Some(Trouble { message: "webhook down".into(), is_final: false, attempts: 3, retry_secs: 61 }),
+            trouble: Some(RetryStatus { message: "webhook down".into(), is_final: false, attempts: 3, retry_secs: 61 }),
             waits_for: None,
         };
         let waiting = Object {

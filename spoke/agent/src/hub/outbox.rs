@@ -33,7 +33,7 @@ impl Queue {
             return true;
         }
         self.messages.push_back(message);
-        self.messages.len() <= limits::SPOKE_WORDS_MAX
+        self.messages.len() <= limits::SPOKE_OUTBOX_MAX
     }
 
     fn pop(&mut self) -> Option<ToHub> {
@@ -213,7 +213,7 @@ mod tests {
     #[tokio::test]
     async fn overflow_closes_the_session() {
         let outbox = Outbox::default();
-        for generation in 0..limits::SPOKE_WORDS_MAX as u64 + 1 {
+        for generation in 0..limits::SPOKE_OUTBOX_MAX as u64 + 1 {
             outbox.push(ack(generation));
         }
         assert!(outbox.closed().await.contains("send queue overflow"));

@@ -124,7 +124,7 @@ impl SyncStream<'_> {
             match decoded.map_err(|error| decode_error(&error))? {
                 None => {}
                 Some(FromHub::Move(addresses)) => return Ok(StreamEnd::Redirected(addresses)),
-                Some(FromHub::Word(message)) => {
+                Some(FromHub::Payload(message)) => {
                     if let Some(end) = self.handle_message(message, &mut is_established).await? {
                         return Ok(end);
                     }

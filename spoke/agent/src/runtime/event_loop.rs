@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proto_model::limits;
-use proto_model::name::BadName;
-use spoke_core::agent::{Agent, Effect, Event, Now, Outside};
-use spoke_core::ledger::suspension::Order;
+use proto_model::name::InvalidName;
+use spoke_core::agent::{Agent, Effect, Event, Now, RuntimeErrors};
+use spoke_core::ledger::suspension::SuspensionRequest;
 use spoke_core::port::marked;
-use spoke_core::status::local::{Ask, Told};
+use spoke_core::status::local::{AdminRequest, AdminResponse};
 use tokio::task::JoinError;
 use tokio::time::sleep;
 use tracing::info;
@@ -30,7 +30,7 @@ use crate::runtime::watch_queue::WatchQueue;
 pub enum RunError {
     /// The cluster name is invalid.
     #[error(transparent)]
-    Name(#[from] BadName),
+    Name(#[from] InvalidName),
     #[error(transparent)]
     Dir(#[from] DirError),
     /// The agent stopped permanently.
@@ -127,7 +127,7 @@ impl EventLoop {
                 if let Event::Published(result) = &*event {
                     self.recorder.status_published(result);
                 }
-                let is_ledger_loaded = matches!(*event, Event::Started { .. });
+                let is_ledger_loaded = matches!(*event, Event::LedgerLoaded { .. });
                 self.step([*event])?;
                 if is_ledger_loaded {
                     self.hub.set_ready();
@@ -164,28 +164,32 @@ impl EventLoop {
     fn on_admin_call(&mut self, Call { request, reply }: Call) -> Result<(), RunError> {
         let now = self.now();
         let response = match request {
-            Ask::Status => {
-                let errors = Outside {
-                    lease_trouble: self.lease.wait_reason().to_owned(),
-                    ledger_trouble: self.executor.ledger_error(),
-                    hub_trouble: self.hub.last_error().to_owned(),
+            AdminRequest::Status => {
+                let errors = RuntimeErrors {
+                    lease_error: self.lease.wait_reason().to_owned(),
+                    ledger_error: self.executor.ledger_error(),
+                    hub_error: self.hub.last_error().to_owned(),
                 };
-                Ok(Told::Status(Box::new(self.agent.status(&errors, now))))
+                Ok(AdminResponse::Status(Box::new(self.agent.status(&errors, now))))
             }
-            Ask::Explain { bundle } => self.agent.explain(bundle.as_deref(), now).map(Told::Explained),
-            Ask::Inventory { bundle } => self.agent.inventory(bundle.as_deref()).map(Told::Inventory),
-            Ask::Suspend { bundle, secs, reason } => {
+            AdminRequest::Explain { bundle } => {
+                self.agent.explain(bundle.as_deref(), now).map(AdminResponse::Explained)
+            }
+            AdminRequest::Inventory { bundle } => self.agent.inventory(bundle.as_deref()).map(AdminResponse::Inventory),
+            AdminRequest::Suspend { bundle, secs, reason } => {
                 let by = "drover-spoke suspend".to_owned();
-                return self
-                    .submit(Order::Suspend { bundle, span_millis: secs.saturating_mul(1_000), reason, by }, reply);
+                return self.submit(
+                    SuspensionRequest::Suspend { bundle, duration_millis: secs.saturating_mul(1_000), reason, by },
+                    reply,
+                );
             }
-            Ask::Resume { bundle } => return self.submit(Order::Resume { bundle }, reply),
+            AdminRequest::Resume { bundle } => return self.submit(SuspensionRequest::Resume { bundle }, reply),
         };
         let _ = reply.send(response);
         Ok(())
     }
 
-    fn submit(&mut self, command: Order, reply: Reply) -> Result<(), RunError> {
+    fn submit(&mut self, command: SuspensionRequest, reply: Reply) -> Result<(), RunError> {
         let event = self.admin.submit(command, reply);
         self.step([event])
     }
@@ -199,7 +203,7 @@ impl EventLoop {
     fn step(&mut self, events: impl IntoIterator<Item = Event>) -> Result<(), RunError> {
         let now = self.now();
         let expiry = self.lease.take_expiry(now.mono_millis);
-        for effect in self.agent.steps(expiry.into_iter().chain(events), now) {
+        for effect in self.agent.step_batch(expiry.into_iter().chain(events), now) {
             self.dispatch(effect)?;
         }
         Ok(())
@@ -221,19 +225,20 @@ impl EventLoop {
                 executor.spawn(|cluster| async move { Event::Recovered(marked(&*cluster, only).await).into() });
             }
             Effect::Publish { data } => {
-                executor.spawn(|cluster| async move { Event::Published(cluster.publish(data).await).into() });
+                executor.spawn(|cluster| async move { Event::Published(cluster.publish_status(data).await).into() });
             }
-            Effect::Tell(event) => {
+            Effect::RecordEvent(event) => {
                 if self.recorder.try_start_event() {
-                    executor.spawn(|cluster| async move { Completion::EventRecorded(cluster.tell(event).await) });
+                    executor
+                        .spawn(|cluster| async move { Completion::EventRecorded(cluster.record_event(event).await) });
                 }
             }
             Effect::Watch(kinds) => executor.watch(kinds, self.watches.sink()),
             Effect::Send(message) => self.hub.send(message),
-            Effect::EndSession { why: reason } => self.hub.close_session(&reason),
-            Effect::Obeyed { id, result } => self.admin.complete(id, result),
+            Effect::EndSession { reason } => self.hub.close_session(&reason),
+            Effect::SuspensionResponse { id, result } => self.admin.complete(id, result),
             Effect::Wake { at_mono_millis } => self.wake_at = at_mono_millis,
-            Effect::Halt { why: reason } => return Err(RunError::Halted(reason)),
+            Effect::Halt { reason } => return Err(RunError::Halted(reason)),
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ use tracing::{debug, warn};
 
 use crate::backoff::Backoff;
 
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(limits::SPOKE_END_SECS_MAX);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(limits::SPOKE_SHUTDOWN_SECS_MAX);
 
 /// The result of a task.
 pub(crate) enum Completion {
@@ -70,7 +70,7 @@ impl Executor {
     /// Why the ledger cannot be loaded from or written to the cluster; empty if it can.
     pub(crate) fn ledger_error(&self) -> String {
         let error = self.load_error.lock().clone();
-        if error.is_empty() { self.cluster.ledger_trouble() } else { error }
+        if error.is_empty() { self.cluster.ledger_spill_reason() } else { error }
     }
 
     pub(crate) fn watch(&self, kinds: BTreeMap<Kind, Depth>, sink: Sink) {
@@ -111,7 +111,7 @@ async fn load_with_retry(id: u64, cluster: &dyn Cluster, error: &Mutex<String>) 
         let failure = match read.await {
             Ok((cluster_uid, records)) => {
                 error.lock().clear();
-                return Event::Started { id, records, cluster_uid };
+                return Event::LedgerLoaded { id, records, cluster_uid };
             }
             Err(failure) => failure,
         };

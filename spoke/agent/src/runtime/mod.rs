@@ -13,7 +13,7 @@ use std::sync::Arc;
 use proto_model::limits;
 use proto_model::name::check_cluster;
 use proto_model::token::JoinToken;
-use spoke_core::agent::{Agent, AskPolicy};
+use spoke_core::agent::{Agent, DiffPolicy};
 use spoke_core::port::Cluster;
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
@@ -38,13 +38,13 @@ pub struct Config {
     pub token: Option<JoinToken>,
     pub lease_secs: u32,
     /// Which live queries from the hub are answered.
-    pub ask: AskPolicy,
+    pub ask: DiffPolicy,
 }
 
 impl Config {
     #[must_use]
     pub fn new(dir: PathBuf, cluster: String, token: Option<JoinToken>) -> Self {
-        Self { dir, cluster, token, lease_secs: limits::LEASE_SECS, ask: AskPolicy::default() }
+        Self { dir, cluster, token, lease_secs: limits::LEASE_SECS, ask: DiffPolicy::default() }
     }
 }
 
@@ -79,8 +79,8 @@ pub async fn run(
     let hub_task = tokio::spawn(Box::pin(Reconnector::new(identity, config.token, event_sender, is_ready).run()));
 
     let mut agent = Agent::new(env!("CARGO_PKG_VERSION"));
-    agent.set_ask_policy(config.ask);
-    agent.introduce(config.cluster);
+    agent.set_diff_policy(config.ask);
+    agent.set_cluster_name(config.cluster);
     let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));
     let result =
         Box::pin(EventLoop::new(agent, Clock::new(), Executor::new(cluster), lease, hub, admin).run(stop)).await;

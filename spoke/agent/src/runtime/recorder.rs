@@ -17,7 +17,7 @@ pub(crate) struct Recorder {
 impl Recorder {
     /// Reserves capacity for one Event. Returns false if the Event must be dropped.
     pub(crate) fn try_start_event(&mut self) -> bool {
-        let has_capacity = self.in_flight < limits::NOTES_UNDER_WAY_MAX;
+        let has_capacity = self.in_flight < limits::EVENTS_IN_FLIGHT_MAX;
         if has_capacity {
             self.in_flight += 1;
         } else {
@@ -53,8 +53,8 @@ mod tests {
     #[test]
     fn limits_events_in_flight_and_warns_once_per_reason() {
         let mut recorder = Recorder::default();
-        let started = (0..limits::NOTES_UNDER_WAY_MAX * 2).filter(|_| recorder.try_start_event()).count();
-        assert_eq!(started, limits::NOTES_UNDER_WAY_MAX);
+        let started = (0..limits::EVENTS_IN_FLIGHT_MAX * 2).filter(|_| recorder.try_start_event()).count();
+        assert_eq!(started, limits::EVENTS_IN_FLIGHT_MAX);
         let failure = Failure { reason: Reason::Forbidden, message: "no".into(), retry_after_millis: None };
         recorder.event_finished(&Err(failure.clone()));
         recorder.event_finished(&Err(failure));

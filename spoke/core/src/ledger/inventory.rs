@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::variant::ServiceAccount;
-use proto_model::{Digest, Identity, Wishes};
+use proto_model::{Digest, Identity, ObjectPolicy};
 use serde::{Deserialize, Serialize};
 
-use crate::ledger::Unreadable;
+use crate::ledger::UnreadableRecord;
 use crate::object::hook_run::HookRun;
 
 const VERSION: u32 = 1;
@@ -43,20 +43,22 @@ pub struct Tracked {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_content: Option<Digest>,
     /// Whether this custom resource is still waiting for its controller to write a status.
-    #[serde(default, skip_serializing_if = "is_not")]
+    #[serde(default, skip_serializing_if = "is_false")]
     pub awaits_status: bool,
     /// Its policy at the last apply.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub wishes: Wishes,
+    #[serde(rename = "wishes")]
+    pub policy: ObjectPolicy,
     /// Its previous owner, until the first apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub former: Option<Former>,
+    #[serde(rename = "former")]
+    pub previous_owner: Option<PreviousOwner>,
 }
 
 /// The previous owner of an object that is being adopted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Former {
+pub enum PreviousOwner {
     /// Users and their tools, such as kubectl or Helm.
     People,
     /// Another bundle, by full name.
@@ -68,7 +70,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_not(flag: &bool) -> bool {
+fn is_false(flag: &bool) -> bool {
     !*flag
 }
 
@@ -80,7 +82,7 @@ fn is_zero(order: &i32) -> bool {
 /// The deletions already counted against a permit, so that objects found later cannot reuse it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Spent {
+pub struct PermitUsage {
     /// Digest of the entry that carried the permit.
     pub under: Digest,
     pub count: u64,
@@ -107,7 +109,7 @@ pub struct Inventory {
     /// The service account to impersonate; `None` for the spoke's own.
     pub account: Option<ServiceAccount>,
     /// The deletions under its current entry.
-    pub spent: Spent,
+    pub spent: PermitUsage,
     /// During removal, the bundles that it depended on. Its variant is no longer in the ledger by then.
     pub depended_on: BTreeSet<String>,
     pub hooks: Hooks,
@@ -124,7 +126,7 @@ struct Record {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     account: Option<ServiceAccount>,
     #[serde(default, skip_serializing_if = "is_default")]
-    spent: Spent,
+    spent: PermitUsage,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     depended_on: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -171,9 +173,9 @@ impl Inventory {
     }
 
     /// Fails if the record has a newer format, belongs to another bundle or is corrupt.
-    pub fn decode(bytes: &[u8], bundle: &str) -> Result<Self, Unreadable> {
+    pub fn decode(bytes: &[u8], bundle: &str) -> Result<Self, UnreadableRecord> {
         let unreadable = |reason: String| {
-            Unreadable::new(format!(
+            UnreadableRecord::new(format!(
                 "cannot read the inventory of bundle {bundle} ({reason}); run the spoke version that wrote it, \
                      or restore the ledger Secrets in namespace drover-system"
             ))
@@ -215,15 +217,15 @@ mod tests {
             finished: Some(true),
             finished_content: Some(Digest([7; 32])),
             awaits_status: true,
-            wishes: Wishes { create_only: true, ..Wishes::default() },
-            former: Some(Former::Bundle("main/old".into())),
+            policy: ObjectPolicy { create_only: true, ..ObjectPolicy::default() },
+            previous_owner: Some(PreviousOwner::Bundle("main/old".into())),
         };
         let inventory = Inventory {
             hooks: Hooks::default(),
             installed: true,
             variant: Some(Digest::of(b"v")),
             account: Some(ServiceAccount { namespace: "shop".into(), name: "deployer".into() }),
-            spent: Spent { under: Digest([9; 32]), count: 3 },
+            spent: PermitUsage { under: Digest([9; 32]), count: 3 },
             depended_on: BTreeSet::from(["main/operator".to_owned()]),
             objects: BTreeMap::from([(identity, tracked)]),
         };

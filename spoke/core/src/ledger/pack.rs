@@ -8,7 +8,7 @@ use std::sync::Arc;
 use proto_model::{Digest, Variant};
 use serde::{Deserialize, Serialize};
 
-use crate::ledger::Unreadable;
+use crate::ledger::UnreadableRecord;
 
 const VERSION: u32 = 1;
 
@@ -82,8 +82,9 @@ impl Content {
 
     /// Decodes a pack and verifies every digest. Fails if it has another format, belongs to another bundle or is
     /// corrupt.
-    pub fn decode(bytes: &[u8], bundle: &str) -> Result<Self, Unreadable> {
-        let corrupt = || Unreadable::new(format!("the ledger record with the manifests of bundle {bundle} is corrupt"));
+    pub fn decode(bytes: &[u8], bundle: &str) -> Result<Self, UnreadableRecord> {
+        let corrupt =
+            || UnreadableRecord::new(format!("the ledger record with the manifests of bundle {bundle} is corrupt"));
         let line = bytes.iter().position(|byte| *byte == b'\n').ok_or_else(corrupt)?;
         let head: Head = serde_json::from_slice(&bytes[..line]).map_err(|_| corrupt())?;
         if head.version != VERSION || head.bundle != bundle {

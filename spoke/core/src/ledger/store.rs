@@ -17,7 +17,7 @@ use proto_model::{Fence, limits};
 use super::inventory::Inventory;
 use super::pack::Content;
 use super::suspension::{Origin, Suspensions};
-use super::{Ledger, ROOT_KEY, Unreadable};
+use super::{Ledger, ROOT_KEY, UnreadableRecord};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::lifecycle::Lifecycle;
@@ -124,7 +124,7 @@ impl LedgerStore {
     pub(crate) fn load(
         &mut self,
         records: &BTreeMap<String, Vec<u8>>,
-    ) -> Result<BTreeMap<String, Inventory>, Unreadable> {
+    ) -> Result<BTreeMap<String, Inventory>, UnreadableRecord> {
         let mut ledger = records.get(ROOT_KEY).map(|bytes| Ledger::decode(bytes)).transpose()?.unwrap_or_default();
         let read_pack = |(name, entry): (&String, _)| {
             let variant = super::variant(entry)?;
@@ -132,14 +132,14 @@ impl LedgerStore {
             (content.digest() == variant).then(|| (name.clone(), content))
         };
         let contents: ContentByBundle = ledger.entries.iter().filter_map(read_pack).collect();
-        ledger.drop_lost(|name, _| contents.contains_key(name));
+        ledger.mark_lost(|name, _| contents.contains_key(name));
         let mut inventories = BTreeMap::new();
         for (key, bytes) in records {
             if let Some(bundle) = Inventory::bundle_of(key) {
                 inventories.insert(bundle.to_owned(), Inventory::decode(bytes, bundle)?);
             }
         }
-        ledger.is_whole &= ledger.entries.keys().all(|name| inventories.contains_key(name));
+        ledger.has_complete_inventories &= ledger.entries.keys().all(|name| inventories.contains_key(name));
         let referenced: BTreeSet<String> = ledger.pack_keys().collect();
         let is_garbage = |key: &&String| key.starts_with("bundle/") && !referenced.contains(*key);
         *self = Self {
@@ -208,7 +208,7 @@ impl LedgerStore {
     }
 
     pub(crate) fn mark_inventories_complete(&mut self) {
-        self.ledger.is_whole = true;
+        self.ledger.has_complete_inventories = true;
         self.has_lazy_root_change = true;
     }
 
@@ -316,7 +316,7 @@ impl LedgerStore {
             }
             WriteKind::Change => {
                 let Some(change) = &mut self.pending else { return };
-                change.ledger.carry_over(&self.ledger);
+                change.ledger.copy_local_state(&self.ledger);
                 write.puts = change.new_contents.iter().map(pack).chain([root(&change.ledger)]).collect();
                 let kept: BTreeSet<String> = change.ledger.pack_keys().collect();
                 let empty = change.forgotten.iter().filter(|name| !owns_objects(name)).map(|name| Inventory::key(name));
@@ -366,7 +366,7 @@ impl LedgerStore {
         let PendingChange { ledger, new_contents, changed, forgotten, session, .. } = change;
         let previous = std::mem::replace(&mut self.ledger, ledger);
         // Suspensions and the session token may have changed during the write.
-        self.ledger.carry_over(&previous);
+        self.ledger.copy_local_state(&previous);
         self.contents.retain(|name, _| !forgotten.contains(name));
         self.contents.extend(new_contents);
         let removed_contents = self.contents.extract_if(.., |name, _| !self.ledger.is_assigned(name)).collect();

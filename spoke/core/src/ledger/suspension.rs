@@ -19,7 +19,8 @@ pub struct Suspension {
     /// The end time, by the spoke's clock.
     pub until_unix_millis: u64,
     /// The requested duration. It caps the remaining time if the clock is set back.
-    pub span_millis: u64,
+    #[serde(rename = "span_millis")]
+    pub duration_millis: u64,
     pub reason: String,
     /// The user who requested it.
     pub by: String,
@@ -43,20 +44,20 @@ pub enum Origin {
 impl Suspension {
     /// The remaining time, capped at the full duration if the clock is earlier than the start.
     #[must_use]
-    pub fn left_millis(&self, unix_millis: u64) -> u64 {
-        self.until_unix_millis.saturating_sub(unix_millis).min(self.span_millis)
+    pub fn remaining_millis(&self, unix_millis: u64) -> u64 {
+        self.until_unix_millis.saturating_sub(unix_millis).min(self.duration_millis)
     }
 }
 
 /// A request to change a local suspension.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum SuspensionRequest {
     /// Starts a suspension or replaces the existing one.
     Suspend {
         /// `None` for the whole cluster.
         bundle: Option<String>,
         /// At most `limits::SUSPENSION_SECS_MAX`.
-        span_millis: u64,
+        duration_millis: u64,
         /// At most `limits::REASON_BYTES_MAX` bytes.
         reason: String,
         /// The user who requests it.
@@ -95,12 +96,12 @@ mod tests {
     fn remaining_time_never_exceeds_the_duration() {
         let suspension = Suspension {
             until_unix_millis: 5_000,
-            span_millis: 1_000,
+            duration_millis: 1_000,
             reason: String::new(),
             by: String::new(),
             id: 0,
         };
-        let left: Vec<u64> = [0, 4_000, 4_400, 5_000, 9_000].map(|now| suspension.left_millis(now)).into();
+        let left: Vec<u64> = [0, 4_000, 4_400, 5_000, 9_000].map(|now| suspension.remaining_millis(now)).into();
         assert_eq!(left, [1_000, 1_000, 600, 0, 0]);
     }
 

@@ -9,7 +9,7 @@ const NAME_CHARS_MAX: usize = proto_model::limits::FIELD_MANAGER_BYTES_MAX;
 
 /// The most recent manager that owns a field which `desired` sets and `manager` no longer owns. If there is none,
 /// because the field was removed, falls back to the last writer. `object` is the whole live object.
-pub(crate) fn rival(object: &Json, manager: &str, desired: &Json) -> Option<String> {
+pub(crate) fn competing_manager(object: &Json, manager: &str, desired: &Json) -> Option<String> {
     let entries = || object.pointer("/metadata/managedFields").and_then(Json::as_array).into_iter().flatten();
     let text = |entry: &'_ Json, key: &str| entry.get(key).and_then(Json::as_str).unwrap_or_default().to_owned();
     let is_ours = |entry: &Json| text(entry, "manager") == manager && text(entry, "operation") == "Apply";
@@ -17,10 +17,10 @@ pub(crate) fn rival(object: &Json, manager: &str, desired: &Json) -> Option<Stri
     let fields = |entry: &'_ Json| entry.get("fieldsV1").cloned().unwrap_or_default();
     let ours = entries().find(|entry| is_ours(entry)).map_or(none, fields);
     let others = || entries().filter(|entry| !is_ours(entry) && text(entry, "subresource").is_empty());
-    let competitors = others().filter(|entry| takes(&fields(entry), &ours, desired));
+    let competitors = others().filter(|entry| owns_lost_field(&fields(entry), &ours, desired));
     let newest = competitors.max_by_key(|entry| text(entry, "time"));
     let newest = newest.or_else(|| others().max_by_key(|entry| text(entry, "time")))?;
-    Some(shown(&text(newest, "manager")))
+    Some(display_name(&text(newest, "manager")))
 }
 
 /// The last field manager to write to an object, excluding Drover's bundles and subresource writes.
@@ -31,17 +31,17 @@ pub(crate) fn last_writer(metadata: &Json) -> Option<String> {
         let manager = text(entry, "manager");
         !manager.is_empty() && !manager.starts_with("drover/") && text(entry, "subresource").is_empty()
     });
-    others.max_by_key(|entry| text(entry, "time")).map(|entry| shown(&text(entry, "manager")))
+    others.max_by_key(|entry| text(entry, "time")).map(|entry| display_name(&text(entry, "manager")))
 }
 
 /// Makes a manager's name safe to display.
-fn shown(name: &str) -> String {
+fn display_name(name: &str) -> String {
     let sanitize = |character: char| if character.is_control() { '?' } else { character };
     name.chars().map(sanitize).take(NAME_CHARS_MAX).collect()
 }
 
 /// Whether `theirs` contains a field that `desired` sets and `ours` lacks.
-fn takes(theirs: &Json, ours: &Json, desired: &Json) -> bool {
+fn owns_lost_field(theirs: &Json, ours: &Json, desired: &Json) -> bool {
     let children = theirs.as_object().into_iter().flatten().filter(|(key, _)| *key != ".");
     children.into_iter().any(|(key, field)| {
         let Some(value) = value_at(desired, key) else {
@@ -50,7 +50,7 @@ fn takes(theirs: &Json, ours: &Json, desired: &Json) -> bool {
         let is_leaf = field.as_object().is_none_or(|map| map.keys().all(|key| key == "."));
         match ours.get(key) {
             None if is_leaf => true,
-            owned => takes(field, owned.unwrap_or(&Json::Null), value),
+            owned => owns_lost_field(field, owned.unwrap_or(&Json::Null), value),
         }
     })
 }
@@ -67,8 +67,8 @@ mod tests {
         json!({"manager": manager, "operation": operation, "time": time, "fieldsV1": fields})
     }
 
-    fn found(entries: &[Json], desired: &Json) -> Option<String> {
-        rival(&json!({"metadata": {"managedFields": entries}}), OURS, desired)
+    fn competitor(entries: &[Json], desired: &Json) -> Option<String> {
+        competing_manager(&json!({"metadata": {"managedFields": entries}}), OURS, desired)
     }
 
     #[test]
@@ -80,11 +80,11 @@ mod tests {
         let unrelated = entry("adder", "Update", "9", json!({"f:data": {"f:c": {}}}));
         let shared = entry("sharer", "Update", "9", json!({"f:data": {"f:b": {}}}));
         let all = [ours.clone(), bystander.clone(), taker, unrelated, shared];
-        assert_eq!(found(&all, &desired).as_deref(), Some("kubectl-patch"));
+        assert_eq!(competitor(&all, &desired).as_deref(), Some("kubectl-patch"));
         // A removed field has no owner, so the last writer is named.
-        assert_eq!(found(&[ours.clone(), bystander], &desired).as_deref(), Some("labeller"));
-        assert_eq!(found(&[ours], &desired), None);
-        assert_eq!(found(&[], &desired), None);
+        assert_eq!(competitor(&[ours.clone(), bystander], &desired).as_deref(), Some("labeller"));
+        assert_eq!(competitor(&[ours], &desired), None);
+        assert_eq!(competitor(&[], &desired), None);
     }
 
     #[test]
@@ -118,7 +118,7 @@ mod tests {
             let status = json!({"manager": "late", "operation": "Update", "time": "9", "fieldsV1": {}});
             let all = [ours.clone(), entry("taker", "Update", "2", key(theirs.clone())), status];
             let expected = if competes { "taker" } else { "late" };
-            assert_eq!(found(&all, &desired).as_deref(), Some(expected), "{theirs}");
+            assert_eq!(competitor(&all, &desired).as_deref(), Some(expected), "{theirs}");
         }
     }
 }

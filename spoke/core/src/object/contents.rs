@@ -34,7 +34,7 @@ impl Contents {
 
     /// Describes the obstacle, worded to follow the object's name.
     #[must_use]
-    pub fn say(&self) -> String {
+    pub fn describe(&self) -> String {
         if let Some(((kind, reason), _)) = self.unlisted.split_first()
             && self.foreign.is_empty()
         {
@@ -51,7 +51,7 @@ impl Contents {
 
 /// The relevant metadata of one listed object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct ListedObject {
     pub identity: Identity,
     pub uid: String,
     /// uids of its owners, from `metadata.ownerReferences`.
@@ -59,7 +59,7 @@ pub struct Member {
     origin: Origin,
 }
 
-impl Member {
+impl ListedObject {
     #[must_use]
     pub fn read(kind: &GroupKind, metadata: &Json) -> Self {
         let text = |of: &Json, key: &str| of.get(key).and_then(Json::as_str).unwrap_or_default().to_owned();
@@ -77,28 +77,28 @@ impl Member {
 
 /// Classifies listed objects as foreign or safe to delete. They may arrive in any order.
 #[derive(Debug)]
-pub struct Survey {
+pub struct ContentsScan {
     inventoried: Arc<BTreeSet<String>>,
     /// uids of the direct and indirect dependents of inventoried objects.
     owned: BTreeSet<String>,
     /// Objects whose owners have not been seen yet, by uid.
-    kin: BTreeMap<String, Member>,
+    unresolved: BTreeMap<String, ListedObject>,
     /// Service accounts and role bindings that may be deleted with the namespace.
     anchors: BTreeSet<Identity>,
     /// Objects that count as injected only beside an anchor, which may be listed later.
-    companions: Vec<Member>,
+    companions: Vec<ListedObject>,
     seen: usize,
     contents: Contents,
 }
 
-impl Survey {
+impl ContentsScan {
     /// `inventoried` contains the uids of all objects in all inventories.
     #[must_use]
     pub fn new(inventoried: Arc<BTreeSet<String>>) -> Self {
         Self {
             inventoried,
             owned: BTreeSet::new(),
-            kin: BTreeMap::new(),
+            unresolved: BTreeMap::new(),
             anchors: BTreeSet::new(),
             companions: Vec::new(),
             seen: 0,
@@ -106,7 +106,7 @@ impl Survey {
         }
     }
 
-    pub fn see(&mut self, member: Member) {
+    pub fn add(&mut self, member: ListedObject) {
         self.seen += 1;
         if self.seen > limits::CONTENTS_OBJECTS_MAX {
             self.contents.is_too_full = true;
@@ -141,13 +141,13 @@ impl Survey {
         }
     }
 
-    fn check_owners(&mut self, member: Member) {
+    fn check_owners(&mut self, member: ListedObject) {
         if member.owners.is_empty() {
-            self.found(member.identity);
+            self.add_foreign(member.identity);
         } else if self.is_owned(&member) {
             self.owned.insert(member.uid);
         } else {
-            self.kin.insert(member.uid.clone(), member);
+            self.unresolved.insert(member.uid.clone(), member);
         }
     }
 
@@ -167,28 +167,32 @@ impl Survey {
     pub fn finish(mut self) -> Contents {
         self.resolve_companions();
         loop {
-            let owned: Vec<String> =
-                self.kin.values().filter(|object| self.is_owned(object)).map(|object| object.uid.clone()).collect();
+            let owned: Vec<String> = self
+                .unresolved
+                .values()
+                .filter(|object| self.is_owned(object))
+                .map(|object| object.uid.clone())
+                .collect();
             if owned.is_empty() {
                 break;
             }
-            self.kin.retain(|uid, _| !owned.contains(uid));
+            self.unresolved.retain(|uid, _| !owned.contains(uid));
             self.owned.extend(owned);
         }
-        for member in std::mem::take(&mut self.kin).into_values() {
-            self.found(member.identity);
+        for member in std::mem::take(&mut self.unresolved).into_values() {
+            self.add_foreign(member.identity);
         }
         self.contents
     }
 
-    fn found(&mut self, identity: Identity) {
+    fn add_foreign(&mut self, identity: Identity) {
         if self.contents.foreign.len() < limits::CONTENTS_NAMED_MAX {
             self.contents.foreign.push(identity);
         }
     }
 
     // Kubernetes garbage-collects an object only when all of its owners are gone.
-    fn is_owned(&self, member: &Member) -> bool {
+    fn is_owned(&self, member: &ListedObject) -> bool {
         member.owners.iter().all(|uid| self.inventoried.contains(uid) || self.owned.contains(uid))
     }
 }
@@ -199,23 +203,23 @@ mod tests {
 
     use super::*;
 
-    fn member(kind: &str, name: &str, owners: &[&str]) -> Member {
+    fn member(kind: &str, name: &str, owners: &[&str]) -> ListedObject {
         let references: Vec<Json> = owners.iter().map(|uid| json!({"uid": uid})).collect();
         let metadata =
             json!({"name": name, "namespace": "shop", "uid": format!("uid-{name}"), "ownerReferences": references});
-        Member::read(&GroupKind::of("v1", kind), &metadata)
+        ListedObject::read(&GroupKind::of("v1", kind), &metadata)
     }
 
-    fn survey(members: &[Member]) -> Contents {
+    fn scan_all(members: &[ListedObject]) -> Contents {
         let inventoried = ["uid-ours".to_owned(), "uid-also".to_owned()];
-        let mut scan = Survey::new(Arc::new(inventoried.into()));
-        members.iter().cloned().for_each(|object| scan.see(object));
+        let mut scan = ContentsScan::new(Arc::new(inventoried.into()));
+        members.iter().cloned().for_each(|object| scan.add(object));
         scan.finish()
     }
 
     #[test]
     fn injected_and_owned_objects_do_not_block_deletion() {
-        let contents = survey(&[
+        let contents = scan_all(&[
             member("ServiceAccount", "default", &[]),
             member("ConfigMap", "kube-root-ca.crt", &[]),
             member("Event", "anything", &[]),
@@ -231,11 +235,11 @@ mod tests {
     #[test]
     fn the_first_few_foreign_objects_are_named() {
         let names = ["a", "b", "c", "d"];
-        let all: Vec<Member> = names.iter().map(|name| member("ConfigMap", name, &[])).collect();
-        let contents = survey(&all);
+        let all: Vec<ListedObject> = names.iter().map(|name| member("ConfigMap", name, &[])).collect();
+        let contents = scan_all(&all);
         assert_eq!(contents.foreign.len(), limits::CONTENTS_NAMED_MAX);
         assert_eq!(
-            contents.say(),
+            contents.describe(),
             "contains objects that Drover does not manage: ConfigMap shop/a, ConfigMap shop/b, ConfigMap \
                  shop/c; delete or move them first"
         );
@@ -245,39 +249,39 @@ mod tests {
             member("Pod", "of-theirs", &["uid-theirs"]),
             member("Pod", "of-both", &["uid-ours", "uid-theirs"]),
         ] {
-            assert_eq!(survey(std::slice::from_ref(&object)).foreign, [object.identity]);
+            assert_eq!(scan_all(std::slice::from_ref(&object)).foreign, [object.identity]);
         }
     }
 
     #[test]
     fn unlistable_kinds_and_too_many_objects_block_deletion() {
-        let mut scan = Survey::new(Arc::default());
+        let mut scan = ContentsScan::new(Arc::default());
         scan.cannot_list(GroupKind::of("example.com/v1", "Widget"), "forbidden");
         assert!(!scan.is_decided(), "listing continues, to find a foreign object to name");
         let contents = scan.finish();
         assert!(!contents.is_empty());
         assert_eq!(
-            contents.say(),
+            contents.describe(),
             "may contain objects that Drover does not manage: cannot list kind Widget.example.com (forbidden)"
         );
-        let all: Vec<Member> =
+        let all: Vec<ListedObject> =
             (0..=limits::CONTENTS_OBJECTS_MAX).map(|n| member("Pod", &n.to_string(), &["uid-ours"])).collect();
-        let contents = survey(&all);
-        assert!(contents.is_too_full && !contents.is_empty() && contents.say().contains("too many"));
+        let contents = scan_all(&all);
+        assert!(contents.is_too_full && !contents.is_empty() && contents.describe().contains("too many"));
     }
 
-    fn object(api_version: &str, kind: &str, name: &str, mut metadata: Json) -> Member {
+    fn object(api_version: &str, kind: &str, name: &str, mut metadata: Json) -> ListedObject {
         metadata["name"] = name.into();
         metadata["namespace"] = "shop".into();
         metadata["uid"] = format!("uid-{name}").into();
-        Member::read(&GroupKind::of(api_version, kind), &metadata)
+        ListedObject::read(&GroupKind::of(api_version, kind), &metadata)
     }
 
-    fn account_secret(name: &str, account: &str) -> Member {
+    fn account_secret(name: &str, account: &str) -> ListedObject {
         object("v1", "Secret", name, json!({"annotations": {"kubernetes.io/service-account.name": account}}))
     }
 
-    fn injected_objects() -> Vec<Member> {
+    fn injected_objects() -> Vec<ListedObject> {
         let registry = json!({"annotations": {"openshift.io/internal-registry-auth-token.service-account": "ours"}});
         let copied = json!({"labels": {"olm.copiedFrom": "operators"}});
         vec![
@@ -299,9 +303,9 @@ mod tests {
     #[test]
     fn injected_objects_do_not_block_deletion_in_any_order() {
         let mut members = injected_objects();
-        assert_eq!(survey(&members), Contents::default());
+        assert_eq!(scan_all(&members), Contents::default());
         members.reverse();
-        assert_eq!(survey(&members), Contents::default());
+        assert_eq!(scan_all(&members), Contents::default());
     }
 
     #[test]
@@ -319,7 +323,7 @@ mod tests {
         ] {
             let mut members = injected_objects();
             members.push(foreign.clone());
-            assert_eq!(survey(&members).foreign, [foreign.identity]);
+            assert_eq!(scan_all(&members).foreign, [foreign.identity]);
         }
     }
 }

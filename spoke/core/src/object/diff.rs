@@ -12,19 +12,19 @@ use crate::port::{FieldPath, Live, OWNER_LABEL};
 
 /// The last observed state of a live object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Sight {
+pub enum LiveState {
     /// The watch has not reported the object yet.
     #[default]
     Unknown,
     Absent,
     /// The object exists, but this bundle does not own it.
     Foreign,
-    Live(Seen),
+    Live(LiveSummary),
 }
 
 /// A summary of a live object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct LiveSummary {
     pub uid: String,
     /// The resourceVersion as a number; 0 if it is not numeric.
     pub resource_version: u64,
@@ -33,11 +33,11 @@ pub struct Seen {
     /// If the object is being deleted, its remaining finalizers.
     pub deleting: Option<Vec<String>>,
     /// Whether an annotation on the object disables reconciliation.
-    pub hands_off: bool,
+    pub reconcile_disabled: bool,
     /// Whether an autoscaler set its replicas.
     pub scaled: bool,
     /// Whether a user's tool, such as kubectl, shares ownership of fields with a bundle.
-    pub joint: bool,
+    pub has_shared_fields: bool,
     /// Whether a bundle owns `spec.replicas`.
     pub owns_replicas: bool,
     /// Fields that people set with kubectl and no bundle owns.
@@ -51,11 +51,11 @@ pub struct Seen {
     pub assessment: Assessment,
 }
 
-impl Seen {
+impl LiveSummary {
     /// Summarizes a live object for the bundle with this field manager. If only metadata was read but health depends on
     /// the status, the assessment in `before` is reused as long as the resourceVersion is the same.
     #[must_use]
-    pub fn of(live: &Live, manager: &str, before: &Sight, checks: &Checks) -> Self {
+    pub fn of(live: &Live, manager: &str, before: &LiveState, checks: &Checks) -> Self {
         let resource_version = live.resource_version.parse().unwrap_or(0);
         let assessment = match (&live.object, before) {
             (Some(object), _) => health::assess(&live.identity.kind, object, checks),
@@ -66,7 +66,7 @@ impl Seen {
                     Assessment::healthy()
                 }
             }
-            (None, Sight::Live(seen)) if seen.uid == live.uid && seen.resource_version == resource_version => {
+            (None, LiveState::Live(seen)) if seen.uid == live.uid && seen.resource_version == resource_version => {
                 seen.assessment.clone()
             }
             (None, _) => Assessment::unknown("status has not been read yet"),
@@ -77,9 +77,9 @@ impl Seen {
             is_kept: live.prune == Prune::Keep,
             managed: live.managed.get(manager).copied(),
             deleting: live.deleting.then(|| live.finalizers.clone()),
-            hands_off: live.hands_off,
+            reconcile_disabled: live.reconcile_disabled,
             scaled: live.scaled,
-            joint: live.joint,
+            has_shared_fields: live.has_shared_fields,
             owns_replicas: live.owns_replicas,
             manual_fields: live.manual_fields.clone(),
             hook_run: live.hook_run.clone(),
@@ -94,7 +94,7 @@ impl Seen {
 
 /// The reason to apply an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum ApplyReason {
     /// It was never applied, or its desired content changed.
     Content,
     /// Another client changed one of our fields.
@@ -105,42 +105,42 @@ pub enum Why {
 
 /// The next action for an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum SyncAction {
     /// None: it matches the last apply.
-    Settled,
+    InSync,
     /// None yet: it was applied, but has not been observed since the spoke started.
-    Unseen,
+    AwaitWatch,
     /// Read the live object.
-    Look,
-    Apply(Why),
+    Get,
+    Apply(ApplyReason),
     /// Wait for its deletion to finish.
-    Going,
+    AwaitDeletion,
 }
 
 /// Chooses the next action. `bound` is the digest of the desired object, and `needs_get` forces a fresh read.
 #[must_use]
-pub fn verdict(bound: Digest, tracked: &Tracked, observed: &Sight, needs_get: bool) -> Verdict {
+pub fn sync_action(bound: Digest, tracked: &Tracked, observed: &LiveState, needs_get: bool) -> SyncAction {
     if needs_get {
-        return Verdict::Look;
+        return SyncAction::Get;
     }
     let is_applied = tracked.applied == Some(bound);
     match observed {
-        Sight::Foreign => Verdict::Look,
+        LiveState::Foreign => SyncAction::Get,
         // Establish ownership first: no watch reports the deletion of an object that is not in the inventory.
-        Sight::Live(_) if tracked.uid.is_none() => Verdict::Look,
-        Sight::Live(seen) if seen.deleting.is_some() => Verdict::Going,
-        Sight::Live(_) if !is_applied => Verdict::Apply(Why::Content),
-        Sight::Live(seen) if Some(&seen.uid) != tracked.uid.as_ref() || seen.managed != tracked.managed => {
-            Verdict::Apply(Why::Drifted)
+        LiveState::Live(_) if tracked.uid.is_none() => SyncAction::Get,
+        LiveState::Live(seen) if seen.deleting.is_some() => SyncAction::AwaitDeletion,
+        LiveState::Live(_) if !is_applied => SyncAction::Apply(ApplyReason::Content),
+        LiveState::Live(seen) if Some(&seen.uid) != tracked.uid.as_ref() || seen.managed != tracked.managed => {
+            SyncAction::Apply(ApplyReason::Drifted)
         }
-        Sight::Live(_) => Verdict::Settled,
-        Sight::Absent if !is_applied => Verdict::Apply(Why::Content),
+        LiveState::Live(_) => SyncAction::InSync,
+        LiveState::Absent if !is_applied => SyncAction::Apply(ApplyReason::Content),
         // A finished Job may have been cleaned up.
-        Sight::Absent if tracked.finished.is_some() => Verdict::Settled,
-        Sight::Absent => Verdict::Apply(Why::Missing),
+        LiveState::Absent if tracked.finished.is_some() => SyncAction::InSync,
+        LiveState::Absent => SyncAction::Apply(ApplyReason::Missing),
         // Its owner may have changed while it was not being watched.
-        Sight::Unknown if tracked.uid.is_none() || !is_applied => Verdict::Look,
-        Sight::Unknown => Verdict::Unseen,
+        LiveState::Unknown if tracked.uid.is_none() || !is_applied => SyncAction::Get,
+        LiveState::Unknown => SyncAction::AwaitWatch,
     }
 }
 
@@ -159,62 +159,62 @@ mod tests {
         }
     }
 
-    fn live() -> Seen {
-        Seen {
+    fn live() -> LiveSummary {
+        LiveSummary {
             uid: "u".into(),
             resource_version: 1,
             managed: Some(Digest::of(b"m")),
             deleting: None,
-            hands_off: false,
+            reconcile_disabled: false,
             scaled: false,
             owns_replicas: false,
             manual_fields: Vec::new(),
             hook_run: None,
-            joint: false,
+            has_shared_fields: false,
             is_kept: false,
             is_unlabelled: false,
             assessment: Assessment::healthy(),
         }
     }
 
-    fn judge(tracked: &Tracked, observed: Sight) -> Verdict {
-        verdict(Digest::of(b"bound"), tracked, &observed, false)
+    fn action_for(tracked: &Tracked, observed: LiveState) -> SyncAction {
+        sync_action(Digest::of(b"bound"), tracked, &observed, false)
     }
 
     #[test]
     fn nothing_is_applied_again_after_a_restart() {
-        assert_eq!(judge(&tracked(), Sight::Unknown), Verdict::Unseen);
-        assert_eq!(judge(&tracked(), Sight::Live(live())), Verdict::Settled);
+        assert_eq!(action_for(&tracked(), LiveState::Unknown), SyncAction::AwaitWatch);
+        assert_eq!(action_for(&tracked(), LiveState::Live(live())), SyncAction::InSync);
     }
 
     #[test]
     fn distinguishes_new_content_drift_and_deletion() {
         let old = Tracked { applied: Some(Digest::of(b"old")), ..tracked() };
-        assert_eq!(judge(&old, Sight::Live(live())), Verdict::Apply(Why::Content));
-        assert_eq!(judge(&old, Sight::Unknown), Verdict::Look, "its owner may have changed");
-        let lost_field = Seen { managed: Some(Digest::of(b"less")), ..live() };
-        assert_eq!(judge(&tracked(), Sight::Live(lost_field)), Verdict::Apply(Why::Drifted));
-        let replaced = Seen { uid: "other".into(), ..live() };
-        assert_eq!(judge(&tracked(), Sight::Live(replaced)), Verdict::Apply(Why::Drifted));
-        assert_eq!(judge(&tracked(), Sight::Absent), Verdict::Apply(Why::Missing));
+        assert_eq!(action_for(&old, LiveState::Live(live())), SyncAction::Apply(ApplyReason::Content));
+        assert_eq!(action_for(&old, LiveState::Unknown), SyncAction::Get, "its owner may have changed");
+        let lost_field = LiveSummary { managed: Some(Digest::of(b"less")), ..live() };
+        assert_eq!(action_for(&tracked(), LiveState::Live(lost_field)), SyncAction::Apply(ApplyReason::Drifted));
+        let replaced = LiveSummary { uid: "other".into(), ..live() };
+        assert_eq!(action_for(&tracked(), LiveState::Live(replaced)), SyncAction::Apply(ApplyReason::Drifted));
+        assert_eq!(action_for(&tracked(), LiveState::Absent), SyncAction::Apply(ApplyReason::Missing));
     }
 
     #[test]
     fn a_finished_job_may_vanish() {
         let finished = Tracked { finished: Some(true), ..tracked() };
-        assert_eq!(judge(&finished, Sight::Absent), Verdict::Settled);
+        assert_eq!(action_for(&finished, LiveState::Absent), SyncAction::InSync);
         let of_old_content = Tracked { applied: Some(Digest::of(b"old")), finished: Some(true), ..tracked() };
-        assert_eq!(judge(&of_old_content, Sight::Absent), Verdict::Apply(Why::Content));
+        assert_eq!(action_for(&of_old_content, LiveState::Absent), SyncAction::Apply(ApplyReason::Content));
     }
 
     #[test]
     fn reads_objects_of_unknown_ownership_first() {
         let unresolved = Tracked { uid: None, applied: None, ..tracked() };
-        assert_eq!(judge(&unresolved, Sight::Unknown), Verdict::Look);
-        assert_eq!(judge(&unresolved, Sight::Absent), Verdict::Apply(Why::Content));
-        assert_eq!(judge(&tracked(), Sight::Foreign), Verdict::Look);
-        let deleting = Seen { deleting: Some(Vec::new()), ..live() };
-        assert_eq!(judge(&tracked(), Sight::Live(deleting.clone())), Verdict::Going);
-        assert_eq!(judge(&unresolved, Sight::Live(deleting)), Verdict::Look);
+        assert_eq!(action_for(&unresolved, LiveState::Unknown), SyncAction::Get);
+        assert_eq!(action_for(&unresolved, LiveState::Absent), SyncAction::Apply(ApplyReason::Content));
+        assert_eq!(action_for(&tracked(), LiveState::Foreign), SyncAction::Get);
+        let deleting = LiveSummary { deleting: Some(Vec::new()), ..live() };
+        assert_eq!(action_for(&tracked(), LiveState::Live(deleting.clone())), SyncAction::AwaitDeletion);
+        assert_eq!(action_for(&unresolved, LiveState::Live(deleting)), SyncAction::Get);
     }
 }

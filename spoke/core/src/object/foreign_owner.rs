@@ -13,7 +13,7 @@ use crate::port::Kind;
 /// Another tool's claim on an object. It is active as long as an object matches `kind`, `namespace`, `name` and
 /// `labels`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Claim {
+pub(crate) struct ForeignOwner {
     /// The owner's display name.
     pub(crate) owner: String,
     pub(crate) kind: Kind,
@@ -24,7 +24,7 @@ pub(crate) struct Claim {
     pub(crate) labels: BTreeMap<String, String>,
 }
 
-impl Claim {
+impl ForeignOwner {
     pub(crate) fn is_of_helm_release(&self, namespace: &str, release: &str) -> bool {
         let has_label = |key: &str, value: &str| self.labels.get(key).is_some_and(|actual| actual == value);
         self.namespace == namespace && has_label("owner", "helm") && has_label("name", release)
@@ -32,7 +32,7 @@ impl Claim {
 }
 
 /// The claims of other tools on a live object.
-pub(crate) fn claims(live: &Json) -> Vec<Claim> {
+pub(crate) fn foreign_owners(live: &Json) -> Vec<ForeignOwner> {
     let annotation = |name: &str| object::annotation(live, name).filter(|value| !value.is_empty());
     let label = |name: &str| object::label(live, name).filter(|value| !value.is_empty());
     let namespace = live.pointer("/metadata/namespace").and_then(Json::as_str).unwrap_or_default();
@@ -43,7 +43,7 @@ pub(crate) fn claims(live: &Json) -> Vec<Claim> {
     let mut found = Vec::new();
     let mut add = |owner: String, kind: Kind, namespace: &str, name: &str, labels: &[(&str, &str)]| {
         let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        found.push(Claim { owner, kind, namespace: namespace.into(), name: name.into(), labels });
+        found.push(ForeignOwner { owner, kind, namespace: namespace.into(), name: name.into(), labels });
     };
     if let Some(release) = annotation("meta.helm.sh/release-name") {
         let owner_namespace = annotation("meta.helm.sh/release-namespace").unwrap_or(namespace);
@@ -126,7 +126,7 @@ mod tests {
             "annotations": {"meta.helm.sh/release-name": "web", "meta.helm.sh/release-namespace": "prod",
                 "argocd.argoproj.io/tracking-id": "teams_shop:apps/Deployment:shop/web",
                 "objectset.rio.cattle.io/id": "default-shop"}}});
-        let all = claims(&live);
+        let all = foreign_owners(&live);
         let owners: Vec<&str> = all.iter().map(|claim| claim.owner.as_str()).collect();
         assert_eq!(
             owners,
@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(all[3].kind.kind.to_string(), "Kustomization.kustomize.toolkit.fluxcd.io");
         // In Rancher's own cluster the agent runs in another namespace.
         assert_eq!((all[5].namespace.as_str(), all[5].name.as_str()), ("", "fleet-agent"));
-        assert!(claims(&json!({"metadata": {"labels": {"app.kubernetes.io/managed-by": "Helm"}}})).is_empty());
+        assert!(foreign_owners(&json!({"metadata": {"labels": {"app.kubernetes.io/managed-by": "Helm"}}})).is_empty());
     }
 
     #[test]
@@ -154,7 +154,7 @@ mod tests {
         let live = json!({"metadata": {"namespace": "kube-system", "annotations": {
             "objectset.rio.cattle.io/id": "", "objectset.rio.cattle.io/owner-gvk": "k3s.cattle.io/v1, Kind=Addon",
             "objectset.rio.cattle.io/owner-name": "coredns", "objectset.rio.cattle.io/owner-namespace": "kube-system"}}});
-        let all = claims(&live);
+        let all = foreign_owners(&live);
         assert_eq!(all.len(), 1);
         assert_eq!((all[0].owner.as_str(), all[0].name.as_str()), ("Addon kube-system/coredns", "coredns"));
         assert_eq!((all[0].kind.kind.to_string(), all[0].kind.version.as_str()), ("Addon.k3s.cattle.io".into(), "v1"));
@@ -166,10 +166,10 @@ mod tests {
             json!({"metadata": {"labels": {"app.kubernetes.io/instance": "shop"},
             "managedFields": [{"manager": "kubectl"}, {"manager": manager}]}})
         };
-        let all = claims(&managed_by("argocd-application-controller"));
+        let all = foreign_owners(&managed_by("argocd-application-controller"));
         assert_eq!(all.len(), 1);
         assert_eq!((all[0].owner.as_str(), all[0].name.as_str()), ("Argo CD application shop", "shop"));
-        assert_eq!(claims(&managed_by("argocd-controller")).len(), 1);
-        assert!(claims(&managed_by("helm")).is_empty());
+        assert_eq!(foreign_owners(&managed_by("argocd-controller")).len(), 1);
+        assert!(foreign_owners(&managed_by("helm")).is_empty());
     }
 }

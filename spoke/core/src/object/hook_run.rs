@@ -4,14 +4,14 @@
 //! annotation is from an earlier run and is recreated; one with the same annotation is not. A restart of the spoke
 //! therefore never repeats a hook.
 
-use proto_model::annotations::{HOOK_DISTANCE, Prune, Replace};
+use proto_model::annotations::{HOOK_ORDER_OFFSET, Prune, Replace};
 use proto_model::hook::{CONTENT, Event, HELM_WEIGHT, Hook, RUN};
-use proto_model::{Digest, GroupKind, Identity, Wishes, assign, object};
+use proto_model::{Digest, GroupKind, Identity, ObjectPolicy, assign, object};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use crate::object::order::{SYNC_WAVE_ANNOTATION, Stage};
-use crate::object::target::{Target, Wanted};
+use crate::object::target::{DesiredObjects, Target};
 
 /// One execution of a bundle's hooks. It is stored in the inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +71,7 @@ impl HookRun {
     }
 
     /// Gives each hook its role and stage.
-    pub(crate) fn schedule(&self, desired: &mut Wanted, manifests: &[Json]) {
+    pub(crate) fn schedule(&self, desired: &mut DesiredObjects, manifests: &[Json]) {
         let mut position = 0;
         // Targets are ordered by kind and name, as Helm runs hooks of equal weight.
         for (identity, target) in &mut desired.targets {
@@ -87,9 +87,9 @@ impl HookRun {
             }
             match role {
                 Role::Ordinary => {}
-                Role::Idle => target.wishes.create_only = true,
+                Role::Idle => target.policy.create_only = true,
                 Role::Active(_) if may_recreate(identity, target) => {
-                    target.wishes.replace.get_or_insert(Replace::Recreate);
+                    target.policy.replace.get_or_insert(Replace::Recreate);
                 }
                 Role::Active(_) => {}
             }
@@ -107,18 +107,18 @@ impl HookRun {
             Some(event) if matches!(hook, Hook::Helm(_)) => event,
             // Other hooks run for every content change. Those that persist in the cluster, like ConfigMaps, are updated
             // in place.
-            Some(_) if manifest["kind"] == "Pod" || Wishes::read_live(manifest).delete_succeeded => {
+            Some(_) if manifest["kind"] == "Pod" || ObjectPolicy::read_live(manifest).delete_succeeded => {
                 return (Role::Active(self.content.clone()), None);
             }
             Some(_) => return (Role::Ordinary, None),
         };
         let timing = hook.timing(event);
         let (name, offset) = match (self.phase, event) {
-            (Phase::Post, Event::Delete) if timing.post => ("post-delete", HOOK_DISTANCE),
-            (Phase::Pre, Event::Delete) if timing.pre => ("pre-delete", -HOOK_DISTANCE),
+            (Phase::Post, Event::Delete) if timing.post => ("post-delete", HOOK_ORDER_OFFSET),
+            (Phase::Pre, Event::Delete) if timing.pre => ("pre-delete", -HOOK_ORDER_OFFSET),
             (_, Event::Delete) => return (Role::Idle, None),
-            (Phase::Post, _) if timing.post => ("post", HOOK_DISTANCE),
-            _ if timing.pre => ("pre", -HOOK_DISTANCE),
+            (Phase::Post, _) if timing.post => ("post", HOOK_ORDER_OFFSET),
+            _ if timing.pre => ("pre", -HOOK_ORDER_OFFSET),
             _ => return (Role::Idle, None),
         };
         (Role::Active(format!("{}-{name}", self.content)), Some(offset + weight(manifest)))
@@ -137,8 +137,9 @@ pub(crate) fn content(manifests: &[Json], digests: &[Digest]) -> Option<String> 
     let from_hub = manifests.iter().find_map(|item| object::annotation(item.pointer("/spec/template")?, CONTENT));
     Some(from_hub.map_or_else(
         || {
-            let counts =
-                |item: &Json| !hook_of(item).is_some_and(Hook::is_delete_only) && !Wishes::read_live(item).create_only;
+            let counts = |item: &Json| {
+                !hook_of(item).is_some_and(Hook::is_delete_only) && !ObjectPolicy::read_live(item).create_only
+            };
             let counted = manifests.iter().zip(digests).filter(|(manifest, _)| counts(manifest));
             Digest::of_parts(counted.map(|(_, digest)| &digest.0[..])).short()
         },
@@ -153,13 +154,13 @@ fn runs_to_completion(kind: &GroupKind) -> bool {
 /// Hooks that hold data are updated in place: volumes, kept objects, and objects with ignored fields such as generated passwords.
 fn may_recreate(identity: &Identity, target: &Target) -> bool {
     let keeps_live_fields = !target.ignored.is_empty() && !runs_to_completion(&identity.kind);
-    let is_deletable = matches!(target.wishes.prune, Prune::Delete | Prune::First);
+    let is_deletable = matches!(target.policy.prune, Prune::Delete | Prune::First);
     is_deletable && !keeps_live_fields && !assign::is_protected(&identity.kind)
 }
 
 /// As in Argo CD, a sync wave takes precedence over Helm's weight.
 fn weight(manifest: &Json) -> i32 {
     let number = |name| object::annotation(manifest, name)?.trim().parse::<i32>().ok();
-    let limit = HOOK_DISTANCE / 2;
+    let limit = HOOK_ORDER_OFFSET / 2;
     number(SYNC_WAVE_ANNOTATION).or_else(|| number(HELM_WEIGHT)).unwrap_or(0).clamp(-limit, limit)
 }

@@ -9,7 +9,7 @@ use proto_model::Identity;
 use proto_model::variant::Ignore;
 use serde_json::Value as Json;
 
-use crate::object::managed_fields::{Entry, entries, place_at};
+use crate::object::managed_fields::{Entry, entries, item_index};
 
 /// The field that autoscalers set.
 pub(crate) const REPLICAS: &str = "/spec/replicas";
@@ -20,7 +20,7 @@ pub(crate) type Path = Vec<Segment>;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Segment {
     Key(String),
-    Place(usize),
+    Index(usize),
 }
 
 /// The JSON pointers of a manifest's ignored fields. They may contain `*`.
@@ -38,7 +38,7 @@ pub(crate) fn for_update(manifest: &Json, live: &Json, ours: &str, pointers: &BT
     // Go in reverse, so that removing a list item does not shift the remaining indexes.
     for path in paths.iter().rev() {
         let is_owned_by_other =
-            entries(live).filter(|entry| !entry.is_of(ours)).any(|entry| owns(entry, manifest, path));
+            entries(live).filter(|entry| !entry.is_applied_by(ours)).any(|entry| owns(entry, manifest, path));
         match live_value(manifest, live, path).filter(|_| !is_owned_by_other) {
             Some(value) => {
                 has_live_value = true;
@@ -69,7 +69,7 @@ fn paths(manifest: &Json, pointer: &str) -> Vec<Path> {
                 Json::Array(items) => {
                     let is_selected = |index: &usize| name == "*" || name.parse() == Ok(*index);
                     let selected = items.iter().enumerate().filter(|(index, _)| is_selected(index));
-                    next.extend(selected.map(|(index, value)| (with(Segment::Place(index)), value)));
+                    next.extend(selected.map(|(index, value)| (with(Segment::Index(index)), value)));
                 }
                 _ => {}
             }
@@ -85,7 +85,7 @@ fn owns(entry: Entry<'_>, manifest: &Json, path: &Path) -> bool {
     for segment in path {
         let next = match segment {
             Segment::Key(key) => fields.get(format!("f:{key}")).zip(value.get(key)),
-            Segment::Place(index) => {
+            Segment::Index(index) => {
                 step_of(fields, value, *index).and_then(|step| fields.get(step)).zip(value.get(index))
             }
         };
@@ -100,7 +100,7 @@ fn owns(entry: Entry<'_>, manifest: &Json, path: &Path) -> bool {
 /// The FieldsV1 step that identifies a list item in a field set.
 fn step_of<'a>(fields: &'a Json, list: &Json, index: usize) -> Option<&'a str> {
     let steps = fields.as_object()?.keys();
-    steps.map(String::as_str).find(|step| place_at(list, step) == Some(index))
+    steps.map(String::as_str).find(|step| item_index(list, step) == Some(index))
 }
 
 /// The live value of a manifest field. List items are matched by the key that any manager uses for them, or else by
@@ -115,9 +115,9 @@ fn live_value<'a>(manifest: &Json, live: &'a Json, path: &Path) -> Option<&'a Js
                 let step = format!("f:{key}");
                 sets = sets.into_iter().filter_map(|fields| fields.get(&step)).collect();
             }
-            Segment::Place(index) => {
+            Segment::Index(index) => {
                 let step = sets.iter().find_map(|fields| step_of(fields, desired, *index)).map(str::to_owned);
-                let position = step.as_deref().map_or(Some(*index), |step| place_at(actual, step))?;
+                let position = step.as_deref().map_or(Some(*index), |step| item_index(actual, step))?;
                 (desired, actual) = (desired.get(index)?, actual.get(position)?);
                 sets = sets.into_iter().filter_map(|fields| fields.get(step.as_deref()?)).collect();
             }
@@ -130,7 +130,7 @@ fn parent<'a>(value: &'a mut Json, path: &Path) -> Option<&'a mut Json> {
     let (_, ancestors) = path.split_last()?;
     ancestors.iter().try_fold(value, |value, segment| match segment {
         Segment::Key(key) => value.get_mut(key),
-        Segment::Place(index) => value.get_mut(index),
+        Segment::Index(index) => value.get_mut(index),
     })
 }
 
@@ -138,7 +138,7 @@ fn set(manifest: &mut Json, path: &Path, value: Json) {
     let last = path.last().cloned();
     let position = parent(manifest, path).zip(last).and_then(|(ancestors, last)| match last {
         Segment::Key(key) => ancestors.get_mut(&key),
-        Segment::Place(index) => ancestors.get_mut(index),
+        Segment::Index(index) => ancestors.get_mut(index),
     });
     if let Some(position) = position {
         *position = value;
@@ -149,7 +149,7 @@ pub(crate) fn remove(manifest: &mut Json, path: &Path) {
     let last = path.last().cloned();
     match (parent(manifest, path), last) {
         (Some(Json::Object(map)), Some(Segment::Key(key))) => drop(map.remove(&key)),
-        (Some(Json::Array(items)), Some(Segment::Place(index))) if index < items.len() => drop(items.remove(index)),
+        (Some(Json::Array(items)), Some(Segment::Index(index))) if index < items.len() => drop(items.remove(index)),
         _ => {}
     }
 }
@@ -175,23 +175,23 @@ mod tests {
         ]}, "spec": spec})
     }
 
-    fn sent(manifest: &Json, live: &Json, pointer: &str) -> Json {
+    fn update_for(manifest: &Json, live: &Json, pointer: &str) -> Json {
         for_update(manifest, live, OURS, &BTreeSet::from([pointer]))
     }
 
     #[test]
     fn omits_fields_owned_by_others_and_keeps_live_values_of_the_rest() {
         let manifest = json!({"metadata": {"name": "n"}, "spec": {"replicas": 1, "paused": true}});
-        let taken = sent(&manifest, &live(json!({"f:replicas": {}}), json!({"replicas": 5})), REPLICAS);
+        let taken = update_for(&manifest, &live(json!({"f:replicas": {}}), json!({"replicas": 5})), REPLICAS);
         assert_eq!(taken, json!({"metadata": {"name": "n"}, "spec": {"paused": true}}));
-        let free = sent(&manifest, &live(json!({"f:other": {}}), json!({"replicas": 5})), REPLICAS);
+        let free = update_for(&manifest, &live(json!({"f:other": {}}), json!({"replicas": 5})), REPLICAS);
         assert_eq!(
             free,
             json!({"metadata": {"name": "n", "resourceVersion": "7"}, "spec": {"replicas": 5, "paused": true}})
         );
-        let gone = sent(&manifest, &live(json!({}), json!({})), REPLICAS);
+        let gone = update_for(&manifest, &live(json!({}), json!({})), REPLICAS);
         assert_eq!(gone, json!({"metadata": {"name": "n"}, "spec": {"paused": true}}));
-        let absent = sent(&manifest, &live(json!({}), json!({})), "/spec/never/there");
+        let absent = update_for(&manifest, &live(json!({}), json!({})), "/spec/never/there");
         assert_eq!(absent, manifest);
     }
 
@@ -205,11 +205,11 @@ mod tests {
             items,
             json!({"containers": [{"name": "x"}, {"name": "b", "image": "2"}, {"name": "a", "image": "3"}]}),
         );
-        let all = sent(&manifest, &object, "/spec/containers/*/image");
+        let all = update_for(&manifest, &object, "/spec/containers/*/image");
         assert_eq!(all["spec"]["containers"], json!([{"name": "a", "image": "3"}, {"name": "b"}]));
-        let second = sent(&manifest, &object, "/spec/containers/1/image");
+        let second = update_for(&manifest, &object, "/spec/containers/1/image");
         assert_eq!(second["spec"]["containers"], json!([{"name": "a", "image": "1"}, {"name": "b"}]));
-        let whole = sent(&manifest, &object, "/spec/containers/1");
+        let whole = update_for(&manifest, &object, "/spec/containers/1");
         assert_eq!(whole["spec"]["containers"], json!([{"name": "a", "image": "1"}]));
     }
 
@@ -218,7 +218,7 @@ mod tests {
         let manifest = json!({"metadata": {"annotations": {"a/b": "1", "c": "1"}}});
         let object = json!({"metadata": {"managedFields": [
             {"manager": "o", "operation": "Update", "fieldsV1": {"f:metadata": {"f:annotations": {"f:a/b": {}}}}}]}});
-        let left = sent(&manifest, &object, "/metadata/annotations/a~1b");
+        let left = update_for(&manifest, &object, "/metadata/annotations/a~1b");
         assert_eq!(left, json!({"metadata": {"annotations": {"c": "1"}}}));
     }
 }

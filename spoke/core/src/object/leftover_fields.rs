@@ -7,7 +7,7 @@
 
 use serde_json::Value as Json;
 
-use crate::object::managed_fields::{Entry, entries, is_owned_by_bundle, place_at, value_at};
+use crate::object::managed_fields::{Entry, entries, is_owned_by_bundle, item_index, value_at};
 use crate::port::{Failure, FieldPath, Reason};
 
 /// Validation errors that a leftover field can cause.
@@ -42,9 +42,9 @@ impl Rejection {
 }
 
 /// The same map in the manifest and in the live object.
-struct Place<'a> {
+struct Location<'a> {
     path: FieldPath,
-    wanted: &'a Json,
+    desired: &'a Json,
     live: &'a Json,
 }
 
@@ -56,10 +56,10 @@ pub(crate) fn find(message: &str, manifest: &Json, live: &Json) -> Vec<FieldPath
         let Some((last, parents)) = segments.split_last() else { continue };
         if detail.starts_with("Duplicate value") {
             let Some((_, list)) = parents.split_last() else { continue };
-            found.extend(places(list, manifest, live).iter().flat_map(|list| duplicates(list, last, live)));
+            found.extend(locate(list, manifest, live).iter().flat_map(|list| duplicates(list, last, live)));
         } else if CONFLICTS.iter().any(|text| detail.contains(text)) {
             let parents = if detail.contains("may not have more than one") { &segments } else { parents };
-            found.extend(places(parents, manifest, live).iter().flat_map(|parent| excluded(parent, last, detail)));
+            found.extend(locate(parents, manifest, live).iter().flat_map(|parent| excluded(parent, last, detail)));
         }
     }
     found.retain(|path| {
@@ -79,16 +79,16 @@ fn causes(message: &str) -> Vec<(&str, &str)> {
 }
 
 /// Follows a path. List positions in a message refer to the merged object, so every item that both sides have is followed.
-fn places<'a>(segments: &[&str], manifest: &'a Json, object: &'a Json) -> Vec<Place<'a>> {
-    let mut places = vec![Place { path: Vec::new(), wanted: manifest, live: object }];
+fn locate<'a>(segments: &[&str], manifest: &'a Json, object: &'a Json) -> Vec<Location<'a>> {
+    let mut places = vec![Location { path: Vec::new(), desired: manifest, live: object }];
     for segment in segments {
         let mut next = Vec::new();
         for place in &places {
             let steps =
                 if segment.ends_with(']') { item_steps(&place.path, object) } else { vec![format!("f:{segment}")] };
             next.extend(steps.iter().filter_map(|step| {
-                let (desired, live) = (value_at(place.wanted, step)?, value_at(place.live, step)?);
-                Some(Place { path: place.child(step), wanted: desired, live })
+                let (desired, live) = (value_at(place.desired, step)?, value_at(place.live, step)?);
+                Some(Location { path: place.child(step), desired, live })
             }));
         }
         places = next;
@@ -96,7 +96,7 @@ fn places<'a>(segments: &[&str], manifest: &'a Json, object: &'a Json) -> Vec<Pl
     places
 }
 
-impl Place<'_> {
+impl Location<'_> {
     fn child(&self, step: &str) -> FieldPath {
         self.path.iter().cloned().chain([step.to_owned()]).collect()
     }
@@ -114,24 +114,24 @@ fn item_steps(list: &[String], object: &Json) -> Vec<String> {
 }
 
 /// Live items that the manifest lacks and that share the unique `field` with one that it has.
-fn duplicates(list: &Place<'_>, field: &str, object: &Json) -> Vec<FieldPath> {
+fn duplicates(list: &Location<'_>, field: &str, object: &Json) -> Vec<FieldPath> {
     let is_taken =
-        |value: &Json| list.wanted.as_array().into_iter().flatten().any(|item| item.get(field) == Some(value));
+        |value: &Json| list.desired.as_array().into_iter().flatten().any(|item| item.get(field) == Some(value));
     let is_duplicate = |step: &&String| {
         let value = value_at(list.live, step).and_then(|item| item.get(field));
-        place_at(list.wanted, step).is_none() && value.is_some_and(is_taken)
+        item_index(list.desired, step).is_none() && value.is_some_and(is_taken)
     };
     item_steps(&list.path, object).iter().filter(is_duplicate).map(|step| list.child(step)).collect()
 }
 
 /// Live fields at or next to the rejected `field` that the manifest lacks and the message refers to.
-fn excluded(parent: &Place<'_>, field: &str, detail: &str) -> Vec<FieldPath> {
+fn excluded(parent: &Location<'_>, field: &str, detail: &str) -> Vec<FieldPath> {
     let is_union = detail.contains("more than");
     let is_blamed = |name: &str, value: &Json| {
-        let excludes_field = parent.wanted.get(field).is_some() && detail.contains(&format!("`{name}`"));
+        let excludes_field = parent.desired.get(field).is_some() && detail.contains(&format!("`{name}`"));
         name == field || excludes_field || is_union && value.is_object()
     };
     let fields = parent.live.as_object().into_iter().flatten();
-    let leftovers = fields.filter(|(name, value)| parent.wanted[name].is_null() && is_blamed(name, value));
+    let leftovers = fields.filter(|(name, value)| parent.desired[name].is_null() && is_blamed(name, value));
     leftovers.map(|(name, _)| parent.child(&format!("f:{name}"))).collect()
 }

@@ -19,39 +19,39 @@ pub(crate) fn lacking(fields: &Json, manifest: &Json) -> BTreeSet<Path> {
                 for (key, value) in value.as_object().into_iter().flatten() {
                     let is_server_field = ["name", "namespace", "uid", "resourceVersion"].contains(&key.as_str());
                     if !is_server_field {
-                        look_at(children, &at, key, value, &mut found);
+                        visit_field(children, &at, key, value, &mut found);
                     }
                 }
             }
-            _ => look_at(Some(fields), &Path::new(), key, value, &mut found),
+            _ => visit_field(Some(fields), &Path::new(), key, value, &mut found),
         }
     }
     found
 }
 
-fn look_at(fields: Option<&Json>, parent: &Path, key: &str, value: &Json, found: &mut BTreeSet<Path>) {
+fn visit_field(fields: Option<&Json>, parent: &Path, key: &str, value: &Json, found: &mut BTreeSet<Path>) {
     let path: Path = parent.iter().cloned().chain([Segment::Key(key.to_owned())]).collect();
     match (fields.and_then(|fields| fields.get(format!("f:{key}"))), value) {
         // Null values and empty maps have no owner.
         (_, Json::Null) => {}
-        (Some(children), _) => look_below(children, path, value, found),
-        (None, Json::Object(map)) => map.iter().for_each(|(key, value)| look_at(None, &path, key, value, found)),
+        (Some(children), _) => visit_children(children, path, value, found),
+        (None, Json::Object(map)) => map.iter().for_each(|(key, value)| visit_field(None, &path, key, value, found)),
         (None, _) => drop(found.insert(path)),
     }
 }
 
-fn look_below(fields: &Json, path: Path, value: &Json, found: &mut BTreeSet<Path>) {
+fn visit_children(fields: &Json, path: Path, value: &Json, found: &mut BTreeSet<Path>) {
     let Some(steps) = fields.as_object() else { return };
     let is_atomic = steps.keys().all(|step| step == ".");
     match value {
         _ if is_atomic => {}
-        Json::Object(map) => map.iter().for_each(|(key, value)| look_at(Some(fields), &path, key, value, found)),
+        Json::Object(map) => map.iter().for_each(|(key, value)| visit_field(Some(fields), &path, key, value, found)),
         Json::Array(items) => {
             for (at, item) in items.iter().enumerate() {
-                let path: Path = path.iter().cloned().chain([Segment::Place(at)]).collect();
+                let path: Path = path.iter().cloned().chain([Segment::Index(at)]).collect();
                 let is_item = |step: &&String| value_at(value, step).is_some_and(|found| found == item);
                 match steps.keys().find(is_item).and_then(|step| steps.get(step)) {
-                    Some(children) => look_below(children, path, item, found),
+                    Some(children) => visit_children(children, path, item, found),
                     None => drop(found.insert(path)),
                 }
             }
@@ -68,17 +68,17 @@ pub(crate) fn without(manifest: &Json, paths: &BTreeSet<Path>) -> Json {
     for path in paths.iter().rev() {
         remove(&mut rest, path);
         let mut parent = path.clone();
-        while parent.pop().is_some() && at(&rest, &parent).and_then(Json::as_object).is_some_and(Map::is_empty) {
+        while parent.pop().is_some() && get_path(&rest, &parent).and_then(Json::as_object).is_some_and(Map::is_empty) {
             remove(&mut rest, &parent);
         }
     }
     rest
 }
 
-fn at<'a>(value: &'a Json, path: &Path) -> Option<&'a Json> {
+fn get_path<'a>(value: &'a Json, path: &Path) -> Option<&'a Json> {
     path.iter().try_fold(value, |value, segment| match segment {
         Segment::Key(key) => value.get(key),
-        Segment::Place(at) => value.get(at),
+        Segment::Index(at) => value.get(at),
     })
 }
 
@@ -86,7 +86,7 @@ fn at<'a>(value: &'a Json, path: &Path) -> Option<&'a Json> {
 pub(crate) fn pointer(path: &Path) -> String {
     let segment = |segment: &Segment| match segment {
         Segment::Key(key) => format!("/{}", key.replace('~', "~0").replace('/', "~1")),
-        Segment::Place(at) => format!("/{at}"),
+        Segment::Index(at) => format!("/{at}"),
     };
     path.iter().map(segment).collect()
 }

@@ -24,7 +24,7 @@ impl<'a> Entry<'a> {
         self.0.get("fieldsV1")
     }
 
-    pub(crate) fn is_of(self, manager: &str) -> bool {
+    pub(crate) fn is_applied_by(self, manager: &str) -> bool {
         self.manager() == manager && self.text("operation") == "Apply" && self.subresource().is_empty()
     }
 
@@ -40,29 +40,30 @@ pub(crate) fn entries(object: &Json) -> impl Iterator<Item = Entry<'_>> {
 
 /// Limits a takeover to the fields that our manifest sets; other fields keep their managers.
 #[derive(Clone, Debug)]
-pub(crate) struct Own {
+pub(crate) struct TakeoverScope {
     pub(crate) manifest: Json,
     /// The object that the API server would create from the manifest, including defaults; null if unknown.
-    pub(crate) fresh: Json,
+    pub(crate) defaulted: Json,
 }
 
 /// Moves the fields of previous managers to `ours`; `None` if there is nothing to move. `api_version` is that of our
 /// next apply, which removes any moved field that it does not set. With a `scope`, only the fields that its manifest
 /// sets and the tools' bookkeeping labels and annotations are moved.
-pub(crate) fn taken_over(
+pub(crate) fn after_takeover(
     object: &Json,
     ours: &str,
     api_version: &str,
-    own: Option<&Own>,
+    own: Option<&TakeoverScope>,
     is_previous: impl Fn(Entry<'_>) -> bool,
 ) -> Option<Json> {
-    let is_moved = |entry: &Entry<'_>| !entry.is_of(ours) && entry.subresource().is_empty() && is_previous(*entry);
+    let is_moved =
+        |entry: &Entry<'_>| !entry.is_applied_by(ours) && entry.subresource().is_empty() && is_previous(*entry);
     let mut fields = Json::Object(Map::new());
     let (mut list, mut is_changed) = (Vec::new(), false);
     for entry in entries(object) {
         let theirs = entry.fields().unwrap_or(&Json::Null);
-        if entry.is_of(ours) {
-            unite(&mut fields, theirs);
+        if entry.is_applied_by(ours) {
+            merge_fields(&mut fields, theirs);
         } else if is_moved(&entry) {
             let (mut taken, mut left) = match own {
                 Some(own) => split(theirs, own, object),
@@ -70,10 +71,10 @@ pub(crate) fn taken_over(
             };
             // Finalizers and owners set by a bundle came from Git, so those do move.
             if !entry.manager().starts_with("drover/") {
-                leave_holds(&mut taken, &mut left);
+                leave_lifecycle_fields(&mut taken, &mut left);
             }
             is_changed |= taken.as_object().is_none_or(|taken| !taken.is_empty());
-            unite(&mut fields, &taken);
+            merge_fields(&mut fields, &taken);
             if left.as_object().is_some_and(|left| !left.is_empty()) {
                 let mut rest = entry.0.clone();
                 rest["fieldsV1"] = left;
@@ -94,16 +95,16 @@ pub(crate) fn taken_over(
 }
 
 /// The list without our entries. For a shared kind, removes the entries of all bundles.
-pub(crate) fn released(object: &Json, ours: &str, is_shared: bool) -> Json {
+pub(crate) fn after_release(object: &Json, ours: &str, is_shared: bool) -> Json {
     let is_ours = |manager: &str| manager == ours || is_shared && manager.starts_with("drover/");
     entries(object).filter(|entry| !is_ours(entry.manager())).map(|entry| entry.0.clone()).collect()
 }
 
 /// Whether a deployment tool shares ownership of any field with a bundle.
-pub(crate) fn are_joint(metadata: &Json) -> bool {
+pub(crate) fn has_shared_fields(metadata: &Json) -> bool {
     let entries = || metadata.get("managedFields").and_then(Json::as_array).into_iter().flatten().map(Entry);
-    let is_ours = |entry: &Entry<'_>| entry.manager().starts_with("drover/") && entry.is_of(entry.manager());
-    let theirs = entries().filter(|entry| entry.subresource().is_empty() && is_of_people(entry.manager()));
+    let is_ours = |entry: &Entry<'_>| entry.manager().starts_with("drover/") && entry.is_applied_by(entry.manager());
+    let theirs = entries().filter(|entry| entry.subresource().is_empty() && is_deployment_tool(entry.manager()));
     theirs
         .filter_map(Entry::fields)
         .any(|theirs| entries().filter(is_ours).filter_map(Entry::fields).any(|ours| overlap(theirs, ours)))
@@ -124,16 +125,17 @@ fn is_leaf(fields: &Json) -> bool {
 /// For fields that `ours` owns and the manifest no longer sets, removes the co-ownership of deployment tools, so that
 /// the next apply deletes those fields. List items are released whole, and other fields that only a tool owns are kept.
 /// Returns `None` if nothing changes.
-pub(crate) fn dropped(object: &Json, ours: &str, manifest: &Json) -> Option<Json> {
-    let own = entries(object).find(|entry| entry.is_of(ours)).and_then(Entry::fields)?;
+pub(crate) fn after_dropping_co_owners(object: &Json, ours: &str, manifest: &Json) -> Option<Json> {
+    let own = entries(object).find(|entry| entry.is_applied_by(ours)).and_then(Entry::fields)?;
     let (mut list, mut is_changed) = (Vec::new(), false);
     for entry in entries(object) {
-        let is_theirs = !entry.is_of(ours) && entry.subresource().is_empty() && is_of_people(entry.manager());
+        let is_theirs =
+            !entry.is_applied_by(ours) && entry.subresource().is_empty() && is_deployment_tool(entry.manager());
         let Some(theirs) = entry.fields().filter(|_| is_theirs) else {
             list.push(entry.0.clone());
             continue;
         };
-        let left = let_go(theirs, own, Some(manifest));
+        let left = remaining_fields(theirs, own, Some(manifest));
         is_changed |= left != *theirs;
         if !is_leaf(&left) {
             let mut rest = entry.0.clone();
@@ -147,17 +149,17 @@ pub(crate) fn dropped(object: &Json, ours: &str, manifest: &Json) -> Option<Json
 /// Maps whose entries are independent of each other.
 const MAPS: [&str; 4] = ["f:labels", "f:annotations", "f:data", "f:binaryData"];
 
-fn let_go(theirs: &Json, ours: &Json, manifest: Option<&Json>) -> Json {
+fn remaining_fields(theirs: &Json, ours: &Json, manifest: Option<&Json>) -> Json {
     let mut left = Map::new();
     for (step, children) in theirs.as_object().into_iter().flatten() {
         let value = manifest.and_then(|manifest| value_at(manifest, step));
         let rest = match ours.get(step) {
-            Some(_) if HOLDS.contains(&step.as_str()) || step == "." => Some(children.clone()),
+            Some(_) if LIFECYCLE_FIELDS.contains(&step.as_str()) || step == "." => Some(children.clone()),
             // The API server would reject a partial list item.
             Some(_) if value.is_none() && !step.starts_with("f:") => None,
             Some(counterpart) if is_leaf(children) || is_leaf(counterpart) => value.map(|_| children.clone()),
             Some(counterpart) => {
-                let rest = let_go(children, counterpart, value);
+                let rest = remaining_fields(children, counterpart, value);
                 // It would also reject a partial struct such as a probe. If the tool alone owns one of its fields, keep
                 // all of it.
                 let is_partial = value.is_none() && !is_leaf(&rest) && !MAPS.contains(&step.as_str());
@@ -170,15 +172,15 @@ fn let_go(theirs: &Json, ours: &Json, manifest: Option<&Json>) -> Json {
     left.into()
 }
 
-fn unite(all: &mut Json, more: &Json) {
+fn merge_fields(all: &mut Json, more: &Json) {
     let (Some(all), Some(more)) = (all.as_object_mut(), more.as_object()) else { return };
     for (step, children) in more {
-        unite(all.entry(step.clone()).or_insert_with(|| Json::Object(Map::new())), children);
+        merge_fields(all.entry(step.clone()).or_insert_with(|| Json::Object(Map::new())), children);
     }
 }
 
 /// Whether previous managers own fields of list items, in which case they also own those items' defaults.
-pub(crate) fn have_items(object: &Json, is_previous: impl Fn(Entry<'_>) -> bool) -> bool {
+pub(crate) fn own_list_items(object: &Json, is_previous: impl Fn(Entry<'_>) -> bool) -> bool {
     fn has_items(fields: &Json) -> bool {
         let mut steps = fields.as_object().into_iter().flatten();
         steps.any(|(step, children)| step.starts_with("k:") || has_items(children))
@@ -187,21 +189,22 @@ pub(crate) fn have_items(object: &Json, is_previous: impl Fn(Entry<'_>) -> bool)
 }
 
 /// Finalizers and owner references control deletion, so they are never removed merely because Git omits them.
-const HOLDS: [&str; 2] = ["f:finalizers", "f:ownerReferences"];
+const LIFECYCLE_FIELDS: [&str; 2] = ["f:finalizers", "f:ownerReferences"];
 
-fn leave_holds(taken: &mut Json, left: &mut Json) {
+fn leave_lifecycle_fields(taken: &mut Json, left: &mut Json) {
     let Some(metadata) = taken.get_mut("f:metadata").and_then(Json::as_object_mut) else { return };
-    let lifecycle: Map<String, Json> = HOLDS.iter().filter_map(|name| metadata.remove_entry(*name)).collect();
+    let lifecycle: Map<String, Json> =
+        LIFECYCLE_FIELDS.iter().filter_map(|name| metadata.remove_entry(*name)).collect();
     if !lifecycle.is_empty() {
         if !left.is_object() {
             *left = Json::Object(Map::new());
         }
-        unite(left, &serde_json::json!({"f:metadata": lifecycle}));
+        merge_fields(left, &serde_json::json!({"f:metadata": lifecycle}));
     }
 }
 
 /// Prefixes of the labels and annotations that tools use for their own bookkeeping. They are obsolete after a takeover.
-const NOTES: [&str; 8] = [
+const BOOKKEEPING_PREFIXES: [&str; 8] = [
     "app.kubernetes.io/managed-by",
     "kubectl.kubernetes.io/",
     "meta.helm.sh/",
@@ -223,8 +226,11 @@ fn split_metadata(fields: &Json, manifest: &Json) -> (Json, Json) {
         };
         let own = value_at(manifest, step);
         let is_taken = |key: &str| {
-            let is_bookkeeping =
-                || NOTES.iter().any(|prefix| key.strip_prefix("f:").is_some_and(|key| key.starts_with(prefix)));
+            let is_bookkeeping = || {
+                BOOKKEEPING_PREFIXES
+                    .iter()
+                    .any(|prefix| key.strip_prefix("f:").is_some_and(|key| key.starts_with(prefix)))
+            };
             key == "." || own.is_some_and(|own| value_at(own, key).is_some()) || is_bookkeeping()
         };
         for (key, leaf) in keys {
@@ -238,10 +244,10 @@ fn split_metadata(fields: &Json, manifest: &Json) -> (Json, Json) {
 /// Splits a manager's fields into those that the manifest sets and the rest. The defaulted fields of the manifest's
 /// list items are taken too: the object's creator owns them, and an item cannot be removed while another manager owns
 /// any of its fields.
-fn split(fields: &Json, own: &Own, live: &Json) -> (Json, Json) {
+fn split(fields: &Json, own: &TakeoverScope, live: &Json) -> (Json, Json) {
     let mut rest = fields.clone();
     let metadata = rest.as_object_mut().and_then(|rest| rest.remove("f:metadata"));
-    let (mut taken, mut left) = split_below(&rest, &own.manifest, Some((live, &own.fresh)), false);
+    let (mut taken, mut left) = split_below(&rest, &own.manifest, Some((live, &own.defaulted)), false);
     if let Some(metadata) = metadata {
         let parts = split_metadata(&metadata, own.manifest.get("metadata").unwrap_or(&Json::Null));
         for (all, part) in [(&mut taken, parts.0), (&mut left, parts.1)] {
@@ -283,7 +289,7 @@ fn split_below(fields: &Json, manifest: &Json, values: Option<(&Json, &Json)>, i
 
 /// Whether a manager is a tool that people use to write manifests, as opposed to a controller. Such a tool counts as a
 /// previous owner.
-pub(crate) fn is_of_people(manager: &str) -> bool {
+pub(crate) fn is_deployment_tool(manager: &str) -> bool {
     // The API server attributes fields that predate managedFields to `before-first-apply`.
     const NAMES: [&str; 8] = [
         "before-first-apply",
@@ -312,12 +318,12 @@ pub(crate) fn value_at<'a>(value: &'a Json, step: &str) -> Option<&'a Json> {
     let (prefix, selector) = step.split_once(':')?;
     match prefix {
         "f" => value.get(selector),
-        _ => value.as_array()?.get(place_at(value, step)?),
+        _ => value.as_array()?.get(item_index(value, step)?),
     }
 }
 
 /// The index of the list item that a FieldsV1 step selects.
-pub(crate) fn place_at(list: &Json, step: &str) -> Option<usize> {
+pub(crate) fn item_index(list: &Json, step: &str) -> Option<usize> {
     let (prefix, selector) = step.split_once(':')?;
     let items = list.as_array()?;
     match prefix {
@@ -350,16 +356,16 @@ pub(crate) fn is_owned_by_bundle(metadata: &Json, path: &[impl AsRef<str>]) -> b
 
 /// The `managedFields` in which `ours` alone owns these fields, so that its next apply without them removes them. Unlike a patch,
 /// this removes a field in the same request that sets its replacement, before the server can default it again.
-pub(crate) fn claimed(object: &Json, ours: &str, paths: &[FieldPath]) -> Option<Json> {
-    if paths.is_empty() || !entries(object).any(|entry| entry.is_of(ours)) {
+pub(crate) fn after_claiming(object: &Json, ours: &str, paths: &[FieldPath]) -> Option<Json> {
+    if paths.is_empty() || !entries(object).any(|entry| entry.is_applied_by(ours)) {
         return None;
     }
     let rewritten = entries(object).filter_map(|entry| {
         let mut rewritten = entry.0.clone();
         let fields = &mut rewritten["fieldsV1"];
         for path in paths {
-            if entry.is_of(ours) {
-                unite(
+            if entry.is_applied_by(ours) {
+                merge_fields(
                     fields,
                     &path
                         .iter()
@@ -413,22 +419,22 @@ mod tests {
             entry(OURS, "Apply", json!({"f:data": {"f:d": {}}})),
             scaler.clone(),
         ]);
-        let list = taken_over(&live, OURS, "v1", None, |entry| is_of_people(entry.manager()));
+        let list = after_takeover(&live, OURS, "v1", None, |entry| is_deployment_tool(entry.manager()));
         let all = json!({"f:data": {".": {}, "f:a": {}, "f:b": {}, "f:d": {}}});
         let expected =
             json!([entry("controller", "Update", json!({"f:data": {"f:c": {}}})), scaler, entry(OURS, "Apply", all)]);
         assert_eq!(list, Some(expected));
         let alone = object(&[entry(OURS, "Apply", json!({})), entry("controller", "Update", json!({}))]);
-        assert_eq!(taken_over(&alone, OURS, "v1", None, |entry| is_of_people(entry.manager())), None);
+        assert_eq!(after_takeover(&alone, OURS, "v1", None, |entry| is_deployment_tool(entry.manager())), None);
     }
 
     #[test]
     fn release_removes_our_entries() {
         let of = |manager| entry(manager, "Apply", json!({}));
         let live = object(&[of(OURS), of("drover/main/second"), of("other")]);
-        assert_eq!(released(&live, OURS, false), json!([of("drover/main/second"), of("other")]));
+        assert_eq!(after_release(&live, OURS, false), json!([of("drover/main/second"), of("other")]));
         // Any other bundle that shared the Namespace has already given it up.
-        assert_eq!(released(&live, OURS, true), json!([of("other")]));
+        assert_eq!(after_release(&live, OURS, true), json!([of("other")]));
     }
 
     #[test]
@@ -454,8 +460,9 @@ mod tests {
         live["spec"] = json!({"ports": [{"port": 80, "protocol": "TCP", "appProtocol": "http"}]});
         // `protocol: TCP` is a default, but `appProtocol` was set by a user.
         let fresh = json!({"spec": {"ports": [{"port": 80, "protocol": "TCP"}]}});
-        let own = Own { manifest, fresh };
-        let list = taken_over(&live, OURS, "v1", Some(&own), |entry| is_of_people(entry.manager())).unwrap_or_default();
+        let own = TakeoverScope { manifest, defaulted: fresh };
+        let list = after_takeover(&live, OURS, "v1", Some(&own), |entry| is_deployment_tool(entry.manager()))
+            .unwrap_or_default();
         let left = json!({"f:metadata": {"f:labels": {"f:theirs": {}}}, "f:spec": {
             "f:sessionAffinity": {},
             "f:ports": {port: {"f:appProtocol": {}}, other: {".": {}, "f:port": {}}},
@@ -475,9 +482,9 @@ mod tests {
     #[test]
     fn distinguishes_deployment_tools_from_controllers() {
         let tools = ["helm", "kubectl-edit", "terraform-provider-helm_v2.13.0_x5", "deploy@node1"];
-        assert_eq!(tools.into_iter().find(|manager| !is_of_people(manager)), None);
+        assert_eq!(tools.into_iter().find(|manager| !is_deployment_tool(manager)), None);
         let others = ["kube-controller-manager", "deployment-controller", "cert-manager-certificates-issuing"];
-        assert_eq!(others.into_iter().find(|manager| is_of_people(manager)), None);
+        assert_eq!(others.into_iter().find(|manager| is_deployment_tool(manager)), None);
     }
 
     #[test]
@@ -503,7 +510,7 @@ mod tests {
             of("kubectl-edit", "Update"),
             entry(OURS, "Apply", ours.clone()),
         ]);
-        let list = dropped(&live, OURS, &manifest).unwrap_or_default();
+        let list = after_dropping_co_owners(&live, OURS, &manifest).unwrap_or_default();
         let left = json!({
             "f:metadata": {"f:labels": {"f:a": {}}, "f:finalizers": {"v:\"x/y\"": {}}},
             "f:spec": {"f:type": {}, "f:alone": {}, "f:ports": {port: {".": {}, "f:port": {}, "f:name": {}}}},
@@ -516,11 +523,11 @@ mod tests {
             entry(OURS, "Apply", ours.clone()),
         ];
         assert_eq!(list, json!(expected));
-        assert_eq!(dropped(&object(&expected), OURS, &manifest), None);
-        assert!(are_joint(&live["metadata"]));
-        assert!(!are_joint(&object(&[operator, entry(OURS, "Apply", ours.clone())])["metadata"]));
+        assert_eq!(after_dropping_co_owners(&object(&expected), OURS, &manifest), None);
+        assert!(has_shared_fields(&live["metadata"]));
+        assert!(!has_shared_fields(&object(&[operator, entry(OURS, "Apply", ours.clone())])["metadata"]));
         let alone = entry("kubectl", "Apply", json!({"f:spec": {"f:alone": {}}}));
-        assert!(!are_joint(&object(&[alone, entry(OURS, "Apply", ours)])["metadata"]));
+        assert!(!has_shared_fields(&object(&[alone, entry(OURS, "Apply", ours)])["metadata"]));
     }
 
     #[test]
@@ -528,9 +535,12 @@ mod tests {
         let metadata =
             json!({"f:labels": {"f:a": {}}, "f:finalizers": {".": {}, "v:\"x/y\"": {}}, "f:ownerReferences": {}});
         let live = object(&[entry("kubectl-create", "Update", json!({"f:metadata": metadata, "f:data": {"f:a": {}}}))]);
-        let own = Own { manifest: json!({"metadata": {"labels": {"a": "1"}}, "data": {"a": "1"}}), fresh: Json::Null };
+        let own = TakeoverScope {
+            manifest: json!({"metadata": {"labels": {"a": "1"}}, "data": {"a": "1"}}),
+            defaulted: Json::Null,
+        };
         for own in [None, Some(&own)] {
-            let list = taken_over(&live, OURS, "v1", own, |entry| is_of_people(entry.manager()));
+            let list = after_takeover(&live, OURS, "v1", own, |entry| is_deployment_tool(entry.manager()));
             let left = json!({"f:metadata": {"f:finalizers": metadata["f:finalizers"], "f:ownerReferences": {}}});
             let taken = json!({"f:metadata": {"f:labels": {"f:a": {}}}, "f:data": {"f:a": {}}});
             let expected = json!([entry("kubectl-create", "Update", left), entry(OURS, "Apply", taken)]);

@@ -62,7 +62,7 @@ fn is_exempt(path: &[String]) -> bool {
         [.., "annotations" | "labels", key] => {
             let prefixes =
                 ["kubectl.kubernetes.io/", "kubernetes.io/change-cause", "drover.dev/", "kustomize.toolkit.fluxcd.io/"];
-            prefixes.iter().any(|prefix| key.starts_with(prefix)) || annotations::READ.contains(key)
+            prefixes.iter().any(|prefix| key.starts_with(prefix)) || annotations::POLICY_ANNOTATIONS.contains(key)
         }
         _ => false,
     }

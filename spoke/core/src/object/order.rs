@@ -35,7 +35,7 @@ impl Stage {
     /// Whether the previous stage must be Healthy, not just applied, before this one starts. That is the case between
     /// different order values and after a sequential hook.
     #[must_use]
-    pub fn is_after_border(&self, before: &Self) -> bool {
+    pub fn requires_healthy(&self, before: &Self) -> bool {
         let (this, previous) = (self.position, before.position);
         match this.class {
             _ if before.sequence > 0 => true,
@@ -47,7 +47,7 @@ impl Stage {
 }
 
 /// Parses an object's order annotation; 0 if it has none.
-pub fn number(manifest: &Json) -> Result<i32, String> {
+pub fn parse_order(manifest: &Json) -> Result<i32, String> {
     for name in [ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION] {
         if let Some(text) = object::annotation(manifest, name) {
             return text.trim().parse().map_err(|_| format!("annotation {name} must be an integer, such as \"2\""));
@@ -98,14 +98,14 @@ pub fn endpoint_wait_millis(manifest: &Json) -> u64 {
 
 /// Whether an EndpointSlice has an endpoint that is ready.
 #[must_use]
-pub fn is_answered(slice: &Json) -> bool {
+pub fn has_ready_endpoint(slice: &Json) -> bool {
     let endpoints = slice.get("endpoints").and_then(Json::as_array).into_iter().flatten();
     // Kubernetes treats a missing `ready` condition as true.
     endpoints.into_iter().any(|endpoint| endpoint.pointer("/conditions/ready").and_then(Json::as_bool).unwrap_or(true))
 }
 
 #[must_use]
-pub fn is_definition(kind: &GroupKind) -> bool {
+pub fn is_crd(kind: &GroupKind) -> bool {
     kind.is("apiextensions.k8s.io", "CustomResourceDefinition")
 }
 
@@ -117,8 +117,8 @@ pub fn is_api_service(kind: &GroupKind) -> bool {
 /// Whether the API server may reject `object` only because `other`, which comes earlier in the order, has not been
 /// applied yet.
 #[must_use]
-pub fn leans_on(object: &Identity, other: &Identity) -> bool {
-    if is_definition(&other.kind) {
+pub fn may_depend_on(object: &Identity, other: &Identity) -> bool {
+    if is_crd(&other.kind) {
         let group = other.name.split_once('.').map_or("", |(_, group)| group);
         return object.kind.group == group;
     }
@@ -150,7 +150,7 @@ pub fn leans_on(object: &Identity, other: &Identity) -> bool {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
-    use proto_model::annotations::HOOK_DISTANCE;
+    use proto_model::annotations::HOOK_ORDER_OFFSET;
 
     use super::*;
     use serde_json::json;
@@ -185,13 +185,14 @@ mod tests {
     #[test]
     fn only_order_annotations_require_health_between_stages() {
         let (config, deployment) = (stage("v1", "ConfigMap", 0), stage("apps/v1", "Deployment", 0));
-        assert!(!deployment.is_after_border(&config));
-        assert!(stage("v1", "ConfigMap", 1).is_after_border(&deployment));
-        assert!(!config.is_after_border(&stage("v1", "Namespace", 0)));
+        assert!(!deployment.requires_healthy(&config));
+        assert!(stage("v1", "ConfigMap", 1).requires_healthy(&deployment));
+        assert!(!config.requires_healthy(&stage("v1", "Namespace", 0)));
         let webhook = stage("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", 0);
-        let (first, second) = (stage("batch/v1", "Job", HOOK_DISTANCE), stage("batch/v1", "Job", HOOK_DISTANCE + 1));
-        assert!(webhook < first && first.is_after_border(&webhook) && second.is_after_border(&first));
-        assert!(stage("batch/v1", "Job", -HOOK_DISTANCE) < config);
+        let (first, second) =
+            (stage("batch/v1", "Job", HOOK_ORDER_OFFSET), stage("batch/v1", "Job", HOOK_ORDER_OFFSET + 1));
+        assert!(webhook < first && first.requires_healthy(&webhook) && second.requires_healthy(&first));
+        assert!(stage("batch/v1", "Job", -HOOK_ORDER_OFFSET) < config);
     }
 
     #[test]
@@ -205,14 +206,14 @@ mod tests {
         let binding = identity("rbac.authorization.k8s.io/v1", "RoleBinding", "shop", "b");
         let pod = identity("v1", "Pod", "shop", "p");
         let definition = |name| identity("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", name);
-        assert!(leans_on(&widget, &definition("widgets.example.com")));
-        assert!(!leans_on(&widget, &definition("widgets.example.org")));
-        assert!(leans_on(&widget, &identity("v1", "Namespace", "", "shop")));
-        assert!(!leans_on(&widget, &identity("v1", "Namespace", "", "other")));
-        assert!(leans_on(&binding, &identity("rbac.authorization.k8s.io/v1", "Role", "shop", "r")));
-        assert!(leans_on(&pod, &identity("v1", "ServiceAccount", "shop", "a")));
-        assert!(!leans_on(&pod, &identity("v1", "ConfigMap", "shop", "c")));
-        assert!(!leans_on(
+        assert!(may_depend_on(&widget, &definition("widgets.example.com")));
+        assert!(!may_depend_on(&widget, &definition("widgets.example.org")));
+        assert!(may_depend_on(&widget, &identity("v1", "Namespace", "", "shop")));
+        assert!(!may_depend_on(&widget, &identity("v1", "Namespace", "", "other")));
+        assert!(may_depend_on(&binding, &identity("rbac.authorization.k8s.io/v1", "Role", "shop", "r")));
+        assert!(may_depend_on(&pod, &identity("v1", "ServiceAccount", "shop", "a")));
+        assert!(!may_depend_on(&pod, &identity("v1", "ConfigMap", "shop", "c")));
+        assert!(!may_depend_on(
             &identity("apps/v1", "Deployment", "shop", "d"),
             &identity("v1", "ServiceAccount", "shop", "a")
         ));
@@ -229,17 +230,17 @@ mod tests {
         let all = called_services(&kind, &manifest);
         assert_eq!(all, [("n".to_owned(), "a".to_owned()), ("n".to_owned(), "b".to_owned())]);
         assert!(called_services(&GroupKind::of("v1", "ConfigMap"), &manifest).is_empty());
-        assert!(is_answered(&json!({"endpoints": [{"conditions": {"ready": false}}, {"conditions": {}}]})));
-        assert!(!is_answered(&json!({"endpoints": [{"conditions": {"ready": false}}]})));
-        assert!(!is_answered(&json!({"endpoints": null})));
+        assert!(has_ready_endpoint(&json!({"endpoints": [{"conditions": {"ready": false}}, {"conditions": {}}]})));
+        assert!(!has_ready_endpoint(&json!({"endpoints": [{"conditions": {"ready": false}}]})));
+        assert!(!has_ready_endpoint(&json!({"endpoints": null})));
     }
 
     #[test]
     fn numbers_are_read_from_either_annotation() {
         let with = |name: &str, text: &str| json!({"metadata": {"annotations": {name: text}}});
-        assert_eq!(number(&with(ORDER_ANNOTATION, "-3")), Ok(-3));
-        assert_eq!(number(&with(SYNC_WAVE_ANNOTATION, "5")), Ok(5));
-        assert_eq!(number(&json!({})), Ok(0));
-        assert!(number(&with(ORDER_ANNOTATION, "soon")).unwrap_err().contains("drover.dev/order"));
+        assert_eq!(parse_order(&with(ORDER_ANNOTATION, "-3")), Ok(-3));
+        assert_eq!(parse_order(&with(SYNC_WAVE_ANNOTATION, "5")), Ok(5));
+        assert_eq!(parse_order(&json!({})), Ok(0));
+        assert!(parse_order(&with(ORDER_ANNOTATION, "soon")).unwrap_err().contains("drover.dev/order"));
     }
 }

@@ -91,7 +91,7 @@ pub fn ownership(live: &Live, owner: Owner<'_>) -> Ownership {
 
 /// The problem to report for an object that this bundle does not own; `None` if it does.
 #[must_use]
-pub fn objection(ownership: &Ownership, identity: &Identity) -> Option<String> {
+pub fn conflict_message(ownership: &Ownership, identity: &Identity) -> Option<String> {
     match ownership {
         Ownership::Ours => None,
         Ownership::OtherBundle(bundle) => {
@@ -129,13 +129,13 @@ mod tests {
                 .map(|(hub, bundle)| OwnerMark { hub: (*hub).into(), bundle: (*bundle).into(), incarnation: 1 })
                 .collect(),
             managed: BTreeMap::new(),
-            hands_off: false,
+            reconcile_disabled: false,
             prune: Prune::default(),
             scaled: false,
             owns_replicas: false,
             manual_fields: Vec::new(),
             hook_run: None,
-            joint: false,
+            has_shared_fields: false,
             changed_by: None,
             has_status: false,
             object: None,

@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use proto_model::annotations::{Prune, Replace};
-use proto_model::{GroupKind, Identity, Permit, Wishes, assign};
+use proto_model::{GroupKind, Identity, ObjectPolicy, Permit, assign};
 
 use crate::ledger::inventory::Tracked;
 use crate::object::contents::Contents;
@@ -23,11 +23,11 @@ use crate::port::Live;
 
 /// The justification for a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Warrant<'a> {
+pub enum Justification<'a> {
     /// The bundle has a complete, verified variant in which every object was bound.
     Complete {
         /// Whether that variant still contains the object.
-        is_named: bool,
+        is_in_variant: bool,
         permit: &'a Permit,
     },
     /// The bundle is being removed.
@@ -35,44 +35,44 @@ pub enum Warrant<'a> {
     /// An immutable field changed. The object is applied again as soon as it is gone.
     Recreate,
     /// It is a finished hook whose delete policy applies.
-    Finished,
+    FinishedHook,
 }
 
 /// Other bundles' interests in the object, which override any justification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Others<'a> {
+pub struct OtherBundles<'a> {
     /// A bundle that still needs it: another owner of a shared kind, or the owner of an object that it contains.
     pub needed_by: Option<&'a str>,
     /// Whether that bundle owns the object itself.
     pub is_claimed: bool,
     /// A bundle that now contains the object. It is transferred to that bundle, never deleted.
-    pub heir: Option<&'a str>,
+    pub new_owner: Option<&'a str>,
 }
 
 /// An object that is a candidate for deletion.
 #[derive(Clone, Copy, Debug)]
-pub struct Request<'a> {
+pub struct PruneRequest<'a> {
     pub owner: Owner<'a>,
     pub identity: &'a Identity,
     /// Its inventory entry, if any.
     pub tracked: Option<&'a Tracked>,
     /// The live object, read just now.
     pub live: Option<&'a Live>,
-    pub warrant: Warrant<'a>,
+    pub justification: Justification<'a>,
     /// Its policy, from the desired manifest or the last apply.
-    pub wishes: Wishes,
-    pub others: Others<'a>,
+    pub policy: ObjectPolicy,
+    pub others: OtherBundles<'a>,
     /// For a Namespace or CRD, the result of a fresh contents scan; `None` if it has not been scanned yet.
     pub contents: Option<&'a Contents>,
 }
 
 /// The decision about one deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum PruneVerdict {
     /// Delete it, with these preconditions.
     Delete { uid: String, resource_version: String },
     /// Scan its contents first.
-    Survey,
+    ScanContents,
     /// It does not exist; remove it from the inventory.
     Gone,
     /// This bundle does not own it, or no longer does. Remove it from the inventory and leave it in the cluster.
@@ -87,96 +87,104 @@ pub enum Verdict {
 
 /// Decides one deletion. Messages are worded to follow the object's name.
 #[must_use]
-pub fn judge(request: &Request<'_>) -> Verdict {
+pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
     let Some(tracked) = request.tracked else {
-        return Verdict::Refuse("is not in the bundle's inventory, so it is not deleted".into());
+        return PruneVerdict::Refuse("is not in the bundle's inventory, so it is not deleted".into());
     };
     let Some(live) = request.live else {
-        return Verdict::Gone;
+        return PruneVerdict::Gone;
     };
     let is_recorded = tracked.uid.as_ref().is_none_or(|uid| *uid == live.uid);
     if !is_recorded || owner::ownership(live, request.owner) != Ownership::Ours {
-        return Verdict::Release;
+        return PruneVerdict::Release;
     }
-    let Others { needed_by, is_claimed, heir: new_owner } = request.others;
+    let OtherBundles { needed_by, is_claimed, new_owner } = request.others;
     if let Some(bundle) = new_owner {
-        return Verdict::Wait(format!("is moving to bundle {bundle}, which has not adopted it yet"));
+        return PruneVerdict::Wait(format!("is moving to bundle {bundle}, which has not adopted it yet"));
     }
     if let Some(bundle) = needed_by {
         if is_claimed {
-            return Verdict::Release;
+            return PruneVerdict::Release;
         }
-        return Verdict::Wait(format!("is not deleted yet because objects of bundle {bundle} still need it"));
+        return PruneVerdict::Wait(format!("is not deleted yet because objects of bundle {bundle} still need it"));
     }
-    if live.hands_off {
-        return Verdict::Wait(HANDS_OFF.into());
+    if live.reconcile_disabled {
+        return PruneVerdict::Wait(RECONCILE_DISABLED.into());
     }
     let kind = &request.identity.kind;
-    let is_recreated = matches!(request.warrant, Warrant::Recreate | Warrant::Finished);
-    match careful(&request.wishes, live) {
+    let is_recreated = matches!(request.justification, Justification::Recreate | Justification::FinishedHook);
+    match safest_policy(&request.policy, live) {
         Prune::Keep if is_recreated => {
-            return Verdict::Refuse(
+            return PruneVerdict::Refuse(
                 "must be recreated, but is annotated to be kept; revert the change or delete it manually".into(),
             );
         }
-        Prune::Keep => return Verdict::Keep,
-        Prune::Confirm if !is_confirmed(&request.warrant) => {
-            return Verdict::Refuse(
+        Prune::Keep => return PruneVerdict::Keep,
+        Prune::Confirm if !is_confirmed(&request.justification) => {
+            return PruneVerdict::Refuse(
                 "needs approval to be deleted; run `drover rollout approve BUNDLE --deletions`".into(),
             );
         }
         _ => {}
     }
-    match request.warrant {
-        Warrant::Complete { is_named: true, .. } => {
-            return Verdict::Refuse("is still part of the bundle, so it is not deleted".into());
+    match request.justification {
+        Justification::Complete { is_in_variant: true, .. } => {
+            return PruneVerdict::Refuse("is still part of the bundle, so it is not deleted".into());
         }
-        Warrant::Complete { permit, .. } | Warrant::Tombstone { permit } => {
+        Justification::Complete { permit, .. } | Justification::Tombstone { permit } => {
             if permit.orphan {
-                return Verdict::Keep;
+                return PruneVerdict::Keep;
             }
             if let Some(refusal) = refuse_protected(kind, permit) {
-                return Verdict::Refuse(refusal);
+                return PruneVerdict::Refuse(refusal);
             }
             if permit.deletions == 0 {
-                return Verdict::Refuse("is not deleted because the assignment's permit allows no deletions".into());
+                return PruneVerdict::Refuse(
+                    "is not deleted because the assignment's permit allows no deletions".into(),
+                );
             }
         }
-        Warrant::Recreate if request.wishes.replacing(kind) == Replace::Never => {
-            return Verdict::Refuse(format!("is not recreated because the replace policy for this {kind} is `never`"));
+        Justification::Recreate if request.policy.replace_policy(kind) == Replace::Never => {
+            return PruneVerdict::Refuse(format!(
+                "is not recreated because the replace policy for this {kind} is `never`"
+            ));
         }
-        Warrant::Finished if assign::is_protected(kind) => {
-            return Verdict::Refuse(format!(
+        Justification::FinishedHook if assign::is_protected(kind) => {
+            return PruneVerdict::Refuse(format!(
                 "is a finished hook, but is not deleted because {kind} is a protected kind"
             ));
         }
-        Warrant::Recreate | Warrant::Finished => {}
+        Justification::Recreate | Justification::FinishedHook => {}
     }
     match request.contents {
-        None if kind.is_shared() => Verdict::Survey,
-        Some(contents) if !contents.is_empty() => Verdict::Wait(contents.say()),
-        _ => Verdict::Delete { uid: live.uid.clone(), resource_version: live.resource_version.clone() },
+        None if kind.is_shared() => PruneVerdict::ScanContents,
+        Some(contents) if !contents.is_empty() => PruneVerdict::Wait(contents.describe()),
+        _ => PruneVerdict::Delete { uid: live.uid.clone(), resource_version: live.resource_version.clone() },
     }
 }
 
 /// The problem reported for an object with reconciliation disabled.
-pub const HANDS_OFF: &str = "is not reconciled because it has the annotation drover.dev/reconcile: disabled";
+pub const RECONCILE_DISABLED: &str = "is not reconciled because it has the annotation drover.dev/reconcile: disabled";
 
 /// If Git and the live object specify different prune policies, the safer one wins.
-fn careful(policy: &Wishes, live: &Live) -> Prune {
+fn safest_policy(policy: &ObjectPolicy, live: &Live) -> Prune {
     policy.prune.max(live.prune)
 }
 
-fn is_confirmed(justification: &Warrant<'_>) -> bool {
+fn is_confirmed(justification: &Justification<'_>) -> bool {
     match justification {
-        Warrant::Complete { permit, .. } | Warrant::Tombstone { permit } => permit.confirmed,
-        Warrant::Recreate | Warrant::Finished => false,
+        Justification::Complete { permit, .. } | Justification::Tombstone { permit } => permit.confirmed,
+        Justification::Recreate | Justification::FinishedHook => false,
     }
 }
 
 /// Checks that a permit covers all of these deletions in addition to the `spent` ones. Call it before deleting the
 /// first.
-pub fn allow<'a>(permit: &Permit, spent: u64, deletions: impl IntoIterator<Item = &'a Identity>) -> Result<(), String> {
+pub fn check_permit<'a>(
+    permit: &Permit,
+    spent: u64,
+    deletions: impl IntoIterator<Item = &'a Identity>,
+) -> Result<(), String> {
     let mut count = 0_u64;
     let mut protected: BTreeMap<&GroupKind, u64> = BTreeMap::new();
     for identity in deletions {
@@ -222,9 +230,9 @@ mod tests {
         tracked: Option<Tracked>,
         live: Option<Live>,
         permit: Permit,
-        is_named: bool,
-        wishes: Wishes,
-        others: Others<'static>,
+        is_in_variant: bool,
+        policy: ObjectPolicy,
+        others: OtherBundles<'static>,
         contents: Option<Contents>,
     }
 
@@ -239,13 +247,13 @@ mod tests {
             finalizers: Vec::new(),
             owners: vec![OwnerMark { hub: "h".into(), bundle: "main/web".into(), incarnation: 1 }],
             managed: BTreeMap::new(),
-            hands_off: false,
+            reconcile_disabled: false,
             prune: Prune::default(),
             scaled: false,
             owns_replicas: false,
             manual_fields: Vec::new(),
             hook_run: None,
-            joint: false,
+            has_shared_fields: false,
             changed_by: None,
             has_status: false,
             object: None,
@@ -255,21 +263,21 @@ mod tests {
             tracked: Some(Tracked { uid: Some("u".into()), ..Tracked::default() }),
             live: Some(live),
             permit: Permit { deletions: 1, protected: BTreeSet::new(), ..Permit::default() },
-            is_named: false,
-            wishes: Wishes::default(),
-            others: Others::default(),
+            is_in_variant: false,
+            policy: ObjectPolicy::default(),
+            others: OtherBundles::default(),
             contents: None,
         }
     }
 
-    fn judged(case: &Case) -> Verdict {
-        judge(&Request {
+    fn verdict_for(case: &Case) -> PruneVerdict {
+        decide(&PruneRequest {
             owner: OWNER,
             identity: &case.identity,
             tracked: case.tracked.as_ref(),
             live: case.live.as_ref(),
-            warrant: Warrant::Complete { is_named: case.is_named, permit: &case.permit },
-            wishes: case.wishes,
+            justification: Justification::Complete { is_in_variant: case.is_in_variant, permit: &case.permit },
+            policy: case.policy,
             others: case.others,
             contents: case.contents.as_ref(),
         })
@@ -277,47 +285,47 @@ mod tests {
 
     #[test]
     fn deletes_only_when_every_condition_holds() {
-        let delete = Verdict::Delete { uid: "u".into(), resource_version: "1".into() };
-        assert_eq!(judged(&case("ConfigMap")), delete);
+        let delete = PruneVerdict::Delete { uid: "u".into(), resource_version: "1".into() };
+        assert_eq!(verdict_for(&case("ConfigMap")), delete);
 
         let mut named = case("ConfigMap");
-        named.is_named = true;
-        assert!(matches!(judged(&named), Verdict::Refuse(_)));
+        named.is_in_variant = true;
+        assert!(matches!(verdict_for(&named), PruneVerdict::Refuse(_)));
 
         // Orphaning takes precedence over the allowed deletions.
         let mut orphaned = case("ConfigMap");
         orphaned.permit.orphan = true;
-        assert_eq!(judged(&orphaned), Verdict::Keep);
+        assert_eq!(verdict_for(&orphaned), PruneVerdict::Keep);
 
         let mut untracked = case("ConfigMap");
         untracked.tracked = None;
-        assert!(matches!(judged(&untracked), Verdict::Refuse(_)));
+        assert!(matches!(verdict_for(&untracked), PruneVerdict::Refuse(_)));
 
         let mut other_uid = case("ConfigMap");
         other_uid.tracked = Some(Tracked { uid: Some("old".into()), ..Tracked::default() });
-        assert_eq!(judged(&other_uid), Verdict::Release);
+        assert_eq!(verdict_for(&other_uid), PruneVerdict::Release);
 
         let mut unmarked = case("ConfigMap");
         if let Some(live) = &mut unmarked.live {
             live.owners.clear();
         }
-        assert_eq!(judged(&unmarked), Verdict::Release);
+        assert_eq!(verdict_for(&unmarked), PruneVerdict::Release);
 
         let mut gone = case("ConfigMap");
         gone.live = None;
-        assert_eq!(judged(&gone), Verdict::Gone);
+        assert_eq!(verdict_for(&gone), PruneVerdict::Gone);
 
         let mut forbidden = case("ConfigMap");
         forbidden.permit = Permit::default();
-        assert!(matches!(judged(&forbidden), Verdict::Refuse(_)));
+        assert!(matches!(verdict_for(&forbidden), PruneVerdict::Refuse(_)));
     }
 
     #[test]
     fn protected_kinds_must_be_listed_in_the_permit() {
         let mut claim = case("PersistentVolumeClaim");
-        assert!(matches!(judged(&claim), Verdict::Refuse(_)));
+        assert!(matches!(verdict_for(&claim), PruneVerdict::Refuse(_)));
         claim.permit.protected.insert(claim.identity.kind.clone());
-        assert!(matches!(judged(&claim), Verdict::Delete { .. }));
+        assert!(matches!(verdict_for(&claim), PruneVerdict::Delete { .. }));
     }
 
     #[test]
@@ -325,9 +333,9 @@ mod tests {
         let mut shared = case("Namespace");
         shared.permit.protected.insert(shared.identity.kind.clone());
         shared.others.needed_by = Some("main/db");
-        assert!(matches!(judged(&shared), Verdict::Wait(_)));
+        assert!(matches!(verdict_for(&shared), PruneVerdict::Wait(_)));
         shared.others.is_claimed = true;
-        assert_eq!(judged(&shared), Verdict::Release);
+        assert_eq!(verdict_for(&shared), PruneVerdict::Release);
     }
 
     #[test]
@@ -338,73 +346,73 @@ mod tests {
                 shared.identity.kind.group = "apiextensions.k8s.io".into();
             }
             shared.permit.protected.insert(shared.identity.kind.clone());
-            assert_eq!(judged(&shared), Verdict::Survey);
+            assert_eq!(verdict_for(&shared), PruneVerdict::ScanContents);
             let foreign = vec![case("ConfigMap").identity];
             shared.contents = Some(Contents { foreign, ..Contents::default() });
-            assert!(matches!(judged(&shared), Verdict::Wait(reason) if reason.contains("ConfigMap shop/x")));
+            assert!(matches!(verdict_for(&shared), PruneVerdict::Wait(reason) if reason.contains("ConfigMap shop/x")));
             shared.contents = Some(Contents::default());
-            assert_eq!(judged(&shared), Verdict::Delete { uid: "u".into(), resource_version: "1".into() });
+            assert_eq!(verdict_for(&shared), PruneVerdict::Delete { uid: "u".into(), resource_version: "1".into() });
             // The permit is checked before the contents.
             shared.permit.deletions = 0;
-            assert!(matches!(judged(&shared), Verdict::Refuse(_)));
+            assert!(matches!(verdict_for(&shared), PruneVerdict::Refuse(_)));
         }
     }
 
     #[test]
     fn honours_keep_confirm_and_disabled_annotations() {
         let mut kept = case("ConfigMap");
-        kept.wishes.prune = Prune::Keep;
-        assert_eq!(judged(&kept), Verdict::Keep);
+        kept.policy.prune = Prune::Keep;
+        assert_eq!(verdict_for(&kept), PruneVerdict::Keep);
 
         let mut needs_approval = case("ConfigMap");
-        needs_approval.wishes.prune = Prune::Confirm;
-        assert!(matches!(judged(&needs_approval), Verdict::Refuse(reason) if reason.contains("approve")));
+        needs_approval.policy.prune = Prune::Confirm;
+        assert!(matches!(verdict_for(&needs_approval), PruneVerdict::Refuse(reason) if reason.contains("approve")));
         needs_approval.permit.confirmed = true;
-        assert!(matches!(judged(&needs_approval), Verdict::Delete { .. }));
+        assert!(matches!(verdict_for(&needs_approval), PruneVerdict::Delete { .. }));
 
         // The annotation is only on the live object.
         let mut live = case("ConfigMap");
         if let Some(live) = &mut live.live {
             live.prune = Prune::Keep;
         }
-        assert_eq!(judged(&live), Verdict::Keep);
+        assert_eq!(verdict_for(&live), PruneVerdict::Keep);
 
         let mut disabled = case("ConfigMap");
         if let Some(live) = &mut disabled.live {
-            live.hands_off = true;
+            live.reconcile_disabled = true;
         }
-        assert!(matches!(judged(&disabled), Verdict::Wait(reason) if reason.contains("reconcile")));
+        assert!(matches!(verdict_for(&disabled), PruneVerdict::Wait(reason) if reason.contains("reconcile")));
     }
 
     #[test]
     fn transfers_objects_that_another_bundle_wants() {
         let mut moved = case("ConfigMap");
-        moved.others.heir = Some("main/db");
-        assert!(matches!(judged(&moved), Verdict::Wait(reason) if reason.contains("main/db")));
+        moved.others.new_owner = Some("main/db");
+        assert!(matches!(verdict_for(&moved), PruneVerdict::Wait(reason) if reason.contains("main/db")));
     }
 
     #[test]
     fn checks_the_permit_for_the_whole_batch() {
         let (one, two) = (case("ConfigMap").identity, case("Namespace").identity);
         let permit = Permit { deletions: 1, protected: BTreeSet::new(), ..Permit::default() };
-        assert_eq!(allow(&permit, 0, [&one]), Ok(()));
-        assert!(allow(&permit, 0, [&one, &two]).is_err_and(|reason| reason.starts_with("2 objects")));
-        assert!(allow(&permit, 0, [&two]).is_err_and(|reason| reason.contains("Namespace")));
+        assert_eq!(check_permit(&permit, 0, [&one]), Ok(()));
+        assert!(check_permit(&permit, 0, [&one, &two]).is_err_and(|reason| reason.starts_with("2 objects")));
+        assert!(check_permit(&permit, 0, [&two]).is_err_and(|reason| reason.contains("Namespace")));
     }
 
     #[test]
     fn does_not_recreate_a_config_map_by_default() {
         let case = case("ConfigMap");
-        let verdict = judge(&Request {
+        let verdict = decide(&PruneRequest {
             owner: OWNER,
             identity: &case.identity,
             tracked: case.tracked.as_ref(),
             live: case.live.as_ref(),
-            warrant: Warrant::Recreate,
-            wishes: case.wishes,
+            justification: Justification::Recreate,
+            policy: case.policy,
             others: case.others,
             contents: None,
         });
-        assert!(matches!(verdict, Verdict::Refuse(_)));
+        assert!(matches!(verdict, PruneVerdict::Refuse(_)));
     }
 }

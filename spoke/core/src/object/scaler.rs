@@ -25,7 +25,7 @@ pub(crate) fn target(identity: &Identity, manifest: &Json) -> Option<Identity> {
 }
 
 /// Whether an autoscaler, as opposed to `kubectl scale`, set a live object's replicas.
-pub(crate) fn has_set(metadata: &Json) -> bool {
+pub(crate) fn is_autoscaled(metadata: &Json) -> bool {
     let entries = metadata.get("managedFields").and_then(Json::as_array).into_iter().flatten();
     entries.into_iter().any(|entry| {
         let text = |key: &str| entry.get(key).and_then(Json::as_str).unwrap_or_default();
@@ -66,9 +66,9 @@ mod tests {
             json!({"managedFields": [{"manager": manager, "subresource": subresource, "operation": "Update",
                 "fieldsV1": {"f:spec": {"f:replicas": {}}}}]})
         };
-        assert!(has_set(&metadata("kube-controller-manager", "scale")));
-        assert!(!has_set(&metadata("kubectl", "scale")));
-        assert!(!has_set(&metadata("kube-controller-manager", "")));
-        assert!(!has_set(&json!({})));
+        assert!(is_autoscaled(&metadata("kube-controller-manager", "scale")));
+        assert!(!is_autoscaled(&metadata("kubectl", "scale")));
+        assert!(!is_autoscaled(&metadata("kube-controller-manager", "")));
+        assert!(!is_autoscaled(&json!({})));
     }
 }

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto_model::report::{ObjectProblem, cut};
+use proto_model::report::{ObjectProblem, truncate_message};
 use proto_model::variant::{Drift, Settings};
-use proto_model::{Digest, GroupKind, Identity, Object, Variables, Wishes, bind, object};
+use proto_model::{Digest, GroupKind, Identity, Object, ObjectPolicy, Variables, bind, object};
 use serde_json::Value as Json;
 
 use crate::ledger::pack::Content;
@@ -29,7 +29,7 @@ pub struct Target {
     pub order: i32,
     /// Digest of the bound manifest, without owner marks.
     pub content: Digest,
-    pub wishes: Wishes,
+    pub policy: ObjectPolicy,
     /// For a webhook configuration, the namespace and name of each Service that must have endpoints before it is
     /// created.
     pub calls: Vec<(String, String)>,
@@ -49,7 +49,7 @@ pub struct Target {
 
 /// A bundle's desired objects. Those of unknown kinds are listed separately.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct DesiredObjects {
     pub targets: BTreeMap<Identity, Target>,
     /// Kinds whose scope is unknown, each with one example object.
     pub unknown: BTreeMap<Kind, Identity>,
@@ -58,7 +58,7 @@ pub struct Wanted {
     /// The bundle's default namespace, if objects use it and the bundle has no manifest for it. The spoke creates it.
     pub namespace: Option<String>,
     /// The Namespaces that the bundle has manifests for.
-    pub brings: BTreeSet<String>,
+    pub own_namespaces: BTreeSet<String>,
     /// The kinds that the bundle defines, each with its CRD.
     pub defines: BTreeMap<GroupKind, Identity>,
     /// The targets of the bundle's autoscalers.
@@ -86,7 +86,7 @@ pub fn bind_all(content: &Content, variables: &Variables, scopes: &Scopes) -> Re
             Err(error) => problems.push(ObjectProblem {
                 object: object::identity(&manifest).ok(),
                 is_final: true,
-                message: cut(&error.to_string()),
+                message: truncate_message(&error.to_string()),
             }),
         }
     }
@@ -98,7 +98,7 @@ pub fn bind_all(content: &Content, variables: &Variables, scopes: &Scopes) -> Re
         if let Some(kind) = kind_of(manifest)
             && let Some(namespaced) = scope(&kind, scopes, &defined)
         {
-            place(manifest, namespaced, variant.settings.namespace.as_deref());
+            set_namespace(manifest, namespaced, variant.settings.namespace.as_deref());
         }
     }
     if !variant.settings.keeps_pods {
@@ -110,9 +110,9 @@ pub fn bind_all(content: &Content, variables: &Variables, scopes: &Scopes) -> Re
 
 /// The objects of a variant that fails to bind, as far as they are known: their kinds, and any names without variables.
 #[derive(Debug)]
-pub struct Mentioned(BTreeSet<(GroupKind, Option<String>)>);
+pub struct UnboundObjects(BTreeSet<(GroupKind, Option<String>)>);
 
-impl Mentioned {
+impl UnboundObjects {
     #[must_use]
     pub fn of(content: &Content) -> Self {
         let mention = |digest: &Digest| {
@@ -131,12 +131,16 @@ impl Mentioned {
 }
 
 /// Builds the desired state from bound manifests. Fails with one problem per invalid or duplicate object.
-pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Result<Wanted, Vec<ObjectProblem>> {
+pub fn desired_objects(
+    bound: &[Json],
+    namespace: Option<&str>,
+    scopes: &Scopes,
+) -> Result<DesiredObjects, Vec<ObjectProblem>> {
     let defined = defined_scopes(bound);
-    let mut desired = Wanted::default();
+    let mut desired = DesiredObjects::default();
     let mut problems = Vec::new();
     let mut problem = |identity: Option<Identity>, message: String| {
-        problems.push(ObjectProblem { object: identity, is_final: true, message: cut(&message) });
+        problems.push(ObjectProblem { object: identity, is_final: true, message: truncate_message(&message) });
     };
     for (index, manifest) in bound.iter().enumerate() {
         let (identity, kind) = match (object::identity(manifest), kind_of(manifest)) {
@@ -147,7 +151,7 @@ pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Resul
             }
             _ => continue,
         };
-        let order = match order::number(manifest) {
+        let order = match order::parse_order(manifest) {
             Ok(order) => order,
             Err(message) => {
                 problem(Some(identity), message);
@@ -159,12 +163,12 @@ pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Resul
             desired.unknown.entry(kind).or_insert(identity);
             continue;
         }
-        if order::is_definition(&identity.kind)
+        if order::is_crd(&identity.kind)
             && let Some((kind, _)) = defined_scope(manifest)
         {
             desired.defines.insert(kind, identity.clone());
         }
-        let policy = match Wishes::read(manifest) {
+        let policy = match ObjectPolicy::read(manifest) {
             Ok(policy) => policy,
             Err(bad) => {
                 problem(Some(identity), bad.to_string());
@@ -179,7 +183,7 @@ pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Resul
             ignored: Vec::new(),
             is_strict: false,
             sets_replicas: !manifest["spec"]["replicas"].is_null(),
-            wishes: policy,
+            policy,
             calls: order::called_services(&identity.kind, manifest),
             version: kind.version,
             stage: Stage::of(&identity.kind, order),
@@ -198,13 +202,14 @@ pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Resul
         return Err(problems);
     }
     let namespaces = desired.targets.keys().filter(|identity| identity.kind.is("", "Namespace"));
-    desired.brings = namespaces.map(|identity| identity.name.clone()).collect();
+    desired.own_namespaces = namespaces.map(|identity| identity.name.clone()).collect();
     let is_used = |name: &str| desired.targets.keys().any(|identity| identity.namespace == name);
-    desired.namespace = namespace.filter(|name| !desired.brings.contains(*name) && is_used(name)).map(str::to_owned);
+    desired.namespace =
+        namespace.filter(|name| !desired.own_namespaces.contains(*name) && is_used(name)).map(str::to_owned);
     Ok(desired)
 }
 
-impl Wanted {
+impl DesiredObjects {
     /// Copies the bundle settings that apply to each target onto it.
     pub(crate) fn apply_settings(&mut self, settings: &Settings, bound: &[Json]) {
         for (identity, target) in &mut self.targets {
@@ -235,7 +240,7 @@ fn defined_scopes(bound: &[Json]) -> BTreeMap<GroupKind, bool> {
 }
 
 fn defined_scope(manifest: &Json) -> Option<(GroupKind, bool)> {
-    if !order::is_definition(&kind_of(manifest)?.kind) {
+    if !order::is_crd(&kind_of(manifest)?.kind) {
         return None;
     }
     let text = |pointer| manifest.pointer(pointer).and_then(Json::as_str);
@@ -253,7 +258,7 @@ fn scope(kind: &Kind, scopes: &Scopes, defined: &BTreeMap<GroupKind, bool>) -> O
 
 /// Sets the default namespace on a namespaced object that has none, and removes the namespace from a cluster-scoped
 /// object.
-fn place(manifest: &mut Json, namespaced: bool, namespace: Option<&str>) {
+fn set_namespace(manifest: &mut Json, namespaced: bool, namespace: Option<&str>) {
     let Some(metadata) = manifest.get_mut("metadata").and_then(Json::as_object_mut) else {
         return;
     };
@@ -295,9 +300,9 @@ mod tests {
         BTreeMap::from([(kind("v1", "ConfigMap"), true), (kind("rbac.authorization.k8s.io/v1", "ClusterRole"), false)])
     }
 
-    fn plan(manifests: &[Json], namespace: Option<&str>) -> Result<Wanted, Vec<ObjectProblem>> {
+    fn plan(manifests: &[Json], namespace: Option<&str>) -> Result<DesiredObjects, Vec<ObjectProblem>> {
         let bound = bind_all(&content(manifests, namespace), &Variables::default(), &scopes())?;
-        wanted(&bound, namespace, &scopes())
+        desired_objects(&bound, namespace, &scopes())
     }
 
     #[test]
@@ -319,7 +324,7 @@ mod tests {
         let manifests = [manifest("v1", "ConfigMap", "c"), manifest("v1", "Namespace", "shop")];
         let found = plan(&manifests, Some("shop")).unwrap();
         assert_eq!(found.namespace, None);
-        assert_eq!(found.brings, BTreeSet::from(["shop".to_owned()]));
+        assert_eq!(found.own_namespaces, BTreeSet::from(["shop".to_owned()]));
     }
 
     #[test]

@@ -10,11 +10,11 @@ use serde_json::Value as Json;
 
 use super::object_state::ObjectState;
 use super::queue::WorkQueue;
-use crate::ledger::inventory::{Hooks, Inventory, Spent};
-use crate::object::diff::{Verdict, Why};
+use crate::ledger::inventory::{Hooks, Inventory, PermitUsage};
+use crate::object::diff::{ApplyReason, SyncAction};
 use crate::object::health::Checks;
 use crate::object::hook_run::Phase;
-use crate::object::target::Mentioned;
+use crate::object::target::UnboundObjects;
 use crate::port::{Kind, Reason};
 use crate::retry_state::RetryState;
 
@@ -33,7 +33,7 @@ pub(super) struct Bundle {
     /// The account to impersonate; `None` uses the spoke's own.
     pub(super) account: Option<ServiceAccount>,
     pub(super) objects: BTreeMap<Identity, ObjectState>,
-    pub(super) permit_usage: Spent,
+    pub(super) permit_usage: PermitUsage,
     /// Its last `dependsOn`, kept while it is being removed.
     pub(super) depended_on: BTreeSet<String>,
     pub(super) hooks: Hooks,
@@ -68,7 +68,7 @@ pub(super) enum Plan {
     #[default]
     None,
     /// Binding failed. Holds the problems and the objects that the content appears to contain.
-    Failed(Vec<ObjectProblem>, Mentioned),
+    Failed(Vec<ObjectProblem>, UnboundObjects),
     Ready(Box<DesiredState>),
 }
 
@@ -100,7 +100,7 @@ pub(super) enum Step {
     CreateNamespace(String),
     Get(Identity),
     Preflight(Identity),
-    Apply(Identity, Why),
+    Apply(Identity, ApplyReason),
     /// Check that the Services of a webhook configuration have endpoints.
     CheckEndpoints(Identity),
     /// Remove the owner marks and keep the object.
@@ -352,7 +352,7 @@ impl Bundle {
     pub(super) fn refresh_objects(&mut self, now: u64) {
         let mut is_changed = false;
         for object in self.objects.values_mut() {
-            if object.target.is_some() && object.retry.is_some() && object.next_action() == Verdict::Settled {
+            if object.target.is_some() && object.retry.is_some() && object.next_action() == SyncAction::InSync {
                 object.retry = None;
             }
             if object.tracked.awaits_status {

@@ -159,7 +159,7 @@ impl Discovery {
         identity: &Identity,
         now: u64,
     ) {
-        if order::is_definition(&identity.kind) {
+        if order::is_crd(&identity.kind) {
             self.retry_now(bundles, queue, Reason::NoSuchKind, now);
         } else if identity.kind.is_shared() {
             self.retry_now(bundles, queue, Reason::NoSuchNamespace, now);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use proto_model::{Digest, limits};
 use serde_json::Value as Json;
 
-use crate::object::diff::{Sight, Why};
+use crate::object::diff::{ApplyReason, LiveState};
 use crate::object::ignore::Path;
 use crate::object::{competing_manager, lost_fields, managed_fields};
 use crate::port::Live;
@@ -20,7 +20,7 @@ pub(super) struct DriftHistory {
     corrections: Vec<Correction>,
     conflict: Option<Conflict>,
     /// The reason for the correction in flight.
-    in_flight: Option<Why>,
+    in_flight: Option<ApplyReason>,
     /// The apply in flight omits the contested fields.
     is_partial: bool,
 }
@@ -52,16 +52,16 @@ impl DriftHistory {
     }
 
     /// Whether the observed drift is a known conflict, or has been corrected often enough to become one.
-    pub(super) fn is_repeated(&self, observed: &Sight) -> bool {
+    pub(super) fn is_repeated(&self, observed: &LiveState) -> bool {
         self.matching_conflict(observed).is_some() || self.limit_reached_at(observed).is_some()
     }
 
-    pub(super) fn conflict_message(&self, observed: &Sight) -> Option<&str> {
+    pub(super) fn conflict_message(&self, observed: &LiveState) -> Option<&str> {
         self.matching_conflict(observed).map(|conflict| conflict.message.as_str())
     }
 
     /// Corrections back off exponentially and pause during a conflict.
-    pub(super) fn next_correction_at(&self, observed: &Sight, seed: &str) -> u64 {
+    pub(super) fn next_correction_at(&self, observed: &LiveState, seed: &str) -> u64 {
         if let Some(conflict) = self.matching_conflict(observed) {
             return conflict.paused_until;
         }
@@ -69,17 +69,17 @@ impl DriftHistory {
         self.corrections.last().map_or(0, |last| last.at + retry::wait_millis(count, false, None, seed))
     }
 
-    pub(super) fn on_apply_sent(&mut self, observed: &Sight, reason: Why, now: u64) {
-        self.is_partial &= reason == Why::Drifted;
-        if reason == Why::Content {
+    pub(super) fn on_apply_sent(&mut self, observed: &LiveState, reason: ApplyReason, now: u64) {
+        self.is_partial &= reason == ApplyReason::Drifted;
+        if reason == ApplyReason::Content {
             return;
         }
-        self.corrections.retain(|correction| now.saturating_sub(correction.at) < limits::CONTEST_MILLIS);
+        self.corrections.retain(|correction| now.saturating_sub(correction.at) < limits::CONFLICT_WINDOW_MILLIS);
         self.corrections.push(Correction { at: now, owned: owned_digest(observed) });
         if !self.is_partial {
             self.conflict = None;
         }
-        self.in_flight = Some(if *observed == Sight::Absent { Why::Missing } else { Why::Drifted });
+        self.in_flight = Some(if *observed == LiveState::Absent { ApplyReason::Missing } else { ApplyReason::Drifted });
     }
 
     /// A failed correction was not reverted by anyone, so it does not count.
@@ -98,29 +98,37 @@ impl DriftHistory {
     }
 
     /// The reason for the apply that has just finished, if it was a correction.
-    pub(super) fn take_correction(&mut self) -> Option<Why> {
+    pub(super) fn take_correction(&mut self) -> Option<ApplyReason> {
         self.in_flight.take()
     }
 
     /// Records which fields of `manifest` are contested and by which field manager.
-    pub(super) fn record_conflict(&mut self, observed: &Sight, live: &Live, manager: &str, manifest: &Json, now: u64) {
-        let competitor = live.object.as_ref().and_then(|body| competing_manager::rival(body, manager, manifest));
+    pub(super) fn record_conflict(
+        &mut self,
+        observed: &LiveState,
+        live: &Live,
+        manager: &str,
+        manifest: &Json,
+        now: u64,
+    ) {
+        let competitor =
+            live.object.as_ref().and_then(|body| competing_manager::competing_manager(body, manager, manifest));
         let competitor =
             competitor.map_or_else(|| "another field manager".to_owned(), |name| format!("field manager {name}"));
         let fields = fields_lost(live, manager, manifest);
-        let owns_any =
-            managed_fields::entries(live.object.as_deref().unwrap_or(&Json::Null)).any(|entry| entry.is_of(manager));
+        let owns_any = managed_fields::entries(live.object.as_deref().unwrap_or(&Json::Null))
+            .any(|entry| entry.is_applied_by(manager));
         let subject = match owns_any && !fields.is_empty() {
             true => list_pointers(&fields.iter().map(lost_fields::pointer).collect()),
             false => "the fields".to_owned(),
         };
-        let minutes = limits::CONTEST_MILLIS / 60_000;
+        let minutes = limits::CONFLICT_WINDOW_MILLIS / 60_000;
         let message = format!(
             "is contested: {competitor} keeps reverting {subject} set by {manager}; drift correction paused for {minutes} min"
         );
         let paused_until = match self.matching_conflict(observed) {
             Some(conflict) => conflict.paused_until,
-            None => self.limit_reached_at(observed).unwrap_or(now) + limits::CONTEST_MILLIS,
+            None => self.limit_reached_at(observed).unwrap_or(now) + limits::CONFLICT_WINDOW_MILLIS,
         };
         let owned = live.managed.get(manager).copied().unwrap_or_default();
         self.conflict = Some(Conflict { message, fields, owned, paused_until });
@@ -146,12 +154,12 @@ impl DriftHistory {
     }
 
     /// The conflict, if exactly its fields are drifted now.
-    fn matching_conflict(&self, observed: &Sight) -> Option<&Conflict> {
+    fn matching_conflict(&self, observed: &LiveState) -> Option<&Conflict> {
         self.conflict.as_ref().filter(|conflict| Some(conflict.owned) == owned_digest(observed))
     }
 
     /// The time of the last correction of the observed drift, if it was corrected at least `CORRECTIONS_MAX` times.
-    fn limit_reached_at(&self, observed: &Sight) -> Option<u64> {
+    fn limit_reached_at(&self, observed: &LiveState) -> Option<u64> {
         let owned = owned_digest(observed)?;
         let same = self.corrections.iter().filter(|correction| correction.owned == Some(owned));
         same.clone().nth(limits::CORRECTIONS_MAX as usize - 1)?;
@@ -164,13 +172,13 @@ pub(super) fn list_pointers(pointers: &BTreeSet<String>) -> String {
     abbreviate(pointers.iter(), 3)
 }
 
-fn owned_digest(observed: &Sight) -> Option<Digest> {
-    if let Sight::Live(live) = observed { Some(live.managed.unwrap_or_default()) } else { None }
+fn owned_digest(observed: &LiveState) -> Option<Digest> {
+    if let LiveState::Live(live) = observed { Some(live.managed.unwrap_or_default()) } else { None }
 }
 
 /// The `managedFields` set that `manager` owns on a live object.
 pub(super) fn fields_owned<'a>(live: &'a Live, manager: &str) -> Option<&'a Json> {
-    managed_fields::entries(live.object.as_deref()?).find(|entry| entry.is_of(manager))?.fields()
+    managed_fields::entries(live.object.as_deref()?).find(|entry| entry.is_applied_by(manager))?.fields()
 }
 
 fn fields_lost(live: &Live, manager: &str, manifest: &Json) -> BTreeSet<Path> {

@@ -9,7 +9,7 @@ use super::object_state::ObjectState;
 use super::report::{CONTESTED, describe};
 use super::watches::Watches;
 use crate::ledger::{self, Ledger};
-use crate::object::diff::{Sight, Verdict};
+use crate::object::diff::{LiveState, SyncAction};
 use crate::object::prune;
 use crate::status::local::{self, Explanation, Line, Object, Owned, State};
 use crate::status::overview::retry_status;
@@ -102,8 +102,8 @@ impl<'a> Inspector<'a> {
         let explain = |(identity, object): (&Identity, &ObjectState)| {
             let watch_failure = self.watches.failure(&identity.kind);
             let (health, reason) = watch_failure.map_or(object.health(), |failure| (Health::Unknown, &failure.message));
-            let is_disabled =
-                object.is_reconcile_disabled() && (object.target.is_none() || object.next_action() != Verdict::Settled);
+            let is_disabled = object.is_reconcile_disabled()
+                && (object.target.is_none() || object.next_action() != SyncAction::InSync);
             let earlier_stage =
                 blockers.get(identity).map(|blocker| format!("is waiting for {blocker} in an earlier stage"));
             Object {
@@ -114,7 +114,7 @@ impl<'a> Inspector<'a> {
                 changed_by: object.changed_by.clone().filter(|_| object.is_drifted()),
                 contested: object.is_contested().then(|| object.conflict_message().unwrap_or(CONTESTED).to_owned()),
                 trouble: object.retry.as_ref().map(|retry| retry_status(retry, now)),
-                waits_for: earlier_stage.or_else(|| is_disabled.then(|| prune::HANDS_OFF.to_owned())),
+                waits_for: earlier_stage.or_else(|| is_disabled.then(|| prune::RECONCILE_DISABLED.to_owned())),
             }
         };
         let is_shown = |object: &Object| show_all || object.state != State::Applied || object.health != "Healthy";
@@ -143,7 +143,7 @@ fn blockers(bundle: &Bundle) -> BTreeMap<&Identity, &Identity> {
         let Some(target) = &object.target else { continue };
         if let Some(previous) = stage.replace(target.stage).filter(|previous| *previous != target.stage) {
             blocker =
-                blocker.or(first_unfinished).or(first_unhealthy.filter(|_| target.stage.is_after_border(&previous)));
+                blocker.or(first_unfinished).or(first_unhealthy.filter(|_| target.stage.requires_healthy(&previous)));
         }
         if !object.is_applied() {
             blockers.extend(blocker.map(|blocker| (identity, blocker)));
@@ -161,12 +161,12 @@ fn blockers(bundle: &Bundle) -> BTreeMap<&Identity, &Identity> {
 fn state(object: &ObjectState, is_assigned: bool) -> State {
     match object.observed {
         _ if object.is_in_flight => State::Busy,
-        Sight::Foreign => State::Foreign,
+        LiveState::Foreign => State::Foreign,
         _ if !is_assigned && !object.exists() => State::Missing,
         _ if !is_assigned || object.target.is_none() => State::Removing,
         _ if !object.is_applied() => State::Pending,
         _ if !object.is_drifted() => State::Applied,
-        Sight::Absent => State::Missing,
+        LiveState::Absent => State::Missing,
         _ => State::Drifted,
     }
 }

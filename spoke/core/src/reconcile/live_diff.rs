@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use proto_model::delta::ToHub;
-use proto_model::live_diff::{Answer, BundleDiff, Change, ObjectDiff, compare};
+use proto_model::live_diff::{BundleDiff, Change, LiveDiffResponse, ObjectDiff, compare};
 use proto_model::{Identity, limits, name as names};
 
 use super::bundle_state::{Bundle, Bundles, Plan};
@@ -25,7 +25,7 @@ use crate::port::{Live, Op, Outcome};
 
 /// The on-demand requests from the hub that the spoke answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum AskPolicy {
+pub enum DiffPolicy {
     None,
     #[default]
     Diff,
@@ -33,7 +33,7 @@ pub enum AskPolicy {
 
 #[derive(Debug, Default)]
 pub(super) struct LiveDiff {
-    policy: AskPolicy,
+    policy: DiffPolicy,
     active: Option<ActiveDiff>,
 }
 
@@ -51,15 +51,15 @@ struct ActiveDiff {
 }
 
 impl LiveDiff {
-    pub(super) fn new(policy: AskPolicy) -> Self {
+    pub(super) fn new(policy: DiffPolicy) -> Self {
         Self { policy, active: None }
     }
 
-    pub(super) fn policy(&self) -> AskPolicy {
+    pub(super) fn policy(&self) -> DiffPolicy {
         self.policy
     }
 
-    pub(super) fn set_policy(&mut self, policy: AskPolicy) {
+    pub(super) fn set_policy(&mut self, policy: DiffPolicy) {
         self.policy = policy;
     }
 
@@ -80,18 +80,20 @@ impl LiveDiff {
     ) {
         if let Some(mut diff) = self.active.take_if(|diff| env.cx.now() >= diff.deadline) {
             // Count the object whose request is in flight.
-            diff.result.unseen += 1;
+            diff.result.skipped += 1;
             diff.finish(env.cx);
         }
         let Some((id, bundle)) = request else { return };
         match self.begin(env, bundles, id, bundle) {
             Ok(diff) => self.get_next(env, bundles, requests, diff),
-            Err(error) => env.cx.emit(Effect::Send(ToHub::Answer(Answer { id, outcome: Err(error) }))),
+            Err(error) => {
+                env.cx.emit(Effect::Send(ToHub::LiveDiffResponse(LiveDiffResponse { id, outcome: Err(error) })))
+            }
         }
     }
 
     fn begin(&self, env: &mut Env<'_>, bundles: &Bundles, id: u64, name: String) -> Result<ActiveDiff, String> {
-        if self.policy == AskPolicy::None {
+        if self.policy == DiffPolicy::None {
             return Err("live diffs are disabled on this spoke; start it without `--ask none`".into());
         }
         if self.active.is_some() {
@@ -105,17 +107,17 @@ impl LiveDiff {
         };
         let result =
             BundleDiff { generation: bundle.generation, variant: ledger::variant(entry), ..BundleDiff::default() };
-        let (token, deadline) = (env.cx.next_id(), env.cx.now() + limits::ASK_MILLIS_MAX);
+        let (token, deadline) = (env.cx.next_id(), env.cx.now() + limits::LIVE_DIFF_MILLIS_MAX);
         let mut diff =
             ActiveDiff { id, token, bundle: name, deadline, remaining: VecDeque::new(), result, result_bytes: 0 };
         if diff.result.variant.is_some() {
             diff.queue_desired(bundle)?;
         }
         for (identity, _) in bundle.objects.iter().filter(|(_, object)| object.target.is_none() && object.exists()) {
-            if diff.result.objects.len() + diff.remaining.len() < limits::ASK_OBJECTS_MAX {
+            if diff.result.objects.len() + diff.remaining.len() < limits::LIVE_DIFF_OBJECTS_MAX {
                 diff.push(identity.clone(), Change::Unwanted);
             } else {
-                diff.result.unseen += 1;
+                diff.result.skipped += 1;
             }
         }
         Ok(diff)
@@ -155,7 +157,8 @@ impl LiveDiff {
         match (live, outcome) {
             (None, Outcome::Got(None)) => diff.push(identity, Change::Missing),
             (None, Outcome::Got(Some(live))) => {
-                let conflict = owner::objection(&Owners::new(bundles, env.store).ownership(&name, &live), &identity);
+                let conflict =
+                    owner::conflict_message(&Owners::new(bundles, env.store).ownership(&name, &live), &identity);
                 if let Some(conflict) = conflict.filter(|_| !bundles.tracks(&name, &identity, &live.uid)) {
                     diff.push(identity, Change::Unknown(conflict));
                 } else if let Some(manifest) =
@@ -168,7 +171,7 @@ impl LiveDiff {
                 }
             }
             (Some(live), Outcome::Applied(Live { object: Some(desired), .. })) => match compare(&live, &desired) {
-                Change::Fields { fields, .. } if fields.is_empty() => diff.result.same += 1,
+                Change::Fields { fields, .. } if fields.is_empty() => diff.result.unchanged += 1,
                 change => diff.push(identity, change),
             },
             (_, other) => diff.push(identity, Change::Unknown(into_failure(other).message)),
@@ -196,16 +199,16 @@ impl ActiveDiff {
         };
         let mut targets =
             desired.order.iter().filter(|identity| !bundle.objects.get(*identity).is_some_and(is_inactive_hook));
-        let capacity = limits::ASK_OBJECTS_MAX.saturating_sub(self.result.objects.len());
+        let capacity = limits::LIVE_DIFF_OBJECTS_MAX.saturating_sub(self.result.objects.len());
         self.remaining.extend(targets.by_ref().take(capacity).cloned());
-        self.result.unseen += targets.count() as u64;
+        self.result.skipped += targets.count() as u64;
         Ok(())
     }
 
     /// Beyond the size limit, differing fields are only counted.
     fn push(&mut self, object: Identity, change: Change) {
         let mut diff = ObjectDiff { object, change };
-        if self.result_bytes + diff.bytes() > limits::ASK_DIFF_BYTES_MAX
+        if self.result_bytes + diff.bytes() > limits::LIVE_DIFF_BYTES_MAX
             && let Change::Fields { fields, more } = &mut diff.change
         {
             *more += fields.len() as u64;
@@ -216,7 +219,7 @@ impl ActiveDiff {
     }
 
     fn finish(mut self, cx: &mut Context) {
-        self.result.unseen += self.remaining.len() as u64;
-        cx.emit(Effect::Send(ToHub::Answer(Answer { id: self.id, outcome: Ok(self.result) })));
+        self.result.skipped += self.remaining.len() as u64;
+        cx.emit(Effect::Send(ToHub::LiveDiffResponse(LiveDiffResponse { id: self.id, outcome: Ok(self.result) })));
     }
 }

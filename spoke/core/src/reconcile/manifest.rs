@@ -57,7 +57,7 @@ pub(super) fn for_update(
         pointers.insert(REPLICAS);
         // Giving the field up before the autoscaler has written it would reset it to one.
         if let (Some(count), Some(Json::Object(spec))) = (body.pointer(REPLICAS), manifest.get_mut("spec"))
-            && (live.owns_replicas || object.tracked.former.is_some())
+            && (live.owns_replicas || object.tracked.previous_owner.is_some())
         {
             spec.insert("replicas".into(), count.clone());
         }

@@ -32,17 +32,17 @@ use proto_model::{Identity, Report};
 use crate::backend::Env;
 use crate::context::Context;
 use crate::ledger::Ledger;
-use crate::ledger::inventory::{Inventory, Spent};
+use crate::ledger::inventory::{Inventory, PermitUsage};
 use crate::ledger::store::Commit;
 use crate::ledger::suspension::CLUSTER;
-use crate::object::diff::Sight;
+use crate::object::diff::LiveState;
 use crate::port::{Failure, Marked, Observation, Outcome, Write};
 use bundle::BundleReconciler;
 use bundle_state::{Bundle, Bundles};
 use discovery::Discovery;
 use inspect::Inspector;
 use inventories::InventoryWriter;
-pub use live_diff::AskPolicy;
+pub use live_diff::DiffPolicy;
 use live_diff::LiveDiff;
 use ownership::Owners;
 use queue::WorkQueue;
@@ -110,7 +110,7 @@ impl Reconciler {
             }
             // Resending a lost entry does not renew its permit.
             if is_changed && !commit.previous.lost.contains_key(name) {
-                bundle.permit_usage = Spent::default();
+                bundle.permit_usage = PermitUsage::default();
             }
         }
         self.queue.release_commit_waiters();
@@ -126,7 +126,7 @@ impl Reconciler {
         ownership::invalidate_transfers(&mut self.bundles, &mut self.queue, now);
         for (_, bundle) in self.bundles.iter_mut().filter(|(name, _)| scope == CLUSTER || *name == scope) {
             // An operator may have recreated missing objects by hand.
-            bundle.objects.values_mut().for_each(|object| object.needs_get |= object.observed == Sight::Absent);
+            bundle.objects.values_mut().for_each(|object| object.needs_get |= object.observed == LiveState::Absent);
         }
         if scope == CLUSTER { self.enqueue_all() } else { self.queue.push(scope) }
     }
@@ -313,7 +313,7 @@ impl Reconciler {
         self.recovery.error()
     }
 
-    pub(crate) fn set_diff_policy(&mut self, policy: AskPolicy) {
+    pub(crate) fn set_diff_policy(&mut self, policy: DiffPolicy) {
         self.live_diff.set_policy(policy);
     }
 

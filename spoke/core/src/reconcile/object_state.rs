@@ -1,11 +1,11 @@
 //! The desired, recorded and observed state of one object, and the status that follows from them.
 
 use proto_model::annotations::{Prune, Replace};
-use proto_model::{Digest, Health, Identity, Wishes, limits, name as names};
+use proto_model::{Digest, Health, Identity, ObjectPolicy, limits, name as names};
 
 use super::drift::DriftHistory;
-use crate::ledger::inventory::{Former, Tracked};
-use crate::object::diff::{self, Seen, Sight, Verdict, Why};
+use crate::ledger::inventory::{PreviousOwner, Tracked};
+use crate::object::diff::{self, ApplyReason, LiveState, LiveSummary, SyncAction};
 use crate::object::health::Checks;
 use crate::object::hook_run::Role;
 use crate::object::leftover_fields::Rejection;
@@ -27,7 +27,7 @@ pub(super) struct ObjectState {
     /// The entry was loaded from the ledger, so an earlier process may have acted on it.
     pub(super) is_from_ledger: bool,
 
-    pub(super) observed: Sight,
+    pub(super) observed: LiveState,
     /// When a GET last found no object.
     pub(super) absent_at: u64,
     /// The watch run that last reported the object.
@@ -95,8 +95,8 @@ impl Default for StorageClassCheck {
 
 /// Queries.
 impl ObjectState {
-    pub(super) fn live(&self) -> Option<&Seen> {
-        if let Sight::Live(live) = &self.observed { Some(live) } else { None }
+    pub(super) fn live(&self) -> Option<&LiveSummary> {
+        if let LiveState::Live(live) = &self.observed { Some(live) } else { None }
     }
 
     pub(super) fn has_uid(&self, uid: &str) -> bool {
@@ -105,7 +105,7 @@ impl ObjectState {
 
     /// Whether the bundle owns a live object, as far as is known.
     pub(super) fn exists(&self) -> bool {
-        self.tracked.uid.is_some() && !matches!(self.observed, Sight::Absent | Sight::Foreign)
+        self.tracked.uid.is_some() && !matches!(self.observed, LiveState::Absent | LiveState::Foreign)
     }
 
     /// Like [`Self::exists`], but false if an object with another UID was seen, which may be another bundle's.
@@ -115,12 +115,12 @@ impl ObjectState {
 
     /// The bundle from which the object is being transferred.
     pub(super) fn previous_bundle(&self) -> Option<&str> {
-        if let Some(Former::Bundle(name)) = &self.tracked.former { Some(name) } else { None }
+        if let Some(PreviousOwner::Bundle(name)) = &self.tracked.previous_owner { Some(name) } else { None }
     }
 
     /// The desired policy annotations or, for an obsolete object, the last applied ones.
-    pub(super) fn policy(&self) -> &Wishes {
-        self.target.as_ref().map_or(&self.tracked.wishes, |target| &target.wishes)
+    pub(super) fn policy(&self) -> &ObjectPolicy {
+        self.target.as_ref().map_or(&self.tracked.policy, |target| &target.policy)
     }
 
     pub(super) fn retry_pending_at(&self, now: u64) -> Option<u64> {
@@ -138,7 +138,7 @@ impl ObjectState {
             || self.is_created_once()
             || self.has_completed_and_vanished()
             || self.is_overridden()
-            || self.is_idle_hook() && self.observed == Sight::Absent
+            || self.is_idle_hook() && self.observed == LiveState::Absent
     }
 
     pub(super) fn has_outdated_content(&self) -> bool {
@@ -147,25 +147,25 @@ impl ObjectState {
 
     /// Whether a Job ran with the desired content and was removed. A change of owner marks alone does not run it again.
     fn has_completed_and_vanished(&self) -> bool {
-        self.observed == Sight::Absent
+        self.observed == LiveState::Absent
             && !self.apply_sent
             && self.tracked.finished.is_some()
             && self.target.as_ref().is_some_and(|target| self.tracked.finished_content == Some(target.content))
     }
 
     fn is_create_only(&self) -> bool {
-        self.target.as_ref().is_some_and(|target| target.wishes.create_only)
+        self.target.as_ref().is_some_and(|target| target.policy.create_only)
     }
 
     /// Whether a create-only object exists and is therefore never updated.
     fn is_created_once(&self) -> bool {
-        let is_ours = self.live().is_some() && self.tracked.uid.is_some() && self.tracked.former.is_none();
+        let is_ours = self.live().is_some() && self.tracked.uid.is_some() && self.tracked.previous_owner.is_none();
         self.is_create_only() && (self.is_preexisting || is_ours)
     }
 
     /// Whether a create-only object is being taken over, which changes only its owner marks.
     pub(super) fn needs_only_owner_marks(&self) -> bool {
-        self.is_create_only() && self.tracked.former.is_some() && self.live().is_some()
+        self.is_create_only() && self.tracked.previous_owner.is_some() && self.live().is_some()
     }
 
     fn is_overridden(&self) -> bool {
@@ -180,7 +180,7 @@ impl ObjectState {
 
     /// Whether the live object is annotated `drover.dev/reconcile: disabled`.
     pub(super) fn is_reconcile_disabled(&self) -> bool {
-        self.live().is_some_and(|live| live.hands_off)
+        self.live().is_some_and(|live| live.reconcile_disabled)
     }
 
     /// Whether the object is blocked because it has another owner. `observed` is no guide, because the watch overwrites it.
@@ -191,7 +191,7 @@ impl ObjectState {
 
     /// Whether the object is pruned before the new objects are applied.
     pub(super) fn is_pruned_first(&self) -> bool {
-        self.target.is_none() && self.tracked.wishes.prune == Prune::First
+        self.target.is_none() && self.tracked.policy.prune == Prune::First
     }
 
     pub(super) fn needs_recreate(&self) -> bool {
@@ -205,7 +205,7 @@ impl ObjectState {
     /// Whether the live object is from an earlier run, and must be deleted before this run creates it again.
     pub(super) fn is_stale_hook(&self) -> bool {
         let (Some(target), Some(live)) = (&self.target, self.live()) else { return false };
-        let may_recreate = target.wishes.replace == Some(Replace::Recreate) && !live.is_kept && !self.is_applied();
+        let may_recreate = target.policy.replace == Some(Replace::Recreate) && !live.is_kept && !self.is_applied();
         may_recreate && matches!(&target.role, Role::Active(run) if live.hook_run.as_ref() != Some(run))
     }
 
@@ -217,32 +217,35 @@ impl ObjectState {
         is_requested && self.target.is_some() && self.is_applied() && self.live().is_some()
     }
 
-    pub(super) fn next_action(&self) -> Verdict {
+    pub(super) fn next_action(&self) -> SyncAction {
         self.action(self.needs_get)
     }
 
-    fn action(&self, needs_get: bool) -> Verdict {
-        match diff::verdict(self.desired_digest, &self.tracked, &self.observed, needs_get) {
-            Verdict::Look if self.is_preexisting && !needs_get => Verdict::Settled,
-            Verdict::Apply(Why::Content) if self.has_completed_and_vanished() => Verdict::Settled,
-            Verdict::Apply(Why::Content | Why::Drifted) if self.is_created_once() || self.is_overridden() => {
-                Verdict::Settled
+    fn action(&self, needs_get: bool) -> SyncAction {
+        match diff::sync_action(self.desired_digest, &self.tracked, &self.observed, needs_get) {
+            SyncAction::Get if self.is_preexisting && !needs_get => SyncAction::InSync,
+            SyncAction::Apply(ApplyReason::Content) if self.has_completed_and_vanished() => SyncAction::InSync,
+            SyncAction::Apply(ApplyReason::Content | ApplyReason::Drifted)
+                if self.is_created_once() || self.is_overridden() =>
+            {
+                SyncAction::InSync
             }
-            Verdict::Apply(_) if self.is_idle_hook() && self.observed == Sight::Absent => Verdict::Settled,
-            Verdict::Settled if self.is_strict() && self.manual_fields().next().is_some() => {
-                Verdict::Apply(Why::Drifted)
+            SyncAction::Apply(_) if self.is_idle_hook() && self.observed == LiveState::Absent => SyncAction::InSync,
+            SyncAction::InSync if self.is_strict() && self.manual_fields().next().is_some() => {
+                SyncAction::Apply(ApplyReason::Drifted)
             }
             action => action,
         }
     }
 
     pub(super) fn is_drifted(&self) -> bool {
-        matches!(self.action(false), Verdict::Apply(Why::Drifted | Why::Missing)) || self.has_only_manual_drift()
+        matches!(self.action(false), SyncAction::Apply(ApplyReason::Drifted | ApplyReason::Missing))
+            || self.has_only_manual_drift()
     }
 
     /// Whether another field manager keeps reverting the fields that are drifted now.
     pub(super) fn is_contested(&self) -> bool {
-        self.drift.is_repeated(&self.observed) && self.next_action() == Verdict::Apply(Why::Drifted)
+        self.drift.is_repeated(&self.observed) && self.next_action() == SyncAction::Apply(ApplyReason::Drifted)
     }
 
     pub(super) fn conflict_message(&self) -> Option<&str> {
@@ -256,14 +259,14 @@ impl ObjectState {
     /// Fields that were set with kubectl and that the bundle neither sets nor ignores.
     pub(super) fn manual_fields(&self) -> impl Iterator<Item = &FieldPath> {
         let (fields, ignored) = match (self.live(), &self.target) {
-            (Some(live), Some(target)) if !target.wishes.create_only => (&*live.manual_fields, &*target.ignored),
+            (Some(live), Some(target)) if !target.policy.create_only => (&*live.manual_fields, &*target.ignored),
             _ => (&[][..], &[][..]),
         };
         fields.iter().filter(|path| !ignored.iter().any(|pointer| manual_fields::is_covered(path, pointer)))
     }
 
     pub(super) fn has_only_manual_drift(&self) -> bool {
-        self.manual_fields().next().is_some() && !self.drift.has_conflict() && self.action(false) == Verdict::Settled
+        self.manual_fields().next().is_some() && !self.drift.has_conflict() && self.action(false) == SyncAction::InSync
     }
 
     /// Whether the next apply would give up `spec.replicas`, which resets it to one.
@@ -274,19 +277,19 @@ impl ObjectState {
 
     /// The StorageClass of a PersistentVolumeClaim that appears to wait for its first consumer.
     pub(super) fn pending_storage_class(&self) -> Option<&str> {
-        self.live()?.assessment.class.as_deref()
+        self.live()?.assessment.storage_class.as_deref()
     }
 
     /// The health of the live object, whichever content it has, and the reason.
     pub(super) fn health(&self) -> (Health, &str) {
         match &self.observed {
             _ if self.is_preexisting || self.is_idle_hook() => (Health::Healthy, ""),
-            Sight::Unknown => (Health::Unknown, "has not been observed since the spoke started"),
-            Sight::Foreign => (Health::Degraded, ""),
-            Sight::Live(live) if self.tracked.awaits_status && live.assessment.lacks_status => {
+            LiveState::Unknown => (Health::Unknown, "has not been observed since the spoke started"),
+            LiveState::Foreign => (Health::Degraded, ""),
+            LiveState::Live(live) if self.tracked.awaits_status && live.assessment.lacks_status => {
                 (Health::Progressing, "is waiting for its controller to write a status")
             }
-            Sight::Live(live) => match (&self.storage_class.message, &self.overridden) {
+            LiveState::Live(live) => match (&self.storage_class.message, &self.overridden) {
                 (Some(message), _) if self.pending_storage_class().is_some() => (Health::Progressing, message),
                 (_, Override::Confirmed(message) | Override::Possible(message))
                     if live.assessment.message.is_empty() =>
@@ -295,7 +298,7 @@ impl ObjectState {
                 }
                 _ => (live.assessment.health, &live.assessment.message),
             },
-            Sight::Absent => match self.tracked.finished {
+            LiveState::Absent => match self.tracked.finished {
                 Some(true) => (Health::Healthy, ""),
                 Some(false) => (Health::Degraded, "failed and was deleted; change it in Git to run it again"),
                 None => (Health::Progressing, "is missing"),
@@ -309,7 +312,7 @@ impl ObjectState {
 
     /// CRDs and APIServices must be Healthy, not just applied, before the next stage starts.
     pub(super) fn blocks_next_stage(&self, identity: &Identity) -> bool {
-        (order::is_definition(&identity.kind) || order::is_api_service(&identity.kind)) && !self.is_healthy()
+        (order::is_crd(&identity.kind) || order::is_api_service(&identity.kind)) && !self.is_healthy()
     }
 }
 
@@ -317,9 +320,9 @@ impl ObjectState {
 impl ObjectState {
     /// Records a live object from a response, unless a newer version is already known.
     pub(super) fn observe(&mut self, live: &Live, bundle: &str, checks: &Checks) {
-        let new = Seen::of(live, &names::field_manager(bundle), &self.observed, checks);
+        let new = LiveSummary::of(live, &names::field_manager(bundle), &self.observed, checks);
         if !self.live().is_some_and(|known| known.uid == new.uid && known.resource_version > new.resource_version) {
-            self.observed = Sight::Live(new);
+            self.observed = LiveState::Live(new);
         }
     }
 
@@ -358,9 +361,9 @@ impl ObjectState {
     /// Drops the UID of a deleted object before it is recreated. If the response to the creation is lost, the new object can then be
     /// recognized by its marks. Returns whether the inventory changed.
     pub(super) fn forget_deleted_uid(&mut self) -> bool {
-        let had_uid = self.observed == Sight::Absent && self.tracked.uid.take().is_some();
+        let had_uid = self.observed == LiveState::Absent && self.tracked.uid.take().is_some();
         if had_uid {
-            self.tracked.former = None;
+            self.tracked.previous_owner = None;
             self.is_durable = false;
         }
         had_uid

@@ -13,7 +13,7 @@ use super::object_state::{ObjectState, Override};
 use super::queue::WorkQueue;
 use super::scheduler::RequestScheduler;
 use crate::ledger::store::LedgerStore;
-use crate::object::diff::Sight;
+use crate::object::diff::LiveState;
 use crate::object::order;
 use crate::object::owner::{self, Owner, Ownership};
 use crate::port::Live;
@@ -124,7 +124,7 @@ impl<'a> Owners<'a> {
         }
         self.find_competitor(name, identity, |other, bundle| {
             bundle.objects.get(identity).is_some_and(|object| {
-                let has_priority = object.target.is_some() && object.observed != Sight::Foreign && other < name;
+                let has_priority = object.target.is_some() && object.observed != LiveState::Foreign && other < name;
                 object.exists() || has_priority || requests.is_applying(other, identity)
             })
         })
@@ -158,7 +158,7 @@ impl<'a> Owners<'a> {
         }
         let group = identity.name.split_once('.').map_or("", |(_, group)| group);
         let defined_kind = live.object.as_ref().and_then(|crd| crd.pointer("/spec/names/kind")?.as_str());
-        let contains = |inner: &Identity| match order::is_definition(&identity.kind) {
+        let contains = |inner: &Identity| match order::is_crd(&identity.kind) {
             true => inner.kind.group == group && defined_kind.is_none_or(|kind| kind == inner.kind.kind),
             false => inner.namespace == identity.name,
         };
@@ -271,7 +271,7 @@ pub(super) fn on_transferred(bundles: &mut Bundles, queue: &mut WorkQueue, name:
 /// Makes other bundles that found the object missing read it again before they create it.
 pub(super) fn on_found(bundles: &mut Bundles, queue: &mut WorkQueue, name: &str, identity: &Identity) {
     bundles.update_object(queue, identity, |other, object| {
-        let is_outdated = other != name && object.observed == Sight::Absent;
+        let is_outdated = other != name && object.observed == LiveState::Absent;
         object.needs_get |= is_outdated;
         is_outdated
     });

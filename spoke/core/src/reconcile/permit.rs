@@ -9,8 +9,8 @@ use proto_model::{Identity, Permit};
 use super::bundle_state::{Bundle, Bundles};
 use super::object_state::ObjectState;
 use crate::ledger::Ledger;
-use crate::ledger::inventory::{Former, Spent};
-use crate::object::diff::Sight;
+use crate::ledger::inventory::{PermitUsage, PreviousOwner};
+use crate::object::diff::LiveState;
 use crate::object::prune;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,9 +24,9 @@ pub(super) enum PruneAction<'a> {
 
 impl<'a> PruneAction<'a> {
     pub(super) fn of(object: &ObjectState, new_owner: Option<&'a String>, orphan_all: bool) -> Self {
-        let is_kept = object.tracked.wishes.prune == Prune::Keep || object.live().is_some_and(|live| live.is_kept);
+        let is_kept = object.tracked.policy.prune == Prune::Keep || object.live().is_some_and(|live| live.is_kept);
         // An object whose adoption never finished was not applied by this bundle.
-        let is_unadopted = object.tracked.former == Some(Former::People);
+        let is_unadopted = object.tracked.previous_owner == Some(PreviousOwner::People);
         match new_owner {
             Some(new_owner) => Self::Transfer(new_owner),
             None if orphan_all || is_kept || is_unadopted => Self::Orphan,
@@ -58,7 +58,8 @@ pub(super) fn used(bundle: &Bundle, entry: Option<&Entry>) -> u64 {
 }
 
 pub(super) fn count_deletion(bundle: &mut Bundle, entry: Option<&Entry>) {
-    bundle.permit_usage = Spent { under: entry.map(Entry::digest).unwrap_or_default(), count: used(bundle, entry) + 1 };
+    bundle.permit_usage =
+        PermitUsage { under: entry.map(Entry::digest).unwrap_or_default(), count: used(bundle, entry) + 1 };
 }
 
 /// Checks that the rest of the permit covers all selected objects that would be deleted.
@@ -72,7 +73,7 @@ pub(super) fn check(
     let deleted = bundle.objects.iter().filter(|(identity, object)| {
         is_selected(object) && PruneAction::of(object, new_owners.get(*identity), permit.orphan) == PruneAction::Delete
     });
-    prune::allow(permit, used, deleted.map(|(identity, _)| identity))
+    prune::check_permit(permit, used, deleted.map(|(identity, _)| identity))
 }
 
 /// An obsolete object that is missing when first read may have been deleted just before a restart. It then counts against the permit,
@@ -81,7 +82,8 @@ pub(super) fn attribute_earlier_deletion(bundles: &mut Bundles, ledger: &Ledger,
     let no_transfers = BTreeMap::new();
     for (name, bundle) in bundles.iter_mut() {
         let (Some(object), Some(entry)) = (bundle.objects.get(identity), ledger.entries.get(name)) else { continue };
-        let is_unobserved = object.is_from_ledger && object.tracked.uid.is_some() && object.observed == Sight::Unknown;
+        let is_unobserved =
+            object.is_from_ledger && object.tracked.uid.is_some() && object.observed == LiveState::Unknown;
         if object.target.is_some() || !is_unobserved {
             continue;
         }

@@ -44,7 +44,7 @@ impl InventoryRecovery {
     }
 
     pub(super) fn next_wake(&self, ledger: &Ledger) -> Option<u64> {
-        (!self.is_in_flight && self.failures > 0 && !ledger.is_whole).then_some(self.retry_at)
+        (!self.is_in_flight && self.failures > 0 && !ledger.has_complete_inventories).then_some(self.retry_at)
     }
 
     pub(super) fn error(&self) -> String {
@@ -64,7 +64,7 @@ impl InventoryRecovery {
         result: Result<Marked, Failure>,
     ) -> Option<bool> {
         let (ledger, now) = (env.store.ledger(), env.cx.now());
-        if !std::mem::take(&mut self.is_in_flight) || ledger.is_whole {
+        if !std::mem::take(&mut self.is_in_flight) || ledger.has_complete_inventories {
             return None;
         }
         let Marked { found, unlisted } = match result {
@@ -85,7 +85,7 @@ impl InventoryRecovery {
         if !unlisted.is_empty() {
             // Missing permissions are rarely granted soon; other failures are usually transient.
             let is_forbidden = unlisted.values().all(|failure| failure.reason.is_final());
-            let delay = if is_forbidden { limits::SEARCH_AGAIN_MILLIS } else { limits::SEARCH_AGAIN_MILLIS_MIN };
+            let delay = if is_forbidden { limits::SEARCH_RETRY_MILLIS } else { limits::SEARCH_RETRY_MILLIS_MIN };
             let retry_after = unlisted.values().filter_map(|failure| failure.retry_after_millis).max().unwrap_or(0);
             self.failures += 1;
             self.retry_at = now + delay.max(retry_after.min(limits::RETRY_AFTER_MILLIS_MAX));
@@ -101,7 +101,7 @@ impl InventoryRecovery {
 
 /// Owner marks contain the hub's id, so the scan has to wait for the first change from a hub.
 fn needs_scan(ledger: &Ledger) -> bool {
-    !ledger.is_whole && !ledger.fence.hub_id.is_empty()
+    !ledger.has_complete_inventories && !ledger.fence.hub_id.is_empty()
 }
 
 /// Adds an object to the inventory of each bundle that owns it.

@@ -11,13 +11,13 @@ use super::watches::Watches;
 use crate::backend::Env;
 use crate::ledger::store::LedgerStore;
 use crate::ledger::suspension::Origin;
-use crate::object::diff::{Sight, Verdict};
+use crate::object::diff::{LiveState, SyncAction};
 use crate::object::{manual_fields, prune};
 use crate::port::{Failure, Reason};
 use crate::status::ReportState;
-use crate::status::event::About;
+use crate::status::event::EventSubject;
 use crate::status::recorder::EventReason;
-use crate::status::report::{self, Circumstances, Summary};
+use crate::status::report::{self, BundleConditions, Summary};
 use crate::suspension;
 
 /// Shown until the competing field manager has been identified.
@@ -99,12 +99,15 @@ fn summarize(bundle: &Bundle, store: &LedgerStore, watches: &Watches) -> Summary
         .collect();
     let mut problems = bundle.problems.clone();
     if let Some(error) = store.write_error().filter(|_| bundle.has_unsaved_objects()) {
-        let message = proto_model::report::cut(&format!("cannot write the inventory to the ledger: {}", error.message));
+        let message = proto_model::report::truncate_message(&format!(
+            "cannot write the inventory to the ledger: {}",
+            error.message
+        ));
         problems.push(ObjectProblem { object: None, is_final: false, message });
     }
     problems.extend(prune_problems(bundle));
     let (is_unplanned, is_pruning) = (!bundle.is_fully_planned(), bundle.is_pruning || bundle.has_pending_hook_phase());
-    let mut summary = report::summarize(&objects, Circumstances { problems, is_unplanned, is_pruning });
+    let mut summary = report::summarize(&objects, BundleConditions { problems, is_unplanned, is_pruning });
     for (identity, object) in bundle.targets().filter(|(_, object)| object.has_only_manual_drift()) {
         if summary.problems.len() < limits::PROBLEMS_PER_REPORT_MAX {
             summary.problems.push(report::problem(identity, false, &manual_fields::describe(object.manual_fields())));
@@ -119,10 +122,10 @@ fn summarize_object<'a>(
     identity: &'a Identity,
     object: &'a ObjectState,
     watch_failure: Option<&'a Failure>,
-) -> report::ObjectState<'a> {
+) -> report::ObjectSummary<'a> {
     let (health, mut message) = match watch_failure {
         // A kind that may not be watched is polled, so its health is still known.
-        Some(failure) if failure.reason != Reason::Forbidden || object.observed == Sight::Unknown => {
+        Some(failure) if failure.reason != Reason::Forbidden || object.observed == LiveState::Unknown => {
             (Health::Unknown, &*failure.message)
         }
         _ => object.health(),
@@ -130,19 +133,21 @@ fn summarize_object<'a>(
     if object.is_contested() {
         message = object.conflict_message().unwrap_or(CONTESTED);
     } else if object.is_reconcile_disabled() && message.is_empty() {
-        message = prune::HANDS_OFF;
+        message = prune::RECONCILE_DISABLED;
     }
-    let is_blocked = object.is_reconcile_disabled() && object.next_action() != Verdict::Settled;
-    let waiting =
-        is_blocked.then_some(prune::HANDS_OFF).or(object.unconfirmed_override()).map(|message| (message, false));
+    let is_blocked = object.is_reconcile_disabled() && object.next_action() != SyncAction::InSync;
+    let waiting = is_blocked
+        .then_some(prune::RECONCILE_DISABLED)
+        .or(object.unconfirmed_override())
+        .map(|message| (message, false));
     let failure = object.retry.as_ref().map(|retry| (&*retry.message, retry.is_final)).or(waiting);
-    report::ObjectState {
+    report::ObjectSummary {
         identity,
         is_applied: object.is_applied(),
         health,
         message,
         is_drifted: object.is_drifted(),
-        trouble: failure,
+        failure,
     }
 }
 
@@ -173,7 +178,7 @@ fn record_transitions(env: &mut Env<'_>, bundle: &Bundle, report: &Report) {
     let (old_sync, old_health) = previous.map(|previous| (previous.sync, previous.health)).unzip();
     let warn = |env: &mut Env<'_>, reason, state: &str| {
         env.record_event(
-            About::Status,
+            EventSubject::Status,
             name,
             reason,
             &format!("{name}: {state}: {}", worst.map(describe).unwrap_or_default()),
@@ -189,7 +194,7 @@ fn record_transitions(env: &mut Env<'_>, bundle: &Bundle, report: &Report) {
         warn(env, EventReason::FAILED, "failed");
     } else if report.sync == Sync::Applied && old_sync.is_some_and(|sync| sync != Sync::Applied) {
         env.record_event(
-            About::Status,
+            EventSubject::Status,
             name,
             EventReason::APPLIED,
             &format!("{name}: all {} objects are applied", report.objects),
@@ -198,7 +203,7 @@ fn record_transitions(env: &mut Env<'_>, bundle: &Bundle, report: &Report) {
     if report.health == Health::Degraded && old_health != Some(Health::Degraded) {
         warn(env, EventReason::DEGRADED, "is Degraded");
     } else if report.health == Health::Healthy && old_health == Some(Health::Degraded) {
-        env.record_event(About::Status, name, EventReason::HEALTHY, &format!("{name}: is Healthy again"));
+        env.record_event(EventSubject::Status, name, EventReason::HEALTHY, &format!("{name}: is Healthy again"));
     }
 }
 
@@ -212,7 +217,7 @@ pub(super) fn record_object_event(
     message: &str,
 ) {
     let Some(uid) = object.tracked.uid.clone().filter(|_| object.exists()) else { return };
-    let about = About::Object { identity: identity.clone(), version: object.tracked.version.clone(), uid };
+    let about = EventSubject::Object { identity: identity.clone(), version: object.tracked.version.clone(), uid };
     env.record_event(about, name, reason, &format!("{message} (bundle {name})"));
 }
 

@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use proto_model::{Digest, GroupKind, Identity, Wishes, limits};
+use proto_model::{Digest, GroupKind, Identity, ObjectPolicy, limits};
 use serde_json::Value as Json;
 
-use crate::object::diff::Why;
-use crate::object::foreign_owner::Claim;
+use crate::object::diff::ApplyReason;
+use crate::object::foreign_owner::ForeignOwner;
 use crate::port::{Failure, Kind, Live, Outcome, Reason};
 use crate::retry_state::RetryState;
 
@@ -67,7 +67,7 @@ pub(super) enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UpdateMode {
     Preflight,
-    Apply(Why),
+    Apply(ApplyReason),
 }
 
 #[derive(Debug)]
@@ -80,7 +80,7 @@ pub(super) enum AfterAutoscalerCheck {
 pub(super) struct Adoption {
     pub(super) live: Box<Live>,
     /// Labels and annotations of other deployment tools that are still to be checked.
-    pub(super) foreign_owners: VecDeque<Claim>,
+    pub(super) foreign_owners: VecDeque<ForeignOwner>,
 }
 
 #[derive(Debug)]
@@ -98,7 +98,7 @@ pub(super) struct AppliedState {
     pub(super) digest: Digest,
     pub(super) version: String,
     pub(super) order: i32,
-    pub(super) policy: Wishes,
+    pub(super) policy: ObjectPolicy,
 }
 
 /// One object of a live diff.

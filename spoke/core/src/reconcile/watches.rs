@@ -12,8 +12,8 @@ use super::queue::WorkQueue;
 use crate::backend::Env;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::ledger::inventory::Former;
-use crate::object::diff::{Seen, Sight};
+use crate::ledger::inventory::PreviousOwner;
+use crate::object::diff::{LiveState, LiveSummary};
 use crate::object::health;
 use crate::object::owner::{self, Owner, Ownership};
 use crate::port::{Depth, Failure, Kind, Live, Observation, Reason};
@@ -125,7 +125,7 @@ impl Watches {
         for (name, bundle) in bundles.iter_mut() {
             let Some(object) = bundle.objects.get_mut(&live.identity) else { continue };
             object.seen_in_run = Some(run);
-            let new = Seen::of(live, &names::field_manager(name), &object.observed, &bundle.checks);
+            let new = LiveSummary::of(live, &names::field_manager(name), &object.observed, &bundle.checks);
             // A response can be newer than the watch event.
             if object
                 .live()
@@ -134,7 +134,7 @@ impl Watches {
                 continue;
             }
             let (was_healthy, needed_get) = (object.is_healthy(), object.needs_get);
-            let previous = std::mem::replace(&mut object.observed, Sight::Live(new));
+            let previous = std::mem::replace(&mut object.observed, LiveState::Live(new));
             // If another bundle has taken the object, confirm that before correcting or pruning it.
             let owner = Owner { hub_id: &env.store.ledger().fence.hub_id, bundle: name };
             object.needs_get |=
@@ -160,7 +160,8 @@ impl Watches {
     fn on_gone(&self, bundles: &mut Bundles, queue: &mut WorkQueue, identity: &Identity, uid: &str) {
         let run = self.run(&identity.kind).unwrap_or(0);
         bundles.update_object(queue, identity, |_, object| {
-            let is_affected = object.observed == Sight::Unknown || object.live().is_some_and(|live| live.uid == uid);
+            let is_affected =
+                object.observed == LiveState::Unknown || object.live().is_some_and(|live| live.uid == uid);
             if is_affected {
                 (object.seen_in_run, object.changed_in_flight) = (Some(run), object.is_in_flight);
                 request_get(object);
@@ -228,11 +229,14 @@ fn request_get(object: &mut ObjectState) {
 
 /// Whether the owner label was removed and not restored, as happens under `drift: report`.
 fn lost_label(object: &ObjectState) -> bool {
-    object.live().is_some_and(|live| live.is_unlabelled) && object.tracked.former.is_none() && object.is_applied()
+    object.live().is_some_and(|live| live.is_unlabelled)
+        && object.tracked.previous_owner.is_none()
+        && object.is_applied()
 }
 
 fn is_unlabelled(object: &ObjectState) -> bool {
-    let is_adoption_blocked = object.is_reconcile_disabled() && object.tracked.former == Some(Former::People);
+    let is_adoption_blocked =
+        object.is_reconcile_disabled() && object.tracked.previous_owner == Some(PreviousOwner::People);
     object.is_preexisting || lost_label(object) || is_adoption_blocked
 }
 

@@ -41,7 +41,7 @@ pub struct Inbox {
     missing_variants: BTreeSet<Digest>,
     missing_bodies: BTreeSet<Digest>,
     // Parts that failed to decompress against their base once. A second failure is an error.
-    misfits: BTreeSet<Digest>,
+    base_mismatches: BTreeSet<Digest>,
     bytes: usize,
 }
 
@@ -75,11 +75,11 @@ impl Inbox {
             bodies: BTreeMap::new(),
             missing_variants: BTreeSet::new(),
             missing_bodies: BTreeSet::new(),
-            misfits: BTreeSet::new(),
+            base_mismatches: BTreeSet::new(),
             bytes: 0,
         };
         inbox.check_entries(ledger)?;
-        inbox.want(contents);
+        inbox.find_missing_variants(contents);
         Ok(Some(inbox))
     }
 
@@ -129,7 +129,7 @@ impl Inbox {
             return Err(format!("{label} has too many objects ({})", variant.objects.len()));
         }
         self.missing_variants.remove(&part.digest);
-        self.want_bodies(&variant, contents);
+        self.find_missing_bodies(&variant, contents);
         self.variants.insert(part.digest, variant);
         Ok(())
     }
@@ -182,7 +182,7 @@ impl Inbox {
                 entries: entries_after(&self.delta, ledger),
                 lost: BTreeMap::new(),
                 suspensions: ledger.suspensions.clone(),
-                is_whole: ledger.is_whole,
+                has_complete_inventories: ledger.has_complete_inventories,
                 hub_suspensions: ledger.hub_suspensions.clone(),
             },
             fresh,
@@ -195,7 +195,7 @@ impl Inbox {
         for (name, entry) in &self.delta.set {
             proto_model::name::check_full_bundle(name).map_err(|error| error.to_string())?;
             if let Entry::Run(assignment) = entry
-                && !RULES.knows(&assignment.rules)
+                && !RULES.supports(&assignment.rules)
             {
                 return Err(format!(
                     "{SPOKE_TOO_OLD}: bundle {name} needs rules {:?}, but this spoke supports {RULES:?}; \
@@ -219,7 +219,7 @@ impl Inbox {
         Ok(())
     }
 
-    fn want(&mut self, contents: &Contents) {
+    fn find_missing_variants(&mut self, contents: &Contents) {
         let needed: Vec<Digest> = self.delta.set.values().filter_map(ledger::variant).collect();
         for digest in needed {
             // A stored variant is complete, so its bodies are stored too.
@@ -229,7 +229,7 @@ impl Inbox {
         }
     }
 
-    fn want_bodies(&mut self, variant: &Variant, contents: &Contents) {
+    fn find_missing_bodies(&mut self, variant: &Variant, contents: &Contents) {
         for digest in &variant.objects {
             if !self.bodies.contains_key(digest) && find_body(contents, digest).is_none() {
                 self.missing_bodies.insert(*digest);
@@ -259,7 +259,7 @@ impl Inbox {
             None => "is compressed against a base that this spoke does not have".to_owned(),
         };
         let can_retry = base.is_none_or(|base| !base.is_empty());
-        if can_retry && self.misfits.insert(digest) {
+        if can_retry && self.base_mismatches.insert(digest) {
             return Ok(None);
         }
         Err(format!("{label} {error}"))

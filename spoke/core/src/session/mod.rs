@@ -84,7 +84,7 @@ impl HubSession {
     pub(crate) fn end(&mut self, cx: &mut Context, reason: impl Into<String>) {
         if self.is_open() {
             self.set_connected(false);
-            cx.emit(Effect::EndSession { why: reason.into() });
+            cx.emit(Effect::EndSession { reason: reason.into() });
         }
     }
 
@@ -114,15 +114,15 @@ impl HubSession {
             fence,
             fence_mac,
             root: ledger.root(),
-            level: delta::level(reports.clone()),
+            reports_digest: delta::reports_digest(reports.clone()),
             session_token: store.durable_session_token().to_vec(),
             cluster_uid: lifecycle.cluster_uid().to_owned(),
             rules: RULES,
             version: version.to_owned(),
-            asks: live_diff::VERSION,
-            suspends: suspend::VERSION,
+            live_diff_version: live_diff::VERSION,
+            suspend_version: suspend::VERSION,
             suspended: !ledger.hub_suspensions.is_empty(),
-            recounts: delta::RECOUNTS,
+            recount_version: delta::RECOUNT_VERSION,
             apply_rules: APPLY_RULES,
         };
         let sent_reports =
@@ -327,5 +327,5 @@ fn acknowledge(cx: &mut Context, generation: u64, ledger: &Ledger) {
 }
 
 fn reject(cx: &mut Context, generation: u64, message: &str) {
-    cx.emit(Effect::Send(ToHub::Nack { generation, message: report::cut(message) }));
+    cx.emit(Effect::Send(ToHub::Nack { generation, message: report::truncate_message(message) }));
 }

@@ -10,18 +10,18 @@ const WINDOW_LOG_MAX: u32 = 24;
 pub enum UnpackError {
     /// Not zstd, truncated, or compressed with a different prefix.
     #[error("cannot be decompressed")]
-    Broken,
+    Corrupt,
     #[error("is larger than {0} bytes")]
     TooLarge(usize),
 }
 
 /// Decompresses zstd data of at most `bytes_max` bytes. `prefix` is the compression base, or empty if there is none.
 pub fn unpack(bytes: &[u8], prefix: &[u8], bytes_max: usize) -> Result<Vec<u8>, UnpackError> {
-    let decoder = zstd::stream::read::Decoder::with_ref_prefix(bytes, prefix).map_err(|_| UnpackError::Broken)?;
+    let decoder = zstd::stream::read::Decoder::with_ref_prefix(bytes, prefix).map_err(|_| UnpackError::Corrupt)?;
     let mut decoder = decoder.single_frame();
-    decoder.window_log_max(WINDOW_LOG_MAX).map_err(|_| UnpackError::Broken)?;
+    decoder.window_log_max(WINDOW_LOG_MAX).map_err(|_| UnpackError::Corrupt)?;
     let mut plain = Vec::new();
-    decoder.take(bytes_max as u64 + 1).read_to_end(&mut plain).map_err(|_| UnpackError::Broken)?;
+    decoder.take(bytes_max as u64 + 1).read_to_end(&mut plain).map_err(|_| UnpackError::Corrupt)?;
     if plain.len() > bytes_max {
         return Err(UnpackError::TooLarge(bytes_max));
     }
@@ -50,13 +50,13 @@ pub(crate) mod tests {
         let packed = pack(&new, &old);
         assert!(packed.len() < 1_000, "{}", packed.len());
         assert_eq!(unpack(&packed, &old, 1 << 20), Ok(new));
-        assert_eq!(unpack(&packed, b"other", 1 << 20), Err(UnpackError::Broken));
+        assert_eq!(unpack(&packed, b"other", 1 << 20), Err(UnpackError::Corrupt));
     }
 
     #[test]
     fn stops_a_decompression_bomb_at_the_limit() {
         let packed = pack(&vec![0; 1 << 20], b"");
         assert_eq!(unpack(&packed, b"", 1000), Err(UnpackError::TooLarge(1000)));
-        assert_eq!(unpack(b"plain text", b"", 1000), Err(UnpackError::Broken));
+        assert_eq!(unpack(b"plain text", b"", 1000), Err(UnpackError::Corrupt));
     }
 }

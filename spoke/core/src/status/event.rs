@@ -4,8 +4,8 @@ use proto_model::Identity;
 
 /// One Kubernetes Event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Note {
-    pub about: About,
+pub struct KubeEvent {
+    pub subject: EventSubject,
     /// Type Warning if true, otherwise Normal.
     pub is_warning: bool,
     /// The Event's reason, such as `DriftCorrected`.
@@ -20,7 +20,7 @@ pub struct Note {
 
 /// The object that an Event is attached to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum About {
+pub enum EventSubject {
     /// An object of a bundle.
     Object {
         identity: Identity,

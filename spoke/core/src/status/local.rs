@@ -14,14 +14,15 @@ pub const VERSION: u32 = 1;
 
 /// A request with the client's protocol version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Request {
+pub struct RequestEnvelope {
     pub version: u32,
-    pub ask: Ask,
+    #[serde(rename = "ask")]
+    pub request: AdminRequest,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Ask {
+pub enum AdminRequest {
     Status,
     /// Shows the state of each object, and the reason if it is not applied or not Healthy.
     Explain {
@@ -49,15 +50,16 @@ pub enum Ask {
 
 /// A response with the running spoke's protocol version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct ResponseEnvelope {
     pub version: u32,
     /// The response, or an error message for the user.
-    pub told: Result<Told, String>,
+    #[serde(rename = "told")]
+    pub result: Result<AdminResponse, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Told {
+pub enum AdminResponse {
     Status(Box<Status>),
     Explained(Vec<Explanation>),
     Inventory(Vec<Owned>),
@@ -88,7 +90,7 @@ pub struct Status {
     /// Generation of the stored assignments. It increases with each change.
     pub generation: u64,
     /// The last error writing the ledger, if the write is being retried.
-    pub ledger_trouble: Option<Trouble>,
+    pub ledger_trouble: Option<RetryStatus>,
     /// Describes the kinds that could not be searched for owned objects missing from the inventories; empty if there
     /// are none.
     #[serde(default)]
@@ -135,7 +137,7 @@ pub struct Suspended {
 /// A failed operation and its retry schedule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Trouble {
+pub struct RetryStatus {
     /// The error message.
     pub message: String,
     /// True if retrying alone will not help.
@@ -207,7 +209,7 @@ pub struct Object {
     /// The field manager that keeps reverting Drover's changes, if any.
     pub contested: Option<String>,
     /// The last failure.
-    pub trouble: Option<Trouble>,
+    pub trouble: Option<RetryStatus>,
     /// The prerequisite that it is waiting for.
     pub waits_for: Option<String>,
 }
@@ -294,11 +296,12 @@ mod tests {
 
     #[test]
     fn requests_are_one_line_of_json() {
-        let request = Ask::Suspend { bundle: Some("main/web".into()), secs: 60, reason: "a\nb".into() };
-        let line = serde_json::to_string(&Request { version: VERSION, ask: request.clone() }).unwrap();
+        let request = AdminRequest::Suspend { bundle: Some("main/web".into()), secs: 60, reason: "a\nb".into() };
+        let line = serde_json::to_string(&RequestEnvelope { version: VERSION, request: request.clone() }).unwrap();
         assert_eq!(line, r#"{"version":1,"ask":{"suspend":{"bundle":"main/web","secs":60,"reason":"a\nb"}}}"#);
-        assert_eq!(serde_json::from_str::<Request>(&line).unwrap().ask, request);
-        let status = serde_json::to_string(&Request { version: VERSION, ask: Ask::Status }).unwrap();
+        assert_eq!(serde_json::from_str::<RequestEnvelope>(&line).unwrap().request, request);
+        let status =
+            serde_json::to_string(&RequestEnvelope { version: VERSION, request: AdminRequest::Status }).unwrap();
         assert_eq!(status, r#"{"version":1,"ask":"status"}"#);
     }
 }

@@ -2,7 +2,7 @@
 
 use proto_model::limits;
 
-use super::local::{HubLink, Status, Trouble};
+use super::local::{HubLink, RetryStatus, Status};
 use super::publisher::StatusPublisher;
 use crate::ledger::Ledger;
 use crate::ledger::store::LedgerStore;
@@ -11,13 +11,13 @@ use crate::retry_state::RetryState;
 
 /// Errors that only the runtime knows about. An empty string means no error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outside {
+pub struct RuntimeErrors {
     /// Why the Lease is not held.
-    pub lease_trouble: String,
+    pub lease_error: String,
     /// Why the ledger cannot be read, or why records are being kept on disk instead of in the cluster.
-    pub ledger_trouble: String,
+    pub ledger_error: String,
     /// Why there is no stream to the hub.
-    pub hub_trouble: String,
+    pub hub_error: String,
 }
 
 /// The cluster-level fields of the ConfigMap. None of them changes with time alone, so an idle spoke writes nothing.
@@ -34,17 +34,22 @@ pub(crate) fn stable(lifecycle: &Lifecycle, ledger: &Ledger, publisher: &StatusP
     }
 }
 
-pub(crate) fn ledger_error(lifecycle: &Lifecycle, store: &LedgerStore, runtime: &Outside, now: u64) -> Option<Trouble> {
+pub(crate) fn ledger_error(
+    lifecycle: &Lifecycle,
+    store: &LedgerStore,
+    runtime: &RuntimeErrors,
+    now: u64,
+) -> Option<RetryStatus> {
     if let Some(retry) = store.write_error().or(store.space_error()) {
         return Some(retry_status(retry, now));
     }
-    let message = runtime.ledger_trouble.clone();
+    let message = runtime.ledger_error.clone();
     let is_spilling = lifecycle.is_ready() && !message.is_empty();
-    is_spilling.then(|| Trouble { message, retry_secs: limits::LEDGER_ASIDE_SECS, ..Trouble::default() })
+    is_spilling.then(|| RetryStatus { message, retry_secs: limits::LEDGER_SPILL_RETRY_SECS, ..RetryStatus::default() })
 }
 
-pub(crate) fn retry_status(retry: &RetryState, now: u64) -> Trouble {
-    Trouble {
+pub(crate) fn retry_status(retry: &RetryState, now: u64) -> RetryStatus {
+    RetryStatus {
         message: retry.message.clone(),
         is_final: retry.is_final,
         attempts: retry.attempts,

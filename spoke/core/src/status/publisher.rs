@@ -33,7 +33,7 @@ impl StatusPublisher {
     pub(crate) fn mark_dirty(&mut self, now: u64) {
         if !self.is_dirty {
             self.is_dirty = true;
-            self.not_before = self.not_before.max(now + limits::STATUS_GATHER_MILLIS);
+            self.not_before = self.not_before.max(now + limits::STATUS_BATCH_MILLIS);
         }
     }
 
@@ -65,7 +65,7 @@ impl StatusPublisher {
         if is_up && (self.connected_unix_millis.is_none() || self.is_hub_lost) {
             self.connected_unix_millis = Some(now.unix_millis);
             self.mark_dirty(now.mono_millis);
-            let message = format!("reconnected to the hub after {}", time::span(elapsed / 1_000));
+            let message = format!("reconnected to the hub after {}", time::format_duration(elapsed / 1_000));
             return std::mem::take(&mut self.is_hub_lost).then_some((EventReason::HUB_BACK, message));
         }
         if !is_up && !was_up && !self.is_hub_lost && elapsed >= limits::HUB_LOST_MILLIS {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use proto_model::{Digest, limits};
 
-use super::event::{About, Note};
+use super::event::{EventSubject, KubeEvent};
 use crate::context::Context;
 use crate::effect::{Effect, Now};
 use crate::lifecycle::Lifecycle;
@@ -67,7 +67,7 @@ impl EventRecorder {
         &mut self,
         cx: &mut Context,
         lifecycle: &Lifecycle,
-        about: About,
+        about: EventSubject,
         bundle: &str,
         reason: EventReason,
         message: &str,
@@ -78,8 +78,8 @@ impl EventRecorder {
         let is_warning = matches!(reason, EventReason::Warning(_));
         let (EventReason::Normal(reason) | EventReason::Warning(reason)) = reason;
         let uid = match &about {
-            About::Object { uid, .. } => uid.as_str(),
-            About::Status => "",
+            EventSubject::Object { uid, .. } => uid.as_str(),
+            EventSubject::Status => "",
         };
         let key = Digest::of_parts([uid, bundle, reason, message].map(str::as_bytes));
         let Some((count, first_unix_millis)) = self.deduplicate(key, cx.time()) else { return };
@@ -88,20 +88,28 @@ impl EventRecorder {
         if dropped > 0 {
             message.push_str(&format!(" ({dropped} earlier Events for this bundle were dropped by the rate limit)"));
         }
-        message.truncate(message.floor_char_boundary(limits::NOTE_BYTES_MAX));
+        message.truncate(message.floor_char_boundary(limits::EVENT_BYTES_MAX));
         let last_unix_millis = cx.time().unix_millis;
-        cx.emit(Effect::Tell(Note { about, is_warning, reason, message, count, first_unix_millis, last_unix_millis }));
+        cx.emit(Effect::RecordEvent(KubeEvent {
+            subject: about,
+            is_warning,
+            reason,
+            message,
+            count,
+            first_unix_millis,
+            last_unix_millis,
+        }));
     }
 
     pub(crate) fn count_deletion(&mut self, bundle: &str, now: u64) {
-        self.deletions.entry(bundle.to_owned()).or_insert((0, now + limits::NOTE_GATHER_MILLIS)).0 += 1;
+        self.deletions.entry(bundle.to_owned()).or_insert((0, now + limits::EVENT_BATCH_MILLIS)).0 += 1;
     }
 
     pub(crate) fn flush_deletions(&mut self, cx: &mut Context, lifecycle: &Lifecycle) {
         let due: Vec<_> = self.deletions.extract_if(.., |_, (_, due_at)| *due_at <= cx.now()).collect();
         for (bundle, (count, _)) in due {
             let message = format!("{bundle}: deleted {count} {}", if count == 1 { "object" } else { "objects" });
-            self.record(cx, lifecycle, About::Status, &bundle, EventReason::DELETED, &message);
+            self.record(cx, lifecycle, EventSubject::Status, &bundle, EventReason::DELETED, &message);
         }
     }
 
@@ -115,7 +123,8 @@ impl EventRecorder {
         self.windows.retain(|_, window| !is_expired(window) || window.dropped > 0);
         let empty = Window { started_at: now, recorded: 0, dropped: 0 };
         let mut dropped = 0;
-        for (key, max) in [(bundle, limits::BUNDLE_NOTES_PER_MINUTE_MAX), (ALL_BUNDLES, limits::NOTES_PER_MINUTE_MAX)] {
+        for (key, max) in [(bundle, limits::BUNDLE_EVENTS_PER_MINUTE_MAX), (ALL_BUNDLES, limits::EVENTS_PER_MINUTE_MAX)]
+        {
             let window = self.windows.entry(key.to_owned()).or_insert(empty);
             if is_expired(window) {
                 dropped = if key == bundle { window.dropped } else { dropped };
@@ -133,7 +142,7 @@ impl EventRecorder {
     /// Returns `None` for a repeat of a recent Event, which is only counted. Otherwise returns the count and the first timestamp.
     fn deduplicate(&mut self, key: Digest, now: Now) -> Option<(u64, u64)> {
         let is_expired =
-            |event: &RecentEvent| now.mono_millis.saturating_sub(event.recorded_at) >= limits::NOTE_REPEAT_MILLIS;
+            |event: &RecentEvent| now.mono_millis.saturating_sub(event.recorded_at) >= limits::EVENT_DEDUP_MILLIS;
         let recorded_now = RecentEvent { recorded_at: now.mono_millis, repeats: 0, first_unix_millis: now.unix_millis };
         if let Some(event) = self.recent.get_mut(&key) {
             if event.repeats == 0 {
@@ -143,10 +152,10 @@ impl EventRecorder {
             let series = is_expired(event).then(|| std::mem::replace(event, recorded_now))?;
             return Some((series.repeats, series.first_unix_millis));
         }
-        if self.recent.len() >= limits::NOTES_REMEMBERED_MAX {
+        if self.recent.len() >= limits::EVENT_DEDUP_ENTRIES_MAX {
             self.recent.retain(|_, event| !is_expired(event));
         }
-        if self.recent.len() >= limits::NOTES_REMEMBERED_MAX {
+        if self.recent.len() >= limits::EVENT_DEDUP_ENTRIES_MAX {
             let oldest = self.recent.iter().min_by_key(|(_, event)| event.recorded_at).map(|(key, _)| *key);
             oldest.and_then(|key| self.recent.remove(&key));
         }

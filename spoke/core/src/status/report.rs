@@ -1,11 +1,11 @@
 //! Aggregates the states of a bundle's objects into its sync status, health, drift flag and problems.
 
-use proto_model::report::cut;
+use proto_model::report::truncate_message;
 use proto_model::{Health, Identity, ObjectProblem, Sync, limits};
 
 /// The state of one desired object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObjectState<'a> {
+pub struct ObjectSummary<'a> {
     pub identity: &'a Identity,
     /// Whether the current assignment has been applied to it.
     pub is_applied: bool,
@@ -16,12 +16,12 @@ pub struct ObjectState<'a> {
     /// Whether it was changed or deleted and has not been corrected.
     pub is_drifted: bool,
     /// The last failure's message, and whether it is permanent.
-    pub trouble: Option<(&'a str, bool)>,
+    pub failure: Option<(&'a str, bool)>,
 }
 
 /// Bundle-wide state that does not belong to a desired object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Circumstances {
+pub struct BundleConditions {
     /// Problems that block the bundle, permanently or temporarily.
     pub problems: Vec<ObjectProblem>,
     /// Whether some of its objects are not known yet.
@@ -44,11 +44,11 @@ pub struct Summary {
 
 /// Summarizes a bundle that is not being removed.
 #[must_use]
-pub fn summarize(objects: &[ObjectState<'_>], bundle: Circumstances) -> Summary {
+pub fn summarize(objects: &[ObjectSummary<'_>], bundle: BundleConditions) -> Summary {
     let mut failed = bundle.problems;
     let mut unhealthy = Vec::new();
     for object in objects {
-        if let Some((message, is_final)) = object.trouble {
+        if let Some((message, is_final)) = object.failure {
             failed.push(problem(object.identity, is_final, message));
         } else if object.is_applied && !object.message.is_empty() {
             unhealthy.push((object.health, problem(object.identity, false, object.message)));
@@ -89,10 +89,10 @@ pub fn cap(mut problems: Vec<ObjectProblem>) -> (Vec<ObjectProblem>, u64) {
 /// Builds a problem for one object, truncating its message.
 #[must_use]
 pub fn problem(identity: &Identity, is_final: bool, message: &str) -> ObjectProblem {
-    ObjectProblem { object: Some(identity.clone()), is_final, message: cut(message) }
+    ObjectProblem { object: Some(identity.clone()), is_final, message: truncate_message(message) }
 }
 
-fn health(objects: &[ObjectState<'_>], is_unplanned: bool) -> Health {
+fn health(objects: &[ObjectSummary<'_>], is_unplanned: bool) -> Health {
     let applied = || objects.iter().filter(|object| object.is_applied);
     let any = |health| applied().any(|object| object.health == health);
     if any(Health::Degraded) {
@@ -116,44 +116,44 @@ mod tests {
         Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "shop".into(), name: name.into() }
     }
 
-    fn good(identity: &Identity) -> ObjectState<'_> {
-        ObjectState {
+    fn healthy(identity: &Identity) -> ObjectSummary<'_> {
+        ObjectSummary {
             identity,
             is_applied: true,
             health: Health::Healthy,
             message: "",
             is_drifted: false,
-            trouble: None,
+            failure: None,
         }
     }
 
-    fn words(objects: &[ObjectState<'_>]) -> (Sync, Health) {
-        let summary = summarize(objects, Circumstances::default());
+    fn sync_and_health(objects: &[ObjectSummary<'_>]) -> (Sync, Health) {
+        let summary = summarize(objects, BundleConditions::default());
         (summary.sync, summary.health)
     }
 
     #[test]
     fn healthy_or_empty_bundle_is_applied_and_healthy() {
         let one = identity("a");
-        assert_eq!(words(&[good(&one)]), (Sync::Applied, Health::Healthy));
-        assert_eq!(words(&[]), (Sync::Applied, Health::Healthy));
+        assert_eq!(sync_and_health(&[healthy(&one)]), (Sync::Applied, Health::Healthy));
+        assert_eq!(sync_and_health(&[]), (Sync::Applied, Health::Healthy));
     }
 
     #[test]
     fn ignores_health_of_unapplied_objects() {
         let one = identity("a");
-        let stale = ObjectState { is_applied: false, health: Health::Degraded, ..good(&one) };
-        assert_eq!(words(&[stale]), (Sync::Applying, Health::Progressing));
+        let stale = ObjectSummary { is_applied: false, health: Health::Degraded, ..healthy(&one) };
+        assert_eq!(sync_and_health(&[stale]), (Sync::Applying, Health::Progressing));
     }
 
     #[test]
     fn failures_set_sync_status_and_sort_first() {
         let (a, b, c) = (identity("a"), identity("b"), identity("c"));
-        let unhealthy = ObjectState { health: Health::Degraded, message: "crashes", ..good(&a) };
-        let waiting = ObjectState { trouble: Some(("later", false)), ..good(&b) };
-        assert_eq!(words(&[unhealthy.clone(), waiting.clone()]), (Sync::Waiting, Health::Degraded));
-        let failed = ObjectState { trouble: Some(("never", true)), ..good(&c) };
-        let summary = summarize(&[unhealthy, waiting, failed], Circumstances::default());
+        let unhealthy = ObjectSummary { health: Health::Degraded, message: "crashes", ..healthy(&a) };
+        let waiting = ObjectSummary { failure: Some(("later", false)), ..healthy(&b) };
+        assert_eq!(sync_and_health(&[unhealthy.clone(), waiting.clone()]), (Sync::Waiting, Health::Degraded));
+        let failed = ObjectSummary { failure: Some(("never", true)), ..healthy(&c) };
+        let summary = summarize(&[unhealthy, waiting, failed], BundleConditions::default());
         assert_eq!(summary.sync, Sync::Failed);
         let messages: Vec<&str> = summary.problems.iter().map(|p| &*p.message).collect();
         assert_eq!(messages, ["never", "later", "crashes"]);
@@ -164,8 +164,8 @@ mod tests {
         let identities: Vec<Identity> = (0..20).map(|n| identity(&n.to_string())).collect();
         let long = "x".repeat(1000);
         let objects: Vec<_> =
-            identities.iter().map(|one| ObjectState { trouble: Some((&long, false)), ..good(one) }).collect();
-        let summary = summarize(&objects, Circumstances::default());
+            identities.iter().map(|one| ObjectSummary { failure: Some((&long, false)), ..healthy(one) }).collect();
+        let summary = summarize(&objects, BundleConditions::default());
         assert_eq!(summary.problems.len(), limits::PROBLEMS_PER_REPORT_MAX);
         assert_eq!(summary.problems_more, 20 - limits::PROBLEMS_PER_REPORT_MAX as u64);
         assert!(summary.problems.iter().all(|p| p.message.len() <= limits::PROBLEM_BYTES_MAX));

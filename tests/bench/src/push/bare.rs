@@ -15,7 +15,7 @@ use super::watched::client;
 use super::{COUNTS, namespace};
 
 /// Concurrent requests per cluster.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
 /// The reference program, with its own repository on the same Git server.
 pub(super) struct Bare<'a> {
@@ -70,7 +70,7 @@ impl<'a> Bare<'a> {
                         let api = api.clone();
                         async move { api.patch(name, params, &Patch::Apply(object)).await.map(drop) }
                     });
-                    applied.buffer_unordered(AT_ONCE).try_collect::<()>().await
+                    applied.buffer_unordered(CONCURRENCY).try_collect::<()>().await
                 }
             })
             .await

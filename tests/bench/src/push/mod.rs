@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 use tests_tools::cluster::Options;
-use tests_tools::fleet::{Fleet, Repo, Where};
+use tests_tools::fleet::{Backend, Fleet, Repo};
 use tests_tools::gitea::Gitea;
 
 use crate::show;
@@ -25,14 +25,14 @@ const COUNTS: [usize; 2] = [10, 200];
 const SECRET: &str = "known to both";
 
 /// A Git server, a hub that follows one of its repositories, and clusters.
-struct Site {
+struct Testbed {
     gitea: Gitea,
     fleet: Fleet,
     clusters: Vec<tests_tools::Cluster>,
 }
 
 pub(crate) async fn run(rounds: usize) -> Result<()> {
-    let site = tokio::task::block_in_place(Site::start)?;
+    let site = tokio::task::block_in_place(Testbed::start)?;
     let kubeconfigs: Vec<_> = site.clusters.iter().map(|cluster| cluster.kubeconfig()).collect();
     let watched = Watched::start(&kubeconfigs).await?;
     let bare = bare::Bare::new(&site.gitea, &kubeconfigs).await?;
@@ -47,14 +47,14 @@ pub(crate) async fn run(rounds: usize) -> Result<()> {
             let start = Instant::now();
             site.push()?;
             let pushed = start.elapsed();
-            let last = watched.until(&namespace("drover", count), count, &value).await?;
+            let last = watched.wait_for_value(&namespace("drover", count), count, &value).await?;
             let took = last.duration_since(start);
 
             write(bare.repo(), count, &value)?;
             bare.repo().commit(&value)?;
             let start = Instant::now();
             bare.push_and_apply(&namespace("bare", count), count).await?;
-            let last = watched.until(&namespace("bare", count), count, &value).await?;
+            let last = watched.wait_for_value(&namespace("bare", count), count, &value).await?;
             // The first round is a warm-up.
             if round > 0 {
                 drover.push(took);
@@ -73,7 +73,7 @@ pub(crate) async fn run(rounds: usize) -> Result<()> {
     Ok(())
 }
 
-impl Site {
+impl Testbed {
     fn start() -> Result<Self> {
         let options = (0..CLUSTERS).map(|number| Options::bare(&cluster(number))).collect();
         let clusters = tests_tools::Cluster::start_all(options)?;
@@ -86,7 +86,10 @@ impl Site {
         }
         let head = fleet.repo.commit("the first")?;
         let credentials = fleet.dir().join("credentials");
-        keep(&credentials.join("fleet"), &[("token", gitea.token()), ("ca.pem", gitea.ca()), ("webhook", SECRET)])?;
+        write_private(
+            &credentials.join("fleet"),
+            &[("token", gitea.token()), ("ca.pem", gitea.ca()), ("webhook", SECRET)],
+        )?;
         fleet.follow(&gitea.https("fleet"));
         let folder = credentials.to_str().context("the temporary folder is not UTF-8")?;
         // Poll once a day, so that only the webhook triggers a fetch.
@@ -95,9 +98,9 @@ impl Site {
         let mut site = Self { gitea, fleet, clusters };
         site.push()?;
         site.fleet.start_hub()?;
-        site.gitea.hook("fleet", &format!("{}/hooks/gitea", site.fleet.hooks()?), SECRET)?;
+        site.gitea.add_webhook("fleet", &format!("{}/hooks/gitea", site.fleet.hooks()?), SECRET)?;
         for (number, cluster_of) in site.clusters.iter().enumerate() {
-            site.fleet.join(&cluster(number), Where::Kube(cluster_of.kubeconfig()))?;
+            site.fleet.join(&cluster(number), Backend::Kube(cluster_of.kubeconfig()))?;
         }
         site.fleet.wait_settled(&head).with_context(|| site.fleet.hub_log())?;
         Ok(site)
@@ -110,7 +113,7 @@ impl Site {
 }
 
 /// Writes files that only their owner can read.
-fn keep(folder: &Path, files: &[(&str, &str)]) -> Result<()> {
+fn write_private(folder: &Path, files: &[(&str, &str)]) -> Result<()> {
     fs::create_dir_all(folder)?;
     for (name, text) in files {
         let path = folder.join(name);

@@ -15,16 +15,16 @@ use kube::{Api, Client, Config};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The polling interval. It does not affect precision, because the watches record their own timestamps.
 const POLL: Duration = Duration::from_millis(5);
 
 /// The value of each ConfigMap and the time it was observed, by namespace and name.
-type Told = BTreeMap<(String, String), (String, Instant)>;
+type Observations = BTreeMap<(String, String), (String, Instant)>;
 
 /// Watches of all ConfigMaps in some clusters, stopped on drop.
 pub(super) struct Watched {
-    told: Vec<Arc<Mutex<Told>>>,
+    observed: Vec<Arc<Mutex<Observations>>>,
     _tasks: JoinSet<()>,
 }
 
@@ -32,22 +32,22 @@ impl Watched {
     pub(super) async fn start(kubeconfigs: &[PathBuf]) -> Result<Self> {
         let (mut all, mut tasks) = (Vec::new(), JoinSet::new());
         for kubeconfig in kubeconfigs {
-            let observed = Arc::new(Mutex::new(Told::new()));
+            let observed = Arc::new(Mutex::new(Observations::new()));
             let api: Api<ConfigMap> = Api::all(client(kubeconfig).await?);
             let events = watcher(api, watcher::Config::default()).default_backoff();
             tasks.spawn(follow(events, Arc::clone(&observed)));
             all.push(observed);
         }
-        Ok(Self { told: all, _tasks: tasks })
+        Ok(Self { observed: all, _tasks: tasks })
     }
 
     /// Waits until `count` ConfigMaps of a namespace have `value` in every cluster, and returns when the last was
     /// observed.
-    pub(super) async fn until(&self, namespace: &str, count: usize, value: &str) -> Result<Instant> {
-        let deadline = Instant::now() + PATIENCE;
+    pub(super) async fn wait_for_value(&self, namespace: &str, count: usize, value: &str) -> Result<Instant> {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let last: Option<Vec<Instant>> =
-                self.told.iter().map(|observed| last_of(observed, namespace, count, value)).collect();
+                self.observed.iter().map(|observed| last_of(observed, namespace, count, value)).collect();
             if let Some(last) = last.and_then(|all| all.into_iter().max()) {
                 return Ok(last);
             }
@@ -58,14 +58,14 @@ impl Watched {
 }
 
 /// When the last ConfigMap got `value`, or `None` while fewer than `count` have it.
-fn last_of(observed: &Mutex<Told>, namespace: &str, count: usize, value: &str) -> Option<Instant> {
+fn last_of(observed: &Mutex<Observations>, namespace: &str, count: usize, value: &str) -> Option<Instant> {
     let observed = observed.lock();
     let matching = observed.iter().filter(|((of, _), (now, _))| of == namespace && now == value);
     let times: Vec<Instant> = matching.map(|(_, (_, time))| *time).collect();
     times.iter().max().copied().filter(|_| times.len() >= count)
 }
 
-async fn follow(events: impl Stream<Item = watcher::Result<Event<ConfigMap>>>, observed: Arc<Mutex<Told>>) {
+async fn follow(events: impl Stream<Item = watcher::Result<Event<ConfigMap>>>, observed: Arc<Mutex<Observations>>) {
     let mut events = std::pin::pin!(events);
     // The stream restarts a failed watch itself.
     while let Some(event) = events.next().await {

@@ -73,7 +73,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
             Ok::<_, anyhow::Error>(())
         });
     }
-    child::answer(&json!({"connected": args.count}));
+    child::respond(&json!({"connected": args.count}));
     std::future::pending().await
 }
 

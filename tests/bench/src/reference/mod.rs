@@ -14,7 +14,7 @@ use tests_wire::procfs;
 
 use crate::child::Child;
 use crate::stats::Times;
-use crate::{Shape, folder};
+use crate::{RunSize, folder};
 
 pub(crate) struct Figures {
     /// From the first send to the last ack.
@@ -25,13 +25,13 @@ pub(crate) struct Figures {
     pub(crate) rss_per_stream: u64,
 }
 
-pub(crate) fn measure(shape: Shape, delta_bytes: u64, record_bytes: u64) -> Result<Figures> {
+pub(crate) fn measure(shape: RunSize, delta_bytes: u64, record_bytes: u64) -> Result<Figures> {
     let (_temp_dir, dir) = folder()?;
     make_certificates(&dir)?;
     let path = dir.to_str().context("the temporary folder is not UTF-8")?;
     let bytes = delta_bytes.to_string();
     let mut server = Child::start(&["reference-server", "--dir", path, "--bytes", &bytes])?;
-    let address = server.hear()?["address"].as_str().context("no address")?.to_owned();
+    let address = server.receive()?["address"].as_str().context("no address")?.to_owned();
     let disconnected = procfs::rss_bytes(server.pid())?;
     let record = record_bytes.to_string();
     let mut clients = Vec::new();
@@ -52,7 +52,7 @@ pub(crate) fn measure(shape: Shape, delta_bytes: u64, record_bytes: u64) -> Resu
         ])?);
     }
     for client in &mut clients {
-        client.hear().context("the reference clients failed to start")?;
+        client.receive().context("the reference clients failed to start")?;
     }
     let connected = procfs::rss_bytes(server.pid())?;
     let mut figures = Figures {
@@ -62,7 +62,7 @@ pub(crate) fn measure(shape: Shape, delta_bytes: u64, record_bytes: u64) -> Resu
     };
     for round in 0..=shape.rounds {
         let cpu = procfs::cpu_time(server.pid())?.own;
-        let answer = server.ask("go")?;
+        let answer = server.request("go")?;
         let micros = answer["micros"].as_u64().context("the reference server returned no duration")?;
         // The first round warms up connections and files.
         if round > 0 {

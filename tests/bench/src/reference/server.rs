@@ -83,11 +83,11 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         .tcp_nodelay(true)
         .add_service(SyncServer::new(Service(Arc::clone(&shared))));
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
-    child::answer(&json!({"address": address}));
-    let mut commands = child::words();
+    child::respond(&json!({"address": address}));
+    let mut commands = child::commands();
     while commands.recv().await.is_some() {
         let micros = broadcast(&shared, args.bytes).await;
-        child::answer(&json!({"micros": micros}));
+        child::respond(&json!({"micros": micros}));
     }
     Ok(())
 }

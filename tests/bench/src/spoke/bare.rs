@@ -20,7 +20,7 @@ use super::requests::{Call, path};
 /// Its User-Agent.
 pub(super) const AGENT: &str = "bare-loop/1";
 /// The delay before restarting a watch.
-const AGAIN: Duration = Duration::from_secs(1);
+const WATCH_RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// The reference program. Its watches stop on drop.
 pub(super) struct Bare {
@@ -41,7 +41,7 @@ impl Bare {
                 loop {
                     // Restart the watch however it ends.
                     let _ = read(&client, &uri).await;
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(WATCH_RESTART_DELAY).await;
                 }
             });
         }
@@ -49,11 +49,11 @@ impl Bare {
 
     /// Replays a spoke's requests in order, at the spoke's concurrency.
     pub(super) async fn replay(&self, calls: &[Call], bodies: &BTreeMap<String, Bytes>) -> Result<()> {
-        let all = stream::iter(calls).map(|call| self.make(call, bodies));
+        let all = stream::iter(calls).map(|call| self.send(call, bodies));
         all.buffer_unordered(limits::API_REQUESTS_MAX).try_collect().await
     }
 
-    async fn make(&self, call: &Call, bodies: &BTreeMap<String, Bytes>) -> Result<()> {
+    async fn send(&self, call: &Call, bodies: &BTreeMap<String, Bytes>) -> Result<()> {
         let uri = call.uri.as_str();
         let accept = (header::ACCEPT, "application/json");
         let request = if call.is_apply {

@@ -21,11 +21,11 @@ use crate::stats::Times;
 const AGENT: &str = "somebody-else/1";
 /// The label value that it writes.
 const EDITED: &str = "edited";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between edits, so that corrections do not overlap.
 const SPACING: Duration = Duration::from_millis(300);
 
-enum Told {
+enum WatchUpdate {
     /// The initial list of one kind is complete.
     Listed,
     /// The current value of an object's label.
@@ -33,7 +33,7 @@ enum Told {
 }
 
 #[derive(Default)]
-pub(super) struct Took {
+pub(super) struct CorrectionTimes {
     /// From the watch event for the edit to the watch event for its correction.
     pub(super) seen: Times,
     /// From sending the edit to the watch event for its correction.
@@ -41,7 +41,7 @@ pub(super) struct Took {
 }
 
 /// Edits `edits` different objects, one at a time.
-pub(super) async fn run(kubeconfig: &Path, size: Size, edits: usize) -> Result<Took> {
+pub(super) async fn run(kubeconfig: &Path, size: Size, edits: usize) -> Result<CorrectionTimes> {
     let client = client(kubeconfig, AGENT).await?;
     let (sender, mut updates) = unbounded_channel();
     let mut watches = JoinSet::new();
@@ -49,16 +49,16 @@ pub(super) async fn run(kubeconfig: &Path, size: Size, edits: usize) -> Result<T
         watches.spawn(follow(client.clone(), *kind, sender.clone()));
     }
     for _ in 0..size.kinds {
-        while !matches!(next(&mut updates).await?, Told::Listed) {}
+        while !matches!(next(&mut updates).await?, WatchUpdate::Listed) {}
     }
-    let mut timings = Took::default();
+    let mut timings = CorrectionTimes::default();
     let step = (size.objects / edits).max(1);
     for number in (0..size.objects).step_by(step).take(edits) {
         let kind = size.kind(number);
         let sent = Instant::now();
         edit(&client, kind, &name(number)).await.with_context(|| format!("{} {}", kind.kind, name(number)))?;
-        let edited = until(&mut updates, kind, &name(number), EDITED).await?;
-        let corrected = until(&mut updates, kind, &name(number), LABEL.1).await?;
+        let edited = wait_for_label(&mut updates, kind, &name(number), EDITED).await?;
+        let corrected = wait_for_label(&mut updates, kind, &name(number), LABEL.1).await?;
         timings.seen.push(corrected.duration_since(edited));
         timings.sent.push(corrected.duration_since(sent));
         tokio::time::sleep(SPACING).await;
@@ -74,10 +74,15 @@ async fn edit(client: &Client, kind: Kind, name: &str) -> Result<()> {
 }
 
 /// Waits until a watch reports the label value on an object, and returns the time of the event.
-async fn until(updates: &mut UnboundedReceiver<Told>, of: Kind, object: &str, wanted: &str) -> Result<Instant> {
+async fn wait_for_label(
+    updates: &mut UnboundedReceiver<WatchUpdate>,
+    of: Kind,
+    object: &str,
+    wanted: &str,
+) -> Result<Instant> {
     loop {
         match next(updates).await.with_context(|| format!("{} {object} never became {wanted}", of.kind))? {
-            Told::Label { kind, name, value, at } if kind == of.kind && name == object && value == wanted => {
+            WatchUpdate::Label { kind, name, value, at } if kind == of.kind && name == object && value == wanted => {
                 return Ok(at);
             }
             _ => {}
@@ -85,25 +90,25 @@ async fn until(updates: &mut UnboundedReceiver<Told>, of: Kind, object: &str, wa
     }
 }
 
-async fn next(updates: &mut UnboundedReceiver<Told>) -> Result<Told> {
-    tokio::time::timeout(PATIENCE, updates.recv())
+async fn next(updates: &mut UnboundedReceiver<WatchUpdate>) -> Result<WatchUpdate> {
+    tokio::time::timeout(TIMEOUT, updates.recv())
         .await
         .context("timed out waiting for a watch event")?
         .context("the watches ended")
 }
 
 /// Forwards the watch events of one kind.
-async fn follow(client: Client, kind: Kind, updates: UnboundedSender<Told>) -> Result<()> {
+async fn follow(client: Client, kind: Kind, updates: UnboundedSender<WatchUpdate>) -> Result<()> {
     let api: Api<PartialObjectMeta<DynamicObject>> = Api::namespaced_with(client, NAMESPACE, &resource(kind));
     let mut events = std::pin::pin!(watcher(api, watcher::Config::default()));
     while let Some(event) = events.next().await {
         let at = Instant::now();
         match event? {
-            Event::InitDone => updates.send(Told::Listed)?,
+            Event::InitDone => updates.send(WatchUpdate::Listed)?,
             Event::Apply(object) => {
                 let value = object.metadata.labels.and_then(|mut labels| labels.remove(LABEL.0)).unwrap_or_default();
                 let name = object.metadata.name.unwrap_or_default();
-                updates.send(Told::Label { kind: kind.kind, name, value, at })?;
+                updates.send(WatchUpdate::Label { kind: kind.kind, name, value, at })?;
             }
             _ => {}
         }

@@ -70,19 +70,19 @@ fn field(text: &str, name: &str) -> Option<u64> {
 }
 
 /// A process's resident KiB, by kind of mapping.
-pub(super) fn account(pid: u32) -> Result<BTreeMap<&'static str, u64>> {
+pub(super) fn by_mapping(pid: u32) -> Result<BTreeMap<&'static str, u64>> {
     let program = fs::read_link(format!("/proc/{pid}/exe")).with_context(|| format!("no process {pid}"))?;
-    Ok(accounted(&read(pid, "smaps")?, &program.to_string_lossy()))
+    Ok(sum_by_mapping(&read(pid, "smaps")?, &program.to_string_lossy()))
 }
 
-fn accounted(smaps: &str, program: &str) -> BTreeMap<&'static str, u64> {
+fn sum_by_mapping(smaps: &str, program: &str) -> BTreeMap<&'static str, u64> {
     let mut sums = BTreeMap::new();
     let mut category = "";
     for line in smaps.lines() {
         let columns: Vec<&str> = line.split_whitespace().collect();
         match columns.as_slice() {
             [range, permissions, _, _, _, name @ ..] if range.contains('-') && !range.ends_with(':') => {
-                category = class(range, permissions, &name.join(" "), program);
+                category = classify(range, permissions, &name.join(" "), program);
             }
             ["Rss:", kib, "kB"] => *sums.entry(category).or_default() += kib.parse::<u64>().unwrap_or(0),
             _ => {}
@@ -93,7 +93,7 @@ fn accounted(smaps: &str, program: &str) -> BTreeMap<&'static str, u64> {
 }
 
 /// Classifies a mapping. Thread stacks are recognized by their size.
-fn class(range: &str, permissions: &str, name: &str, program: &str) -> &'static str {
+fn classify(range: &str, permissions: &str, name: &str, program: &str) -> &'static str {
     let ends = range.split_once('-').map(|(from, to)| (u64::from_str_radix(from, 16), u64::from_str_radix(to, 16)));
     let kib = match ends {
         Some((Ok(from), Ok(to))) => to.saturating_sub(from) / 1024,
@@ -138,7 +138,7 @@ Rss:                   0 kB
 
     #[test]
     fn classifies_every_mapping() {
-        let sums = accounted(SMAPS, "/opt/some program");
+        let sums = sum_by_mapping(SMAPS, "/opt/some program");
         let expected = [
             ("heap: first arena", 300),
             ("heap: other arenas, large blocks", 40),
@@ -154,7 +154,7 @@ Rss:                   0 kB
     fn reads_memory_of_own_process() {
         let own = Memory::of(std::process::id()).unwrap();
         assert!(own.resident >= own.anonymous + own.file && own.peak >= own.resident && own.threads >= 1);
-        let sum: u64 = account(std::process::id()).unwrap().values().sum();
+        let sum: u64 = by_mapping(std::process::id()).unwrap().values().sum();
         assert!(sum > own.anonymous / 2, "{sum} of {own}");
     }
 }

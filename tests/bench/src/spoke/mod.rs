@@ -15,7 +15,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
 use tests_tools::Cluster;
 use tests_tools::cluster::Options;
-use tests_tools::fleet::{Fleet, Where};
+use tests_tools::fleet::{Backend, Fleet};
 use tests_wire::procfs;
 
 use crate::show;
@@ -32,55 +32,55 @@ const EDITS: usize = 50;
 /// The maximum number of commits that change every object. Large runs use fewer.
 const ROUNDS_MAX: usize = 5;
 /// The longest wait for a commit to be applied, or for the spoke to become idle.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// The interval between status checks, which limits the precision of the time to Applied. Each check starts a process.
 const POLL: Duration = Duration::from_millis(500);
 /// How long a spoke must be inactive to count as idle.
-const REST: Duration = Duration::from_secs(30);
+const IDLE_AFTER: Duration = Duration::from_secs(30);
 
 /// A hub, a spoke on a real cluster, and a cluster for the reference.
-struct Site {
+struct Testbed {
     fleet: Fleet,
     cluster: Cluster,
-    other: Cluster,
+    reference_cluster: Cluster,
     size: Size,
 }
 
 pub(crate) async fn run(size: Size, rounds: usize, idle: Duration) -> Result<()> {
-    let mut site = Site::start(size)?;
+    let mut site = Testbed::start(size)?;
     show(&[("objects, kinds, bundles", format!("{}, {}, {}", size.objects, size.kinds, content::BUNDLES))]);
-    let mut bare = Bare::new(&site.other.kubeconfig()).await?;
-    site.first(&mut bare).await?;
+    let mut bare = Bare::new(&site.reference_cluster.kubeconfig()).await?;
+    site.measure_first_apply(&mut bare).await?;
     let rounds = rounds.min(if size.objects > 5_000 { 2 } else { ROUNDS_MAX });
-    site.again(&bare, rounds).await?;
+    site.measure_updates(&bare, rounds).await?;
     drop(bare);
-    site.rest().await?;
-    site.idle(idle).await?;
-    site.edits().await
+    site.wait_idle().await?;
+    site.measure_idle(idle).await?;
+    site.measure_drift_correction().await
 }
 
 /// Apply throughput.
-struct Applied {
+struct Throughput {
     /// From the first get, dry run or apply to the last, at the API server.
-    span: Duration,
+    duration: Duration,
     objects: usize,
 }
 
-impl Applied {
+impl Throughput {
     fn of(requests: &Requests) -> Result<Self> {
-        Ok(Self { span: requests.span()?, objects: requests.applies() })
+        Ok(Self { duration: requests.duration()?, objects: requests.applies() })
     }
 
     fn per_sec(&self) -> f64 {
-        self.objects as f64 / self.span.as_secs_f64()
+        self.objects as f64 / self.duration.as_secs_f64()
     }
 
     fn show(&self) -> String {
-        format!("{:.0} per second ({} in {:.2} s)", self.per_sec(), self.objects, self.span.as_secs_f64())
+        format!("{:.0} per second ({} in {:.2} s)", self.per_sec(), self.objects, self.duration.as_secs_f64())
     }
 }
 
-impl Site {
+impl Testbed {
     fn start(size: Size) -> Result<Self> {
         let options = vec![Options::bare(CLUSTER), Options::bare("reference")];
         let mut clusters = Cluster::start_all(options)?.into_iter();
@@ -97,7 +97,7 @@ impl Site {
         let head = fleet.repo.commit("the first")?;
         fleet.start_hub()?;
         fleet.wait("the hub has read the commit", |status| status["sources"][0]["commit"] == head)?;
-        Ok(Self { fleet, cluster, other, size })
+        Ok(Self { fleet, cluster, reference_cluster: other, size })
     }
 
     fn pid(&self) -> Result<u32> {
@@ -109,19 +109,19 @@ impl Site {
     }
 
     /// Measures the first apply of all objects, by the spoke and then by the reference.
-    async fn first(&mut self, bare: &mut Bare) -> Result<()> {
+    async fn measure_first_apply(&mut self, bare: &mut Bare) -> Result<()> {
         let (moment, start) = (requests::now(), Instant::now());
-        self.fleet.join(CLUSTER, Where::Kube(self.cluster.kubeconfig()))?;
+        self.fleet.join(CLUSTER, Backend::Kube(self.cluster.kubeconfig()))?;
         let head = self.fleet.repo.git(&["rev-parse", "HEAD"])?;
-        self.applied(head.trim()).await?;
+        self.wait_applied(head.trim()).await?;
         let took = start.elapsed();
         let spoke = Requests::since(&self.cluster, SPOKE, &moment)?;
         bare.watch(spoke.watches());
         let bodies = content::bodies(self.size, 0)?;
         let moment = requests::now();
         bare.replay(&spoke.calls(), &bodies).await?;
-        let reference = Applied::of(&Requests::since(&self.other, bare::AGENT, &moment)?)?;
-        let applied = Applied::of(&spoke)?;
+        let reference = Throughput::of(&Requests::since(&self.reference_cluster, bare::AGENT, &moment)?)?;
+        let applied = Throughput::of(&spoke)?;
         show(&[
             ("first: spoke started -> hub reports Applied", format!("{:.1} s", took.as_secs_f64())),
             ("  applies at the API server", applied.show()),
@@ -137,7 +137,7 @@ impl Site {
 
     /// Measures commits that change every object, alternating with the reference so that both see the same machine
     /// load.
-    async fn again(&self, bare: &Bare, rounds: usize) -> Result<()> {
+    async fn measure_updates(&self, bare: &Bare, rounds: usize) -> Result<()> {
         let (mut until, mut durations, mut reference) = (Times::default(), Times::default(), Times::default());
         let mut counts = String::new();
         let before = self.cpu()?;
@@ -146,17 +146,17 @@ impl Site {
                 self.fleet.repo.write(&path, &text)?;
             }
             let (moment, start) = (requests::now(), Instant::now());
-            self.applied(&self.fleet.repo.commit("a change of everything")?).await?;
+            self.wait_applied(&self.fleet.repo.commit("a change of everything")?).await?;
             until.push(start.elapsed());
             let spoke = Requests::since(&self.cluster, SPOKE, &moment)?;
             ensure!(spoke.applies() == self.size.objects, "expected one apply per object, got {}", spoke.applies());
-            durations.push(spoke.span()?);
+            durations.push(spoke.duration()?);
             counts = spoke.counts();
 
             let bodies = content::bodies(self.size, round)?;
             let moment = requests::now();
             bare.replay(&spoke.calls(), &bodies).await?;
-            reference.push(Requests::since(&self.other, bare::AGENT, &moment)?.span()?);
+            reference.push(Requests::since(&self.reference_cluster, bare::AGENT, &moment)?.duration()?);
         }
         if rounds == 0 {
             return Ok(());
@@ -177,22 +177,22 @@ impl Site {
     }
 
     /// Waits until the spoke sends only the requests of an idle spoke.
-    async fn rest(&self) -> Result<()> {
+    async fn wait_idle(&self) -> Result<()> {
         let start = Instant::now();
         loop {
             let moment = requests::now();
-            tokio::time::sleep(REST).await;
+            tokio::time::sleep(IDLE_AFTER).await;
             let since = Requests::since(&self.cluster, SPOKE, &moment)?;
             if since.is_idle() {
-                show(&[("idle after", format!("{:.0} s", (start.elapsed() - REST).as_secs_f64()))]);
+                show(&[("idle after", format!("{:.0} s", (start.elapsed() - IDLE_AFTER).as_secs_f64()))]);
                 return Ok(());
             }
-            ensure!(start.elapsed() < PATIENCE, "timed out waiting for the spoke to become idle: {}", since.counts());
+            ensure!(start.elapsed() < TIMEOUT, "timed out waiting for the spoke to become idle: {}", since.counts());
         }
     }
 
     /// Measures the idle spoke.
-    async fn idle(&self, time: Duration) -> Result<()> {
+    async fn measure_idle(&self, time: Duration) -> Result<()> {
         let (moment, start, before) = (requests::now(), Instant::now(), self.cpu()?);
         tokio::time::sleep(time).await;
         let (cpu, took) = (self.cpu()? - before, start.elapsed());
@@ -208,14 +208,14 @@ impl Site {
             ("  CPU", format!("{} ms, {:.2} mCPU", cpu.as_millis(), cpu.as_secs_f64() * 1000.0 / took.as_secs_f64())),
             ("  memory", Memory::of(self.pid()?)?.to_string()),
         ]);
-        for (category, kib) in memory::account(self.pid()?)? {
+        for (category, kib) in memory::by_mapping(self.pid()?)? {
             show(&[(&format!("    {category}"), format!("{kib} KiB"))]);
         }
         Ok(())
     }
 
     /// Measures drift correction.
-    async fn edits(&self) -> Result<()> {
+    async fn measure_drift_correction(&self) -> Result<()> {
         let (moment, before) = (requests::now(), self.cpu()?);
         let took = edits::run(&self.cluster.kubeconfig(), self.size, EDITS).await?;
         let cpu = (self.cpu()? - before).as_secs_f64() * 1000.0 / EDITS as f64;
@@ -234,8 +234,8 @@ impl Site {
     }
 
     /// Waits until the hub reports all bundles as Applied at a commit.
-    async fn applied(&self, commit: &str) -> Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+    async fn wait_applied(&self, commit: &str) -> Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let status = self.fleet.status()?;
             if is_applied(&status, commit) {

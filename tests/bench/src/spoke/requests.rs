@@ -52,7 +52,7 @@ impl Requests {
 
     /// Whether all requests are those of an idle spoke: Lease renewals, watches and gets of single objects.
     pub(super) fn is_idle(&self) -> bool {
-        self.0.iter().all(|entry| is_renewal(entry) || entry.verb == "watch" || is_look(entry))
+        self.0.iter().all(|entry| is_renewal(entry) || entry.verb == "watch" || is_object_get(entry))
     }
 
     /// Applies, without dry-runs.
@@ -62,14 +62,14 @@ impl Requests {
 
     /// All gets, dry runs and applies of objects, in order of arrival.
     pub(super) fn calls(&self) -> Vec<Call> {
-        let mut calls: Vec<&Entry> = self.0.iter().filter(|entry| is_apply(entry) || is_look(entry)).collect();
+        let mut calls: Vec<&Entry> = self.0.iter().filter(|entry| is_apply(entry) || is_object_get(entry)).collect();
         calls.sort_by(|one, other| one.at.cmp(&other.at));
         calls.into_iter().map(|entry| Call { uri: entry.uri.clone(), is_apply: is_apply(entry) }).collect()
     }
 
     /// The time from the first get, dry run or apply to the last.
-    pub(super) fn span(&self) -> Result<Duration> {
-        let about = self.0.iter().filter(|entry| is_apply(entry) || is_look(entry));
+    pub(super) fn duration(&self) -> Result<Duration> {
+        let about = self.0.iter().filter(|entry| is_apply(entry) || is_object_get(entry));
         let mut times = about.map(|entry| entry.at.as_str());
         let first = times.clone().min().context("the audit log has no object requests")?;
         let last = times.by_ref().max().context("the audit log has no object requests")?;
@@ -88,18 +88,18 @@ impl Requests {
     pub(super) fn counts(&self) -> String {
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         for entry in &self.0 {
-            *counts.entry(what(entry)).or_default() += 1;
+            *counts.entry(category(entry)).or_default() += 1;
         }
         let all: Vec<String> = counts.into_iter().map(|(label, count)| format!("{count} {label}")).collect();
         if all.is_empty() { "none".to_owned() } else { all.join(", ") }
     }
 }
 
-fn what(entry: &Entry) -> String {
+fn category(entry: &Entry) -> String {
     if is_apply(entry) && is_ok(entry) {
         return if is_dry(entry) { "dry-runs".to_owned() } else { "applies".to_owned() };
     }
-    if is_look(entry) {
+    if is_object_get(entry) {
         let found = if is_ok(entry) { "" } else { " (not found)" };
         return format!("object gets{found}");
     }
@@ -116,7 +116,7 @@ fn is_renewal(entry: &Entry) -> bool {
     entry.resource == "leases" && entry.verb == "update" && is_ok(entry)
 }
 
-fn is_look(entry: &Entry) -> bool {
+fn is_object_get(entry: &Entry) -> bool {
     entry.verb == "get" && entry.name.starts_with(PREFIX)
 }
 
@@ -158,7 +158,7 @@ mod tests {
             "1 applies, 1 dry-runs, 1 get /api, 1 object gets (not found), 1 patch secrets, \
              1 patch secrets (409), 1 update leases, 2 watch roles"
         );
-        assert_eq!(requests.span().unwrap(), Duration::from_millis(1250));
+        assert_eq!(requests.duration().unwrap(), Duration::from_millis(1250));
         assert_eq!((requests.renewals(), requests.applies()), (1, 2));
         let calls: Vec<_> = requests.calls().into_iter().map(|call| (call.uri, call.is_apply)).collect();
         let expected = [
@@ -169,7 +169,7 @@ mod tests {
         ];
         assert_eq!(calls, expected.map(|(uri, is_apply)| (uri.to_owned(), is_apply)));
         assert_eq!(requests.watches(), ["/roles?watch=true&resourceVersion=2"]);
-        assert!(Requests(Vec::new()).span().is_err());
+        assert!(Requests(Vec::new()).duration().is_err());
     }
 
     #[test]

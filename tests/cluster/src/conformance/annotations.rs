@@ -6,11 +6,11 @@ use serde_json::{Value as Json, json};
 use spoke_core::port::OWNER_LABEL;
 
 use super::World;
-use super::driver::{Driver, everything};
-use super::spoke::{FINE, plain, put_right, until_there};
+use super::driver::{Driver, permit_all};
+use super::spoke::{APPLIED_HEALTHY, until_corrected, until_exists, without_owner};
 
 fn config(world: &World, name: &str, value: &str) -> Json {
-    plain(world.config_map(name, json!({"key": value})))
+    without_owner(world.config_map(name, json!({"key": value})))
 }
 
 fn annotated(mut manifest: Json, annotation: &str, value: &str) -> Json {
@@ -23,12 +23,12 @@ pub async fn keep_policy_orphans_the_object(world: &World) {
     let kept = annotated(config(world, "a", "1"), "helm.sh/resource-policy", "keep");
     let rest = config(world, "b", "1");
     driver.assign(Settings::default(), &[kept, rest.clone(), config(world, "c", "1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     // A kept object does not count towards the permitted deletions.
     let one = Permit { deletions: 1, ..Permit::default() };
     driver.assign_all(one, &[(super::driver::BUNDLE, Settings::default(), &[rest])]);
     driver.until("applied", |report| (report.objects == 1).then_some(())).await;
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let object = world.object(&world.config_map_id("a")).await;
     assert_eq!(object["data"]["key"], "1");
     assert!(object["metadata"]["labels"].get(OWNER_LABEL).is_none(), "{object}");
@@ -38,13 +38,13 @@ pub async fn keep_policy_orphans_the_object(world: &World) {
 pub async fn prune_confirm_waits_for_approval(world: &World) {
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[annotated(config(world, "a", "1"), "drover.dev/prune", "confirm")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     driver.assign(Settings::default(), &[]);
-    driver.until_words("Failed").await;
+    driver.until_summary("Failed").await;
     assert!(world.get(&world.config_map_id("a")).await.is_some());
-    let permit = Permit { confirmed: true, ..everything() };
+    let permit = Permit { confirmed: true, ..permit_all() };
     driver.assign_all(permit, &[(super::driver::BUNDLE, Settings::default(), &[])]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(world.get(&world.config_map_id("a")).await, None);
 }
 
@@ -53,16 +53,16 @@ pub async fn prune_first_deletes_before_applying(world: &World) {
     let mut first = annotated(config(world, "a", "1"), "drover.dev/prune", "first");
     first["metadata"]["finalizers"] = json!(["example.com/hold"]);
     driver.assign(Settings::default(), &[first]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     driver.assign(Settings::default(), &[config(world, "b", "1")]);
     // The spoke reports finalizers but never removes them.
-    driver.until_words("waits for finalizer example.com/hold").await;
-    driver.skip(limits::RETRY_MILLIS_MAX * 2);
-    driver.work(300).await;
+    driver.until_summary("waits for finalizer example.com/hold").await;
+    driver.advance_clock(limits::RETRY_MILLIS_MAX * 2);
+    driver.run_for(300).await;
     assert_eq!(world.get(&world.config_map_id("b")).await, None, "the new object must wait for the deletion");
     world.edit(&world.config_map_id("a"), json!({"metadata": {"finalizers": null}})).await;
-    driver.skip(limits::RETRY_MILLIS_MAX * 2);
-    driver.until_words(FINE).await;
+    driver.advance_clock(limits::RETRY_MILLIS_MAX * 2);
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(world.get(&world.config_map_id("a")).await, None);
     assert!(world.get(&world.config_map_id("b")).await.is_some());
 }
@@ -72,22 +72,22 @@ pub async fn create_only_object_is_never_updated(world: &World) {
     let once = |name: &str, value: &str| annotated(config(world, name, value), "drover.dev/apply", "createOnly");
     world.create(&config(world, "theirs", "theirs")).await;
     driver.assign(Settings::default(), &[once("a", "1"), once("theirs", "1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     driver.assign(Settings::default(), &[once("a", "2"), once("theirs", "2"), config(world, "b", "1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let a = world.config_map_id("a");
     assert_eq!(world.object(&a).await["data"]["key"], "1");
     assert_eq!(world.object(&world.config_map_id("theirs")).await["data"]["key"], "theirs");
     world.edit(&a, json!({"data": {"key": "by hand"}})).await;
-    driver.work(500).await;
+    driver.run_for(500).await;
     assert_eq!(world.object(&a).await["data"]["key"], "by hand");
     // It is recreated if it is deleted.
     world.remove(&a).await;
-    until_there(&mut driver, world, &a).await;
+    until_exists(&mut driver, world, &a).await;
     assert_eq!(world.object(&a).await["data"]["key"], "2");
     // The object that Drover created is pruned; the one that already existed is kept.
     driver.assign(Settings::default(), &[]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(world.get(&a).await, None);
     assert!(world.get(&world.config_map_id("theirs")).await.is_some());
 }
@@ -100,14 +100,14 @@ pub async fn replace_annotation_recreates_immutable_object(world: &World) {
         config
     };
     driver.assign(Settings::default(), &[fixed("1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let a = world.config_map_id("a");
     let before = world.get(&a).await.unwrap().uid;
     driver.assign(Settings::default(), &[fixed("2")]);
-    driver.until_words("annotate it drover.dev/replace: recreate").await;
+    driver.until_summary("annotate it drover.dev/replace: recreate").await;
     assert_eq!(world.object(&a).await["data"]["key"], "1");
     driver.assign(Settings::default(), &[annotated(fixed("2"), "drover.dev/replace", "recreate")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let after = world.get(&a).await.unwrap();
     assert_ne!(after.uid, before);
     assert_eq!(world.object(&a).await["data"]["key"], "2");
@@ -116,50 +116,50 @@ pub async fn replace_annotation_recreates_immutable_object(world: &World) {
 pub async fn reconcile_disabled_stops_updates_and_deletion(world: &World) {
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[config(world, "a", "1"), config(world, "b", "1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let a = world.config_map_id("a");
     let off = json!({"metadata": {"annotations": {"drover.dev/reconcile": "disabled"}}, "data": {"key": "by hand"}});
     world.edit(&a, off).await;
-    driver.until_words("is left alone").await;
+    driver.until_summary("is left alone").await;
     driver.assign(Settings::default(), &[config(world, "a", "2"), config(world, "b", "2")]);
-    driver.until_words("Waiting").await;
-    put_right(&mut driver, world, &world.config_map_id("b"), "/data/key", "2").await;
+    driver.until_summary("Waiting").await;
+    until_corrected(&mut driver, world, &world.config_map_id("b"), "/data/key", "2").await;
     assert_eq!(world.object(&a).await["data"]["key"], "by hand");
     // The object is not pruned either.
     driver.assign(Settings::default(), &[config(world, "b", "2")]);
-    driver.until_words("is left alone").await;
+    driver.until_summary("is left alone").await;
     driver.assign(Settings::default(), &[config(world, "a", "2"), config(world, "b", "2")]);
-    driver.until_words("is left alone").await;
+    driver.until_summary("is left alone").await;
     world.edit(&a, json!({"metadata": {"annotations": {"drover.dev/reconcile": null}}})).await;
-    put_right(&mut driver, world, &a, "/data/key", "2").await;
-    driver.until_words(FINE).await;
+    until_corrected(&mut driver, world, &a, "/data/key", "2").await;
+    driver.until_summary(APPLIED_HEALTHY).await;
 }
 
 pub async fn an_ignored_field_is_set_once_and_left_to_others(world: &World) {
     let mut driver = Driver::new(world).await;
     let rule = Ignore { kind: Some("ConfigMap".into()), fields: vec!["/data/key".into()], ..Ignore::default() };
     let settings = || Settings { ignore: vec![rule.clone()], ..Settings::default() };
-    let with = |key: &str, more: &str| plain(world.config_map("a", json!({"key": key, "more": more})));
+    let with = |key: &str, more: &str| without_owner(world.config_map("a", json!({"key": key, "more": more})));
     driver.assign(settings(), &[with("1", "1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let a = world.config_map_id("a");
     assert_eq!(world.object(&a).await["data"], json!({"key": "1", "more": "1"}), "the field must be set on creation");
     driver.assign(settings(), &[with("2", "2")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(
         world.object(&a).await["data"],
         json!({"key": "1", "more": "2"}),
         "the field must not be changed or removed"
     );
     world.edit(&a, json!({"data": {"key": "theirs"}})).await;
-    driver.work(700).await;
+    driver.run_for(700).await;
     assert_eq!(world.object(&a).await["data"]["key"], "theirs", "a change to the field must be kept");
     driver.assign(settings(), &[with("3", "3")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(world.object(&a).await["data"], json!({"key": "theirs", "more": "3"}));
     // Drift in another field is still corrected, without touching the ignored field.
     world.edit(&a, json!({"data": {"more": "drift", "key": "again"}})).await;
-    put_right(&mut driver, world, &a, "/data/more", "3").await;
+    until_corrected(&mut driver, world, &a, "/data/more", "3").await;
     assert_eq!(world.object(&a).await["data"]["key"], "again");
 }
 
@@ -169,12 +169,12 @@ pub async fn autoscaler_owns_replicas(world: &World) {
         let mut deployment = world.deployment(name, json!({}));
         deployment["spec"]["replicas"] = 1.into();
         deployment["spec"]["template"]["spec"]["containers"][0]["image"] = image.into();
-        plain(deployment)
+        without_owner(deployment)
     };
     let scaler = |name: &str, of: &str| {
         let fields = json!({"spec": {"minReplicas": 1, "maxReplicas": 5,
             "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": of}}});
-        plain(world.manifest("autoscaling/v2", "HorizontalPodAutoscaler", name, fields))
+        without_owner(world.manifest("autoscaling/v2", "HorizontalPodAutoscaler", name, fields))
     };
     // `near` has an autoscaler in the bundle, `far` has one outside it, and `fixed` has none.
     world.create(&scaler("theirs", "far")).await;
@@ -187,7 +187,7 @@ pub async fn autoscaler_owns_replicas(world: &World) {
     for name in ["near", "far", "fixed"] {
         world.scale(&id(name), 3).await;
     }
-    put_right(&mut driver, world, &id("fixed"), "/spec/replicas", 1).await;
+    until_corrected(&mut driver, world, &id("fixed"), "/spec/replicas", 1).await;
     driver.assign(Settings::default(), &all("registry.example/app:2"));
     driver.until("applied", |report| (report.sync == proto_model::Sync::Applied).then_some(())).await;
     for (name, replicas) in [("near", 3), ("far", 3), ("fixed", 1)] {
@@ -198,11 +198,11 @@ pub async fn autoscaler_owns_replicas(world: &World) {
     // An autoscaler that is created later also takes over the replicas.
     world.create(&scaler("later", "fixed")).await;
     world.scale(&id("fixed"), 4).await;
-    driver.work(700).await;
+    driver.run_for(700).await;
     driver.assign(Settings::default(), &all("registry.example/app:3"));
     driver.until("applied", |report| (report.sync == proto_model::Sync::Applied).then_some(())).await;
     assert_eq!(world.object(&id("fixed")).await["spec"]["replicas"], 4);
-    driver.work(300).await;
+    driver.run_for(300).await;
     let drifted = driver.until("no drift", |report| (!report.drifted).then_some(report.drifted)).await;
     assert!(!drifted);
 }
@@ -218,7 +218,7 @@ pub async fn webhook_waits_for_its_service_endpoint(world: &World) {
             "rules": [{"apiGroups": ["nothing.k8s.io"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["nothings"]}]}],
     });
     driver.assign(Settings::default(), &[config(world, "a", "1"), webhook]);
-    driver.until_words(&format!("waits for an endpoint of Service {}/hook", world.namespace)).await;
+    driver.until_summary(&format!("waits for an endpoint of Service {}/hook", world.namespace)).await;
     let identity = Identity {
         namespace: String::new(),
         ..world.identity("admissionregistration.k8s.io", "ValidatingWebhookConfiguration", &name)
@@ -230,11 +230,11 @@ pub async fn webhook_waits_for_its_service_endpoint(world: &World) {
         "hook-1",
         json!({"addressType": "IPv4", "endpoints": [{"addresses": ["10.0.0.9"], "conditions": {"ready": true}}], "ports": []}),
     );
-    let mut slice = plain(slice);
+    let mut slice = without_owner(slice);
     slice["metadata"]["labels"] = json!({"kubernetes.io/service-name": "hook"});
     world.create(&slice).await;
-    driver.skip(limits::RETRY_MILLIS_MAX * 2);
-    driver.until_words(FINE).await;
+    driver.advance_clock(limits::RETRY_MILLIS_MAX * 2);
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert!(world.get(&identity).await.is_some());
     driver.remove();
     driver.until("the bundle is removed", |report| report.variant.is_none().then_some(())).await;
@@ -242,30 +242,30 @@ pub async fn webhook_waits_for_its_service_endpoint(world: &World) {
 
 pub async fn hook_runs_once_and_is_deleted(world: &World) {
     let mut driver = Driver::new(world).await;
-    let hook = |image: &str| annotated(plain(world.job("hook", image)), "drover.dev/hook-delete", "succeeded");
+    let hook = |image: &str| annotated(without_owner(world.job("hook", image)), "drover.dev/hook-delete", "succeeded");
     driver.assign(Settings::default(), &[hook("registry.example/app:1"), config(world, "a", "1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let job = world.identity("batch", "Job", "hook");
     until_deleted(&mut driver, world, &job).await;
-    driver.work(700).await;
-    driver.until_words(FINE).await;
+    driver.run_for(700).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(world.get(&job).await, None, "a completed hook must not run again");
     // The hook does not run again after a restart or an unrelated change.
     driver.restart(false).await;
     driver.assign(Settings::default(), &[hook("registry.example/app:1"), config(world, "a", "2")]);
-    driver.until_words(FINE).await;
-    driver.work(500).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
+    driver.run_for(500).await;
     assert_eq!(world.get(&job).await, None);
     // Changing the hook runs it again.
     driver.assign(Settings::default(), &[hook("registry.example/app:2"), config(world, "a", "2")]);
-    until_there(&mut driver, world, &job).await;
-    driver.until_words(FINE).await;
+    until_exists(&mut driver, world, &job).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     until_deleted(&mut driver, world, &job).await;
 }
 
 async fn until_deleted(driver: &mut Driver, world: &World, identity: &Identity) {
     for _ in 0..600 {
-        driver.work(100).await;
+        driver.run_for(100).await;
         if world.get(identity).await.is_none() {
             return;
         }

@@ -32,7 +32,7 @@ pub async fn unknown_kinds_are_reported(world: &World) {
         let mut manifest = world.config_map("a", json!({}));
         manifest["apiVersion"] = format!("{}/{}", missing.kind.group, missing.version).trim_start_matches('/').into();
         manifest["kind"] = missing.kind.kind.as_str().into();
-        assert_eq!(world.refused(&manifest).await.reason, Reason::NoSuchKind, "{missing:?}");
+        assert_eq!(world.apply_rejected(&manifest).await.reason, Reason::NoSuchKind, "{missing:?}");
         let identity = Identity { kind: missing.kind.clone(), ..world.config_map_id("a") };
         let read = world.run(Op::Get { identity, version: missing.version.clone() }).await;
         // If the kind is served at another version, the read uses that version.
@@ -108,7 +108,7 @@ pub async fn a_stale_resource_version_is_a_conflict(world: &World) {
     let two = world.applied(&manifest).await;
     assert_ne!(two.resource_version, one.resource_version);
     manifest["data"]["key"] = "3".into();
-    assert_eq!(world.refused(&manifest).await.reason, Reason::Conflict);
+    assert_eq!(world.apply_rejected(&manifest).await.reason, Reason::Conflict);
     assert_eq!(world.object(&one.identity).await["data"], json!({"key": "2"}));
 }
 

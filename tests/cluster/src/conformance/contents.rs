@@ -91,12 +91,12 @@ pub async fn missing_namespace_is_empty(world: &World) {
 }
 
 pub async fn unlistable_kinds_count_as_contents(world: &World) {
-    let restricted = world.blind().await;
+    let restricted = world.without_list_permission().await;
     let found = contents(&*restricted, &own_namespace(world), &[]).await;
     assert!(!found.is_empty());
     assert!(found.foreign.is_empty() && !found.unlisted.is_empty(), "{found:?}");
-    assert!(found.say().contains("can't be listed"), "{}", found.say());
-    world.see_again();
+    assert!(found.describe().contains("can't be listed"), "{}", found.describe());
+    world.allow_listing();
 }
 
 pub async fn crd_contents_list_foreign_objects(world: &World) {
@@ -104,7 +104,7 @@ pub async fn crd_contents_list_foreign_objects(world: &World) {
     let defined = world.applied(&definition).await;
     let of = &defined.identity;
     assert!(contents(&*world.cluster, of, &[]).await.is_empty());
-    let widget = world.applied_once_known(&world.widget(&group, "w", json!({"size": 1}))).await;
+    let widget = world.apply_when_served(&world.widget(&group, "w", json!({"size": 1}))).await;
     assert!(widget.has_status);
     let found = contents(&*world.cluster, of, &[]).await;
     assert_eq!(found.foreign, std::slice::from_ref(&widget.identity));

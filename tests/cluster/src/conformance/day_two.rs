@@ -6,19 +6,19 @@ use serde_json::{Value as Json, json};
 
 use super::World;
 use super::driver::Driver;
-use super::spoke::{FINE, plain};
+use super::spoke::{APPLIED_HEALTHY, without_owner};
 
 async fn deploy(driver: &mut Driver, manifests: &[Json]) {
     driver.assign(Settings::default(), manifests);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
 }
 
 /// Runs the spoke until the object matches the predicate.
 async fn until_object(driver: &mut Driver, world: &World, identity: &Identity, is_wanted: impl Fn(&Json) -> bool) {
     let deadline = std::time::Instant::now() + tests_tools::fleet::WAIT;
     while !is_wanted(&world.object(identity).await) {
-        assert!(std::time::Instant::now() < deadline, "{}", driver.until_words("").await);
-        driver.work(100).await;
+        assert!(std::time::Instant::now() < deadline, "{}", driver.until_summary("").await);
+        driver.run_for(100).await;
     }
 }
 
@@ -30,18 +30,18 @@ async fn patch_web(world: &World, patch: Json) {
 pub async fn replicas_survive_the_move_to_an_autoscaler(world: &World) {
     let mut driver = Driver::new(world).await;
     let names = ["in-git", "by-hand"];
-    let mut workloads = names.map(|name| plain(world.deployment(name, json!({}))));
+    let mut workloads = names.map(|name| without_owner(world.deployment(name, json!({}))));
     workloads.iter_mut().for_each(|workload| workload["spec"]["replicas"] = 6.into());
     deploy(&mut driver, &workloads).await;
     let [in_git, by_hand] = names.map(|name| {
         let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": name});
         let spec = json!({"spec": {"scaleTargetRef": target, "minReplicas": 6, "maxReplicas": 9}});
-        plain(world.manifest("autoscaling/v2", "HorizontalPodAutoscaler", name, spec))
+        without_owner(world.manifest("autoscaling/v2", "HorizontalPodAutoscaler", name, spec))
     });
     world.create(&by_hand).await;
     workloads.iter_mut().for_each(|workload| drop(workload["spec"].as_object_mut().unwrap().remove("replicas")));
     driver.assign(Settings::default(), &[&workloads[..], &[in_git]].concat());
-    driver.until_words("Applied").await;
+    driver.until_summary("Applied").await;
     for name in names {
         let live = world.object(&world.identity("apps", "Deployment", name)).await;
         assert_eq!((&live["spec"]["replicas"], &live["metadata"]["generation"]), (&json!(6), &json!(1)), "{name}");
@@ -51,7 +51,7 @@ pub async fn replicas_survive_the_move_to_an_autoscaler(world: &World) {
 pub async fn a_port_that_was_renumbered_by_hand_is_corrected(world: &World) {
     let mut driver = Driver::new(world).await;
     let identity = world.identity("", "Service", "web");
-    deploy(&mut driver, &[plain(world.service("web", json!([{"name": "http", "port": 80}])))]).await;
+    deploy(&mut driver, &[without_owner(world.service("web", json!([{"name": "http", "port": 80}])))]).await;
     world
         .edit(&identity, json!({"spec": {"ports": [{"name": "http", "port": 81}, {"name": "debug", "port": 9}]}}))
         .await;
@@ -69,7 +69,7 @@ pub async fn mutually_exclusive_fields_are_removed(world: &World) {
     let identity = world.identity("apps", "Deployment", "web");
     let from = json!({"fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.name"}});
     let container = json!({"env": [{"name": "POD", "valueFrom": from}], "livenessProbe": {"tcpSocket": {"port": 80}}});
-    let mut web = plain(world.deployment("web", container));
+    let mut web = without_owner(world.deployment("web", container));
     deploy(&mut driver, &[web.clone()]).await;
 
     web["spec"]["strategy"] = json!({"type": "Recreate"});
@@ -91,13 +91,16 @@ pub async fn mutually_exclusive_fields_are_removed(world: &World) {
 pub async fn added_fields_are_drift_and_strict_removes_them(world: &World) {
     let mut driver = Driver::new(world).await;
     let (settings, web) = (world.config_map_id("settings"), world.identity("apps", "Deployment", "web"));
-    let manifests = [plain(world.config_map("settings", json!({"a": "1"}))), plain(world.deployment("web", json!({})))];
+    let manifests = [
+        without_owner(world.config_map("settings", json!({"a": "1"}))),
+        without_owner(world.deployment("web", json!({}))),
+    ];
     deploy(&mut driver, &manifests).await;
     world.kubectl(&["rollout", "restart", "deployment/web", "-n", &world.namespace]).await;
     world.edit(&settings, json!({"data": {"debug": "true"}})).await;
     patch_web(world, json!({"name": "main", "command": ["sleep"]})).await;
-    driver.until_words("/data/debug").await;
-    assert!(!driver.until_words("/containers/*/command").await.contains("restartedAt"));
+    driver.until_summary("/data/debug").await;
+    assert!(!driver.until_summary("/containers/*/command").await.contains("restartedAt"));
     driver.until("drift is reported", |report| report.drifted.then_some(())).await;
     assert_eq!(world.object(&settings).await["data"]["debug"], "true");
 
@@ -115,7 +118,7 @@ pub async fn generated_password_in_use_is_kept(world: &World) {
     for data in
         [json!({"password": "b2xk", "user": "b2xk"}), json!({"password": "bmV3", "user": "bmV3", "token": "bmV3"})]
     {
-        let mut secret = plain(world.manifest("v1", "Secret", "login", json!({"data": data})));
+        let mut secret = without_owner(world.manifest("v1", "Secret", "login", json!({"data": data})));
         secret["metadata"]["annotations"] = json!({"drover.dev/keep-data": "password,token"});
         deploy(&mut driver, &[secret]).await;
     }
@@ -125,7 +128,7 @@ pub async fn generated_password_in_use_is_kept(world: &World) {
 
 pub async fn flux_prune_label_prevents_deletion(world: &World) {
     let mut driver = Driver::new(world).await;
-    let [kept, other] = ["kept", "other"].map(|name| plain(world.config_map(name, json!({"a": "1"}))));
+    let [kept, other] = ["kept", "other"].map(|name| without_owner(world.config_map(name, json!({"a": "1"}))));
     deploy(&mut driver, &[kept, other.clone()]).await;
     let label = json!({"metadata": {"labels": {"kustomize.toolkit.fluxcd.io/prune": "disabled"}}});
     world.edit(&world.config_map_id("kept"), label).await;
@@ -134,15 +137,15 @@ pub async fn flux_prune_label_prevents_deletion(world: &World) {
 }
 
 pub async fn objects_of_a_central_argo_cd_need_adopt_always(world: &World) {
-    let manifests = [plain(world.config_map("tracked", json!({"a": "1"})))];
+    let manifests = [without_owner(world.config_map("tracked", json!({"a": "1"})))];
     let mut live = manifests[0].clone();
     live["metadata"]["annotations"] = json!({"argocd.argoproj.io/tracking-id": "shop:/ConfigMap:shop/tracked"});
     world.create(&live).await;
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &manifests);
-    driver.until_words("Argo CD application shop, which may run in another cluster").await;
+    driver.until_summary("Argo CD application shop, which may run in another cluster").await;
     driver.assign(Settings { adopt: Adopt::Always, ..Settings::default() }, &manifests);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
 }
 
 pub async fn a_webhook_waits_only_for_a_limited_time(world: &World) {
@@ -156,7 +159,7 @@ pub async fn a_webhook_waits_only_for_a_limited_time(world: &World) {
     });
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[configuration]);
-    driver.until_words("waits for an endpoint").await;
-    driver.skip(limits::CUSTOM_WEBHOOK_WAIT_MILLIS);
-    driver.until_words(FINE).await;
+    driver.until_summary("waits for an endpoint").await;
+    driver.advance_clock(limits::CUSTOM_WEBHOOK_WAIT_MILLIS);
+    driver.until_summary(APPLIED_HEALTHY).await;
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use proto_model::assign::{Assignment, Entry, RULES};
 use proto_model::delta::{BodyPart, Delta, ToHub, ToSpoke, VariantPart};
-use proto_model::live_diff::{Answer, BundleDiff};
+use proto_model::live_diff::{BundleDiff, LiveDiffResponse};
 use proto_model::{Fence, GroupKind, Object, Permit, Report, Settings, Variables, Variant};
 use serde_json::Value as Json;
 use spoke_core::port::{Cluster, Observation, Op, marked};
@@ -35,7 +35,7 @@ pub struct Driver {
     reports: BTreeMap<String, Report>,
     /// The generation at which each bundle was last assigned.
     since: BTreeMap<String, u64>,
-    answer: Option<Answer>,
+    answer: Option<LiveDiffResponse>,
     diff_requests: u64,
     entries: BTreeMap<String, Entry>,
     fence: Fence,
@@ -48,7 +48,7 @@ impl Driver {
         let (sender, receiver) = unbounded_channel();
         let mut driver = Self {
             agent: Agent::new("conformance"),
-            cluster: world.another().await,
+            cluster: world.new_client().await,
             sender,
             receiver,
             start: Instant::now(),
@@ -77,7 +77,7 @@ impl Driver {
 
     fn start_agent(&mut self) {
         self.step(Event::Lease(true));
-        self.step(Event::Started { id: self.load, records: self.records.clone(), cluster_uid: "u".into() });
+        self.step(Event::LedgerLoaded { id: self.load, records: self.records.clone(), cluster_uid: "u".into() });
         self.step(Event::Connected);
         self.receive(ToSpoke::Welcome {
             session_token: vec![1],
@@ -91,7 +91,7 @@ impl Driver {
     /// Restarts the spoke, optionally without its ledger.
     pub async fn restart(&mut self, loses_ledger: bool) {
         // Drain in-flight responses, which the new agent would match to its own request IDs.
-        self.work(500).await;
+        self.run_for(500).await;
         self.execute_effect(Effect::Watch(BTreeMap::new()));
         if loses_ledger {
             self.records.clear();
@@ -105,7 +105,7 @@ impl Driver {
 
     /// Assigns manifests to [`BUNDLE`] and permits all deletions.
     pub fn assign(&mut self, settings: Settings, manifests: &[Json]) {
-        self.assign_all(everything(), &[(BUNDLE, settings, manifests)]);
+        self.assign_all(permit_all(), &[(BUNDLE, settings, manifests)]);
     }
 
     /// Assigns content to several bundles in one change.
@@ -131,7 +131,7 @@ impl Driver {
 
     /// Removes [`BUNDLE`] and permits all deletions.
     pub fn remove(&mut self) {
-        self.remove_with(everything());
+        self.remove_with(permit_all());
     }
 
     pub fn remove_with(&mut self, permit: Permit) {
@@ -157,7 +157,7 @@ impl Driver {
     }
 
     /// Advances the clock without sleeping.
-    pub fn skip(&mut self, millis: u64) {
+    pub fn advance_clock(&mut self, millis: u64) {
         self.skipped += millis;
         self.step(Event::Tick);
     }
@@ -187,11 +187,11 @@ impl Driver {
     }
 
     /// Runs the spoke until the report summary (sync, health and problems) contains `wanted`.
-    pub async fn until_words(&mut self, wanted: &str) -> String {
-        self.until_words_of(BUNDLE, wanted).await
+    pub async fn until_summary(&mut self, wanted: &str) -> String {
+        self.until_summary_of(BUNDLE, wanted).await
     }
 
-    pub async fn until_words_of(&mut self, bundle: &str, wanted: &str) -> String {
+    pub async fn until_summary_of(&mut self, bundle: &str, wanted: &str) -> String {
         self.until_of(bundle, wanted, |report| {
             let problems: Vec<String> = report.problems.iter().map(format_problem).collect();
             let summary = format!("{} {} {}", report.sync, report.health, problems.join(" | "));
@@ -204,7 +204,7 @@ impl Driver {
     pub async fn diff(&mut self) -> BundleDiff {
         self.diff_requests += 1;
         self.answer = None;
-        self.receive(ToSpoke::Ask { id: self.diff_requests, bundle: BUNDLE.into() });
+        self.receive(ToSpoke::LiveDiffRequest { id: self.diff_requests, bundle: BUNDLE.into() });
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
             if let Some(answer) = self.answer.take() {
@@ -217,7 +217,7 @@ impl Driver {
     }
 
     /// Processes events for a fixed time.
-    pub async fn work(&mut self, millis: u64) {
+    pub async fn run_for(&mut self, millis: u64) {
         let until = tokio::time::Instant::now() + Duration::from_millis(millis);
         while let Ok(event) = tokio::time::timeout_at(until, self.receiver.recv()).await {
             self.step(event.unwrap());
@@ -253,7 +253,7 @@ impl Driver {
                     self.reports.insert(report.bundle.clone(), report);
                 }
             }
-            Effect::Send(ToHub::Answer(answer)) => self.answer = Some(answer),
+            Effect::Send(ToHub::LiveDiffResponse(answer)) => self.answer = Some(answer),
             // `start_agent` supplies the ledger.
             Effect::Load { id } => self.load = id,
             Effect::Send(_) => {}
@@ -281,17 +281,17 @@ impl Driver {
             Effect::Watch(kinds) => {
                 cluster.watch(kinds, Arc::new(move |seen: Observation| drop(sender.send(Event::Observed(seen)))));
             }
-            Effect::Tell(note) => {
+            Effect::RecordEvent(note) => {
                 tokio::spawn(async move {
                     // Best effort, as in a real spoke; the case checks the recorded Events.
-                    let _ = cluster.tell(note).await;
+                    let _ = cluster.record_event(note).await;
                 });
             }
             // Not written, because all cases on the real cluster would share one status ConfigMap.
             Effect::Publish { .. } => drop(sender.send(Event::Published(Ok(())))),
-            Effect::Obeyed { result, .. } => drop(result.unwrap()),
+            Effect::SuspensionResponse { result, .. } => drop(result.unwrap()),
             Effect::Wake { at_mono_millis } => self.wake = at_mono_millis,
-            Effect::Halt { why } | Effect::EndSession { why } => panic!("{why}"),
+            Effect::Halt { reason: why } | Effect::EndSession { reason: why } => panic!("{why}"),
         }
     }
 }
@@ -302,7 +302,7 @@ fn format_problem(problem: &proto_model::ObjectProblem) -> String {
 }
 
 /// A permit that allows all deletions.
-pub fn everything() -> Permit {
+pub fn permit_all() -> Permit {
     let kinds = [("v1", "Namespace"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition")];
     Permit {
         deletions: 1_000,

@@ -5,11 +5,11 @@ use proto_model::{Permit, Settings};
 use serde_json::{Value as Json, json};
 
 use super::World;
-use super::driver::{Driver, everything};
-use super::spoke::{FINE, plain};
+use super::driver::{Driver, permit_all};
+use super::spoke::{APPLIED_HEALTHY, without_owner};
 
 fn hook(manifest: Json, events: &str) -> Json {
-    let mut manifest = plain(manifest);
+    let mut manifest = without_owner(manifest);
     manifest["metadata"]["annotations"] = json!({"helm.sh/hook": events});
     manifest
 }
@@ -19,13 +19,13 @@ fn job(world: &World, name: &str, events: &str) -> Json {
 }
 
 fn with_app(world: &World, version: &str, hooks: &[Json]) -> Vec<Json> {
-    [&[plain(world.config_map("app", json!({"version": version})))], hooks].concat()
+    [&[without_owner(world.config_map("app", json!({"version": version})))], hooks].concat()
 }
 
 /// Deploys a version and returns the writes that it took.
 async fn deploy(driver: &mut Driver, world: &World, version: &str, hooks: &[Json]) -> String {
     driver.assign(Settings::default(), &with_app(world, version, hooks));
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     driver.writes()
 }
 
@@ -43,7 +43,7 @@ pub async fn hooks_run_in_the_phase_of_an_install_or_upgrade(world: &World) {
     assert_eq!(deploy(&mut driver, world, "1", &hooks).await, "+seed +app +migrate");
     assert_eq!(deploy(&mut driver, world, "2", &hooks).await, "-migrate +migrate +notify +app -notify +notify");
     driver.restart(false).await;
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(driver.writes(), "", "a restart repeats no hook");
 }
 
@@ -75,11 +75,11 @@ pub async fn hooks_of_equal_weight_run_in_sequence(world: &World) {
         world
             .edit_status(&identity, json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}))
             .await;
-        driver.work(500).await;
+        driver.run_for(500).await;
         assert_eq!(driver.writes(), format!("+{name}"));
         world.edit_status(&identity, json!({"phase": "Succeeded"})).await;
     }
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(driver.writes(), "+app");
 }
 
@@ -88,7 +88,7 @@ pub async fn delete_hooks_run_around_a_removal(world: &World) {
     let hooks = [job(world, "drain", "pre-delete"), job(world, "sweep", "post-delete")];
     assert_eq!(deploy(&mut driver, world, "1", &hooks).await, "+app");
     driver.remove_with(Permit::default());
-    driver.until_words("Failed").await;
+    driver.until_summary("Failed").await;
     assert_eq!(driver.writes(), "", "no hook runs for a removal that is not permitted");
     driver.restart(false).await;
     driver.remove_with(Permit { deletions: 3, ..Permit::default() });
@@ -99,7 +99,7 @@ pub async fn delete_hooks_run_around_a_removal(world: &World) {
 pub async fn delete_hooks_do_not_run_for_an_orphaned_bundle(world: &World) {
     let mut driver = Driver::new(world).await;
     deploy(&mut driver, world, "1", &[job(world, "drain", "pre-delete,post-delete")]).await;
-    driver.remove_with(Permit { orphan: true, ..everything() });
+    driver.remove_with(Permit { orphan: true, ..permit_all() });
     until_removed(&mut driver).await;
     assert_eq!(driver.writes(), "");
 }
@@ -108,15 +108,15 @@ pub async fn a_renamed_bundle_runs_neither_delete_nor_install_hooks(world: &Worl
     let mut driver = Driver::new(world).await;
     let hooks = [job(world, "seed", "post-install"), job(world, "drain", "pre-delete")];
     assert_eq!(deploy(&mut driver, world, "1", &hooks).await, "+app +seed");
-    driver.assign_all(everything(), &[("main/renamed", Settings::default(), &with_app(world, "1", &hooks))]);
+    driver.assign_all(permit_all(), &[("main/renamed", Settings::default(), &with_app(world, "1", &hooks))]);
     driver.remove();
-    driver.until_words_of("main/renamed", FINE).await;
+    driver.until_summary_of("main/renamed", APPLIED_HEALTHY).await;
     until_removed(&mut driver).await;
     assert_eq!(driver.writes(), "+app");
 }
 
 pub async fn a_helm_release_is_taken_over_as_an_upgrade(world: &World) {
-    let mut release = plain(world.manifest("v1", "Secret", "sh.helm.release.v1.web.v1", json!({})));
+    let mut release = without_owner(world.manifest("v1", "Secret", "sh.helm.release.v1.web.v1", json!({})));
     release["metadata"]["labels"] = json!({"owner": "helm", "name": "web"});
     let mut app = with_app(world, "1", &[]).remove(0);
     app["metadata"]["annotations"] = json!({"meta.helm.sh/release-name": "web"});
@@ -129,9 +129,9 @@ pub async fn a_helm_release_is_taken_over_as_an_upgrade(world: &World) {
     let mut driver = Driver::new(world).await;
     let settings = Settings { namespace: Some(world.namespace.clone()), ..Settings::default() };
     driver.assign(Settings { adopt: Adopt::Always, ..settings.clone() }, &with_app(world, "2", &[]));
-    driver.until_words("takeOverHelmRelease").await;
+    driver.until_summary("takeOverHelmRelease").await;
     driver.assign(Settings { helm_release: Some("web".into()), ..settings }, &with_app(world, "2", &hooks));
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(driver.writes(), "-migrate +migrate +app");
     let app = world.object(&world.config_map_id("app")).await;
     assert_eq!((&app["metadata"]["uid"], &app["data"]["version"]), (&json!(uid), &json!("2")));

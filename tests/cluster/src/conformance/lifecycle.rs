@@ -61,7 +61,7 @@ pub async fn finalizers_block_deletion(world: &World) {
     manifest["data"]["key"] = "2".into();
     assert!(world.applied(&manifest).await.deleting);
     manifest["metadata"]["finalizers"] = json!(["example.com/hold", "example.com/more"]);
-    let failed = world.refused(&manifest).await;
+    let failed = world.apply_rejected(&manifest).await;
     assert_eq!(failed.reason, Reason::Invalid, "{failed}");
     world.edit(&live.identity, json!({"metadata": {"finalizers": null}})).await;
     assert_eq!(world.get(&live.identity).await, None);
@@ -71,7 +71,7 @@ pub async fn missing_namespace_is_reported_and_created(world: &World) {
     let name = format!("{}-2", world.namespace);
     let mut manifest = world.config_map("a", json!({}));
     manifest["metadata"]["namespace"] = name.as_str().into();
-    assert_eq!(world.refused(&manifest).await.reason, Reason::NoSuchNamespace);
+    assert_eq!(world.apply_rejected(&manifest).await.reason, Reason::NoSuchNamespace);
     let inside = Identity { namespace: name.clone(), ..world.config_map_id("a") };
     assert_eq!(world.get(&inside).await, None);
 
@@ -94,7 +94,7 @@ pub async fn terminating_namespace_rejects_new_objects(world: &World) {
     assert_eq!(world.delete(&own.identity, &own.uid).await, Outcome::Deleted);
     assert!(world.get(&own.identity).await.unwrap().deleting);
 
-    let failed = world.refused(&world.config_map("new", json!({}))).await;
+    let failed = world.apply_rejected(&world.config_map("new", json!({}))).await;
     assert_eq!(failed.reason, Reason::Terminating, "{failed}");
     let ensured = failure(world.run(Op::EnsureNamespace(world.namespace.clone())).await);
     assert_eq!(ensured.reason, Reason::Terminating, "{ensured}");
@@ -112,7 +112,7 @@ pub async fn terminating_namespace_rejects_new_objects(world: &World) {
     eventually("the namespace is deleted", || async { world.get(&own.identity).await.is_none().then_some(()) }).await;
     // The admission plugin may see the deletion slightly later.
     let refused = eventually("the namespace is no longer terminating", || async {
-        let reason = world.refused(&world.config_map("new", json!({}))).await.reason;
+        let reason = world.apply_rejected(&world.config_map("new", json!({}))).await.reason;
         (reason != Reason::Terminating).then_some(reason)
     });
     assert_eq!(refused.await, Reason::NoSuchNamespace);
@@ -123,9 +123,9 @@ pub async fn terminating_namespace_rejects_new_objects(world: &World) {
 pub async fn crd_adds_and_removes_its_kind(world: &World) {
     let (definition, group) = world.definition();
     let widget = world.widget(&group, "w", json!({"size": 1}));
-    assert_eq!(world.refused(&widget).await.reason, Reason::NoSuchKind);
+    assert_eq!(world.apply_rejected(&widget).await.reason, Reason::NoSuchKind);
     let defined = world.applied(&definition).await;
-    let live = world.applied_once_known(&widget).await;
+    let live = world.apply_when_served(&widget).await;
     let kind = Kind { kind: live.identity.kind.clone(), version: "v1".into() };
     let found = world.run(Op::Discover(kind.clone())).await;
     assert_eq!(found, Outcome::Discovered { namespaced: true });
@@ -147,7 +147,7 @@ pub async fn crd_adds_and_removes_its_kind(world: &World) {
     .await;
     assert_eq!(world.delete(&live.identity, &live.uid).await, Outcome::Deleted);
     world.applied(&definition).await;
-    let recreated = world.applied_once_known(&widget).await;
+    let recreated = world.apply_when_served(&widget).await;
     assert_ne!(recreated.uid, live.uid, "deleting a CRD must delete its objects");
 }
 
@@ -160,7 +160,7 @@ pub async fn object_survives_removal_of_its_api_version(world: &World) {
     world.applied(&definition).await;
     let mut widget = world.widget(&group, "w", json!({"size": 1}));
     widget["apiVersion"] = format!("{group}/v1alpha1").into();
-    let created = world.applied_once_known(&widget).await;
+    let created = world.apply_when_served(&widget).await;
     assert_eq!(created.version, "v1alpha1");
 
     definition["spec"]["versions"][1]["served"] = false.into();
@@ -175,7 +175,7 @@ pub async fn object_survives_removal_of_its_api_version(world: &World) {
     .await;
     let early = Kind { kind: created.identity.kind.clone(), version: "v1alpha1".into() };
     let mut observer = world.watch(&[(early, Depth::Metadata)]);
-    assert_eq!(observer.told_with(&created.uid).await.version, "v1", "the watch must use the remaining version");
+    assert_eq!(observer.listed_object(&created.uid).await.version, "v1", "the watch must use the remaining version");
     assert_eq!(world.delete(&created.identity, &created.uid).await, Outcome::Deleted);
     eventually("the object is deleted", || async { (world.run(get()).await == Outcome::Got(None)).then_some(()) })
         .await;
@@ -185,7 +185,7 @@ pub async fn custom_resource_is_validated_against_schema(world: &World) {
     let (definition, group) = world.definition();
     world.applied(&definition).await;
     let parts = json!([{"id": "a", "count": 1}, {"id": "b"}]);
-    let live = world.applied_once_known(&world.widget(&group, "w", json!({"size": 1, "parts": parts}))).await;
+    let live = world.apply_when_served(&world.widget(&group, "w", json!({"size": 1, "parts": parts}))).await;
     let object = live.object.clone().unwrap();
     assert_eq!(object["spec"]["colour"], "red", "defaults are filled in");
     assert_eq!(object["metadata"]["generation"], 1);
@@ -205,7 +205,7 @@ pub async fn custom_resource_is_validated_against_schema(world: &World) {
         (json!({"size": "one"}), ".spec.size"),
         (json!({"size": 1, "nothing": 1}), ".spec.nothing"),
     ] {
-        let failed = world.refused(&world.widget(&group, "x", spec)).await;
+        let failed = world.apply_rejected(&world.widget(&group, "x", spec)).await;
         assert_eq!(failed.reason, Reason::Invalid, "{failed}");
         assert!(failed.message.contains(field), "{failed:?} does not name {field}");
     }

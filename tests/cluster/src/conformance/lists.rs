@@ -72,9 +72,9 @@ pub async fn atomic_lists_are_replaced(world: &World) {
 
 pub async fn duplicate_list_key_is_rejected(world: &World) {
     let env = json!([{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]);
-    let failure = world.refused(&world.deployment("d", json!({"env": env}))).await;
+    let failure = world.apply_rejected(&world.deployment("d", json!({"env": env}))).await;
     assert_eq!(failure.reason, Reason::Invalid, "{failure}");
     assert!(failure.message.contains(".env"), "{failure}");
-    let failure = world.refused(&world.deployment("d", json!({"env": [{"value": "1"}]}))).await;
+    let failure = world.apply_rejected(&world.deployment("d", json!({"env": [{"value": "1"}]}))).await;
     assert_eq!(failure.reason, Reason::Invalid, "{failure}");
 }

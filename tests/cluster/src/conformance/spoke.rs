@@ -11,10 +11,10 @@ use super::World;
 use super::driver::Driver;
 use super::world::eventually;
 
-pub const FINE: &str = "Applied Healthy";
+pub const APPLIED_HEALTHY: &str = "Applied Healthy";
 
 /// Removes labels and annotations, so that the manifest looks as it would in Git.
-pub fn plain(mut manifest: Json) -> Json {
+pub fn without_owner(mut manifest: Json) -> Json {
     let metadata = manifest["metadata"].as_object_mut().unwrap();
     metadata.remove("labels");
     metadata.remove("annotations");
@@ -22,7 +22,7 @@ pub fn plain(mut manifest: Json) -> Json {
 }
 
 fn config(world: &World, name: &str, value: &str) -> Json {
-    plain(world.config_map(name, json!({"key": value})))
+    without_owner(world.config_map(name, json!({"key": value})))
 }
 
 pub async fn failed_preflight_changes_nothing(world: &World) {
@@ -33,35 +33,35 @@ pub async fn failed_preflight_changes_nothing(world: &World) {
         config
     };
     driver.assign(Settings::default(), &[config(world, "a", "1"), fixed("1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     driver.assign(Settings::default(), &[config(world, "a", "2"), config(world, "new", "1"), fixed("2")]);
-    let summary = driver.until_words("Failed").await;
+    let summary = driver.until_summary("Failed").await;
     assert!(summary.contains("fixed refused beforehand, in a dry-run"), "{summary}");
-    driver.skip(limits::RETRY_MILLIS_MAX * 2);
-    driver.work(500).await;
+    driver.advance_clock(limits::RETRY_MILLIS_MAX * 2);
+    driver.run_for(500).await;
     assert_eq!(world.object(&world.config_map_id("a")).await["data"]["key"], "1");
     assert_eq!(world.get(&world.config_map_id("new")).await, None);
 
     driver.assign(Settings::default(), &[config(world, "a", "2"), config(world, "new", "1"), fixed("1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(world.object(&world.config_map_id("a")).await["data"]["key"], "2");
 }
 
 pub async fn job_is_kept_when_its_replacement_is_invalid(world: &World) {
     let mut driver = Driver::new(world).await;
     let job = |image: &str, policy: &str| {
-        let mut job = plain(world.job("j", image));
+        let mut job = without_owner(world.job("j", image));
         job["spec"]["template"]["spec"]["restartPolicy"] = policy.into();
         job
     };
     driver.assign(Settings::default(), &[job("registry.example/app:1", "Never")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let before = world.get(&world.identity("batch", "Job", "j")).await.unwrap().uid;
     driver.assign(Settings::default(), &[job("registry.example/app:2", "Always")]);
-    driver.until_words("Failed").await;
+    driver.until_summary("Failed").await;
     assert_eq!(world.get(&world.identity("batch", "Job", "j")).await.unwrap().uid, before);
     driver.assign(Settings::default(), &[job("registry.example/app:2", "Never")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_ne!(world.get(&world.identity("batch", "Job", "j")).await.unwrap().uid, before);
 }
 
@@ -72,22 +72,22 @@ pub async fn a_namespace_with_foreign_objects_stays(world: &World) {
     let mut ours = config(world, "ours", "1");
     ours["metadata"]["namespace"] = inner.as_str().into();
     driver.assign(Settings::default(), &[namespace, ours]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let inside = |name: &str| Identity { namespace: inner.clone(), ..world.config_map_id(name) };
     let mut theirs = config(world, "theirs", "1");
     theirs["metadata"]["namespace"] = inner.as_str().into();
     world.create(&theirs).await;
 
     driver.remove();
-    let summary = driver.until_words("holds objects that are not in the inventory").await;
+    let summary = driver.until_summary("holds objects that are not in the inventory").await;
     assert!(summary.contains(&inside("theirs").to_string()), "{summary}");
-    driver.skip(limits::RETRY_MILLIS_MAX * 2);
-    driver.work(500).await;
+    driver.advance_clock(limits::RETRY_MILLIS_MAX * 2);
+    driver.run_for(500).await;
     assert_eq!(world.get(&inside("ours")).await, None);
     assert_eq!(world.object(&inside("theirs")).await["data"]["key"], "1");
 
     world.remove(&inside("theirs")).await;
-    driver.skip(limits::RETRY_MILLIS_MAX * 2);
+    driver.advance_clock(limits::RETRY_MILLIS_MAX * 2);
     driver.until("the bundle is removed", |report| report.variant.is_none().then_some(())).await;
     let own = Identity { namespace: String::new(), ..world.identity("", "Namespace", &inner) };
     eventually("the namespace is gone", || async { world.get(&own).await.is_none().then_some(()) }).await;
@@ -96,36 +96,36 @@ pub async fn a_namespace_with_foreign_objects_stays(world: &World) {
 pub async fn secret_drift_is_corrected(world: &World) {
     let mut driver = Driver::new(world).await;
     let fields = json!({"stringData": {"key": "value"}, "data": {"other": "eA=="}});
-    driver.assign(Settings::default(), &[plain(world.manifest("v1", "Secret", "s", fields))]);
-    driver.until_words(FINE).await;
+    driver.assign(Settings::default(), &[without_owner(world.manifest("v1", "Secret", "s", fields))]);
+    driver.until_summary(APPLIED_HEALTHY).await;
     let secret = world.identity("", "Secret", "s");
     assert_eq!(world.object(&secret).await["data"], json!({"key": "dmFsdWU=", "other": "eA=="}));
     world.edit(&secret, json!({"data": {"key": "ZXZpbA=="}})).await;
-    put_right(&mut driver, world, &secret, "/data/key", "dmFsdWU=").await;
+    until_corrected(&mut driver, world, &secret, "/data/key", "dmFsdWU=").await;
 }
 
 pub async fn a_custom_resource_waits_for_its_status(world: &World) {
     let mut driver = Driver::new(world).await;
     let (definition, group) = world.definition();
-    let widget = plain(world.widget(&group, "w", json!({"size": 1})));
-    driver.assign(Settings::default(), &[plain(definition.clone()), widget.clone()]);
-    driver.until_words("Applied Progressing Widget").await;
+    let widget = without_owner(world.widget(&group, "w", json!({"size": 1})));
+    driver.assign(Settings::default(), &[without_owner(definition.clone()), widget.clone()]);
+    driver.until_summary("Applied Progressing Widget").await;
     let identity = world.identity(&group, "Widget", "w");
     world.edit_status(&identity, json!({"phase": "Running"})).await;
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
 
     // A second resource, whose controller never writes a status.
-    let silent = plain(world.widget(&group, "silent", json!({"size": 1})));
-    driver.assign(Settings::default(), &[plain(definition), widget, silent]);
-    driver.until_words("silent waits for its controller to write a status").await;
-    driver.skip(limits::STATUS_WAIT_MILLIS);
-    driver.until_words(FINE).await;
+    let silent = without_owner(world.widget(&group, "silent", json!({"size": 1})));
+    driver.assign(Settings::default(), &[without_owner(definition), widget, silent]);
+    driver.until_summary("silent waits for its controller to write a status").await;
+    driver.advance_clock(limits::STATUS_WAIT_MILLIS);
+    driver.until_summary(APPLIED_HEALTHY).await;
 }
 
 pub async fn health_check_evaluates_controller_status(world: &World) {
     let mut driver = Driver::new(world).await;
     let (definition, group) = world.definition();
-    let widget = plain(world.widget(&group, "w", json!({"size": 1})));
+    let widget = without_owner(world.widget(&group, "w", json!({"size": 1})));
     let check = |kind: &str, api_version: &str, healthy: &str, degraded: Option<&str>| HealthCheck {
         title: "HealthCheck main/c".into(),
         api_version: api_version.into(),
@@ -141,41 +141,45 @@ pub async fn health_check_evaluates_controller_status(world: &World) {
         "object.status.phase == 'Running'",
         Some("object.status.phase == 'Lost'"),
     );
-    driver.assign(with(vec![phases.clone()]), &[plain(definition.clone()), widget.clone()]);
-    driver.until_words("Applied Progressing Widget").await;
+    driver.assign(with(vec![phases.clone()]), &[without_owner(definition.clone()), widget.clone()]);
+    driver.until_summary("Applied Progressing Widget").await;
     let identity = world.identity(&group, "Widget", "w");
     for (phase, summary) in [
         ("Starting", "HealthCheck main/c: `healthy` does not hold yet"),
         ("Lost", "Applied Degraded Widget"),
-        ("Running", FINE),
+        ("Running", APPLIED_HEALTHY),
     ] {
         world.edit_status(&identity, json!({"phase": phase})).await;
-        driver.until_words(summary).await;
+        driver.until_summary(summary).await;
     }
     // A check on a kind that was watched metadata-only until now.
     let config = config(world, "a", "1");
-    let objects = [plain(definition), widget, config];
+    let objects = [without_owner(definition), widget, config];
     driver.assign(with(vec![phases.clone()]), &objects);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let data = check("ConfigMap", "v1", "object.data.theirs == 'done'", None);
     driver.assign(with(vec![phases, data]), &objects);
-    driver.until_words("HealthCheck main/c: `healthy`: there is no field \"theirs\"").await;
+    driver.until_summary("HealthCheck main/c: `healthy`: there is no field \"theirs\"").await;
     world.edit(&world.config_map_id("a"), json!({"data": {"theirs": "done"}})).await;
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
 }
 
 pub async fn diff_shows_what_apply_would_change(world: &World) {
     let mut driver = Driver::new(world).await;
-    let secret = plain(world.manifest("v1", "Secret", "s", json!({"stringData": {"key": "hidden-in-git"}})));
+    let secret = without_owner(world.manifest("v1", "Secret", "s", json!({"stringData": {"key": "hidden-in-git"}})));
     let mut deployment = world.deployment("d", json!({}));
     deployment["spec"]["replicas"] = 1.into();
-    let deployment = plain(deployment);
+    let deployment = without_owner(deployment);
     let objects = [config(world, "a", "1"), config(world, "gone", "1"), secret, deployment];
     let report = Settings { drift: Drift::Report, ..Settings::default() };
     driver.assign(report, &objects);
     driver.until("applied", |report| (report.sync == Sync::Applied).then_some(())).await;
     let diff = driver.diff().await;
-    assert_eq!((diff.objects, diff.same, diff.unseen), (Vec::new(), 4, 0), "defaults must not appear in the diff");
+    assert_eq!(
+        (diff.objects, diff.unchanged, diff.skipped),
+        (Vec::new(), 4, 0),
+        "defaults must not appear in the diff"
+    );
 
     world.edit(&world.config_map_id("a"), json!({"data": {"key": "theirs", "other": "x"}})).await;
     world.edit(&world.identity("", "Secret", "s"), json!({"data": {"key": "ZXZpbA=="}})).await;
@@ -212,35 +216,35 @@ pub async fn competing_field_manager_is_named(world: &World) {
     let mut object = config(world, "a", "ours");
     object["data"]["other"] = "ours".into();
     driver.assign(Settings::default(), &[object]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let identity = world.config_map_id("a");
     for round in 0..limits::CORRECTIONS_MAX {
         world.edit(&identity, json!({"data": {"key": format!("theirs-{round}")}})).await;
-        driver.skip(limits::RETRY_MILLIS_MAX);
-        put_right(&mut driver, world, &identity, "/data/key", "ours").await;
+        driver.advance_clock(limits::RETRY_MILLIS_MAX);
+        until_corrected(&mut driver, world, &identity, "/data/key", "ours").await;
     }
     world.edit(&identity, json!({"data": {"key": "theirs"}})).await;
-    driver.until_words("field manager kubectl-patch keeps taking back what drover/main/web sets at /data/key;").await;
+    driver.until_summary("field manager kubectl-patch keeps taking back what drover/main/web sets at /data/key;").await;
     assert_eq!(world.object(&identity).await["data"]["key"], "theirs");
     // A conflict over one field does not stop the correction of other fields.
     world.edit(&identity, json!({"data": {"other": "theirs"}})).await;
-    driver.skip(limits::RETRY_MILLIS_MAX);
-    put_right(&mut driver, world, &identity, "/data/other", "ours").await;
+    driver.advance_clock(limits::RETRY_MILLIS_MAX);
+    until_corrected(&mut driver, world, &identity, "/data/other", "ours").await;
     assert_eq!(world.object(&identity).await["data"]["key"], "theirs");
 }
 
 pub async fn drift_correction_records_an_event(world: &World) {
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[config(world, "a", "ours")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let identity = world.config_map_id("a");
     world.edit(&identity, json!({"data": {"key": "theirs"}})).await;
-    put_right(&mut driver, world, &identity, "/data/key", "ours").await;
+    until_corrected(&mut driver, world, &identity, "/data/key", "ours").await;
     let uid = world.get(&identity).await.unwrap().uid;
     let driver = tokio::sync::Mutex::new(driver);
     let message = eventually("the DriftCorrected Event is recorded", || async {
         // The spoke records the Event when it has processed the response to its apply.
-        driver.lock().await.work(20).await;
+        driver.lock().await.run_for(20).await;
         let events = world.events(&world.namespace).await;
         let is_match = |event: &&Json| event["reason"] == "DriftCorrected" && event["involvedObject"]["uid"] == *uid;
         events.iter().find(is_match).map(|event| event["message"].as_str().unwrap().to_owned())
@@ -256,10 +260,16 @@ pub async fn drift_correction_records_an_event(world: &World) {
 }
 
 /// Runs the spoke until the field at `pointer` has the given value.
-pub async fn put_right(driver: &mut Driver, world: &World, identity: &Identity, pointer: &str, value: impl Into<Json>) {
+pub async fn until_corrected(
+    driver: &mut Driver,
+    world: &World,
+    identity: &Identity,
+    pointer: &str,
+    value: impl Into<Json>,
+) {
     let value = value.into();
     for _ in 0..600 {
-        driver.work(100).await;
+        driver.run_for(100).await;
         if world.object(identity).await.pointer(pointer).is_some_and(|found| *found == value) {
             return;
         }
@@ -268,9 +278,9 @@ pub async fn put_right(driver: &mut Driver, world: &World, identity: &Identity, 
 }
 
 /// Runs the spoke until the object exists.
-pub async fn until_there(driver: &mut Driver, world: &World, identity: &Identity) {
+pub async fn until_exists(driver: &mut Driver, world: &World, identity: &Identity) {
     for _ in 0..600 {
-        driver.work(100).await;
+        driver.run_for(100).await;
         if world.get(identity).await.is_some() {
             return;
         }

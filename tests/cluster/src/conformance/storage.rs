@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use proto_model::{Digest, GroupKind, Identity};
 use spoke_core::ledger::ROOT_KEY;
-use spoke_core::port::{About, Note, Reason, STATUS_NAME, SYSTEM_NAMESPACE, Write};
+use spoke_core::port::{EventSubject, KubeEvent, Reason, STATUS_NAME, SYSTEM_NAMESPACE, Write};
 
 use super::World;
 use super::world::eventually;
@@ -22,7 +22,7 @@ async fn delete(world: &World, keys: &[&str]) {
 
 /// Loads the records with this prefix through a second client.
 async fn load(world: &World, prefix: &str) -> BTreeMap<String, Vec<u8>> {
-    let mut all = world.another().await.load().await.unwrap();
+    let mut all = world.new_client().await.load().await.unwrap();
     all.retain(|key, _| key.starts_with(prefix));
     all
 }
@@ -47,7 +47,7 @@ pub async fn cluster_uid_is_the_kube_system_uid(world: &World) {
     };
     let uid = world.cluster.uid().await.unwrap();
     assert_eq!(world.get(&identity).await.unwrap().uid, uid);
-    assert_eq!(world.another().await.uid().await.unwrap(), uid);
+    assert_eq!(world.new_client().await.uid().await.unwrap(), uid);
 }
 
 pub async fn records_are_kept_replaced_and_removed(world: &World) {
@@ -78,7 +78,7 @@ pub async fn large_record_is_stored_in_chunks(world: &World) {
 pub async fn stale_ledger_write_is_rejected(world: &World) {
     let _ledger_lock = world.lock_ledger();
     put(world, &[("fenced/root", b"1"), ("fenced/list", b"1")]).await;
-    let other = world.another().await;
+    let other = world.new_client().await;
     other.load().await.unwrap();
     let write = |puts: &[(&str, &str)], deletes: &[&str]| Write {
         puts: puts.iter().map(|(key, value)| ((*key).to_owned(), value.as_bytes().to_vec())).collect(),
@@ -121,7 +121,7 @@ pub async fn stale_ledger_write_is_rejected(world: &World) {
 }
 
 pub async fn lease_has_one_holder(world: &World) {
-    let other = world.another().await;
+    let other = world.new_client().await;
     let lease = |cluster: &std::sync::Arc<dyn spoke_core::port::Cluster>, holder: &'static str, secs| {
         let cluster = cluster.clone();
         async move { cluster.lease(holder.into(), secs).await.unwrap() }
@@ -144,7 +144,8 @@ pub async fn lease_has_one_holder(world: &World) {
 }
 
 pub async fn status_is_published_and_events_reference_their_objects(world: &World) {
-    let publish = |key: &str, text: &str| world.cluster.publish(BTreeMap::from([(key.to_owned(), text.to_owned())]));
+    let publish =
+        |key: &str, text: &str| world.cluster.publish_status(BTreeMap::from([(key.to_owned(), text.to_owned())]));
     publish("first", "one\ntwo\n").await.unwrap();
     publish("second", "three\n").await.unwrap();
     let status =
@@ -156,15 +157,15 @@ pub async fn status_is_published_and_events_reference_their_objects(world: &Worl
         "metadata": {"name": world.namespace}, "rules": [],
     });
     let role = world.applied(&role).await;
-    let about = About::Object { identity: role.identity.clone(), version: "v1".into(), uid: role.uid.clone() };
+    let about = EventSubject::Object { identity: role.identity.clone(), version: "v1".into(), uid: role.uid.clone() };
     let uid = world.get(&status).await.unwrap().uid;
     // Use a client that has never written the status ConfigMap.
-    let other = world.another().await;
+    let other = world.new_client().await;
     for (about, namespace, uid, identity) in
-        [(About::Status, SYSTEM_NAMESPACE, uid, status), (about, "default", role.uid.clone(), role.identity)]
+        [(EventSubject::Status, SYSTEM_NAMESPACE, uid, status), (about, "default", role.uid.clone(), role.identity)]
     {
-        let note = Note {
-            about,
+        let note = KubeEvent {
+            subject: about,
             is_warning: true,
             reason: "Contested",
             message: "by somebody".into(),
@@ -172,7 +173,7 @@ pub async fn status_is_published_and_events_reference_their_objects(world: &Worl
             first_unix_millis: 1_700_000_000_000,
             last_unix_millis: 1_700_000_060_000,
         };
-        other.tell(note).await.unwrap();
+        other.record_event(note).await.unwrap();
         let events = world.events(namespace).await;
         let is_match =
             |event: &&serde_json::Value| event["involvedObject"]["uid"] == *uid && event["reason"] == "Contested";

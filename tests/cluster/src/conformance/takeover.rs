@@ -6,14 +6,14 @@ use serde_json::{Value as Json, json};
 use spoke_core::port::OWNER_LABEL;
 
 use super::World;
-use super::driver::{BUNDLE, Driver, everything};
-use super::spoke::{FINE, plain, until_there};
+use super::driver::{BUNDLE, Driver, permit_all};
+use super::spoke::{APPLIED_HEALTHY, until_exists, without_owner};
 use super::world::live;
 
 const OTHER: &str = "main/other";
 
 fn config(world: &World, name: &str, data: Json) -> Json {
-    plain(world.config_map(name, data))
+    without_owner(world.config_map(name, data))
 }
 
 fn adopt(adopt: Adopt) -> Settings {
@@ -33,14 +33,14 @@ pub async fn an_object_moves_between_bundles_and_is_never_deleted(world: &World)
     let mut driver = Driver::new(world).await;
     let settings = Settings::default;
     driver.assign(settings(), &[config(world, "a", json!({"one": "1", "old": "1"})), config(world, "b", json!({}))]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let a = world.config_map_id("a");
     let before = uid(world, &a).await;
 
     let (rest, moved) = ([config(world, "b", json!({}))], [config(world, "a", json!({"one": "2"}))]);
-    driver.assign_all(everything(), &[(BUNDLE, settings(), &rest), (OTHER, settings(), &moved)]);
-    driver.until_words_of(OTHER, FINE).await;
-    driver.until_words(FINE).await;
+    driver.assign_all(permit_all(), &[(BUNDLE, settings(), &rest), (OTHER, settings(), &moved)]);
+    driver.until_summary_of(OTHER, APPLIED_HEALTHY).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(uid(world, &a).await, before, "the object must not be recreated");
     let object = world.object(&a).await;
     // The previous bundle's field manager is removed, along with the fields that only it owned.
@@ -49,9 +49,9 @@ pub async fn an_object_moves_between_bundles_and_is_never_deleted(world: &World)
 
     // Transfer the object back and empty the other bundle.
     let both = [config(world, "a", json!({"one": "3"})), config(world, "b", json!({}))];
-    driver.assign_all(everything(), &[(BUNDLE, settings(), &both), (OTHER, settings(), &[])]);
-    driver.until_words(FINE).await;
-    driver.until_words_of(OTHER, FINE).await;
+    driver.assign_all(permit_all(), &[(BUNDLE, settings(), &both), (OTHER, settings(), &[])]);
+    driver.until_summary(APPLIED_HEALTHY).await;
+    driver.until_summary_of(OTHER, APPLIED_HEALTHY).await;
     assert_eq!(uid(world, &a).await, before);
     assert_eq!(world.object(&a).await["data"], json!({"one": "3"}));
 }
@@ -59,16 +59,16 @@ pub async fn an_object_moves_between_bundles_and_is_never_deleted(world: &World)
 pub async fn immutable_object_is_recreated_on_transfer(world: &World) {
     let mut driver = Driver::new(world).await;
     let settings = Settings::default;
-    let job = |image: &str| plain(world.job("j", image));
+    let job = |image: &str| without_owner(world.job("j", image));
     driver.assign(settings(), &[job("registry.example/app:1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let id = world.identity("batch", "Job", "j");
     let before = uid(world, &id).await;
     // The permit allows no deletions, so only the new owner's replacement can delete the old Job.
     let none = Permit::default();
     driver.assign_all(none, &[(BUNDLE, settings(), &[]), (OTHER, settings(), &[job("registry.example/app:2")])]);
-    driver.until_words_of(OTHER, FINE).await;
-    driver.until_words(FINE).await;
+    driver.until_summary_of(OTHER, APPLIED_HEALTHY).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_ne!(uid(world, &id).await, before);
     let object = world.object(&id).await;
     assert_eq!(object["spec"]["template"]["spec"]["containers"][0]["image"], "registry.example/app:2");
@@ -77,16 +77,16 @@ pub async fn immutable_object_is_recreated_on_transfer(world: &World) {
 pub async fn a_bundle_that_replaces_another_takes_its_objects(world: &World) {
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[config(world, "a", json!({"one": "1", "old": "1"}))]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let a = world.config_map_id("a");
     let before = uid(world, &a).await;
     let replaces = Settings { replaces: vec![BUNDLE.into()], ..Settings::default() };
-    driver.assign_all(everything(), &[(OTHER, replaces, &[config(world, "a", json!({"one": "1"}))])]);
+    driver.assign_all(permit_all(), &[(OTHER, replaces, &[config(world, "a", json!({"one": "1"}))])]);
     // The object is not transferred while the previous bundle still contains it.
-    driver.until_words_of(OTHER, "belongs to bundle main/web").await;
+    driver.until_summary_of(OTHER, "belongs to bundle main/web").await;
     // A removal that only transfers objects needs no permitted deletions.
     driver.remove_with(Permit::default());
-    driver.until_words_of(OTHER, FINE).await;
+    driver.until_summary_of(OTHER, APPLIED_HEALTHY).await;
     driver.until("the replaced bundle is removed", |report| report.variant.is_none().then_some(())).await;
     assert_eq!(uid(world, &a).await, before);
     assert_eq!(world.object(&a).await["data"], json!({"one": "1"}));
@@ -99,14 +99,14 @@ pub async fn identical_object_is_adopted_and_removed_field_is_pruned(world: &Wor
     let a = world.config_map_id("a");
     let before = uid(world, &a).await;
     driver.assign(Settings::default(), std::slice::from_ref(&theirs));
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let object = world.object(&a).await;
     assert_eq!(managers(&object), ["drover/main/web"]);
     let annotations = &object["metadata"]["annotations"];
     assert!(annotations.get("kubectl.kubernetes.io/last-applied-configuration").is_none(), "{annotations}");
 
     driver.assign(Settings::default(), &[config(world, "a", json!({"one": "1"}))]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(world.object(&a).await["data"], json!({"one": "1"}), "a field removed from Git must be pruned");
     assert_eq!(uid(world, &a).await, before);
 }
@@ -119,7 +119,7 @@ pub async fn adoption_keeps_manually_added_fields(world: &World) {
     by_hand["metadata"]["annotations"] = json!({"load-balancer": "internal"});
     world.apply_by_hand(&by_hand).await;
     driver.assign(adopt(Adopt::IfNoDiff), &[config(world, "a", json!({"ours": "1", "more": "1"}))]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let object = world.object(&a).await;
     assert_eq!(
         object["data"],
@@ -133,7 +133,7 @@ pub async fn adoption_keeps_manually_added_fields(world: &World) {
     );
     assert!(metadata["annotations"].get("kubectl.kubernetes.io/last-applied-configuration").is_none(), "{metadata}");
     driver.assign(adopt(Adopt::IfNoDiff), &[config(world, "a", json!({"ours": "2"}))]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(
         world.object(&a).await["data"],
         json!({"ours": "2", "theirs": "1"}),
@@ -145,12 +145,12 @@ pub async fn adoption_skips_ignored_and_scaled_fields(world: &World) {
     let mut driver = Driver::new(world).await;
     let mut deployment = world.deployment("web", json!({}));
     deployment["spec"]["replicas"] = 1.into();
-    let (deployment, id) = (plain(deployment), world.identity("apps", "Deployment", "web"));
+    let (deployment, id) = (without_owner(deployment), world.identity("apps", "Deployment", "web"));
     world.apply_by_hand(&deployment).await;
     world.apply_by_hand(&config(world, "a", json!({"key": "theirs", "more": "1"}))).await;
     let scaler = json!({"spec": {"minReplicas": 1, "maxReplicas": 5,
         "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}}});
-    world.create(&plain(world.manifest("autoscaling/v2", "HorizontalPodAutoscaler", "theirs", scaler))).await;
+    world.create(&without_owner(world.manifest("autoscaling/v2", "HorizontalPodAutoscaler", "theirs", scaler))).await;
     world.scale(&id, 3).await;
     let rule = Ignore { kind: Some("ConfigMap".into()), fields: vec!["/data/key".into()], ..Ignore::default() };
     let settings = Settings { adopt: Adopt::IfNoDiff, ignore: vec![rule], ..Settings::default() };
@@ -163,16 +163,16 @@ pub async fn adoption_skips_ignored_and_scaled_fields(world: &World) {
 pub async fn removed_field_is_pruned_even_if_kubectl_also_owns_it(world: &World) {
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[config(world, "a", json!({"one": "1", "old": "1", "kept": "1"}))]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let a = world.config_map_id("a");
     // Apply the same values, so that Drover keeps ownership of its fields.
     let by_hand = config(world, "a", json!({"one": "1", "old": "1", "more": "1"}));
     live(world.apply_as("kubectl", &by_hand).await);
     let by_controller = config(world, "a", json!({"kept": "1"}));
     live(world.apply_as("operator", &by_controller).await);
-    driver.work(1_000).await;
+    driver.run_for(1_000).await;
     driver.assign(Settings::default(), &[config(world, "a", json!({"one": "2"}))]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(world.object(&a).await["data"], json!({"one": "2", "more": "1", "kept": "1"}));
 }
 
@@ -185,17 +185,17 @@ pub async fn create_only_object_is_transferred_unchanged(world: &World) {
         once
     };
     driver.assign(settings(), &[once("1")]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let a = world.config_map_id("a");
     let before = uid(world, &a).await;
     driver.assign_all(Permit::default(), &[(BUNDLE, settings(), &[]), (OTHER, settings(), &[once("2")])]);
-    driver.until_words_of(OTHER, FINE).await;
-    driver.until_words(FINE).await;
+    driver.until_summary_of(OTHER, APPLIED_HEALTHY).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let object = world.object(&a).await;
     assert_eq!((uid(world, &a).await, &object["data"]["key"]), (before, &json!("1")));
     assert_eq!(managers(&object).iter().filter(|name| name.starts_with("drover/")).count(), 1, "{object}");
     // The other bundle now owns the object and prunes it.
-    driver.assign_all(everything(), &[(OTHER, settings(), &[])]);
+    driver.assign_all(permit_all(), &[(OTHER, settings(), &[])]);
     driver.until_of(OTHER, "gone", |report| (report.objects == 0).then_some(())).await;
     assert_eq!(world.get(&a).await, None);
 }
@@ -205,14 +205,14 @@ pub async fn differing_object_is_adopted_only_with_adopt_always(world: &World) {
     world.create(&config(world, "a", json!({"one": "theirs", "two": "2"}))).await;
     let ours = [config(world, "a", json!({"one": "ours"})), config(world, "b", json!({}))];
     driver.assign(Settings::default(), &ours);
-    let summary = driver.until_words("exists, not ours").await;
+    let summary = driver.until_summary("exists, not ours").await;
     assert!(summary.contains("differs at /data/one"), "{summary}");
     let a = world.config_map_id("a");
     assert_eq!(world.object(&a).await["data"]["one"], "theirs", "nothing is changed");
-    until_there(&mut driver, world, &world.config_map_id("b")).await;
+    until_exists(&mut driver, world, &world.config_map_id("b")).await;
 
     driver.assign(adopt(Adopt::Always), &ours);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(world.object(&a).await["data"], json!({"one": "ours"}));
 }
 
@@ -222,17 +222,21 @@ pub async fn object_of_existing_helm_release_is_not_adopted(world: &World) {
     theirs["metadata"]["annotations"] =
         json!({"meta.helm.sh/release-name": "shop", "meta.helm.sh/release-namespace": world.namespace});
     world.create(&theirs).await;
-    let mut release =
-        plain(world.manifest("v1", "Secret", "sh.helm.release.v1.shop.v1", json!({"stringData": {"release": "x"}})));
+    let mut release = without_owner(world.manifest(
+        "v1",
+        "Secret",
+        "sh.helm.release.v1.shop.v1",
+        json!({"stringData": {"release": "x"}}),
+    ));
     release["metadata"]["labels"] = json!({"owner": "helm", "name": "shop"});
     world.create(&release).await;
     driver.assign(adopt(Adopt::Always), &[config(world, "a", json!({"one": "1"}))]);
-    let summary = driver.until_words("exists, not ours").await;
+    let summary = driver.until_summary("exists, not ours").await;
     assert!(summary.contains(&format!("Helm release {}/shop", world.namespace)), "{summary}");
 
     world.remove(&world.identity("", "Secret", "sh.helm.release.v1.shop.v1")).await;
-    driver.skip(proto_model::limits::RETRY_MILLIS_MAX * 2);
-    driver.until_words(FINE).await;
+    driver.advance_clock(proto_model::limits::RETRY_MILLIS_MAX * 2);
+    driver.until_summary(APPLIED_HEALTHY).await;
     let annotations = world.object(&world.config_map_id("a")).await["metadata"]["annotations"].clone();
     assert!(annotations.get("meta.helm.sh/release-name").is_none(), "{annotations}");
 }
@@ -242,7 +246,7 @@ pub async fn adopt_never_reports_existing_object(world: &World) {
     let manifest = config(world, "a", json!({"one": "1"}));
     world.create(&manifest).await;
     driver.assign(adopt(Adopt::Never), std::slice::from_ref(&manifest));
-    driver.until_words("exists, not ours: ConfigMap").await;
+    driver.until_summary("exists, not ours: ConfigMap").await;
     let labels = world.object(&world.config_map_id("a")).await["metadata"]["labels"].clone();
     assert!(labels.get(OWNER_LABEL).is_none(), "{labels}");
 }
@@ -252,7 +256,7 @@ pub async fn orphaning_removes_owner_labels(world: &World) {
     let mut labelled = config(world, "a", json!({"one": "1"}));
     labelled["metadata"]["labels"] = json!({"team": "shop"});
     driver.assign(Settings::default(), &[labelled, config(world, "b", json!({"two": "2"}))]);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     driver.remove_with(Permit { orphan: true, ..Permit::default() });
     driver.until("the bundle is removed", |report| report.variant.is_none().then_some(())).await;
     for (name, data) in [("a", json!({"one": "1"})), ("b", json!({"two": "2"}))] {
@@ -272,7 +276,7 @@ pub async fn lost_ledger_is_rebuilt_from_owner_labels(world: &World) {
     let mut driver = Driver::new(world).await;
     let all = ["a", "b", "c"].map(|name| config(world, name, json!({"one": "1"})));
     driver.assign(Settings::default(), &all);
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     let before = uid(world, &world.config_map_id("a")).await;
 
     // Copy an object, including its owner label and annotation.
@@ -288,12 +292,12 @@ pub async fn lost_ledger_is_rebuilt_from_owner_labels(world: &World) {
     world.edit(&world.config_map_id("c"), unmarked).await;
     driver.assign(Settings::default(), &[config(world, "a", json!({"one": "1"}))]);
     for _ in 0..600 {
-        driver.work(100).await;
+        driver.run_for(100).await;
         if world.get(&world.config_map_id("b")).await.is_none() {
             break;
         }
     }
-    driver.until_words(FINE).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
     assert_eq!(world.get(&world.config_map_id("b")).await, None, "an object removed from Git must be pruned");
     assert!(world.get(&world.config_map_id("c")).await.is_some(), "an unlabelled object must be kept");
     assert!(world.get(&world.config_map_id("copy")).await.is_some(), "an object Drover never applied must be kept");
@@ -303,11 +307,11 @@ pub async fn lost_ledger_is_rebuilt_from_owner_labels(world: &World) {
 pub async fn restart_does_not_reapply(world: &World) {
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[config(world, "a", json!({"one": "1"}))]);
-    driver.until_words(FINE).await;
-    driver.work(1_500).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
+    driver.run_for(1_500).await;
     let before = world.get(&world.config_map_id("a")).await.unwrap().resource_version;
     driver.restart(false).await;
-    driver.until_words(FINE).await;
-    driver.work(500).await;
+    driver.until_summary(APPLIED_HEALTHY).await;
+    driver.run_for(500).await;
     assert_eq!(world.get(&world.config_map_id("a")).await.unwrap().resource_version, before);
 }

@@ -6,7 +6,7 @@ use spoke_core::port::Reason;
 use super::World;
 
 async fn assert_invalid(world: &World, manifest: &Json, field: &str) {
-    let failure = world.refused(manifest).await;
+    let failure = world.apply_rejected(manifest).await;
     assert_eq!(failure.reason, Reason::Invalid, "{failure}");
     assert!(failure.message.contains(field), "{failure:?} does not name {field}");
 }
@@ -160,7 +160,7 @@ pub async fn errors_never_contain_secret_values(world: &World) {
         json!({"stringData": {"bad/key": "hush hush"}}),
         json!({"stringData": {"key": ["hush hush"]}}),
     ] {
-        let failure = world.refused(&world.manifest("v1", "Secret", "s", field)).await;
+        let failure = world.apply_rejected(&world.manifest("v1", "Secret", "s", field)).await;
         assert_eq!(failure.reason, Reason::Invalid, "{failure}");
         assert!(!failure.message.contains("hush"), "{failure}");
     }

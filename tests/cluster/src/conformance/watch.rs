@@ -16,7 +16,7 @@ pub async fn watch_lists_objects_then_streams_changes(world: &World) {
 
     let mut observer = world.watch(&[(kind("", "ConfigMap"), Depth::Whole)]);
     assert_eq!(observer.next().await, Observation::Restarted(kind("", "ConfigMap")));
-    assert_eq!(observer.told_with(&one.uid).await, one);
+    assert_eq!(observer.listed_object(&one.uid).await, one);
 
     let two = world.applied(&world.config_map("a", json!({"key": "2"}))).await;
     assert_eq!(observer.next().await, Observation::Seen(two.clone()));
@@ -29,7 +29,7 @@ pub async fn watch_lists_objects_then_streams_changes(world: &World) {
 pub async fn an_object_that_loses_its_label_is_gone(world: &World) {
     let one = world.applied(&world.config_map("a", json!({}))).await;
     let mut observer = world.watch(&[(kind("", "ConfigMap"), Depth::Metadata)]);
-    observer.told_with(&one.uid).await;
+    observer.listed_object(&one.uid).await;
     world.edit(&one.identity, json!({"metadata": {"labels": null}})).await;
     assert_eq!(observer.next().await, Observation::Gone { identity: one.identity.clone(), uid: one.uid.clone() });
     let live = world.get(&one.identity).await.unwrap();
@@ -44,7 +44,7 @@ pub async fn an_object_that_loses_its_label_is_gone(world: &World) {
 pub async fn watch_depth_selects_metadata_or_full_object(world: &World) {
     let one = world.applied(&world.config_map("a", json!({"key": "1"}))).await;
     let mut observer = world.watch(&[(kind("", "ConfigMap"), Depth::Metadata)]);
-    let seen = observer.told_with(&one.uid).await;
+    let seen = observer.listed_object(&one.uid).await;
     assert_eq!(seen.object, None);
     assert_eq!((&seen.uid, &seen.managed, &seen.owners), (&one.uid, &one.managed, &one.owners));
     assert_eq!(seen.resource_version, one.resource_version);
@@ -90,7 +90,7 @@ pub async fn unchanged_watch_is_not_restarted(world: &World) {
     world.cluster.watch(BTreeMap::from([maps.clone(), accounts]), observer.sink());
     observer.until(|seen| (*seen == Observation::Restarted(maps.0.clone())).then_some(())).await;
     assert_eq!(
-        observer.told_with(&two.uid).await.identity,
+        observer.listed_object(&two.uid).await.identity,
         two.identity,
         "the object created in between must be listed"
     );
@@ -110,14 +110,14 @@ pub async fn watch_fails_until_the_kind_exists(world: &World) {
     world.applied(&definition).await;
     observer.until_listed().await;
     let widget = world.widget(&group, "w", json!({"size": 1}));
-    let live = world.applied_once_known(&widget).await;
+    let live = world.apply_when_served(&widget).await;
     assert_eq!(observer.next_live().await.uid, live.uid);
 }
 
 pub async fn deleting_a_crd_reports_its_objects_gone(world: &World) {
     let (definition, group) = world.definition();
     let defined = world.applied(&definition).await;
-    let live = world.applied_once_known(&world.widget(&group, "w", json!({"size": 1}))).await;
+    let live = world.apply_when_served(&world.widget(&group, "w", json!({"size": 1}))).await;
     let widgets = kind(&group, "Widget");
     let mut observer = world.watch(&[(widgets.clone(), Depth::Metadata)]);
     observer.until_listed().await;

@@ -65,9 +65,9 @@ impl World {
     }
 
     /// Another client of the same cluster.
-    pub async fn another(&self) -> Arc<dyn Cluster> {
+    pub async fn new_client(&self) -> Arc<dyn Cluster> {
         match &self.backend {
-            Backend::Memory(memory) => Arc::new(memory.another()),
+            Backend::Memory(memory) => Arc::new(memory.new_client()),
             Backend::Kube(real) => connect(real).await,
         }
     }
@@ -97,12 +97,12 @@ impl World {
     }
 
     /// Applies and panics on success.
-    pub async fn refused(&self, manifest: &Json) -> Failure {
+    pub async fn apply_rejected(&self, manifest: &Json) -> Failure {
         failure(self.apply(manifest).await)
     }
 
     /// Retries the apply until the kind is served.
-    pub async fn applied_once_known(&self, manifest: &Json) -> Live {
+    pub async fn apply_when_served(&self, manifest: &Json) -> Live {
         eventually("the kind is served", || async {
             match self.apply(manifest).await {
                 Outcome::Applied(live) => Some(live),
@@ -178,11 +178,11 @@ impl World {
     }
 
     /// Returns a client without list permission. In memory this affects all clients until `allow_listing` is called.
-    pub async fn blind(&self) -> Arc<dyn Cluster> {
+    pub async fn without_list_permission(&self) -> Arc<dyn Cluster> {
         match &self.backend {
             Backend::Memory(memory) => {
                 let fault = Fault { verbs: vec![Verb::List], ..Fault::of(Reason::Forbidden) };
-                memory.with_state(|state, _| state.refuse(fault));
+                memory.with_state(|state, _| state.inject_fault(fault));
                 Arc::new(memory.clone())
             }
             Backend::Kube(real) => {
@@ -198,9 +198,9 @@ impl World {
     }
 
     /// Undoes `without_list_permission`.
-    pub fn see_again(&self) {
+    pub fn allow_listing(&self) {
         if let Backend::Memory(memory) = &self.backend {
-            memory.with_state(|state, _| state.allow());
+            memory.with_state(|state, _| state.clear_faults());
         }
     }
 
@@ -221,7 +221,7 @@ impl World {
     pub async fn events(&self, namespace: &str) -> Vec<Json> {
         match &self.backend {
             Backend::Memory(memory) => memory.with_state(|state, _| {
-                let all = state.all().into_iter().filter_map(|change| match change {
+                let all = state.snapshot().into_iter().filter_map(|change| match change {
                     Change::Put(identity, body, _) if identity.namespace == namespace => Some((identity, body)),
                     _ => None,
                 });
@@ -354,7 +354,7 @@ impl Observer {
 
     /// Returns the object once it has been seen and the initial list is complete. The API server may list from a stale
     /// cache and send the object afterwards.
-    pub async fn told_with(&mut self, uid: &str) -> Live {
+    pub async fn listed_object(&mut self, uid: &str) -> Live {
         let (mut receiver, mut is_listed) = (None, false);
         loop {
             match self.next().await {

@@ -145,7 +145,7 @@ struct Tool {
     /// The tracking metadata that the tool adds for `tools/shop`.
     tracking_metadata: &'static str,
     /// The tool's name in the spoke's message.
-    named: &'static str,
+    display_name: &'static str,
 }
 
 const TOOLS: [(&str, Tool); 2] = [
@@ -158,7 +158,7 @@ const TOOLS: [(&str, Tool); 2] = [
             plural: "applications",
             manager: "argocd-controller",
             tracking_metadata: r#"{"annotations": {"argocd.argoproj.io/tracking-id": "tools_shop:apps/Deployment:argo/argo"}}"#,
-            named: "Argo CD application tools/shop",
+            display_name: "Argo CD application tools/shop",
         },
     ),
     (
@@ -170,7 +170,7 @@ const TOOLS: [(&str, Tool); 2] = [
             plural: "kustomizations",
             manager: "kustomize-controller",
             tracking_metadata: r#"{"labels": {"kustomize.toolkit.fluxcd.io/name": "shop", "kustomize.toolkit.fluxcd.io/namespace": "tools"}}"#,
-            named: "Flux Kustomization tools/shop",
+            display_name: "Flux Kustomization tools/shop",
         },
     ),
 ];
@@ -215,7 +215,7 @@ fn argo_cd_and_flux(site: &Site) -> Result<()> {
     }
     site.fleet.repo.commit("add the objects of Argo CD and Flux")?;
     for (name, tool) in &TOOLS {
-        site.wait_explained(&format!("main/{name}"), &["exists, not ours", tool.named])?;
+        site.wait_explained(&format!("main/{name}"), &["exists, not ours", tool.display_name])?;
         for object in ["deployment", "service"] {
             let labels = site.object(object, name, name)?["metadata"]["labels"].clone();
             ensure!(labels.get("drover.dev/owner").is_none(), "{labels}");

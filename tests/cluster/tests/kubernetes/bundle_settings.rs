@@ -237,7 +237,7 @@ fn crd_can_be_recreated_with_another_scope(site: &Site) -> Result<()> {
         fleet::wait_for("the widget to be deleted", || Ok(!exists()))?;
         site.kubectl(&["delete", "crd", "widgets.example.com"])?;
         // Wait until the spoke's discovery cache can be refreshed.
-        std::thread::sleep(Duration::from_secs(limits::DISCOVERY_ANEW_SECS));
+        std::thread::sleep(Duration::from_secs(limits::DISCOVERY_RECHECK_SECS));
     }
     Ok(())
 }

@@ -129,7 +129,7 @@ fn a_removed_ledger_is_written_again(site: &mut Site) -> Result<()> {
     site.fleet.kill_hub();
     site.fleet.kill_spoke("leaving");
     site.start_spoke()?;
-    site.wait_spoke_says("2 bundles: 2 Applied and Healthy")?;
+    site.wait_spoke_status("2 bundles: 2 Applied and Healthy")?;
     let inventory = spoke_json(site, &["inventory", "web"])?.to_string();
     for (kind, name, namespace) in WEB {
         let uid = site.object(kind, name, namespace)?["metadata"]["uid"].to_string();

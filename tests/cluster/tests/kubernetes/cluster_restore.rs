@@ -34,7 +34,7 @@ fn restored_cluster_converges_to_git() -> Result<()> {
 
     // Restore while the spoke is stopped, as in disaster recovery.
     site.kill_spoke()?;
-    site.cluster.put_back(Some(&backup))?;
+    site.cluster.restore(Some(&backup))?;
     ensure!(site.object("configmap", "config", "web")?["data"]["key"] == "1");
     ensure!(site.get("configmap", "old", "web")?.is_some() && site.get("configmap", "new", "web")?.is_none());
     site.start_spoke()?;
@@ -43,7 +43,7 @@ fn restored_cluster_converges_to_git() -> Result<()> {
     site.wait_object("objects removed from Git are pruned", ("configmap", "old", "web"), |found| found.is_none())?;
 
     // Restore while the spoke runs. The hub detects that the state differs from the last session.
-    site.cluster.put_back(Some(&backup))?;
+    site.cluster.restore(Some(&backup))?;
     site.fleet
         .wait("the hub reports an identity conflict", |status| status.to_string().contains("duplicateIdentity"))?;
     Ok(())
@@ -70,19 +70,19 @@ fn reinstalled_cluster_gets_no_writes_until_approved() -> Result<()> {
 
     // Reinstall while the spoke runs, so that it sees all its objects disappear.
     let audit_offset = site.cluster.audit()?.len();
-    site.cluster.put_back(None)?;
+    site.cluster.restore(None)?;
     site.fleet
         .wait("the hub reports an identity conflict", |status| status.to_string().contains("reinstalled or cloned"))?;
     ensure!(written(&site, audit_offset)?.is_empty(), "{:#?}", written(&site, audit_offset)?);
 
     // Reinstall while the spoke is stopped, and create an unrelated object with the same name.
     site.kill_spoke()?;
-    site.cluster.put_back(None)?;
+    site.cluster.restore(None)?;
     site.kubectl(&["create", "namespace", "web"])?;
     site.kubectl(&["create", "configmap", "config", "-n", "web", "--from-literal=key=theirs"])?;
     let audit_offset = site.cluster.audit()?.len();
     site.start_spoke()?;
-    site.wait_spoke_says("NOT REACHED")?;
+    site.wait_spoke_status("NOT REACHED")?;
     ensure!(written(&site, audit_offset)?.is_empty(), "{:#?}", written(&site, audit_offset)?);
     ensure!(site.object("configmap", "config", "web")?["data"]["key"] == "theirs");
     Ok(())
@@ -107,10 +107,10 @@ async fn lease_detects_restored_or_reinstalled_cluster() {
     real.back_up(&backup).unwrap();
     assert!(lease().await, "a server restart must keep the Lease");
 
-    real.put_back(Some(&backup)).unwrap();
+    real.restore(Some(&backup)).unwrap();
     assert!(!lease().await && lease().await, "a restore must lose the Lease once");
 
-    real.put_back(None).unwrap();
+    real.restore(None).unwrap();
     assert!(!lease().await, "a reinstall must lose the Lease");
     assert_ne!(cluster.uid().await.unwrap(), before);
     assert!(lease().await);

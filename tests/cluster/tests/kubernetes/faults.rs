@@ -8,27 +8,27 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use parking_lot::Mutex;
 use proto_model::limits;
-use tests_cluster::proxy::{Judge, Proxy, Seen, Verdict, status};
+use tests_cluster::proxy::{Proxy, ProxyAction, ProxyPolicy, RequestHead, status};
 use tests_cluster::site::{Site, config_map};
 use tests_tools::Options;
 
-type Fault = Box<dyn Fn(&Seen) -> Verdict + Send + Sync>;
+type Fault = Box<dyn Fn(&RequestHead) -> ProxyAction + Send + Sync>;
 
 /// A spoke behind a proxy.
-struct Behind {
+struct ProxiedSite {
     site: Site,
     proxy: Proxy,
     fault: Arc<Mutex<Arc<Fault>>>,
 }
 
-impl Behind {
+impl ProxiedSite {
     fn start(name: &str) -> Result<Self> {
         let mut site = Site::start(Options::full(name))?;
-        let none: Fault = Box::new(|_| Verdict::Pass);
+        let none: Fault = Box::new(|_| ProxyAction::Forward);
         let fault = Arc::new(Mutex::new(Arc::new(none)));
         let shared = fault.clone();
         // Release the lock before calling the fault, which may block.
-        let judge: Judge = Arc::new(move |request| {
+        let judge: ProxyPolicy = Arc::new(move |request| {
             let fault = shared.lock().clone();
             fault(request)
         });
@@ -37,12 +37,12 @@ impl Behind {
         Ok(Self { site, proxy, fault })
     }
 
-    fn set_fault(&self, fault: impl Fn(&Seen) -> Verdict + Send + Sync + 'static) {
+    fn set_fault(&self, fault: impl Fn(&RequestHead) -> ProxyAction + Send + Sync + 'static) {
         *self.fault.lock() = Arc::new(Box::new(fault));
     }
 
     fn clear_fault(&self) {
-        self.set_fault(|_| Verdict::Pass);
+        self.set_fault(|_| ProxyAction::Forward);
     }
 
     fn bundle(&self, name: &str, objects: usize, value: &str) -> Result<()> {
@@ -55,7 +55,7 @@ impl Behind {
 /// The proxy faults share one cluster and use separate bundles.
 #[test]
 fn tolerates_slow_throttling_and_lossy_server() -> Result<()> {
-    let proxied = Behind::start("faults")?;
+    let proxied = ProxiedSite::start("faults")?;
     slow_server_gets_bounded_concurrency(&proxied)?;
     retry_after_is_honoured(&proxied)?;
     rejected_dry_run_does_not_block_apply(&proxied)?;
@@ -67,7 +67,7 @@ fn tolerates_slow_throttling_and_lossy_server() -> Result<()> {
 /// An API server on an old etcd answers a streamed list with an ERROR event of code 500.
 #[test]
 fn a_failing_streamed_list_falls_back_to_pages() -> Result<()> {
-    let proxied = Behind::start("paged")?;
+    let proxied = ProxiedSite::start("paged")?;
     let site = &proxied.site;
     let error = status(500, "InternalError", "storage is unavailable", "");
     let event = format!("{{\"type\": \"ERROR\", \"object\": {}}}\n", error.lines().last().unwrap_or_default());
@@ -76,13 +76,13 @@ fn a_failing_streamed_list_falls_back_to_pages() -> Result<()> {
     let (counter, failing) = (streamed.clone(), pages_fail.clone());
     proxied.set_fault(move |request| {
         if !request.path.contains("/api/v1/configmaps?") {
-            return Verdict::Pass;
+            return ProxyAction::Forward;
         }
         if request.path.contains("sendInitialEvents=true") {
             counter.fetch_add(1, Ordering::SeqCst);
-            return Verdict::Answer(event.clone());
+            return ProxyAction::Respond(event.clone());
         }
-        if failing.load(Ordering::SeqCst) { Verdict::Answer(error.clone()) } else { Verdict::Pass }
+        if failing.load(Ordering::SeqCst) { ProxyAction::Respond(error.clone()) } else { ProxyAction::Forward }
     });
     proxied.bundle("paged", 1, "1")?;
     site.fleet.repo.commit("all lists fail")?;
@@ -102,7 +102,7 @@ fn a_failing_streamed_list_falls_back_to_pages() -> Result<()> {
 
 /// A slow server must not cause more concurrent requests. Lease and ledger requests bypass the limit and are not
 /// counted.
-fn slow_server_gets_bounded_concurrency(proxied: &Behind) -> Result<()> {
+fn slow_server_gets_bounded_concurrency(proxied: &ProxiedSite) -> Result<()> {
     let (now, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let highest = peak.clone();
     proxied.set_fault(move |request| {
@@ -113,7 +113,7 @@ fn slow_server_gets_bounded_concurrency(proxied: &Behind) -> Result<()> {
         }
         std::thread::sleep(Duration::from_millis(400));
         now.fetch_sub(usize::from(counts), Ordering::SeqCst);
-        Verdict::Pass
+        ProxyAction::Forward
     });
     proxied.bundle("slow", 20, "1")?;
     proxied.site.settle("a slow server")?;
@@ -128,7 +128,7 @@ fn slow_server_gets_bounded_concurrency(proxied: &Behind) -> Result<()> {
 
 /// Answers the first attempt of each write with 429 and Retry-After. No retry may come early, and throttled requests
 /// must not block other bundles even when they fill the concurrency limit.
-fn retry_after_is_honoured(proxied: &Behind) -> Result<()> {
+fn retry_after_is_honoured(proxied: &ProxiedSite) -> Result<()> {
     const SECS: u64 = 6;
     let tried: Arc<Mutex<Vec<(String, Instant)>>> = Arc::default();
     let beside: Arc<Mutex<Option<Instant>>> = Arc::default();
@@ -138,16 +138,16 @@ fn retry_after_is_honoured(proxied: &Behind) -> Result<()> {
             other.lock().get_or_insert_with(Instant::now);
         }
         if !(request.is_write() && request.path.contains("/namespaces/throttled/configmaps/")) {
-            return Verdict::Pass;
+            return ProxyAction::Forward;
         }
         let mut log = log.lock();
         let is_first = !log.iter().any(|(path, _)| *path == request.path);
         log.push((request.path.clone(), Instant::now()));
         if is_first {
             let header = format!("Retry-After: {SECS}\r\n");
-            Verdict::Answer(status(429, "TooManyRequests", "the server is busy", &header))
+            ProxyAction::Respond(status(429, "TooManyRequests", "the server is busy", &header))
         } else {
-            Verdict::Pass
+            ProxyAction::Forward
         }
     });
     proxied.bundle("throttled", limits::API_REQUESTS_MAX, "1")?;
@@ -167,7 +167,7 @@ fn retry_after_is_honoured(proxied: &Behind) -> Result<()> {
     Ok(())
 }
 
-fn rejected_dry_run_does_not_block_apply(proxied: &Behind) -> Result<()> {
+fn rejected_dry_run_does_not_block_apply(proxied: &ProxiedSite) -> Result<()> {
     proxied.bundle("rehearsed", 3, "1")?;
     proxied.site.settle("before there is a webhook")?;
     let saw_dry_run = Arc::new(AtomicBool::new(false));
@@ -178,9 +178,9 @@ fn rejected_dry_run_does_not_block_apply(proxied: &Behind) -> Result<()> {
         match refuses {
             true => {
                 let message = "admission webhook \"w.example.com\" does not support dry run";
-                Verdict::Answer(status(400, "BadRequest", message, ""))
+                ProxyAction::Respond(status(400, "BadRequest", message, ""))
             }
-            false => Verdict::Pass,
+            false => ProxyAction::Forward,
         }
     });
     proxied.bundle("rehearsed", 3, "2")?;
@@ -192,13 +192,13 @@ fn rejected_dry_run_does_not_block_apply(proxied: &Behind) -> Result<()> {
 }
 
 /// Drops every third response to a write.
-fn lost_responses_create_no_duplicates(proxied: &Behind) -> Result<()> {
+fn lost_responses_create_no_duplicates(proxied: &ProxiedSite) -> Result<()> {
     let audit_offset = proxied.site.cluster.audit()?.len();
     let count = Arc::new(Mutex::new(0_usize));
     proxied.set_fault(move |request| {
         let mut count = count.lock();
         *count += usize::from(request.is_write());
-        if request.is_write() && count.is_multiple_of(3) { Verdict::Lose } else { Verdict::Pass }
+        if request.is_write() && count.is_multiple_of(3) { ProxyAction::DropResponse } else { ProxyAction::Forward }
     });
     proxied.bundle("lost", 20, "1")?;
     proxied.site.settle("lost answers")?;
@@ -215,12 +215,14 @@ fn lost_responses_create_no_duplicates(proxied: &Behind) -> Result<()> {
 }
 
 /// The dry run succeeds and only the real write is rejected.
-fn rejected_write_blocks_later_stages(proxied: &Behind) -> Result<()> {
+fn rejected_write_blocks_later_stages(proxied: &ProxiedSite) -> Result<()> {
     let site = &proxied.site;
     proxied.set_fault(|request| {
         match request.is_write() && request.path.contains("/namespaces/refused/configmaps/c3") {
-            true => Verdict::Answer(status(422, "Invalid", "ConfigMap \"c3\" is invalid: data: nobody likes it", "")),
-            false => Verdict::Pass,
+            true => {
+                ProxyAction::Respond(status(422, "Invalid", "ConfigMap \"c3\" is invalid: data: nobody likes it", ""))
+            }
+            false => ProxyAction::Forward,
         }
     });
     let workload = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\nspec:\n  selector: {matchLabels: {app: web}}\n  template:\n    \
@@ -244,7 +246,7 @@ fn rejected_write_blocks_later_stages(proxied: &Behind) -> Result<()> {
 
 /// Closes the watches, edits an object, and expires the watches' resourceVersion: first with an HTTP 410, then with an
 /// ERROR event.
-fn changes_during_watch_gap_are_detected(proxied: &Behind) -> Result<()> {
+fn changes_during_watch_gap_are_detected(proxied: &ProxiedSite) -> Result<()> {
     let site = &proxied.site;
     proxied.bundle("gap", 1, "1")?;
     site.settle("before the gap")?;
@@ -257,16 +259,16 @@ fn changes_during_watch_gap_are_detected(proxied: &Behind) -> Result<()> {
         let (oldest_version, count) = (edit.clone(), refused.clone());
         proxied.set_fault(move |request| {
             if !request.is_watch() || !request.path.contains("/configmaps?") {
-                return Verdict::Pass;
+                return ProxyAction::Forward;
             }
             // Blocks until the edit is done.
             let oldest_version = *oldest_version.lock();
             let from = request.path.split('&').find_map(|part| part.strip_prefix("resourceVersion=")?.parse().ok());
             if from.is_none_or(|from: u64| from == 0 || from >= oldest_version) {
-                return Verdict::Pass;
+                return ProxyAction::Forward;
             }
             count.fetch_add(1, Ordering::SeqCst);
-            Verdict::Answer(answer.clone())
+            ProxyAction::Respond(answer.clone())
         });
         proxied.proxy.end_watches();
         site.kubectl(&["patch", "configmap", "c0", "-n", "gap", "-p", r#"{"data":{"key":"theirs"}}"#])?;
@@ -366,7 +368,7 @@ webhooks:
     site.settle("a webhook that refuses all Secrets")?;
     bundle(site, "meanwhile", 2)?;
     site.settle("add another bundle")?;
-    site.wait_spoke_says("locked.example.com")?;
+    site.wait_spoke_status("locked.example.com")?;
     // The ledger still survives a restart.
     site.kill_spoke()?;
     site.kubectl(&["delete", "configmap", "c1", "-n", "meanwhile"])?;
@@ -393,7 +395,7 @@ fn recovers_from_server_crash_during_apply(site: &mut Site) -> Result<()> {
             .any(|item| item.namespace == "killed" && item.code == 201 && item.resource == "configmaps"))
     })?;
     site.cluster.stop_apiserver();
-    site.wait_spoke_says("the API server does not answer")?;
+    site.wait_spoke_status("the API server does not answer")?;
     site.cluster.start_apiserver()?;
     let settled = site.fleet.wait_settled(&commit);
     settled.with_context(|| site.fleet.spoke_log(site.name()))?;

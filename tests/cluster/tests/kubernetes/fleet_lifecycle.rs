@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{self, Fleet, Where};
+use tests_tools::fleet::{self, Backend, Fleet};
 use tests_tools::{Cluster, Options};
 
 /// Two real clusters that run `examples/retail`.
@@ -27,7 +27,7 @@ impl Run {
         let commit = fleet.repo.commit("the retail example")?;
         fleet.start_hub()?;
         for (name, cluster) in &clusters {
-            fleet.join(name, Where::Kube(cluster.kubeconfig()))?;
+            fleet.join(name, Backend::Kube(cluster.kubeconfig()))?;
         }
         let mut run = Self { fleet, clusters, commit };
         run.settle()?;

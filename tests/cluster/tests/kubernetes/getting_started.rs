@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value as Json;
 use tests_cluster::shell::{self, Shell, blocks};
 use tests_cluster::site;
-use tests_tools::fleet::{self, Fleet, Where, program, wait_for};
+use tests_tools::fleet::{self, Backend, Fleet, program, wait_for};
 use tests_tools::{Cluster, Options, process};
 
 const PAGE: &str = include_str!("../../../../docs/getting-started.md");
@@ -18,7 +18,7 @@ const MANIFESTS: &str = include_str!("../../../../deploy/spoke/admin.yaml");
 const PORT: &str = "7443";
 
 /// Runs the page's blocks with a kubeconfig in place of `FILE`, and with a free port because tests run in parallel.
-struct Reader {
+struct PageRunner {
     blocks: VecDeque<String>,
     shell: Shell,
     cluster: Cluster,
@@ -26,7 +26,7 @@ struct Reader {
     port: String,
 }
 
-impl Reader {
+impl PageRunner {
     fn start() -> Result<Self> {
         let cluster = Cluster::start(Options::bare("kitchen"))?;
         let home = tempfile::tempdir()?;
@@ -100,7 +100,7 @@ fn ensure_all(text: &str, parts: &[&str]) -> Result<()> {
 
 #[test]
 fn getting_started_guide_works() -> Result<()> {
-    let mut page = Reader::start()?;
+    let mut page = PageRunner::start()?;
     page.next().context("the files")?;
     ensure_all(&page.next()?, &["1 bundle, 1 cluster: 0 defects, 0 notes", "text: Hello, world"])?;
     page.next().context("the first commit")?;
@@ -153,7 +153,7 @@ fn deploy_manifests_are_valid_and_grant_enough_permissions() -> Result<()> {
     fleet.repo.copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/retail"))?;
     let commit = fleet.repo.commit("the retail example")?;
     fleet.start_hub()?;
-    fleet.join(NAME, Where::Kube(kubeconfig))?;
+    fleet.join(NAME, Backend::Kube(kubeconfig))?;
     fleet.wait("the spoke is connected", |status| {
         let all = status["clusters"].as_array().map(Vec::as_slice).unwrap_or_default();
         all.iter().any(|item| item["cluster"] == NAME && item["connected"] == true)

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use tests_tools::fleet::{Fleet, Where};
+use tests_tools::fleet::{Backend, Fleet};
 use tests_tools::gitea::{Gitea, ssh_key};
 use tests_tools::nginx::Nginx;
 
@@ -16,12 +16,12 @@ const DECLARATIONS: &str = "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmeta
                             spec: {path: web, targets: [{selector: {}}]}\n";
 
 /// A Gitea repository and a hub that has not started yet.
-struct Served {
+struct GitServer {
     gitea: Gitea,
     fleet: Fleet,
 }
 
-impl Served {
+impl GitServer {
     fn new() -> Result<Self> {
         let server = Self { gitea: Gitea::start()?, fleet: Fleet::new()? };
         server.gitea.create("fleet")?;
@@ -58,7 +58,7 @@ impl Served {
         args.extend(more);
         self.fleet.hub_args(&args);
         self.fleet.start_hub()?;
-        self.fleet.join("a", Where::Memory)?;
+        self.fleet.join("a", Backend::Memory)?;
         let head = self.fleet.repo.git(&["rev-parse", "HEAD"])?;
         self.fleet.wait_settled(head.trim()).with_context(|| self.fleet.hub_log()).map(drop)
     }
@@ -66,13 +66,13 @@ impl Served {
 
 #[test]
 fn a_push_to_gitea_reaches_clusters_by_its_webhook() -> Result<()> {
-    let mut server = Served::new()?;
+    let mut server = GitServer::new()?;
     let (ca, token) = (server.gitea.ca().to_owned(), server.gitea.token().to_owned());
     let folder = server.credentials(&[("token", &token), ("ca.pem", &ca), ("webhook", SECRET)])?;
     let url = server.gitea.https("fleet");
     // Poll only once a day, so that only the webhook can trigger a fetch.
     server.start(&url, &folder, &["--poll", "1d", "--hooks", "127.0.0.1:0"])?;
-    server.gitea.hook("fleet", &format!("{}/hooks/gitea", server.fleet.hooks()?), SECRET)?;
+    server.gitea.add_webhook("fleet", &format!("{}/hooks/gitea", server.fleet.hooks()?), SECRET)?;
     for text in ["two", "three"] {
         let commit = server.push(text)?;
         server.fleet.wait_settled(&commit).with_context(|| server.fleet.hub_log())?;
@@ -91,10 +91,10 @@ fn a_push_to_gitea_reaches_clusters_by_its_webhook() -> Result<()> {
 
 #[test]
 fn a_repository_is_followed_over_ssh() -> Result<()> {
-    let mut server = Served::new()?;
+    let mut server = GitServer::new()?;
     let key = server.fleet.dir().join("deploy-key");
     ssh_key(&key)?;
-    server.gitea.admit(&fs::read_to_string(key.with_extension("pub"))?)?;
+    server.gitea.add_ssh_key(&fs::read_to_string(key.with_extension("pub"))?)?;
     let (private, hosts) = (fs::read_to_string(&key)?, server.gitea.known_hosts()?);
     let folder = server.credentials(&[("ssh-key", &private), ("known_hosts", &hosts)])?;
     let url = server.gitea.ssh("fleet");
@@ -105,11 +105,11 @@ fn a_repository_is_followed_over_ssh() -> Result<()> {
 
 #[test]
 fn client_certificate_is_required_and_used() -> Result<()> {
-    let mut server = Served::new()?;
+    let mut server = GitServer::new()?;
     let direct = server.gitea.https("fleet");
     let origin: String = direct.split_inclusive('/').take(3).collect();
     let origin = origin.trim_end_matches('/');
-    let nginx = Nginx::before(origin)?;
+    let nginx = Nginx::proxy_for(origin)?;
     let url = direct.replace(origin, &nginx.origin());
     let token = server.gitea.token().to_owned();
 
@@ -126,7 +126,7 @@ fn client_certificate_is_required_and_used() -> Result<()> {
     // Adding the certificate takes effect without a restart.
     let (certificate, key) = nginx.client();
     server.credentials(&[("client.pem", certificate), ("client.key", key)])?;
-    server.fleet.join("a", Where::Memory)?;
+    server.fleet.join("a", Backend::Memory)?;
     let commit = server.push("two")?;
     server.fleet.wait_settled(&commit).with_context(|| server.fleet.hub_log()).map(drop)
 }

@@ -25,12 +25,12 @@ fn fetch(source: &Source) -> Result<Fetched, FetchError> {
 }
 
 /// A Gitea instance with one repository, and a work tree that pushes to it.
-struct Served {
+struct GitServer {
     gitea: Gitea,
     dir: TempDir,
 }
 
-impl Served {
+impl GitServer {
     fn new() -> Self {
         let server = Self { gitea: Gitea::start().unwrap(), dir: tempfile::tempdir().unwrap() };
         server.gitea.create("fleet").unwrap();
@@ -92,7 +92,7 @@ fn key(dir: &Path, name: &str) -> (String, String) {
 
 #[test]
 fn gitea_over_https_with_its_own_ca_and_a_token() {
-    let server = Served::new();
+    let server = GitServer::new();
     let first = server.push("one");
     let source = server.source(server.gitea.https("fleet"), "mirror");
     let (ca, token) = (server.gitea.ca(), server.gitea.token());
@@ -105,9 +105,9 @@ fn gitea_over_https_with_its_own_ca_and_a_token() {
     assert!(fetch(&source).unwrap().unchanged);
 
     server.credentials(&[("token", "0123456789012345678901234567890123456789"), ("ca.crt", ca)]);
-    assert!(matches!(fetch(&source), Err(FetchError::Refused { .. })));
+    assert!(matches!(fetch(&source), Err(FetchError::AccessDenied { .. })));
     server.credentials(&[("ca.crt", ca)]);
-    assert!(matches!(fetch(&source), Err(FetchError::Refused { .. })));
+    assert!(matches!(fetch(&source), Err(FetchError::AccessDenied { .. })));
     server.credentials(&[("token", token)]);
     assert!(matches!(fetch(&source), Err(FetchError::Untrusted { .. })));
     server.credentials(&[("token", token), ("ca.crt", ca)]);
@@ -118,12 +118,12 @@ fn gitea_over_https_with_its_own_ca_and_a_token() {
 
 #[test]
 fn gitea_over_ssh_with_a_key_and_known_hosts() {
-    let server = Served::new();
+    let server = GitServer::new();
     let first = server.push("one");
     let source = server.source(server.gitea.ssh("fleet"), "mirror");
     let known = server.gitea.known_hosts().unwrap();
     let ((private, public), (other, _)) = (key(server.dir.path(), "key"), key(server.dir.path(), "other"));
-    server.gitea.admit(&public).unwrap();
+    server.gitea.add_ssh_key(&public).unwrap();
     server.credentials(&[("identity", &private), ("known_hosts", &known)]);
     assert_eq!(fetch(&source).unwrap().commit, first);
     let second = server.push("two");
@@ -136,7 +136,7 @@ fn gitea_over_ssh_with_a_key_and_known_hosts() {
 
     server.credentials(&[("identity", &other), ("known_hosts", &known)]);
     let error = fetch(&source).unwrap_err();
-    assert!(matches!(error, FetchError::Refused { .. }), "{error}");
+    assert!(matches!(error, FetchError::AccessDenied { .. }), "{error}");
     // A changed host key, then an unknown host.
     let (address, _) = known.split_once(' ').unwrap();
     let (_, unknown_key) = key(server.dir.path(), "stranger");

@@ -80,10 +80,10 @@ fn oversized_bundle_is_stored_on_the_volume_and_resent_if_lost() -> Result<()> {
     std::fs::remove_dir_all(packs(&site))?;
     let audit_offset = site.cluster.audit()?.len();
     site.start_spoke()?;
-    site.wait_spoke_says("Lost")?;
+    site.wait_spoke_status("Lost")?;
     site.fleet.start_hub()?;
     wait_for("the pack is back", || Ok(files(&site) == 1))?;
-    site.wait_spoke_says("2 bundles: 2 Applied and Healthy")?;
+    site.wait_spoke_status("2 bundles: 2 Applied and Healthy")?;
     ensure!(uids(&site)? == before, "an object was deleted or recreated");
     let audit = site.cluster.audit()?;
     let deleted: Vec<_> = audit.iter().skip(audit_offset).filter(|item| item.verb == "delete").collect();

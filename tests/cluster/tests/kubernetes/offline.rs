@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, ensure};
 use hub_server::identity::authority::Request;
 use hub_server::identity::{Identity, Name};
-use hub_server::storage::data_dir::Dir;
+use hub_server::storage::data_dir::DataDir;
 use hub_store::SealingKey;
 use proto_model::limits;
 use rcgen::{CertificateParams, KeyPair};
@@ -21,7 +21,7 @@ const AWAY_SECS: u64 = 150 * 24 * 3600;
 /// Replaces the spoke's certificate with one that expired `AWAY_SECS` ago, so that no clock has to be changed. The
 /// spoke must be stopped.
 fn age_certificate(site: &Site) -> Result<String> {
-    let hub = Dir::new(site.fleet.hub_dir());
+    let hub = DataDir::new(site.fleet.hub_dir());
     let identity = Identity::load(&hub, &SealingKey::load(&hub.sealing_key())?)?;
     let folder = site.fleet.spoke_dir(site.name());
     let key = KeyPair::from_pem(&std::fs::read_to_string(folder.join("key.pem"))?)?;
@@ -63,7 +63,7 @@ fn spoke_catches_up_after_months_offline_without_reapplying() -> Result<()> {
     site.settle("before the hub stops")?;
 
     site.fleet.kill_hub();
-    site.wait_spoke_says("NOT REACHED")?;
+    site.wait_spoke_status("NOT REACHED")?;
     check_drift_correction(&site)?;
     site.fleet.kill_spoke("offline");
     let old = age_certificate(&site)?;

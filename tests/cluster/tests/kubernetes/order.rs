@@ -84,7 +84,7 @@ metadata: {name: staged}
 "#;
 
 /// The objects of [`STAGED`] in the expected apply order.
-const COMING: [&str; 9] = [
+const APPLY_ORDER: [&str; 9] = [
     "namespaces staged",
     "customresourcedefinitions widgets.example.com",
     "configmaps first",
@@ -135,7 +135,7 @@ fn stages_are_applied_in_order(site: &Site) -> Result<()> {
     fleet::wait_for("the Widget to be created", || Ok(requests_since(site, audit_offset, is_created)?.len() >= 6))?;
     site.wait_explained("main/staged", &["Deployment.apps staged/hook", "0 of 1 replicas"])?;
     ensure!(
-        requests_since(site, audit_offset, is_created)? == COMING[..6],
+        requests_since(site, audit_offset, is_created)? == APPLY_ORDER[..6],
         "{:?}",
         requests_since(site, audit_offset, is_created)?
     );
@@ -144,14 +144,14 @@ fn stages_are_applied_in_order(site: &Site) -> Result<()> {
     // The webhook's Service has no endpoint yet.
     site.wait_explained("main/staged", &["waits for an endpoint of Service staged/hook"])?;
     ensure!(
-        requests_since(site, audit_offset, is_created)? == COMING[..8],
+        requests_since(site, audit_offset, is_created)? == APPLY_ORDER[..8],
         "{:?}",
         requests_since(site, audit_offset, is_created)?
     );
     site.kubectl(&["label", "pods", "-n", "staged", "-l", "app=hook", "answers=yes"])?;
     site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
     ensure!(
-        requests_since(site, audit_offset, is_created)? == COMING,
+        requests_since(site, audit_offset, is_created)? == APPLY_ORDER,
         "{:?}",
         requests_since(site, audit_offset, is_created)?
     );
@@ -179,14 +179,14 @@ fn deletes_in_reverse_and_waits_for_finalizer(site: &Site) -> Result<()> {
     site.wait_object("the other bundle is applied", ("configmap", "beside", "beside"), |found| found.is_some())?;
     site.wait_sync("main/beside", "Applied")?;
     let deleted = requests_since(site, audit_offset, is_deleted)?;
-    ensure!(deleted == COMING[8..], "{deleted:?}");
+    ensure!(deleted == APPLY_ORDER[8..], "{deleted:?}");
     let live = site.object(webhook, "staged", "")?;
     ensure!(live["metadata"]["finalizers"][0] == "example.com/waits", "{live}");
 
     site.kubectl(&["patch", webhook, "staged", "--type=merge", "-p", r#"{"metadata":{"finalizers":null}}"#])?;
     site.fleet.wait("the bundle is removed", |status| fleet::bundle(status, site.name(), "main/staged").is_none())?;
     let deleted = requests_since(site, audit_offset, is_deleted)?;
-    ensure!(deleted.iter().rev().eq(COMING.iter()), "{deleted:?}");
+    ensure!(deleted.iter().rev().eq(APPLY_ORDER.iter()), "{deleted:?}");
     let written = requests_since(site, audit_offset, |item| item.verb == "patch" && item.namespace != "beside")?;
     ensure!(written.is_empty(), "{written:?}");
     Ok(())

@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
-use tests_tools::fleet::{Fleet, Repo, Where, bundle, program};
+use tests_tools::fleet::{Backend, Fleet, Repo, bundle, program};
 use tests_tools::gitea::{Gitea, USER};
 use tests_tools::{Program, process, tools};
 
@@ -163,7 +163,7 @@ fn private_charts_are_pinned_and_followed() -> Result<()> {
     let folder = registry.credentials_dir();
     fleet.hub_args(&["--credentials-dir", folder.to_str().context("the path is not UTF-8")?]);
     fleet.start_hub()?;
-    fleet.join("a", Where::Memory)?;
+    fleet.join("a", Backend::Memory)?;
     let status = fleet.wait("the credentials error is reported", |status| {
         let defects = status["sources"][0]["defects"].as_array().cloned().unwrap_or_default();
         let of = |name: &str| {
@@ -205,7 +205,7 @@ fn additional_source_uses_only_permitted_credentials() -> Result<()> {
     let folder = registry.credentials_dir();
     fleet.hub_args(&["--credentials-dir", folder.to_str().context("the path is not UTF-8")?]);
     fleet.start_hub()?;
-    fleet.join("a", Where::Memory)?;
+    fleet.join("a", Backend::Memory)?;
     let of_team = |status: &Json| {
         let all = status["sources"].as_array().cloned().unwrap_or_default();
         all.into_iter().find(|item| item["source"] == "team").unwrap_or_default()

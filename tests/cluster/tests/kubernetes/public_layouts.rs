@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Fleet, Where};
+use tests_tools::fleet::{Backend, Fleet};
 use tests_tools::{Cluster, Options};
 
 const CLUSTERS: [&str; 2] = ["prod-eu", "prod-us"];
@@ -73,7 +73,7 @@ fn a_repository_laid_out_like_public_examples_settles() -> Result<()> {
     let mut clusters = Vec::new();
     for name in CLUSTERS {
         let cluster = Cluster::start(Options::full(name))?;
-        fleet.join(name, Where::Kube(cluster.kubeconfig()))?;
+        fleet.join(name, Backend::Kube(cluster.kubeconfig()))?;
         clusters.push(cluster);
     }
     fleet.wait("both spokes are connected", |status| {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde_json::Value as Json;
-use tests_cluster::proxy::{Judge, Proxy, Seen, Verdict};
+use tests_cluster::proxy::{Proxy, ProxyAction, ProxyPolicy, RequestHead};
 use tests_cluster::site::{Site, config_map, ensure_no_manager};
 use tests_tools::Options;
 use tests_tools::fleet::{bundle, is_settled};
@@ -46,7 +46,7 @@ impl Trap {
         self.changed.notify_all();
     }
 
-    fn decide(&self, request: &Seen) -> Verdict {
+    fn decide(&self, request: &RequestHead) -> ProxyAction {
         let mut state = self.state.lock();
         if state.triggered_at.is_some() {
             return self.hold(state);
@@ -55,28 +55,28 @@ impl Trap {
         let is_step = request.is_write()
             && !["/leases", "/events", "/configmaps/drover-status"].iter().any(|part| request.path.contains(part));
         if !is_step {
-            return Verdict::Pass;
+            return ProxyAction::Forward;
         }
         state.writes += 1;
         match state.kill_point {
-            Some(kill_point) if kill_point.write == state.writes && kill_point.arrives => Verdict::Lose,
+            Some(kill_point) if kill_point.write == state.writes && kill_point.arrives => ProxyAction::DropResponse,
             Some(kill_point) if kill_point.write == state.writes => {
                 state.triggered_at = Some(format!("{} {}", request.method, request.path));
                 self.hold(state)
             }
-            _ => Verdict::Pass,
+            _ => ProxyAction::Forward,
         }
     }
 
-    fn on_response_dropped(&self, request: &Seen) {
+    fn on_response_dropped(&self, request: &RequestHead) {
         let mut state = self.state.lock();
         state.triggered_at = Some(format!("{} {}", request.method, request.path));
         self.hold(state);
     }
 
-    fn hold(&self, mut state: MutexGuard<'_, State>) -> Verdict {
+    fn hold(&self, mut state: MutexGuard<'_, State>) -> ProxyAction {
         self.changed.wait_while(&mut state, |state| state.triggered_at.is_some());
-        Verdict::Drop
+        ProxyAction::DropRequest
     }
 }
 
@@ -158,8 +158,8 @@ impl Run {
         let mut site = Site::start(Options::full("killed"))?;
         let trap = Arc::new(Trap::default());
         let (judging, arriving) = (trap.clone(), trap.clone());
-        let judge: Judge = Arc::new(move |request| judging.decide(request));
-        let arrived = Arc::new(move |request: &Seen| arriving.on_response_dropped(request));
+        let judge: ProxyPolicy = Arc::new(move |request| judging.decide(request));
+        let arrived = Arc::new(move |request: &RequestHead| arriving.on_response_dropped(request));
         let proxy = Proxy::start(&site.cluster, &site.fleet.dir().join("proxied.json"), judge, arrived)?;
         site.join(proxy.kubeconfig())?;
         for name in ["one", "two"] {

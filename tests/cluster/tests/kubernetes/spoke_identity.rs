@@ -84,7 +84,7 @@ fn standby_spoke_takes_over_the_lease() -> Result<()> {
     let second = start(&site, &dir, &kubeconfig)?;
     let output_text = wait_status(&dir, "NOTHING IS DONE HERE", fleet::WAIT)?;
     ensure!(output_text.contains("lease"), "{output_text}");
-    site.wait_spoke_says("1 bundle: 1 Applied and Healthy")?;
+    site.wait_spoke_status("1 bundle: 1 Applied and Healthy")?;
 
     // A spoke that shuts down releases the Lease.
     sys::send_signal(site.fleet.spoke_pid("two").unwrap(), SIGTERM)?;
@@ -96,7 +96,7 @@ fn standby_spoke_takes_over_the_lease() -> Result<()> {
     site.fleet.kill_spoke("two");
     site.fleet.env(lease_setting());
     site.start_spoke()?;
-    site.wait_spoke_says("NOTHING IS DONE HERE")?;
+    site.wait_spoke_status("NOTHING IS DONE HERE")?;
     drop(second);
     let killed = Instant::now();
     let lease_duration = Duration::from_secs(u64::from(lease_secs()));

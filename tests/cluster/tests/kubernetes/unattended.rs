@@ -64,7 +64,7 @@ fn restores_deleted_namespace(site: &Site) -> Result<()> {
 
 fn local_commands_work_without_hub(site: &mut Site) -> Result<()> {
     site.fleet.kill_hub();
-    site.wait_spoke_says("1 bundle: 1 Applied and Healthy")?;
+    site.wait_spoke_status("1 bundle: 1 Applied and Healthy")?;
     let explained = site.spoke(&["explain", "web"])?;
     let explained = String::from_utf8_lossy(&explained.stdout).into_owned();
     ensure!(explained.contains("main/web") && explained.contains("Applied"), "{explained}");

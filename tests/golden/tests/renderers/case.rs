@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
-use hub_core::desired::{Chart, Helm, How, InputFile, RenderInput};
+use hub_core::desired::{Chart, Engine, Helm, InputFile, RenderInput};
 use hub_core::source::catalog::Defect;
 use hub_render::exec::Limits;
-use hub_render::{Options, Programs, Rendered, Unrendered};
+use hub_render::{Options, Programs, RenderError, Rendered};
 use serde_json::Value as Json;
 use tests_tools::{Program, tools};
 
@@ -62,7 +62,7 @@ impl Case {
             ..Helm::default()
         };
         change(&mut helm);
-        self.input.how = How::Helm(Box::new(helm));
+        self.input.engine = Engine::Helm(Box::new(helm));
         self.input.settings.namespace = Some(NAMESPACE.into());
         self
     }
@@ -75,7 +75,7 @@ impl Case {
 
     /// Selects Kustomize and the kustomization in the folder `root`.
     pub(crate) fn kustomize(mut self, root: &str) -> Self {
-        self.input.how = How::Kustomize { root: root.into() };
+        self.input.engine = Engine::Kustomize { root: root.into() };
         self
     }
 
@@ -84,14 +84,14 @@ impl Case {
     }
 
     /// Like [`Self::render`], but the error also shows whether it is transient.
-    pub(crate) fn rendered(&self, programs: &Programs) -> Result<Rendered, Unrendered> {
+    pub(crate) fn rendered(&self, programs: &Programs) -> Result<Rendered, RenderError> {
         programs.render(&self.listed(), |path| self.files.get(path).cloned(), &|| true)
     }
 
     /// Asserts that rendering fails, and whether the failure is transient.
     pub(crate) fn assert_transient(&self, programs: &Programs, is_transient: bool) -> Result<()> {
         let error = self.rendered(programs).err().context("rendering succeeded")?;
-        ensure!(error.passes == is_transient, "{error:?}");
+        ensure!(error.is_transient == is_transient, "{error:?}");
         Ok(())
     }
 

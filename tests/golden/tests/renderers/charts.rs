@@ -8,7 +8,7 @@ use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
 use hub_core::desired::lock::Origin;
-use hub_render::Charts;
+use hub_render::ChartCache;
 use proto_model::Digest;
 use tests_tools::{Program, tools};
 
@@ -21,13 +21,13 @@ pub(crate) fn serve(folder: PathBuf) -> Result<String> {
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             // Ignore clients that disconnect.
-            let _ = answer(stream, &folder);
+            let _ = respond(stream, &folder);
         }
     });
     Ok(url)
 }
 
-fn answer(mut stream: TcpStream, folder: &Path) -> std::io::Result<()> {
+fn respond(mut stream: TcpStream, folder: &Path) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let request_line = lines.next().transpose()?.unwrap_or_default();
     while lines.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
@@ -63,7 +63,7 @@ fn repository(folder: &Path) -> Result<Origin> {
 pub(crate) fn caches_fetched_chart() -> Result<()> {
     let (folder, cache) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let origin = repository(folder.path())?;
-    let (programs, charts) = (programs()?, Charts::in_folder(cache.path().join("charts")));
+    let (programs, charts) = (programs()?, ChartCache::in_folder(cache.path().join("charts")));
     let archive = std::fs::read(folder.path().join("web-1.2.3.tgz"))?;
     ensure!(programs.pull(&origin, None).map_err(anyhow::Error::msg)? == archive, "the archive differs");
     let digest = Digest::of(&archive);
@@ -84,7 +84,7 @@ pub(crate) fn rejects_digest_mismatch() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let origin = repository(folder.path())?;
     let programs = programs()?;
-    let error = Charts::default()
+    let error = ChartCache::default()
         .get(&programs, &origin, None, &Digest::of(b"other"))
         .err()
         .context("a digest mismatch must fail")?;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use hub_core::desired::lock::Origin;
-use hub_core::desired::{Chart, How, Patch};
+use hub_core::desired::{Chart, Engine, Patch};
 use hub_render::Renderer;
-use hub_render::worktree::{Offline, Role};
+use hub_render::worktree::{SourceRole, Worktree};
 use proto_model::{Digest, Value, Variables};
 use serde_json::{Deserializer, Value as Json, json};
 use tests_tools::fleet::run;
@@ -29,7 +29,7 @@ fn by_kubectl(output: &str) -> Result<Vec<Json>> {
 }
 
 /// Removes the fields that Drover and kubectl add or drop.
-fn plain(mut object: Json, namespace: &str) -> Json {
+fn normalize(mut object: Json, namespace: &str) -> Json {
     let is_hook = object.pointer("/metadata/annotations/drover.dev~1hook").is_some();
     if let Some(map) = object.as_object_mut() {
         map.remove("status");
@@ -62,13 +62,13 @@ fn compare(case: &Case, output: &str, namespace: &str) -> Result<Vec<Json>> {
     let theirs: Vec<Json> = by_kubectl(output)?.into_iter().filter(|object| !is_left_out(object)).collect();
     ensure!(!theirs.is_empty() && ours.len() == theirs.len(), "{} objects, not {}", ours.len(), theirs.len());
     for (ours, theirs) in ours.iter().zip(theirs) {
-        let (ours, theirs) = (plain(ours.clone(), namespace), plain(theirs, namespace));
+        let (ours, theirs) = (normalize(ours.clone(), namespace), normalize(theirs, namespace));
         ensure!(ours == theirs, "hub:  {ours:#}\nbare: {theirs:#}");
     }
     Ok(ours)
 }
 
-fn bare_helm(chart: &Path, args: &[&str]) -> Result<String> {
+fn run_helm(chart: &Path, args: &[&str]) -> Result<String> {
     let home = tempfile::tempdir()?;
     let mut command = Command::new(tools::program(Program::Helm)?);
     command.env_clear().env("HOME", home.path()).args(["template", RELEASE]).arg(chart);
@@ -76,7 +76,7 @@ fn bare_helm(chart: &Path, args: &[&str]) -> Result<String> {
     run(command)
 }
 
-fn bare_kustomize(folder: &Path) -> Result<String> {
+fn run_kustomize(folder: &Path) -> Result<String> {
     let mut command = Command::new(tools::program(Program::Kustomize)?);
     command.env_clear().arg("build").arg(folder);
     run(command)
@@ -101,7 +101,7 @@ pub(crate) fn renders_umbrella_chart() -> Result<()> {
     std::fs::rename(temporary.path().join("worker"), temporary.path().join("shop/charts/worker"))?;
     let values = temporary.path().join("production.yaml");
     let args = ["-f", &values.to_string_lossy(), "--set", "web.image=shop", "-a", "monitoring.coreos.com/v1"];
-    let objects = compare(&case, &bare_helm(&temporary.path().join("shop"), &args)?, NAMESPACE)?;
+    let objects = compare(&case, &run_helm(&temporary.path().join("shop"), &args)?, NAMESPACE)?;
     let image = objects.iter().find_map(|item| item.pointer("/spec/template/spec/containers/0/image"));
     ensure!(image == Some(&json!("registry.example.com/shop:7e2")), "{image:?}");
     ensure!(objects.iter().all(|item| item["metadata"]["name"] != "cache-is-off"), "the condition is off");
@@ -110,7 +110,7 @@ pub(crate) fn renders_umbrella_chart() -> Result<()> {
 
 pub(crate) fn renders_hooks_and_crds() -> Result<()> {
     let case = Case::read("operator")?.helm("", |_| {});
-    let objects = compare(&case, &bare_helm(&folder("operator"), &[])?, NAMESPACE)?;
+    let objects = compare(&case, &run_helm(&folder("operator"), &[])?, NAMESPACE)?;
     let order = |name: &str, kind: &str| {
         let item = objects.iter().find(|item| item["metadata"]["name"] == name && item["kind"] == kind);
         item.and_then(|item| item["metadata"]["annotations"]["drover.dev/order"].as_str()).map(ToOwned::to_owned)
@@ -133,12 +133,12 @@ pub(crate) fn renders_hooks_and_crds() -> Result<()> {
 
 pub(crate) fn renders_library_chart() -> Result<()> {
     let case = Case::read("library")?.helm("", |_| {});
-    compare(&case, &bare_helm(&folder("library"), &[])?, NAMESPACE).map(drop)
+    compare(&case, &run_helm(&folder("library"), &[])?, NAMESPACE).map(drop)
 }
 
 pub(crate) fn renders_files_and_tpl() -> Result<()> {
     let case = Case::read("files")?.helm("", |_| {});
-    let objects = compare(&case, &bare_helm(&folder("files"), &[])?, NAMESPACE)?;
+    let objects = compare(&case, &run_helm(&folder("files"), &[])?, NAMESPACE)?;
     let config = objects.iter().find(|item| item["kind"] == "ConfigMap").context("no ConfigMap")?;
     let conf = config["data"]["nginx.conf"].as_str().unwrap_or_default();
     ensure!(conf.contains("$upstream${request_uri}"), "{conf}");
@@ -147,17 +147,17 @@ pub(crate) fn renders_files_and_tpl() -> Result<()> {
 
 pub(crate) fn renders_overlays_with_generators() -> Result<()> {
     let case = Case::read("overlays")?.kustomize("production");
-    compare(&case, &bare_kustomize(&folder("overlays/production"))?, "default").map(drop)
+    compare(&case, &run_kustomize(&folder("overlays/production"))?, "default").map(drop)
 }
 
 pub(crate) fn renders_components_and_replacements() -> Result<()> {
     let case = Case::read("components")?.kustomize("site");
-    compare(&case, &bare_kustomize(&folder("components/site"))?, "default").map(drop)
+    compare(&case, &run_kustomize(&folder("components/site"))?, "default").map(drop)
 }
 
 pub(crate) fn renders_monitoring_stack() -> Result<()> {
     let case = Case::read("monitoring")?.kustomize("");
-    compare(&case, &bare_kustomize(&folder("monitoring"))?, "default").map(drop)
+    compare(&case, &run_kustomize(&folder("monitoring"))?, "default").map(drop)
 }
 
 /// A placeholder origin that is never contacted.
@@ -176,7 +176,7 @@ pub(crate) fn renders_chart_archive() -> Result<()> {
         command
     })?;
     let archive = std::fs::read(temporary.path().join("api-1.0.0.tgz"))?;
-    let bare = bare_helm(&folder("library"), &[])?;
+    let bare = run_helm(&folder("library"), &[])?;
     let digest = Digest::of(&archive);
     let mut packed = Case::of(&[]).helm("", |helm| {
         helm.chart = Chart::Archive { origin: Box::new(origin()), credentials: None, digest };
@@ -238,7 +238,7 @@ pub(crate) fn early_variables_are_bound_before_rendering() -> Result<()> {
     );
     case.files.insert("v.yaml".into(), b"count: ${n|int}\nsay: \"${greeting} ${other}\"\n".as_slice().into());
     case.input.early = early;
-    if let How::Helm(helm) = &mut case.input.how {
+    if let Engine::Helm(helm) = &mut case.input.engine {
         helm.values_files = vec!["v.yaml".into()];
     }
     let object = manifests(&case.render(&programs()?).map_err(to_error)?);
@@ -287,7 +287,7 @@ pub(crate) fn finds_all_input_files_of_a_source() -> Result<()> {
     }
     std::fs::write(temporary.path().join("drover.yaml"), declarations)?;
     let renderer = Renderer { programs: Arc::new(programs()?), ..Renderer::default() };
-    let tree = Offline::load(temporary.path(), &Role::default(), &renderer)?;
+    let tree = Worktree::load(temporary.path(), &SourceRole::default(), &renderer)?;
     let defects: Vec<String> = tree.lint().iter().filter(|item| !item.note).map(ToString::to_string).collect();
     ensure!(defects.is_empty(), "{}", defects.join("\n"));
     ensure!(tree.lint().iter().any(|item| item.note && item.message.contains("test of the chart")), "tests are listed");

@@ -29,7 +29,7 @@ pub(crate) fn cancels_unneeded_rendering() -> Result<()> {
     let is_wanted = || polls.fetch_add(1, Ordering::Relaxed) < 3;
     let result = programs.render(&case.listed(), |path| case.files.get(path).cloned(), &is_wanted);
     let Err(result) = result else { bail!("rendering succeeded") };
-    ensure!(result.passes && result.defects[0].message.contains("was cancelled"), "{result:?}");
+    ensure!(result.is_transient && result.defects[0].message.contains("was cancelled"), "{result:?}");
     Ok(())
 }
 

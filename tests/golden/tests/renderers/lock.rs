@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Error, Result, ensure};
 use hub_core::desired::remote::RemoteBase;
-use hub_core::desired::wanted;
+use hub_core::desired::source_recipes;
 use hub_core::source::catalog::{Cache, parse};
 use hub_core::source::tree::{File, Mode, Snapshot};
 use tempfile::TempDir;
@@ -175,6 +175,6 @@ pub(crate) fn hub_rejects_loopback_dependencies() -> Result<()> {
         snapshot.files.insert(path.into(), File { id: path.into(), mode: Mode::Regular, bytes });
     }
     let catalog = parse(&snapshot, "main", None, &mut Cache::default()).catalog;
-    ensure!(wanted(&catalog, &snapshot, "1.33".into()).held["main/app"].contains("the hub's own machine"));
+    ensure!(source_recipes(&catalog, &snapshot, "1.33".into()).held["main/app"].contains("the hub's own machine"));
     Ok(())
 }

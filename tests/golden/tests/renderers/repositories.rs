@@ -14,7 +14,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail, ensure};
 use hub_core::source::catalog::Defect;
 use hub_render::Renderer;
-use hub_render::worktree::{Offline, Role};
+use hub_render::worktree::{SourceRole, Worktree};
 use libtest_mimic::Trial;
 use proto_model::limits;
 use serde_json::Value as Json;
@@ -45,7 +45,7 @@ pub(crate) fn renderer() -> Result<Renderer> {
 
 /// Checks a source against lines in the format of `expected.txt`.
 pub(crate) fn check(source: &Path, expected: &str) -> Result<()> {
-    let tree = Offline::load(source, &Role::default(), &renderer()?)?;
+    let tree = Worktree::load(source, &SourceRole::default(), &renderer()?)?;
     let (mut unexpected, mut selected) = (tree.lint(), ("app", "one"));
     let lint: String = unexpected.iter().map(|item| item.to_string() + "\n").collect();
     for line in expected.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -66,7 +66,7 @@ pub(crate) fn check(source: &Path, expected: &str) -> Result<()> {
     Ok(())
 }
 
-fn check_output(tree: &Offline, (bundle, cluster): (&str, &str), keyword: &str, rest: &str) -> Result<()> {
+fn check_output(tree: &Worktree, (bundle, cluster): (&str, &str), keyword: &str, rest: &str) -> Result<()> {
     let objects = tree.render(bundle, cluster)?;
     let (id, field) = rest.split_once(' ').unwrap_or((rest, ""));
     let (kind, name) = id.split_once('/').unwrap_or_default();
@@ -129,7 +129,7 @@ pub(crate) fn helm_charts_equal_kustomize() -> Result<()> {
     let output = kustomize.arg(source.join("app")).output()?;
     let expected: Vec<Json> =
         hub_core::source::yaml::read(&output.stdout)?.iter().map(|item| item.root.to_json()).collect();
-    let found = Offline::load(&source, &Role::default(), &renderer()?)?.render("app", "one")?;
+    let found = Worktree::load(&source, &SourceRole::default(), &renderer()?)?.render("app", "one")?;
     ensure!(found == expected, "{found:?}\n{output:?}");
     Ok(())
 }

@@ -72,7 +72,7 @@ fn sandbox_violations() -> Vec<String> {
 pub(crate) fn program_can_access_only_its_input() -> Result<()> {
     let spy = std::env::current_exe()?;
     let programs = Programs::new(Options { helm: Some(spy), ..Options::default() });
-    ensure!(programs.open_doors().is_empty(), "{:?}", programs.open_doors());
+    ensure!(programs.sandbox_warnings().is_empty(), "{:?}", programs.sandbox_warnings());
     ensure!(programs.problem(Tool::Helm).is_none(), "{:?}", programs.problem(Tool::Helm));
     ensure!(programs.helm_version().as_deref() == Some("4.0.0"));
     Ok(())
@@ -102,7 +102,7 @@ pub(crate) fn killing_the_hub_kills_helm() -> Result<()> {
     let mut helm = None;
     tests_tools::fleet::wait_for("the hub runs helm", || {
         helm = sys::children(hub.pid())?.into_iter().find(is_helm);
-        ensure!(hub.ended()?.is_none(), "the hub has ended");
+        ensure!(hub.exit_status()?.is_none(), "the hub has ended");
         Ok(helm.is_some())
     })?;
     let helm = helm.context("helm is there")?;

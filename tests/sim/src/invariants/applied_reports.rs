@@ -7,23 +7,23 @@ use proto_model::delta::ToHub;
 use proto_model::{Identity, Sync, object};
 use spoke_core::port::{Op, Outcome};
 
-use super::{Context, Invariant, Seen, bundle_of};
+use super::{Context, Invariant, Occurrence, bundle_of};
 use crate::bodies::payload;
 
 /// Tracks the last applied content of each object, by cluster and bundle.
 #[derive(Debug, Default)]
-pub struct Truthful {
+pub struct AppliedReports {
     applied: BTreeMap<(String, String), BTreeMap<Identity, String>>,
 }
 
-impl Invariant for Truthful {
+impl Invariant for AppliedReports {
     fn name(&self) -> &'static str {
         "applied_reports"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Happened {
+            Occurrence::RequestCompleted {
                 cluster,
                 op: Op::Apply { manifest, manager, dry_run: false },
                 outcome: Outcome::Applied(_),
@@ -33,7 +33,7 @@ impl Invariant for Truthful {
                 self.applied.entry(key).or_default().insert(identity, payload(manifest));
                 Ok(())
             }
-            Seen::Said { cluster, message: ToHub::Report(report) } if report.sync == Sync::Applied => {
+            Occurrence::SpokeSent { cluster, message: ToHub::Report(report) } if report.sync == Sync::Applied => {
                 let Some(variant) = report.variant else { return Ok(()) };
                 let ledger = context.ledger(cluster)?;
                 let run = ledger.current().iter().find_map(|root| {
@@ -56,7 +56,7 @@ impl Invariant for Truthful {
                 for (identity, wanted) in &*run {
                     let last = applied.and_then(|all| all.get(identity));
                     // A create-only object keeps its original content, which may come from another client.
-                    if last != Some(&wanted.text) && !wanted.is_made_once {
+                    if last != Some(&wanted.text) && !wanted.is_create_only {
                         return Err(format!(
                             "{cluster} reported {} as Applied, but {identity} was last applied as {last:?}, \
                                  not as {}",
@@ -67,7 +67,7 @@ impl Invariant for Truthful {
                 Ok(())
             }
             // The cluster was replaced.
-            Seen::Forgotten { .. } => Ok(()),
+            Occurrence::LedgerLost { .. } => Ok(()),
             _ => Ok(()),
         }
     }

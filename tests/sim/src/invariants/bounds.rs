@@ -8,16 +8,16 @@ use proto_model::delta::{ToHub, ToSpoke};
 use proto_model::{Identity, limits};
 use spoke_core::port::Op;
 
-use super::{Context, Invariant, Seen};
+use super::{Context, Invariant, Occurrence};
 
 /// The period over which reads of one object are counted.
-const SPAN_MILLIS: u64 = 10_000;
+const READ_PERIOD_MILLIS: u64 = 10_000;
 /// More reads of one object per period than any injected fault can explain.
 const READS_MAX: u64 = 150;
 
 #[derive(Debug, Default)]
 pub struct Bounds {
-    under_way: BTreeSet<u64>,
+    deltas_in_flight: BTreeSet<u64>,
     requests: BTreeMap<String, u64>,
     /// By cluster and object: the start of the period, and the number of reads in it.
     reads: BTreeMap<String, BTreeMap<Identity, (u64, u64)>>,
@@ -33,7 +33,7 @@ impl Bounds {
             reads.insert(identity.clone(), (now_millis, 1));
             return Ok(());
         };
-        if now_millis >= *since + SPAN_MILLIS {
+        if now_millis >= *since + READ_PERIOD_MILLIS {
             (*since, *count) = (now_millis, 0);
         }
         *count += 1;
@@ -43,7 +43,7 @@ impl Bounds {
         Ok(())
     }
 
-    fn said(cluster: &str, message: &ToHub) -> Result<(), String> {
+    fn check_message(cluster: &str, message: &ToHub) -> Result<(), String> {
         let (item, size, max) = match message {
             ToHub::Report(report) => {
                 let longest = report.problems.iter().map(|problem| problem.message.len()).max();
@@ -68,9 +68,9 @@ impl Invariant for Bounds {
         "bounds"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Applied { entry, .. } => {
+            Occurrence::Applied { entry, .. } => {
                 let bytes = entry.encode().len();
                 if bytes > limits::ENTRY_BYTES_MAX {
                     return Err(format!("a log entry of {bytes} bytes exceeds the size limit"));
@@ -83,14 +83,16 @@ impl Invariant for Bounds {
                     }
                 }
             }
-            Seen::Told { cluster, stream, message: ToSpoke::Delta(_) } if !self.under_way.insert(*stream) => {
+            Occurrence::HubSent { cluster, stream, message: ToSpoke::Delta(_) }
+                if !self.deltas_in_flight.insert(*stream) =>
+            {
                 return Err(format!("two deltas are in flight to {cluster} on one stream"));
             }
-            Seen::Answered { stream } | Seen::Ended { stream } => {
-                self.under_way.remove(stream);
+            Occurrence::DeltaAnswered { stream } | Occurrence::StreamClosed { stream } => {
+                self.deltas_in_flight.remove(stream);
             }
-            Seen::Said { cluster, message } => Self::said(cluster, message)?,
-            Seen::Issued { cluster, op } => {
+            Occurrence::SpokeSent { cluster, message } => Self::check_message(cluster, message)?,
+            Occurrence::RequestSent { cluster, op } => {
                 let op = if let Op::As(_, op) = op { op } else { *op };
                 if let Op::Get { identity, .. } = op {
                     self.read(cluster, identity, context.now_millis)?;
@@ -102,10 +104,10 @@ impl Invariant for Bounds {
                 }
             }
             // A restarted spoke does not know about its earlier requests.
-            Seen::Lease { cluster, is_held: false } => {
+            Occurrence::Lease { cluster, is_held: false } => {
                 self.requests.remove(*cluster);
             }
-            Seen::Happened { cluster, .. } => {
+            Occurrence::RequestCompleted { cluster, .. } => {
                 let count = self.requests.entry((*cluster).to_owned()).or_default();
                 *count = count.saturating_sub(1);
             }
@@ -128,7 +130,7 @@ mod tests {
         let identity = Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "n".into(), name: "a".into() };
         let mut bounds = Bounds::default();
         for at in 0..10 * READS_MAX {
-            bounds.read("c", &identity, at * SPAN_MILLIS / READS_MAX).unwrap();
+            bounds.read("c", &identity, at * READ_PERIOD_MILLIS / READS_MAX).unwrap();
         }
         let mut bounds = Bounds::default();
         let all: Result<(), String> = (0..=READS_MAX).try_for_each(|at| bounds.read("c", &identity, at));

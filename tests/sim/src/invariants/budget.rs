@@ -1,27 +1,27 @@
 //! Checks that a rollout assigns its release to no more clusters once a wave has exceeded its failure budget.
 
-use hub_core::planner::places;
+use hub_core::planner::wave_groups;
 use hub_core::source::catalog::spec::OnFailure;
 use hub_core::state::Fleet;
 use hub_core::state::command::{BundleMoves, Command};
 use hub_core::state::rollout::State;
 
-use super::{Context, Invariant, Seen, pacing};
+use super::{Context, Invariant, Occurrence, pacing};
 
 #[derive(Debug, Default)]
 pub struct Budget;
 
-fn moved(moves: &BundleMoves, before: &Fleet, after: &Fleet) -> Result<(), String> {
+fn check_moves(moves: &BundleMoves, before: &Fleet, after: &Fleet) -> Result<(), String> {
     let name = &moves.bundle;
     let Some(bundle) = before.bundles.get(name).filter(|_| !moves.clusters.is_empty()) else { return Ok(()) };
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
-    pacing::take(&mut rollout, moves, after.clock_millis);
-    let failed = (&rollout.failed.0 - &rollout.forgiven.0) - &rollout.skipped.0;
-    let is_strict = rollout.policy.on_failure != OnFailure::Continue && !pacing::is_hasty(&rollout);
+    pacing::apply_steps(&mut rollout, moves, after.clock_millis);
+    let failed = (&rollout.failed.0 - &rollout.accepted_failures.0) - &rollout.skipped.0;
+    let is_strict = rollout.policy.on_failure != OnFailure::Continue && !pacing::skips_gates(&rollout);
     if !is_strict || rollout.state != State::Running || failed.is_empty() {
         return Ok(());
     }
-    for (place, members) in places(before, bundle, &rollout.policy) {
+    for (place, members) in wave_groups(before, bundle, &rollout.policy) {
         let (spent, budget) = (members.intersection_len(&failed), rollout.policy.failure_budget.of(members.len()));
         if spent > budget {
             return Err(format!(
@@ -37,10 +37,10 @@ impl Invariant for Budget {
         "budget"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
-        let Seen::Applied { entry, before, after } = seen else { return Ok(()) };
+    fn see(&mut self, seen: &Occurrence<'_>, _: &Context<'_>) -> Result<(), String> {
+        let Occurrence::Applied { entry, before, after } = seen else { return Ok(()) };
         entry.commands.iter().try_for_each(|command| match command {
-            Command::Move(moves) => moved(moves, before, after),
+            Command::Move(moves) => check_moves(moves, before, after),
             _ => Ok(()),
         })
     }

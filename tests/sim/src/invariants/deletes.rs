@@ -15,14 +15,14 @@ use proto_model::{Identity, Permit, annotations, object};
 use serde_json::Value as Json;
 use spoke_core::port::Op;
 
-use super::{Context, Invariant, Seen, owners};
+use super::{Context, Invariant, Occurrence, owners};
 use crate::history::{self, History, Root};
 
 /// Counts the deletions made under each ledger entry.
 #[derive(Debug, Default)]
 pub struct Deletes {
     /// The uids of deleted objects, by cluster, bundle and the entry's index in the ledger history.
-    gone: BTreeMap<(String, String, usize), BTreeSet<String>>,
+    deleted: BTreeMap<(String, String, usize), BTreeSet<String>>,
 }
 
 impl Deletes {
@@ -52,12 +52,12 @@ impl Deletes {
         }
         let is_taken_over = |bundle: &&String| {
             let tracked = ledger.inventories.get(*bundle).and_then(|all| all.objects.get(identity));
-            tracked.is_some_and(|record| record.former.is_some())
+            tracked.is_some_and(|record| record.previous_owner.is_some())
         };
         if !managers(live).any(|manager| manager.starts_with("drover/")) && !holders.iter().any(is_taken_over) {
             return Err("it has an owner label, but no bundle ever applied it".into());
         }
-        if let Some(new_owner) = heir(identity, &holders, ledger, context) {
+        if let Some(new_owner) = transfer_target(identity, &holders, ledger, context) {
             return Err(format!("it should be transferred to {new_owner}, which declares it"));
         }
         let mut reasons = Vec::new();
@@ -90,7 +90,7 @@ impl Deletes {
                     .ok_or_else(|| format!("the variables of {bundle} cannot be bound"))?;
                 if let Some(expected) = wanted.get(identity) {
                     // A declared object may be deleted only to recreate it.
-                    return if expected.is_made_anew { Ok(()) } else { Err(format!("{bundle} still declares it")) };
+                    return if expected.may_recreate { Ok(()) } else { Err(format!("{bundle} still declares it")) };
                 }
                 &run.permit
             }
@@ -103,9 +103,9 @@ impl Deletes {
         if is_protected(&identity.kind) && !permit.protected.contains(&identity.kind) {
             return Err(format!("its kind is protected, and the permit of {bundle} does not list it"));
         }
-        let since = context.ledger(cluster)?.since(bundle, root);
+        let since = context.ledger(cluster)?.unchanged_since(bundle, root);
         let key = (cluster.to_owned(), bundle.to_owned(), since);
-        let deleted = self.gone.entry(key).or_default();
+        let deleted = self.deleted.entry(key).or_default();
         deleted.insert(uid.to_owned());
         if deleted.len() as u64 > permit.deletions {
             return Err(format!("the permit of {bundle} allows only {} deletions", permit.deletions));
@@ -121,7 +121,12 @@ fn managers(live: &Json) -> impl Iterator<Item = &str> {
 }
 
 /// Another bundle that declares the object in every root that the spoke may be acting on.
-fn heir(identity: &Identity, holders: &[&String], ledger: &History, context: &Context<'_>) -> Option<String> {
+fn transfer_target(
+    identity: &Identity,
+    holders: &[&String],
+    ledger: &History,
+    context: &Context<'_>,
+) -> Option<String> {
     if identity.kind.is_shared() {
         return None;
     }
@@ -143,12 +148,16 @@ impl Invariant for Deletes {
         "deletes"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
-        if let Seen::Forgotten { cluster } = seen {
-            self.gone.retain(|(of, ..), _| of != cluster);
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
+        if let Occurrence::LedgerLost { cluster } = seen {
+            self.deleted.retain(|(of, ..), _| of != cluster);
         }
-        let Seen::Reached { cluster, op: Op::Delete { identity, uid, resource_version, .. }, live: Some(live), .. } =
-            seen
+        let Occurrence::RequestArrived {
+            cluster,
+            op: Op::Delete { identity, uid, resource_version, .. },
+            live: Some(live),
+            ..
+        } = seen
         else {
             return Ok(());
         };

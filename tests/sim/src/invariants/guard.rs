@@ -8,20 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::desired::publish;
 use hub_core::source::catalog::Guard;
-use hub_core::state::command::{Act, Command, Deed, Entry, Pair};
+use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, Pair};
 use hub_core::state::{Cluster, Fleet};
 use proto_model::variant::OnRemoval;
 use proto_model::{Identity, limits};
 
-use super::{Context, Invariant, Seen};
-use crate::bodies::{Bodies, Wanted};
+use super::{Context, Invariant, Occurrence};
+use crate::bodies::{Bodies, ExpectedObject};
 
 /// Tracks guards, approvals and recent deletions.
 #[derive(Debug, Default)]
 pub struct GuardHolds {
-    now: Memory,
+    now: GuardState,
     /// The state at the last backup. A restored hub knows only this much.
-    backup: Memory,
+    backup: GuardState,
     /// Every approval ever given. An approval that is repeated after a restore is still valid.
     given: BTreeSet<Approval>,
 }
@@ -30,18 +30,18 @@ pub struct GuardHolds {
 type Approval = (String, u32, Option<Pair>);
 
 #[derive(Clone, Debug, Default)]
-struct Memory {
+struct GuardState {
     heads: BTreeMap<String, BTreeMap<String, Guard>>,
     /// Every guard published for a bundle. During a rollout, the goal's guard may not be the latest.
-    written: BTreeMap<String, Vec<Guard>>,
+    published_guards: BTreeMap<String, Vec<Guard>>,
     in_force: BTreeMap<String, Guard>,
     approved: BTreeSet<Approval>,
     /// By bundle and cluster: the hour and number of unapproved deletions.
-    gone: BTreeMap<(String, u32), Vec<(u64, u64)>>,
+    deletions: BTreeMap<(String, u32), Vec<(u64, u64)>>,
     /// By commit: the bundle that failed to render, and its intended goal.
-    unrendered: BTreeMap<String, (String, publish::Wanted)>,
+    unrendered: BTreeMap<String, (String, publish::DesiredBundle)>,
     /// By bundle and cluster: objects transferred from another bundle.
-    taken: BTreeMap<(String, u32), BTreeSet<Identity>>,
+    transferred: BTreeMap<(String, u32), BTreeSet<Identity>>,
 }
 
 /// A change to one cluster's assignment of a bundle.
@@ -55,38 +55,39 @@ struct Change<'a> {
     /// Objects in `before` whose deletion requires confirmation.
     confirmed: BTreeSet<Identity>,
     /// Transferred objects, each with its new bundle.
-    handed: Vec<(String, Identity)>,
+    transfers: Vec<(String, Identity)>,
 }
 
-impl Memory {
+impl GuardState {
     fn applied(&mut self, entry: &Entry, before: &Fleet, after: &Fleet, bodies: &Bodies) -> Result<(), String> {
         let hour = after.at_unix_millis / 3_600_000;
         let mut has_new_deletions = false;
         for change in changes(before, after, &recounted(entry), bodies) {
-            goes_over_instead(&change, before, bodies)?;
-            self.is_not_on_its_way(&change, before, bodies)?;
-            has_new_deletions |= self.judge(&change, hour)?;
-            self.follow_objects(change, bodies);
+            check_not_transferable(&change, before, bodies)?;
+            self.check_undeclared_at_head(&change, before, bodies)?;
+            has_new_deletions |= self.check_change(&change, hour)?;
+            self.track_transfers(change, bodies);
         }
         // Check only after a new deletion: earlier ones may have been allowed when the fleet was larger.
         if has_new_deletions {
-            self.judge_all(before, hour, bodies)?;
+            self.check_fleet_total(before, hour, bodies)?;
         }
         for command in &entry.commands {
             let Command::Publish(publish) = command else { continue };
             let Some(head) = self.heads.get(&publish.commit) else { continue };
             for bundle in &publish.bundles {
                 let Some(guard) = head.get(&bundle.bundle) else { continue };
-                self.written.entry(bundle.bundle.clone()).or_default().push(guard.clone());
+                self.published_guards.entry(bundle.bundle.clone()).or_default().push(guard.clone());
                 self.in_force.entry(bundle.bundle.clone()).or_insert_with(|| guard.clone());
             }
         }
         self.in_force.retain(|name, _| after.bundles.contains_key(name));
-        self.written.retain(|name, _| after.bundles.contains_key(name));
+        self.published_guards.retain(|name, _| after.bundles.contains_key(name));
         // Removing a bundle or a cluster required approval, so its earlier deletions no longer count.
-        self.gone.retain(|(name, cluster), _| after.bundles.contains_key(name) && after.by_number(*cluster).is_some());
+        self.deletions
+            .retain(|(name, cluster), _| after.bundles.contains_key(name) && after.by_number(*cluster).is_some());
         for (name, bundle) in &after.bundles {
-            let Some(written) = self.written.get(name).filter(|_| bundle.is_at_goal()) else { continue };
+            let Some(written) = self.published_guards.get(name).filter(|_| bundle.is_at_goal()) else { continue };
             if !written.contains(&bundle.goal_guard) {
                 return Err(format!("{name} reached a goal whose guard was never published: {:?}", bundle.goal_guard));
             }
@@ -97,7 +98,7 @@ impl Memory {
 
     /// Rule 11 where the hub cannot wait: an object that any bundle declares at the head, rendered or not, is deleted
     /// only with approval. A rollback may delete objects that its own bundle created.
-    fn is_not_on_its_way(&self, change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Result<(), String> {
+    fn check_undeclared_at_head(&self, change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Result<(), String> {
         let Change { bundle: name, cluster, goal, .. } = *change;
         if self.approved.contains(&(name.to_owned(), cluster, goal)) {
             return Ok(());
@@ -107,15 +108,17 @@ impl Memory {
             .iter()
             .map(|(owner, bundle)| (owner, fleet.pair_of(bundle.wanted().0.get(&cluster).copied())));
         let heads = fleet.sources.values().filter_map(|source| self.unrendered.get(&source.head.as_ref()?.commit));
-        let there = |intended: &publish::Wanted| Some(intended.goal.iter().find(|(_, on)| on.contains(cluster))?.0);
+        let there =
+            |intended: &publish::DesiredBundle| Some(intended.goal.iter().find(|(_, on)| on.contains(cluster))?.0);
         let wanted: Vec<_> = known.chain(heads.map(|(owner, intended)| (owner, there(intended)))).collect();
-        let taken = self.taken.get(&(name.to_owned(), cluster));
+        let taken = self.transferred.get(&(name.to_owned(), cluster));
         for identity in change.before.difference(&change.after) {
             let declares = |pair: Pair| bodies.of_pair(&pair).is_some_and(|all| all.contains_key(identity));
             let by: Vec<&str> =
                 wanted.iter().filter(|(_, pair)| pair.is_some_and(declares)).map(|(by, _)| by.as_str()).collect();
-            let is_own =
-                goes_back(fleet, name) && by.contains(&name) && taken.is_none_or(|taken| !taken.contains(identity));
+            let is_own = is_rolling_back(fleet, name)
+                && by.contains(&name)
+                && taken.is_none_or(|taken| !taken.contains(identity));
             if !by.is_empty() && !is_own {
                 return Err(format!(
                     "{identity} of {name} is deleted in cluster {cluster} without approval, although {by:?} declare it"
@@ -125,18 +128,18 @@ impl Memory {
         Ok(())
     }
 
-    fn follow_objects(&mut self, change: Change<'_>, bodies: &Bodies) {
-        if let Some(taken) = self.taken.get_mut(&(change.bundle.to_owned(), change.cluster)) {
+    fn track_transfers(&mut self, change: Change<'_>, bodies: &Bodies) {
+        if let Some(taken) = self.transferred.get_mut(&(change.bundle.to_owned(), change.cluster)) {
             let named = change.goal.and_then(|pair| bodies.of_pair(&pair));
             taken.retain(|identity| named.as_ref().is_some_and(|named| named.contains_key(identity)));
         }
-        for (new_owner, identity) in change.handed {
-            self.taken.entry((new_owner, change.cluster)).or_default().insert(identity);
+        for (new_owner, identity) in change.transfers {
+            self.transferred.entry((new_owner, change.cluster)).or_default().insert(identity);
         }
     }
 
     /// Checks a change against the guard, and returns whether it deletes anything without approval.
-    fn judge(&mut self, change: &Change<'_>, hour: u64) -> Result<bool, String> {
+    fn check_change(&mut self, change: &Change<'_>, hour: u64) -> Result<bool, String> {
         let lost: Vec<&Identity> = change.before.difference(&change.after).collect();
         if lost.is_empty() || self.approved.remove(&(change.bundle.to_owned(), change.cluster, change.goal)) {
             return Ok(false);
@@ -163,17 +166,17 @@ impl Memory {
         }
         let total = change.before.len() as u64;
         let allowed = own.deletions_allowed(total).min(hub.deletions_allowed(total));
-        let deleted = self.gone.entry((change.bundle.to_owned(), change.cluster)).or_default();
+        let deleted = self.deletions.entry((change.bundle.to_owned(), change.cluster)).or_default();
         deleted.push((hour, lost.len() as u64));
-        let recent = lately(deleted, hour);
+        let recent = recent_deletions(deleted, hour);
         if recent > allowed {
             return Err(format!("{summary}: {recent} deletions within a day, but the guard allows {allowed}"));
         }
         Ok(true)
     }
 
-    fn judge_all(&self, before: &Fleet, hour: u64, bodies: &Bodies) -> Result<(), String> {
-        let deleted: u64 = self.gone.values().map(|list| lately(list, hour)).sum();
+    fn check_fleet_total(&self, before: &Fleet, hour: u64, bodies: &Bodies) -> Result<(), String> {
+        let deleted: u64 = self.deletions.values().map(|list| recent_deletions(list, hour)).sum();
         let mut total = 0;
         let mut clusters = BTreeSet::new();
         for bundle in before.bundles.values() {
@@ -197,9 +200,9 @@ impl Memory {
 
 /// Rule 11: an object that Git declares in another bundle for the same cluster is never deleted, even with approval and
 /// even if that bundle must finish an older rollout first. A rollback does not wait for newer goals.
-fn goes_over_instead(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Result<(), String> {
+fn check_not_transferable(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Result<(), String> {
     let Change { bundle: name, cluster, .. } = *change;
-    let is_rollback = goes_back(fleet, name);
+    let is_rollback = is_rolling_back(fleet, name);
     for (other, bundle) in fleet.bundles.iter().filter(|(other, _)| *other != name) {
         let goal = if is_rollback { &bundle.goal } else { bundle.wanted().0 };
         let wanted = fleet.pair_of(goal.get(&cluster).copied()).and_then(|pair| bodies.of_pair(&pair));
@@ -213,19 +216,21 @@ fn goes_over_instead(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Res
     Ok(())
 }
 
-fn goes_back(fleet: &Fleet, bundle: &str) -> bool {
-    fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_ref()).is_some_and(|rollout| rollout.is_back)
+fn is_rolling_back(fleet: &Fleet, bundle: &str) -> bool {
+    fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_ref()).is_some_and(|rollout| rollout.is_rollback)
 }
 
-fn lately(list: &[(u64, u64)], hour: u64) -> u64 {
-    let first = hour.saturating_sub(limits::GUARD_SPAN_SECS / 3600);
+fn recent_deletions(list: &[(u64, u64)], hour: u64) -> u64 {
+    let first = hour.saturating_sub(limits::GUARD_WINDOW_SECS / 3600);
     list.iter().filter(|(at, _)| *at > first).map(|(_, count)| count).sum()
 }
 
 /// Bundles whose deletions this entry approves.
 fn approved(entry: &Entry) -> impl Iterator<Item = &str> {
     entry.commands.iter().filter_map(|command| match command {
-        Command::Operator(Act { deed: Deed::ApproveDeletions { bundle, .. }, .. }) => Some(&**bundle),
+        Command::Operator(OperatorRequest { action: OperatorAction::ApproveDeletions { bundle, .. }, .. }) => {
+            Some(&**bundle)
+        }
         _ => None,
     })
 }
@@ -256,7 +261,7 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
             let is = after.bundles.get(name).and_then(|bundle| after.assigned(bundle, *cluster));
             if was != is {
                 let (before, mut now) = (identities(was), identities(is));
-                let (kept, confirmed) = careful(bodies, was, is.is_none());
+                let (kept, confirmed) = kept_and_confirmed(bodies, was, is.is_none());
                 let mut handed = Vec::new();
                 for (new_owner, other) in after.bundles.iter().filter(|(other, _)| *other != name) {
                     let there = identities(after.assigned(other, *cluster));
@@ -265,7 +270,15 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
                     now.extend(before.intersection(&there).cloned());
                 }
                 now.extend(kept);
-                out.push(Change { bundle: name, cluster: *cluster, goal: is, before, after: now, confirmed, handed });
+                out.push(Change {
+                    bundle: name,
+                    cluster: *cluster,
+                    goal: is,
+                    before,
+                    after: now,
+                    confirmed,
+                    transfers: handed,
+                });
             }
         }
     }
@@ -273,14 +286,18 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
 }
 
 /// The objects of a pair that are kept when no longer assigned, and those whose deletion requires confirmation.
-fn careful(bodies: &Bodies, pair: Option<Pair>, is_removed: bool) -> (BTreeSet<Identity>, BTreeSet<Identity>) {
+fn kept_and_confirmed(
+    bodies: &Bodies,
+    pair: Option<Pair>,
+    is_removed: bool,
+) -> (BTreeSet<Identity>, BTreeSet<Identity>) {
     let settings = pair.and_then(|pair| bodies.settings(&pair.variant));
     let is_orphaned = is_removed && settings.is_some_and(|settings| settings.on_removal == OnRemoval::Orphan);
     let Some(all) = pair.and_then(|pair| bodies.of_pair(&pair)) else { return Default::default() };
-    let select = |predicate: &dyn Fn(&Wanted) -> bool| {
+    let select = |predicate: &dyn Fn(&ExpectedObject) -> bool| {
         all.iter().filter(|(_, object)| predicate(object)).map(|(identity, _)| identity.clone()).collect()
     };
-    (select(&|object| is_orphaned || object.is_kept), select(&|object| object.is_confirmed))
+    (select(&|object| is_orphaned || object.is_kept), select(&|object| object.needs_confirmation))
 }
 
 impl Invariant for GuardHolds {
@@ -288,28 +305,28 @@ impl Invariant for GuardHolds {
         "guard"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Published { commit, guards, unrendered } => {
+            Occurrence::Published { commit, guards, unrendered } => {
                 self.now.unrendered.extend(unrendered.map(|bundle| ((*commit).to_owned(), bundle.clone())));
                 self.now.heads.insert((*commit).to_owned(), (*guards).clone());
                 Ok(())
             }
-            Seen::BackedUp => {
+            Occurrence::BackedUp => {
                 self.backup = self.now.clone();
                 Ok(())
             }
-            Seen::Recovered => {
+            Occurrence::Recovered => {
                 self.now = self.backup.clone();
                 Ok(())
             }
-            Seen::Approved { bundle, cluster, goal } => {
+            Occurrence::Approved { bundle, cluster, goal } => {
                 let approval = ((*bundle).to_owned(), *cluster, *goal);
                 self.given.insert(approval.clone());
                 self.now.approved.insert(approval);
                 Ok(())
             }
-            Seen::Applied { entry, before, after } => {
+            Occurrence::Applied { entry, before, after } => {
                 for (name, bundle) in approved(entry).filter_map(|name| Some((name, before.bundles.get(name)?))) {
                     let held =
                         bundle.held.keys().map(|cluster| (name.to_owned(), *cluster, before.goal(bundle, *cluster)));

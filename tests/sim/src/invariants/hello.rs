@@ -2,7 +2,7 @@
 
 use proto_model::delta::ToHub;
 
-use super::{Context, Invariant, Seen};
+use super::{Context, Invariant, Occurrence};
 
 #[derive(Debug, Default)]
 pub struct Hello;
@@ -12,8 +12,8 @@ impl Invariant for Hello {
         "hello"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
-        let Seen::Said { cluster, message: ToHub::Hello(hello) } = seen else { return Ok(()) };
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
+        let Occurrence::SpokeSent { cluster, message: ToHub::Hello(hello) } = seen else { return Ok(()) };
         // A spoke with an empty or damaged ledger sends an empty fence.
         if hello.fence.hub_id.is_empty() {
             return Ok(());

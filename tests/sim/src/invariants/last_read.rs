@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use proto_model::{Identity, limits};
 use spoke_core::port::Op;
 
-use super::{Context, Seen};
+use super::{Context, Occurrence};
 
 /// An upper bound on the time between a read and the write that follows from it.
 const REQUEST_MILLIS: u64 = 5_000;
 
 /// The simulated time of the last read, by cluster and object.
 #[derive(Debug, Default)]
-pub(super) struct Looked {
+pub(super) struct LastRead {
     at: BTreeMap<(String, Identity), u64>,
 }
 
-impl Looked {
-    pub(super) fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) {
-        if let Seen::Happened { cluster, op: Op::Get { identity, .. }, .. } = seen {
+impl LastRead {
+    pub(super) fn observe(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) {
+        if let Occurrence::RequestCompleted { cluster, op: Op::Get { identity, .. }, .. } = seen {
             self.at.insert(((*cluster).to_owned(), identity.clone()), context.now_millis);
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Context, Invariant, Seen};
+use super::{Context, Invariant, Occurrence};
 
 #[derive(Debug, Default)]
 pub struct Lease {
@@ -14,15 +14,15 @@ impl Invariant for Lease {
         "lease"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, _: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Lease { cluster, is_held: true } => {
+            Occurrence::Lease { cluster, is_held: true } => {
                 self.held.insert((*cluster).to_owned());
             }
-            Seen::Lease { cluster, is_held: false } => {
+            Occurrence::Lease { cluster, is_held: false } => {
                 self.held.remove(*cluster);
             }
-            Seen::Issued { cluster, op } if !self.held.contains(*cluster) => {
+            Occurrence::RequestSent { cluster, op } if !self.held.contains(*cluster) => {
                 return Err(format!("{cluster} sent {op:?} without holding the Lease"));
             }
             _ => {}

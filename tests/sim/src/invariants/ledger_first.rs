@@ -5,7 +5,7 @@ use proto_model::object;
 use spoke_core::ledger::ROOT_KEY;
 use spoke_core::port::Op;
 
-use super::{Context, Invariant, Seen, bundle_of};
+use super::{Context, Invariant, Occurrence, bundle_of};
 use crate::bodies::payload;
 
 #[derive(Debug, Default)]
@@ -16,17 +16,17 @@ impl Invariant for LedgerFirst {
         "ledger_first"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Issued { cluster, op: Op::Apply { manifest, manager, dry_run: false } } => {
+            Occurrence::RequestSent { cluster, op: Op::Apply { manifest, manager, dry_run: false } } => {
                 let Ok(identity) = object::identity(manifest) else { return Ok(()) };
                 let (bundle, wanted) = (bundle_of(manager), payload(manifest));
-                if context.ledger(cluster)?.gives(context.bodies, bundle, &identity, &wanted) {
+                if context.ledger(cluster)?.assigns(context.bodies, bundle, &identity, &wanted) {
                     return Ok(());
                 }
                 Err(format!("{cluster} applied {identity} of {bundle} as {wanted}, which is not in its durable ledger"))
             }
-            Seen::Durable { cluster, key, bytes: Some(_) } if *key == ROOT_KEY => {
+            Occurrence::Durable { cluster, key, bytes: Some(_) } if *key == ROOT_KEY => {
                 let roots = &context.ledger(cluster)?.roots;
                 let [.., before, after] = &roots[..] else { return Ok(()) };
                 let order =

@@ -6,40 +6,40 @@ use proto_model::delta::ToHub;
 use proto_model::{Health, Identity, Sync};
 use spoke_core::port::Op;
 
-use super::{Context, Invariant, Seen, owners};
+use super::{Context, Invariant, Occurrence, owners};
 use crate::bodies::payload;
 use crate::world::World;
 
 /// Checks that nothing is written during the quiet period.
 #[derive(Debug, Default)]
-pub struct Rest {
-    is_rest: bool,
+pub struct NoWritesWhenSettled {
+    is_quiet: bool,
 }
 
-impl Invariant for Rest {
+impl Invariant for NoWritesWhenSettled {
     fn name(&self) -> &'static str {
         "liveness"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, _: &Context<'_>) -> Result<(), String> {
         let violation = |write: String| Err(format!("after the fleet had settled, {write}"));
         match seen {
-            Seen::Rest => self.is_rest = true,
-            Seen::RestOver => self.is_rest = false,
-            _ if !self.is_rest => {}
-            Seen::Applied { entry, .. } => {
+            Occurrence::QuietStarted => self.is_quiet = true,
+            Occurrence::QuietEnded => self.is_quiet = false,
+            _ if !self.is_quiet => {}
+            Occurrence::Applied { entry, .. } => {
                 return violation(format!("the log received an entry: {:?}", entry.commands));
             }
-            Seen::Issued {
+            Occurrence::RequestSent {
                 cluster,
                 op: op @ (Op::Apply { .. } | Op::Delete { .. } | Op::Patch { .. } | Op::EnsureNamespace(_)),
             } => {
                 return violation(format!("{cluster} sent {op:?}"));
             }
-            Seen::Durable { cluster, key, .. } => {
+            Occurrence::Durable { cluster, key, .. } => {
                 return violation(format!("{cluster} wrote {key} to its ledger"));
             }
-            Seen::Said { cluster, message: ToHub::Report(report) } => {
+            Occurrence::SpokeSent { cluster, message: ToHub::Report(report) } => {
                 return violation(format!("{cluster} reported {report:?}"));
             }
             _ => {}
@@ -62,7 +62,7 @@ pub fn unsettled(world: &World) -> Vec<String> {
 fn unsettled_hub(world: &World) -> Vec<String> {
     let mut out = Vec::new();
     let Some(fleet) = world.fleet() else { return vec!["the hub has no leader".into()] };
-    out.extend(world.behind().into_iter().map(|replica| format!("replica {replica} is behind")));
+    out.extend(world.lagging_replicas().into_iter().map(|replica| format!("replica {replica} is behind")));
     for (cluster, all) in &fleet.suspensions {
         out.push(format!("{cluster} is suspended: {all:?}"));
     }
@@ -72,10 +72,10 @@ fn unsettled_hub(world: &World) -> Vec<String> {
             let (holds, rollout) = (world.holds(name), bundle.rollout.as_deref());
             out.push(format!("{name} is not at its goal in {off:?}; holds: {holds:?}; rollout: {rollout:?}"));
         }
-        if let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| rollout.is_under_way()) {
-            out.push(format!("the rollout of {name} is {:?} at {:?}", rollout.state, rollout.at));
+        if let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| rollout.is_in_progress()) {
+            out.push(format!("the rollout of {name} is {:?} at {:?}", rollout.state, rollout.current));
         }
-        if bundle.next.is_some() || bundle.pinned.is_some() {
+        if bundle.queued.is_some() || bundle.pinned.is_some() {
             out.push(format!("{name} does not follow Git: pinned {:?}", bundle.pinned));
         }
         if !bundle.removing.0.is_empty() {
@@ -84,7 +84,7 @@ fn unsettled_hub(world: &World) -> Vec<String> {
         for number in bundle.assigned.keys() {
             let (sync, health) = (bundle.sync(*number), bundle.health(*number));
             if !bundle.is_settled(*number) || (sync, health) != (Sync::Applied, Health::Healthy) {
-                let unseen = bundle.unseen.get(number);
+                let unseen = bundle.unconfirmed.get(number);
                 out.push(format!(
                     "{name} in cluster {number} is {sync} and {health}, unseen {unseen:?}: {:?}",
                     world.problems(*number, name)
@@ -123,10 +123,10 @@ pub fn differences(world: &World, cluster: &str) -> Vec<String> {
                 // A finished Job may have been removed.
                 None if identity.kind.is("batch", "Job") => {}
                 // Objects without an owner label are not watched, only polled rarely.
-                None if expected.is_made_once && world.is_unmarked(cluster, identity) => {}
+                None if expected.is_create_only && world.is_unlabelled(cluster, identity) => {}
                 None => out.push(format!("{cluster} lacks {identity} of {bundle}")),
                 // A create-only object may have any content and any creator.
-                Some(_) if expected.is_made_once => {}
+                Some(_) if expected.is_create_only => {}
                 Some(live) if payload(&live) != expected.text => {
                     let (is, text) = (payload(&live), &expected.text);
                     out.push(format!("{cluster} has {identity} of {bundle} as {is}, not as {text}"));

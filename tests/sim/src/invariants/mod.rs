@@ -70,7 +70,7 @@ use crate::history::History;
 
 /// An occurrence in the simulation that invariants can check.
 #[derive(Debug)]
-pub enum Seen<'a> {
+pub enum Occurrence<'a> {
     /// A log entry was committed and applied for the first time.
     Applied { entry: &'a Entry, before: &'a Fleet, after: &'a Fleet },
     /// The leader has nothing to propose.
@@ -97,7 +97,7 @@ pub enum Seen<'a> {
         /// By full name of the bundle.
         guards: &'a BTreeMap<String, Guard>,
         /// A bundle that failed to render, and its intended goal.
-        unrendered: Option<&'a (String, hub_core::desired::publish::Wanted)>,
+        unrendered: Option<&'a (String, hub_core::desired::publish::DesiredBundle)>,
     },
     /// An operator approved a deletion.
     Approved {
@@ -108,19 +108,19 @@ pub enum Seen<'a> {
         goal: Option<Pair>,
     },
     /// A spoke sent a message to the hub.
-    Said { cluster: &'a str, message: &'a ToHub },
+    SpokeSent { cluster: &'a str, message: &'a ToHub },
     /// A spoke logged a message.
-    Logged { cluster: &'a str, words: &'a str },
+    Logged { cluster: &'a str, message: &'a str },
     /// The hub sent a message on a stream.
-    Told { cluster: &'a str, stream: u64, message: &'a ToSpoke },
+    HubSent { cluster: &'a str, stream: u64, message: &'a ToSpoke },
     /// The hub received an Ack or a Nack on a stream.
-    Answered { stream: u64 },
+    DeltaAnswered { stream: u64 },
     /// A stream closed.
-    Ended { stream: u64 },
+    StreamClosed { stream: u64 },
     /// A spoke sent a request to its API server.
-    Issued { cluster: &'a str, op: &'a Op },
+    RequestSent { cluster: &'a str, op: &'a Op },
     /// A request reached the API server and is about to be executed.
-    Reached {
+    RequestArrived {
         cluster: &'a str,
         op: &'a Op,
         /// The target object before the request.
@@ -129,7 +129,7 @@ pub enum Seen<'a> {
         foreign_since: Option<u64>,
     },
     /// A request completed.
-    Happened { cluster: &'a str, op: &'a Op, outcome: &'a Outcome },
+    RequestCompleted { cluster: &'a str, op: &'a Op, outcome: &'a Outcome },
     /// A ledger record was durably written or deleted.
     Durable {
         cluster: &'a str,
@@ -138,19 +138,19 @@ pub enum Seen<'a> {
         bytes: Option<&'a [u8]>,
     },
     /// A spoke was notified that its writes are durable.
-    Known { cluster: &'a str },
+    WritesAcknowledged { cluster: &'a str },
     /// A cluster's ledger was lost, or the cluster was replaced.
-    Forgotten { cluster: &'a str },
+    LedgerLost { cluster: &'a str },
     /// A spoke acquired or lost the Lease.
     Lease { cluster: &'a str, is_held: bool },
     /// An operator ended a local suspension.
     Resumed { cluster: &'a str },
     /// A spoke confirmed that it has stored these suspensions.
-    Obeyed { cluster: &'a str, suspended: &'a [Suspended] },
+    SuspensionsStored { cluster: &'a str, suspended: &'a [Suspended] },
     /// The quiet period started: any write is now a violation.
-    Rest,
+    QuietStarted,
     /// The quiet period ended.
-    RestOver,
+    QuietEnded,
 }
 
 /// The state that all invariants can read.
@@ -173,7 +173,7 @@ pub trait Invariant {
     fn name(&self) -> &'static str;
 
     /// Checks one occurrence, and describes the violation if there is one.
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String>;
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String>;
 }
 
 /// All invariants that are checked at every step.
@@ -183,8 +183,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<replay::Replay>::default(),
         Box::<one_content::OneContent>::default(),
         Box::<hello::Hello>::default(),
-        Box::<stale_health::OlderHealth>::default(),
-        Box::<applied_reports::Truthful>::default(),
+        Box::<stale_health::StaleHealth>::default(),
+        Box::<applied_reports::AppliedReports>::default(),
         Box::<ledger_first::LedgerFirst>::default(),
         Box::<one_owner::OneOwner>::default(),
         Box::<deletes::Deletes>::default(),
@@ -192,16 +192,16 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<lease::Lease>::default(),
         Box::<recovery::Recovery>::default(),
         Box::<suspended::Suspended>::default(),
-        Box::<object_policy::Asked>::default(),
+        Box::<object_policy::ObjectPolicyHonored>::default(),
         Box::<bounds::Bounds>::default(),
         Box::<no_content::NoContent>::default(),
-        Box::<liveness::Rest>::default(),
+        Box::<liveness::NoWritesWhenSettled>::default(),
         Box::<planner::Planner>::default(),
-        Box::<unproven::Tried>::default(),
-        Box::<pacing::Pace>::default(),
+        Box::<unproven::Unproven>::default(),
+        Box::<pacing::Pacing>::default(),
         Box::<budget::Budget>::default(),
         Box::<windows::WindowsKept>::default(),
-        Box::<no_auto_retry::Back>::default(),
+        Box::<no_auto_retry::NoAutoRetry>::default(),
         Box::<waves::Waves>::default(),
     ]
 }
@@ -209,14 +209,14 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub invariant: &'static str,
-    pub what: String,
+    pub message: String,
     /// Simulated time.
     pub at_millis: u64,
 }
 
 impl std::fmt::Display for Violation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "invariant {} violated at {} ms: {}", self.invariant, self.at_millis, self.what)
+        write!(f, "invariant {} violated at {} ms: {}", self.invariant, self.at_millis, self.message)
     }
 }
 
@@ -237,7 +237,7 @@ pub fn bundle_of(manager: &str) -> &str {
 
 /// The object that a request writes, or would write if it were not a dry run.
 #[must_use]
-pub fn aimed_at(op: &Op) -> Option<Identity> {
+pub fn request_target(op: &Op) -> Option<Identity> {
     match op {
         Op::Apply { manifest, .. } => proto_model::object::identity(manifest).ok(),
         op => written(op),

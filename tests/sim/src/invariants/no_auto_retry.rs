@@ -4,29 +4,33 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::state::command::{Command, Deed, Entry, Order, Pair};
+use hub_core::state::command::{Command, Entry, OperatorAction, Pair, RolloutAction};
 use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Fleet};
 use proto_model::Digest;
 
-use super::{Context, Invariant, Seen, pacing};
+use super::{Context, Invariant, Occurrence, pacing};
 
 /// The name of the simulated operator.
 pub(crate) const OPERATOR: &str = "ann";
 
 /// Tracks failed releases by bundle and cluster.
 #[derive(Debug, Default)]
-pub struct Back {
-    bad: BTreeMap<String, BTreeSet<(u32, Pair)>>,
+pub struct NoAutoRetry {
+    failed: BTreeMap<String, BTreeSet<(u32, Pair)>>,
     /// By bundle, cluster and variant: whether the cluster was settled when it was last seen on that variant.
-    last: BTreeMap<String, BTreeMap<(u32, Digest), bool>>,
+    last_settled: BTreeMap<String, BTreeMap<(u32, Digest), bool>>,
 }
 
 /// Bundles that the operator retries or rolls back in this entry.
-fn meant(entry: &Entry) -> impl Iterator<Item = &String> {
+fn retried_by_operator(entry: &Entry) -> impl Iterator<Item = &String> {
     entry.commands.iter().filter_map(|command| match command {
-        Command::Operator(act) if act.who == OPERATOR => match &act.deed {
-            Deed::Rollout { bundle, order: Order::Retry { .. } | Order::RollBack { .. }, .. } => Some(bundle),
+        Command::Operator(act) if act.actor == OPERATOR => match &act.action {
+            OperatorAction::Rollout {
+                bundle,
+                action: RolloutAction::Retry { .. } | RolloutAction::RollBack { .. },
+                ..
+            } => Some(bundle),
             _ => None,
         },
         _ => None,
@@ -34,46 +38,46 @@ fn meant(entry: &Entry) -> impl Iterator<Item = &String> {
 }
 
 /// A bundle's rollout after the steps of an entry.
-fn stepped(name: &str, bundle: &Bundle, entry: &Entry, clock_millis: u64) -> Option<Rollout> {
+fn rollout_after(name: &str, bundle: &Bundle, entry: &Entry, clock_millis: u64) -> Option<Rollout> {
     let mut rollout = bundle.rollout.as_deref()?.clone();
     for command in &entry.commands {
         if let Command::Move(moves) = command
             && moves.bundle == name
         {
-            pacing::take(&mut rollout, moves, clock_millis);
+            pacing::apply_steps(&mut rollout, moves, clock_millis);
         }
     }
     Some(rollout)
 }
 
-impl Back {
+impl NoAutoRetry {
     /// Records whether each cluster is settled on its assigned variant.
-    fn note_last(&mut self, entry: &Entry, after: &Fleet) {
+    fn record_health(&mut self, entry: &Entry, after: &Fleet) {
         if !entry.commands.iter().any(|command| matches!(command, Command::Observe(_))) {
             return;
         }
         for (name, bundle) in &after.bundles {
             // A replaced cluster has not yet reported on its predecessor's assignments.
-            let clusters = bundle.assigned.keys().copied().filter(|cluster| !bundle.unseen.contains_key(cluster));
+            let clusters = bundle.assigned.keys().copied().filter(|cluster| !bundle.unconfirmed.contains_key(cluster));
             let last = clusters.filter_map(|cluster| {
                 Some(((cluster, after.assigned(bundle, cluster)?.variant), bundle.is_settled(cluster)))
             });
-            self.last.entry(name.clone()).or_default().extend(last);
+            self.last_settled.entry(name.clone()).or_default().extend(last);
         }
     }
 
     /// Records the failures of rollouts that this entry replaces.
-    fn note(&mut self, entry: &Entry, before: &Fleet, after: &Fleet) {
+    fn record_failures(&mut self, entry: &Entry, before: &Fleet, after: &Fleet) {
         for (name, previous) in &before.bundles {
             let Some(current) = after.bundles.get(name) else { continue };
             let number = |bundle: &Bundle| bundle.rollout.as_ref().map(|rollout| rollout.number);
             if number(previous) == number(current) {
                 continue;
             }
-            let Some(rollout) = stepped(name, previous, entry, after.clock_millis) else { continue };
+            let Some(rollout) = rollout_after(name, previous, entry, after.clock_millis) else { continue };
             if matches!(rollout.state, State::Failed(_)) {
                 let had = |cluster: u32| Some((cluster, before.pair_of(previous.assigned.get(&cluster).copied())?));
-                self.bad.entry(name.clone()).or_default().extend(rollout.failed.0.iter().filter_map(had));
+                self.failed.entry(name.clone()).or_default().extend(rollout.failed.0.iter().filter_map(had));
             }
         }
     }
@@ -81,11 +85,12 @@ impl Back {
     fn check(&self, entry: &Entry, before: &Fleet, after: &Fleet) -> Result<(), String> {
         for command in &entry.commands {
             let Command::Move(moves) = command else { continue };
-            let (Some(bad), Some(previous)) = (self.bad.get(&moves.bundle), before.bundles.get(&moves.bundle)) else {
+            let (Some(bad), Some(previous)) = (self.failed.get(&moves.bundle), before.bundles.get(&moves.bundle))
+            else {
                 continue;
             };
-            for (pair, clusters) in &moves.joins {
-                let mut last = self.last.get(&moves.bundle).into_iter().flatten();
+            for (pair, clusters) in &moves.fallbacks {
+                let mut last = self.last_settled.get(&moves.bundle).into_iter().flatten();
                 let is_healthy = last.any(|((_, variant), is_healthy)| *is_healthy && *variant == pair.variant);
                 if !is_healthy && bad.iter().any(|(_, failed)| failed.variant == pair.variant) {
                     return Err(format!(
@@ -118,24 +123,24 @@ impl Back {
     }
 }
 
-impl Invariant for Back {
+impl Invariant for NoAutoRetry {
     fn name(&self) -> &'static str {
         "no_auto_retry"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, _: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Applied { entry, before, after } => {
+            Occurrence::Applied { entry, before, after } => {
                 self.check(entry, before, after)?;
-                self.note_last(entry, after);
-                self.note(entry, before, after);
-                meant(entry).for_each(|bundle| drop(self.bad.remove(bundle)));
+                self.record_health(entry, after);
+                self.record_failures(entry, before, after);
+                retried_by_operator(entry).for_each(|bundle| drop(self.failed.remove(bundle)));
                 // A bundle without a policy has no rollout that could fail.
                 let has_policy = |name: &String| after.bundles.get(name).is_some_and(|bundle| bundle.rollout.is_some());
-                self.bad.retain(|name, _| has_policy(name));
+                self.failed.retain(|name, _| has_policy(name));
             }
             // The backup may predate the failure.
-            Seen::Recovered => self.bad.clear(),
+            Occurrence::Recovered => self.failed.clear(),
             _ => {}
         }
         Ok(())

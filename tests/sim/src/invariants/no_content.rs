@@ -3,7 +3,7 @@
 
 use proto_model::delta::ToHub;
 
-use super::{Context, Invariant, Seen};
+use super::{Context, Invariant, Occurrence};
 use crate::repo::{CONTENT_MARKER, SECRET_MARKER};
 
 /// The Secret marker in base64.
@@ -17,13 +17,13 @@ impl Invariant for NoContent {
         "no_content"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, _: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Said { message: ToHub::Report(report), .. } => {
+            Occurrence::SpokeSent { message: ToHub::Report(report), .. } => {
                 report.problems.iter().try_for_each(|problem| check(&problem.message))
             }
-            Seen::Said { message: ToHub::Nack { message, .. }, .. } => check(message),
-            Seen::Logged { words: text, .. } => check(text),
+            Occurrence::SpokeSent { message: ToHub::Nack { message, .. }, .. } => check(message),
+            Occurrence::Logged { message: text, .. } => check(text),
             _ => Ok(()),
         }
     }

@@ -9,23 +9,23 @@ use proto_model::{Identity, annotations, object};
 use serde_json::Value as Json;
 use spoke_core::port::{Op, Outcome};
 
-use super::last_read::Looked;
-use super::{Context, Invariant, Seen, bundle_of, written};
+use super::last_read::LastRead;
+use super::{Context, Invariant, Occurrence, bundle_of, written};
 use crate::history;
-use crate::world::BY_HAND;
+use crate::world::MANUAL_VALUE;
 
 /// Another client may annotate or edit an object this long before a write without the spoke noticing.
 const RACE_MILLIS: u64 = 5_000;
 
 #[derive(Debug, Default)]
-pub struct Asked {
+pub struct ObjectPolicyHonored {
     /// By cluster: the object whose data the current request must not change.
-    left_alone: BTreeMap<String, Identity>,
-    looked: Looked,
+    ignored: BTreeMap<String, Identity>,
+    last_read: LastRead,
 }
 
-impl Asked {
-    fn reached(
+impl ObjectPolicyHonored {
+    fn check_request(
         &mut self,
         cluster: &str,
         op: &Op,
@@ -35,7 +35,7 @@ impl Asked {
     ) -> Result<(), String> {
         let Some(identity) = written(op) else { return Ok(()) };
         let is_race = foreign_since.is_some_and(|at| context.now_millis < at + RACE_MILLIS);
-        let is_unseen = self.looked.may_be_unknown(cluster, &identity, foreign_since, context);
+        let is_unseen = self.last_read.may_be_unknown(cluster, &identity, foreign_since, context);
         if is_race || is_unseen && object::annotation(live, annotations::RECONCILE).is_none() {
             return Ok(());
         }
@@ -53,33 +53,33 @@ impl Asked {
             let settings = history::settings(context.bodies, root.entries.get(bundle_of(manager)));
             settings.is_some_and(|settings| !settings.ignore.is_empty())
         });
-        if ignores && !roots.is_empty() && is_by_hand(live) {
-            self.left_alone.insert(cluster.to_owned(), identity);
+        if ignores && !roots.is_empty() && has_manual_edit(live) {
+            self.ignored.insert(cluster.to_owned(), identity);
         }
         Ok(())
     }
 }
 
-fn is_by_hand(object: &Json) -> bool {
-    object.pointer("/data/text").is_some_and(|text| text == BY_HAND)
+fn has_manual_edit(object: &Json) -> bool {
+    object.pointer("/data/text").is_some_and(|text| text == MANUAL_VALUE)
 }
 
-impl Invariant for Asked {
+impl Invariant for ObjectPolicyHonored {
     fn name(&self) -> &'static str {
         "object_policy"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
-        self.looked.see(seen, context);
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
+        self.last_read.observe(seen, context);
         match seen {
-            Seen::Reached { cluster, op, live: Some(live), foreign_since } => {
-                self.left_alone.remove(*cluster);
-                self.reached(cluster, op, live, *foreign_since, context)
+            Occurrence::RequestArrived { cluster, op, live: Some(live), foreign_since } => {
+                self.ignored.remove(*cluster);
+                self.check_request(cluster, op, live, *foreign_since, context)
             }
-            Seen::Happened { cluster, outcome, .. } => {
-                let Some(identity) = self.left_alone.remove(*cluster) else { return Ok(()) };
+            Occurrence::RequestCompleted { cluster, outcome, .. } => {
+                let Some(identity) = self.ignored.remove(*cluster) else { return Ok(()) };
                 let Outcome::Applied(after) = outcome else { return Ok(()) };
-                if after.object.as_deref().is_none_or(is_by_hand) {
+                if after.object.as_deref().is_none_or(has_manual_edit) {
                     return Ok(());
                 }
                 Err(format!("{cluster} changed /data/text of {identity}, which its bundle ignores"))

@@ -8,23 +8,23 @@ use hub_core::state::command::Pair;
 use proto_model::delta::ToSpoke;
 use proto_model::{Digest, Fence, Permit};
 
-use super::{Context, Invariant, Seen};
+use super::{Context, Invariant, Occurrence};
 
-type Place = (String, (u64, u64, u64));
+type FenceKey = (String, (u64, u64, u64));
 /// By bundle: the assigned pair, the permit, and whether the bundle is being removed.
 type Content = BTreeMap<String, (Option<Pair>, Permit, bool)>;
 
 /// Records the content first seen for each fence.
 #[derive(Debug, Default)]
 pub struct OneContent {
-    assigned: BTreeMap<Place, Content>,
-    roots: BTreeMap<Place, Digest>,
+    assigned: BTreeMap<FenceKey, Content>,
+    roots: BTreeMap<FenceKey, Digest>,
 }
 
 impl OneContent {
-    fn fleet(&mut self, fleet: &Fleet) -> Result<(), String> {
+    fn check_fleet(&mut self, fleet: &Fleet) -> Result<(), String> {
         // After a restore, the hub sends nothing to a cluster until it has reported its assignments.
-        for (name, cluster) in fleet.clusters.iter().filter(|(_, cluster)| fleet.is_counted(cluster)) {
+        for (name, cluster) in fleet.clusters.iter().filter(|(_, cluster)| fleet.is_resynced(cluster)) {
             let mut content = Content::new();
             for (bundle, known) in &fleet.bundles {
                 let pair = fleet.assigned(known, cluster.number);
@@ -35,7 +35,7 @@ impl OneContent {
                 }
             }
             let fence = fleet.fence(cluster);
-            let before = self.assigned.entry(place(name, &fence)).or_insert_with(|| content.clone());
+            let before = self.assigned.entry(fence_key(name, &fence)).or_insert_with(|| content.clone());
             if *before != content {
                 return Err(format!(
                     "the content of generation {} of {name} (incarnation {}) changed from {before:?} to \
@@ -47,11 +47,11 @@ impl OneContent {
         Ok(())
     }
 
-    fn root(&mut self, cluster: &str, fence: &Fence, root: Digest, origin: &str) -> Result<(), String> {
+    fn check_root(&mut self, cluster: &str, fence: &Fence, root: Digest, origin: &str) -> Result<(), String> {
         if fence.hub_id.is_empty() {
             return Ok(());
         }
-        let before = *self.roots.entry(place(cluster, fence)).or_insert(root);
+        let before = *self.roots.entry(fence_key(cluster, fence)).or_insert(root);
         if before == root {
             return Ok(());
         }
@@ -59,7 +59,7 @@ impl OneContent {
     }
 }
 
-fn place(cluster: &str, fence: &Fence) -> Place {
+fn fence_key(cluster: &str, fence: &Fence) -> FenceKey {
     (cluster.to_owned(), (fence.epoch, fence.incarnation, fence.generation))
 }
 
@@ -68,15 +68,15 @@ impl Invariant for OneContent {
         "one_content"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Applied { after, .. } => self.fleet(after),
-            Seen::Told { cluster, message: ToSpoke::Delta(delta), .. } => {
-                self.root(cluster, &delta.fence, delta.root, "a delta")
+            Occurrence::Applied { after, .. } => self.check_fleet(after),
+            Occurrence::HubSent { cluster, message: ToSpoke::Delta(delta), .. } => {
+                self.check_root(cluster, &delta.fence, delta.root, "a delta")
             }
-            Seen::Durable { cluster, key, bytes: Some(_) } if *key == spoke_core::ledger::ROOT_KEY => {
+            Occurrence::Durable { cluster, key, bytes: Some(_) } if *key == spoke_core::ledger::ROOT_KEY => {
                 let Some(last) = context.ledger(cluster)?.last() else { return Ok(()) };
-                self.root(cluster, &last.fence, last.root, "the ledger")
+                self.check_root(cluster, &last.fence, last.root, "the ledger")
             }
             _ => Ok(()),
         }

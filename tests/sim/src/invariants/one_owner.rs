@@ -9,25 +9,25 @@ use proto_model::Identity;
 use proto_model::assign::Entry;
 use proto_model::variant::Adopt;
 use serde_json::Value as Json;
-use spoke_core::ledger::inventory::{Former, Inventory};
+use spoke_core::ledger::inventory::{Inventory, PreviousOwner};
 use spoke_core::port::{Op, Outcome};
 
 use crate::history::{self, History};
 
-use super::last_read::Looked;
-use super::{Context, Invariant, Seen, bundle_of, owners, written};
+use super::last_read::LastRead;
+use super::{Context, Invariant, Occurrence, bundle_of, owners, written};
 
 #[derive(Debug, Default)]
 pub struct OneOwner {
     /// The uids of all objects that a bundle ever applied. Uids are unique across clusters.
     applied: BTreeSet<String>,
     /// The uids of objects that already matched a bundle's dry run.
-    alike: BTreeSet<String>,
-    looked: Looked,
+    identical: BTreeSet<String>,
+    last_read: LastRead,
 }
 
 impl OneOwner {
-    fn reached(
+    fn check_request(
         &mut self,
         cluster: &str,
         op: &Op,
@@ -40,7 +40,7 @@ impl OneOwner {
             // The manifest omits ignored fields.
             let mut sent = manifest["data"].as_object().into_iter().flatten();
             let is_identical = sent.all(|(key, value)| live["data"][key] == *value);
-            self.alike.extend(uid.filter(|_| is_identical).map(str::to_owned));
+            self.identical.extend(uid.filter(|_| is_identical).map(str::to_owned));
         }
         let Op::Apply { manager, dry_run: false, .. } = op else { return Ok(()) };
         let Some(identity) = written(op).filter(|identity| !identity.kind.is_shared()) else {
@@ -55,7 +55,8 @@ impl OneOwner {
             let tracked = ledger.inventories.get(bundle).and_then(|all| all.objects.get(&identity));
             let uid = live.pointer("/metadata/uid").and_then(|uid| uid.as_str());
             let is_taken_over = tracked.is_some_and(|record| {
-                record.uid.as_deref() == uid && record.former == Some(Former::Bundle((*other).to_owned()))
+                record.uid.as_deref() == uid
+                    && record.previous_owner == Some(PreviousOwner::Bundle((*other).to_owned()))
             });
             let is_given_up = ledger.current().iter().any(|root| match root.entries.get(other.as_str()) {
                 Some(Entry::Remove(_)) => true,
@@ -78,8 +79,8 @@ impl OneOwner {
         let is_made_by_us = tracked.is_some() && self.applied.contains(uid) || manages(live, manager);
         // Another client may create the object between the read and the apply. Server-side apply has no precondition
         // that prevents this.
-        let is_race = self.looked.may_be_unknown(cluster, &identity, foreign_since, context);
-        let is_adopted = tracked.is_some_and(|record| record.former == Some(Former::People));
+        let is_race = self.last_read.may_be_unknown(cluster, &identity, foreign_since, context);
+        let is_adopted = tracked.is_some_and(|record| record.previous_owner == Some(PreviousOwner::People));
         if is_made_by_us || is_race && !is_adopted {
             return Ok(());
         }
@@ -98,17 +99,17 @@ impl OneOwner {
             history::settings(context.bodies, entry).filter(|_| names)
         });
         let is_compared = identity.kind.is("", "ConfigMap") || identity.kind.is("", "Secret");
-        let is_identical = !is_compared || self.alike.contains(uid);
+        let is_identical = !is_compared || self.identical.contains(uid);
         let mut adopts = settings.map(|settings| settings.adopt);
         adopts.any(|adopt| adopt == Adopt::Always || adopt == Adopt::IfNoDiff && is_identical)
     }
 
     /// Checks that every object in an inventory was applied by a bundle, or is being transferred or adopted.
-    fn inventoried(&self, cluster: &str, bundle: &str, context: &Context<'_>) -> Result<(), String> {
+    fn check_inventory(&self, cluster: &str, bundle: &str, context: &Context<'_>) -> Result<(), String> {
         let inventory = context.ledger(cluster)?.inventories.get(bundle);
         for (identity, record) in inventory.into_iter().flat_map(|all| &all.objects) {
             if let Some(uid) = &record.uid
-                && record.former.is_none()
+                && record.previous_owner.is_none()
                 && !self.applied.contains(uid)
             {
                 return Err(format!(
@@ -125,18 +126,22 @@ impl Invariant for OneOwner {
         "one_owner"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
-        self.looked.see(seen, context);
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
+        self.last_read.observe(seen, context);
         match seen {
-            Seen::Reached { cluster, op, live: Some(live), foreign_since } => {
-                self.reached(cluster, op, live, *foreign_since, context)
+            Occurrence::RequestArrived { cluster, op, live: Some(live), foreign_since } => {
+                self.check_request(cluster, op, live, *foreign_since, context)
             }
-            Seen::Happened { op: Op::Apply { dry_run: false, .. }, outcome: Outcome::Applied(live), .. } => {
+            Occurrence::RequestCompleted {
+                op: Op::Apply { dry_run: false, .. },
+                outcome: Outcome::Applied(live),
+                ..
+            } => {
                 self.applied.insert(live.uid.clone());
                 Ok(())
             }
-            Seen::Durable { cluster, key, bytes: Some(_) } => match Inventory::bundle_of(key) {
-                Some(bundle) => self.inventoried(cluster, bundle, context),
+            Occurrence::Durable { cluster, key, bytes: Some(_) } => match Inventory::bundle_of(key) {
+                Some(bundle) => self.check_inventory(cluster, bundle, context),
                 None => Ok(()),
             },
             _ => Ok(()),

@@ -3,72 +3,72 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::planner::places;
 use hub_core::planner::rollout::at_least_one;
+use hub_core::planner::wave_groups;
 use hub_core::source::catalog::Amount;
 use hub_core::state::command::{BundleMoves, Command, Entry};
 use hub_core::state::rollout::{Rollout, State, Step};
 use hub_core::state::{Bundle, Fleet};
 use roaring::RoaringBitmap;
 
-use super::{Context, Invariant, Seen};
+use super::{Context, Invariant, Occurrence};
 
 /// The longest time between planning an entry and committing it.
 const ENTRY_MILLIS: u64 = 1_600;
 
 #[derive(Debug, Default)]
-pub struct Pace {
+pub struct Pacing {
     /// The simulated time since which each cluster has been settled, by bundle and cluster.
-    well: BTreeMap<(String, u32), u64>,
+    settled_since: BTreeMap<(String, u32), u64>,
 }
 
 /// Whether the rollout skips soak times, windows and failure budgets.
-pub(super) fn is_hasty(rollout: &Rollout) -> bool {
-    rollout.is_back || rollout.expedited.is_some()
+pub(super) fn skips_gates(rollout: &Rollout) -> bool {
+    rollout.is_rollback || rollout.expedited.is_some()
 }
 
 /// Whether a cluster started to leave, rejoined and is now suspended. It has lost its assignment, and the rollout does
 /// not wait for it.
-fn has_lost_it(fleet: &Fleet, bundle: &str, cluster: u32) -> bool {
+fn lost_assignment(fleet: &Fleet, bundle: &str, cluster: u32) -> bool {
     let has_nothing = fleet.bundles.get(bundle).is_some_and(|bundle| !bundle.assigned.contains_key(&cluster));
     has_nothing && fleet.by_number(cluster).is_some_and(|(name, _)| fleet.suspensions.contains_key(name))
 }
 
 /// Applies the steps in `moves` to a rollout.
-pub(super) fn take(rollout: &mut Rollout, moves: &BundleMoves, clock_millis: u64) {
-    moves.steps.iter().for_each(|step| rollout.take(step, clock_millis));
+pub(super) fn apply_steps(rollout: &mut Rollout, moves: &BundleMoves, clock_millis: u64) {
+    moves.steps.iter().for_each(|step| rollout.apply_step(step, clock_millis));
 }
 
 /// The clusters that `moves` assigns the goal to, except those that an operator told to leave the fleet.
-pub(super) fn given(moves: &BundleMoves, fleet: &Fleet) -> RoaringBitmap {
+pub(super) fn assigned_clusters(moves: &BundleMoves, fleet: &Fleet) -> RoaringBitmap {
     let leaves = |cluster: &u32| fleet.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_some());
     moves.clusters.0.iter().filter(|cluster| !leaves(cluster)).collect()
 }
 
-impl Pace {
-    fn note(&mut self, fleet: &Fleet, now_millis: u64) {
+impl Pacing {
+    fn record_settled(&mut self, fleet: &Fleet, now_millis: u64) {
         let mut settled_since = BTreeMap::new();
         for (name, bundle) in &fleet.bundles {
             let moved = bundle.rollout.iter().flat_map(|rollout| &rollout.moved.0);
             for cluster in moved.filter(|cluster| bundle.is_settled(*cluster)) {
                 let key = (name.clone(), cluster);
-                let since = self.well.get(&key).copied().unwrap_or(now_millis);
+                let since = self.settled_since.get(&key).copied().unwrap_or(now_millis);
                 settled_since.insert(key, since);
             }
         }
-        self.well = settled_since;
+        self.settled_since = settled_since;
     }
 
     /// Checks that every updated cluster of the current wave group has been settled for the soak time.
-    fn soaked(&self, name: &str, rollout: &Rollout, fleet: &Fleet, now_millis: u64) -> Result<(), String> {
-        let Some(at) = rollout.at.as_ref().filter(|_| !is_hasty(rollout)) else { return Ok(()) };
+    fn check_soak(&self, name: &str, rollout: &Rollout, fleet: &Fleet, now_millis: u64) -> Result<(), String> {
+        let Some(at) = rollout.current.as_ref().filter(|_| !skips_gates(rollout)) else { return Ok(()) };
         let soak = rollout.policy.waves.get(at.wave as usize).map_or(0, |wave| wave.soak.secs * 1_000);
-        let excused = &(&rollout.failed.0 | &rollout.skipped.0) | &rollout.aside.0;
+        let excused = &(&rollout.failed.0 | &rollout.skipped.0) | &rollout.deferred.0;
         for cluster in (&rollout.members.0 & &rollout.moved.0) - excused {
-            if has_lost_it(fleet, name, cluster) {
+            if lost_assignment(fleet, name, cluster) {
                 continue;
             }
-            let since = self.well.get(&(name.to_owned(), cluster));
+            let since = self.settled_since.get(&(name.to_owned(), cluster));
             if since.is_none_or(|since| now_millis + ENTRY_MILLIS < since + soak) {
                 return Err(format!(
                     "the rollout of {name} left {at:?} before its soak of {soak} ms ended; cluster {cluster} \
@@ -79,7 +79,7 @@ impl Pace {
         Ok(())
     }
 
-    fn moves(
+    fn check_moves(
         &self,
         moves: &BundleMoves,
         together: &RoaringBitmap,
@@ -95,40 +95,40 @@ impl Pace {
         let mut rollout = rollout.clone();
         for step in &moves.steps {
             if matches!(step, Step::Enter(..) | Step::End) {
-                self.soaked(&moves.bundle, &rollout, before, now_millis)?;
+                self.check_soak(&moves.bundle, &rollout, before, now_millis)?;
             }
-            rollout.take(step, after.clock_millis);
+            rollout.apply_step(step, after.clock_millis);
         }
-        let given = given(moves, before);
+        let given = assigned_clusters(moves, before);
         if given.is_empty() {
             return Ok(());
         }
-        rollout.give(&given, after.clock_millis);
-        allowed(&moves.bundle, before, previous, &rollout, &given, together)?;
-        stays_back(&moves.bundle, previous, current)
+        rollout.record_assigned(&given, after.clock_millis);
+        check_concurrency(&moves.bundle, before, previous, &rollout, &given, together)?;
+        check_pinned(&moves.bundle, previous, current)
     }
 }
 
 /// Clusters in which other bundles move in the same entry because objects are transferred between bundles.
-pub(super) fn together(entry: &Entry, moves: &BundleMoves) -> RoaringBitmap {
+pub(super) fn moved_jointly(entry: &Entry, moves: &BundleMoves) -> RoaringBitmap {
     let all = || {
         entry
             .commands
             .iter()
             .filter_map(|command| if let Command::Move(command) = command { Some(command) } else { None })
     };
-    let hands: RoaringBitmap = all().flat_map(|other| &other.hands.0).collect();
+    let hands: RoaringBitmap = all().flat_map(|other| &other.transfers.0).collect();
     let others = all().filter(|other| other.bundle != moves.bundle).flat_map(|other| &other.clusters.0);
     others.filter(|cluster| hands.contains(*cluster)).collect()
 }
 
 /// The jointly moved clusters from which this bundle is removed entirely. The removal follows the new owner's rollout.
-pub(super) fn taken_along(entry: &Entry, moves: &BundleMoves, bundle: &Bundle) -> RoaringBitmap {
-    together(entry, moves).into_iter().filter(|cluster| !bundle.goal.contains_key(cluster)).collect()
+pub(super) fn removed_by_transfer(entry: &Entry, moves: &BundleMoves, bundle: &Bundle) -> RoaringBitmap {
+    moved_jointly(entry, moves).into_iter().filter(|cluster| !bundle.goal.contains_key(cluster)).collect()
 }
 
 /// Checks that the rollout may assign the goal to these clusters.
-fn allowed(
+fn check_concurrency(
     name: &str,
     fleet: &Fleet,
     bundle: &Bundle,
@@ -139,8 +139,8 @@ fn allowed(
     if !matches!(rollout.state, State::Running | State::Done) {
         return Err(format!("the rollout of {name} is {:?}, but assigned its goal to {given:?}", rollout.state));
     }
-    let places = places(fleet, bundle, &rollout.policy);
-    let late: RoaringBitmap = rollout.late.keys().copied().collect();
+    let places = wave_groups(fleet, bundle, &rollout.policy);
+    let late: RoaringBitmap = rollout.unhealthy.keys().copied().collect();
     // Skipped clusters count toward neither concurrency nor the failure budget.
     let late = late - &rollout.skipped.0;
     for (place, members) in &places {
@@ -159,7 +159,7 @@ fn allowed(
 }
 
 /// Checks that a pinned bundle keeps its goal until an operator unpins it.
-fn stays_back(name: &str, previous: &Bundle, current: &Bundle) -> Result<(), String> {
+fn check_pinned(name: &str, previous: &Bundle, current: &Bundle) -> Result<(), String> {
     if previous.pinned.is_none() || current.pinned.is_none() {
         return Ok(());
     }
@@ -168,23 +168,23 @@ fn stays_back(name: &str, previous: &Bundle, current: &Bundle) -> Result<(), Str
     changed.map_or(Ok(()), |(cluster, _)| Err(format!("{name} is pinned, but the goal of cluster {cluster} changed")))
 }
 
-impl Invariant for Pace {
+impl Invariant for Pacing {
     fn name(&self) -> &'static str {
         "pacing"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Applied { entry, before, after } => {
+            Occurrence::Applied { entry, before, after } => {
                 for command in &entry.commands {
                     if let Command::Move(moves) = command {
-                        self.moves(moves, &together(entry, moves), before, after, context.now_millis)?;
+                        self.check_moves(moves, &moved_jointly(entry, moves), before, after, context.now_millis)?;
                     }
                 }
-                self.note(after, context.now_millis);
+                self.record_settled(after, context.now_millis);
                 Ok(())
             }
-            Seen::Idle { unexplained, .. } if !unexplained.is_empty() => {
+            Occurrence::Idle { unexplained, .. } if !unexplained.is_empty() => {
                 Err(format!("the planner is idle, but these are not at their goal and have no hold: {unexplained:?}"))
             }
             _ => Ok(()),

@@ -3,7 +3,7 @@
 
 use hub_core::state::Fleet;
 
-use super::{Context, Invariant, Seen};
+use super::{Context, Invariant, Occurrence};
 
 #[derive(Debug, Default)]
 pub struct Planner;
@@ -13,22 +13,22 @@ impl Invariant for Planner {
         "planner"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, _: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Idle { everything, .. } if !everything.groups.is_empty() => {
+            Occurrence::Idle { everything, .. } if !everything.groups.is_empty() => {
                 Err(format!("the incremental planner is idle, but a full plan proposes {:?}", everything.groups))
             }
-            Seen::Applied { before, after, .. } if before.clusters.len() > after.clusters.len() => {
-                wants_nobody_gone(after)
+            Occurrence::Applied { before, after, .. } if before.clusters.len() > after.clusters.len() => {
+                check_goal_clusters_exist(after)
             }
             _ => Ok(()),
         }
     }
 }
 
-fn wants_nobody_gone(fleet: &Fleet) -> Result<(), String> {
+fn check_goal_clusters_exist(fleet: &Fleet) -> Result<(), String> {
     for (name, bundle) in &fleet.bundles {
-        let wanted = bundle.goal.keys().chain(bundle.next.iter().flat_map(|next| next.goal.keys()));
+        let wanted = bundle.goal.keys().chain(bundle.queued.iter().flat_map(|next| next.goal.keys()));
         if let Some(gone) = wanted.into_iter().find(|cluster| fleet.by_number(**cluster).is_none()) {
             return Err(format!("{name} has a goal for cluster {gone}, which has left the fleet"));
         }

@@ -7,7 +7,7 @@ use hub_core::state::Fleet;
 use proto_model::assign::Entry;
 use proto_model::delta::ToSpoke;
 
-use super::{Context, Invariant, Seen};
+use super::{Context, Invariant, Occurrence};
 
 #[derive(Debug, Default)]
 pub struct Recovery {
@@ -17,7 +17,7 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    fn look(&mut self, fleet: &Fleet) {
+    fn update(&mut self, fleet: &Fleet) {
         self.is_held = fleet.recovery.is_some();
         let leaving = fleet.clusters.iter().filter(|(_, known)| known.leaving.is_some());
         self.leaving = leaving.map(|(name, _)| name.clone()).collect();
@@ -29,11 +29,11 @@ impl Invariant for Recovery {
         "recovery"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Applied { after, .. } => self.look(after),
-            Seen::Recovered => self.is_held = true,
-            Seen::Told { cluster, message: ToSpoke::Delta(delta), .. } if self.is_held => {
+            Occurrence::Applied { after, .. } => self.update(after),
+            Occurrence::Recovered => self.is_held = true,
+            Occurrence::HubSent { cluster, message: ToSpoke::Delta(delta), .. } if self.is_held => {
                 if self.leaving.contains(*cluster) {
                     return Ok(());
                 }

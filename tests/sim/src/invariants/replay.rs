@@ -1,7 +1,7 @@
 //! Rule 3: Fleet depends only on the log. A replica that restarts, from a snapshot or from the first entry, rebuilds
 //! the same Fleet.
 
-use super::{Context, Invariant, Seen};
+use super::{Context, Invariant, Occurrence};
 
 #[derive(Debug, Default)]
 pub struct Replay;
@@ -11,9 +11,9 @@ impl Invariant for Replay {
         "replay"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, _: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Replayed { before, after } if before != after => Err(format!(
+            Occurrence::Replayed { before, after } if before != after => Err(format!(
                 "replaying the log produced a different Fleet, at revision {}; the committed revision is {}",
                 after.revision, before.revision
             )),

@@ -8,25 +8,25 @@ use hub_core::state::command::{Command, Entry, Pair};
 use proto_model::delta::ToHub;
 use proto_model::{Health, Sync};
 
-use super::{Context, Invariant, Seen};
+use super::{Context, Invariant, Occurrence};
 
-type Pairing = (String, String);
+type ClusterBundle = (String, String);
 
 #[derive(Debug, Default)]
-pub struct OlderHealth {
+pub struct StaleHealth {
     /// By cluster and bundle: the assigned pair, and the incarnation and generation that introduced it.
-    assigned: BTreeMap<Pairing, (Pair, u64, u64)>,
-    settled: BTreeSet<Pairing>,
+    assigned: BTreeMap<ClusterBundle, (Pair, u64, u64)>,
+    settled: BTreeSet<ClusterBundle>,
     /// By cluster and bundle: the pairs and generations reported as Applied and Healthy.
-    said: BTreeMap<Pairing, BTreeSet<(Pair, u64)>>,
+    reported: BTreeMap<ClusterBundle, BTreeSet<(Pair, u64)>>,
     /// Whether the next assignments come from a backup.
-    is_older: bool,
+    is_restored: bool,
 }
 
-impl OlderHealth {
+impl StaleHealth {
     /// `recounts` lists the clusters and bundles whose assignments came from the spoke, so its earlier reports count.
-    fn fleet(&mut self, fleet: &Fleet, recounts: &BTreeSet<(&str, &str)>) -> Result<(), String> {
-        let is_restored = std::mem::take(&mut self.is_older);
+    fn check_fleet(&mut self, fleet: &Fleet, recounts: &BTreeSet<(&str, &str)>) -> Result<(), String> {
+        let is_restored = std::mem::take(&mut self.is_restored);
         let mut settled = BTreeSet::new();
         for (bundle, known) in &fleet.bundles {
             for number in known.assigned.keys() {
@@ -44,7 +44,7 @@ impl OlderHealth {
                     continue;
                 }
                 let since = held.2;
-                let reported = self.said.get(&pairing);
+                let reported = self.reported.get(&pairing);
                 let is_reported = reported.is_some_and(|all| {
                     all.iter().any(|(reported_pair, generation)| *reported_pair == pair && *generation >= since)
                 });
@@ -57,7 +57,7 @@ impl OlderHealth {
                 settled.insert(pairing);
             }
         }
-        let gone = |pairing: &Pairing| {
+        let gone = |pairing: &ClusterBundle| {
             let number = fleet.clusters.get(&pairing.0).map(|cluster| cluster.number);
             let bundle = fleet.bundles.get(&pairing.1);
             !number.is_some_and(|n| bundle.is_some_and(|b| b.assigned.contains_key(&n)))
@@ -77,26 +77,26 @@ fn recounted(entry: &Entry) -> BTreeSet<(&str, &str)> {
     recounts.flat_map(|recount| recount.held.iter().map(|held| (&*recount.cluster, &*held.bundle))).collect()
 }
 
-impl Invariant for OlderHealth {
+impl Invariant for StaleHealth {
     fn name(&self) -> &'static str {
         "stale_health"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, _: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Applied { after, entry, .. } => self.fleet(after, &recounted(entry)),
-            Seen::Recovered => {
+            Occurrence::Applied { after, entry, .. } => self.check_fleet(after, &recounted(entry)),
+            Occurrence::Recovered => {
                 self.assigned.clear();
-                self.is_older = true;
+                self.is_restored = true;
                 Ok(())
             }
-            Seen::Said { cluster, message: ToHub::Report(report) }
+            Occurrence::SpokeSent { cluster, message: ToHub::Report(report) }
                 if report.sync == Sync::Applied && report.health == Health::Healthy =>
             {
                 if let Some(variant) = report.variant {
                     let pairing = ((*cluster).to_owned(), report.bundle.clone());
                     let pair = Pair { variant, variables: report.variables };
-                    self.said.entry(pairing).or_default().insert((pair, report.generation));
+                    self.reported.entry(pairing).or_default().insert((pair, report.generation));
                 }
                 Ok(())
             }

@@ -12,21 +12,21 @@ use spoke_core::ledger::suspension::{Suspension, Suspensions};
 use spoke_core::port::Op;
 use spoke_core::status::local::Suspended as AtCluster;
 
-use super::{Context, Invariant, Seen, bundle_of};
+use super::{Context, Invariant, Occurrence, bundle_of};
 use crate::history::Root;
-use crate::world::BEGINNING_UNIX_MILLIS;
+use crate::world::START_UNIX_MILLIS;
 
 /// Suspension ids, by scope.
-type Names = BTreeMap<String, u64>;
+type SuspensionIds = BTreeMap<String, u64>;
 
 #[derive(Debug, Default)]
 pub struct Suspended {
     /// By cluster: the updates sent but not yet stored, in order. The spoke may have received any of them.
-    told: BTreeMap<String, Vec<Names>>,
+    pending: BTreeMap<String, Vec<SuspensionIds>>,
     /// By cluster: the last update sent.
-    last: BTreeMap<String, Names>,
+    last_sent: BTreeMap<String, SuspensionIds>,
     /// By cluster: the last update stored.
-    stored: BTreeMap<String, Names>,
+    stored: BTreeMap<String, SuspensionIds>,
     /// Clusters whose ledger may still contain a local suspension that an operator has ended.
     resumed: BTreeSet<String>,
 }
@@ -35,25 +35,25 @@ impl Suspended {
     /// Whether the spoke certainly knows that a bundle is suspended.
     fn is_suspended(&self, cluster: &str, bundle: &str, context: &Context<'_>) -> bool {
         let Some(ledger) = context.ledgers.get(cluster) else { return false };
-        let now = BEGINNING_UNIX_MILLIS + context.now_millis;
+        let now = START_UNIX_MILLIS + context.now_millis;
         let is_active = |suspension: &Suspension| suspension.until_unix_millis > now;
         let has = |all: &Suspensions| [bundle, CLUSTER].iter().any(|scope| all.get(*scope).is_some_and(is_active));
-        let is_sure = self.told.get(cluster).is_none_or(Vec::is_empty);
+        let is_sure = self.pending.get(cluster).is_none_or(Vec::is_empty);
         let is_at_hub = is_sure && ledger.last().is_some_and(|root| has(&root.suspensions));
         let current = ledger.current();
         let is_local = !self.resumed.contains(cluster)
             && !current.is_empty()
-            && current.iter().all(|root| has(&root.suspensions_here));
+            && current.iter().all(|root| has(&root.local_suspensions));
         is_at_hub || is_local
     }
 
     /// Records a stored set of suspensions. It acknowledges no pending update if it is unchanged, or if it equals
     /// `unexpired`, the previous set without its expired members.
-    fn store(&mut self, cluster: &str, names: Names, unexpired: Option<Names>) {
+    fn store(&mut self, cluster: &str, names: SuspensionIds, unexpired: Option<SuspensionIds>) {
         if self.stored.get(cluster) == Some(&names) {
             return;
         }
-        let pending = self.told.entry(cluster.to_owned()).or_default();
+        let pending = self.pending.entry(cluster.to_owned()).or_default();
         if unexpired.as_ref() != Some(&names)
             && let Some(at) = pending.iter().position(|update| *update == names)
         {
@@ -62,7 +62,7 @@ impl Suspended {
         self.stored.insert(cluster.to_owned(), names);
     }
 
-    fn issued(&self, cluster: &str, op: &Op, context: &Context<'_>) -> Result<(), String> {
+    fn check_request(&self, cluster: &str, op: &Op, context: &Context<'_>) -> Result<(), String> {
         let owners = |identity: &Identity| -> Vec<String> {
             let inventories = context.ledgers.get(cluster).map(|ledger| &ledger.inventories);
             let all = inventories.into_iter().flatten();
@@ -87,9 +87,9 @@ impl Invariant for Suspended {
         "suspended"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Applied { entry, before, .. } => {
+            Occurrence::Applied { entry, before, .. } => {
                 for command in &entry.commands {
                     let Command::Move(moves) = command else { continue };
                     for number in &moves.clusters.0 {
@@ -100,42 +100,43 @@ impl Invariant for Suspended {
                     }
                 }
             }
-            Seen::Told { cluster, message: ToSpoke::Suspensions(all), .. } => {
-                let names: Names = all.iter().map(|(scope, suspension)| (scope.clone(), suspension.id)).collect();
+            Occurrence::HubSent { cluster, message: ToSpoke::Suspensions(all), .. } => {
+                let names: SuspensionIds =
+                    all.iter().map(|(scope, suspension)| (scope.clone(), suspension.id)).collect();
                 // An earlier update may still be in flight, regardless of what the cluster has stored since.
-                let before = self.last.insert((*cluster).to_owned(), names.clone());
+                let before = self.last_sent.insert((*cluster).to_owned(), names.clone());
                 if before.as_ref().or_else(|| self.stored.get(*cluster)) != Some(&names) {
-                    self.told.entry((*cluster).to_owned()).or_default().push(names);
+                    self.pending.entry((*cluster).to_owned()).or_default().push(names);
                 }
             }
-            Seen::Durable { cluster, key, .. } if *key == ROOT_KEY => {
-                let now = BEGINNING_UNIX_MILLIS + context.now_millis;
+            Occurrence::Durable { cluster, key, .. } if *key == ROOT_KEY => {
+                let now = START_UNIX_MILLIS + context.now_millis;
                 let roots = context.ledgers.get(*cluster).map_or(&[][..], |ledger| &ledger.roots);
                 let (last, before) = (roots.last(), roots.iter().rev().nth(1));
-                let names = |root: &Root, is_active: &dyn Fn(&Suspension) -> bool| -> Names {
+                let names = |root: &Root, is_active: &dyn Fn(&Suspension) -> bool| -> SuspensionIds {
                     let all = root.suspensions.iter().filter(|(_, suspension)| is_active(suspension));
                     all.map(|(name, suspension)| (name.clone(), suspension.id)).collect()
                 };
                 let current = last.map(|root| names(root, &|_| true)).unwrap_or_default();
                 let unexpired = before.map(|root| names(root, &|suspension| suspension.until_unix_millis > now));
                 self.store(cluster, current, unexpired);
-                if last.is_some_and(|root| root.suspensions_here.is_empty()) {
+                if last.is_some_and(|root| root.local_suspensions.is_empty()) {
                     self.resumed.remove(*cluster);
                 }
             }
-            Seen::Resumed { cluster } => {
+            Occurrence::Resumed { cluster } => {
                 self.resumed.insert((*cluster).to_owned());
             }
-            Seen::Obeyed { cluster, suspended } => {
+            Occurrence::SuspensionsStored { cluster, suspended } => {
                 let last = context.ledgers.get(*cluster).and_then(|ledger| ledger.last());
                 let scope = |suspension: &AtCluster| suspension.bundle.clone().unwrap_or_else(|| CLUSTER.to_owned());
                 let local: Vec<String> = suspended.iter().filter(|suspension| !suspension.at_hub).map(scope).collect();
-                let is_stored = |scope: &String| last.is_some_and(|root| root.suspensions_here.contains_key(scope));
+                let is_stored = |scope: &String| last.is_some_and(|root| root.local_suspensions.contains_key(scope));
                 if let Some(scope) = local.iter().find(|scope| !is_stored(scope)) {
                     return Err(format!("{cluster} confirmed the suspension of {scope}, which is not in its ledger"));
                 }
             }
-            Seen::Issued { cluster, op } => return self.issued(cluster, op, context),
+            Occurrence::RequestSent { cluster, op } => return self.check_request(cluster, op, context),
             _ => {}
         }
         Ok(())

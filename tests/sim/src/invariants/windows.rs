@@ -1,14 +1,14 @@
 //! Checks that nothing is assigned to a cluster while the windows of its wave are closed.
 
-use hub_core::planner::places;
+use hub_core::planner::wave_groups;
 use hub_core::source::catalog::spec::{Window, Windows};
 use hub_core::source::window::{Gate, gate};
 use hub_core::state::Fleet;
 use hub_core::state::command::{BundleMoves, Command, Entry};
 use roaring::RoaringBitmap;
 
-use super::{Context, Invariant, Seen, pacing};
-use crate::world::BEGINNING_UNIX_MILLIS;
+use super::{Context, Invariant, Occurrence, pacing};
+use crate::world::START_UNIX_MILLIS;
 use crate::world::rollout_monitor::maintenance;
 
 /// The longest time between planning a move and committing it, when it is queued behind another entry.
@@ -25,7 +25,7 @@ fn with_windows(entry: &Entry, moves: &BundleMoves, before: &Fleet) -> RoaringBi
         let Command::Move(other) = command else { continue };
         let Some(bundle) = before.bundles.get(&other.bundle).filter(|_| other.bundle != moves.bundle) else { continue };
         let Some(rollout) = &bundle.rollout else { continue };
-        for (place, members) in places(before, bundle, &rollout.policy) {
+        for (place, members) in wave_groups(before, bundle, &rollout.policy) {
             match rollout.policy.waves.get(place.wave as usize).and_then(|wave| wave.windows.as_ref()) {
                 Some(Windows::Own(_)) => found |= members,
                 Some(Windows::Cluster) => maintenance(before).iter().for_each(|(_, some)| found |= some & &members),
@@ -36,23 +36,29 @@ fn with_windows(entry: &Entry, moves: &BundleMoves, before: &Fleet) -> RoaringBi
     found
 }
 
-fn moved(moves: &BundleMoves, entry: &Entry, before: &Fleet, after: &Fleet, now_millis: u64) -> Result<(), String> {
+fn check_moves(
+    moves: &BundleMoves,
+    entry: &Entry,
+    before: &Fleet,
+    after: &Fleet,
+    now_millis: u64,
+) -> Result<(), String> {
     let Some(bundle) = before.bundles.get(&moves.bundle) else { return Ok(()) };
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
-    pacing::take(&mut rollout, moves, after.clock_millis);
+    pacing::apply_steps(&mut rollout, moves, after.clock_millis);
     // Leaving clusters and removals that follow a transfer are exempt.
-    let mut given = pacing::given(moves, before) - pacing::taken_along(entry, moves, bundle);
+    let mut given = pacing::assigned_clusters(moves, before) - pacing::removed_by_transfer(entry, moves, bundle);
     // A cluster that moves jointly with another bundle may use that bundle's window.
-    given -= pacing::together(entry, moves) & with_windows(entry, moves, before);
-    if given.is_empty() || pacing::is_hasty(&rollout) {
+    given -= pacing::moved_jointly(entry, moves) & with_windows(entry, moves, before);
+    if given.is_empty() || pacing::skips_gates(&rollout) {
         return Ok(());
     }
     let is_open = |windows: &[Window]| {
-        let is_open = |at: u64| gate(windows, BEGINNING_UNIX_MILLIS + at) == Gate::Open;
+        let is_open = |at: u64| gate(windows, START_UNIX_MILLIS + at) == Gate::Open;
         is_open(now_millis) || is_open(now_millis.saturating_sub(PLANNED_MILLIS))
     };
     let maintenance = maintenance(before);
-    for (place, members) in places(before, bundle, &rollout.policy) {
+    for (place, members) in wave_groups(before, bundle, &rollout.policy) {
         let wave = rollout.policy.waves.get(place.wave as usize);
         let closed = match wave.and_then(|wave| wave.windows.as_ref()) {
             Some(Windows::Own(windows)) if !is_open(windows) => members & &given,
@@ -77,10 +83,10 @@ impl Invariant for WindowsKept {
         "windows"
     }
 
-    fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
-        let Seen::Applied { entry, before, after } = seen else { return Ok(()) };
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
+        let Occurrence::Applied { entry, before, after } = seen else { return Ok(()) };
         entry.commands.iter().try_for_each(|command| match command {
-            Command::Move(moves) => moved(moves, entry, before, after, context.now_millis),
+            Command::Move(moves) => check_moves(moves, entry, before, after, context.now_millis),
             _ => Ok(()),
         })
     }

@@ -1,11 +1,11 @@
 //! Generates random commits to the simulated repository.
 
 use hub_core::source::catalog::{Amount, GuardSpec};
-use proto_model::Wishes;
+use proto_model::ObjectPolicy;
 use proto_model::annotations::{Prune, Replace};
 use proto_model::variant::Adopt;
 
-use super::{Bundle, Content, Item, Key, Labels, Repo, Sort, policy};
+use super::{Bundle, Content, Item, ItemKind, Key, Labels, Repo, policy};
 use crate::counts::{Counts, Event};
 use crate::rng::Rng;
 
@@ -17,8 +17,8 @@ impl Repo {
     pub(crate) fn commit(&mut self, rng: &mut Rng, counts: &mut Counts) -> Event {
         let before = self.content.clone();
         let event = self.change(rng);
-        self.tidy();
-        self.spoil(&before, event, rng, counts);
+        self.remove_unsatisfiable();
+        self.maybe_break_render(&before, event, rng, counts);
         self.commits += 1;
         self.past.push(before);
         if self.past.len() > 3 {
@@ -29,12 +29,12 @@ impl Repo {
     }
 
     /// Sometimes makes a bundle that gained objects fail to render, until a later commit fixes it.
-    fn spoil(&mut self, before: &Content, event: Event, rng: &mut Rng, counts: &mut Counts) {
-        self.defective.take_if(|name| !self.content.bundles.contains_key(name) || rng.chance(400));
+    fn maybe_break_render(&mut self, before: &Content, event: Event, rng: &mut Rng, counts: &mut Counts) {
+        self.unrenderable.take_if(|name| !self.content.bundles.contains_key(name) || rng.chance(400));
         let had = |name: &String| before.bundles.get(name).map_or(0, |bundle| bundle.items.len());
         let grown = self.content.bundles.iter().find(|(name, bundle)| bundle.items.len() > had(name));
         if let Some((name, _)) = grown.filter(|_| rng.chance(if event == Event::ObjectMoved { 300 } else { 50 })) {
-            self.defective = Some(name.clone());
+            self.unrenderable = Some(name.clone());
             counts.event(Event::RenderBroken);
         }
     }
@@ -56,7 +56,7 @@ impl Repo {
                 Event::BundleAdded
             }
             61..=63 => {
-                if let Some(name) = self.some_bundle(rng) {
+                if let Some(name) = self.random_bundle(rng) {
                     self.content.bundles.remove(&name);
                 }
                 Event::BundleRemoved
@@ -74,7 +74,7 @@ impl Repo {
                 let objects = rng.chance(600).then(|| Amount::Count(rng.below(6)));
                 bundle.guard = GuardSpec { max_deleted_objects: objects, ..GuardSpec::default() };
             }),
-            77 => self.with_bundle(rng, Event::PolicyChanged, |_, bundle, rng| bundle.policy = policy::some(rng)),
+            77 => self.with_bundle(rng, Event::PolicyChanged, |_, bundle, rng| bundle.policy = policy::random(rng)),
             78..=79 => self.with_bundle(rng, Event::SettingsChanged, |_, bundle, rng| {
                 let all = [Adopt::Always, Adopt::IfNoDiff, Adopt::Never];
                 match rng.below(3) {
@@ -109,7 +109,7 @@ impl Repo {
         event: Event,
         change: impl FnOnce(&mut u64, &mut Bundle, &mut Rng),
     ) -> Event {
-        if let Some(name) = self.some_bundle(rng)
+        if let Some(name) = self.random_bundle(rng)
             && let Some(bundle) = self.content.bundles.get_mut(&name)
         {
             change(&mut self.counter, bundle, rng);
@@ -125,18 +125,18 @@ impl Repo {
         event
     }
 
-    fn some_bundle(&self, rng: &mut Rng) -> Option<String> {
+    fn random_bundle(&self, rng: &mut Rng) -> Option<String> {
         let names: Vec<String> = self.content.bundles.keys().cloned().collect();
         rng.pick(&names).cloned()
     }
 
     fn move_item(&mut self, rng: &mut Rng, is_duplicated: bool) -> Event {
         let event = if is_duplicated { Event::ObjectDuplicated } else { Event::ObjectMoved };
-        let (Some(from), Some(to)) = (self.some_bundle(rng), self.some_bundle(rng)) else {
+        let (Some(from), Some(to)) = (self.random_bundle(rng), self.random_bundle(rng)) else {
             return event;
         };
         let Some(source) = self.content.bundles.get_mut(&from) else { return event };
-        let movable = |key: &&Key| !key.sort.is_shared() && key.sort != Sort::Widget;
+        let movable = |key: &&Key| !key.kind.is_shared() && key.kind != ItemKind::Widget;
         let keys: Vec<Key> = source.items.keys().filter(movable).cloned().collect();
         let Some(key) = rng.pick(&keys).filter(|_| from != to) else { return event };
         let item = source.items.get(key).copied().unwrap_or_default();
@@ -152,7 +152,7 @@ impl Repo {
     /// Renames a bundle. The new bundle takes over the objects of the old one.
     fn rename_bundle(&mut self, rng: &mut Rng) -> Event {
         let to = format!("b{}", rng.below(BUNDLES_MAX));
-        if let Some(from) = self.some_bundle(rng)
+        if let Some(from) = self.random_bundle(rng)
             && !self.content.bundles.contains_key(&to)
             && let Some(mut bundle) = self.content.bundles.remove(&from)
         {
@@ -167,7 +167,7 @@ impl Repo {
         if self.content.bundles.contains_key(&name) {
             return;
         }
-        let tier = ["a", "b"].get(rng.place(5)).map(|tier| (*tier).to_owned());
+        let tier = ["a", "b"].get(rng.index(5)).map(|tier| (*tier).to_owned());
         let depends_on = rng.chance(250).then(|| format!("b{}", rng.below(BUNDLES_MAX)));
         let is_overridden = rng.chance(250);
         let adopt = match rng.below(100) {
@@ -176,7 +176,7 @@ impl Repo {
             _ => Adopt::Never,
         };
         let (orphans, ignores) = (rng.chance(150), rng.chance(200));
-        let policy = policy::some(rng);
+        let policy = policy::random(rng);
         let mut bundle =
             Bundle { tier, depends_on, is_overridden, adopt, orphans, ignores, policy, ..Bundle::default() };
         for _ in 0..rng.between(1, 6) {
@@ -192,25 +192,25 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
     }
     *counter += 1;
     let kind = match rng.below(100) {
-        0..=39 => Sort::ConfigMap,
-        40..=54 => Sort::Secret,
-        55..=69 => Sort::Deployment,
-        70..=76 => Sort::Job,
-        77..=81 => Sort::Claim,
-        82..=86 => Sort::ClusterRole,
-        87..=93 => Sort::Namespace,
-        94..=95 => Sort::Definition,
-        _ => Sort::Widget,
+        0..=39 => ItemKind::ConfigMap,
+        40..=54 => ItemKind::Secret,
+        55..=69 => ItemKind::Deployment,
+        70..=76 => ItemKind::Job,
+        77..=81 => ItemKind::Claim,
+        82..=86 => ItemKind::ClusterRole,
+        87..=93 => ItemKind::Namespace,
+        94..=95 => ItemKind::Definition,
+        _ => ItemKind::Widget,
     };
     let name = match kind {
-        Sort::Namespace => format!("team-{}", rng.below(3)),
-        Sort::Definition => "widgets.sim.test".to_owned(),
+        ItemKind::Namespace => format!("team-{}", rng.below(3)),
+        ItemKind::Definition => "widgets.sim.test".to_owned(),
         _ => format!("o{counter}"),
     };
     let namespaces: Vec<String> = bundle
         .items
         .keys()
-        .filter(|key| key.sort == Sort::Namespace)
+        .filter(|key| key.kind == ItemKind::Namespace)
         .map(|key| key.name.clone())
         .chain(["shop".to_owned(), "shop".to_owned(), "default".to_owned()])
         .collect();
@@ -218,42 +218,42 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
         _ if kind.is_cluster_wide() => String::new(),
         _ => rng.pick(&namespaces).cloned().unwrap_or_default(),
     };
-    if kind == Sort::Widget {
+    if kind == ItemKind::Widget {
         let definition = Key {
-            sort: Sort::Definition,
+            kind: ItemKind::Definition,
             namespace: String::new(),
             name: "widgets.sim.test".into(),
             is_sharded: false,
         };
         bundle.items.entry(definition).or_default();
     }
-    let key = Key { sort: kind, namespace, name, is_sharded: !kind.is_shared() && rng.chance(150) };
+    let key = Key { kind, namespace, name, is_sharded: !kind.is_shared() && rng.chance(150) };
     let item = Item {
         revision: *counter,
         binds: !kind.is_shared() && rng.chance(300),
         order: if !kind.is_shared() && rng.chance(150) { 1 } else { 0 },
-        wishes: wishes(kind, rng),
-        form: 0,
+        policy: random_object_policy(kind, rng),
+        selector_revision: 0,
     };
     bundle.items.insert(key, item);
 }
 
 /// Random apply and prune options. Most objects get the defaults.
-fn wishes(kind: Sort, rng: &mut Rng) -> Wishes {
-    let mut policy = Wishes::default();
+fn random_object_policy(kind: ItemKind, rng: &mut Rng) -> ObjectPolicy {
+    let mut policy = ObjectPolicy::default();
     match (kind, rng.below(100)) {
-        (Sort::Namespace | Sort::Definition | Sort::Widget, _) => {}
+        (ItemKind::Namespace | ItemKind::Definition | ItemKind::Widget, _) => {}
         // An object that may be recreated must be deletable, so it gets no prune option.
-        (Sort::Deployment, 0..=9) => policy.replace = Some(Replace::Recreate),
-        (Sort::Deployment, 10..=29) => policy.replace = Some(Replace::Orphan),
-        (_, 0..=29) if kind == Sort::Job => {}
+        (ItemKind::Deployment, 0..=9) => policy.replace = Some(Replace::Recreate),
+        (ItemKind::Deployment, 10..=29) => policy.replace = Some(Replace::Orphan),
+        (_, 0..=29) if kind == ItemKind::Job => {}
         (_, 0..=6) => policy.prune = Prune::Keep,
         (_, 7..=12) => policy.prune = Prune::Confirm,
         (_, 13..=19) => policy.prune = Prune::First,
         (_, 20..=25) => policy.create_only = true,
         _ => {}
     }
-    if kind == Sort::Job && rng.chance(100) {
+    if kind == ItemKind::Job && rng.chance(100) {
         policy.prune = Prune::First;
     }
     policy
@@ -261,11 +261,11 @@ fn wishes(kind: Sort, rng: &mut Rng) -> Wishes {
 
 fn change_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
     *counter += 1;
-    let at = rng.place(bundle.items.len());
+    let at = rng.index(bundle.items.len());
     if let Some(item) = bundle.items.values_mut().nth(at) {
         item.revision = *counter;
-        if item.wishes.replace.is_some() && rng.chance(400) {
-            item.form = *counter;
+        if item.policy.replace.is_some() && rng.chance(400) {
+            item.selector_revision = *counter;
         }
     }
 }

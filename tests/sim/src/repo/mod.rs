@@ -13,16 +13,16 @@ use std::sync::Arc;
 use hub_core::desired::publish;
 use hub_core::source::catalog::spec::RolloutPolicySpec;
 use hub_core::source::catalog::{Guard, GuardSpec};
-use hub_core::state::command::{Gap, Pair};
+use hub_core::state::command::{Pair, UnrenderedGap};
 use proto_model::variant::{Adopt, BASELINE_APPLY_RULES, Binds, Dependency, Drift, Ignore, OnRemoval, Until};
-use proto_model::{Digest, Settings, Value, Variables, Wishes};
+use proto_model::{Digest, ObjectPolicy, Settings, Value, Variables};
 use roaring::RoaringBitmap;
 use serde_json::Value as Json;
 
 use crate::bodies::Bodies;
 use crate::rng::Rng;
 use item::KEPT_NAMESPACE;
-pub(crate) use item::{CONTENT_MARKER, Item, Key, SECRET_MARKER, Sort};
+pub(crate) use item::{CONTENT_MARKER, Item, ItemKind, Key, SECRET_MARKER};
 pub(crate) use policy::window;
 
 pub(crate) type Labels = BTreeMap<String, String>;
@@ -64,7 +64,7 @@ pub(crate) struct Bundle {
 pub(crate) struct Repo {
     pub(crate) content: Content,
     /// The bundle that can't be rendered at the head.
-    defective: Option<String>,
+    unrenderable: Option<String>,
     /// Earlier contents, for reverts.
     past: Vec<Content>,
     commits: u64,
@@ -81,7 +81,7 @@ pub(crate) struct Member {
 impl Repo {
     pub(crate) fn new(rng: &mut Rng, clusters: u64) -> Self {
         let content = Content::default();
-        let mut repo = Self { content, defective: None, past: Vec::new(), commits: 0, counter: 0 };
+        let mut repo = Self { content, unrenderable: None, past: Vec::new(), commits: 0, counter: 0 };
         for n in 0..clusters {
             let name = format!("c{n}");
             let tier = if n % 2 == 0 { "a" } else { "b" };
@@ -92,7 +92,7 @@ impl Repo {
         for _ in 0..3 {
             repo.add_bundle(rng);
         }
-        repo.tidy();
+        repo.remove_unsatisfiable();
         repo
     }
 
@@ -107,7 +107,7 @@ impl Repo {
     /// The guard of each bundle at the head, by full name.
     pub(crate) fn guards(&self) -> BTreeMap<String, Guard> {
         let guard = |bundle: &Bundle| Guard::default().tightened(&bundle.guard);
-        self.content.bundles.iter().map(|(name, bundle)| (full(name), guard(bundle))).collect()
+        self.content.bundles.iter().map(|(name, bundle)| (full_name(name), guard(bundle))).collect()
     }
 
     /// Computes the goal of each bundle for these clusters, and stores any new bodies.
@@ -128,13 +128,13 @@ impl Repo {
                 };
                 goal.entry(pair).or_default().insert(member.number);
             }
-            let intended = publish::Wanted {
+            let intended = publish::DesiredBundle {
                 policy: bundle.policy.clone(),
                 path: name.clone(),
                 guard: Guard::default().tightened(&bundle.guard),
                 goal: goal.into_iter().collect(),
             };
-            wanted.insert(full(name), intended);
+            wanted.insert(full_name(name), intended);
         }
         let commit = self.commit_id();
         publish::Head {
@@ -147,10 +147,10 @@ impl Repo {
     }
 
     /// Removes the bundle that fails to render from `head`, and returns it.
-    pub(crate) fn withhold(&self, head: &mut publish::Head) -> Option<(String, publish::Wanted)> {
-        let (name, wanted) = head.bundles.remove_entry(&full(self.defective.as_ref()?))?;
+    pub(crate) fn withhold(&self, head: &mut publish::Head) -> Option<(String, publish::DesiredBundle)> {
+        let (name, wanted) = head.bundles.remove_entry(&full_name(self.unrenderable.as_ref()?))?;
         let clusters: RoaringBitmap = wanted.goal.iter().flat_map(|(_, clusters)| clusters).collect();
-        head.gap = Some(Gap { clusters: clusters.into(), only: Some(name.clone()) });
+        head.gap = Some(UnrenderedGap { clusters: clusters.into(), only: Some(name.clone()) });
         head.held.insert(name.clone());
         Some((name, wanted))
     }
@@ -170,7 +170,7 @@ impl Repo {
 
     /// Removes declarations that could never settle: objects whose namespace or CRD their bundle no longer declares,
     /// and dependencies on bundles that do not target every cluster.
-    fn tidy(&mut self) {
+    fn remove_unsatisfiable(&mut self) {
         let everywhere: BTreeSet<String> = self
             .content
             .bundles
@@ -183,11 +183,11 @@ impl Repo {
             // A bundle can only replace bundles that are no longer declared.
             bundle.replaces.retain(|replaced| !names.contains(replaced));
             let namespaces: BTreeSet<String> =
-                bundle.items.keys().filter(|key| key.sort == Sort::Namespace).map(|key| key.name.clone()).collect();
-            let defines = bundle.items.keys().any(|key| key.sort == Sort::Definition);
+                bundle.items.keys().filter(|key| key.kind == ItemKind::Namespace).map(|key| key.name.clone()).collect();
+            let defines = bundle.items.keys().any(|key| key.kind == ItemKind::Definition);
             bundle.items.retain(|key, _| {
                 (!key.namespace.starts_with("team-") || namespaces.contains(&key.namespace))
-                    && (key.sort != Sort::Widget || defines)
+                    && (key.kind != ItemKind::Widget || defines)
             });
             let is_possible = |other: &String| other < name && everywhere.contains(other);
             bundle.depends_on = bundle.depends_on.take().filter(is_possible);
@@ -196,24 +196,24 @@ impl Repo {
 
     /// The manifests of all ConfigMaps and Secrets whose names are the same in every cluster.
     pub(crate) fn plain_objects(&self) -> Vec<Json> {
-        let is_plain = |key: &&Key| matches!(key.sort, Sort::ConfigMap | Sort::Secret) && !key.is_sharded;
+        let is_plain = |key: &&Key| matches!(key.kind, ItemKind::ConfigMap | ItemKind::Secret) && !key.is_sharded;
         let items = self.content.bundles.values().flat_map(|bundle| &bundle.items);
         items.filter(|(key, _)| is_plain(key)).map(|(key, item)| item.manifest(key, false)).collect()
     }
 
     /// Fixes the render failure, and keeps each duplicated object only in the first bundle that declares it.
-    pub(crate) fn mend(&mut self) {
-        self.defective = None;
+    pub(crate) fn repair(&mut self) {
+        self.unrenderable = None;
         let mut seen = BTreeSet::new();
         for bundle in self.content.bundles.values_mut() {
-            bundle.items.retain(|key, _| key.sort.is_shared() || seen.insert(key.clone()));
+            bundle.items.retain(|key, _| key.kind.is_shared() || seen.insert(key.clone()));
         }
-        self.tidy();
+        self.remove_unsatisfiable();
         self.commits += 1;
     }
 }
 
-pub(crate) fn full(name: &str) -> String {
+pub(crate) fn full_name(name: &str) -> String {
     format!("{SOURCE}/{name}")
 }
 
@@ -225,9 +225,10 @@ pub(crate) fn render(bundle: &Bundle, is_b: bool, bodies: &mut Bodies) -> Digest
     if bundle.items.keys().any(|key| key.is_sharded) {
         binds.insert("shard".to_owned(), Binds { identity: true, flux: false });
     }
-    let depends_on = bundle.depends_on.iter().map(|name| Dependency { bundle: full(name), until: Until::Installed });
+    let depends_on =
+        bundle.depends_on.iter().map(|name| Dependency { bundle: full_name(name), until: Until::Installed });
     let text = Ignore { kind: Some("ConfigMap".into()), fields: vec!["/data/text".into()], ..Ignore::default() };
-    let has_policy = |(key, item): (&Key, &Item)| item.wishes != Wishes::default() || key.name == KEPT_NAMESPACE;
+    let has_policy = |(key, item): (&Key, &Item)| item.policy != ObjectPolicy::default() || key.name == KEPT_NAMESPACE;
     let settings = Settings {
         namespace: Some("shop".into()),
         binds,
@@ -236,7 +237,7 @@ pub(crate) fn render(bundle: &Bundle, is_b: bool, bodies: &mut Bodies) -> Digest
         ignore: if bundle.ignores { vec![text] } else { Vec::new() },
         adopt: bundle.adopt,
         on_removal: if bundle.orphans { OnRemoval::Orphan } else { OnRemoval::Delete },
-        replaces: bundle.replaces.iter().map(|name| full(name)).collect(),
+        replaces: bundle.replaces.iter().map(|name| full_name(name)).collect(),
         apply_rules: if bundle.items.iter().any(has_policy) { BASELINE_APPLY_RULES } else { 0 },
         ..Settings::default()
     };

@@ -3,23 +3,23 @@
 use std::sync::Arc;
 
 use hub_core::source::catalog::spec::{Approval, Offline, OnFailure, RolloutPolicySpec, Wave, Window, Windows};
-use hub_core::source::catalog::{Amount, GuardSpec, Span};
+use hub_core::source::catalog::{Amount, DurationSpec, GuardSpec};
 use hub_core::source::selector::Selector;
 
 use crate::rng::Rng;
 
 /// A random policy, or none.
-pub(super) fn some(rng: &mut Rng) -> Option<Arc<RolloutPolicySpec>> {
+pub(super) fn random(rng: &mut Rng) -> Option<Arc<RolloutPolicySpec>> {
     if rng.chance(400) {
         return None;
     }
     let waves = (0..rng.below(4)).map(|_| wave(rng)).collect();
-    let on_failure = [OnFailure::Pause, OnFailure::Rollback, OnFailure::Continue].get(rng.place(3)).copied();
-    let offline = [Offline::Skip, Offline::Skip, Offline::Wait, Offline::Fail].get(rng.place(4)).copied();
+    let on_failure = [OnFailure::Pause, OnFailure::Rollback, OnFailure::Continue].get(rng.index(3)).copied();
+    let offline = [Offline::Skip, Offline::Skip, Offline::Wait, Offline::Fail].get(rng.index(4)).copied();
     let deadline = rng.between(5, 60);
     Some(Arc::new(RolloutPolicySpec {
         waves,
-        deadline: Span { secs: deadline },
+        deadline: DurationSpec { secs: deadline },
         failure_budget: Amount::Count(rng.below(3)),
         on_failure: on_failure.unwrap_or_default(),
         offline: offline.unwrap_or_default(),
@@ -28,13 +28,13 @@ pub(super) fn some(rng: &mut Rng) -> Option<Arc<RolloutPolicySpec>> {
 }
 
 fn wave(rng: &mut Rng) -> Wave {
-    let tier = ["a", "b"].get(rng.place(4)).map(|tier| ((*tier).to_owned(), "tier".to_owned()));
+    let tier = ["a", "b"].get(rng.index(4)).map(|tier| ((*tier).to_owned(), "tier".to_owned()));
     let match_labels = tier.into_iter().map(|(value, key)| (key, value)).collect();
     Wave {
         selector: Selector { match_labels, ..Selector::default() },
         take: rng.chance(300).then_some(Amount::Count(1)),
         max_concurrent: if rng.chance(500) { Amount::Count(1) } else { Amount::Percent(100) },
-        soak: Span { secs: rng.below(8) },
+        soak: DurationSpec { secs: rng.below(8) },
         approval: if rng.chance(150) { Approval::Required } else { Approval::None },
         windows: rng.chance(200).then(|| windows(rng)),
         group_by: rng.chance(200).then(|| "tier".to_owned()),
@@ -52,5 +52,5 @@ fn windows(rng: &mut Rng) -> Windows {
 
 /// A window that opens for one minute.
 pub(crate) fn window(schedule: &str) -> Window {
-    Window { schedule: schedule.into(), duration: Span::minutes(1), timezone: "UTC".into() }
+    Window { schedule: schedule.into(), duration: DurationSpec::minutes(1), timezone: "UTC".into() }
 }

@@ -4,12 +4,12 @@ use proto_model::{GroupKind, limits};
 use spoke_core::port::{Failure, Reason, Write};
 use spoke_memory::{Fault as Refusal, Verb};
 
-use super::{Happening, World};
+use super::{SimEvent, World};
 use crate::counts::Fault;
 
 impl World {
     /// Injects a random fault in a cluster for a few seconds.
-    pub(super) fn trouble(&mut self, cluster: &str) {
+    pub(super) fn inject_api_fault(&mut self, cluster: &str) {
         let kinds = [("", "ConfigMap"), ("", "Secret"), ("apps", "Deployment")];
         let kind =
             self.rng.pick(&kinds).map(|(group, kind)| GroupKind { group: (*group).into(), kind: (*kind).into() });
@@ -28,10 +28,10 @@ impl World {
             _ => (Fault::DryRunsRefused, Refusal { verbs: vec![Verb::DryRun], kind, ..Refusal::of(Reason::Webhook) }),
         };
         let Some(site) = self.sites.get_mut(cluster) else { return };
-        site.state.refuse(refusal);
+        site.state.inject_fault(refusal);
         self.counts.fault(fault);
-        self.tell(|| format!("{cluster}: API server fault starts: {fault:?}"));
-        self.soon(500, 6_000, Happening::Eases { cluster: cluster.to_owned() });
+        self.log(|| format!("{cluster}: API server fault starts: {fault:?}"));
+        self.schedule(500, 6_000, SimEvent::EndApiFault { cluster: cluster.to_owned() });
     }
 
     /// Makes a cluster's ledger reject new content for a few seconds.
@@ -39,34 +39,34 @@ impl World {
         if let Some(site) = self.sites.get_mut(cluster) {
             site.is_full = true;
         }
-        self.tell(|| format!("{cluster}: its ledger is full"));
-        self.soon(2_000, 15_000, Happening::Eases { cluster: cluster.to_owned() });
+        self.log(|| format!("{cluster}: its ledger is full"));
+        self.schedule(2_000, 15_000, SimEvent::EndApiFault { cluster: cluster.to_owned() });
     }
 
     /// If the ledger is full and the write has packs, returns how many parts become durable, and the error.
-    pub(super) fn lacks_room(&mut self, cluster: &str, write: &Write) -> Option<(usize, Failure)> {
+    pub(super) fn fail_if_ledger_full(&mut self, cluster: &str, write: &Write) -> Option<(usize, Failure)> {
         let packs = write.puts.iter().take_while(|(key, _)| key.starts_with("bundle/")).count();
         if packs == 0 || !self.sites.get(cluster)?.is_full {
             return None;
         }
         self.counts.fault(Fault::LedgerFull);
         let message = "full ledger injected by the simulation".to_owned();
-        Some((self.rng.place(packs), Failure { reason: Reason::NoRoom, message, retry_after_millis: None }))
+        Some((self.rng.index(packs), Failure { reason: Reason::NoRoom, message, retry_after_millis: None }))
     }
 
     /// Periodically resends deltas that spokes rejected.
-    pub(super) fn tries_again(&mut self) {
-        self.queue.put(self.now + limits::NACK_RETRY_SECS * 1_000, Happening::TriesAgain);
+    pub(super) fn retry_nacked(&mut self) {
+        self.queue.put(self.now + limits::NACK_RETRY_SECS * 1_000, SimEvent::RetryNacked);
         for replica in self.hub.running() {
-            self.send_refused(replica);
+            self.resend_nacked(replica);
         }
     }
 
-    pub(super) fn eases(&mut self, cluster: &str) {
+    pub(super) fn end_api_fault(&mut self, cluster: &str) {
         if let Some(site) = self.sites.get_mut(cluster) {
-            site.state.allow();
+            site.state.clear_faults();
             site.is_full = false;
         }
-        self.tell(|| format!("{cluster}: API server fault ends"));
+        self.log(|| format!("{cluster}: API server fault ends"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hub_core::planner::facts::Shelf;
+use hub_core::planner::facts::InMemoryFacts;
 use hub_core::planner::guard::Identities;
 use hub_core::state::command::Command;
 use hub_core::state::{Cluster, Fleet};
@@ -13,12 +13,12 @@ use proto_model::{Digest, Variables};
 use super::World;
 use crate::bug::Bug;
 use crate::counts::{Event, Fault};
-use crate::invariants::Seen;
+use crate::invariants::Occurrence;
 
 /// The body store, which survives a restore.
-struct Kept<'a>(&'a Shelf);
+struct StoredBodies<'a>(&'a InMemoryFacts);
 
-impl Bodies for Kept<'_> {
+impl Bodies for StoredBodies<'_> {
     fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
         self.0.variables(digest)
     }
@@ -27,7 +27,7 @@ impl Bodies for Kept<'_> {
         self.0.variant(digest).is_some()
     }
 
-    fn told(&self, _: &Digest) -> Option<Arc<Identities>> {
+    fn reported_identities(&self, _: &Digest) -> Option<Arc<Identities>> {
         None
     }
 }
@@ -35,61 +35,64 @@ impl Bodies for Kept<'_> {
 impl World {
     pub(super) fn take_backup(&mut self) {
         // Do not back up a hub that is still in recovery.
-        if self.hub.agreed.recovery.is_none() && !self.hub.agreed.sources.is_empty() {
-            self.hub.backup = Some(self.hub.agreed.clone());
-            self.see(&Seen::BackedUp);
+        if self.hub.committed.recovery.is_none() && !self.hub.committed.sources.is_empty() {
+            self.hub.backup = Some(self.hub.committed.clone());
+            self.check_invariants(&Occurrence::BackedUp);
         }
     }
 
     /// Destroys the hub and restores the last backup. Skipped if clusters joined, left or were replaced since the
     /// backup, because they would need to be enrolled again, which is not simulated.
     pub(super) fn restore_hub(&mut self) {
-        let agreed = &self.hub.agreed;
+        let agreed = &self.hub.committed;
         let Some(backup) = self.hub.backup.take_if(|backup| is_same_fleet(backup, agreed)) else { return };
         let behind = agreed.revision.saturating_sub(backup.revision);
         self.counts.fault(Fault::HubRestored);
         self.kill_hub();
-        self.tell(|| format!("hub: restored from a backup that is {behind} revisions old"));
+        self.log(|| format!("hub: restored from a backup that is {behind} revisions old"));
         let before = backup.epoch;
         let mut fleet = backup.recovered(self.hub_unix_millis(0));
         if self.bug == Some(Bug::EpochKept) {
             fleet.epoch = before;
         }
         if self.bug == Some(Bug::RecountSkipped) {
-            let counted = |known: &Cluster| Cluster { counted_in: fleet.epoch, ..known.clone() };
+            let counted = |known: &Cluster| Cluster { resynced_in: fleet.epoch, ..known.clone() };
             fleet.clusters = fleet.clusters.iter().map(|(name, known)| (name.clone(), counted(known))).collect();
         }
-        self.hub.come_back(fleet);
+        self.hub.restore(fleet);
         self.forget_answers();
-        self.see(&Seen::Recovered);
+        self.check_invariants(&Occurrence::Recovered);
     }
 
     /// Receives a spoke's assignment of one bundle.
-    pub(super) fn hears_part(&mut self, stream: u64, recount: Recount) {
+    pub(super) fn receive_recount(&mut self, stream: u64, recount: Recount) {
         let replica = self.replica_of(stream);
         let served = self.hub.node_mut(replica).and_then(|node| node.streams.get_mut(&stream));
         if let Some(served) = served {
-            served.told.push(recount);
+            served.recounts.push(recount);
         }
     }
 
     /// Compares a spoke's complete list of assignments with Fleet, and proposes the differences.
-    pub(super) fn hears_all(&mut self, stream: u64) {
+    pub(super) fn finish_recount(&mut self, stream: u64) {
         let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
         let Some(served) = node.streams.get_mut(&stream) else { return };
-        let recounts = std::mem::take(&mut served.told);
+        let recounts = std::mem::take(&mut served.recounts);
         let cluster = served.cluster.clone();
-        let spoke = Spoke { cluster: &cluster, session: served.session.number, generation: served.came_with };
-        let difference = compare(&node.fleet, spoke, recounts, &Kept(&self.bodies.shelf));
+        let spoke = Spoke { cluster: &cluster, session: served.session.number, generation: served.hello_generation };
+        let difference = compare(&node.fleet, spoke, recounts, &StoredBodies(&self.bodies.facts));
         for table in difference.variables {
             match Variables::decode(&table) {
                 Ok(table) => drop(self.bodies.add_variables(table)),
-                Err(error) => return self.broken("replay", error.to_string()),
+                Err(error) => return self.record_violation("replay", error.to_string()),
             }
         }
         self.counts.event(Event::Recounted);
-        served.recounting = difference.commands.len();
-        difference.commands.into_iter().for_each(|command| self.ask(stream, Command::Recount(command), true));
+        served.pending_recounts = difference.commands.len();
+        difference
+            .commands
+            .into_iter()
+            .for_each(|command| self.submit_command(stream, Command::Recount(command), true));
     }
 }
 

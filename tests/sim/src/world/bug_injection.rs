@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::planner;
-use hub_core::state::command::{Act, Command, Deed, Entry, Order};
-use hub_core::state::rollout::{Place, State, Step};
+use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, RolloutAction};
+use hub_core::state::rollout::{State, Step, WaveGroup};
 use hub_core::state::{Bundle, Fleet};
 use proto_model::delta::{ToHub, ToSpoke};
 use proto_model::name::field_manager;
@@ -16,18 +16,18 @@ use spoke_core::ledger::{Ledger, ROOT_KEY};
 use spoke_core::port::{Live, OWNER_LABEL, Observation, Op, Outcome, OwnerMark, Write};
 use spoke_core::{Effect, Event};
 
-use super::{Happening, World};
+use super::{SimEvent, World};
 use crate::bug::Bug;
 use crate::invariants::no_auto_retry::OPERATOR;
 use crate::invariants::owners;
 
 /// The state of a bug planted in a spoke.
 #[derive(Debug, Default)]
-pub(super) struct Disguise {
+pub(super) struct InjectionState {
     /// The highest generation passed to the agent.
     highest: u64,
     /// Real generations, by the forged generation that the agent received.
-    truth: BTreeMap<u64, u64>,
+    real_generations: BTreeMap<u64, u64>,
     /// The last request that applied each object.
     applied: BTreeMap<Identity, Op>,
 }
@@ -56,34 +56,34 @@ pub(super) fn move_suspended(fleet: &Fleet, entry: &mut Entry) {
 }
 
 /// Also moves one cluster of a later wave.
-pub(super) fn run_ahead(fleet: &Fleet, entry: &mut Entry) {
+pub(super) fn move_later_wave(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
         let Some(bundle) = fleet.bundles.get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else { continue };
         let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { continue };
-        moves.steps.iter().for_each(|step| rollout.take(step, 0));
-        let places = planner::places(fleet, bundle, &rollout.policy);
-        let is_later = |place: &Place| !rollout.has_passed(place) && rollout.at.as_ref() != Some(place);
+        moves.steps.iter().for_each(|step| rollout.apply_step(step, 0));
+        let places = planner::wave_groups(fleet, bundle, &rollout.policy);
+        let is_later = |place: &WaveGroup| !rollout.has_passed(place) && rollout.current.as_ref() != Some(place);
         let later = places.iter().filter(|(place, _)| is_later(place)).flat_map(|(_, members)| members);
         moves.clusters.0.extend(later.filter(|cluster| !bundle.has_goal(*cluster)).take(1));
     }
 }
 
 /// Ends a rollout that should wait for approval.
-pub(super) fn ask_nobody(fleet: &Fleet, entry: &mut Entry) {
+pub(super) fn skip_approval(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
         let rollout = fleet.bundles.get(&moves.bundle).and_then(|bundle| bundle.rollout.as_deref());
         let Some(mut rollout) = rollout.cloned() else { continue };
-        moves.steps.iter().for_each(|step| rollout.take(step, 0));
-        if rollout.is_asked() && rollout.state == State::Running {
+        moves.steps.iter().for_each(|step| rollout.apply_step(step, 0));
+        if rollout.is_awaiting_approval() && rollout.state == State::Running {
             moves.steps.push(Step::End);
         }
     }
 }
 
 /// Continues with the next cluster when a rollout should stop.
-pub(super) fn go_on(fleet: &Fleet, entry: &mut Entry) {
+pub(super) fn ignore_budget(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
         let Some(bundle) = fleet.bundles.get(&moves.bundle) else { continue };
@@ -97,23 +97,24 @@ pub(super) fn go_on(fleet: &Fleet, entry: &mut Entry) {
 }
 
 /// Removes the record of object transfers from moves.
-pub(super) fn forget_takers(entry: &mut Entry) {
+pub(super) fn drop_transfers(entry: &mut Entry) {
     for command in &mut entry.commands {
         if let Command::Move(moves) = command {
-            moves.takers.clear();
+            moves.new_owners.clear();
         }
     }
 }
 
 /// A copy of Fleet whose rollouts ignore clusters that run an unproven release from an interrupted rollout.
-pub(super) fn forgetful(fleet: &Fleet) -> Fleet {
+pub(super) fn forget_unproven(fleet: &Fleet) -> Fleet {
     let mut fleet = fleet.clone();
-    let untried = fleet.bundles.iter().filter(|(_, bundle)| !bundle.untried.is_empty());
+    let untried = fleet.bundles.iter().filter(|(_, bundle)| !bundle.unproven.is_empty());
     let forgotten: Vec<_> = untried
         .filter_map(|(name, bundle)| {
             let mut rollout = bundle.rollout.as_deref()?.clone();
-            rollout.moved.0 -= &bundle.untried.0;
-            rollout.late = rollout.late.into_iter().filter(|(cluster, _)| !bundle.untried.contains(*cluster)).collect();
+            rollout.moved.0 -= &bundle.unproven.0;
+            rollout.unhealthy =
+                rollout.unhealthy.into_iter().filter(|(cluster, _)| !bundle.unproven.contains(*cluster)).collect();
             let altered = Bundle { rollout: Some(Arc::new(rollout)), ..(**bundle).clone() };
             Some((name.clone(), Arc::new(altered)))
         })
@@ -123,14 +124,19 @@ pub(super) fn forgetful(fleet: &Fleet) -> Fleet {
 }
 
 /// Builds retry requests, with no operator, for rollouts that the hub aborted because their release failed before.
-pub(super) fn retries(fleet: &Fleet) -> Vec<Command> {
+pub(super) fn automatic_retries(fleet: &Fleet) -> Vec<Command> {
     let aborted = fleet.bundles.iter().filter_map(|(name, bundle)| {
         let rollout = bundle.rollout.as_deref()?;
         let State::Aborted(original) = &rollout.state else { return None };
-        let deed = Deed::Rollout { bundle: name.clone(), goal: rollout.goal, order: Order::Retry { cluster: None } };
+        let deed = OperatorAction::Rollout {
+            bundle: name.clone(),
+            goal: rollout.goal,
+            action: RolloutAction::Retry { cluster: None },
+        };
         let request = format!("{name}-{}", rollout.number);
-        (original.who != OPERATOR)
-            .then(|| Command::Operator(Act { request, who: String::new(), why: String::new(), deed }))
+        (original.actor != OPERATOR).then(|| {
+            Command::Operator(OperatorRequest { request, actor: String::new(), reason: String::new(), action: deed })
+        })
     });
     aborted.collect()
 }
@@ -142,36 +148,36 @@ impl World {
     }
 
     /// Alters or drops an event before the agent receives it.
-    pub(super) fn disguise_event(&mut self, cluster: &str, event: Event) -> Option<Event> {
+    pub(super) fn inject_into_event(&mut self, cluster: &str, event: Event) -> Option<Event> {
         match (self.bug, event) {
             (Some(Bug::FenceSkipped), Event::Hub(ToSpoke::Delta(mut delta))) => {
                 let held = self.histories.get(cluster).and_then(|history| history.last());
                 let held = held.map_or(0, |root| root.fence.generation);
                 let spoke = self.sites.get_mut(cluster)?.spoke.as_mut()?;
-                let injection = &mut spoke.disguise;
+                let injection = &mut spoke.injection;
                 let (original, floor) = (delta.fence.generation, injection.highest.max(held));
                 if original <= floor {
                     delta.fence.generation = floor + 1;
-                    injection.truth.insert(floor + 1, original);
+                    injection.real_generations.insert(floor + 1, original);
                 }
                 injection.highest = injection.highest.max(delta.fence.generation);
                 Some(Event::Hub(ToSpoke::Delta(delta)))
             }
             // After a restart, the agent reads the real generation from its ledger.
-            (Some(Bug::FenceSkipped), event @ Event::Started { .. }) => {
-                self.sites.get_mut(cluster)?.spoke.as_mut()?.disguise = Disguise::default();
+            (Some(Bug::FenceSkipped), event @ Event::LedgerLoaded { .. }) => {
+                self.sites.get_mut(cluster)?.spoke.as_mut()?.injection = InjectionState::default();
                 Some(event)
             }
-            (Some(Bug::BlindAlone), Event::Observed(_)) if self.hub.is_gone => None,
+            (Some(Bug::NoWatchWithoutHub), Event::Observed(_)) if self.hub.is_gone => None,
             (Some(Bug::PruneWithoutPermit), Event::Observed(Observation::Seen(live))) => {
-                self.prune_at_sight(cluster, &live);
+                self.prune_without_permit(cluster, &live);
                 Some(Event::Observed(Observation::Seen(live)))
             }
             (Some(Bug::SuspendedWritten), Event::Observed(Observation::Seen(live))) => {
                 self.write_suspended(cluster, &live);
                 Some(Event::Observed(Observation::Seen(live)))
             }
-            (Some(Bug::MarksBelieved), Event::Recovered(Ok(mut marked))) => {
+            (Some(Bug::OwnerLabelsTrusted), Event::Recovered(Ok(mut marked))) => {
                 for live in &mut marked.found {
                     let names: Vec<String> = live.owners.iter().map(|mark| field_manager(&mark.bundle)).collect();
                     live.managed.extend(names.into_iter().map(|name| (name, Digest::default())));
@@ -183,15 +189,15 @@ impl World {
     }
 
     /// Alters an effect before it is executed.
-    pub(super) fn disguise_effect(&mut self, cluster: &str, effect: Effect) -> Option<Effect> {
+    pub(super) fn inject_into_effect(&mut self, cluster: &str, effect: Effect) -> Option<Effect> {
         let spoke = self.sites.get_mut(cluster)?.spoke.as_mut()?;
         if self.bug == Some(Bug::SuspendedWritten)
             && let Effect::Execute { op: op @ Op::Apply { manifest, dry_run: false, .. }, .. } = &effect
             && let Ok(identity) = object::identity(manifest)
         {
-            spoke.disguise.applied.insert(identity, op.clone());
+            spoke.injection.applied.insert(identity, op.clone());
         }
-        let real_generations = &spoke.disguise.truth;
+        let real_generations = &spoke.injection.real_generations;
         match (self.bug, effect) {
             (Some(Bug::FenceSkipped), Effect::Store { token, mut write }) => {
                 for (key, bytes) in &mut write.puts {
@@ -230,7 +236,7 @@ impl World {
     }
 
     /// Acknowledges a ledger write before it is durable, if that bug is planted.
-    pub(super) fn stores_early(&mut self, cluster: &str, boot: u64, token: u64, write: &Write) -> bool {
+    pub(super) fn acknowledge_store_early(&mut self, cluster: &str, boot: u64, token: u64, write: &Write) -> bool {
         if self.bug != Some(Bug::LedgerAfterApply) {
             return false;
         }
@@ -239,19 +245,19 @@ impl World {
         };
         spoke.store = Some((token, Write::default()));
         let (cluster, write) = (cluster.to_owned(), Box::new(write.clone()));
-        self.soon(300, 600, Happening::StoresLate { cluster: cluster.clone(), boot, write });
-        self.soon(1, 10, Happening::Stores { cluster, boot, token });
+        self.schedule(300, 600, SimEvent::FinishLateStore { cluster: cluster.clone(), boot, write });
+        self.schedule(1, 10, SimEvent::FinishStore { cluster, boot, token });
         true
     }
 
-    pub(super) fn stores_late(&mut self, cluster: &str, boot: u64, write: &Write) {
+    pub(super) fn finish_late_store(&mut self, cluster: &str, boot: u64, write: &Write) {
         if self.sites.get(cluster).is_some_and(|site| site.boot == boot) {
             self.write_ledger(cluster, write, write.puts.len() + write.deletes.len());
         }
     }
 
     /// Deletes a labelled object that is no longer declared, ignoring the inventory and the permit.
-    fn prune_at_sight(&mut self, cluster: &str, live: &Live) {
+    fn prune_without_permit(&mut self, cluster: &str, live: &Live) {
         let Some(site) = self.sites.get(cluster) else { return };
         let boot = site.boot;
         let last = self.histories.get(cluster).and_then(|history| history.last());
@@ -268,7 +274,7 @@ impl World {
                 orphan: false,
             });
             let id = u64::MAX;
-            self.soon(1, 5, Happening::Arrives { cluster: cluster.to_owned(), boot, id, op });
+            self.schedule(1, 5, SimEvent::ApiRequest { cluster: cluster.to_owned(), boot, id, op });
         }
     }
 
@@ -276,20 +282,20 @@ impl World {
     fn write_suspended(&mut self, cluster: &str, live: &Live) {
         let Some(site) = self.sites.get(cluster) else { return };
         let boot = site.boot;
-        let op = site.spoke.as_ref().and_then(|spoke| spoke.disguise.applied.get(&live.identity)).cloned();
+        let op = site.spoke.as_ref().and_then(|spoke| spoke.injection.applied.get(&live.identity)).cloned();
         let last = self.histories.get(cluster).and_then(|history| history.last());
         let is_suspended = last.is_some_and(|root| {
             let scopes = live.owners.iter().map(|mark| mark.bundle.as_str()).chain([CLUSTER]);
-            let all = [&root.suspensions, &root.suspensions_here];
+            let all = [&root.suspensions, &root.local_suspensions];
             scopes.into_iter().any(|scope| all.iter().any(|all| all.contains_key(scope)))
         });
         if let Some(op) = op.filter(|_| is_suspended) {
-            self.carry_out(cluster, boot, Effect::Execute { id: u64::MAX, op });
+            self.execute_effect(cluster, boot, Effect::Execute { id: u64::MAX, op });
         }
     }
 
     /// Alters a request before the API server receives it.
-    pub(super) fn disguise_request(&mut self, cluster: &str, op: Op) -> Op {
+    pub(super) fn inject_into_request(&mut self, cluster: &str, op: Op) -> Op {
         if let Op::Patch { identity, version, uid, resource_version, patch } = &op {
             let marks = patch.pointer("/metadata/labels").and_then(|labels| labels.get(OWNER_LABEL));
             let live = self.sites.get(cluster).and_then(|site| site.state.object(identity));
@@ -327,7 +333,7 @@ impl World {
     }
 
     /// Adds false owners to an object that the spoke reads.
-    pub(super) fn disguise_outcome(&mut self, cluster: &str, outcome: Outcome) -> Outcome {
+    pub(super) fn inject_into_outcome(&mut self, cluster: &str, outcome: Outcome) -> Outcome {
         if !matches!(self.bug, Some(Bug::DoubleOwner | Bug::ForeignAdopted)) {
             return outcome;
         }

@@ -8,16 +8,16 @@ use spoke_core::ledger::ROOT_KEY;
 use spoke_core::port::{Kind, Op};
 use spoke_memory::Script;
 
-use super::{Happening, World};
+use super::{SimEvent, World};
 use crate::bug::Bug;
 use crate::counts::Fault;
 use crate::history::History;
-use crate::invariants::Seen;
+use crate::invariants::Occurrence;
 
 /// Fault probabilities, per thousand.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Odds {
-    pub(super) doubles: u64,
+    pub(super) stale_replay: u64,
     pub(super) killed_at_effect: u64,
     pub(super) refusal: u64,
     pub(super) replaced: u64,
@@ -32,10 +32,16 @@ const EDITS_MAX: u32 = 2;
 impl World {
     /// A planted bug raises the probability of the fault that exposes it.
     pub(super) fn odds(&self) -> Odds {
-        let defaults =
-            Odds { doubles: 150, killed_at_effect: 1, refusal: 15, replaced: 20, slow_entry: 30, late_reports: 50 };
+        let defaults = Odds {
+            stale_replay: 150,
+            killed_at_effect: 1,
+            refusal: 15,
+            replaced: 20,
+            slow_entry: 30,
+            late_reports: 50,
+        };
         match self.bug {
-            Some(Bug::FenceSkipped) => Odds { doubles: 900, ..defaults },
+            Some(Bug::FenceSkipped) => Odds { stale_replay: 900, ..defaults },
             Some(Bug::DeleteByName) => Odds { replaced: 300, ..defaults },
             Some(Bug::LateEntry) => Odds { slow_entry: 600, ..defaults },
             Some(Bug::SessionIgnored) => Odds { late_reports: 700, ..defaults },
@@ -43,63 +49,63 @@ impl World {
         }
     }
 
-    pub(super) fn chaos(&mut self) {
-        if !self.is_rough {
+    pub(super) fn inject_fault(&mut self) {
+        if !self.is_injecting_faults {
             return;
         }
-        self.soon(100, 1_500, Happening::Chaos);
+        self.schedule(100, 1_500, SimEvent::InjectFault);
         let names: Vec<String> = self.sites.keys().cloned().collect();
         let Some(cluster) = self.rng.pick(&names).cloned() else { return };
         match self.rng.below(123) {
             0..=13 => self.cut_stream(&cluster),
-            14..=16 => self.hollow_stream(&cluster),
+            14..=16 => self.blackhole_stream(&cluster),
             17..=20 => self.stall(&cluster),
             21..=28 if self.sites.get(&cluster).is_some_and(|site| site.spoke.is_some()) => {
                 self.counts.fault(Fault::SpokeKilled);
                 self.kill_spoke(&cluster);
             }
             21..=28 => {}
-            29..=32 => self.kill_some_replica(),
+            29..=32 => self.kill_random_replica(),
             33 => self.kill_hub(),
             34..=37 => self.take_snapshot(),
-            38..=41 => self.take_server_away(&cluster),
+            38..=41 => self.stop_api_server(&cluster),
             42..=46 => self.restart_watch(&cluster),
             47..=56 => self.edit(&cluster),
-            57..=60 => self.take_marks_off(&cluster),
+            57..=60 => self.remove_owner_labels(&cluster),
             61..=70 => self.delete(&cluster),
-            71..=76 => self.copy_marks(&cluster),
+            71..=76 => self.copy_with_owner_labels(&cluster),
             77..=84 => self.fail_workload(&cluster),
             85 => self.lose_ledger(&cluster),
             86..=88 => self.lose_pack(&cluster),
             89..=93 => self.lose_lease(&cluster),
             94 => self.reinstall(&cluster),
             97 => self.hand_lease_over(&cluster),
-            98..=101 => self.trouble(&cluster),
-            102..=105 => self.ask_hands_off(&cluster),
-            106..=109 => self.tune(&cluster),
+            98..=101 => self.inject_api_fault(&cluster),
+            102..=105 => self.disable_reconcile(&cluster),
+            106..=109 => self.edit_config_map(&cluster),
             110..=112 => self.take_backup(),
             113..=116 => self.restore_hub(),
-            117..=122 => self.cut_some_replica_off(),
+            117..=122 => self.partition_random_replica(),
             95..=96 => self.jump_clock(),
             _ => {}
         }
     }
 
     /// Picks the leader half of the time, and otherwise any running replica.
-    fn some_replica(&mut self) -> Option<usize> {
+    fn random_replica(&mut self) -> Option<usize> {
         let leader = self.hub.leader().filter(|_| self.rng.chance(500));
         leader.or_else(|| self.rng.pick(&self.hub.running()).copied())
     }
 
-    fn kill_some_replica(&mut self) {
-        if let Some(replica) = self.some_replica() {
+    fn kill_random_replica(&mut self) {
+        if let Some(replica) = self.random_replica() {
             self.kill_replica(replica);
         }
     }
 
-    fn cut_some_replica_off(&mut self) {
-        if let Some(replica) = self.some_replica() {
-            self.cut_off(replica);
+    fn partition_random_replica(&mut self) {
+        if let Some(replica) = self.random_replica() {
+            self.partition(replica);
         }
     }
 
@@ -110,16 +116,16 @@ impl World {
     fn cut_stream(&mut self, cluster: &str) {
         if let Some(stream) = self.stream_of(cluster) {
             self.counts.fault(Fault::StreamCut);
-            self.tell(|| format!("{cluster}: its stream is cut"));
+            self.log(|| format!("{cluster}: its stream is cut"));
             self.cut(stream);
         }
     }
 
-    fn hollow_stream(&mut self, cluster: &str) {
+    fn blackhole_stream(&mut self, cluster: &str) {
         if let Some(stream) = self.stream_of(cluster) {
             self.counts.fault(Fault::HalfOpen);
-            self.tell(|| format!("{cluster}: its stream is half-open"));
-            self.hollow(stream);
+            self.log(|| format!("{cluster}: its stream is half-open"));
+            self.blackhole(stream);
         }
     }
 
@@ -133,16 +139,16 @@ impl World {
         }
     }
 
-    fn take_server_away(&mut self, cluster: &str) {
+    fn stop_api_server(&mut self, cluster: &str) {
         self.counts.fault(Fault::ApiServerDown);
         if let Some(site) = self.sites.get_mut(cluster) {
             site.state.set_reachable(false);
         }
         self.after_change(cluster);
-        self.soon(200, 8_000, Happening::ServerBack { cluster: cluster.to_owned() });
+        self.schedule(200, 8_000, SimEvent::StartApiServer { cluster: cluster.to_owned() });
     }
 
-    pub(super) fn server_back(&mut self, cluster: &str) {
+    pub(super) fn start_api_server(&mut self, cluster: &str) {
         if let Some(site) = self.sites.get_mut(cluster) {
             site.state.set_reachable(true);
         }
@@ -161,7 +167,7 @@ impl World {
     }
 
     /// A random object that Drover owns in a cluster.
-    pub(super) fn some_object(&mut self, cluster: &str) -> Option<(Identity, Json)> {
+    pub(super) fn random_owned_object(&mut self, cluster: &str) -> Option<(Identity, Json)> {
         let site = self.sites.get(cluster)?;
         let is_ours = |identity: &&Identity| site.state.is_owned(identity) && !site.copies.contains(*identity);
         let all: Vec<&Identity> = site.state.identities().filter(is_ours).collect();
@@ -178,7 +184,7 @@ impl World {
     }
 
     pub(super) fn edit(&mut self, cluster: &str) {
-        let Some((identity, _)) = self.some_object(cluster) else { return };
+        let Some((identity, _)) = self.random_owned_object(cluster) else { return };
         if identity.kind.is_shared() || !self.may_edit(cluster, &identity) {
             return;
         }
@@ -190,13 +196,13 @@ impl World {
             && site.state.edit(&identity, "kubectl-edit", change, now).is_ok()
         {
             self.counts.fault(Fault::ForeignEdit);
-            self.tell(|| format!("{cluster}: external edit of {identity}"));
+            self.log(|| format!("{cluster}: external edit of {identity}"));
         }
         self.after_change(cluster);
     }
 
-    fn take_marks_off(&mut self, cluster: &str) {
-        let Some((identity, live)) = self.some_object(cluster) else { return };
+    fn remove_owner_labels(&mut self, cluster: &str) {
+        let Some((identity, live)) = self.random_owned_object(cluster) else { return };
         // An unlabelled object is not watched, so only a periodic poll would notice that its reconciliation was enabled
         // again.
         let is_reconcile_disabled = object::annotation(&live, annotations::RECONCILE).is_some();
@@ -215,15 +221,15 @@ impl World {
         if let Some(site) = self.sites.get_mut(cluster)
             && site.state.edit(&identity, "kubectl-edit", change, now).is_ok()
         {
-            site.unmarked.insert(identity.clone());
+            site.unlabelled.insert(identity.clone());
             self.counts.fault(Fault::OwnerLabelsRemoved);
-            self.tell(|| format!("{cluster}: owner labels removed from {identity}"));
+            self.log(|| format!("{cluster}: owner labels removed from {identity}"));
         }
         self.after_change(cluster);
     }
 
     pub(super) fn delete(&mut self, cluster: &str) {
-        let Some((identity, _)) = self.some_object(cluster) else { return };
+        let Some((identity, _)) = self.random_owned_object(cluster) else { return };
         if identity.kind.is_shared() || !self.may_edit(cluster, &identity) {
             return;
         }
@@ -232,14 +238,14 @@ impl World {
             self.counts.fault(Fault::ForeignDelete);
             site.state.remove(&identity, now);
         }
-        self.tell(|| format!("{cluster}: external deletion of {identity}"));
+        self.log(|| format!("{cluster}: external deletion of {identity}"));
         self.after_change(cluster);
     }
 
     /// Sometimes replaces an object just before the spoke deletes it.
-    pub(super) fn race(&mut self, cluster: &str, op: &Op) {
+    pub(super) fn race_delete(&mut self, cluster: &str, op: &Op) {
         let Op::Delete { identity, .. } = op else { return };
-        if !self.is_rough || identity.kind.is_shared() || !self.rng.chance(self.odds().replaced) {
+        if !self.is_injecting_faults || identity.kind.is_shared() || !self.rng.chance(self.odds().replaced) {
             return;
         }
         let (now, at) = (self.unix_millis(), self.now);
@@ -257,13 +263,13 @@ impl World {
         if site.state.create(&live, "kubectl-create", now).is_ok() {
             site.foreign.insert(identity.clone(), at);
             self.counts.fault(Fault::ForeignReplace);
-            self.tell(|| format!("{cluster}: external replacement of {identity}"));
+            self.log(|| format!("{cluster}: external replacement of {identity}"));
         }
     }
 
     /// Copies an object under another name, including its owner labels.
-    fn copy_marks(&mut self, cluster: &str) {
-        let Some((identity, live)) = self.some_object(cluster) else { return };
+    fn copy_with_owner_labels(&mut self, cluster: &str) {
+        let Some((identity, live)) = self.random_owned_object(cluster) else { return };
         if !identity.kind.is("", "ConfigMap") && !identity.kind.is("", "Secret") {
             return;
         }
@@ -285,29 +291,29 @@ impl World {
         {
             site.copies.insert(Identity { name, ..identity.clone() });
             self.counts.fault(Fault::OwnerLabelsCopied);
-            self.tell(|| format!("{cluster}: external copy of {identity}"));
+            self.log(|| format!("{cluster}: external copy of {identity}"));
         }
         self.after_change(cluster);
     }
 
     fn fail_workload(&mut self, cluster: &str) {
-        let Some((identity, _)) = self.some_object(cluster) else { return };
+        let Some((identity, _)) = self.random_owned_object(cluster) else { return };
         if !["Deployment", "Job"].contains(&identity.kind.kind.as_str()) {
             return;
         }
         let script = if self.rng.chance(500) { Script::Fail } else { Script::Stall };
         if let Some(site) = self.sites.get_mut(cluster) {
             self.counts.fault(Fault::WorkloadFailed);
-            site.state.script(identity.clone(), Some(script));
+            site.state.set_script(identity.clone(), Some(script));
         }
         self.after_change(cluster);
         let cluster = cluster.to_owned();
-        self.soon(1_000, 10_000, Happening::Unscripts { cluster, identity });
+        self.schedule(1_000, 10_000, SimEvent::RepairWorkload { cluster, identity });
     }
 
-    pub(super) fn unscripts(&mut self, cluster: &str, identity: &Identity) {
+    pub(super) fn repair_workload(&mut self, cluster: &str, identity: &Identity) {
         if let Some(site) = self.sites.get_mut(cluster) {
-            site.state.script(identity.clone(), None);
+            site.state.set_script(identity.clone(), None);
         }
         self.after_change(cluster);
     }
@@ -316,28 +322,28 @@ impl World {
     fn lose_ledger(&mut self, cluster: &str) {
         self.kill_spoke(cluster);
         self.counts.fault(Fault::LedgerLost);
-        self.tell(|| format!("{cluster}: its ledger is lost"));
+        self.log(|| format!("{cluster}: its ledger is lost"));
         if let Some(site) = self.sites.get_mut(cluster) {
             site.ledger.clear();
         }
-        self.orphan(cluster);
-        self.forget(cluster);
+        self.expect_leftovers(cluster);
+        self.reset_history(cluster);
     }
 
     /// Resets a cluster's ledger history. Its objects are untracked until they are applied again.
-    pub(super) fn forget(&mut self, cluster: &str) {
+    pub(super) fn reset_history(&mut self, cluster: &str) {
         if let Some(site) = self.sites.get_mut(cluster) {
             site.wiped_at = site.boot;
         }
         self.histories.insert(cluster.to_owned(), History::default());
         // A spoke without a fence cannot reject stale messages, so do not replay any.
-        self.late.remove(cluster);
-        self.people.suspects.insert(cluster.to_owned());
-        self.see(&Seen::Forgotten { cluster });
+        self.stale_messages.remove(cluster);
+        self.operators.suspects.insert(cluster.to_owned());
+        self.check_invariants(&Occurrence::LedgerLost { cluster });
     }
 
     /// Notes that the cluster may contain objects that no assignment will ever prune.
-    pub(super) fn orphan(&mut self, cluster: &str) {
+    pub(super) fn expect_leftovers(&mut self, cluster: &str) {
         if let Some(site) = self.sites.get_mut(cluster) {
             site.has_leftovers = true;
             site.clear_at = None;
@@ -356,7 +362,7 @@ impl World {
             site.ledger.remove(&pack);
         }
         self.counts.fault(Fault::PackLost);
-        self.tell(|| format!("{cluster}: {pack} is lost"));
+        self.log(|| format!("{cluster}: {pack} is lost"));
     }
 
     fn lose_lease(&mut self, cluster: &str) {
@@ -366,9 +372,9 @@ impl World {
             return;
         }
         self.counts.fault(Fault::LeaseLost);
-        self.leases(cluster, boot, false);
+        self.set_lease(cluster, boot, false);
         let cluster = cluster.to_owned();
-        self.soon(500, 6_000, Happening::Leases { cluster, boot, is_held: true });
+        self.schedule(500, 6_000, SimEvent::SetLease { cluster, boot, is_held: true });
     }
 
     /// Reinstalls the cluster without notifying the hub.
@@ -380,10 +386,10 @@ impl World {
 
     /// Replaces the cluster with an empty one of the same name.
     pub(super) fn new_cluster(&mut self, cluster: &str) {
-        self.tell(|| format!("{cluster}: replaced by a new cluster"));
+        self.log(|| format!("{cluster}: replaced by a new cluster"));
         if let Some(site) = self.sites.get_mut(cluster) {
-            site.life += 1;
-            site.state = super::spoke_shell::fresh_state(cluster, site.life);
+            site.replacements += 1;
+            site.state = super::spoke_shell::fresh_state(cluster, site.replacements);
             site.ledger.clear();
             site.copies.clear();
             site.has_leftovers = false;
@@ -392,8 +398,8 @@ impl World {
             site.annotated = BTreeMap::new();
             site.standby = None;
             site.edits = BTreeMap::new();
-            site.advances_at = None;
+            site.controllers_due_at = None;
         }
-        self.forget(cluster);
+        self.reset_history(cluster);
     }
 }

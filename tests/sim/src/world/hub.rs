@@ -7,15 +7,15 @@
 use std::collections::BTreeMap;
 
 use hub_core::state::command::Entry;
-use hub_core::state::{Answer, Fleet, Refused, SessionId};
+use hub_core::state::{CommandOutput, Fleet, Refused, SessionId};
 use proto_model::Report;
 
-use super::leader::Lead;
-use super::streams::Served;
-use super::{BEGINNING_UNIX_MILLIS, Happening, World};
+use super::leader::LeaderState;
+use super::streams::HubStream;
+use super::{START_UNIX_MILLIS, SimEvent, World};
 use crate::bug::Bug;
 use crate::counts::{Event, Fault};
-use crate::invariants::Seen;
+use crate::invariants::Occurrence;
 
 pub(super) const REPLICAS: usize = 3;
 
@@ -24,17 +24,17 @@ pub(super) const REPLICAS: usize = 3;
 pub(super) struct Hub {
     log: Vec<Vec<u8>>,
     /// The state after all committed entries.
-    pub(super) agreed: Fleet,
+    pub(super) committed: Fleet,
     /// The number of entries in the snapshot, and its bytes.
     snapshot: Option<(usize, Vec<u8>)>,
     /// The encoded initial state, if the hub was restored from a backup.
-    beginning: Option<Vec<u8>>,
+    restored_state: Option<Vec<u8>>,
     pub(super) backup: Option<Fleet>,
     replicas: BTreeMap<usize, Replica>,
     leader: Option<usize>,
     /// Increases with each new leader.
     pub(super) term: u64,
-    elects: bool,
+    is_election_scheduled: bool,
     /// Whether the hub is stopped permanently.
     pub(super) is_gone: bool,
 }
@@ -45,9 +45,9 @@ struct Replica {
     boot: u64,
     node: Option<Node>,
     /// Whether it is partitioned from the other replicas.
-    is_cut: bool,
+    is_partitioned: bool,
     /// The offset of its wall clock, in milliseconds.
-    clock_off: i64,
+    clock_offset_millis: i64,
 }
 
 /// A running replica process.
@@ -58,10 +58,10 @@ pub(super) struct Node {
     /// The number of applied entries.
     pub(super) applied: usize,
     /// Whether delivery of more entries is scheduled.
-    follows: bool,
+    is_catch_up_scheduled: bool,
     /// Present on the leader, and on a deposed leader that has not noticed yet.
-    pub(super) lead: Option<Lead>,
-    pub(super) streams: BTreeMap<u64, Served>,
+    pub(super) leader_state: Option<LeaderState>,
+    pub(super) streams: BTreeMap<u64, HubStream>,
     /// The latest reports received by this replica, by cluster and bundle.
     pub(super) reports: BTreeMap<String, BTreeMap<String, Report>>,
     /// The last session of each cluster that this replica opened.
@@ -69,9 +69,9 @@ pub(super) struct Node {
     /// The last session in which each cluster's spoke sent a message to this replica.
     pub(super) confirmed: BTreeMap<String, SessionId>,
     /// Reports that this replica's Fleet does not reflect yet, by cluster and bundle.
-    pub(super) unseen: BTreeMap<(String, String), Report>,
+    pub(super) uncommitted_reports: BTreeMap<(String, String), Report>,
     /// Whether relaying them to the leader is scheduled.
-    pub(super) relays: bool,
+    pub(super) is_relay_scheduled: bool,
 }
 
 impl Node {
@@ -79,14 +79,14 @@ impl Node {
         Self {
             fleet,
             applied,
-            follows: false,
-            lead: None,
+            is_catch_up_scheduled: false,
+            leader_state: None,
             streams: BTreeMap::new(),
             reports: BTreeMap::new(),
             sessions: BTreeMap::new(),
             confirmed: BTreeMap::new(),
-            unseen: BTreeMap::new(),
-            relays: false,
+            uncommitted_reports: BTreeMap::new(),
+            is_relay_scheduled: false,
         }
     }
 }
@@ -95,14 +95,14 @@ impl Hub {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             log: Vec::new(),
-            agreed: Fleet::new(format!("{seed:032x}")),
+            committed: Fleet::new(format!("{seed:032x}")),
             snapshot: None,
-            beginning: None,
+            restored_state: None,
             backup: None,
             replicas: (0..REPLICAS).map(|replica| (replica, Replica::default())).collect(),
             leader: None,
             term: 0,
-            elects: false,
+            is_election_scheduled: false,
             is_gone: false,
         }
     }
@@ -116,7 +116,7 @@ impl Hub {
     }
 
     /// The leader's process and replica number.
-    pub(super) fn leading(&mut self) -> Option<(&mut Node, usize)> {
+    pub(super) fn leader_node(&mut self) -> Option<(&mut Node, usize)> {
         let leader = self.leader?;
         Some((self.node_mut(leader)?, leader))
     }
@@ -132,11 +132,11 @@ impl Hub {
 
     /// Running replicas that are not partitioned.
     fn connected(&self) -> Vec<usize> {
-        self.running().into_iter().filter(|replica| !self.is_cut(*replica)).collect()
+        self.running().into_iter().filter(|replica| !self.is_partitioned(*replica)).collect()
     }
 
-    pub(super) fn is_cut(&self, replica: usize) -> bool {
-        self.replicas.get(&replica).is_some_and(|machine| machine.is_cut)
+    pub(super) fn is_partitioned(&self, replica: usize) -> bool {
+        self.replicas.get(&replica).is_some_and(|machine| machine.is_partitioned)
     }
 
     /// How many times a replica's process has been started.
@@ -146,16 +146,17 @@ impl Hub {
 
     /// The leader, if `replica` can reach it.
     pub(super) fn leader_of(&self, replica: usize) -> Option<usize> {
-        self.leader.filter(|leader| *leader == replica || !self.is_cut(replica) && !self.is_cut(*leader))
+        self.leader
+            .filter(|leader| *leader == replica || !self.is_partitioned(replica) && !self.is_partitioned(*leader))
     }
 
     /// Rebuilds Fleet from the log.
     fn replay(&self, from_snapshot: bool, entries: usize) -> Result<Fleet, String> {
         let decode = |bytes: &[u8]| Fleet::decode(bytes).map_err(|error| error.to_string());
-        let (held, mut fleet) = match (self.snapshot.as_ref().filter(|_| from_snapshot), &self.beginning) {
+        let (held, mut fleet) = match (self.snapshot.as_ref().filter(|_| from_snapshot), &self.restored_state) {
             (Some((held, bytes)), _) => (*held, decode(bytes)?),
             (None, Some(bytes)) => (0, decode(bytes)?),
-            (None, None) => (0, Fleet::new(&self.agreed.hub_id)),
+            (None, None) => (0, Fleet::new(&self.committed.hub_id)),
         };
         for bytes in self.log.iter().take(entries).skip(held) {
             let entry = Entry::decode(bytes).map_err(|error| error.to_string())?;
@@ -166,28 +167,28 @@ impl Hub {
     }
 
     /// Replaces all state with a restored Fleet.
-    pub(super) fn come_back(&mut self, fleet: Fleet) {
-        self.beginning = Some(fleet.encode());
+    pub(super) fn restore(&mut self, fleet: Fleet) {
+        self.restored_state = Some(fleet.encode());
         self.log.clear();
         self.snapshot = None;
-        self.agreed = fleet;
+        self.committed = fleet;
     }
 }
 
 impl World {
     /// The wall clock of a replica.
     pub(super) fn hub_unix_millis(&self, replica: usize) -> u64 {
-        let offset = self.hub.replicas.get(&replica).map_or(0, |machine| machine.clock_off);
-        (BEGINNING_UNIX_MILLIS + self.now).saturating_add_signed(offset)
+        let offset = self.hub.replicas.get(&replica).map_or(0, |machine| machine.clock_offset_millis);
+        (START_UNIX_MILLIS + self.now).saturating_add_signed(offset)
     }
 
     pub(super) fn start_hub(&mut self) {
         for replica in 0..REPLICAS {
-            self.soon(0, 50, Happening::HubBegins { replica });
+            self.schedule(0, 50, SimEvent::StartReplica { replica });
         }
     }
 
-    pub(super) fn hub_begins(&mut self, replica: usize) {
+    pub(super) fn start_replica(&mut self, replica: usize) {
         if self.hub.node(replica).is_some() || self.hub.is_gone {
             return;
         }
@@ -199,16 +200,16 @@ impl World {
         let read = if self.bug == Some(Bug::LogTailLost) { entries.saturating_sub(1) } else { entries };
         let fleet = match self.hub.replay(from_snapshot, read) {
             Ok(fleet) => fleet,
-            Err(error) => return self.broken("replay", error),
+            Err(error) => return self.record_violation("replay", error),
         };
-        let agreed = self.hub.agreed.clone();
-        self.see(&Seen::Replayed { before: &agreed, after: &fleet });
-        self.tell(|| format!("hub {replica}: starts at revision {} after {entries} entries", fleet.revision));
+        let agreed = self.hub.committed.clone();
+        self.check_invariants(&Occurrence::Replayed { before: &agreed, after: &fleet });
+        self.log(|| format!("hub {replica}: starts at revision {} after {entries} entries", fleet.revision));
         if let Some(machine) = self.hub.replicas.get_mut(&replica) {
             machine.boot += 1;
             machine.node = Some(Node::new(fleet, entries));
         }
-        self.elect();
+        self.schedule_election();
     }
 
     /// Kills a replica's process. If it was the leader, its in-flight entry may or may not be committed.
@@ -217,10 +218,10 @@ impl World {
             return;
         }
         self.counts.fault(Fault::HubKilled);
-        self.tell(|| format!("hub {replica}: killed"));
+        self.log(|| format!("hub {replica}: killed"));
         self.depose(replica);
         // Fail the commands that other replicas forwarded to it.
-        self.leads_no_more(replica);
+        self.step_down(replica);
         if let Some(machine) = self.hub.replicas.get_mut(&replica) {
             machine.node = None;
         }
@@ -228,7 +229,7 @@ impl World {
         // The remaining replicas may no longer form a quorum.
         self.resign_without_quorum();
         if !self.hub.is_gone {
-            self.soon(200, 5_000, Happening::HubBegins { replica });
+            self.schedule(200, 5_000, SimEvent::StartReplica { replica });
         }
     }
 
@@ -237,40 +238,40 @@ impl World {
     }
 
     /// Temporarily partitions a replica from the others.
-    pub(super) fn cut_off(&mut self, replica: usize) {
+    pub(super) fn partition(&mut self, replica: usize) {
         let Some(machine) =
-            self.hub.replicas.get_mut(&replica).filter(|machine| machine.node.is_some() && !machine.is_cut)
+            self.hub.replicas.get_mut(&replica).filter(|machine| machine.node.is_some() && !machine.is_partitioned)
         else {
             return;
         };
-        machine.is_cut = true;
+        machine.is_partitioned = true;
         let boot = machine.boot;
         self.counts.fault(Fault::ReplicaPartitioned);
-        self.tell(|| format!("hub {replica}: partitioned from the other replicas"));
+        self.log(|| format!("hub {replica}: partitioned from the other replicas"));
         self.depose(replica);
         self.resign_without_quorum();
-        self.soon(500, 15_000, Happening::Heals { replica });
-        self.queue.put(self.now + 5_000, Happening::Forsakes { replica, boot });
+        self.schedule(500, 15_000, SimEvent::HealPartition { replica });
+        self.queue.put(self.now + 5_000, SimEvent::RedirectSpokes { replica, boot });
     }
 
-    pub(super) fn heals(&mut self, replica: usize) {
+    pub(super) fn heal_partition(&mut self, replica: usize) {
         let Some(machine) = self.hub.replicas.get_mut(&replica) else { return };
-        if !std::mem::take(&mut machine.is_cut) {
+        if !std::mem::take(&mut machine.is_partitioned) {
             return;
         }
-        self.tell(|| format!("hub {replica}: partition healed"));
+        self.log(|| format!("hub {replica}: partition healed"));
         // It stood for election while partitioned and returns with a higher term, because there is no pre-vote.
         if let Some(leader) = self.hub.leader.filter(|_| self.rng.chance(500)) {
             self.depose(leader);
         }
-        self.elect();
-        self.follow_soon(replica);
+        self.schedule_election();
+        self.schedule_catch_up(replica);
     }
 
     /// Redirects the spokes of a replica that has been without a leader for a while.
-    pub(super) fn forsakes(&mut self, replica: usize, boot: u64) {
-        if self.hub.is_cut(replica) && self.hub.boot(replica) == boot {
-            self.send_elsewhere(replica);
+    pub(super) fn redirect_if_partitioned(&mut self, replica: usize, boot: u64) {
+        if self.hub.is_partitioned(replica) && self.hub.boot(replica) == boot {
+            self.redirect_all(replica);
         }
     }
 
@@ -288,36 +289,36 @@ impl World {
         }
         self.hub.leader = None;
         self.counts.fault(Fault::LeaderLost);
-        let lead = self.hub.node(replica).and_then(|node| node.lead.as_ref());
-        let in_flight = lead.and_then(|lead| lead.under_way.clone());
+        let lead = self.hub.node(replica).and_then(|node| node.leader_state.as_ref());
+        let in_flight = lead.and_then(|lead| lead.in_flight.clone());
         match in_flight {
             Some(bytes) if self.rng.chance(500) => {
                 self.counts.fault(Fault::EntryKept);
-                self.agree(bytes);
+                self.commit_entry(bytes);
             }
             Some(bytes) => {
                 self.counts.fault(Fault::EntryLost);
                 if self.bug == Some(Bug::LateEntry) {
-                    self.soon(500, 4_000, Happening::AgreesLate { bytes });
+                    self.schedule(500, 4_000, SimEvent::CommitLostEntry { bytes });
                 }
             }
             None => {}
         }
         let term = self.hub.term;
-        self.soon(50, 1_500, Happening::Deposed { replica, term });
-        self.elect();
+        self.schedule(50, 1_500, SimEvent::Deposed { replica, term });
+        self.schedule_election();
     }
 
     /// Schedules an election if there is a quorum but no leader.
-    fn elect(&mut self) {
+    fn schedule_election(&mut self) {
         let is_possible = self.hub.leader.is_none() && self.hub.connected().len() * 2 > REPLICAS;
-        if is_possible && !self.hub.is_gone && !std::mem::replace(&mut self.hub.elects, true) {
-            self.soon(100, 1_500, Happening::Elects);
+        if is_possible && !self.hub.is_gone && !std::mem::replace(&mut self.hub.is_election_scheduled, true) {
+            self.schedule(100, 1_500, SimEvent::Election);
         }
     }
 
-    pub(super) fn elects(&mut self) {
-        self.hub.elects = false;
+    pub(super) fn hold_election(&mut self) {
+        self.hub.is_election_scheduled = false;
         let candidates = self.hub.connected();
         if self.hub.leader.is_some() || candidates.len() * 2 <= REPLICAS {
             return;
@@ -325,78 +326,80 @@ impl World {
         let Some(leader) = self.rng.pick(&candidates).copied() else { return };
         self.hub.leader = Some(leader);
         self.hub.term += 1;
-        self.tell(|| format!("hub {leader}: elected leader"));
+        self.log(|| format!("hub {leader}: elected leader"));
         self.catch_up(leader);
-        self.begin_to_lead(leader);
-        candidates.into_iter().filter(|other| *other != leader).for_each(|other| self.relay_soon(other));
+        self.become_leader(leader);
+        candidates.into_iter().filter(|other| *other != leader).for_each(|other| self.schedule_relay(other));
     }
 
     /// Commits an entry, as if a majority of replicas had stored it.
-    pub(super) fn agree(&mut self, bytes: Vec<u8>) -> Option<(Entry, Result<Vec<Answer>, Refused>)> {
+    pub(super) fn commit_entry(&mut self, bytes: Vec<u8>) -> Option<(Entry, Result<Vec<CommandOutput>, Refused>)> {
         let entry = match Entry::decode(&bytes) {
             Ok(entry) => entry,
             Err(error) => {
-                self.broken("replay", error.to_string());
+                self.record_violation("replay", error.to_string());
                 return None;
             }
         };
         self.hub.log.push(bytes);
-        let before = self.hub.agreed.clone();
-        let applied = self.hub.agreed.apply(&entry);
+        let before = self.hub.committed.clone();
+        let applied = self.hub.committed.apply(&entry);
         if applied.is_ok() {
-            let after = self.hub.agreed.clone();
-            self.tell(|| format!("hub: revision {}: {}", after.revision, super::leader::words(&entry)));
-            self.see(&Seen::Applied { entry: &entry, before: &before, after: &after });
+            let after = self.hub.committed.clone();
+            self.log(|| format!("hub: revision {}: {}", after.revision, super::leader::describe_entry(&entry)));
+            self.check_invariants(&Occurrence::Applied { entry: &entry, before: &before, after: &after });
             if after.bundles.values().any(|bundle| !bundle.held.is_empty()) {
                 self.counts.event(Event::Held);
             }
             for command in &entry.commands {
-                self.parted(command);
-                self.quarantined(command);
-                self.rolled(command);
+                self.check_departed_cluster(command);
+                self.check_quarantine(command);
+                self.count_rollout_steps(command);
             }
         }
-        (0..REPLICAS).for_each(|replica| self.follow_soon(replica));
+        (0..REPLICAS).for_each(|replica| self.schedule_catch_up(replica));
         Some((entry, applied))
     }
 
     /// Schedules the delivery of committed entries to a follower.
-    fn follow_soon(&mut self, replica: usize) {
+    fn schedule_catch_up(&mut self, replica: usize) {
         let (entries, boot) = (self.hub.log.len(), self.hub.boot(replica));
-        if self.hub.is_cut(replica) || self.hub.leader == Some(replica) {
+        if self.hub.is_partitioned(replica) || self.hub.leader == Some(replica) {
             return;
         }
-        let Some(node) = self.hub.node_mut(replica).filter(|node| node.applied < entries && !node.follows) else {
+        let Some(node) =
+            self.hub.node_mut(replica).filter(|node| node.applied < entries && !node.is_catch_up_scheduled)
+        else {
             return;
         };
-        node.follows = true;
+        node.is_catch_up_scheduled = true;
         let mut last = 25;
-        if self.is_rough && self.rng.chance(20) {
+        if self.is_injecting_faults && self.rng.chance(20) {
             self.counts.fault(Fault::ReplicaBehind);
             last = 6_000;
         }
-        self.soon(1, last, Happening::Follows { replica, boot });
+        self.schedule(1, last, SimEvent::DeliverEntries { replica, boot });
     }
 
-    pub(super) fn follows(&mut self, replica: usize, boot: u64) {
+    pub(super) fn deliver_entries(&mut self, replica: usize, boot: u64) {
         if self.hub.boot(replica) != boot {
             return;
         }
         if let Some(node) = self.hub.node_mut(replica) {
-            node.follows = false;
+            node.is_catch_up_scheduled = false;
         }
-        if !self.hub.is_cut(replica) {
+        if !self.hub.is_partitioned(replica) {
             self.catch_up(replica);
             self.serve_all(replica);
-            self.look_again(replica);
-            self.relay_soon(replica);
+            self.find_uncommitted_reports(replica);
+            self.schedule_relay(replica);
         }
     }
 
     /// Copies the committed state instead of applying entries. The `replay` invariant checks at each restart that both
     /// give the same result.
     pub(super) fn catch_up(&mut self, replica: usize) {
-        let (fleet, entries) = (self.hub.agreed.clone(), self.hub.log.len());
+        let (fleet, entries) = (self.hub.committed.clone(), self.hub.log.len());
         if let Some(node) = self.hub.node_mut(replica) {
             (node.fleet, node.applied) = (fleet, entries);
         }
@@ -413,26 +416,26 @@ impl World {
     pub(super) fn jump_clock(&mut self) {
         self.counts.fault(Fault::ClockJump);
         let hours = i64::try_from(self.rng.below(30)).unwrap_or_default() - 4;
-        let replica = self.rng.place(REPLICAS);
+        let replica = self.rng.index(REPLICAS);
         if let Some(machine) = self.hub.replicas.get_mut(&replica) {
-            machine.clock_off += hours * 3_600_000;
+            machine.clock_offset_millis += hours * 3_600_000;
         }
-        self.tell(|| format!("hub {replica}: its clock jumps by {hours} h"));
+        self.log(|| format!("hub {replica}: its clock jumps by {hours} h"));
     }
 
     /// Heals all partitions and restarts all dead replicas.
-    pub(super) fn calm_hub(&mut self) {
+    pub(super) fn repair_hub(&mut self) {
         for replica in 0..REPLICAS {
-            self.heals(replica);
+            self.heal_partition(replica);
             if self.hub.node(replica).is_none() {
-                self.soon(1, 100, Happening::HubBegins { replica });
+                self.schedule(1, 100, SimEvent::StartReplica { replica });
             }
         }
     }
 
     /// Replicas that have not applied all committed entries.
     #[must_use]
-    pub fn behind(&self) -> Vec<usize> {
+    pub fn lagging_replicas(&self) -> Vec<usize> {
         let is_behind = |replica: &usize| self.hub.node(*replica).is_none_or(|node| node.applied < self.hub.log.len());
         (0..REPLICAS).filter(is_behind).collect()
     }

@@ -4,75 +4,78 @@
 use std::collections::VecDeque;
 
 use hub_core::desired::publish;
-use hub_core::leader::liveness::Hearing;
-use hub_core::leader::proposals::{Waiting, is_news};
+use hub_core::leader::liveness::LivenessTracker;
+use hub_core::leader::proposals::{ProposalQueue, changes_fleet};
 use hub_core::planner;
 use hub_core::source::catalog::Guard;
-use hub_core::state::command::{Act, Command, Entry};
-use hub_core::state::{Answer, Fleet};
+use hub_core::state::command::{Command, Entry, OperatorRequest};
+use hub_core::state::{CommandOutput, Fleet};
 use proto_model::Report;
 
-use super::bug_injection::{ask_nobody, forget_takers, forgetful, go_on, move_all, move_suspended, retries, run_ahead};
-use super::{Happening, World};
+use super::bug_injection::{
+    automatic_retries, drop_transfers, forget_unproven, ignore_budget, move_all, move_later_wave, move_suspended,
+    skip_approval,
+};
+use super::{SimEvent, World};
 use crate::bug::Bug;
 use crate::counts::{Event, Fault};
-use crate::invariants::Seen;
+use crate::invariants::Occurrence;
 use crate::repo::{Member, SOURCE};
 
 #[derive(Debug)]
-pub(super) struct Lead {
+pub(super) struct LeaderState {
     term: u64,
-    pub(super) waiting: Waiting,
+    pub(super) queue: ProposalQueue,
     /// The requester of each queued command, in queue order.
-    answers: VecDeque<Option<Asker>>,
-    pub(super) under_way: Option<Vec<u8>>,
-    turns: bool,
+    requesters: VecDeque<Option<Requester>>,
+    pub(super) in_flight: Option<Vec<u8>>,
+    is_proposal_scheduled: bool,
     /// The number of publish commands that are not yet committed.
     publishing: usize,
-    pub(super) hearing: Hearing,
+    pub(super) liveness: LivenessTracker,
     /// The commit and revision at which there was nothing to publish.
     published: Option<(u64, u64)>,
 }
 
 /// A stream that is waiting for the result of a command.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asker {
+pub(super) struct Requester {
     pub(super) replica: usize,
     boot: u64,
     pub(super) stream: u64,
 }
 
-impl Lead {
+impl LeaderState {
     pub(super) fn push(&mut self, command: Command) {
-        self.waiting.push(command);
-        self.answers.push_back(None);
+        self.queue.push(command);
+        self.requesters.push_back(None);
     }
 
     /// Queues an operator request. If the queue is full, the request is repeated with the next leader.
-    pub(super) fn operate(&mut self, act: Act) {
-        if self.waiting.operate(act) {
-            self.answers.push_back(None);
+    pub(super) fn push_operator_request(&mut self, act: OperatorRequest) {
+        if self.queue.push_request(act) {
+            self.requesters.push_back(None);
         }
     }
 }
 
 impl World {
-    pub(super) fn begin_to_lead(&mut self, replica: usize) {
+    pub(super) fn become_leader(&mut self, replica: usize) {
         // It may have been deposed in an earlier term without noticing.
-        self.leads_no_more(replica);
+        self.step_down(replica);
         let term = self.hub.term;
-        let lead = Lead {
+        let lead = LeaderState {
             term,
-            waiting: Waiting::new(),
-            answers: VecDeque::new(),
-            under_way: None,
-            turns: false,
+            queue: ProposalQueue::new(),
+            requesters: VecDeque::new(),
+            in_flight: None,
+            is_proposal_scheduled: false,
             publishing: 0,
-            hearing: Hearing::default(),
+            liveness: LivenessTracker::default(),
             published: None,
         };
         let Some(node) = self.hub.node_mut(replica) else { return };
-        let lead = node.lead.insert(lead);
+        let lead = node.leader_state.insert(lead);
         if node.fleet.sources.is_empty() {
             lead.push(Command::Source {
                 source: SOURCE.into(),
@@ -83,50 +86,50 @@ impl World {
             });
             lead.push(Command::Token(super::operators::token()));
         }
-        self.hear_again(replica);
+        self.requeue_reports(replica);
         self.wake_hub();
-        self.soon(1, 500, Happening::HubPolls { replica, term });
-        self.repeat_acts();
+        self.schedule(1, 500, SimEvent::PollRepository { replica, term });
+        self.repeat_pending_requests();
     }
 
     /// A replica notices that it is no longer the leader.
-    pub(super) fn deposed(&mut self, replica: usize, term: u64) {
-        let lead = self.hub.node(replica).and_then(|node| node.lead.as_ref());
+    pub(super) fn notice_deposed(&mut self, replica: usize, term: u64) {
+        let lead = self.hub.node(replica).and_then(|node| node.leader_state.as_ref());
         if lead.is_some_and(|lead| lead.term == term) {
-            self.leads_no_more(replica);
+            self.step_down(replica);
         }
     }
 
     /// Drops a replica's leader state. The outcome of its queued commands is unknown.
-    pub(super) fn leads_no_more(&mut self, replica: usize) {
+    pub(super) fn step_down(&mut self, replica: usize) {
         let Some(node) = self.hub.node_mut(replica) else { return };
-        let Some(lead) = node.lead.take() else { return };
-        node.unseen.clear();
+        let Some(lead) = node.leader_state.take() else { return };
+        node.uncommitted_reports.clear();
         for report in node.reports.iter().flat_map(|(name, all)| all.values().map(move |report| (name.clone(), report)))
         {
-            node.unseen.insert((report.0, report.1.bundle.clone()), report.1.clone());
+            node.uncommitted_reports.insert((report.0, report.1.bundle.clone()), report.1.clone());
         }
-        lead.answers.into_iter().flatten().for_each(|requester| self.answer(replica, requester, None));
-        self.relay_soon(replica);
+        lead.requesters.into_iter().flatten().for_each(|requester| self.send_command_result(replica, requester, None));
+        self.schedule_relay(replica);
     }
 
     /// Queues the reports that this replica received again, because spokes send each report only once.
-    fn hear_again(&mut self, replica: usize) {
+    fn requeue_reports(&mut self, replica: usize) {
         let Some(node) = self.hub.node_mut(replica) else { return };
-        let Some(lead) = &mut node.lead else { return };
+        let Some(lead) = &mut node.leader_state else { return };
         for (cluster, reports) in &node.reports {
             let session = node.sessions.get(cluster).copied().unwrap_or_default();
             for report in reports.values() {
-                lead.waiting.report(cluster.clone(), session, report.clone());
+                lead.queue.report(cluster.clone(), session, report.clone());
             }
         }
     }
 
     pub(super) fn wake_hub(&mut self) {
         let term = self.hub.term;
-        let Some((node, replica)) = self.hub.leading() else { return };
-        if node.lead.as_mut().is_some_and(|lead| !std::mem::replace(&mut lead.turns, true)) {
-            self.soon(0, 3, Happening::HubTurns { replica, term });
+        let Some((node, replica)) = self.hub.leader_node() else { return };
+        if node.leader_state.as_mut().is_some_and(|lead| !std::mem::replace(&mut lead.is_proposal_scheduled, true)) {
+            self.schedule(0, 3, SimEvent::Propose { replica, term });
         }
     }
 
@@ -134,40 +137,40 @@ impl World {
         self.hub.leader() == Some(replica) && self.hub.term == term
     }
 
-    pub(super) fn hub_turns(&mut self, replica: usize, term: u64) {
+    pub(super) fn propose_next_entry(&mut self, replica: usize, term: u64) {
         if !self.is_leading(replica, term) {
             return;
         }
         let (now, mono, guard) = (self.hub_unix_millis(replica), self.hub_mono_millis(), self.hub_guard());
         let bug = self.bug;
         let Some(node) = self.hub.node_mut(replica) else { return };
-        let Some(lead) = &mut node.lead else { return };
-        lead.turns = false;
-        if lead.under_way.is_some() {
+        let Some(lead) = &mut node.leader_state else { return };
+        lead.is_proposal_scheduled = false;
+        if lead.in_flight.is_some() {
             return;
         }
-        self.looks_around(replica);
+        self.update_planner_inputs(replica);
         let Some(node) = self.hub.node_mut(replica) else { return };
-        let Some(lead) = &mut node.lead else { return };
-        let _ = lead.waiting.mind_clocks(&node.fleet, now, mono);
-        let without_unproven = (bug == Some(Bug::UntriedForgotten)).then(|| forgetful(&node.fleet));
+        let Some(lead) = &mut node.leader_state else { return };
+        let _ = lead.queue.poll_timers(&node.fleet, now, mono);
+        let without_unproven = (bug == Some(Bug::UnprovenForgotten)).then(|| forget_unproven(&node.fleet));
         let known = without_unproven.as_ref().unwrap_or(&node.fleet);
-        let Some(mut next) = lead.waiting.next(known, &self.bodies.shelf, &guard, now) else {
+        let Some(mut next) = lead.queue.next(known, &self.bodies.facts, &guard, now) else {
             let all = node.fleet.bundles.keys();
             let everything = planner::plan(
-                &mut planner::Survey::default(),
+                &mut planner::PlannerIndex::default(),
                 &node.fleet,
-                &self.bodies.shelf,
+                &self.bodies.facts,
                 &guard,
-                lead.waiting.around(),
+                lead.queue.inputs(),
                 all,
             );
             // This check is expensive, so it is sampled.
             let unexplained = if self.now.is_multiple_of(8) { self.unexplained(replica) } else { Vec::new() };
-            return self.see(&Seen::Idle { everything: &everything, unexplained: &unexplained });
+            return self.check_invariants(&Occurrence::Idle { everything: &everything, unexplained: &unexplained });
         };
-        if let Some(complaint) = next.complaints.first() {
-            return self.broken("planner", format!("the planner made an invalid move: {complaint}"));
+        if let Some(complaint) = next.invalid_moves.first() {
+            return self.record_violation("planner", format!("the planner made an invalid move: {complaint}"));
         }
         if next.entry.commands.is_empty() {
             return;
@@ -175,104 +178,115 @@ impl World {
         match bug {
             Some(Bug::SlotsIgnored) => move_all(&node.fleet, &mut next.entry),
             Some(Bug::SuspendedMoved) => move_suspended(&node.fleet, &mut next.entry),
-            Some(Bug::BudgetIgnored) => go_on(&node.fleet, &mut next.entry),
-            Some(Bug::WavesIgnored) => run_ahead(&node.fleet, &mut next.entry),
-            Some(Bug::TakersForgotten) => forget_takers(&mut next.entry),
-            Some(Bug::NobodyAsked) => ask_nobody(&node.fleet, &mut next.entry),
+            Some(Bug::BudgetIgnored) => ignore_budget(&node.fleet, &mut next.entry),
+            Some(Bug::WavesIgnored) => move_later_wave(&node.fleet, &mut next.entry),
+            Some(Bug::TransfersForgotten) => drop_transfers(&mut next.entry),
+            Some(Bug::ApprovalSkipped) => skip_approval(&node.fleet, &mut next.entry),
             _ => {}
         }
-        lead.under_way = Some(next.entry.encode());
-        let is_slow = self.is_rough && self.rng.chance(self.odds().slow_entry);
-        self.soon(1, if is_slow { 1_500 } else { 15 }, Happening::Appended { replica, term });
+        lead.in_flight = Some(next.entry.encode());
+        let is_slow = self.is_injecting_faults && self.rng.chance(self.odds().slow_entry);
+        self.schedule(1, if is_slow { 1_500 } else { 15 }, SimEvent::Appended { replica, term });
     }
 
-    pub(super) fn appended(&mut self, replica: usize, term: u64) {
+    pub(super) fn commit_in_flight(&mut self, replica: usize, term: u64) {
         if !self.is_leading(replica, term) {
             return;
         }
-        let lead = self.hub.node_mut(replica).and_then(|node| node.lead.as_mut());
+        let lead = self.hub.node_mut(replica).and_then(|node| node.leader_state.as_mut());
         let Some(lead) = lead else { return };
-        let Some(bytes) = lead.under_way.take() else { return };
-        let Some((entry, applied)) = self.agree(bytes) else { return };
+        let Some(bytes) = lead.in_flight.take() else { return };
+        let Some((entry, applied)) = self.commit_entry(bytes) else { return };
         self.catch_up(replica);
         let Some(node) = self.hub.node_mut(replica) else { return };
-        let (index, Some(lead)) = (node.applied, &mut node.lead) else { return };
-        let ended = entry.commands.iter().filter(|command| is_of_publish(command)).count();
+        let (index, Some(lead)) = (node.applied, &mut node.leader_state) else { return };
+        let ended = entry.commands.iter().filter(|command| is_publish_command(command)).count();
         lead.publishing = lead.publishing.saturating_sub(ended);
-        let requested = entry.commands.iter().filter(|command| !command.is_the_leaders()).count();
-        let requesters: Vec<Asker> = lead.answers.drain(..requested.min(lead.answers.len())).flatten().collect();
+        let requested = entry.commands.iter().filter(|command| !command.is_leader_generated()).count();
+        let requesters: Vec<Requester> =
+            lead.requesters.drain(..requested.min(lead.requesters.len())).flatten().collect();
         let entry_index = applied.is_ok().then_some(index);
         match applied {
-            Ok(answers) => self.answered(answers),
+            Ok(answers) => self.dispatch_answers(answers),
             Err(refused) => {
-                self.tell(|| format!("hub: rejected {}: {refused}", words(&entry)));
+                self.log(|| format!("hub: rejected {}: {refused}", describe_entry(&entry)));
                 // Queue the reports that were in the rejected entry again.
-                self.hear_again(replica);
-                self.act_refused(&entry);
+                self.requeue_reports(replica);
+                self.drop_rejected_requests(&entry);
             }
         }
-        requesters.into_iter().for_each(|requester| self.answer(replica, requester, entry_index));
+        requesters.into_iter().for_each(|requester| self.send_command_result(replica, requester, entry_index));
         self.serve_all(replica);
         self.wake_hub();
     }
 
-    fn answered(&mut self, answers: Vec<Answer>) {
+    fn dispatch_answers(&mut self, answers: Vec<CommandOutput>) {
         for answer in answers {
-            if let Answer::Operator { request, message } = answer {
-                self.act_answered(&request, message);
+            if let CommandOutput::Operator { request, message } = answer {
+                self.record_answer(&request, message);
             }
         }
     }
 
     /// Commits an entry that was lost with its leader (planted bug only).
-    pub(super) fn agrees_late(&mut self, bytes: &[u8]) {
+    pub(super) fn commit_lost_entry(&mut self, bytes: &[u8]) {
         if let Ok(entry) = Entry::decode(bytes) {
-            let now = Entry { parent: self.hub.agreed.revision, ..entry };
-            self.agree(now.encode());
+            let now = Entry { parent: self.hub.committed.revision, ..entry };
+            self.commit_entry(now.encode());
         }
     }
 
     /// Proposes a command for a stream, through the leader. The stream gets the result only if `waits` is set.
-    pub(super) fn ask(&mut self, stream: u64, command: Command, waits: bool) {
+    pub(super) fn submit_command(&mut self, stream: u64, command: Command, waits: bool) {
         let replica = self.replica_of(stream);
-        let requester = Some(Asker { replica, boot: self.hub.boot(replica), stream }).filter(|_| waits);
-        if let Some(lead) = self.hub.node_mut(replica).and_then(|node| node.lead.as_mut()) {
-            lead.waiting.push(command);
-            lead.answers.push_back(requester);
+        let requester = Some(Requester { replica, boot: self.hub.boot(replica), stream }).filter(|_| waits);
+        if let Some(lead) = self.hub.node_mut(replica).and_then(|node| node.leader_state.as_mut()) {
+            lead.queue.push(command);
+            lead.requesters.push_back(requester);
             return self.wake_hub();
         }
         let term = self.hub.term;
         if self.hub.leader_of(replica).is_some() {
             self.counts.event(Event::Relayed);
-            return self.soon(1, 25, Happening::Asked { replica, term, command: Box::new(command), asker: requester });
+            return self.schedule(
+                1,
+                25,
+                SimEvent::CommandForwarded { replica, term, command: Box::new(command), requester },
+            );
         }
         if let Some(requester) = requester {
-            self.soon(1_000, 15_000, Happening::Told { asker: requester, done: None });
+            self.schedule(1_000, 15_000, SimEvent::CommandResult { requester, entry_index: None });
         }
     }
 
-    pub(super) fn asked(&mut self, replica: usize, term: u64, command: Command, requester: Option<Asker>) {
-        let lead = self.hub.leading().and_then(|(node, _)| node.lead.as_mut());
+    pub(super) fn receive_forwarded_command(
+        &mut self,
+        replica: usize,
+        term: u64,
+        command: Command,
+        requester: Option<Requester>,
+    ) {
+        let lead = self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut());
         if let Some(lead) = lead.filter(|lead| lead.term == term) {
-            lead.waiting.push(command);
-            lead.answers.push_back(requester);
+            lead.queue.push(command);
+            lead.requesters.push_back(requester);
             return self.wake_hub();
         }
         if let Some(requester) = requester {
-            self.answer(replica, requester, None);
+            self.send_command_result(replica, requester, None);
         }
     }
 
     /// Sends the result of a command to its requester: the index of its entry, or `None` if it failed or is unknown.
-    fn answer(&mut self, from: usize, requester: Asker, entry_index: Option<usize>) {
-        if from != requester.replica && (self.hub.is_cut(from) || self.hub.is_cut(requester.replica)) {
+    fn send_command_result(&mut self, from: usize, requester: Requester, entry_index: Option<usize>) {
+        if from != requester.replica && (self.hub.is_partitioned(from) || self.hub.is_partitioned(requester.replica)) {
             // The response is lost, and the requester times out.
-            return self.soon(5_000, 15_000, Happening::Told { asker: requester, done: None });
+            return self.schedule(5_000, 15_000, SimEvent::CommandResult { requester, entry_index: None });
         }
-        self.soon(1, 25, Happening::Told { asker: requester, done: entry_index });
+        self.schedule(1, 25, SimEvent::CommandResult { requester, entry_index });
     }
 
-    pub(super) fn told(&mut self, requester: Asker, entry_index: Option<usize>) {
+    pub(super) fn deliver_command_result(&mut self, requester: Requester, entry_index: Option<usize>) {
         if self.hub.boot(requester.replica) != requester.boot {
             return;
         }
@@ -280,64 +294,69 @@ impl World {
         match entry_index {
             // Wait until the requester's replica has applied the entry.
             Some(index) if node.applied < index => {
-                self.soon(5, 30, Happening::Told { asker: requester, done: entry_index })
+                self.schedule(5, 30, SimEvent::CommandResult { requester, entry_index })
             }
-            Some(_) => self.carried_out(requester.stream),
-            None => self.not_carried_out(requester.stream),
+            Some(_) => self.on_command_committed(requester.stream),
+            None => self.on_command_failed(requester.stream),
         }
     }
 
     /// Schedules a follower to relay its spokes' reports to the leader.
-    pub(super) fn relay_soon(&mut self, replica: usize) {
+    pub(super) fn schedule_relay(&mut self, replica: usize) {
         let boot = self.hub.boot(replica);
-        let Some(node) = self.hub.node_mut(replica).filter(|node| node.lead.is_none()) else { return };
-        if !node.unseen.is_empty() && !std::mem::replace(&mut node.relays, true) {
-            self.soon(1, 25, Happening::Relays { replica, boot });
+        let Some(node) = self.hub.node_mut(replica).filter(|node| node.leader_state.is_none()) else { return };
+        if !node.uncommitted_reports.is_empty() && !std::mem::replace(&mut node.is_relay_scheduled, true) {
+            self.schedule(1, 25, SimEvent::RelayReports { replica, boot });
         }
     }
 
     /// Compares the latest reports with Fleet, because an older report may have reached the leader after a newer one.
-    pub(super) fn look_again(&mut self, replica: usize) {
+    pub(super) fn find_uncommitted_reports(&mut self, replica: usize) {
         let Some(node) = self.hub.node_mut(replica) else { return };
         for (cluster, reports) in &node.reports {
             let session = node.sessions.get(cluster).copied().unwrap_or_default();
-            for report in reports.values().filter(|report| is_news(&node.fleet, cluster, session, report)) {
-                node.unseen.insert((cluster.clone(), report.bundle.clone()), report.clone());
+            for report in reports.values().filter(|report| changes_fleet(&node.fleet, cluster, session, report)) {
+                node.uncommitted_reports.insert((cluster.clone(), report.bundle.clone()), report.clone());
             }
         }
     }
 
     /// Relays reports to the leader, and repeats until Fleet reflects them.
-    pub(super) fn relays(&mut self, replica: usize, boot: u64) {
+    pub(super) fn relay_reports(&mut self, replica: usize, boot: u64) {
         if self.hub.boot(replica) != boot {
             return;
         }
         let (leader, term) = (self.hub.leader_of(replica), self.hub.term);
         let Some(node) = self.hub.node_mut(replica) else { return };
-        node.relays = false;
+        node.is_relay_scheduled = false;
         let (fleet, sessions) = (&node.fleet, &node.sessions);
         let session = |cluster: &String| sessions.get(cluster).copied().unwrap_or_default();
-        node.unseen.retain(|(cluster, _), report| is_news(fleet, cluster, session(cluster), report));
-        if node.unseen.is_empty() || node.lead.is_some() {
+        node.uncommitted_reports.retain(|(cluster, _), report| changes_fleet(fleet, cluster, session(cluster), report));
+        if node.uncommitted_reports.is_empty() || node.leader_state.is_some() {
             return;
         }
-        node.relays = true;
-        let all = node.unseen.iter().map(|((cluster, _), report)| (cluster.clone(), session(cluster), report.clone()));
+        node.is_relay_scheduled = true;
+        let all = node
+            .uncommitted_reports
+            .iter()
+            .map(|((cluster, _), report)| (cluster.clone(), session(cluster), report.clone()));
         let reports = all.collect();
-        self.soon(1_000, 5_000, Happening::Relays { replica, boot });
+        self.schedule(1_000, 5_000, SimEvent::RelayReports { replica, boot });
         if leader.is_some() {
-            let is_late = self.is_rough && self.rng.chance(self.odds().late_reports);
+            let is_late = self.is_injecting_faults && self.rng.chance(self.odds().late_reports);
             if is_late {
                 self.counts.fault(Fault::ReportsLate);
             }
-            self.soon(1, if is_late { 8_000 } else { 25 }, Happening::Relayed { term, reports });
+            self.schedule(1, if is_late { 8_000 } else { 25 }, SimEvent::ReportsRelayed { term, reports });
         }
     }
 
-    pub(super) fn relayed(&mut self, term: u64, reports: Vec<super::Relayed>) {
+    pub(super) fn receive_relayed_reports(&mut self, term: u64, reports: Vec<super::RelayedReport>) {
         let is_ignored = self.bug == Some(Bug::SessionIgnored);
-        let lead = self.hub.leading();
-        let Some((fleet, lead)) = lead.and_then(|(node, _)| Some((&node.fleet, node.lead.as_mut()?))) else { return };
+        let lead = self.hub.leader_node();
+        let Some((fleet, lead)) = lead.and_then(|(node, _)| Some((&node.fleet, node.leader_state.as_mut()?))) else {
+            return;
+        };
         if lead.term != term {
             return;
         }
@@ -345,47 +364,49 @@ impl World {
             if let Some(known) = fleet.clusters.get(&cluster).filter(|_| is_ignored) {
                 session = known.session_id();
             }
-            lead.waiting.report(cluster, session, report);
+            lead.queue.report(cluster, session, report);
         }
         self.wake_hub();
     }
 
-    pub(super) fn hear_report(&mut self, replica: usize, cluster: &str, report: Report) {
+    pub(super) fn receive_report(&mut self, replica: usize, cluster: &str, report: Report) {
         let Some(node) = self.hub.node_mut(replica) else { return };
         let reports = node.reports.entry(cluster.to_owned()).or_default();
         reports.insert(report.bundle.clone(), report.clone());
         let session = node.sessions.get(cluster).copied().unwrap_or_default();
-        match &mut node.lead {
+        match &mut node.leader_state {
             Some(lead) => {
-                lead.waiting.report(cluster.to_owned(), session, report);
+                lead.queue.report(cluster.to_owned(), session, report);
                 self.wake_hub();
             }
             None => {
-                node.unseen.insert((cluster.to_owned(), report.bundle.clone()), report);
-                self.relay_soon(replica);
+                node.uncommitted_reports.insert((cluster.to_owned(), report.bundle.clone()), report);
+                self.schedule_relay(replica);
             }
         }
     }
 
     /// Polls the repository. Cluster declarations are published first, then bundle goals.
-    pub(super) fn hub_polls(&mut self, replica: usize, term: u64) {
+    pub(super) fn poll_repository(&mut self, replica: usize, term: u64) {
         if !self.is_leading(replica, term) {
             return;
         }
-        self.soon(800, 1_200, Happening::HubPolls { replica, term });
+        self.schedule(800, 1_200, SimEvent::PollRepository { replica, term });
         // Suspensions expire and rollouts advance with time.
-        if !self.hub.agreed.suspensions.is_empty() || self.hub.agreed.bundles.values().any(|bundle| bundle.has_news()) {
+        if !self.hub.committed.suspensions.is_empty()
+            || self.hub.committed.bundles.values().any(|bundle| bundle.rollout_needs_monitoring())
+        {
             self.wake_hub();
         }
         let (clusters, commit) = (self.repo.content.clusters.clone(), self.repo.commit_number());
         let Some(node) = self.hub.node_mut(replica) else { return };
-        let (fleet, Some(lead)) = (&node.fleet, &mut node.lead) else { return };
+        let (fleet, Some(lead)) = (&node.fleet, &mut node.leader_state) else { return };
         let is_known = lead.published == Some((commit, fleet.revision));
         if is_known || lead.publishing > 0 || !fleet.sources.contains_key(SOURCE) {
             return;
         }
-        if self.bug == Some(Bug::RetriedByItself) {
-            retries(fleet).into_iter().for_each(|retry| lead.push(retry));
+        if self.bug == Some(Bug::RetriedAutomatically) {
+            automatic_retries(fleet).into_iter().for_each(|retry| lead.push(retry));
         }
         if let Some(declare) = publish::declare(fleet, SOURCE, &clusters) {
             lead.publishing = 1;
@@ -398,7 +419,7 @@ impl World {
             head.bundles.values_mut().for_each(|wanted| wanted.guard = no_guard());
         }
         let unrendered = self.repo.withhold(&mut head);
-        head.gap.take_if(|_| self.bug == Some(Bug::GapUntold));
+        head.gap.take_if(|_| self.bug == Some(Bug::RenderGapHidden));
         let commands = publish::publish(fleet, &head);
         if commands.is_empty() {
             lead.published = Some((commit, fleet.revision));
@@ -407,8 +428,12 @@ impl World {
         lead.publishing = commands.len();
         commands.into_iter().for_each(|command| lead.push(command));
         let (commit, guards) = (head.commit, self.repo.guards());
-        self.tell(|| format!("hub: publishes commit {}", commit.trim_start_matches('0')));
-        self.see(&Seen::Published { commit: &commit, guards: &guards, unrendered: unrendered.as_ref() });
+        self.log(|| format!("hub: publishes commit {}", commit.trim_start_matches('0')));
+        self.check_invariants(&Occurrence::Published {
+            commit: &commit,
+            guards: &guards,
+            unrendered: unrendered.as_ref(),
+        });
         self.wake_hub();
     }
 
@@ -417,7 +442,7 @@ impl World {
     }
 }
 
-fn is_of_publish(command: &Command) -> bool {
+fn is_publish_command(command: &Command) -> bool {
     matches!(command, Command::Declare { .. } | Command::Heads(_) | Command::Goal(_) | Command::Publish(_))
 }
 
@@ -434,11 +459,11 @@ fn members(fleet: &Fleet) -> Vec<Member> {
         .collect()
 }
 
-pub(super) fn words(entry: &Entry) -> String {
+pub(super) fn describe_entry(entry: &Entry) -> String {
     let describe_command = |command: &Command| match command {
         Command::Move(moves) => format!(
             "Move {} in {:?}, permits {:?}, held {:?}, joins {:?}, steps {:?}",
-            moves.bundle, moves.clusters.0, moves.permits, moves.held, moves.joins, moves.steps
+            moves.bundle, moves.clusters.0, moves.permits, moves.held, moves.fallbacks, moves.steps
         ),
         Command::Observe(all) => format!("Observe {:?} {:?}", all.bundles, all.items),
         Command::Goal(part) => format!("Goal of {}: {:?} {:?}", part.bundle, part.clusters, part.pairs),

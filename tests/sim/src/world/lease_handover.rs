@@ -4,9 +4,9 @@
 use spoke_core::Event;
 use spoke_core::port::{Failure, Reason};
 
-use super::{Happening, World};
+use super::{SimEvent, World};
 use crate::counts::Fault;
-use crate::invariants::Seen;
+use crate::invariants::Occurrence;
 
 impl World {
     /// Moves the Lease to the cluster's other spoke.
@@ -16,10 +16,10 @@ impl World {
         let Some(spoke) = site.spoke.as_mut().filter(|spoke| spoke.has_lease) else { return };
         let (store, stream) = (spoke.store.take(), spoke.stream.take());
         self.counts.fault(Fault::LeaseMoved);
-        self.tell(|| format!("{cluster}: the Lease moves to the other spoke"));
+        self.log(|| format!("{cluster}: the Lease moves to the other spoke"));
         if let Some((token, write)) = store {
             let all = write.puts.len() + write.deletes.len();
-            let done = self.rng.place(all + 1);
+            let done = self.rng.index(all + 1);
             self.write_ledger(cluster, &write, done);
             let failure = Failure {
                 reason: Reason::Unreachable,
@@ -32,30 +32,30 @@ impl World {
             self.spoke_closes(stream);
             self.step(cluster, boot, Event::Disconnected);
         }
-        self.leases(cluster, boot, false);
+        self.set_lease(cluster, boot, false);
         let Some(site) = self.sites.get_mut(cluster).filter(|site| site.boot == boot) else { return };
         site.boot += 1;
         let boot = site.boot;
         site.state.watch(0, std::collections::BTreeMap::new());
         let before = std::mem::replace(&mut site.spoke, site.standby.take());
         site.standby = before;
-        self.see(&Seen::Lease { cluster, is_held: false });
+        self.check_invariants(&Occurrence::Lease { cluster, is_held: false });
         let cluster = cluster.to_owned();
-        self.soon(1, 3_000, Happening::SpokeBegins { cluster, boot });
+        self.schedule(1, 3_000, SimEvent::StartSpoke { cluster, boot });
     }
 
-    pub(super) fn goes_on(&mut self, cluster: &str, boot: u64) {
+    pub(super) fn activate_standby(&mut self, cluster: &str, boot: u64) {
         let now = self.now;
         let Some(spoke) = self.sites.get_mut(cluster).and_then(|site| site.spoke.as_mut()) else { return };
-        spoke.observes = false;
+        spoke.is_watch_delivery_scheduled = false;
         if let Some(at) = spoke.wake_at {
             spoke.timer += 1;
             let (cluster, number) = (cluster.to_owned(), spoke.timer);
-            self.queue.put(at.max(now), Happening::Ticks { cluster, boot, number });
+            self.queue.put(at.max(now), SimEvent::SpokeTimer { cluster, boot, number });
         }
-        self.tell(|| format!("{cluster}: the standby spoke takes over"));
+        self.log(|| format!("{cluster}: the standby spoke takes over"));
         let cluster = cluster.to_owned();
-        self.soon(1, 300, Happening::Leases { cluster: cluster.clone(), boot, is_held: true });
-        self.soon(1, 300, Happening::Dials { cluster, boot });
+        self.schedule(1, 300, SimEvent::SetLease { cluster: cluster.clone(), boot, is_held: true });
+        self.schedule(1, 300, SimEvent::Dial { cluster, boot });
     }
 }

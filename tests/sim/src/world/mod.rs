@@ -34,69 +34,69 @@ use crate::bodies::Bodies;
 use crate::bug::Bug;
 use crate::counts::Counts;
 use crate::history::History;
-use crate::invariants::{self, Context, Invariant, Seen, Violation};
+use crate::invariants::{self, Context, Invariant, Occurrence, Violation};
 use crate::queue::Queue;
 use crate::repo::Repo;
 use crate::rng::Rng;
-use crate::trace::Story;
-pub(crate) use external_edits::BY_HAND;
+use crate::trace::Trace;
+pub(crate) use external_edits::MANUAL_VALUE;
 
 /// The wall clock time at which every run starts.
-pub(crate) const BEGINNING_UNIX_MILLIS: u64 = 1_700_000_000_000;
+pub(crate) const START_UNIX_MILLIS: u64 = 1_700_000_000_000;
 
 /// A report relayed to the leader, with its cluster and session.
-type Relayed = (String, SessionId, Report);
+type RelayedReport = (String, SessionId, Report);
 
 /// An event in the simulation's queue.
 #[derive(Debug)]
-enum Happening {
-    HubBegins {
+enum SimEvent {
+    StartReplica {
         replica: usize,
     },
-    Elects,
+    Election,
     /// A replica notices that it is no longer the leader.
     Deposed {
         replica: usize,
         term: u64,
     },
     /// A replica's partition ends.
-    Heals {
+    HealPartition {
         replica: usize,
     },
     /// A replica that is still partitioned redirects its spokes.
-    Forsakes {
+    RedirectSpokes {
         replica: usize,
         boot: u64,
     },
     /// A follower receives committed entries.
-    Follows {
+    DeliverEntries {
         replica: usize,
         boot: u64,
     },
     /// A follower sends its spokes' reports to the leader.
-    Relays {
+    RelayReports {
         replica: usize,
         boot: u64,
     },
     /// Relayed reports reach the leader.
-    Relayed {
+    ReportsRelayed {
         term: u64,
-        reports: Vec<Relayed>,
+        reports: Vec<RelayedReport>,
     },
     /// A command forwarded by a follower reaches the leader.
-    Asked {
+    CommandForwarded {
         replica: usize,
         term: u64,
         command: Box<Command>,
-        asker: Option<leader::Asker>,
+        requester: Option<leader::Requester>,
     },
     /// A stream receives the index of the entry that committed its command, or `None` if the outcome is unknown.
-    Told {
-        asker: leader::Asker,
-        done: Option<usize>,
+    CommandResult {
+        requester: leader::Requester,
+        entry_index: Option<usize>,
     },
     /// The leader checks for something to propose.
-    HubTurns {
+    Propose {
         replica: usize,
         term: u64,
     },
@@ -106,122 +106,122 @@ enum Happening {
         term: u64,
     },
     /// A lost entry is committed late (planted bug only).
-    AgreesLate {
+    CommitLostEntry {
         bytes: Vec<u8>,
     },
-    HubPolls {
+    PollRepository {
         replica: usize,
         term: u64,
     },
     /// The hub resends deltas that spokes rejected.
-    TriesAgain,
-    HubGets {
+    RetryNacked,
+    DeliverToHub {
         stream: u64,
         message: Box<ToHub>,
     },
     /// The hub notices that a stream is gone.
-    HubLoses {
+    StreamClosedAtHub {
         stream: u64,
     },
-    SpokeGets {
+    DeliverToSpoke {
         stream: u64,
         message: Box<ToSpoke>,
     },
     /// A spoke notices that its stream is gone.
-    SpokeLoses {
+    StreamClosedAtSpoke {
         stream: u64,
     },
-    SpokeBegins {
+    StartSpoke {
         cluster: String,
         boot: u64,
     },
-    Dials {
+    Dial {
         cluster: String,
         boot: u64,
     },
     /// A dialled stream is established.
-    Stands {
+    StreamEstablished {
         stream: u64,
     },
     /// The ledger records have been read.
-    Loaded {
+    LedgerLoaded {
         cluster: String,
         boot: u64,
         id: u64,
     },
-    Searched {
+    OwnedObjectsListed {
         cluster: String,
         boot: u64,
         only: BTreeSet<Kind>,
     },
     /// A ledger write completes.
-    Stores {
+    FinishStore {
         cluster: String,
         boot: u64,
         token: u64,
     },
     /// A write that was acknowledged early becomes durable (planted bug only).
-    StoresLate {
+    FinishLateStore {
         cluster: String,
         boot: u64,
         write: Box<Write>,
     },
     /// A request arrives at the API server.
-    Arrives {
+    ApiRequest {
         cluster: String,
         boot: u64,
         id: u64,
         op: Box<Op>,
     },
     /// The response arrives at the spoke.
-    Answers {
+    ApiResponse {
         cluster: String,
         boot: u64,
         id: u64,
         outcome: Box<Outcome>,
     },
     /// Watch events arrive at the spoke.
-    Observes {
+    DeliverWatchEvents {
         cluster: String,
         boot: u64,
     },
-    Ticks {
+    SpokeTimer {
         cluster: String,
         boot: u64,
         number: u64,
     },
     /// The cluster's controllers run.
-    Advances {
+    RunControllers {
         cluster: String,
     },
     /// A spoke acquires or loses the Lease.
-    Leases {
+    SetLease {
         cluster: String,
         boot: u64,
         is_held: bool,
     },
-    Chaos,
+    InjectFault,
     /// A cluster's API server is reachable again.
-    ServerBack {
+    StartApiServer {
         cluster: String,
     },
     /// A failing workload recovers.
-    Unscripts {
+    RepairWorkload {
         cluster: String,
         identity: Identity,
     },
     /// A cluster's API server stops rejecting requests.
-    Eases {
+    EndApiFault {
         cluster: String,
     },
     /// The annotation that disables reconciliation is removed from an object.
-    Unannotates {
+    EnableReconcile {
         cluster: String,
         identity: Identity,
     },
-    Commits,
+    GitCommit,
     /// An operator inspects the fleet and acts on it.
-    Operates,
+    OperatorTurn,
 }
 
 /// A cluster and its spoke.
@@ -229,7 +229,7 @@ enum Happening {
 struct Site {
     state: State,
     /// How many times the cluster has been replaced under this name.
-    life: u64,
+    replacements: u64,
     ledger: BTreeMap<String, Vec<u8>>,
     /// Whether the ledger rejects new content.
     is_full: bool,
@@ -241,7 +241,7 @@ struct Site {
     wiped_at: u64,
     /// The key that the spoke enrolled with, or will enroll with.
     key: Digest,
-    advances_at: Option<u64>,
+    controllers_due_at: Option<u64>,
     /// External copies of Drover's objects. They have owner labels but no owner.
     copies: BTreeSet<Identity>,
     /// Whether it may contain Drover objects that no assignment will ever prune.
@@ -253,7 +253,7 @@ struct Site {
     /// When another client last annotated each object, or edited a field that its bundle may ignore.
     annotated: BTreeMap<Identity, u64>,
     /// Objects whose owner labels were removed.
-    unmarked: BTreeSet<Identity>,
+    unlabelled: BTreeSet<Identity>,
     /// The number of external edits of each object, which is limited so that the run can settle.
     edits: BTreeMap<Identity, u32>,
 }
@@ -262,7 +262,7 @@ struct Site {
 pub struct World {
     now: u64,
     rng: Rng,
-    queue: Queue<Happening>,
+    queue: Queue<SimEvent>,
     bug: Option<Bug>,
     bodies: Bodies,
     repo: Repo,
@@ -270,15 +270,15 @@ pub struct World {
     sites: BTreeMap<String, Site>,
     streams: BTreeMap<u64, net::Stream>,
     next_stream: u64,
-    late: BTreeMap<String, net::Late>,
-    people: operators::People,
+    stale_messages: BTreeMap<String, net::StaleMessages>,
+    operators: operators::Operators,
     histories: BTreeMap<String, History>,
     pub(crate) invariants: Vec<Box<dyn Invariant>>,
     violation: Option<Violation>,
     /// Whether faults and random commits are being injected.
-    is_rough: bool,
+    is_injecting_faults: bool,
     counts: Counts,
-    story: Story,
+    trace: Trace,
 }
 
 impl std::fmt::Debug for dyn Invariant {
@@ -303,14 +303,14 @@ impl World {
             sites: BTreeMap::new(),
             streams: BTreeMap::new(),
             next_stream: 0,
-            late: BTreeMap::new(),
-            people: operators::People::default(),
+            stale_messages: BTreeMap::new(),
+            operators: operators::Operators::default(),
             histories: BTreeMap::new(),
             invariants: invariants::all(),
             violation: None,
-            is_rough: true,
+            is_injecting_faults: true,
             counts: Counts::default(),
-            story: Story::new(is_traced),
+            trace: Trace::new(is_traced),
             repo,
             rng,
         };
@@ -319,10 +319,10 @@ impl World {
             world.build_site(&name);
         }
         world.start_hub();
-        world.queue.put(limits::NACK_RETRY_SECS * 1_000, Happening::TriesAgain);
-        world.queue.put(1_000, Happening::Chaos);
-        world.queue.put(3_000, Happening::Commits);
-        world.queue.put(2_000, Happening::Operates);
+        world.queue.put(limits::NACK_RETRY_SECS * 1_000, SimEvent::RetryNacked);
+        world.queue.put(1_000, SimEvent::InjectFault);
+        world.queue.put(3_000, SimEvent::GitCommit);
+        world.queue.put(2_000, SimEvent::OperatorTurn);
         world
     }
 
@@ -332,93 +332,95 @@ impl World {
             && let Some((at, event)) = self.queue.pop_before(end_millis)
         {
             self.now = self.now.max(at);
-            self.happen(event);
+            self.dispatch(event);
         }
         if self.violation.is_none() {
             self.now = self.now.max(end_millis);
         }
     }
 
-    fn happen(&mut self, event: Happening) {
+    fn dispatch(&mut self, event: SimEvent) {
         match event {
-            Happening::HubBegins { replica } => self.hub_begins(replica),
-            Happening::Elects => self.elects(),
-            Happening::Deposed { replica, term } => self.deposed(replica, term),
-            Happening::Heals { replica } => self.heals(replica),
-            Happening::Forsakes { replica, boot } => self.forsakes(replica, boot),
-            Happening::Follows { replica, boot } => self.follows(replica, boot),
-            Happening::Relays { replica, boot } => self.relays(replica, boot),
-            Happening::Relayed { term, reports } => self.relayed(term, reports),
-            Happening::Asked { replica, term, command, asker } => self.asked(replica, term, *command, asker),
-            Happening::Told { asker, done } => self.told(asker, done),
-            Happening::HubTurns { replica, term } => self.hub_turns(replica, term),
-            Happening::Appended { replica, term } => self.appended(replica, term),
-            Happening::AgreesLate { bytes } => self.agrees_late(&bytes),
-            Happening::HubPolls { replica, term } => self.hub_polls(replica, term),
-            Happening::TriesAgain => self.tries_again(),
-            Happening::HubGets { stream, message } => self.hub_gets(stream, *message),
-            Happening::HubLoses { stream } => self.hub_loses(stream),
-            Happening::SpokeGets { stream, message } => self.spoke_gets(stream, *message),
-            Happening::SpokeLoses { stream } => self.spoke_loses(stream),
-            Happening::SpokeBegins { cluster, boot } => self.spoke_begins(&cluster, boot),
-            Happening::Dials { cluster, boot } => self.dials(&cluster, boot),
-            Happening::Stands { stream } => self.stands(stream),
-            Happening::Loaded { cluster, boot, id } => self.loaded(&cluster, boot, id),
-            Happening::Searched { cluster, boot, only } => self.searched(&cluster, boot, only),
-            Happening::Stores { cluster, boot, token } => self.stores(&cluster, boot, token),
-            Happening::StoresLate { cluster, boot, write } => {
-                self.stores_late(&cluster, boot, &write);
+            SimEvent::StartReplica { replica } => self.start_replica(replica),
+            SimEvent::Election => self.hold_election(),
+            SimEvent::Deposed { replica, term } => self.notice_deposed(replica, term),
+            SimEvent::HealPartition { replica } => self.heal_partition(replica),
+            SimEvent::RedirectSpokes { replica, boot } => self.redirect_if_partitioned(replica, boot),
+            SimEvent::DeliverEntries { replica, boot } => self.deliver_entries(replica, boot),
+            SimEvent::RelayReports { replica, boot } => self.relay_reports(replica, boot),
+            SimEvent::ReportsRelayed { term, reports } => self.receive_relayed_reports(term, reports),
+            SimEvent::CommandForwarded { replica, term, command, requester: asker } => {
+                self.receive_forwarded_command(replica, term, *command, asker)
             }
-            Happening::Arrives { cluster, boot, id, op } => self.arrives(&cluster, boot, id, *op),
-            Happening::Answers { cluster, boot, id, outcome } => {
-                self.answers(&cluster, boot, id, *outcome);
+            SimEvent::CommandResult { requester: asker, entry_index: done } => self.deliver_command_result(asker, done),
+            SimEvent::Propose { replica, term } => self.propose_next_entry(replica, term),
+            SimEvent::Appended { replica, term } => self.commit_in_flight(replica, term),
+            SimEvent::CommitLostEntry { bytes } => self.commit_lost_entry(&bytes),
+            SimEvent::PollRepository { replica, term } => self.poll_repository(replica, term),
+            SimEvent::RetryNacked => self.retry_nacked(),
+            SimEvent::DeliverToHub { stream, message } => self.deliver_to_hub(stream, *message),
+            SimEvent::StreamClosedAtHub { stream } => self.hub_notices_close(stream),
+            SimEvent::DeliverToSpoke { stream, message } => self.deliver_to_spoke(stream, *message),
+            SimEvent::StreamClosedAtSpoke { stream } => self.spoke_notices_close(stream),
+            SimEvent::StartSpoke { cluster, boot } => self.start_spoke(&cluster, boot),
+            SimEvent::Dial { cluster, boot } => self.dial(&cluster, boot),
+            SimEvent::StreamEstablished { stream } => self.establish_stream(stream),
+            SimEvent::LedgerLoaded { cluster, boot, id } => self.finish_ledger_load(&cluster, boot, id),
+            SimEvent::OwnedObjectsListed { cluster, boot, only } => self.finish_owned_listing(&cluster, boot, only),
+            SimEvent::FinishStore { cluster, boot, token } => self.finish_store(&cluster, boot, token),
+            SimEvent::FinishLateStore { cluster, boot, write } => {
+                self.finish_late_store(&cluster, boot, &write);
             }
-            Happening::Observes { cluster, boot } => self.observes(&cluster, boot),
-            Happening::Ticks { cluster, boot, number } => self.ticks(&cluster, boot, number),
-            Happening::Advances { cluster } => self.advances(&cluster),
-            Happening::Leases { cluster, boot, is_held } => self.leases(&cluster, boot, is_held),
-            Happening::Chaos => self.chaos(),
-            Happening::ServerBack { cluster } => self.server_back(&cluster),
-            Happening::Unscripts { cluster, identity } => self.unscripts(&cluster, &identity),
-            Happening::Eases { cluster } => self.eases(&cluster),
-            Happening::Unannotates { cluster, identity } => self.annotate(&cluster, &identity, None),
-            Happening::Commits => self.commits(),
-            Happening::Operates => self.operates(),
+            SimEvent::ApiRequest { cluster, boot, id, op } => self.receive_request(&cluster, boot, id, *op),
+            SimEvent::ApiResponse { cluster, boot, id, outcome } => {
+                self.deliver_response(&cluster, boot, id, *outcome);
+            }
+            SimEvent::DeliverWatchEvents { cluster, boot } => self.deliver_watch_events(&cluster, boot),
+            SimEvent::SpokeTimer { cluster, boot, number } => self.fire_timer(&cluster, boot, number),
+            SimEvent::RunControllers { cluster } => self.run_controllers(&cluster),
+            SimEvent::SetLease { cluster, boot, is_held } => self.set_lease(&cluster, boot, is_held),
+            SimEvent::InjectFault => self.inject_fault(),
+            SimEvent::StartApiServer { cluster } => self.start_api_server(&cluster),
+            SimEvent::RepairWorkload { cluster, identity } => self.repair_workload(&cluster, &identity),
+            SimEvent::EndApiFault { cluster } => self.end_api_fault(&cluster),
+            SimEvent::EnableReconcile { cluster, identity } => self.annotate(&cluster, &identity, None),
+            SimEvent::GitCommit => self.make_commit(),
+            SimEvent::OperatorTurn => self.run_operator(),
         }
     }
 
     /// Passes an occurrence to the invariants. The first violation ends the run.
-    fn see(&mut self, occurrence: &Seen<'_>) {
+    fn check_invariants(&mut self, occurrence: &Occurrence<'_>) {
         if self.violation.is_some() {
             return;
         }
         let context = Context { now_millis: self.now, bodies: &self.bodies, ledgers: &self.histories };
         for invariant in &mut self.invariants {
             if let Err(message) = invariant.see(occurrence, &context) {
-                self.violation = Some(Violation { invariant: invariant.name(), what: message, at_millis: self.now });
+                self.violation = Some(Violation { invariant: invariant.name(), message, at_millis: self.now });
                 return;
             }
         }
     }
 
-    fn broken(&mut self, invariant: &'static str, message: String) {
+    fn record_violation(&mut self, invariant: &'static str, message: String) {
         if self.violation.is_none() {
-            self.violation = Some(Violation { invariant, what: message, at_millis: self.now });
+            self.violation = Some(Violation { invariant, message, at_millis: self.now });
         }
     }
 
-    fn tell(&mut self, line: impl FnOnce() -> String) {
-        self.story.tell(self.now, line);
+    fn log(&mut self, line: impl FnOnce() -> String) {
+        self.trace.record(self.now, line);
     }
 
-    fn soon(&mut self, first_millis: u64, last_millis: u64, event: Happening) {
+    fn schedule(&mut self, first_millis: u64, last_millis: u64, event: SimEvent) {
         let wait = self.rng.between(first_millis, last_millis);
         self.queue.put(self.now + wait, event);
     }
 
     /// The wall clock of clusters and spokes.
     fn unix_millis(&self) -> u64 {
-        BEGINNING_UNIX_MILLIS + self.now
+        START_UNIX_MILLIS + self.now
     }
 
     /// The first invariant violation, if any.
@@ -434,8 +436,8 @@ impl World {
 
     /// The last lines of the trace.
     #[must_use]
-    pub fn story(&self) -> String {
-        self.story.text()
+    pub fn trace(&self) -> String {
+        self.trace.text()
     }
 
     #[must_use]
@@ -446,7 +448,7 @@ impl World {
     /// The committed Fleet, while there is a leader.
     #[must_use]
     pub fn fleet(&self) -> Option<&Fleet> {
-        self.hub.leader().map(|_| &self.hub.agreed)
+        self.hub.leader().map(|_| &self.hub.committed)
     }
 
     #[must_use]
@@ -472,8 +474,8 @@ impl World {
 
     /// Whether another client created an object or removed its owner labels.
     #[must_use]
-    pub fn is_unmarked(&self, cluster: &str, identity: &Identity) -> bool {
-        let is_unlabelled = |site: &Site| site.unmarked.contains(identity) || site.foreign.contains_key(identity);
+    pub fn is_unlabelled(&self, cluster: &str, identity: &Identity) -> bool {
+        let is_unlabelled = |site: &Site| site.unlabelled.contains(identity) || site.foreign.contains_key(identity);
         self.sites.get(cluster).is_some_and(is_unlabelled)
     }
 

@@ -5,9 +5,9 @@ use proto_model::Digest;
 use proto_model::delta::{ToHub, ToSpoke};
 use spoke_core::Event;
 
-use super::{Happening, World};
+use super::{SimEvent, World};
 use crate::counts::Fault;
-use crate::invariants::Seen;
+use crate::invariants::Occurrence;
 
 /// One connection between a spoke and the hub.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) struct Stream {
     /// The connection is broken, and in-flight messages are lost.
     is_cut: bool,
     /// The connection drops all messages, and neither end has noticed.
-    is_hollow: bool,
+    is_blackholed: bool,
     /// The arrival time of the last message in each direction.
     to_spoke_at: u64,
     to_hub_at: u64,
@@ -35,14 +35,14 @@ pub(super) struct Stream {
 
 /// Recent messages to a cluster, oldest first, which may be replayed on a later stream.
 #[derive(Debug, Default)]
-pub(super) struct Late {
+pub(super) struct StaleMessages {
     to_spoke: Vec<ToSpoke>,
 }
 
-const LATE_MAX: usize = 24;
+const STALE_MESSAGES_MAX: usize = 24;
 
 impl World {
-    pub(super) fn dials(&mut self, cluster: &str, boot: u64) {
+    pub(super) fn dial(&mut self, cluster: &str, boot: u64) {
         let Some(site) = self.sites.get(cluster) else { return };
         let is_idle = site.spoke.as_ref().is_some_and(|spoke| spoke.stream.is_none());
         if site.boot != boot || !is_idle {
@@ -50,8 +50,8 @@ impl World {
         }
         let key = site.key;
         let Some(replica) = self.rng.pick(&self.hub.running()).copied() else {
-            let again = Happening::Dials { cluster: cluster.to_owned(), boot };
-            return self.soon(200, 2_000, again);
+            let again = SimEvent::Dial { cluster: cluster.to_owned(), boot };
+            return self.schedule(200, 2_000, again);
         };
         self.next_stream += 1;
         let stream = self.next_stream;
@@ -65,7 +65,7 @@ impl World {
                 at_spoke: true,
                 at_hub: true,
                 is_cut: false,
-                is_hollow: false,
+                is_blackholed: false,
                 to_spoke_at: self.now,
                 to_hub_at: self.now,
                 unread: 0,
@@ -73,7 +73,7 @@ impl World {
             },
         );
         self.set_stream(cluster, Some(stream));
-        self.soon(2, 40, Happening::Stands { stream });
+        self.schedule(2, 40, SimEvent::StreamEstablished { stream });
     }
 
     fn set_stream(&mut self, cluster: &str, stream: Option<u64>) {
@@ -82,37 +82,37 @@ impl World {
         }
     }
 
-    pub(super) fn stands(&mut self, stream: u64) {
+    pub(super) fn establish_stream(&mut self, stream: u64) {
         let Some(connection) = self.streams.get(&stream).filter(|connection| connection.at_spoke && !connection.is_cut)
         else {
             return;
         };
         let (cluster, boot) = (connection.cluster.clone(), connection.boot);
         self.step(&cluster, boot, Event::Connected);
-        self.doubles(&cluster, stream);
+        self.replay_stale_messages(&cluster, stream);
     }
 
     /// Sometimes replays messages from an earlier stream on this one.
-    fn doubles(&mut self, cluster: &str, stream: u64) {
-        if !self.is_rough || !self.rng.chance(self.odds().doubles) {
+    fn replay_stale_messages(&mut self, cluster: &str, stream: u64) {
+        if !self.is_injecting_faults || !self.rng.chance(self.odds().stale_replay) {
             return;
         }
         // Until a spoke has stored the restored hub's new epoch, only the stream distinguishes old messages from new
         // ones.
-        let agreed = &self.hub.agreed;
+        let agreed = &self.hub.committed;
         let held = self.histories.get(cluster).and_then(|history| history.last());
         let is_before = held.is_some_and(|root| root.fence.epoch < agreed.epoch);
-        if is_before || agreed.clusters.get(cluster).is_some_and(|known| !agreed.is_counted(known)) {
+        if is_before || agreed.clusters.get(cluster).is_some_and(|known| !agreed.is_resynced(known)) {
             return;
         }
-        let Some(late) = self.late.get(cluster) else { return };
+        let Some(late) = self.stale_messages.get(cluster) else { return };
         let to_spoke = late.to_spoke.clone();
-        let from = self.rng.place(to_spoke.len());
+        let from = self.rng.index(to_spoke.len());
         let mut at = self.now + self.rng.between(1, 300);
         for message in to_spoke.into_iter().skip(from) {
             self.counts.fault(Fault::StaleMessage);
             at += self.rng.between(0, 5);
-            self.queue.put(at, Happening::SpokeGets { stream, message: Box::new(message) });
+            self.queue.put(at, SimEvent::DeliverToSpoke { stream, message: Box::new(message) });
         }
     }
 
@@ -120,20 +120,20 @@ impl World {
         let wait = self.rng.between(1, 25);
         let Some(connection) = self.streams.get_mut(&stream).filter(|connection| connection.at_spoke) else { return };
         connection.to_hub_at = connection.to_hub_at.max(self.now + wait);
-        if connection.is_hollow {
+        if connection.is_blackholed {
             return self.counts.fault(Fault::MessagesLost);
         }
         let at = connection.to_hub_at;
-        if self.is_rough && matches!(message, ToHub::Report(_)) && self.rng.chance(30) {
+        if self.is_injecting_faults && matches!(message, ToHub::Report(_)) && self.rng.chance(30) {
             self.counts.fault(Fault::ReportDuplicated);
-            self.queue.put(at, Happening::HubGets { stream, message: Box::new(message.clone()) });
+            self.queue.put(at, SimEvent::DeliverToHub { stream, message: Box::new(message.clone()) });
         }
-        self.queue.put(at, Happening::HubGets { stream, message: Box::new(message) });
+        self.queue.put(at, SimEvent::DeliverToHub { stream, message: Box::new(message) });
     }
 
     pub(super) fn send_to_spoke(&mut self, stream: u64, message: ToSpoke) {
         let mut wait = self.rng.between(1, 25);
-        if self.is_rough && self.rng.chance(10) {
+        if self.is_injecting_faults && self.rng.chance(10) {
             self.counts.fault(Fault::Delayed);
             wait += self.rng.between(100, 1_500);
         }
@@ -141,20 +141,20 @@ impl World {
         connection.to_spoke_at = connection.to_spoke_at.max(self.now + wait).max(connection.stalled_until);
         connection.unread += 1;
         if matches!(message, ToSpoke::Delta(_) | ToSpoke::Variant(_) | ToSpoke::Body(_)) {
-            let late = self.late.entry(connection.cluster.clone()).or_default();
+            let late = self.stale_messages.entry(connection.cluster.clone()).or_default();
             late.to_spoke.push(message.clone());
-            if late.to_spoke.len() > LATE_MAX {
+            if late.to_spoke.len() > STALE_MESSAGES_MAX {
                 late.to_spoke.remove(0);
             }
         }
-        if connection.is_hollow {
+        if connection.is_blackholed {
             return self.counts.fault(Fault::MessagesLost);
         }
-        self.queue.put(connection.to_spoke_at, Happening::SpokeGets { stream, message: Box::new(message) });
+        self.queue.put(connection.to_spoke_at, SimEvent::DeliverToSpoke { stream, message: Box::new(message) });
     }
 
     /// The number of messages on a stream that its spoke has not read.
-    pub(super) fn room(&self, stream: u64) -> usize {
+    pub(super) fn unread_messages(&self, stream: u64) -> usize {
         self.streams.get(&stream).map_or(usize::MAX, |connection| connection.unread)
     }
 
@@ -177,14 +177,14 @@ impl World {
             .then(|| (connection.cluster.clone(), connection.key))
     }
 
-    pub(super) fn spoke_gets(&mut self, stream: u64, message: ToSpoke) {
+    pub(super) fn deliver_to_spoke(&mut self, stream: u64, message: ToSpoke) {
         let Some(connection) = self.streams.get_mut(&stream) else { return };
         if connection.is_cut || !connection.at_spoke {
             return self.counts.fault(Fault::MessagesLost);
         }
         if connection.stalled_until > self.now {
             let at = connection.stalled_until;
-            return self.queue.put(at, Happening::SpokeGets { stream, message: Box::new(message) });
+            return self.queue.put(at, SimEvent::DeliverToSpoke { stream, message: Box::new(message) });
         }
         connection.unread = connection.unread.saturating_sub(1);
         let (cluster, boot) = (connection.cluster.clone(), connection.boot);
@@ -192,24 +192,24 @@ impl World {
         self.pump(stream);
     }
 
-    pub(super) fn spoke_loses(&mut self, stream: u64) {
+    pub(super) fn spoke_notices_close(&mut self, stream: u64) {
         let Some(connection) = self.streams.get_mut(&stream).filter(|connection| connection.at_spoke) else { return };
         connection.at_spoke = false;
         let (cluster, boot) = (connection.cluster.clone(), connection.boot);
-        self.tell(|| format!("{cluster}: its stream closed"));
+        self.log(|| format!("{cluster}: its stream closed"));
         self.set_stream(&cluster, None);
         self.step(&cluster, boot, Event::Disconnected);
-        self.soon(20, 1_500, Happening::Dials { cluster, boot });
+        self.schedule(20, 1_500, SimEvent::Dial { cluster, boot });
         self.forget_stream(stream);
     }
 
-    pub(super) fn hub_loses(&mut self, stream: u64) {
+    pub(super) fn hub_notices_close(&mut self, stream: u64) {
         let Some(connection) = self.streams.get_mut(&stream).filter(|connection| connection.at_hub) else { return };
         connection.at_hub = false;
         if let Some(node) = self.hub.node_mut(connection.replica) {
             node.streams.remove(&stream);
         }
-        self.see(&Seen::Ended { stream });
+        self.check_invariants(&Occurrence::StreamClosed { stream });
         self.forget_stream(stream);
     }
 
@@ -218,7 +218,7 @@ impl World {
         let Some(connection) = self.streams.get_mut(&stream) else { return };
         connection.at_spoke = false;
         let at = connection.to_hub_at.max(self.now) + 1;
-        self.queue.put(at, Happening::HubLoses { stream });
+        self.queue.put(at, SimEvent::StreamClosedAtHub { stream });
     }
 
     /// Closes a stream at the hub. Messages already sent still arrive.
@@ -229,25 +229,25 @@ impl World {
         if let Some(node) = self.hub.node_mut(connection.replica) {
             node.streams.remove(&stream);
         }
-        self.queue.put(at, Happening::SpokeLoses { stream });
-        self.see(&Seen::Ended { stream });
+        self.queue.put(at, SimEvent::StreamClosedAtSpoke { stream });
+        self.check_invariants(&Occurrence::StreamClosed { stream });
     }
 
     /// Breaks the connection. Each end notices after a random delay.
     pub(super) fn cut(&mut self, stream: u64) {
         if let Some(connection) = self.streams.get_mut(&stream) {
             connection.is_cut = true;
-            self.soon(1, 2_000, Happening::SpokeLoses { stream });
-            self.soon(1, 2_000, Happening::HubLoses { stream });
+            self.schedule(1, 2_000, SimEvent::StreamClosedAtSpoke { stream });
+            self.schedule(1, 2_000, SimEvent::StreamClosedAtHub { stream });
         }
     }
 
     /// Drops all messages silently, until the keepalive pings of both ends time out.
-    pub(super) fn hollow(&mut self, stream: u64) {
+    pub(super) fn blackhole(&mut self, stream: u64) {
         if let Some(connection) = self.streams.get_mut(&stream) {
-            connection.is_hollow = true;
-            self.soon(10_000, 50_000, Happening::SpokeLoses { stream });
-            self.soon(10_000, 50_000, Happening::HubLoses { stream });
+            connection.is_blackholed = true;
+            self.schedule(10_000, 50_000, SimEvent::StreamClosedAtSpoke { stream });
+            self.schedule(10_000, 50_000, SimEvent::StreamClosedAtHub { stream });
         }
     }
 
@@ -257,14 +257,14 @@ impl World {
         let streams: Vec<u64> = here.map(|(stream, _)| *stream).collect();
         for stream in streams {
             // If its machine died too, the spoke gets no connection reset.
-            let is_silent = self.is_rough && self.rng.chance(150);
+            let is_silent = self.is_injecting_faults && self.rng.chance(150);
             let last = if is_silent { 30_000 } else { 200 };
             if let Some(connection) = self.streams.get_mut(&stream) {
                 connection.is_cut = true;
                 connection.at_hub = false;
             }
-            self.see(&Seen::Ended { stream });
-            self.soon(1, last, Happening::SpokeLoses { stream });
+            self.check_invariants(&Occurrence::StreamClosed { stream });
+            self.schedule(1, last, SimEvent::StreamClosedAtSpoke { stream });
         }
     }
 

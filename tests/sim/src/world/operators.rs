@@ -4,24 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::planner::guard;
 use hub_core::state::Fleet;
-use hub_core::state::command::{Act, Command, Deed, Entry, Token};
+use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, Token};
 use proto_model::suspend::CLUSTER;
 use proto_model::{Digest, Identity, Sync};
 
-use super::{Happening, World};
+use super::{SimEvent, World};
 use crate::counts::Event;
 use crate::invariants::no_auto_retry::OPERATOR;
-use crate::invariants::{Seen, owners};
+use crate::invariants::{Occurrence, owners};
 
 #[derive(Debug, Default)]
-pub(super) struct People {
+pub(super) struct Operators {
     requests: u64,
     /// The number of local commands sent to spokes.
-    pub(super) orders: u64,
+    pub(super) local_commands: u64,
     /// Unanswered requests, by id.
-    waiting: BTreeMap<String, Act>,
+    pending: BTreeMap<String, OperatorRequest>,
     /// Answered requests and their answers, by id.
-    answered: BTreeMap<String, (Act, String)>,
+    answered: BTreeMap<String, (OperatorRequest, String)>,
     /// Clusters that the hub has reason to quarantine until they are replaced.
     pub(super) suspects: BTreeSet<String>,
     /// The number of join tokens created.
@@ -45,14 +45,14 @@ fn numbered_token(number: u64) -> Token {
 }
 
 impl World {
-    pub(super) fn commits(&mut self) {
-        if !self.is_rough {
+    pub(super) fn make_commit(&mut self) {
+        if !self.is_injecting_faults {
             return;
         }
-        self.soon(500, 7_000, Happening::Commits);
+        self.schedule(500, 7_000, SimEvent::GitCommit);
         let event = self.repo.commit(&mut self.rng, &mut self.counts);
         let commit = self.repo.commit_id();
-        self.tell(|| format!("git: commit {}: {event:?}", commit.trim_start_matches('0')));
+        self.log(|| format!("git: commit {}: {event:?}", commit.trim_start_matches('0')));
         let names: Vec<String> = self.repo.content.clusters.keys().cloned().collect();
         for name in names {
             if !self.sites.contains_key(&name) {
@@ -63,39 +63,39 @@ impl World {
         if self.rng.chance(400)
             && let Some(name) = self.rng.pick(&names).cloned()
         {
-            self.forestall(&name);
+            self.create_declared_object(&name);
         }
     }
 
-    pub(super) fn operates(&mut self) {
+    pub(super) fn run_operator(&mut self) {
         // Operators check less often once faults have stopped.
-        let last = if self.is_rough { 4_000 } else { 15_000 };
-        self.soon(700, last, Happening::Operates);
+        let last = if self.is_injecting_faults { 4_000 } else { 15_000 };
+        self.schedule(700, last, SimEvent::OperatorTurn);
         // Enrollment results come from the leader.
         let Some(fleet) = self.fleet().cloned() else { return };
         let names: Vec<String> = self.sites.keys().cloned().collect();
         for name in names {
-            self.mind_cluster(&fleet, &name);
+            self.manage_cluster(&fleet, &name);
         }
         // Everything else is read from any replica, which may be lagging.
         let replica_node = self.rng.pick(&self.hub.running()).and_then(|replica| self.hub.node(*replica));
         let Some(fleet) = replica_node.map(|node| node.fleet.clone()) else { return };
-        if fleet.recovery.is_some() && (!self.is_rough || self.rng.chance(300)) {
-            self.act(Event::HubResumed, Deed::ResumeHub);
+        if fleet.recovery.is_some() && (!self.is_injecting_faults || self.rng.chance(300)) {
+            self.submit_operator_request(Event::HubResumed, OperatorAction::ResumeHub);
         }
         self.approve(&fleet);
-        self.steer(&fleet);
-        if !self.is_rough {
+        self.act_on_rollouts(&fleet);
+        if !self.is_injecting_faults {
             self.clear_leftovers();
         }
-        if self.is_rough {
-            self.meddle(&fleet);
-            self.repeat_one();
+        if self.is_injecting_faults {
+            self.random_cluster_action(&fleet);
+            self.repeat_answered_request();
         }
     }
 
     /// Enrolls, replaces or removes a cluster, depending on its state.
-    fn mind_cluster(&mut self, fleet: &Fleet, name: &str) {
+    fn manage_cluster(&mut self, fleet: &Fleet, name: &str) {
         let Some(known) = fleet.clusters.get(name) else {
             if self.repo.content.clusters.contains_key(name) {
                 self.join(name, false);
@@ -104,38 +104,38 @@ impl World {
         };
         let has_other_key = self.sites.get(name).is_some_and(|site| known.key != Some(site.key));
         let is_away = has_other_key || known.revoked || known.quarantine.is_some();
-        if known.declaration_removed && is_away && (!self.is_rough || self.rng.chance(200)) {
-            self.orphan(name);
-            self.act(Event::Removed, Deed::RemoveCluster(name.to_owned()));
-        } else if known.declaration_removed && (!self.is_rough || self.rng.chance(200)) {
-            self.let_leave(name, known.leaving.is_some());
+        if known.declaration_removed && is_away && (!self.is_injecting_faults || self.rng.chance(200)) {
+            self.expect_leftovers(name);
+            self.submit_operator_request(Event::Removed, OperatorAction::RemoveCluster(name.to_owned()));
+        } else if known.declaration_removed && (!self.is_injecting_faults || self.rng.chance(200)) {
+            self.remove_cluster(name, known.leaving.is_some());
         } else if known.key.is_none() {
-            self.people.suspects.remove(name);
+            self.operators.suspects.remove(name);
             self.join(name, true);
         } else if known.quarantine.is_some() || has_other_key {
-            self.orphan(name);
-            self.act(Event::Replaced, Deed::ReplaceCluster(name.to_owned()));
+            self.expect_leftovers(name);
+            self.submit_operator_request(Event::Replaced, OperatorAction::ReplaceCluster(name.to_owned()));
         } else if known.revoked {
             self.join(name, false);
         }
     }
 
     /// Removes a cluster immediately, or lets it leave with or without deleting its objects.
-    fn let_leave(&mut self, name: &str, is_leaving: bool) {
-        let leave = |deletes_objects| Deed::Leave { cluster: name.to_owned(), deletes_objects };
+    fn remove_cluster(&mut self, name: &str, is_leaving: bool) {
+        let leave = |deletes_objects| OperatorAction::Leave { cluster: name.to_owned(), deletes_objects };
         match self.rng.below(10) {
-            _ if is_leaving && !self.is_rough => {}
+            _ if is_leaving && !self.is_injecting_faults => {}
             0..=1 => {
-                self.orphan(name);
-                self.act(Event::Removed, Deed::RemoveCluster(name.to_owned()));
+                self.expect_leftovers(name);
+                self.submit_operator_request(Event::Removed, OperatorAction::RemoveCluster(name.to_owned()));
             }
-            2..=6 => self.act(Event::Left, leave(false)),
-            _ => self.act(Event::LeftEmpty, leave(true)),
+            2..=6 => self.submit_operator_request(Event::Left, leave(false)),
+            _ => self.submit_operator_request(Event::LeftEmpty, leave(true)),
         }
     }
 
     /// Checks that a cluster that has left has no owner labels, except on untracked objects.
-    pub(super) fn parted(&mut self, command: &Command) {
+    pub(super) fn check_departed_cluster(&mut self, command: &Command) {
         let Command::Left { cluster } = command else { return };
         let Some(site) = self.sites.get(cluster).filter(|site| !site.has_leftovers) else { return };
         let is_labelled = |identity: &&Identity| {
@@ -144,7 +144,10 @@ impl World {
         };
         let left: Vec<String> = site.state.identities().filter(is_labelled).map(ToString::to_string).collect();
         if !left.is_empty() {
-            self.broken("liveness", format!("{cluster} has left the fleet, but {left:?} still have owner labels"));
+            self.record_violation(
+                "liveness",
+                format!("{cluster} has left the fleet, but {left:?} still have owner labels"),
+            );
         }
     }
 
@@ -166,9 +169,9 @@ impl World {
                 let is_tracked = is_labelled && !site.copies.contains(*identity);
                 let is_of_container = identity.namespace.starts_with("team-") || identity.kind.kind == "Widget";
                 let is_inside = is_of_container && !is_tracked;
-                let is_blocking = is_inside || !is_labelled && self.names(&name, identity);
+                let is_blocking = is_inside || !is_labelled && self.is_declared(&name, identity);
                 let is_leftover = site.has_leftovers && is_labelled;
-                let is_ours = || site.copies.contains(*identity) || self.is_named_by_its_owner(&name, identity);
+                let is_ours = || site.copies.contains(*identity) || self.is_declared_by_owner(&name, identity);
                 is_blocking || (is_leftover && !is_ours())
             };
             let left: Vec<Identity> = site.state.identities().filter(is_left).cloned().collect();
@@ -176,10 +179,10 @@ impl World {
                 site.clear_at = Some(version);
             }
             for identity in left {
-                self.tell(|| format!("{name}: manual cleanup of {identity}"));
+                self.log(|| format!("{name}: manual cleanup of {identity}"));
                 if let Some(site) = self.sites.get_mut(&name) {
                     site.state.remove(&identity, now);
-                    site.unmarked.insert(identity);
+                    site.unlabelled.insert(identity);
                 }
             }
             self.after_change(&name);
@@ -187,7 +190,7 @@ impl World {
     }
 
     /// Whether a bundle named in the object's owner annotation declares it in the newest ledger root.
-    fn is_named_by_its_owner(&self, cluster: &str, identity: &Identity) -> bool {
+    fn is_declared_by_owner(&self, cluster: &str, identity: &Identity) -> bool {
         let live = self.sites.get(cluster).and_then(|site| site.state.object(identity));
         let last = self.histories.get(cluster).and_then(|history| history.last());
         let (Some(live), Some(root)) = (live, last) else { return false };
@@ -199,14 +202,14 @@ impl World {
 
     /// Enrolls a spoke with a new token.
     fn join(&mut self, name: &str, with_new_key: bool) {
-        self.people.tokens += 1;
-        let token = numbered_token(self.people.tokens);
+        self.operators.tokens += 1;
+        let token = numbered_token(self.operators.tokens);
         let Some(site) = self.sites.get_mut(name) else { return };
         if with_new_key {
-            site.key = Digest::of_parts([name.as_bytes(), &self.people.tokens.to_be_bytes()]);
+            site.key = Digest::of_parts([name.as_bytes(), &self.operators.tokens.to_be_bytes()]);
         }
         let enrol = Command::Enrol { cluster: name.to_owned(), token: token.id.clone(), key: site.key };
-        let Some(lead) = self.hub.leading().and_then(|(node, _)| node.lead.as_mut()) else { return };
+        let Some(lead) = self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut()) else { return };
         lead.push(Command::Token(token));
         lead.push(enrol);
         self.wake_hub();
@@ -215,23 +218,23 @@ impl World {
     /// Approves deletions that the guard holds: sometimes during fault injection, and always afterwards.
     fn approve(&mut self, fleet: &Fleet) {
         for (name, bundle) in &fleet.bundles {
-            if bundle.held.is_empty() || (self.is_rough && !self.rng.chance(300)) {
+            if bundle.held.is_empty() || (self.is_injecting_faults && !self.rng.chance(300)) {
                 continue;
             }
             let shown = bundle.held.keys().map(|cluster| (*cluster, fleet.goal(bundle, *cluster)));
             let moves: Vec<_> = shown.collect();
             for (cluster, goal) in &moves {
-                self.see(&Seen::Approved { bundle: name, cluster: *cluster, goal: *goal });
+                self.check_invariants(&Occurrence::Approved { bundle: name, cluster: *cluster, goal: *goal });
             }
-            self.act(
+            self.submit_operator_request(
                 Event::Approved,
-                Deed::ApproveDeletions { bundle: name.clone(), shown: guard::held_digest(&moves) },
+                OperatorAction::ApproveDeletions { bundle: name.clone(), shown: guard::held_digest(&moves) },
             );
         }
     }
 
     /// Sometimes replaces, revokes, suspends or resumes a random cluster.
-    fn meddle(&mut self, fleet: &Fleet) {
+    fn random_cluster_action(&mut self, fleet: &Fleet) {
         let names: Vec<String> = fleet.clusters.keys().cloned().collect();
         let Some(name) = self.rng.pick(&names).cloned() else { return };
         match self.rng.below(100) {
@@ -241,12 +244,12 @@ impl World {
                     self.kill_spoke(&name);
                     self.new_cluster(&name);
                 }
-                self.orphan(&name);
-                self.act(Event::Replaced, Deed::ReplaceCluster(name));
+                self.expect_leftovers(&name);
+                self.submit_operator_request(Event::Replaced, OperatorAction::ReplaceCluster(name));
             }
-            2..=3 => self.act(Event::Revoked, Deed::RevokeCluster(name)),
+            2..=3 => self.submit_operator_request(Event::Revoked, OperatorAction::RevokeCluster(name)),
             4..=15 => self.suspend(fleet, name),
-            16..=22 => self.order(&name),
+            16..=22 => self.send_local_command(&name),
             _ => {}
         }
     }
@@ -256,87 +259,90 @@ impl World {
         let suspended: Vec<String> = fleet.suspensions_of(&cluster).into_keys().collect();
         if let Some(scope) = self.rng.pick(&suspended).cloned().filter(|_| self.rng.chance(500)) {
             let bundle = (scope != CLUSTER).then_some(scope);
-            return self.act(Event::Resumed, Deed::Resume { cluster, bundle });
+            return self.submit_operator_request(Event::Resumed, OperatorAction::Resume { cluster, bundle });
         }
         let bundles: Vec<String> = fleet.bundles.keys().cloned().collect();
         let bundle = self.rng.pick(&bundles).cloned().filter(|_| self.rng.chance(700));
         let span_millis = self.rng.between(500, 15_000);
-        self.act(Event::Suspended, Deed::Suspend { cluster, bundle, span_millis });
+        self.submit_operator_request(
+            Event::Suspended,
+            OperatorAction::Suspend { cluster, bundle, duration_millis: span_millis },
+        );
     }
 
-    pub(super) fn act(&mut self, event: Event, action: Deed) {
-        if self.people.waiting.values().any(|act| act.deed == action) {
+    pub(super) fn submit_operator_request(&mut self, event: Event, action: OperatorAction) {
+        if self.operators.pending.values().any(|act| act.action == action) {
             return;
         }
-        self.people.requests += 1;
-        let act = Act {
-            request: format!("request-{}", self.people.requests),
-            who: OPERATOR.into(),
-            why: "it is meant".into(),
-            deed: action,
+        self.operators.requests += 1;
+        let act = OperatorRequest {
+            request: format!("request-{}", self.operators.requests),
+            actor: OPERATOR.into(),
+            reason: "it is meant".into(),
+            action,
         };
         self.counts.event(event);
-        self.tell(|| format!("operator: {:?}", act.deed));
-        self.people.waiting.insert(act.request.clone(), act.clone());
+        self.log(|| format!("operator: {:?}", act.action));
+        self.operators.pending.insert(act.request.clone(), act.clone());
         self.propose(act);
     }
 
-    fn propose(&mut self, act: Act) {
-        if let Some(lead) = self.hub.leading().and_then(|(node, _)| node.lead.as_mut()) {
-            lead.operate(act);
+    fn propose(&mut self, act: OperatorRequest) {
+        if let Some(lead) = self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut()) {
+            lead.push_operator_request(act);
         }
         self.wake_hub();
     }
 
     /// Repeats all unanswered requests.
-    pub(super) fn repeat_acts(&mut self) {
-        let acts: Vec<Act> = self.people.waiting.values().cloned().collect();
+    pub(super) fn repeat_pending_requests(&mut self) {
+        let acts: Vec<OperatorRequest> = self.operators.pending.values().cloned().collect();
         acts.into_iter().for_each(|act| self.propose(act));
     }
 
     /// Forgets past answers, because a restored hub no longer knows them.
     pub(super) fn forget_answers(&mut self) {
-        self.people.answered.clear();
+        self.operators.answered.clear();
     }
 
     /// Sometimes repeats an answered request, to check that it is idempotent.
-    fn repeat_one(&mut self) {
+    fn repeat_answered_request(&mut self) {
         if !self.rng.chance(150) {
             return;
         }
-        let answered: Vec<Act> = self.people.answered.values().map(|(act, _)| act.clone()).collect();
+        let answered: Vec<OperatorRequest> = self.operators.answered.values().map(|(act, _)| act.clone()).collect();
         if let Some(act) = self.rng.pick(&answered).cloned() {
             self.counts.event(Event::Repeated);
             self.propose(act);
         }
     }
 
-    pub(super) fn act_answered(&mut self, request: &str, message: String) {
-        if let Some((_, before)) = self.people.answered.get(request)
+    pub(super) fn record_answer(&mut self, request: &str, message: String) {
+        if let Some((_, before)) = self.operators.answered.get(request)
             && *before != message
         {
             let violation = format!("the answer to {request} changed from {before:?} to {message:?}");
-            return self.broken("replay", violation);
+            return self.record_violation("replay", violation);
         }
-        if let Some(act) = self.people.waiting.remove(request) {
-            self.people.answered.insert(request.to_owned(), (act, message));
+        if let Some(act) = self.operators.pending.remove(request) {
+            self.operators.answered.insert(request.to_owned(), (act, message));
         }
     }
 
-    pub(super) fn act_refused(&mut self, entry: &Entry) {
+    pub(super) fn drop_rejected_requests(&mut self, entry: &Entry) {
         for command in &entry.commands {
             if let Command::Operator(act) = command {
-                self.people.waiting.remove(&act.request);
+                self.operators.pending.remove(&act.request);
             }
         }
     }
 
     /// Checks that no cluster is quarantined without cause.
-    pub(super) fn quarantined(&mut self, command: &Command) {
+    pub(super) fn check_quarantine(&mut self, command: &Command) {
         if let Command::Quarantine { cluster, reason, .. } = command
-            && !self.people.suspects.contains(cluster)
+            && !self.operators.suspects.contains(cluster)
         {
-            self.broken("liveness", format!("{cluster} is quarantined without cause: {reason:?}"));
+            self.record_violation("liveness", format!("{cluster} is quarantined without cause: {reason:?}"));
         }
     }
 }

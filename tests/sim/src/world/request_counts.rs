@@ -10,14 +10,14 @@ use crate::invariants::owners;
 
 impl World {
     /// Counts a request. `live` is the object before the request.
-    pub(super) fn tally(&mut self, cluster: &str, op: &Op, live: Option<&Json>, outcome: &Outcome) {
+    pub(super) fn count_request(&mut self, cluster: &str, op: &Op, live: Option<&Json>, outcome: &Outcome) {
         if matches!(outcome, Outcome::Failed(Failure { reason: Reason::Quota, .. })) {
             self.counts.event(Event::OutOfQuota);
         }
         let (Some(live), false) = (live, matches!(outcome, Outcome::Failed(_))) else { return };
         match op {
             Op::Delete { identity, orphan, .. } => {
-                let is_declared = self.names(cluster, identity);
+                let is_declared = self.is_declared(cluster, identity);
                 self.counts.event(if is_declared { Event::Recreated } else { Event::Pruned });
                 match object::annotation(live, annotations::PRUNE) {
                     Some("confirm") if !is_declared => self.counts.event(Event::Confirmed),

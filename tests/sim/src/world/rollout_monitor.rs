@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub_core::leader::liveness::Contact;
-use hub_core::planner::facts::Shelf;
+use hub_core::leader::liveness::ConnectionState;
+use hub_core::planner::facts::InMemoryFacts;
 use hub_core::planner::guard::{self, Facts, Identities};
-use hub_core::planner::{Around, Maintenance};
+use hub_core::planner::{Maintenance, PlannerInputs};
 use hub_core::state::Fleet;
 use hub_core::state::command::Pair;
-use hub_core::status::{self, BundleView, Connection, Memory};
+use hub_core::status::{self, BundleView, Connection, StatusSource};
 use proto_model::Digest;
 use proto_model::variant::Dependency;
 
@@ -25,47 +25,52 @@ pub(crate) fn maintenance(fleet: &Fleet) -> Maintenance {
 
 impl World {
     /// Clusters connected to a replica that the leader can reach.
-    fn heard_by(&self, leader: usize) -> BTreeSet<String> {
+    fn connected_clusters(&self, leader: usize) -> BTreeSet<String> {
         let reachable = self.hub.running().into_iter().filter(|number| self.hub.leader_of(*number) == Some(leader));
         let streams = reachable.filter_map(|number| self.hub.node(number)).flat_map(|node| node.streams.values());
         streams.map(|served| served.cluster.clone()).collect()
     }
 
     /// Updates the planner with the connected clusters and the current minute.
-    pub(super) fn looks_around(&mut self, replica: usize) {
+    pub(super) fn update_planner_inputs(&mut self, replica: usize) {
         let (now, minute) = (self.now, self.hub_unix_millis(replica) / 60_000);
         // Windows are open every second minute, so this inverts them.
-        let minute = if self.bug == Some(Bug::WindowsTurned) { minute + 1 } else { minute };
-        let connected = self.heard_by(replica);
+        let minute = if self.bug == Some(Bug::WindowsInverted) { minute + 1 } else { minute };
+        let connected = self.connected_clusters(replica);
         let running =
             self.hub.running().into_iter().filter(|number| self.hub.leader_of(*number) == Some(replica)).count();
         let Some(node) = self.hub.node_mut(replica) else { return };
-        let (fleet, Some(lead)) = (&node.fleet, &mut node.lead) else { return };
+        let (fleet, Some(lead)) = (&node.fleet, &mut node.leader_state) else { return };
         let contacts = fleet.clusters.iter().map(|(name, known)| {
             let contact = match known.key {
-                None => Contact::Never,
-                Some(_) if connected.contains(name) => Contact::Here,
-                Some(_) => Contact::Lost(None),
+                None => ConnectionState::NeverEnrolled,
+                Some(_) if connected.contains(name) => ConnectionState::Connected,
+                Some(_) => ConnectionState::Disconnected(None),
             };
             (known.number, contact)
         });
         let rollouts = fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref());
-        let explained: Vec<u32> = rollouts.flat_map(|rollout| rollout.late.keys().copied()).collect();
-        let reachable = lead.hearing.listen(contacts, explained, running < super::hub::REPLICAS, now);
-        lead.waiting.look_around(fleet, reachable, Arc::new(maintenance(fleet)), Some(minute));
+        let explained: Vec<u32> = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied()).collect();
+        let reachable = lead.liveness.sample(contacts, explained, running < super::hub::REPLICAS, now);
+        lead.queue.update_inputs(fleet, reachable, Arc::new(maintenance(fleet)), Some(minute));
     }
 
     /// The leader's inputs for status output.
-    fn desk(&self, leader: usize) -> Option<Desk<'_>> {
+    fn status_inputs(&self, leader: usize) -> Option<StatusInputs<'_>> {
         let node = self.hub.node(leader)?;
-        let around = node.lead.as_ref()?.waiting.around();
-        Some(Desk { fleet: &node.fleet, shelf: &self.bodies.shelf, here: self.heard_by(leader), around })
+        let around = node.leader_state.as_ref()?.queue.inputs();
+        Some(StatusInputs {
+            fleet: &node.fleet,
+            facts: &self.bodies.facts,
+            connected: self.connected_clusters(leader),
+            planner_inputs: around,
+        })
     }
 
     /// The hold of each cluster in which a bundle is not at its goal, as shown in the status.
     #[must_use]
     pub fn holds(&self, bundle: &str) -> Vec<String> {
-        let Some(inputs) = self.hub.leader().and_then(|leader| self.desk(leader)) else { return Vec::new() };
+        let Some(inputs) = self.hub.leader().and_then(|leader| self.status_inputs(leader)) else { return Vec::new() };
         let clusters = status::clusters(inputs.fleet, &inputs, &[], &[]);
         let off = clusters.iter().flat_map(|cluster| cluster.bundles.iter().map(move |view| (&cluster.cluster, view)));
         let off = off.filter(|(_, view)| view.bundle == bundle && !view.is_at_goal);
@@ -73,8 +78,8 @@ impl World {
     }
 
     /// The wave of a bundle that the status suggests approving early, because another bundle is waiting for it.
-    pub(super) fn asked_early(&self, bundle: &str) -> Option<u32> {
-        self.advice(&format!("`drover rollout approve {bundle} --wave "))?
+    pub(super) fn suggested_approval(&self, bundle: &str) -> Option<u32> {
+        self.hint_after(&format!("`drover rollout approve {bundle} --wave "))?
             .split_once('`')?
             .0
             .parse::<u32>()
@@ -83,13 +88,13 @@ impl World {
     }
 
     /// Whether the status says that another bundle is waiting for this bundle's rollout to end.
-    pub(super) fn is_in_the_way(&self, bundle: &str) -> bool {
-        self.advice(&format!("`drover rollout supersede {bundle}`")).is_some()
+    pub(super) fn blocks_other_bundle(&self, bundle: &str) -> bool {
+        self.hint_after(&format!("`drover rollout supersede {bundle}`")).is_some()
     }
 
     /// The text after `prefix` in the hold of a bundle that is waiting for another bundle.
-    fn advice(&self, prefix: &str) -> Option<String> {
-        let inputs = self.hub.leader().and_then(|leader| self.desk(leader))?;
+    fn hint_after(&self, prefix: &str) -> Option<String> {
+        let inputs = self.hub.leader().and_then(|leader| self.status_inputs(leader))?;
         let clusters = status::clusters(inputs.fleet, &inputs, &[], &[]);
         let holds = clusters.iter().flat_map(|view| &view.bundles).filter_map(|view| view.hold.as_ref());
         holds.filter(|hold| hold.bundle.is_some()).find_map(|hold| Some(hold.message.split_once(prefix)?.1.to_owned()))
@@ -97,7 +102,7 @@ impl World {
 
     /// Clusters that are not at their goal and have no hold in the status.
     pub(super) fn unexplained(&self, replica: usize) -> Vec<String> {
-        let Some(inputs) = self.desk(replica) else { return Vec::new() };
+        let Some(inputs) = self.status_inputs(replica) else { return Vec::new() };
         let mut found = Vec::new();
         for cluster in status::clusters(inputs.fleet, &inputs, &[], &[]) {
             // The hub has nothing left to do for a bundle that is being removed.
@@ -107,10 +112,11 @@ impl World {
             found.extend(waits.map(|bundle| {
                 let known = inputs.fleet.bundles.get(&bundle.bundle);
                 let rollout = known.and_then(|stored| stored.rollout.as_ref());
-                let rollout = rollout.map(|rollout| (&rollout.state, &rollout.at, &rollout.late, &rollout.aside));
+                let rollout =
+                    rollout.map(|rollout| (&rollout.state, &rollout.current, &rollout.unhealthy, &rollout.deferred));
                 let number = inputs.fleet.clusters.get(&cluster.cluster).map_or(0, |record| record.number);
-                let loss =
-                    known.and_then(|stored| guard::loss(inputs.fleet, (&bundle.bundle, stored), number, &inputs));
+                let loss = known
+                    .and_then(|stored| guard::removals_for(inputs.fleet, (&bundle.bundle, stored), number, &inputs));
                 format!("{} in {}, rollout {rollout:?}, deletions {loss:?}", bundle.bundle, cluster.cluster)
             }));
         }
@@ -119,29 +125,29 @@ impl World {
 }
 
 /// The leader state that is needed to compute holds.
-struct Desk<'a> {
+struct StatusInputs<'a> {
     fleet: &'a Fleet,
-    shelf: &'a Shelf,
-    here: BTreeSet<String>,
-    around: &'a Around,
+    facts: &'a InMemoryFacts,
+    connected: BTreeSet<String>,
+    planner_inputs: &'a PlannerInputs,
 }
 
-impl Facts for Desk<'_> {
+impl Facts for StatusInputs<'_> {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        self.shelf.identities(pair)
+        self.facts.identities(pair)
     }
 
     fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
-        self.shelf.depends_on(variant)
+        self.facts.depends_on(variant)
     }
 }
 
-impl Memory for Desk<'_> {
+impl StatusSource for StatusInputs<'_> {
     fn connection(&self, cluster: &str) -> Option<Connection> {
-        Some(Connection { connected: self.here.contains(cluster), seen_unix_millis: 1, ..Connection::default() })
+        Some(Connection { connected: self.connected.contains(cluster), seen_unix_millis: 1, ..Connection::default() })
     }
 
-    fn around(&self) -> Around {
-        self.around.clone()
+    fn planner_inputs(&self) -> PlannerInputs {
+        self.planner_inputs.clone()
     }
 }

@@ -8,11 +8,11 @@ use spoke_core::{Agent, Effect, Event, Now};
 use spoke_memory::{Settings, State};
 
 use super::api::failure;
-use super::bug_injection::Disguise;
-use super::{Happening, Site, World, trace_format};
+use super::bug_injection::InjectionState;
+use super::{SimEvent, Site, World, trace_format};
 use crate::counts::{Event as Counted, Fault};
 use crate::history::History;
-use crate::invariants::Seen;
+use crate::invariants::Occurrence;
 
 /// A running spoke process.
 #[derive(Debug)]
@@ -26,9 +26,9 @@ pub(super) struct Spoke {
     /// The in-flight ledger write and its token.
     pub(super) store: Option<(u64, Write)>,
     /// Whether delivery of watch events is scheduled.
-    pub(super) observes: bool,
+    pub(super) is_watch_delivery_scheduled: bool,
     pub(super) has_lease: bool,
-    pub(super) disguise: Disguise,
+    pub(super) injection: InjectionState,
 }
 
 impl World {
@@ -36,7 +36,7 @@ impl World {
     pub(super) fn build_site(&mut self, cluster: &str) {
         let site = Site {
             state: fresh_state(cluster, 0),
-            life: 0,
+            replacements: 0,
             ledger: BTreeMap::new(),
             is_full: false,
             spoke: None,
@@ -44,27 +44,27 @@ impl World {
             boot: 0,
             wiped_at: 0,
             key: Digest::of(cluster.as_bytes()),
-            advances_at: None,
+            controllers_due_at: None,
             copies: BTreeSet::new(),
             has_leftovers: false,
             clear_at: None,
             foreign: BTreeMap::new(),
             annotated: BTreeMap::new(),
-            unmarked: BTreeSet::new(),
+            unlabelled: BTreeSet::new(),
             edits: BTreeMap::new(),
         };
         self.sites.insert(cluster.to_owned(), site);
         self.histories.insert(cluster.to_owned(), History::default());
-        self.soon(1, 2_000, Happening::SpokeBegins { cluster: cluster.to_owned(), boot: 0 });
+        self.schedule(1, 2_000, SimEvent::StartSpoke { cluster: cluster.to_owned(), boot: 0 });
     }
 
-    pub(super) fn spoke_begins(&mut self, cluster: &str, boot: u64) {
+    pub(super) fn start_spoke(&mut self, cluster: &str, boot: u64) {
         let Some(site) = self.sites.get_mut(cluster) else { return };
         if site.boot != boot {
             return;
         }
         if site.spoke.is_some() {
-            return self.goes_on(cluster, boot);
+            return self.activate_standby(cluster, boot);
         }
         site.spoke = Some(Spoke {
             agent: Agent::new("sim"),
@@ -73,14 +73,14 @@ impl World {
             loading: 0,
             wake_at: None,
             store: None,
-            observes: false,
+            is_watch_delivery_scheduled: false,
             has_lease: false,
-            disguise: Disguise::default(),
+            injection: InjectionState::default(),
         });
-        self.tell(|| format!("{cluster}: its spoke starts"));
+        self.log(|| format!("{cluster}: its spoke starts"));
         let cluster = cluster.to_owned();
-        self.soon(1, 300, Happening::Leases { cluster: cluster.clone(), boot, is_held: true });
-        self.soon(1, 300, Happening::Dials { cluster, boot });
+        self.schedule(1, 300, SimEvent::SetLease { cluster: cluster.clone(), boot, is_held: true });
+        self.schedule(1, 300, SimEvent::Dial { cluster, boot });
     }
 
     /// Kills a spoke. Its in-flight requests may still execute, and its ledger write may be partial.
@@ -90,20 +90,20 @@ impl World {
         site.boot += 1;
         let boot = site.boot;
         site.state.watch(0, BTreeMap::new());
-        self.tell(|| format!("{cluster}: its spoke is killed"));
+        self.log(|| format!("{cluster}: its spoke is killed"));
         if let Some((_, write)) = spoke.store {
             let all = write.puts.len() + write.deletes.len();
-            let done = self.rng.place(all + 1);
+            let done = self.rng.index(all + 1);
             if done < all {
                 self.counts.fault(Fault::StoreTorn);
             }
             self.write_ledger(cluster, &write, done);
         }
-        self.see(&Seen::Lease { cluster, is_held: false });
+        self.check_invariants(&Occurrence::Lease { cluster, is_held: false });
         if let Some(stream) = spoke.stream {
             self.spoke_closes(stream);
         }
-        self.soon(50, 3_000, Happening::SpokeBegins { cluster: cluster.to_owned(), boot });
+        self.schedule(50, 3_000, SimEvent::StartSpoke { cluster: cluster.to_owned(), boot });
     }
 
     /// Steps a spoke's agent, unless the spoke has restarted since `boot`.
@@ -112,29 +112,29 @@ impl World {
             return;
         }
         let now = Now { mono_millis: self.now, unix_millis: self.unix_millis() };
-        let Some(event) = self.disguise_event(cluster, event) else { return };
-        if self.story_is_told() && !matches!(event, Event::Tick) {
+        let Some(event) = self.inject_into_event(cluster, event) else { return };
+        if self.is_traced() && !matches!(event, Event::Tick) {
             let text = trace_format::event(&event);
-            self.tell(|| format!("{cluster}: <- {text}"));
+            self.log(|| format!("{cluster}: <- {text}"));
         }
         let site = self.sites.get_mut(cluster).filter(|site| site.boot == boot);
         let Some(spoke) = site.and_then(|site| site.spoke.as_mut()) else { return };
         let effects = spoke.agent.step(event, now);
         for effect in effects {
-            if self.is_rough && self.rng.chance(self.odds().killed_at_effect) {
+            if self.is_injecting_faults && self.rng.chance(self.odds().killed_at_effect) {
                 self.counts.fault(Fault::SpokeKilledAtEffect);
                 return self.kill_spoke(cluster);
             }
-            if let Some(effect) = self.disguise_effect(cluster, effect) {
-                self.carry_out(cluster, boot, effect);
+            if let Some(effect) = self.inject_into_effect(cluster, effect) {
+                self.execute_effect(cluster, boot, effect);
             }
         }
     }
 
-    pub(super) fn carry_out(&mut self, cluster: &str, boot: u64, effect: Effect) {
-        if self.story_is_told() && !matches!(effect, Effect::Wake { .. }) {
+    pub(super) fn execute_effect(&mut self, cluster: &str, boot: u64, effect: Effect) {
+        if self.is_traced() && !matches!(effect, Effect::Wake { .. }) {
             let text = trace_format::effect(&effect);
-            self.tell(|| format!("{cluster}: -> {text}"));
+            self.log(|| format!("{cluster}: -> {text}"));
         }
         let name = cluster.to_owned();
         match effect {
@@ -142,10 +142,10 @@ impl World {
                 if let Some(spoke) = self.sites.get_mut(cluster).and_then(|site| site.spoke.as_mut()) {
                     spoke.loading = id;
                 }
-                self.soon(1, 30, Happening::Loaded { cluster: name, boot, id });
+                self.schedule(1, 30, SimEvent::LedgerLoaded { cluster: name, boot, id });
             }
             Effect::Send(message) => {
-                self.see(&Seen::Said { cluster, message: &message });
+                self.check_invariants(&Occurrence::SpokeSent { cluster, message: &message });
                 let spoke = self.sites.get(cluster).and_then(|site| site.spoke.as_ref());
                 if let Some(stream) = spoke.and_then(|spoke| spoke.stream) {
                     self.send_to_hub(stream, message);
@@ -153,9 +153,9 @@ impl World {
             }
             Effect::Store { token, write } => self.begin_store(cluster, boot, token, write),
             Effect::Execute { id, op } => {
-                self.see(&Seen::Issued { cluster, op: &op });
+                self.check_invariants(&Occurrence::RequestSent { cluster, op: &op });
                 let op = Box::new(op);
-                self.soon(1, 15, Happening::Arrives { cluster: name, boot, id, op });
+                self.schedule(1, 15, SimEvent::ApiRequest { cluster: name, boot, id, op });
             }
             Effect::Watch(kinds) => {
                 if let Some(site) = self.sites.get_mut(cluster) {
@@ -164,23 +164,23 @@ impl World {
                 self.after_change(cluster);
             }
             Effect::Recover { only } => {
-                self.soon(1, 60, Happening::Searched { cluster: name, boot, only });
+                self.schedule(1, 60, SimEvent::OwnedObjectsListed { cluster: name, boot, only });
             }
             // Kubernetes Events are informational and are not simulated.
-            Effect::Tell(_) => {}
-            Effect::Obeyed { result, .. } => self.obeyed(cluster, &result),
+            Effect::RecordEvent(_) => {}
+            Effect::SuspensionResponse { result, .. } => self.finish_local_command(cluster, &result),
             Effect::Publish { .. } => self.step(cluster, boot, Event::Published(Ok(()))),
-            Effect::Halt { why } => {
-                self.broken("liveness", format!("{cluster} halted permanently: {why}"));
+            Effect::Halt { reason: why } => {
+                self.record_violation("liveness", format!("{cluster} halted permanently: {why}"));
             }
-            Effect::EndSession { why } => {
-                self.see(&Seen::Logged { cluster, words: &why });
+            Effect::EndSession { reason: why } => {
+                self.check_invariants(&Occurrence::Logged { cluster, message: &why });
                 let spoke = self.sites.get_mut(cluster).and_then(|site| site.spoke.as_mut());
                 if let Some(stream) = spoke.and_then(|spoke| spoke.stream.take()) {
                     self.spoke_closes(stream);
                 }
                 self.step(cluster, boot, Event::Disconnected);
-                self.soon(500, 3_000, Happening::Dials { cluster: name, boot });
+                self.schedule(500, 3_000, SimEvent::Dial { cluster: name, boot });
             }
             Effect::Wake { at_mono_millis } => {
                 let spoke = self.sites.get_mut(cluster).and_then(|site| site.spoke.as_mut());
@@ -190,42 +190,42 @@ impl World {
                 let number = spoke.timer;
                 if let Some(at) = at_mono_millis {
                     let at = at.max(self.now);
-                    self.queue.put(at, Happening::Ticks { cluster: name, boot, number });
+                    self.queue.put(at, SimEvent::SpokeTimer { cluster: name, boot, number });
                 }
             }
         }
     }
 
-    pub(super) fn ticks(&mut self, cluster: &str, boot: u64, number: u64) {
+    pub(super) fn fire_timer(&mut self, cluster: &str, boot: u64, number: u64) {
         let spoke = self.sites.get(cluster).and_then(|site| site.spoke.as_ref());
         if spoke.is_some_and(|spoke| spoke.timer == number) {
             self.step(cluster, boot, Event::Tick);
         }
     }
 
-    pub(super) fn leases(&mut self, cluster: &str, boot: u64, is_held: bool) {
+    pub(super) fn set_lease(&mut self, cluster: &str, boot: u64, is_held: bool) {
         let Some(site) = self.sites.get_mut(cluster).filter(|site| site.boot == boot) else { return };
         let Some(spoke) = &mut site.spoke else { return };
         spoke.has_lease = is_held;
-        self.see(&Seen::Lease { cluster, is_held });
+        self.check_invariants(&Occurrence::Lease { cluster, is_held });
         self.step(cluster, boot, Event::Lease(is_held));
     }
 
-    pub(super) fn loaded(&mut self, cluster: &str, boot: u64, id: u64) {
+    pub(super) fn finish_ledger_load(&mut self, cluster: &str, boot: u64, id: u64) {
         let Some(site) = self.sites.get(cluster).filter(|site| site.boot == boot) else { return };
         if site.spoke.as_ref().is_none_or(|spoke| spoke.loading != id) {
             return;
         }
         let (records, cluster_uid) = (site.ledger.clone(), site.state.uid());
-        self.known(cluster);
-        self.step(cluster, boot, Event::Started { id, records, cluster_uid });
+        self.acknowledge_writes(cluster);
+        self.step(cluster, boot, Event::LedgerLoaded { id, records, cluster_uid });
     }
 
-    pub(super) fn searched(&mut self, cluster: &str, boot: u64, only: BTreeSet<Kind>) {
+    pub(super) fn finish_owned_listing(&mut self, cluster: &str, boot: u64, only: BTreeSet<Kind>) {
         let Some(site) = self.sites.get(cluster).filter(|site| site.boot == boot) else { return };
-        let mut found = marked(&site.state, only);
-        if self.is_rough && self.rng.chance(300) {
-            self.hide_a_kind(&mut found);
+        let mut found = list_labelled(&site.state, only);
+        if self.is_injecting_faults && self.rng.chance(300) {
+            self.fail_one_listing(&mut found);
         }
         if !found.found.is_empty() {
             self.counts.event(Counted::Rebuilt);
@@ -234,7 +234,7 @@ impl World {
     }
 
     /// Makes the listing of one of the found kinds fail.
-    fn hide_a_kind(&mut self, marked: &mut Marked) {
+    fn fail_one_listing(&mut self, marked: &mut Marked) {
         let Some(hidden) = self.rng.pick(&marked.found).cloned() else { return };
         self.counts.fault(Fault::KindUnlisted);
         marked.found.retain(|live| live.identity.kind != hidden.identity.kind);
@@ -243,25 +243,25 @@ impl World {
     }
 
     fn begin_store(&mut self, cluster: &str, boot: u64, token: u64, write: Write) {
-        if self.stores_early(cluster, boot, token, &write) {
+        if self.acknowledge_store_early(cluster, boot, token, &write) {
             return;
         }
         if let Some(spoke) = self.sites.get_mut(cluster).and_then(|site| site.spoke.as_mut()) {
             spoke.store = Some((token, write));
         }
-        self.soon(1, 40, Happening::Stores { cluster: cluster.to_owned(), boot, token });
+        self.schedule(1, 40, SimEvent::FinishStore { cluster: cluster.to_owned(), boot, token });
     }
 
-    pub(super) fn stores(&mut self, cluster: &str, boot: u64, token: u64) {
+    pub(super) fn finish_store(&mut self, cluster: &str, boot: u64, token: u64) {
         let Some(site) = self.sites.get_mut(cluster).filter(|site| site.boot == boot) else { return };
         let store = site.spoke.as_mut().and_then(|spoke| spoke.store.take());
         let Some((in_flight, write)) = store else { return };
         debug_assert_eq!(in_flight, token);
         let all = write.puts.len() + write.deletes.len();
-        if self.is_rough && self.rng.chance(40) {
+        if self.is_injecting_faults && self.rng.chance(40) {
             self.counts.fault(Fault::StoreFailed);
             // The whole write may be durable even though it is reported as failed.
-            let done = self.rng.place(all + 1);
+            let done = self.rng.index(all + 1);
             self.write_ledger(cluster, &write, done);
             let failure = Failure {
                 reason: Reason::Server,
@@ -270,12 +270,12 @@ impl World {
             };
             return self.step(cluster, boot, Event::Stored { token, result: Err(failure) });
         }
-        if let Some((done, failure)) = self.lacks_room(cluster, &write) {
+        if let Some((done, failure)) = self.fail_if_ledger_full(cluster, &write) {
             self.write_ledger(cluster, &write, done);
             return self.step(cluster, boot, Event::Stored { token, result: Err(failure) });
         }
         self.write_ledger(cluster, &write, all);
-        self.known(cluster);
+        self.acknowledge_writes(cluster);
         self.step(cluster, boot, Event::Stored { token, result: Ok(()) });
     }
 
@@ -293,57 +293,57 @@ impl World {
             let bytes = bytes.map(Vec::as_slice);
             let history = self.histories.entry(cluster.to_owned()).or_default();
             if let Err(error) = history.record(key, bytes) {
-                return self.broken("hello", format!("{cluster} wrote {key}: {error}"));
+                return self.record_violation("hello", format!("{cluster} wrote {key}: {error}"));
             }
-            self.see(&Seen::Durable { cluster, key, bytes });
+            self.check_invariants(&Occurrence::Durable { cluster, key, bytes });
         }
     }
 
     /// Records that the spoke knows about all durable writes.
-    pub(super) fn known(&mut self, cluster: &str) {
-        self.histories.entry(cluster.to_owned()).or_default().told();
-        self.see(&Seen::Known { cluster });
+    pub(super) fn acknowledge_writes(&mut self, cluster: &str) {
+        self.histories.entry(cluster.to_owned()).or_default().acknowledge();
+        self.check_invariants(&Occurrence::WritesAcknowledged { cluster });
     }
 
     /// Schedules watch events and controller work after a change in the cluster.
     pub(super) fn after_change(&mut self, cluster: &str) {
         let now = self.now;
         let Some(site) = self.sites.get_mut(cluster) else { return };
-        let due = site.state.next_due().map(|at| at.saturating_sub(super::BEGINNING_UNIX_MILLIS));
+        let due = site.state.next_due().map(|at| at.saturating_sub(super::START_UNIX_MILLIS));
         let due = due.map(|at| at.max(now));
         if let Some(at) = due
-            && site.advances_at.is_none_or(|known| at < known)
+            && site.controllers_due_at.is_none_or(|known| at < known)
         {
-            site.advances_at = Some(at);
-            self.queue.put(at, Happening::Advances { cluster: cluster.to_owned() });
+            site.controllers_due_at = Some(at);
+            self.queue.put(at, SimEvent::RunControllers { cluster: cluster.to_owned() });
         }
         let boot = site.boot;
         let Some(spoke) = &mut site.spoke else { return };
-        if site.state.has_observations(0) && !std::mem::replace(&mut spoke.observes, true) {
-            self.soon(1, 40, Happening::Observes { cluster: cluster.to_owned(), boot });
+        if site.state.has_observations(0) && !std::mem::replace(&mut spoke.is_watch_delivery_scheduled, true) {
+            self.schedule(1, 40, SimEvent::DeliverWatchEvents { cluster: cluster.to_owned(), boot });
         }
     }
 
-    pub(super) fn observes(&mut self, cluster: &str, boot: u64) {
+    pub(super) fn deliver_watch_events(&mut self, cluster: &str, boot: u64) {
         let Some(site) = self.sites.get_mut(cluster).filter(|site| site.boot == boot) else { return };
         let Some(spoke) = &mut site.spoke else { return };
-        spoke.observes = false;
+        spoke.is_watch_delivery_scheduled = false;
         for observation in site.state.drain_observations(0) {
             self.step(cluster, boot, Event::Observed(observation));
         }
         self.after_change(cluster);
     }
 
-    pub(super) fn advances(&mut self, cluster: &str) {
+    pub(super) fn run_controllers(&mut self, cluster: &str) {
         let now = self.unix_millis();
         let Some(site) = self.sites.get_mut(cluster) else { return };
-        site.advances_at = None;
+        site.controllers_due_at = None;
         site.state.advance(now);
         self.after_change(cluster);
     }
 
-    pub(super) fn story_is_told(&self) -> bool {
-        self.story.is_told()
+    pub(super) fn is_traced(&self) -> bool {
+        self.trace.is_enabled()
     }
 }
 
@@ -355,7 +355,7 @@ pub(super) fn fresh_state(cluster: &str, replacements: u64) -> State {
 }
 
 /// Lists the objects that have owner labels, of the kinds in `only` or of all kinds if it is empty.
-fn marked(state: &State, only: BTreeSet<Kind>) -> Marked {
+fn list_labelled(state: &State, only: BTreeSet<Kind>) -> Marked {
     let kinds = if only.is_empty() { state.kinds() } else { only };
     let mut marked = Marked::default();
     for kind in kinds {

@@ -4,32 +4,32 @@ use std::collections::BTreeMap;
 
 use hub_core::state::SessionId;
 use hub_core::state::command::Command;
-use hub_core::sync::admission::{self, Denied, Vouch};
-use hub_core::sync::session::{Item, News, Session, Target, told};
-use proto_model::delta::{Hello, Recount, Refusal, ToHub, ToSpoke, level};
+use hub_core::sync::admission::{self, Denied, MacVerifier};
+use hub_core::sync::session::{Item, Session, SessionEvent, Target, remaining_suspensions};
+use proto_model::delta::{Hello, Recount, Refusal, ToHub, ToSpoke, reports_digest};
 use proto_model::{Digest, Fence, Report};
 
 use super::World;
 use crate::bug::Bug;
 use crate::counts::Event;
-use crate::invariants::Seen;
+use crate::invariants::Occurrence;
 
 /// The maximum number of unread messages on a stream.
 const WINDOW: usize = 6;
 
 /// One stream at the hub.
 #[derive(Debug)]
-pub(super) struct Served {
+pub(super) struct HubStream {
     pub(super) cluster: String,
     pub(super) session: SessionId,
     /// The generation in the spoke's Hello.
-    pub(super) came_with: u64,
+    pub(super) hello_generation: u64,
     /// The assignments that the spoke has reported so far after a restore.
-    pub(super) told: Vec<Recount>,
+    pub(super) recounts: Vec<Recount>,
     /// The number of Recount commands that are not yet committed.
-    pub(super) recounting: usize,
+    pub(super) pending_recounts: usize,
     /// Whether the Left command has been proposed.
-    pub(super) has_parted: bool,
+    pub(super) has_proposed_left: bool,
     pub(super) state: Stage,
 }
 
@@ -59,7 +59,7 @@ fn session_token(cluster: &str, session: SessionId) -> Vec<u8> {
 /// Verifies the hub's MACs.
 struct Macs;
 
-impl Vouch for Macs {
+impl MacVerifier for Macs {
     fn knows_fence(&self, cluster: &str, fence: &Fence, mac: &[u8]) -> bool {
         fence_mac(cluster, fence) == mac
     }
@@ -71,10 +71,10 @@ impl Vouch for Macs {
 }
 
 impl World {
-    pub(super) fn hub_gets(&mut self, stream: u64, message: ToHub) {
+    pub(super) fn deliver_to_hub(&mut self, stream: u64, message: ToHub) {
         let Some((cluster, key)) = self.arrived_at_hub(stream) else { return };
         if let ToHub::Hello(hello) = message {
-            return self.hub_greets(stream, &cluster, key, hello);
+            return self.handle_hello(stream, &cluster, key, hello);
         }
         let replica = self.replica_of(stream);
         let Some(node) = self.hub.node_mut(replica) else { return };
@@ -88,42 +88,42 @@ impl World {
         let is_answer = matches!(message, ToHub::Ack { .. } | ToHub::Nack { .. });
         let news = session.receive(message);
         if is_answer {
-            self.see(&Seen::Answered { stream });
+            self.check_invariants(&Occurrence::DeltaAnswered { stream });
         }
         match news {
-            Some(News::Report(report)) => self.hub_hears_report(replica, &cluster, report),
-            Some(News::Nacked(generation, reason)) => {
+            Some(SessionEvent::Report(report)) => self.handle_report(replica, &cluster, report),
+            Some(SessionEvent::Nacked(generation, reason)) => {
                 self.counts.event(Event::Nacked);
-                self.tell(|| format!("hub: {cluster} rejected generation {generation}: {reason}"));
+                self.log(|| format!("hub: {cluster} rejected generation {generation}: {reason}"));
             }
-            Some(News::Protocol(reason)) => {
-                self.tell(|| format!("hub: ends the stream of {cluster}: {reason}"));
+            Some(SessionEvent::ProtocolError(reason)) => {
+                self.log(|| format!("hub: ends the stream of {cluster}: {reason}"));
                 self.hub_closes(stream);
             }
-            Some(News::Recount(recount)) => self.hears_part(stream, recount),
-            Some(News::Recounted) => self.hears_all(stream),
-            Some(News::Acked(_) | News::Renew(_) | News::Answer(_)) | None => {}
+            Some(SessionEvent::ResyncItem(recount)) => self.receive_recount(stream, recount),
+            Some(SessionEvent::ResyncComplete) => self.finish_recount(stream),
+            Some(SessionEvent::Acked(_) | SessionEvent::Renew(_) | SessionEvent::Answer(_)) | None => {}
         }
         self.pump(stream);
     }
 
-    fn hub_hears_report(&mut self, replica: usize, cluster: &str, mut report: Report) {
+    fn handle_report(&mut self, replica: usize, cluster: &str, mut report: Report) {
         if self.bug == Some(Bug::OlderHealthCounted)
-            && let Some(known) = self.hub.agreed.clusters.get(cluster)
+            && let Some(known) = self.hub.committed.clusters.get(cluster)
         {
             report.generation = known.generation;
         }
-        self.hear_report(replica, cluster, report);
+        self.receive_report(replica, cluster, report);
     }
 
-    fn hub_greets(&mut self, stream: u64, cluster: &str, key: Digest, hello: Hello) {
+    fn handle_hello(&mut self, stream: u64, cluster: &str, key: Digest, hello: Hello) {
         let replica = self.replica_of(stream);
         let is_leader = self.hub.leader() == Some(replica);
         let Some(node) = self.hub.node(replica) else { return };
-        let known = match admission::standing(&node.fleet, cluster, key) {
+        let known = match admission::check_identity(&node.fleet, cluster, key) {
             Ok(known) => known,
             // A follower may not yet know a cluster that has just joined.
-            Err(_) if !is_leader => return self.send_away(stream, cluster),
+            Err(_) if !is_leader => return self.redirect(stream, cluster),
             Err(refusal) => return self.refuse(stream, cluster, refusal),
         };
         let last = node.confirmed.get(cluster).filter(|last| last.incarnation == known.incarnation);
@@ -131,51 +131,51 @@ impl World {
         let admitted = match admission::admit(&node.fleet, known, cluster, &hello, &Macs, confirmed) {
             Ok(admitted) => admitted,
             Err(Denied::Refused(refusal)) => return self.refuse(stream, cluster, refusal),
-            Err(Denied::Ahead) if !is_leader => return self.send_away(stream, cluster),
+            Err(Denied::Ahead) if !is_leader => return self.redirect(stream, cluster),
             Err(Denied::Ahead) => {
                 let violation = format!("{cluster} holds a state that the hub never sent: {hello:?}");
-                return self.broken("one_content", violation);
+                return self.record_violation("one_content", violation);
             }
             Err(Denied::Quarantined(reason)) => {
                 let command = admission::quarantine(&node.fleet, known, cluster, reason);
-                self.tell(|| format!("hub {replica}: would quarantine {cluster}: {reason:?}"));
-                self.ask(stream, command, false);
+                self.log(|| format!("hub {replica}: would quarantine {cluster}: {reason:?}"));
+                self.submit_command(stream, command, false);
                 return self.refuse(stream, cluster, Refusal::Retry);
             }
         };
         let attach = admitted.attach(&node.fleet, cluster, &hello);
-        let served = Served {
+        let served = HubStream {
             cluster: cluster.to_owned(),
             session: admitted.session,
-            came_with: hello.fence.generation,
-            told: Vec::new(),
-            recounting: 0,
-            has_parted: false,
+            hello_generation: hello.fence.generation,
+            recounts: Vec::new(),
+            pending_recounts: 0,
+            has_proposed_left: false,
             state: Stage::Attaching(Box::new(hello)),
         };
         if let Some(node) = self.hub.node_mut(replica) {
             node.streams.insert(stream, served);
         }
-        self.ask(stream, attach, true);
+        self.submit_command(stream, attach, true);
     }
 
     /// Closes a stream so that the spoke connects to another replica.
-    fn send_away(&mut self, stream: u64, cluster: &str) {
+    fn redirect(&mut self, stream: u64, cluster: &str) {
         self.counts.event(Event::Redirected);
-        self.tell(|| format!("hub: redirects {cluster} to another replica"));
+        self.log(|| format!("hub: redirects {cluster} to another replica"));
         self.hub_closes(stream);
     }
 
     /// Redirects all spokes of a replica.
-    pub(super) fn send_elsewhere(&mut self, replica: usize) {
+    pub(super) fn redirect_all(&mut self, replica: usize) {
         let Some(node) = self.hub.node(replica) else { return };
         let streams: Vec<(u64, String)> =
             node.streams.iter().map(|(id, served)| (*id, served.cluster.clone())).collect();
-        streams.into_iter().for_each(|(stream, cluster)| self.send_away(stream, &cluster));
+        streams.into_iter().for_each(|(stream, cluster)| self.redirect(stream, &cluster));
     }
 
     /// Handles a stream's command once it is committed and applied on this replica.
-    pub(super) fn carried_out(&mut self, stream: u64) {
+    pub(super) fn on_command_committed(&mut self, stream: u64) {
         let replica = self.replica_of(stream);
         let Some(node) = self.hub.node_mut(replica) else { return };
         let Some(served) = node.streams.get_mut(&stream) else { return };
@@ -186,20 +186,20 @@ impl World {
             }
             // Earlier reports were about assignments that the hub did not know, so process them again.
             Stage::Open(session) => {
-                if served.recounting == 1 {
-                    session.counted();
+                if served.pending_recounts == 1 {
+                    session.mark_resynced();
                 }
-                served.recounting = served.recounting.saturating_sub(1);
+                served.pending_recounts = served.pending_recounts.saturating_sub(1);
                 let reports = node.reports.get(&served.cluster).cloned().unwrap_or_default();
                 let cluster = served.cluster.clone();
-                reports.into_values().for_each(|report| self.hear_report(replica, &cluster, report));
+                reports.into_values().for_each(|report| self.receive_report(replica, &cluster, report));
                 self.serve(stream);
             }
         }
     }
 
     /// Handles a stream's command that was rejected or whose outcome is unknown.
-    pub(super) fn not_carried_out(&mut self, stream: u64) {
+    pub(super) fn on_command_failed(&mut self, stream: u64) {
         let replica = self.replica_of(stream);
         let Some(served) = self.hub.node(replica).and_then(|node| node.streams.get(&stream)) else { return };
         let cluster = served.cluster.clone();
@@ -212,29 +212,29 @@ impl World {
         let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
         let Some(served) = node.streams.get_mut(&stream) else { return };
         let cluster = served.cluster.clone();
-        let known = match admission::standing(&node.fleet, &cluster, key) {
+        let known = match admission::check_identity(&node.fleet, &cluster, key) {
             Ok(known) if known.session_id() == served.session => known,
             Ok(_) => return self.refuse(stream, &cluster, Refusal::Displaced),
             Err(refusal) => return self.refuse(stream, &cluster, refusal),
         };
-        let target = Target::of(&node.fleet, known, |digest| self.bodies.shelf.variables(digest));
-        let target = target.filter(|_| node.fleet.is_counted(known));
+        let target = Target::of(&node.fleet, known, |digest| self.bodies.facts.variables(digest));
+        let target = target.filter(|_| node.fleet.is_resynced(known));
         let reports = node.reports.entry(cluster.clone()).or_default();
-        if level(reports.values()) != hello.level {
+        if reports_digest(reports.values()) != hello.reports_digest {
             reports.clear();
         }
         node.sessions.insert(cluster.clone(), served.session);
         let retained: Vec<Report> = reports.values().cloned().collect();
         let is_behind = target.as_ref().map(|target| &target.fence) != Some(&hello.fence);
-        match Session::open(hello, target, Some(level(reports.values()))) {
+        match Session::open(hello, target, Some(reports_digest(reports.values()))) {
             Ok(mut session) => {
-                node.fleet.suspensions_told(&cluster).iter().for_each(|all| session.suspend(all));
+                node.fleet.suspensions_to_send(&cluster).iter().for_each(|all| session.suspend(all));
                 served.state = Stage::Open(Box::new(session));
             }
             Err(refusal) => {
                 let violation = format!("{cluster} holds a state that the hub never sent: {hello:?}");
                 self.refuse(stream, &cluster, refusal);
-                return self.broken("one_content", violation);
+                return self.record_violation("one_content", violation);
             }
         }
         if !is_behind {
@@ -242,12 +242,12 @@ impl World {
         }
         // Reports that the spoke will not resend carry over to the new session.
         let replica = self.replica_of(stream);
-        retained.into_iter().for_each(|report| self.hear_report(replica, &cluster, report));
+        retained.into_iter().for_each(|report| self.receive_report(replica, &cluster, report));
         self.pump(stream);
     }
 
     pub(super) fn refuse(&mut self, stream: u64, cluster: &str, refusal: Refusal) {
-        self.tell(|| format!("hub: refuses {cluster}: {refusal:?}"));
+        self.log(|| format!("hub: refuses {cluster}: {refusal:?}"));
         self.send_to_spoke(stream, ToSpoke::Refused(refusal));
         self.hub_closes(stream);
     }
@@ -261,12 +261,12 @@ impl World {
         }
     }
 
-    pub(super) fn send_refused(&mut self, replica: usize) {
+    pub(super) fn resend_nacked(&mut self, replica: usize) {
         let Some(node) = self.hub.node_mut(replica) else { return };
         let mut streams = Vec::new();
         for (stream, served) in &mut node.streams {
             if let Stage::Open(session) = &mut served.state {
-                session.try_again();
+                session.retry_rejected();
                 streams.push(*stream);
             }
         }
@@ -279,7 +279,7 @@ impl World {
         let Some(served) = node.streams.get_mut(&stream) else { return };
         let Stage::Open(session) = &mut served.state else { return };
         let cluster = served.cluster.clone();
-        let known = match admission::standing(&node.fleet, &cluster, key) {
+        let known = match admission::check_identity(&node.fleet, &cluster, key) {
             Ok(known) if known.incarnation == served.session.incarnation => known,
             Ok(_) => return self.refuse(stream, &cluster, Refusal::Revoked),
             Err(refusal) => return self.refuse(stream, &cluster, refusal),
@@ -288,15 +288,15 @@ impl World {
             return self.refuse(stream, &cluster, Refusal::Displaced);
         }
         // The cluster rejoined during this session. It reports its assignments only at the start of a session.
-        if !node.fleet.is_counted(known) && !session.is_counting() {
+        if !node.fleet.is_resynced(known) && !session.is_resyncing() {
             return self.refuse(stream, &cluster, Refusal::Retry);
         }
         if self.bug == Some(Bug::RetargetLost) && self.rng.chance(400) {
             return;
         }
-        node.fleet.suspensions_told(&cluster).iter().for_each(|all| session.suspend(all));
-        let target = Target::of(&node.fleet, known, |digest| self.bodies.shelf.variables(digest));
-        if let Some(target) = target.filter(|_| node.fleet.is_counted(known)) {
+        node.fleet.suspensions_to_send(&cluster).iter().for_each(|all| session.suspend(all));
+        let target = Target::of(&node.fleet, known, |digest| self.bodies.facts.variables(digest));
+        if let Some(target) = target.filter(|_| node.fleet.is_resynced(known)) {
             session.retarget(target);
         }
         self.pump(stream);
@@ -306,13 +306,13 @@ impl World {
     pub(super) fn pump(&mut self, stream: u64) {
         let replica = self.replica_of(stream);
         let now = self.hub_unix_millis(replica);
-        self.part(stream);
-        while self.room(stream) < WINDOW {
+        self.propose_left_if_empty(stream);
+        while self.unread_messages(stream) < WINDOW {
             let Some(node) = self.hub.node_mut(replica) else { return };
             let Some(served) = node.streams.get_mut(&stream) else { return };
             let Stage::Open(session) = &mut served.state else { return };
             let cluster = served.cluster.clone();
-            let Some(item) = session.next(&self.bodies.shelf) else { return };
+            let Some(item) = session.next(&self.bodies.facts) else { return };
             let token = session_token(&cluster, served.session);
             let message = match item {
                 Item::Welcome { want_holding, want_reports, want_recount } => {
@@ -326,29 +326,29 @@ impl World {
                     }
                     ToSpoke::Delta(delta)
                 }
-                Item::Suspensions(all) => ToSpoke::Suspensions(told(&all, now)),
+                Item::Suspensions(all) => ToSpoke::Suspensions(remaining_suspensions(&all, now)),
                 Item::Refused(refusal) => ToSpoke::Refused(refusal),
                 part => match self.bodies.part(&part) {
                     Some(message) => message,
-                    None => return self.broken("liveness", format!("{part:?} has no body")),
+                    None => return self.record_violation("liveness", format!("{part:?} has no body")),
                 },
             };
-            self.see(&Seen::Told { cluster: &cluster, stream, message: &message });
+            self.check_invariants(&Occurrence::HubSent { cluster: &cluster, stream, message: &message });
             self.send_to_spoke(stream, message);
         }
     }
 
     /// Proposes Left for a leaving cluster once its spoke has acknowledged that it has no assignments.
-    fn part(&mut self, stream: u64) {
+    fn propose_left_if_empty(&mut self, stream: u64) {
         let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
-        let Some(served) = node.streams.get_mut(&stream).filter(|served| !served.has_parted) else { return };
+        let Some(served) = node.streams.get_mut(&stream).filter(|served| !served.has_proposed_left) else { return };
         let Stage::Open(session) = &served.state else { return };
         let known = node.fleet.clusters.get(&served.cluster);
         let Some(known) = known.filter(|known| known.leaving.is_some()) else { return };
         if session.holds(&node.fleet.fence(known)) && node.fleet.bundles_in(known).is_empty() {
-            served.has_parted = true;
+            served.has_proposed_left = true;
             let cluster = served.cluster.clone();
-            self.ask(stream, Command::Left { cluster }, true);
+            self.submit_command(stream, Command::Left { cluster }, true);
         }
     }
 
@@ -371,7 +371,7 @@ impl World {
     /// The status and problems in a bundle's latest report.
     #[must_use]
     pub fn problems(&self, number: u32, bundle: &str) -> Vec<String> {
-        let name = self.hub.agreed.names.get(&number);
+        let name = self.hub.committed.names.get(&number);
         let report = name.and_then(|name| self.reports(name)?.get(bundle));
         let Some(report) = report else { return vec!["no report".into()] };
         let problems = report.problems.iter().map(|problem| format!("{:?} {}", problem.object, problem.message));

@@ -6,7 +6,7 @@ use spoke_core::{Effect, Event};
 
 pub(super) fn event(event: &Event) -> String {
     match event {
-        Event::Started { records, .. } => {
+        Event::LedgerLoaded { records, .. } => {
             format!("Started with {:?}", records.keys().collect::<Vec<_>>())
         }
         Event::Hub(message) => to_spoke(message),

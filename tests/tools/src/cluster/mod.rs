@@ -152,11 +152,11 @@ impl Cluster {
 
     /// Restarts kube-apiserver with the same port and certificate, and waits until it is ready.
     pub fn start_apiserver(&mut self) -> Result<()> {
-        if self.apiserver.ended()?.is_none() {
+        if self.apiserver.exit_status()?.is_none() {
             bail!("kube-apiserver of cluster {} still runs: stop it first", self.name);
         }
         let command = || commands::apiserver(&self.files, self.port, self.etcd_port, self.workloads);
-        self.apiserver = start_again("kube-apiserver", &self.files.log("kube-apiserver"), self.port, command)?;
+        self.apiserver = restart("kube-apiserver", &self.files.log("kube-apiserver"), self.port, command)?;
         self.wait_ready()
     }
 
@@ -167,7 +167,7 @@ impl Cluster {
 
     /// Restores etcd's data from [`Cluster::back_up`]. `None` resets the cluster to empty, with the same address and
     /// certificates.
-    pub fn put_back(&mut self, backup: Option<&Path>) -> Result<()> {
+    pub fn restore(&mut self, backup: Option<&Path>) -> Result<()> {
         self.with_data(|data| {
             fs::remove_dir_all(data).context("remove etcd's data")?;
             backup.map_or(Ok(()), |backup| copy(backup, data))
@@ -180,7 +180,7 @@ impl Cluster {
         self.etcd.kill();
         change(&self.files.path("etcd"))?;
         let command = || commands::etcd(&self.files, self.etcd_port);
-        self.etcd = start_again("etcd", &self.files.log("etcd"), self.etcd_port, command)?;
+        self.etcd = restart("etcd", &self.files.log("etcd"), self.etcd_port, command)?;
         self.start_apiserver()
     }
 
@@ -200,8 +200,8 @@ impl Cluster {
     fn wait_ready(&mut self) -> Result<()> {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
-            self.apiserver.must_run()?;
-            self.etcd.must_run()?;
+            self.apiserver.ensure_running()?;
+            self.etcd.ensure_running()?;
             if ["/readyz", "/api/v1/namespaces/default"].iter().all(|path| matches!(self.get_raw(path), Ok(Some(_)))) {
                 return Ok(());
             }
@@ -226,7 +226,7 @@ impl Cluster {
         let timeout = format!("--timeout={}s", START_TIMEOUT.as_secs());
         let waited = self.kubectl_text(["wait", "--for=condition=Ready", "node/node-1", &timeout], "");
         for process in &mut self.others {
-            process.must_run()?;
+            process.ensure_running()?;
         }
         waited
             .with_context(|| format!("the fake node did not become Ready; see kwok.log in {}", self.dir().display()))?;
@@ -261,7 +261,7 @@ fn start_on_free_port(name: &str, log: &Path, command: impl Fn(u16) -> Result<Co
 }
 
 /// Restarts a program on its previous port.
-fn start_again(name: &str, log: &Path, port: u16, command: impl Fn() -> Result<Command>) -> Result<Process> {
+fn restart(name: &str, log: &Path, port: u16, command: impl Fn() -> Result<Command>) -> Result<Process> {
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
         let mut process = Process::start(name, command()?, log)?;

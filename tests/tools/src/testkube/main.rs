@@ -15,11 +15,11 @@ use tests_tools::{Program, preflight, tools};
 #[command(name = "testkube", version)]
 struct Arguments {
     #[command(subcommand)]
-    command: Verb,
+    command: Action,
 }
 
 #[derive(Subcommand)]
-enum Verb {
+enum Action {
     /// List what this machine has and lacks for tests with real servers; exit 1 if anything is missing
     Preflight,
     /// Install pinned programs if this machine does not have them yet, and print their paths
@@ -39,10 +39,10 @@ enum Verb {
 
 fn main() -> ExitCode {
     let result = match Arguments::parse().command {
-        Verb::Preflight => list_prerequisites(),
-        Verb::Build { programs } => build(&programs),
-        Verb::Test { arguments } => test::run(&arguments),
-        Verb::Run(arguments) => run::run(arguments),
+        Action::Preflight => list_prerequisites(),
+        Action::Build { programs } => build(&programs),
+        Action::Test { arguments } => test::run(&arguments),
+        Action::Run(arguments) => run::run(arguments),
     };
     result.unwrap_or_else(|error| {
         // If stderr is closed, the exit code is the only report.

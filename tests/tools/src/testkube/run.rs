@@ -55,7 +55,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<ExitCode> {
     }
     let status = run_command(&arguments.command, &kubeconfigs, path, &signals);
     drop(clusters);
-    process::end_children(END_TIMEOUT)?;
+    process::kill_children(END_TIMEOUT)?;
     Ok(exit_code(status?))
 }
 

@@ -10,10 +10,10 @@ use proto_wire::control::execute_request::Command;
 use proto_wire::control::{ExecuteRequest, RevokeCluster, StatusRequest};
 use rcgen::KeyPair;
 use serde_json::Value as Json;
-use tests_tools::fleet::{Where, program};
+use tests_tools::fleet::{Backend, program};
 use tests_wire::hub::{Credentials, Hub, ago, csr, issue};
+use tests_wire::poll_until;
 use tests_wire::spoke::Spoke;
-use tests_wire::until;
 use tonic::{Code, Status};
 
 fn revoke(cluster: &str) -> Command {
@@ -135,7 +135,7 @@ async fn expired_certificate_can_only_be_renewed() -> Result<()> {
     spoke.certificate = String::from_utf8(renewed.certificates.to_vec())?;
     assert_ne!(spoke.certificate, good);
     let mut stream = spoke.connect(&hub).await?;
-    spoke.follow(&mut stream, |spoke| !spoke.entries.is_empty()).await
+    spoke.sync_until(&mut stream, |spoke| !spoke.entries.is_empty()).await
 }
 
 #[tokio::test]
@@ -146,7 +146,7 @@ async fn stream_ends_when_its_certificate_expires() -> Result<()> {
     assert_eq!(spoke.connect(&hub).await?.refusal().await?, Refusal::Retry);
     // The stream and the TLS layer may see the expiry at slightly different times.
     let (hub, expired) = (&hub, spoke.credentials());
-    until("TLS rejects the expired certificate", async || Ok(is_refused_by_tls(hub, &expired).await)).await
+    poll_until("TLS rejects the expired certificate", async || Ok(is_refused_by_tls(hub, &expired).await)).await
 }
 
 #[tokio::test]
@@ -155,8 +155,8 @@ async fn revoked_cluster_is_disconnected_within_a_second_and_permanently() -> Re
     let mut spoke = Spoke::join(&hub, "a").await?;
     let mut other = Spoke::join(&hub, "b").await?;
     let (mut stream, mut other_stream) = (spoke.connect(&hub).await?, other.connect(&hub).await?);
-    spoke.follow(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
-    other.follow(&mut other_stream, |spoke| !spoke.entries.is_empty()).await?;
+    spoke.sync_until(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
+    other.sync_until(&mut other_stream, |spoke| !spoke.entries.is_empty()).await?;
 
     let started = Instant::now();
     hub.execute(revoke("a")).await?;
@@ -167,7 +167,7 @@ async fn revoked_cluster_is_disconnected_within_a_second_and_permanently() -> Re
     assert_eq!(refused.code(), Code::PermissionDenied);
     let generation = other.hello.fence.generation;
     hub.commit("web/web.yaml", &tests_wire::hub::config_map("web", "two"))?;
-    other.follow(&mut other_stream, |spoke| spoke.hello.fence.generation > generation).await?;
+    other.sync_until(&mut other_stream, |spoke| spoke.hello.fence.generation > generation).await?;
 
     hub.restart()?;
     assert_eq!(spoke.connect(&hub).await?.refusal().await?, Refusal::Revoked);
@@ -179,7 +179,7 @@ async fn revoked_cluster_is_disconnected_within_a_second_and_permanently() -> Re
 async fn in_stream_renewal_requires_the_enrolled_key() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, mut stream) = Spoke::attached(&hub, "a").await?;
-    stream.say(&ToHub::Renew(csr(&spoke.key)?)).await;
+    stream.send(&ToHub::Renew(csr(&spoke.key)?)).await;
     let fresh = loop {
         match stream.next().await? {
             Some(ToSpoke::Certificate(pem)) => break String::from_utf8(pem)?,
@@ -192,17 +192,17 @@ async fn in_stream_renewal_requires_the_enrolled_key() -> Result<()> {
     let mut second = spoke.connect(&hub).await?;
     assert_eq!(stream.refusal().await?, Refusal::Displaced);
     let before = spoke.hello.session_token.clone();
-    spoke.follow(&mut second, |spoke| spoke.hello.session_token != before).await?;
+    spoke.sync_until(&mut second, |spoke| spoke.hello.session_token != before).await?;
 
-    second.say(&ToHub::Renew(csr(&KeyPair::generate()?)?)).await;
-    assert_eq!(second.broken().await?.code(), Code::InvalidArgument);
+    second.send(&ToHub::Renew(csr(&KeyPair::generate()?)?)).await;
+    assert_eq!(second.wait_error().await?.code(), Code::InvalidArgument);
     Ok(())
 }
 
 #[tokio::test]
 async fn spoke_process_renews_old_certificate_and_reconnects() -> Result<()> {
     let mut hub = Hub::start()?;
-    hub.fleet.join("a", Where::Memory)?;
+    hub.fleet.join("a", Backend::Memory)?;
     hub.fleet.wait_settled(&hub.head()?)?;
     hub.fleet.kill_spoke("a");
     // Backdate the certificate: past two thirds of its lifetime, but not expired.
@@ -215,7 +215,7 @@ async fn spoke_process_renews_old_certificate_and_reconnects() -> Result<()> {
     std::fs::write(&file, serde_json::to_vec(&enrolment)?)?;
 
     hub.fleet.start_spoke("a")?;
-    until("the spoke uses a new certificate", async || {
+    poll_until("the spoke uses a new certificate", async || {
         let enrolment: Json = serde_json::from_slice(&std::fs::read(&file)?)?;
         Ok(enrolment["certificates"] != old.as_str() && enrolment["next"].is_null())
     })

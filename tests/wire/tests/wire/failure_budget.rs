@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::Where;
+use tests_tools::fleet::Backend;
 use tests_wire::hub::{Hub, config_map};
 
 use super::policies::{SERVER, wait};
@@ -47,7 +47,7 @@ fn rollout_stops_over_failure_budget_and_variable_fix_replaces_it() -> Result<()
         ("web/web.yaml", &config_map("web", "one")),
     ])?;
     for cluster in CLUSTERS {
-        hub.fleet.join(cluster, Where::Memory)?;
+        hub.fleet.join(cluster, Backend::Memory)?;
     }
     wait(&hub, "web", "done", 4)?;
 

@@ -15,7 +15,7 @@ fn replace(cluster: &str) -> Command {
 /// Checks that a new commit reaches the spoke over its existing stream.
 async fn check_receives_commit(hub: &Hub, spoke: &mut Spoke, stream: &mut Stream, value: &str) -> Result<()> {
     hub.commit("web/web.yaml", &config_map("web", value))?;
-    spoke.follow(stream, |spoke| spoke.holds(value)).await
+    spoke.sync_until(stream, |spoke| spoke.has_body_containing(value)).await
 }
 
 #[tokio::test]
@@ -54,11 +54,11 @@ async fn valid_fence_ahead_of_the_hub_is_refused_and_stops_planning() -> Result<
     let generation = hub.cluster("b").await?.generation;
     assert_eq!(generation, other.hello.fence.generation, "planning must stop");
     // Existing streams are still served.
-    other_stream.say(&ToHub::Report(other.reports["main/web"].clone())).await;
+    other_stream.send(&ToHub::Report(other.reports["main/web"].clone())).await;
     let mut again = other.connect(&hub).await?;
     assert_eq!(other_stream.refusal().await?, Refusal::Displaced);
     let before = other.hello.session_token.clone();
-    other.follow(&mut again, |spoke| spoke.hello.session_token != before).await?;
+    other.sync_until(&mut again, |spoke| spoke.hello.session_token != before).await?;
     Ok(())
 }
 
@@ -112,7 +112,7 @@ async fn changed_cluster_uid_is_held_until_the_cluster_is_replaced() -> Result<(
     let mut fresh = Spoke::join(&hub, "a").await?;
     fresh.hello.cluster_uid = spoke.hello.cluster_uid.clone();
     let mut stream = fresh.connect(&hub).await?;
-    fresh.follow(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
+    fresh.sync_until(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
     assert_eq!(fresh.hello.fence.incarnation, 2);
     assert_eq!(hub.cluster("a").await?.incarnation, 2);
     check_receives_commit(&hub, &mut fresh, &mut stream, "the-second-incarnation").await

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::Where;
+use tests_tools::fleet::Backend;
 use tests_wire::hub::{Hub, config_map};
 
 fn source(hub: &Hub) -> Result<Json> {
@@ -13,7 +13,7 @@ fn source(hub: &Hub) -> Result<Json> {
 #[test]
 fn force_push_is_held_until_approved() -> Result<()> {
     let mut hub = Hub::start()?;
-    hub.fleet.join("a", Where::Memory)?;
+    hub.fleet.join("a", Backend::Memory)?;
     let first = hub.head()?;
     hub.fleet.wait_settled(&first)?;
     let second = hub.commit("web/web.yaml", &config_map("web", "two"))?;
@@ -41,7 +41,7 @@ fn force_push_is_held_until_approved() -> Result<()> {
 #[test]
 fn defective_commit_keeps_the_last_good_release() -> Result<()> {
     let mut hub = Hub::start()?;
-    hub.fleet.join("a", Where::Memory)?;
+    hub.fleet.join("a", Backend::Memory)?;
     let good = hub.head()?;
     let settled = hub.fleet.wait_settled(&good)?;
     let variant = settled["clusters"][0]["bundles"][0]["variant"].clone();

@@ -5,7 +5,7 @@ use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
 use proto_wire::control::{ExecuteRequest, SteerRollout};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Where, bundle, wait_for};
+use tests_tools::fleet::{Backend, bundle, wait_for};
 use tests_tools::sys;
 use tests_wire::hub::{Hub, config_map};
 
@@ -29,7 +29,7 @@ fn start(policy: &str, b_spec: &str) -> Result<Hub> {
     let first = declarations("waves: [{maxConcurrent: 1}]", "");
     let mut hub = Hub::start_with(&[("drover.yaml", &first), ("web/web.yaml", &config_map("web", "one"))])?;
     for cluster in ["a", "b"] {
-        hub.fleet.join(cluster, Where::Memory)?;
+        hub.fleet.join(cluster, Backend::Memory)?;
     }
     wait(&hub, "web", "done", 2)?;
     hub.fleet.repo.write("drover.yaml", &declarations(policy, b_spec))?;

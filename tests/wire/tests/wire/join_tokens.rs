@@ -6,8 +6,8 @@ use rcgen::KeyPair;
 use tests_tools::fleet::program;
 use tests_tools::process::Process;
 use tests_wire::hub::Hub;
+use tests_wire::poll_until;
 use tests_wire::spoke::Spoke;
-use tests_wire::until;
 use tonic::{Code, Status};
 
 fn code(response: Result<JoinResponse, Status>) -> Option<Code> {
@@ -63,7 +63,7 @@ async fn rejects_expired_token() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("*", 1_000, 1).await?;
     let mut number = 0;
-    until("the token has expired", async || {
+    poll_until("the token has expired", async || {
         number += 1;
         let response = hub.join(&token, &format!("late-{number}"), &KeyPair::generate()?).await;
         match code(response) {
@@ -90,7 +90,7 @@ async fn spoke_does_not_send_its_token_to_the_wrong_hub() -> Result<()> {
         Process::start("drover-spoke", command, &log)
     };
     let spoke = start(token.encode())?;
-    until("the spoke refuses the wrong hub", async || {
+    poll_until("the spoke refuses the wrong hub", async || {
         Ok(std::fs::read_to_string(&log)?.contains("no stream to the hub"))
     })
     .await?;
@@ -101,7 +101,7 @@ async fn spoke_does_not_send_its_token_to_the_wrong_hub() -> Result<()> {
     // The token still works at the right address, because its secret was never sent.
     token.addresses = address;
     let _spoke = start(token.encode())?;
-    until("the spoke joins", async || Ok(folder.join("enrolment.json").exists())).await?;
+    poll_until("the spoke joins", async || Ok(folder.join("enrolment.json").exists())).await?;
     hub.status_until(|status| status.clusters.iter().any(|item| item.cluster == "a" && item.connected)).await?;
     Ok(())
 }
@@ -118,5 +118,5 @@ async fn retried_join_creates_one_cluster() -> Result<()> {
     assert_eq!(known.incarnation, 1);
     let mut later = Spoke::join(&hub, "b").await?;
     let mut stream = later.connect(&hub).await?;
-    later.follow(&mut stream, |spoke| !spoke.entries.is_empty()).await
+    later.sync_until(&mut stream, |spoke| !spoke.entries.is_empty()).await
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Where, wait_for};
+use tests_tools::fleet::{Backend, wait_for};
 use tests_tools::{Cluster, Options};
 use tests_wire::hub::config_map;
 use tests_wire::replicas::Replicas;
-use tests_wire::spoke_pool::Crowd;
+use tests_wire::spoke_pool::SpokePool;
 
 /// Wave name, its real cluster, and its number of in-memory clusters.
 const WAVES: [(&str, &str, usize); 3] =
@@ -61,7 +61,7 @@ const OFFLINE_COUNT: usize = 20;
 /// Three hub replicas, the real clusters and the in-memory clusters.
 struct LargeFleet {
     hub: Replicas,
-    pool: Crowd,
+    pool: SpokePool,
     _clusters: Vec<Cluster>,
 }
 
@@ -70,16 +70,16 @@ impl LargeFleet {
         let clusters = Cluster::start_all(WAVES.iter().map(|(_, name, _)| Options::bare(name)).collect())?;
         let files = [("drover.yaml", &*declarations()), ("web/web.yaml", &config_map("web", "one"))];
         let mut hub = Replicas::start(3, &files)?;
-        let pool = Crowd::new(&hub.fleet.dir().join("crowd"))?;
+        let pool = SpokePool::new(&hub.fleet.dir().join("crowd"))?;
         for ((wave, name, count), cluster) in WAVES.into_iter().zip(&clusters) {
-            hub.fleet.join(name, Where::Kube(cluster.kubeconfig()))?;
+            hub.fleet.join(name, Backend::Kube(cluster.kubeconfig()))?;
             if count > 0 {
                 let (names, label, uses) = (format!("{wave}-*"), format!("wave={wave}"), count.to_string());
                 let token = ["cluster", "join-token", "--names", &names, "--label", &label, "--uses", &uses];
                 pool.join(wave, count, hub.fleet.drover(&token)?.trim())?;
             }
         }
-        Ok(Self { hub, pool: pool, _clusters: clusters })
+        Ok(Self { hub, pool, _clusters: clusters })
     }
 
     fn commit(&self, value: &str) -> Result<String> {
@@ -147,7 +147,7 @@ fn rolls_out_to_300_clusters_and_stops_when_canaries_disconnect() -> Result<()> 
     let third = run.roll_out_while_offline(&offline)?;
     run.check_stops_at_canary()?;
     // Returning clusters get the release that completed without them, not the unproven one.
-    run.pool.come_back(&offline)?;
+    run.pool.restart_spokes(&offline)?;
     let has = |status: &Json, cluster: &String| {
         tests_tools::fleet::bundle(status, cluster, "main/web").is_some_and(|item| item["commit"] == third.as_str())
     };
@@ -168,20 +168,20 @@ impl LargeFleet {
             self.wait(&second, &format!("{name} to start"), is_running)?;
             let leader = self.hub.leader()?;
             self.hub.kill(leader);
-            self.hub.begin(leader)?;
+            self.hub.start_replica(leader)?;
             self.hub.wait_for("all replicas respond again", |replicas| {
                 replicas.iter().all(|item| item["answers"] == true)
             })?;
         }
         let done = self.wait(&second, "the release to reach all clusters", |item| is_done(item, total()))?;
         ensure!(waves(&done).iter().all(|wave| wave["failed"] == 0), "{done:#}");
-        self.hub.nothing_is_lost(&[], &WAVES.map(|(_, name, _)| name), &[])
+        self.hub.check_consistency(&[], &WAVES.map(|(_, name, _)| name), &[])
     }
 
     /// Many clusters go offline at once. No wave starts until an operator resumes the rollout, which then completes
     /// without them.
     fn roll_out_while_offline(&self, offline: &[String]) -> Result<String> {
-        self.pool.go_dark(offline)?;
+        self.pool.stop_spokes(offline)?;
         let third = self.commit("three")?;
         let held = self.wait(&third, "the hub to report itself impaired", |item| item["impaired"] == true)?;
         ensure!(waves(&held).iter().all(|wave| wave["began"].is_null()), "{held:#}");
@@ -206,7 +206,7 @@ impl LargeFleet {
             |status: &Json| has_release(status, real) && canaries.iter().all(|cluster| has_release(status, cluster));
         self.hub.fleet.wait("the canaries to receive the release", all_have)?;
         self.hub.fleet.kill_spoke(real);
-        self.pool.go_dark(&canaries)?;
+        self.pool.stop_spokes(&canaries)?;
         // Each cluster has its own deadline. The first to miss it stops the rollout, and the others fail later.
         let all_failed = |item: &Json| waves(item).first().is_some_and(|wave| wave["failed"] == CANARIES + 1);
         let is_over = |item: &Json| item["state"] == "failed" && all_failed(item) || item["impaired"] == true;

@@ -34,7 +34,7 @@ async fn messages_stay_within_4_kib_for_large_objects() -> Result<()> {
     // An update stays within the message limit too, and only the difference is sent.
     let (count, sent) = (stream.count, hub.cluster("a").await?.sent_delta_bytes);
     hub.commit("web/web.yaml", &config_map("web", &format!("{}-changed", noise(bytes, 1))))?;
-    spoke.follow(&mut stream, |spoke| spoke.holds("-changed")).await?;
+    spoke.sync_until(&mut stream, |spoke| spoke.has_body_containing("-changed")).await?;
     assert!(stream.largest_bytes <= limits::SYNC_MESSAGE_BYTES_MAX, "{} bytes", stream.largest_bytes);
     let cost = hub.cluster("a").await?.sent_delta_bytes - sent;
     assert!(cost < 16 * 1024, "{cost} bytes in {} messages for a few letters", stream.count - count);
@@ -52,27 +52,27 @@ fn chunk(data: usize, last: bool) -> Chunk {
 /// Sends one kind of protocol violation on a stream that has completed its Hello.
 async fn say(stream: &Stream, kind: &str) -> Result<()> {
     match kind {
-        "garbage" => stream.say_bytes(vec![0xff; 100]).await,
-        "an empty message" => stream.say_bytes(Vec::new()).await,
-        "an unknown kind" => stream.say_bytes(vec![0xfa, 0x7f, 0x02, 1, 2]).await,
-        "a message above the limit" => stream.say_bytes(message(Kind::Report(chunk(64 * 1024, true)))).await,
+        "garbage" => stream.send_bytes(vec![0xff; 100]).await,
+        "an empty message" => stream.send_bytes(Vec::new()).await,
+        "an unknown kind" => stream.send_bytes(vec![0xfa, 0x7f, 0x02, 1, 2]).await,
+        "a message above the limit" => stream.send_bytes(message(Kind::Report(chunk(64 * 1024, true)))).await,
         "a blob above the limit" => {
             for _ in 0..2 * limits::SYNC_REPORT_BYTES_MAX / limits::SYNC_CHUNK_BYTES_MAX {
-                stream.say_bytes(message(Kind::Report(chunk(limits::SYNC_CHUNK_BYTES_MAX, false)))).await;
+                stream.send_bytes(message(Kind::Report(chunk(limits::SYNC_CHUNK_BYTES_MAX, false)))).await;
             }
         }
         "interleaved chunks" => {
-            stream.say_bytes(message(Kind::Report(chunk(100, false)))).await;
-            stream.say_bytes(message(Kind::Need(chunk(100, true)))).await;
+            stream.send_bytes(message(Kind::Report(chunk(100, false)))).await;
+            stream.send_bytes(message(Kind::Need(chunk(100, true)))).await;
         }
         "a message between chunks" => {
-            stream.say_bytes(message(Kind::Report(chunk(100, false)))).await;
-            stream.say(&ToHub::Ack { generation: 1, root: Digest::of(b"") }).await;
+            stream.send_bytes(message(Kind::Report(chunk(100, false)))).await;
+            stream.send(&ToHub::Ack { generation: 1, root: Digest::of(b"") }).await;
         }
-        "an empty chunk" => stream.say_bytes(message(Kind::Report(chunk(0, false)))).await,
-        "an invalid report" => stream.say_bytes(message(Kind::Report(chunk(100, true)))).await,
-        "an Ack of an unsent delta" => stream.say(&ToHub::Ack { generation: 99, root: Digest::of(b"") }).await,
-        "an invalid CSR" => stream.say(&ToHub::Renew(b"nonsense".to_vec())).await,
+        "an empty chunk" => stream.send_bytes(message(Kind::Report(chunk(0, false)))).await,
+        "an invalid report" => stream.send_bytes(message(Kind::Report(chunk(100, true)))).await,
+        "an Ack of an unsent delta" => stream.send(&ToHub::Ack { generation: 99, root: Digest::of(b"") }).await,
+        "an invalid CSR" => stream.send(&ToHub::Renew(b"nonsense".to_vec())).await,
         other => anyhow::bail!("no such kind: {other}"),
     }
     Ok(())
@@ -112,10 +112,10 @@ async fn protocol_violation_ends_only_that_stream() -> Result<()> {
     }
     // The spoke's next stream works normally, and the other spoke was unaffected.
     let mut stream = spoke.connect(&hub).await?;
-    spoke.follow(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
+    spoke.sync_until(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
     hub.commit("web/web.yaml", &config_map("web", "after-all-that"))?;
-    other.follow(&mut other_stream, |spoke| spoke.holds("after-all-that")).await?;
-    spoke.follow(&mut stream, |spoke| spoke.holds("after-all-that")).await
+    other.sync_until(&mut other_stream, |spoke| spoke.has_body_containing("after-all-that")).await?;
+    spoke.sync_until(&mut stream, |spoke| spoke.has_body_containing("after-all-that")).await
 }
 
 #[tokio::test]
@@ -123,13 +123,13 @@ async fn stream_must_start_with_exactly_one_hello() -> Result<()> {
     let hub = Hub::start()?;
     let spoke = Spoke::join(&hub, "a").await?;
     let mut stream = spoke.open(&hub).await?;
-    stream.say(&ToHub::Ack { generation: 1, root: Digest::of(b"") }).await;
-    assert_eq!(stream.broken().await?.code(), Code::InvalidArgument);
+    stream.send(&ToHub::Ack { generation: 1, root: Digest::of(b"") }).await;
+    assert_eq!(stream.wait_error().await?.code(), Code::InvalidArgument);
     let mut twice = spoke.connect(&hub).await?;
-    twice.say(&ToHub::Hello(spoke.hello.clone())).await;
-    assert_eq!(twice.broken().await?.code(), Code::InvalidArgument);
+    twice.send(&ToHub::Hello(spoke.hello.clone())).await;
+    assert_eq!(twice.wait_error().await?.code(), Code::InvalidArgument);
     // A stream that never sends Hello times out.
     let mut silent = spoke.open(&hub).await?;
-    assert_eq!(silent.broken().await?.code(), Code::InvalidArgument);
+    assert_eq!(silent.wait_error().await?.code(), Code::InvalidArgument);
     Ok(())
 }

@@ -15,8 +15,10 @@ use tests_wire::watcher::Watcher;
 use tonic::Code;
 
 fn hub() -> Result<Replicas> {
-    let mut hub =
-        Replicas::start_frail(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))])?;
+    let mut hub = Replicas::start_with_faults(
+        3,
+        &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))],
+    )?;
     hub.fleet.join_all(&["a", "b"])?;
     let first = hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
     hub.fleet.wait_settled(&first)?;
@@ -41,19 +43,19 @@ fn majority_continues_when_any_replica_is_isolated() -> Result<()> {
     let leader = hub.leader()?;
     let mut written = Vec::new();
     let watcher = Watcher::start(&hub.fleet, "watcher", &["status", "--watch"])?;
-    watcher.shows("anything", |_| true)?;
+    watcher.wait_for_output("anything", |_| true)?;
     // Isolate the leader and then each follower, so that the watcher's replica is among them.
     for (round, isolated) in [leader, leader % 3 + 1, (leader + 1) % 3 + 1].into_iter().enumerate() {
         for other in (1..=3).filter(|other| *other != isolated) {
-            hub.frail()?.ways.cut(isolated, other);
-            hub.frail()?.ways.cut(other, isolated);
+            hub.fault_injector()?.network.cut(isolated, other);
+            hub.fault_injector()?.network.cut(other, isolated);
         }
         written.push(format!("without {isolated}, round {round}"));
         let commit = write(&hub, &written[round])?;
         hub.fleet.wait_settled(&commit)?;
-        watcher.shows("the commit", |status| is_settled(status, &commit))?;
-        hub.frail()?.ways.heal();
-        hub.nothing_is_lost(&written, &["a", "b"], &[])?;
+        watcher.wait_for_output("the commit", |status| is_settled(status, &commit))?;
+        hub.fault_injector()?.network.heal();
+        hub.check_consistency(&written, &["a", "b"], &[])?;
     }
     Ok(())
 }
@@ -67,20 +69,22 @@ fn one_way_partition_does_not_stop_the_hub() -> Result<()> {
         let (next, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
         // Cut leader to follower, then follower to leader, then one follower to the other.
         let (from, to) = [(leader, next), (next, leader), (next, last)][round];
-        hub.frail()?.ways.cut(from, to);
+        hub.fault_injector()?.network.cut(from, to);
         written.push(format!("{from} does not reach {to}, round {round}"));
         write_and_settle(&hub, &written[round])?;
-        hub.frail()?.ways.heal();
+        hub.fault_injector()?.network.heal();
     }
-    hub.nothing_is_lost(&written, &["a", "b"], &[])
+    hub.check_consistency(&written, &["a", "b"], &[])
 }
 
 /// A spoke treats a refusal as final: it asks the operator for a new token and backs off for a long time.
 #[tokio::test]
 async fn lagging_replica_reports_new_token_as_unavailable() -> Result<()> {
-    let hub =
-        Replicas::start_frail(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))])?;
-    let (ways, lagging) = (&hub.frail()?.ways, if hub.leader()? == 3 { 2 } else { 3 });
+    let hub = Replicas::start_with_faults(
+        3,
+        &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))],
+    )?;
+    let (ways, lagging) = (&hub.fault_injector()?.network, if hub.leader()? == 3 { 2 } else { 3 });
     for other in 1..=3 {
         ways.cut(other, lagging);
         ways.cut(lagging, other);
@@ -119,7 +123,7 @@ fn paused_leader_rejoins_after_failover() -> Result<()> {
             .and_then(|head| hub.fleet.wait_settled(&head).or_else(|_| hub.fleet.wait_settled(&head)));
         sys::send_signal(hub.pid(leader)?, libc::SIGCONT)?;
         settled?;
-        hub.nothing_is_lost(&written, &["a", "b"], &[])?;
+        hub.check_consistency(&written, &["a", "b"], &[])?;
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{self, Fleet, Where, program, run};
+use tests_tools::fleet::{self, Backend, Fleet, program, run};
 use tests_tools::process;
 use tests_wire::history::History;
 use tests_wire::hub::{DECLARATIONS, config_map};
@@ -42,7 +42,7 @@ fn fleet_of(count: usize) -> Result<Fleet> {
     fleet.repo.commit("first")?;
     fleet.start_hub()?;
     for cluster in &CLUSTERS[..count] {
-        fleet.join(cluster, Where::Memory)?;
+        fleet.join(cluster, Backend::Memory)?;
     }
     let is_deployed = |status: &Json, cluster: &&str| {
         ["web", "old"].iter().all(|name| {
@@ -161,7 +161,7 @@ fn restore_from_current_backup_sends_nothing() -> Result<()> {
     let third = "---\napiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {name: c}\n";
     fleet.repo.write("drover.yaml", &(declared_with(2, "old") + third))?;
     fleet.repo.commit("a third cluster")?;
-    fleet.join("c", Where::Memory)?;
+    fleet.join("c", Backend::Memory)?;
     fleet.wait("the new cluster runs web", |status| {
         fleet::bundle(status, "c", "main/web").is_some_and(|item| item["sync"] == "Applied")
     })?;
@@ -202,7 +202,7 @@ fn backup_requires_admin_and_is_audited() -> Result<()> {
 #[test]
 fn recovers_from_one_replica_of_three() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
-    hub.fleet.join("a", Where::Memory)?;
+    hub.fleet.join("a", Backend::Memory)?;
     let first = hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
     hub.fleet.wait_settled(&first)?;
     for number in 1..=3 {
@@ -211,7 +211,7 @@ fn recovers_from_one_replica_of_three() -> Result<()> {
     let mut recover = Command::new(program("drover-hub")?);
     recover.args(["recover", "--dir"]).arg(hub.dir(1));
     run(recover)?;
-    hub.begin(1)?;
+    hub.start_replica(1)?;
     hub.wait_for("the recovered replica is the only member", |items| {
         items.len() == 1 && items.iter().all(|item| item["role"] == "leader")
     })?;
@@ -221,8 +221,8 @@ fn recovers_from_one_replica_of_three() -> Result<()> {
     let second = hub.fleet.repo.commit("second")?;
     hub.fleet.wait_settled(&second)?;
     // One of the lost replicas restarts and learns that it was removed.
-    hub.begin(2)?;
-    fleet::wait_for("the removed replica exits", || Ok(!hub.runs(2)?))?;
+    hub.start_replica(2)?;
+    fleet::wait_for("the removed replica exits", || Ok(!hub.is_running(2)?))?;
     hub.join(4)?;
     hub.wait_for("a new replica votes", |items| items.len() == 2 && items.iter().all(|item| item["role"] != "learner"))
         .map(drop)

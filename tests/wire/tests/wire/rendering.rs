@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Fleet, Where, bundle, is_settled};
+use tests_tools::fleet::{Backend, Fleet, bundle, is_settled};
 use tests_tools::{Program, tools};
 
 const FILES: [(&str, &str); 9] = [
@@ -49,7 +49,7 @@ fn started() -> Result<(Fleet, String)> {
     }
     let first = fleet.repo.commit("initial commit")?;
     fleet.start_hub()?;
-    fleet.join("a", Where::Memory)?;
+    fleet.join("a", Backend::Memory)?;
     fleet.wait_settled(&first)?;
     Ok((fleet, first))
 }
@@ -109,7 +109,7 @@ fn renders_chart_once_helm_is_installed() -> Result<()> {
     }
     let commit = fleet.repo.commit("a chart")?;
     fleet.start_hub()?;
-    fleet.join("a", Where::Memory)?;
+    fleet.join("a", Backend::Memory)?;
     let status = fleet.wait("the defect is shown", |status| {
         status["sources"][0]["defects"].as_array().is_some_and(|items| !items.is_empty())
     })?;

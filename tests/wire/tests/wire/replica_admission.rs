@@ -9,7 +9,7 @@ use hub_core::state::command::{Command as Change, Entry};
 use hub_server::identity::{Authority, Name};
 use proto_wire::peer::peer_client::PeerClient;
 use proto_wire::peer::{CommandRequest, IndexRequest};
-use tests_tools::fleet::{self, Where, program};
+use tests_tools::fleet::{self, Backend, program};
 use tests_tools::process;
 use tests_wire::hub::{DECLARATIONS, Hub, config_map, issue};
 use tests_wire::replicas::Replicas;
@@ -18,13 +18,13 @@ use tonic::Code;
 #[test]
 fn wiped_replica_must_rejoin_as_a_new_member() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
-    hub.fleet.join("a", Where::Memory)?;
+    hub.fleet.join("a", Backend::Memory)?;
     let wiped = if hub.leader()? == 2 { 3 } else { 2 };
     let port = std::fs::read_to_string(hub.dir(wiped).join("port"))?;
     hub.kill(wiped);
     std::fs::remove_dir_all(hub.dir(wiped))?;
-    hub.begin(wiped)?;
-    fleet::wait_for("the wiped replica exits", || Ok(!hub.runs(wiped)?))?;
+    hub.start_replica(wiped)?;
+    fleet::wait_for("the wiped replica exits", || Ok(!hub.is_running(wiped)?))?;
     ensure!(hub.logs().contains("drover-hub join"), "the log does not suggest rejoining: {}", hub.logs());
     let members = hub.members()?;
     let is_wiped =
@@ -39,11 +39,11 @@ fn wiped_replica_must_rejoin_as_a_new_member() -> Result<()> {
     hub.wait_for("three replicas vote again", |replicas| {
         replicas.len() == 3 && replicas.iter().all(|replica| replica["role"] != "learner")
     })?;
-    hub.name_all()?;
+    hub.update_context_addresses()?;
     hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
     let head = hub.fleet.repo.commit("two")?;
     hub.fleet.wait_settled(&head)?;
-    hub.nothing_is_lost(&[], &["a"], &[])
+    hub.check_consistency(&[], &["a"], &[])
 }
 
 #[test]
@@ -82,7 +82,7 @@ async fn rejects_replica_of_another_hub() -> Result<()> {
 #[tokio::test]
 async fn outdated_replica_exits_and_logs_the_cause() -> Result<()> {
     let mut hub = Hub::start()?;
-    hub.fleet.join("a", Where::Memory)?;
+    hub.fleet.join("a", Backend::Memory)?;
     let head = hub.head()?;
     hub.fleet.wait_settled(&head)?;
     let newer = issue(&hub.identity.authority, &Name::Replica(7), SystemTime::now())?;
@@ -90,7 +90,7 @@ async fn outdated_replica_exits_and_logs_the_cause() -> Result<()> {
     let mut peer = PeerClient::new(hub.channel(Some(&newer))?);
     // The replica exits before it can respond.
     let _ = peer.command(CommandRequest { entry: entry.encode().into() }).await;
-    fleet::wait_for("the replica exits", || Ok(!hub.fleet.hub_runs()?))?;
+    fleet::wait_for("the replica exits", || Ok(!hub.fleet.is_hub_running()?))?;
     let log = hub.fleet.hub_log();
     ensure!(log.contains("upgrade drover-hub"), "the cause is not logged: {log}");
     // It must not restart either, because that would skip the entry.

@@ -1,15 +1,17 @@
 //! Tests replicas with failing, full or slow disks, and with clock jumps.
 
 use anyhow::{Result, ensure};
-use tests_tools::fleet::{self, Where};
-use tests_wire::faults::Wrong;
+use tests_tools::fleet::{self, Backend};
+use tests_wire::faults::FaultConfig;
 use tests_wire::hub::{DECLARATIONS, config_map};
 use tests_wire::replicas::Replicas;
 
 fn hub() -> Result<Replicas> {
-    let mut hub =
-        Replicas::start_frail(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))])?;
-    hub.fleet.join("a", Where::Memory)?;
+    let mut hub = Replicas::start_with_faults(
+        3,
+        &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))],
+    )?;
+    hub.fleet.join("a", Backend::Memory)?;
     Ok(hub)
 }
 
@@ -20,37 +22,37 @@ fn deploy(hub: &Replicas, value: &str) -> Result<()> {
 }
 
 /// The leader exits and logs the cause, the other replicas continue, and it rejoins once its disk works.
-fn check_exit_and_rejoin(fault: Wrong) -> Result<()> {
+fn check_exit_and_rejoin(fault: FaultConfig) -> Result<()> {
     let mut hub = hub()?;
     deploy(&hub, "before the fault")?;
     let leader = hub.leader()?;
-    hub.frail()?.set(leader, fault)?;
+    hub.fault_injector()?.set(leader, fault)?;
     deploy(&hub, "a disk fails")?;
-    fleet::wait_for("the replica with the faulty disk exits", || Ok(!hub.runs(leader)?))?;
+    fleet::wait_for("the replica with the faulty disk exits", || Ok(!hub.is_running(leader)?))?;
     let logs = hub.logs();
     ensure!(logs.contains("the log has stopped") && logs.contains("os error"), "the cause is not logged: {logs}");
-    hub.frail()?.set(leader, Wrong::default())?;
+    hub.fault_injector()?.set(leader, FaultConfig::default())?;
     hub.kill(leader);
-    hub.begin(leader)?;
-    hub.wait_level()?;
+    hub.start_replica(leader)?;
+    hub.wait_converged()?;
     deploy(&hub, "after the fault")
 }
 
 #[test]
 fn disk_failure_stops_only_its_replica() -> Result<()> {
-    check_exit_and_rejoin(Wrong { sync_errno: libc::EIO, ..Wrong::default() })
+    check_exit_and_rejoin(FaultConfig { sync_errno: libc::EIO, ..FaultConfig::default() })
 }
 
 #[test]
 fn full_disk_stops_only_its_replica() -> Result<()> {
-    check_exit_and_rejoin(Wrong { write_errno: libc::ENOSPC, ..Wrong::default() })
+    check_exit_and_rejoin(FaultConfig { write_errno: libc::ENOSPC, ..FaultConfig::default() })
 }
 
 #[test]
 fn slow_disk_does_not_stop_a_replica() -> Result<()> {
     let hub = hub()?;
     for number in 1..=3 {
-        hub.frail()?.set(number, Wrong { sync_millis: 150, ..Wrong::default() })?;
+        hub.fault_injector()?.set(number, FaultConfig { sync_millis: 150, ..FaultConfig::default() })?;
         deploy(&hub, &format!("{number} is slow"))?;
     }
     ensure!(!hub.logs().contains("the log has stopped"), "a slow disk was treated as failed");
@@ -83,12 +85,12 @@ spec: {path: web, namespace: shop, rollout: windows, targets: [{selector: {}}]}
 #[test]
 fn clock_skew_keeps_windows_closed() -> Result<()> {
     let files = [("drover.yaml", WINDOWS), ("web/web.yaml", &config_map("web", "one"))];
-    let mut hub = Replicas::start_frail(3, &files)?;
+    let mut hub = Replicas::start_with_faults(3, &files)?;
     hub.fleet.join_all(&["a", "b"])?;
     hub.fleet.wait_settled(hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim())?;
     // Set the clock back, so that this replica writes no future timestamps to the log if it becomes leader.
     let skewed = hub.leader()? % 3 + 1;
-    hub.frail()?.set(skewed, Wrong { clock_millis: -120_000, ..Wrong::default() })?;
+    hub.fault_injector()?.set(skewed, FaultConfig { clock_millis: -120_000, ..FaultConfig::default() })?;
     hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
     let second = hub.fleet.repo.commit("two")?;
     let expected = "the clocks of the hub's replicas differ, and until they agree all windows count as closed";
@@ -97,7 +99,7 @@ fn clock_skew_keeps_windows_closed() -> Result<()> {
         hub.logs().contains("maintenance windows count as closed until they agree"),
         "the clock skew is not logged"
     );
-    hub.frail()?.set(skewed, Wrong::default())?;
+    hub.fault_injector()?.set(skewed, FaultConfig::default())?;
     hub.fleet.wait_settled(&second).map(drop)
 }
 
@@ -107,7 +109,8 @@ fn clock_jumps_do_not_stop_the_hub() -> Result<()> {
     let hub = hub()?;
     for (round, minutes) in [10, -10].into_iter().enumerate() {
         let skewed = if round == 0 { hub.leader()? } else { hub.leader()? % 3 + 1 };
-        let clock = |clock_millis| hub.frail()?.set(skewed, Wrong { clock_millis, ..Wrong::default() });
+        let clock =
+            |clock_millis| hub.fault_injector()?.set(skewed, FaultConfig { clock_millis, ..FaultConfig::default() });
         clock(minutes * 60_000)?;
         deploy(&hub, &format!("{skewed} is off by {minutes} minutes"))?;
         clock(0)?;

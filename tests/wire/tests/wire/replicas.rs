@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Where, bundle};
+use tests_tools::fleet::{Backend, bundle};
 use tests_tools::tools::{self, Program};
 use tests_wire::hub::{DECLARATIONS, config_map};
 use tests_wire::replicas::Replicas;
@@ -36,10 +36,10 @@ fn survives_the_loss_of_any_replica() -> Result<()> {
         ensure!(tokens.insert(token), "each token must be unique");
         let head = commit(&hub, &format!("round {round}"))?;
         hub.fleet.wait_settled(&head)?;
-        hub.begin(killed)?;
+        hub.start_replica(killed)?;
         hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
     }
-    hub.nothing_is_lost(&written, &["a", "b"], &[])
+    hub.check_consistency(&written, &["a", "b"], &[])
 }
 
 /// The publishing leader has restarted and no spoke requests the bodies. Without a background fetch, only two replicas
@@ -53,11 +53,11 @@ fn restarted_replica_fetches_missing_bodies() -> Result<()> {
     let head = commit(&hub, "missed")?;
     hub.fleet.wait("the commit is published", |status| status["sources"][0]["commit"] == *head)?;
     hub.kill(leader);
-    hub.begin(leader)?;
+    hub.start_replica(leader)?;
     hub.leader()?;
     let fetched = |hub: &Replicas| hub.logs().matches("fetched bodies from other replicas").count();
     let before = fetched(&hub);
-    hub.begin(offline)?;
+    hub.start_replica(offline)?;
     let deadline = std::time::Instant::now() + tests_tools::fleet::WAIT;
     while fetched(&hub) == before {
         ensure!(std::time::Instant::now() < deadline, "the replica did not fetch the missing bodies");
@@ -77,7 +77,7 @@ fn removed_replica_exits_and_can_be_replaced() -> Result<()> {
     hub.fleet.drover(&["hub", "remove", &id.unwrap_or_default()])?;
     hub.wait_for("two replicas remain", |replicas| replicas.len() == 2)?;
     let deadline = std::time::Instant::now() + tests_tools::fleet::WAIT;
-    while hub.runs(removed)? {
+    while hub.is_running(removed)? {
         ensure!(std::time::Instant::now() < deadline, "the removed replica is still running");
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
@@ -85,9 +85,9 @@ fn removed_replica_exits_and_can_be_replaced() -> Result<()> {
     hub.wait_for("the new replica votes", |replicas| {
         replicas.len() == 3 && replicas.iter().all(|item| item["role"] != "learner")
     })?;
-    hub.name_all()?;
+    hub.update_context_addresses()?;
     let head = commit(&hub, "two")?;
-    hub.fleet.join("a", Where::Memory)?;
+    hub.fleet.join("a", Backend::Memory)?;
     hub.fleet.wait_settled(&head).map(drop)
 }
 
@@ -102,13 +102,18 @@ fn follower_accepts_webhooks() -> Result<()> {
     // Replica 1 was the leader, and restarts as a follower.
     hub.kill(1);
     hub.leader()?;
-    hub.begin(1)?;
+    hub.start_replica(1)?;
     hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
     let head = commit(&hub, "two")?;
-    let body = webhook::push(&hub.fleet.repo.dir().display().to_string(), "main");
+    let body = webhook::push_payload(&hub.fleet.repo.dir().display().to_string(), "main");
     let to = hub.fleet.hooks()?.trim_start_matches("http://").parse()?;
     let send = |secret| {
-        webhook::post(&mut webhook::connect(to)?, "/hooks/github", &webhook::signed(secret, "push", &body), &body)
+        webhook::post(
+            &mut webhook::connect(to)?,
+            "/hooks/github",
+            &webhook::signed_headers(secret, "push", &body),
+            &body,
+        )
     };
     let (status, response) = send("a guess")?;
     ensure!((status, &response["outcome"]) == (401, &"refused".into()), "{status} {response}");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Where, wait_for};
+use tests_tools::fleet::{Backend, wait_for};
 use tests_tools::sys::send_signal;
 use tests_wire::hub::{Hub, config_map};
 use tests_wire::spoke::Spoke;
@@ -67,7 +67,7 @@ fn interrupted_publish_is_atomic() -> Result<()> {
     items.push(("drover.yaml", &declarations));
     let mut hub = Hub::start_with(&items)?;
     let mut head = hub.head()?;
-    hub.fleet.join("a", Where::Memory)?;
+    hub.fleet.join("a", Backend::Memory)?;
     hub.fleet.wait_settled(&head)?;
     for millis in [0, 15, 60] {
         interrupt_publish(&mut hub, &head, &format!("cut-after-{millis}-ms"), Duration::from_millis(millis))?;
@@ -85,7 +85,7 @@ fn interrupted_publish_is_atomic() -> Result<()> {
 fn restarted_hub_resends_nothing_to_current_spokes() -> Result<()> {
     let mut hub = Hub::start()?;
     for cluster in ["a", "b"] {
-        hub.fleet.join(cluster, Where::Memory)?;
+        hub.fleet.join(cluster, Backend::Memory)?;
     }
     let head = hub.head()?;
     let all_connected = |status: &Json| {
@@ -115,6 +115,6 @@ async fn stopping_hub_redirects_its_spokes() -> Result<()> {
     let (_spoke, mut stream) = Spoke::attached(&hub, "a").await?;
     send_signal(hub.pid()?, libc::SIGTERM)?;
     // This hub has no other replica to suggest. A spoke with several addresses would try the next one.
-    assert_eq!(stream.moved().await?, Vec::<String>::new());
+    assert_eq!(stream.wait_redirect().await?, Vec::<String>::new());
     Ok(())
 }

@@ -69,30 +69,30 @@ fn rollout_watch_exit_code_reflects_the_outcome() -> Result<()> {
     let (hub, _) = start()?;
     let watch = |name: &str| Watcher::start(&hub.fleet, name, &["rollout", "watch", "web"]);
     let mut first = watch("first")?;
-    first.shows("a wave that needs approval", |item| item["waves"][1]["state"] == "approval")?;
+    first.wait_for_output("a wave that needs approval", |item| item["waves"][1]["state"] == "approval")?;
     operate(&hub, &["rollout", "approve"])?;
-    first.shows("a soak that runs", |item| {
+    first.wait_for_output("a soak that runs", |item| {
         item["waves"][1]["soaks_secs"].as_u64().is_some_and(|secs| (1..598).contains(&secs))
     })?;
     operate(&hub, &["rollout", "pause"])?;
-    first.shows("the pause", |item| item["state"] == "paused")?;
+    first.wait_for_output("the pause", |item| item["state"] == "paused")?;
     operate(&hub, &["rollout", "resume"])?;
     operate(&hub, &["rollout", "expedite"])?;
     ensure!(first.exit_code()? == Some(0));
-    first.shows("the end", |item| item["state"] == "done" && item["well"] == 3)?;
+    first.wait_for_output("the end", |item| item["state"] == "done" && item["well"] == 3)?;
 
     wait_for_approval_hold(&hub, &commit(&hub, "two")?)?;
     let mut second = watch("second")?;
-    second.shows("the next rollout", |item| item["state"] == "running")?;
+    second.wait_for_output("the next rollout", |item| item["state"] == "running")?;
     operate(&hub, &["rollout", "abort"])?;
     ensure!(second.exit_code()? == Some(1));
-    second.shows("the abort", |item| item["state"] == "aborted")?;
+    second.wait_for_output("the abort", |item| item["state"] == "aborted")?;
 
     let invalid = hub.commit("web/server.yaml", &SERVER.replace("${size|json}", "many"))?;
     wait_for("the third rollout", || Ok(rollout(&hub, "web")?["commit"] == invalid.as_str()))?;
     let mut third = watch("third")?;
     ensure!(third.exit_code()? == Some(1));
-    third.shows("the failed cluster", |item| {
+    third.wait_for_output("the failed cluster", |item| {
         item["state"] == "failed" && item["waves"][0]["troubles"][0]["cluster"] == "a"
     })
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Where, wait_for};
+use tests_tools::fleet::{Backend, wait_for};
 use tests_wire::hub::config_map;
 use tests_wire::replicas::Replicas;
 
@@ -71,14 +71,14 @@ fn waves_stay_in_order_across_leader_failures() -> Result<()> {
         );
         let leader = hub.leader()?;
         hub.kill(leader);
-        hub.begin(leader)?;
+        hub.start_replica(leader)?;
         hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
     }
     hub.fleet.wait_settled(&second)?;
     let rollout: Json = serde_json::from_str(&hub.fleet.drover(&["rollout", "describe", "web", "-o", "json"])?)?;
     let waves = rollout["waves"].as_array().context("a rollout has waves")?;
     ensure!(rollout["state"] == "done" && waves.iter().all(|wave| wave["failed"] == 0), "{rollout:#}");
-    hub.nothing_is_lost(&[], WAVES.as_flattened(), &[])
+    hub.check_consistency(&[], WAVES.as_flattened(), &[])
 }
 
 /// Long enough to be distinguishable from the startup time of two replicas.
@@ -98,7 +98,7 @@ fn start_soaking() -> Result<Replicas> {
     let declarations = declarations().replace("soak: 10s", "soak: 10m");
     let mut hub = Replicas::start(3, &[("drover.yaml", &declarations), ("web/web.yaml", &config_map("web", "one"))])?;
     for cluster in WAVES[0] {
-        hub.fleet.join(cluster, Where::Memory)?;
+        hub.fleet.join(cluster, Backend::Memory)?;
     }
     wait_for("the first wave to soak", || Ok(remaining_soak(&hub).is_some()))?;
     Ok(hub)
@@ -128,7 +128,7 @@ fn soak_pauses_without_a_leader() -> Result<()> {
     }
     std::thread::sleep(OUTAGE);
     for number in [2, 3] {
-        hub.begin(number)?;
+        hub.start_replica(number)?;
     }
     let mut after = None;
     wait_for("a new leader", || {

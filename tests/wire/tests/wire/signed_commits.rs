@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Fleet, Repo, Where, bundle};
+use tests_tools::fleet::{Backend, Fleet, Repo, bundle};
 use tests_tools::gitea::ssh_key;
 use tests_wire::hub::config_map;
 
@@ -93,7 +93,7 @@ fn root_source_with_verification_accepts_only_signed_heads() -> Result<()> {
     fleet.repo.write("drover.yaml", &format!("{CLUSTER}---\n{WEB}"))?;
     let first = commit_signed(&fleet.repo, &keys.key("ada"), "one")?;
     fleet.start_hub()?;
-    fleet.join("a", Where::Memory)?;
+    fleet.join("a", Backend::Memory)?;
     wait_accepted(&fleet, "main", &first)?;
 
     fleet.repo.write("web/web.yaml", &config_map("web", "unsigned"))?;
@@ -123,7 +123,7 @@ fn additional_source_with_verification_accepts_only_signed_heads() -> Result<()>
     // The root source need not be signed.
     fleet.repo.commit("the team must sign")?;
     fleet.start_hub()?;
-    fleet.join("a", Where::Memory)?;
+    fleet.join("a", Backend::Memory)?;
     wait_accepted(&fleet, "team", &first)?;
 
     team.write("web/web.yaml", &config_map("web", "unsigned"))?;

@@ -39,8 +39,8 @@ async fn stalled_spoke_uses_bounded_memory_and_catches_up() -> Result<()> {
     let (mut slow, mut fast) = (Spoke::join(&hub, "a").await?, Spoke::join(&hub, "b").await?);
     let mut stalled: Stream = slow.connect(&hub).await?;
     let mut stream = fast.connect(&hub).await?;
-    slow.follow(&mut stalled, |spoke| spoke.holds("round-0-")).await?;
-    fast.follow(&mut stream, |spoke| spoke.holds("round-0-")).await?;
+    slow.sync_until(&mut stalled, |spoke| spoke.has_body_containing("round-0-")).await?;
+    fast.sync_until(&mut stream, |spoke| spoke.has_body_containing("round-0-")).await?;
     let (deltas, sent_before) = (slow.deltas, hub.cluster("a").await?.sent_delta_bytes);
     let before = procfs::rss_bytes(hub.pid()?)?;
 
@@ -50,7 +50,7 @@ async fn stalled_spoke_uses_bounded_memory_and_catches_up() -> Result<()> {
         hub.commit("web/web.yaml", &body(commit))?;
         if commit % COMMITS_PER_ROUND == 0 {
             let started = Instant::now();
-            fast.follow(&mut stream, |spoke| spoke.holds(&format!("round-{commit}-"))).await?;
+            fast.sync_until(&mut stream, |spoke| spoke.has_body_containing(&format!("round-{commit}-"))).await?;
             slowest = slowest.max(started.elapsed());
         }
     }
@@ -64,7 +64,7 @@ async fn stalled_spoke_uses_bounded_memory_and_catches_up() -> Result<()> {
     assert!(waiting > 0 && waiting <= limit, "{waiting} bytes are queued for the stalled spoke");
     assert!(hub.cluster("a").await?.connected, "the spoke must stay connected while it answers pings");
 
-    slow.follow(&mut stalled, |spoke| spoke.holds(&format!("round-{COMMITS}-"))).await?;
+    slow.sync_until(&mut stalled, |spoke| spoke.has_body_containing(&format!("round-{COMMITS}-"))).await?;
     let more = slow.deltas - deltas;
     assert!(more <= 2, "received {more} deltas; expected only the one in flight and the newest state");
     Ok(())

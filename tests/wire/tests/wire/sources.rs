@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Repo, Where, bundle};
+use tests_tools::fleet::{Backend, Repo, bundle};
 use tests_wire::hub::{Hub, config_map};
-use tests_wire::webhook::{self, address, connect, push, signed};
+use tests_wire::webhook::{self, address, connect, push_payload, signed_headers};
 
 /// Cluster `a` belongs to the team, and `b` to another team.
 const CLUSTERS: &str = "\
@@ -60,7 +60,7 @@ impl Fixture {
         let team = repository(&dir.path().join("team"), "one")?;
         let declared = self::team(&team.dir().display().to_string(), extra);
         let mut hub = Hub::start_with_args(&[("drover.yaml", CLUSTERS), ("team.drover.yaml", &declared)], args)?;
-        hub.fleet.join("a", Where::Memory)?;
+        hub.fleet.join("a", Backend::Memory)?;
         let fixture = Self { hub, team, dir };
         fixture.wait_applied(&fixture.head()?)?;
         Ok(fixture)
@@ -207,13 +207,13 @@ fn additional_source_uses_its_own_webhook_secret() -> Result<()> {
     let args = ["--hooks", "127.0.0.1:0", "--credentials-dir", folder];
     let fixture = Fixture::start_with("  poll: 1d\n  credentials: team-a\n", &args)?;
     let commit = fixture.write("app/app.yaml", &config_map("app", "two"))?;
-    let body = push(&fixture.team.dir().display().to_string(), "main");
+    let body = push_payload(&fixture.team.dir().display().to_string(), "main");
     let send = |secret: &str, body: &str| {
         let mut stream = connect(address(&fixture.hub, "hooks")?)?;
-        webhook::post(&mut stream, "/hooks/github", &signed(secret, "push", body), body)
+        webhook::post(&mut stream, "/hooks/github", &signed_headers(secret, "push", body), body)
     };
     ensure!(send("a guess", &body)?.0 == 401);
-    let root_push = push(&fixture.hub.fleet.repo.dir().display().to_string(), "main");
+    let root_push = push_payload(&fixture.hub.fleet.repo.dir().display().to_string(), "main");
     ensure!(
         send("team secret", &root_push)?.1["outcome"] == "unmatched",
         "the secret must be valid only for its own source"
@@ -229,7 +229,7 @@ fn bad_root_head_does_not_block_other_sources_after_restart() -> Result<()> {
     let declared = self::team(&team.dir().display().to_string(), "");
     let files = [("fleet/drover.yaml", CLUSTERS), ("fleet/team.drover.yaml", &*declared)];
     let mut hub = Hub::start_with_args(&files, &["--path", "fleet"])?;
-    hub.fleet.join("a", Where::Memory)?;
+    hub.fleet.join("a", Backend::Memory)?;
     let mut fixture = Fixture { hub, team, dir };
     fixture.wait_applied(&fixture.head()?)?;
     fixture.hub.fleet.repo.git(&["mv", "fleet", "elsewhere"])?;

@@ -7,7 +7,7 @@ use proto_model::{GroupKind, Identity};
 use serde_json::Value as Json;
 use spoke_core::port::{OWNER_ANNOTATION, OWNER_LABEL};
 use spoke_memory::Memory;
-use tests_tools::fleet::{Where, bundle, program, run, wait_for};
+use tests_tools::fleet::{Backend, bundle, program, run, wait_for};
 use tests_wire::hub::{Hub, config_map};
 
 const ONLY_B: &str = "\
@@ -26,7 +26,7 @@ spec:
 
 fn started() -> Result<Hub> {
     let mut hub = Hub::start()?;
-    hub.fleet.join("a", Where::Memory)?;
+    hub.fleet.join("a", Backend::Memory)?;
     hub.fleet.wait_settled(&hub.head()?)?;
     Ok(hub)
 }

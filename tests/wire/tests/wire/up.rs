@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
 use tests_wire::hub::config_map;
-use tests_wire::up::{Place, Up, wait_gone};
+use tests_wire::up::{Up, Workspace, wait_all_exited};
 
 /// Declares two clusters.
 const DECLARED: &str = tests_wire::hub::DECLARATIONS;
@@ -20,8 +20,8 @@ spec:
   targets: [{name: local, selector: {matchLabels: {drover.dev/local: \"true\"}}}]
 ";
 
-fn workspace(declarations: &str) -> Result<Place> {
-    Place::new(&[("drover.yaml", declarations), ("web/web.yaml", &config_map("web", "one"))])
+fn workspace(declarations: &str) -> Result<Workspace> {
+    Workspace::new(&[("drover.yaml", declarations), ("web/web.yaml", &config_map("web", "one"))])
 }
 
 fn settled(up: &mut Up) -> Result<()> {
@@ -36,7 +36,7 @@ fn sigkill_leaves_no_orphans() -> Result<()> {
     let processes = up.processes()?;
     ensure!(processes.len() >= 4, "expected drover up, a hub and two spokes: {processes:?}");
     up.kill()?;
-    wait_gone(&processes)
+    wait_all_exited(&processes)
 }
 
 #[test]
@@ -46,10 +46,10 @@ fn sigkill_during_startup_leaves_no_orphans() -> Result<()> {
     up.wait("a spoke started", |event| event["kind"] == "cluster_started")?;
     let processes = up.processes()?;
     up.kill()?;
-    wait_gone(&processes)?;
+    wait_all_exited(&processes)?;
     // Leftover files do not prevent the next run.
     let mut up = workspace.up(&["--until-settled", "300s"])?;
-    ensure!(up.wait_end()?.code() == Some(0), "{}", up.told());
+    ensure!(up.wait_exit()?.code() == Some(0), "{}", up.stderr());
     Ok(())
 }
 
@@ -60,8 +60,8 @@ fn ctrl_c_stops_all_child_processes() -> Result<()> {
     settled(&mut up)?;
     let processes = up.processes()?;
     up.interrupt()?;
-    ensure!(up.wait_end()?.code() == Some(0), "{}", up.told());
-    wait_gone(&processes)?;
+    ensure!(up.wait_exit()?.code() == Some(0), "{}", up.stderr());
+    wait_all_exited(&processes)?;
     let last = up.events()?.pop().context("no event")?;
     ensure!(last["kind"] == "ended", "{last}");
     Ok(())
@@ -108,7 +108,7 @@ fn suggested_approve_command_releases_the_example_rollout() -> Result<()> {
 fn restart_in_the_same_folder_resends_nothing() -> Result<()> {
     let mut workspace = workspace(DECLARED)?;
     let mut first = workspace.up(&["--until-settled", "300s"])?;
-    ensure!(first.wait_end()?.code() == Some(0), "{}", first.told());
+    ensure!(first.wait_exit()?.code() == Some(0), "{}", first.stderr());
     let mut second = workspace.up(&[])?;
     settled(&mut second)?;
     let known = workspace.drover(&["get", "clusters", "-o", "json"])?;
@@ -118,7 +118,7 @@ fn restart_in_the_same_folder_resends_nothing() -> Result<()> {
         ensure!(cluster["connected"] == true && cluster["sent_delta_bytes"] == 0, "{cluster}");
     }
     second.interrupt()?;
-    ensure!(second.wait_end()?.success());
+    ensure!(second.wait_exit()?.success());
     Ok(())
 }
 
@@ -128,7 +128,7 @@ fn until_settled_exits_with_0_and_events_have_full_commit_ids() -> Result<()> {
     let head = workspace.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
     ensure!(head.len() == 40);
     let mut up = workspace.up(&["--until-settled", "300s"])?;
-    ensure!(up.wait_end()?.code() == Some(0), "{}", up.told());
+    ensure!(up.wait_exit()?.code() == Some(0), "{}", up.stderr());
     let events = up.events()?;
     let kinds: Vec<&str> = events.iter().filter_map(|event| event["kind"].as_str()).collect();
     ensure!(kinds.len() == events.len(), "each event has a kind: {events:?}");
@@ -156,14 +156,14 @@ fn until_settled_exits_with_1_and_a_reason_for_each_cluster() -> Result<()> {
     workspace.repo.write("web/odd.yaml", "apiVersion: example.com/v1\nkind: Unheard\nmetadata: {name: odd}\n")?;
     workspace.repo.commit("an odd object")?;
     let mut up = workspace.up(&["--until-settled", "15s"])?;
-    ensure!(up.wait_end()?.code() == Some(1), "{}", up.told());
+    ensure!(up.wait_exit()?.code() == Some(1), "{}", up.stderr());
     let events = up.events()?;
     for cluster in ["a", "b"] {
         let reason = events.iter().rev().find(|event| event["kind"] == "unsettled" && event["cluster"] == cluster);
         let reason = reason.with_context(|| format!("no reason for {cluster} in {events:?}"))?;
         let message = reason["message"].as_str().context("the event has no message")?;
         ensure!(message.contains("main/web"), "{message}");
-        ensure!(up.told().contains(&format!("{cluster}: ")), "{}", up.told());
+        ensure!(up.stderr().contains(&format!("{cluster}: ")), "{}", up.stderr());
     }
     Ok(())
 }

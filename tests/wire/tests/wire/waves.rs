@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Where, bundle, wait_for};
+use tests_tools::fleet::{Backend, bundle, wait_for};
 use tests_wire::hub::{Hub, config_map};
 
 use super::policies::{SERVER, rollout, wait};
@@ -48,7 +48,7 @@ fn start(policies: &[(&str, &str)]) -> Result<Hub> {
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (&**path, &**text)).collect();
     let mut hub = Hub::start_with(&files)?;
     for (cluster, _) in CLUSTERS {
-        hub.fleet.join(cluster, Where::Memory)?;
+        hub.fleet.join(cluster, Backend::Memory)?;
     }
     Ok(hub)
 }
@@ -148,7 +148,7 @@ fn cluster_joining_mid_rollout_gets_the_release_of_its_wave() -> Result<()> {
     let files = [("drover.yaml", &*approval_declarations(&clusters)), ("web/web.yaml", &*config_map("web", "one"))];
     let mut hub = Hub::start_with(&files)?;
     for (cluster, _) in &clusters {
-        hub.fleet.join(cluster, Where::Memory)?;
+        hub.fleet.join(cluster, Backend::Memory)?;
     }
     let approve = ["rollout", "approve", "web", "--reason", "looked at"];
     // A wave needs no approval while none of its clusters has joined.
@@ -172,7 +172,7 @@ fn cluster_joining_mid_rollout_gets_the_release_of_its_wave() -> Result<()> {
     let third = hub.fleet.repo.commit("two more clusters")?;
     hub.fleet.wait("the clusters to be declared", |status| status["clusters"].as_array().map_or(0, Vec::len) == 4)?;
     for cluster in ["c", "d"] {
-        hub.fleet.join(cluster, Where::Memory)?;
+        hub.fleet.join(cluster, Backend::Memory)?;
     }
     let healthy_commit = |status: &Json, cluster: &str| {
         bundle(status, cluster, "main/web")

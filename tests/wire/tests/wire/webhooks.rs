@@ -15,7 +15,7 @@ use rustls_pki_types::CertificateDer;
 use serde_json::json;
 use tempfile::TempDir;
 use tests_wire::hub::{DECLARATIONS, Hub, config_map};
-use tests_wire::webhook::{self, Answer, address, connect, metric, push, signed};
+use tests_wire::webhook::{self, HookResponse, address, connect, metric, push_payload, signed_headers};
 
 pub(crate) const SECRET: &str = "shared webhook secret";
 const GITHUB: &str = "/hooks/github";
@@ -48,16 +48,16 @@ fn url(hub: &Hub) -> String {
     hub.fleet.repo.dir().display().to_string()
 }
 
-fn send(hub: &Hub, headers: &str, body: &str) -> Result<Answer> {
+fn send(hub: &Hub, headers: &str, body: &str) -> Result<HookResponse> {
     webhook::post(&mut connect(address(hub, "hooks")?)?, GITHUB, headers, body)
 }
 
 #[test]
 fn push_triggers_a_fetch_before_the_next_poll() -> Result<()> {
     let (hub, dir) = start(&[])?;
-    let body = push(&url(&hub), "main");
+    let body = push_payload(&url(&hub), "main");
     let second = hub.commit("web/web.yaml", &config_map("web", "two"))?;
-    let (status, response) = send(&hub, &signed(SECRET, "push", &body), &body)?;
+    let (status, response) = send(&hub, &signed_headers(SECRET, "push", &body), &body)?;
     ensure!(status == 202 && response["outcome"] == "poked" && response["sources"] == json!(["main"]), "{response}");
     wait_for_commit(&hub, &second)?;
 
@@ -65,13 +65,13 @@ fn push_triggers_a_fetch_before_the_next_poll() -> Result<()> {
     write_private_file(dir.path(), "secret", &format!("another\n{SECRET}\n"))?;
     for secret in ["another", SECRET] {
         let commit = hub.commit("web/web.yaml", &config_map("web", secret))?;
-        ensure!(send(&hub, &signed(secret, "push", &body), &body)?.0 == 202);
+        ensure!(send(&hub, &signed_headers(secret, "push", &body), &body)?.0 == 202);
         wait_for_commit(&hub, &commit)?;
     }
-    let ping = send(&hub, &signed(SECRET, "ping", "{}"), "{}")?;
+    let ping = send(&hub, &signed_headers(SECRET, "ping", "{}"), "{}")?;
     ensure!(ping.0 == 200 && ping.1["outcome"] == "ping", "{ping:?}");
-    let other = push(&url(&hub), "other");
-    let unmatched = send(&hub, &signed(SECRET, "push", &other), &other)?;
+    let other = push_payload(&url(&hub), "other");
+    let unmatched = send(&hub, &signed_headers(SECRET, "push", &other), &other)?;
     ensure!(unmatched.0 == 202 && unmatched.1["outcome"] == "unmatched", "{unmatched:?}");
     ensure!(unmatched.1["message"].as_str().is_some_and(|message| message.contains("ref")), "{unmatched:?}");
     Ok(())
@@ -81,13 +81,13 @@ fn push_triggers_a_fetch_before_the_next_poll() -> Result<()> {
 fn rejects_forged_webhooks_without_fetching() -> Result<()> {
     let (hub, _dir) = start(&[])?;
     let before = metric(&hub, "drover_hub_fetches_total")?;
-    let body = push(&url(&hub), "main");
-    let elsewhere = push("https://example.com/else.git", "main");
-    let good = signed(SECRET, "push", &body);
+    let body = push_payload(&url(&hub), "main");
+    let elsewhere = push_payload("https://example.com/else.git", "main");
+    let good = signed_headers(SECRET, "push", &body);
     let mut responses = Vec::new();
     for (headers, body) in [
-        (signed("a guess", "push", &body), &body),
-        (signed("", "push", &body), &body),
+        (signed_headers("a guess", "push", &body), &body),
+        (signed_headers("", "push", &body), &body),
         (String::new(), &body),
         ("X-GitHub-Event: push\r\nX-Hub-Signature-256: sha256=\r\n".to_owned(), &body),
         // A valid signature for a different body.
@@ -104,7 +104,7 @@ fn rejects_forged_webhooks_without_fetching() -> Result<()> {
 
     // Any fetch triggered by a forged webhook would run before the valid webhook's fetch.
     let commit = hub.commit("web/web.yaml", &config_map("web", "two"))?;
-    ensure!(send(&hub, &signed(SECRET, "push", &body), &body)?.0 == 202);
+    ensure!(send(&hub, &signed_headers(SECRET, "push", &body), &body)?.0 == 202);
     wait_for_commit(&hub, &commit)?;
     let fetches = metric(&hub, "drover_hub_fetches_total")? - before;
     ensure!(fetches == 1, "{fetches} fetches for one good webhook");
@@ -117,8 +117,8 @@ fn coalesces_fetches_for_replayed_webhooks() -> Result<()> {
     const REPLAYS: u64 = 40;
     let (hub, _dir) = start(&[])?;
     let (before, started) = (metric(&hub, "drover_hub_fetches_total")?, Instant::now());
-    let body = push(&url(&hub), "main");
-    let headers = signed(SECRET, "push", &body);
+    let body = push_payload(&url(&hub), "main");
+    let headers = signed_headers(SECRET, "push", &body);
     for _ in 0..REPLAYS {
         let (status, response) = send(&hub, &headers, &body)?;
         ensure!(status == 202, "{status} {response}");
@@ -128,7 +128,7 @@ fn coalesces_fetches_for_replayed_webhooks() -> Result<()> {
     wait_for_commit(&hub, &commit)?;
     let fetches = metric(&hub, "drover_hub_fetches_total")? - before;
     // One immediate fetch, one for all webhooks that arrived during it, and as many as the minimum interval allows.
-    let spaced = u64::try_from(started.elapsed().as_millis())? / limits::HOOK_FETCH_MILLIS_MIN;
+    let spaced = u64::try_from(started.elapsed().as_millis())? / limits::WEBHOOK_FETCH_MILLIS_MIN;
     ensure!(fetches <= 2 + spaced, "{fetches} fetches for {REPLAYS} replays");
     ensure!(2 + spaced < REPLAYS, "the machine is too slow for this test to be conclusive");
     Ok(())
@@ -138,36 +138,36 @@ fn coalesces_fetches_for_replayed_webhooks() -> Result<()> {
 fn rejects_oversized_webhooks() -> Result<()> {
     let (hub, _dir) = start(&[])?;
     let to = address(&hub, "hooks")?;
-    let headers = signed(SECRET, "push", "");
+    let headers = signed_headers(SECRET, "push", "");
     // With Content-Length, the hub rejects the request without reading the body.
     let mut stream = connect(to)?;
-    let length = limits::HOOK_BYTES_MAX + 1;
+    let length = limits::WEBHOOK_BYTES_MAX + 1;
     write!(stream, "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\nContent-Length: {length}\r\n{headers}\r\n")?;
-    let (status, response) = webhook::answer(&mut stream)?;
+    let (status, response) = webhook::read_response(&mut stream)?;
     ensure!(status == 413 && response["outcome"] == "tooLarge", "{status} {response}");
 
     // Chunked, so the size is not known in advance.
     let mut stream = connect(to)?;
     write!(stream, "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\nTransfer-Encoding: chunked\r\n{headers}\r\n")?;
     let chunk = vec![b' '; 1024 * 1024];
-    for _ in 0..=limits::HOOK_BYTES_MAX / chunk.len() {
+    for _ in 0..=limits::WEBHOOK_BYTES_MAX / chunk.len() {
         write!(stream, "{:x}\r\n", chunk.len())?;
         stream.write_all(&chunk)?;
         stream.write_all(b"\r\n")?;
     }
-    let (status, response) = webhook::answer(&mut stream)?;
+    let (status, response) = webhook::read_response(&mut stream)?;
     ensure!(status == 413 && response["outcome"] == "tooLarge", "{status} {response}");
 
     // Oversized headers.
     let mut stream = connect(to)?;
-    write!(stream, "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\nX-Long: {}", "x".repeat(limits::HOOK_HEADER_BYTES_MAX))?;
+    write!(stream, "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\nX-Long: {}", "x".repeat(limits::WEBHOOK_HEADER_BYTES_MAX))?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     ensure!(response.starts_with("HTTP/1.1 431"), "{response:?}");
 
     // The hub still accepts valid webhooks.
-    let body = push(&url(&hub), "main");
-    ensure!(send(&hub, &signed(SECRET, "push", &body), &body)?.0 == 202);
+    let body = push_payload(&url(&hub), "main");
+    ensure!(send(&hub, &signed_headers(SECRET, "push", &body), &body)?.0 == 202);
     Ok(())
 }
 
@@ -177,27 +177,34 @@ fn slow_webhooks_time_out_without_delaying_others() -> Result<()> {
     let to = address(&hub, "hooks")?;
     let (mut silent, mut slow) = (connect(to)?, connect(to)?);
     write!(silent, "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\n")?;
-    write!(slow, "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\nContent-Length: 10\r\n{}\r\n{{", signed(SECRET, "push", ""))?;
+    write!(
+        slow,
+        "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\nContent-Length: 10\r\n{}\r\n{{",
+        signed_headers(SECRET, "push", "")
+    )?;
     let started = Instant::now();
-    let body = push(&url(&hub), "main");
-    ensure!(send(&hub, &signed(SECRET, "push", &body), &body)?.0 == 202);
-    ensure!(started.elapsed() < Duration::from_secs(limits::HOOK_HEADER_SECS_MAX), "slow webhooks delayed a valid one");
+    let body = push_payload(&url(&hub), "main");
+    ensure!(send(&hub, &signed_headers(SECRET, "push", &body), &body)?.0 == 202);
+    ensure!(
+        started.elapsed() < Duration::from_secs(limits::WEBHOOK_HEADER_SECS_MAX),
+        "slow webhooks delayed a valid one"
+    );
 
     let mut rest = Vec::new();
     silent.read_to_end(&mut rest)?;
-    let (status, response) = webhook::answer(&mut slow)?;
+    let (status, response) = webhook::read_response(&mut slow)?;
     ensure!(status == 408 && response["outcome"] == "tooSlow", "{status} {response}");
-    ensure!(started.elapsed() < Duration::from_secs(limits::HOOK_SECS_MAX), "{:?}", started.elapsed());
+    ensure!(started.elapsed() < Duration::from_secs(limits::WEBHOOK_SECS_MAX), "{:?}", started.elapsed());
     Ok(())
 }
 
 #[test]
 fn malformed_webhooks_get_a_descriptive_error() -> Result<()> {
     let (hub, _dir) = start(&[])?;
-    let request = |head: &str| -> Result<Answer> {
+    let request = |head: &str| -> Result<HookResponse> {
         let mut stream = connect(address(&hub, "hooks")?)?;
         write!(stream, "{head}Host: hub\r\nContent-Length: 0\r\n\r\n")?;
-        webhook::answer(&mut stream)
+        webhook::read_response(&mut stream)
     };
     for (head, status) in [
         ("GET /hooks/github HTTP/1.1\r\n", 405),
@@ -208,7 +215,7 @@ fn malformed_webhooks_get_a_descriptive_error() -> Result<()> {
         let (found, response) = request(head)?;
         ensure!(found == status && response["message"].is_string(), "{head:?}: {found} {response}");
     }
-    let (status, response) = send(&hub, &signed(SECRET, "push", "[1"), "[1")?;
+    let (status, response) = send(&hub, &signed_headers(SECRET, "push", "[1"), "[1")?;
     ensure!(status == 400 && response["outcome"] == "invalid", "{status} {response}");
     Ok(())
 }
@@ -229,9 +236,9 @@ fn accepts_webhooks_over_tls() -> Result<()> {
         .with_no_client_auth();
     let client = ClientConnection::new(Arc::new(config), "hub.example.com".try_into()?)?;
     let mut stream = StreamOwned::new(client, connect(address(&hub, "hooks")?)?);
-    let body = push(&url(&hub), "main");
+    let body = push_payload(&url(&hub), "main");
     let commit = hub.commit("web/web.yaml", &config_map("web", "two"))?;
-    let (status, response) = webhook::post(&mut stream, GITHUB, &signed(SECRET, "push", &body), &body)?;
+    let (status, response) = webhook::post(&mut stream, GITHUB, &signed_headers(SECRET, "push", &body), &body)?;
     ensure!(status == 202 && response["outcome"] == "poked", "{status} {response}");
     wait_for_commit(&hub, &commit)
 }

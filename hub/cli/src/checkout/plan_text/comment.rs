@@ -50,7 +50,7 @@ fn head(plan: &Plan) -> String {
     let held = plan
         .held
         .iter()
-        .map(|held| format!("\n> **{}** is held and will not change: {}\n", line(&held.bundle), code(&held.why)));
+        .map(|held| format!("\n> **{}** is held and will not change: {}\n", line(&held.bundle), code(&held.reason)));
     out += &list(held, "more held bundle");
     out + &list(
         plan.holds.iter().map(|hold| format!("\n> **Deletion guard:** {}\n", describe_hold(hold))),

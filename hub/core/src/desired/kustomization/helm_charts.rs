@@ -3,12 +3,12 @@
 use proto_model::limits;
 use serde_json::{Map, Value as Json};
 
-use super::{Place, Walk};
+use super::{Location, Walk};
 use crate::desired::chart::{self, scalar};
 use crate::desired::early_binding;
 use crate::desired::input::{Chart, Helm, Inflation};
 use crate::desired::lock::Origin;
-use crate::desired::paths::{Found, join};
+use crate::desired::paths::{PathKind, join};
 use crate::source::yaml::{Data, Node, unknown};
 
 const FIELDS: [&str; 15] = [
@@ -30,7 +30,7 @@ const FIELDS: [&str; 15] = [
 ];
 
 impl Walk<'_> {
-    pub(super) fn helm_charts(&mut self, place: Place<'_>, root: &Node) {
+    pub(super) fn helm_charts(&mut self, place: Location<'_>, root: &Node) {
         if let Some(node) = root.get("helmChartInflationGenerator") {
             self.reader.defect(place.file, node.line, "helmChartInflationGenerator is not supported; use helmCharts");
         }
@@ -43,7 +43,7 @@ impl Walk<'_> {
         }
     }
 
-    fn inflation(&mut self, place: Place<'_>, home: &str, entry: &Node) -> Result<Inflation, String> {
+    fn inflation(&mut self, place: Location<'_>, home: &str, entry: &Node) -> Result<Inflation, String> {
         if self.reader.additions.inflations.len() >= limits::KUSTOMIZE_CHARTS_MAX {
             return Err(format!("more than {} charts; split the bundle", limits::KUSTOMIZE_CHARTS_MAX));
         }
@@ -76,8 +76,8 @@ impl Walk<'_> {
         let (name, version, url) = (scalar(entry, "name"), scalar(entry, "version"), scalar(entry, "repo"));
         let is_versioned = !version.is_empty() && !url.is_empty();
         let path = if is_versioned { format!("{home}/{name}-{version}/{name}") } else { format!("{home}/{name}") };
-        if let Some(local) = join(folder, &path).filter(|local| self.reader.found(local) == Found::Folder) {
-            chart::take(&local, &mut self.reader);
+        if let Some(local) = join(folder, &path).filter(|local| self.reader.kind_at(local) == PathKind::Folder) {
+            chart::collect_files(&local, &mut self.reader);
             return Ok(Chart::Folder(local));
         }
         if url.is_empty() {
@@ -85,7 +85,7 @@ impl Walk<'_> {
         }
         let origin = Origin::in_repository(url, name, version)?;
         let unpinned =
-            || format!("{} is not pinned in drover.lock; run `drover lock` and commit the file", origin.words());
+            || format!("{} is not pinned in drover.lock; run `drover lock` and commit the file", origin.describe());
         self.reader.pinned_chart(&origin).ok_or_else(unpinned)
     }
 

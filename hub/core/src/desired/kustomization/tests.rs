@@ -24,8 +24,8 @@ fn snapshot(files: &[(&str, &str)]) -> Snapshot {
     Snapshot { files: files.iter().map(file).collect(), ..Snapshot::default() }
 }
 
-fn of(root: &str, files: &[(&str, &str)]) -> Closure {
-    let listed: Listed = BTreeMap::from([("size".to_owned(), Binds::default())]);
+fn closure_of(root: &str, files: &[(&str, &str)]) -> Closure {
+    let listed: ListedVariables = BTreeMap::from([("size".to_owned(), Binds::default())]);
     closure(root, &snapshot(files), &listed)
 }
 
@@ -34,7 +34,7 @@ fn paths(closure: &Closure) -> Vec<&str> {
 }
 
 fn defects(root: &str, files: &[(&str, &str)]) -> Vec<String> {
-    of(root, files).defects.iter().map(ToString::to_string).collect()
+    closure_of(root, files).defects.iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn overlay_reads_only_referenced_files() {
         ("over/f.env", "f"),
         ("comp/kustomization.yaml", "kind: Component\n"),
     ];
-    let closure = of("over", &files);
+    let closure = closure_of("over", &files);
     assert_eq!(closure.defects, []);
     let all: Vec<&str> = files.iter().map(|(path, _)| *path).filter(|path| *path != "base/unused.yaml").collect();
     let mut all = all;
@@ -75,13 +75,13 @@ fn overlay_reads_only_referenced_files() {
 fn requests_unread_files() {
     let mut snapshot = snapshot(&[("k/kustomization.yaml", "resources: [../b]"), ("b/kustomization.yaml", "")]);
     snapshot.files.get_mut("b/kustomization.yaml").unwrap().bytes = None;
-    let listed = Listed::default();
+    let listed = ListedVariables::default();
     let first = closure("k", &snapshot, &listed);
-    assert_eq!(first.asks.iter().collect::<Vec<_>>(), ["b/kustomization.yaml"]);
+    assert_eq!(first.needed_files.iter().collect::<Vec<_>>(), ["b/kustomization.yaml"]);
     assert_eq!(first.defects, []);
-    snapshot.asked.extend(first.asks);
+    snapshot.requested.extend(first.needed_files);
     let second = closure("k", &snapshot, &listed);
-    assert!(second.asks.is_empty() && second.defects[0].message.contains("larger than"), "{second:?}");
+    assert!(second.needed_files.is_empty() && second.defects[0].message.contains("larger than"), "{second:?}");
 }
 
 #[test]

@@ -12,43 +12,44 @@ use std::sync::Arc;
 use proto_model::Identity;
 use roaring::RoaringBitmap;
 
-use super::{Facts, Loss, identities, is_approved};
-use crate::state::command::{Gap, Pair};
+use super::{Facts, Removals, identities, is_approved};
+use crate::state::command::{Pair, UnrenderedGap};
 use crate::state::{Bundle, Fleet};
 
 /// The reason why an object that would be deleted may still be wanted.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Doubt<'a> {
+pub(crate) enum PossibleTransfer<'a> {
     /// Part of the source's head is not rendered and may declare the object.
-    Unrendered(&'a Gap),
+    Unrendered(&'a UnrenderedGap),
     /// The bundle's own queued goal declares the object, for example because a transfer was reverted.
     WantedAgain(&'a Identity),
     /// The bundle is rolling back to before it took the object over, and Git still declares the object.
     TakenOver(&'a Identity),
     /// The bundle is rolling back, and the queued goal of this other bundle declares the object.
-    WantedOf(&'a Identity, &'a str),
+    WantedBy(&'a Identity, &'a str),
 }
 
 /// Clusters whose move may delete a transferred object and has not been approved.
-pub(crate) fn doubted(
+pub(crate) fn possible_transfers(
     fleet: &Fleet,
     facts: &impl Facts,
     (name, bundle): (&str, &Bundle),
-    all_removals: &BTreeMap<u32, Arc<Loss>>,
+    all_removals: &BTreeMap<u32, Arc<Removals>>,
 ) -> RoaringBitmap {
     let unapproved = all_removals.iter().filter(|(cluster, _)| !is_approved(bundle, **cluster));
-    let found =
-        unapproved.filter(|(cluster, removals)| doubt(fleet, facts, (name, bundle), **cluster, removals).is_some());
+    let found = unapproved.filter(|(cluster, removals)| {
+        find_possible_transfer(fleet, facts, (name, bundle), **cluster, removals).is_some()
+    });
     found.map(|(cluster, _)| *cluster).collect()
 }
 
-pub(crate) fn doubt<'a>(
+pub(crate) fn find_possible_transfer<'a>(
     fleet: &'a Fleet,
     facts: &impl Facts,
     (name, bundle): (&str, &Bundle),
     cluster: u32,
-    removals: &'a Loss,
-) -> Option<Doubt<'a>> {
+    removals: &'a Removals,
+) -> Option<PossibleTransfer<'a>> {
     if removals.counted == 0 {
         return None;
     }
@@ -57,26 +58,26 @@ pub(crate) fn doubt<'a>(
         let all = pair.map_or_else(|| Some(Arc::default()), |pair| identities(fleet, facts, &pair));
         move |one: &&Identity| all.as_ref().is_none_or(|all| all.objects.contains_key(one))
     };
-    let queued_pair = |of: &Bundle| fleet.pair_of(of.next.as_ref()?.goal.get(&cluster).copied());
+    let queued_pair = |of: &Bundle| fleet.pair_of(of.queued.as_ref()?.goal.get(&cluster).copied());
     let (wanted, dropped): (Vec<&Identity>, Vec<_>) = removals.objects.iter().partition(named_by(queued_pair(bundle)));
     if let Some(gap) = gap_of(fleet, name).filter(|gap| gap.clusters.contains(cluster) && !dropped.is_empty()) {
-        return Some(Doubt::Unrendered(gap));
+        return Some(PossibleTransfer::Unrendered(gap));
     }
-    if !bundle.goes_back() {
-        return wanted.into_iter().next().map(Doubt::WantedAgain);
+    if !bundle.is_rolling_back() {
+        return wanted.into_iter().next().map(PossibleTransfer::WantedAgain);
     }
     let variables = fleet.assigned(bundle, cluster)?.variables;
     let taken = |variant| wanted.iter().copied().find(named_by(Some(Pair { variant, variables })));
-    bundle.took_over_with(cluster).find_map(taken).map(Doubt::TakenOver).or_else(|| {
-        let mut others = fleet.bundles.iter().filter(|(other, one)| one.next.is_some() && *other != name);
+    bundle.took_over_with(cluster).find_map(taken).map(PossibleTransfer::TakenOver).or_else(|| {
+        let mut others = fleet.bundles.iter().filter(|(other, one)| one.queued.is_some() && *other != name);
         others.find_map(|(other, one)| {
-            Some(Doubt::WantedOf(removals.objects.iter().find(named_by(queued_pair(one)))?, other))
+            Some(PossibleTransfer::WantedBy(removals.objects.iter().find(named_by(queued_pair(one)))?, other))
         })
     })
 }
 
 /// Only the bundle's own source counts: a commit never spans two sources, and one team's defect must not hold another
 /// team's bundles.
-fn gap_of<'a>(fleet: &'a Fleet, bundle: &str) -> Option<&'a Gap> {
+fn gap_of<'a>(fleet: &'a Fleet, bundle: &str) -> Option<&'a UnrenderedGap> {
     fleet.sources.get(bundle.split('/').next()?)?.head.as_ref()?.gap.as_ref()
 }

@@ -20,20 +20,20 @@ type Pairs = OrdMap<u32, u32>;
 
 /// A cache that never changes the results.
 #[derive(Debug, Default)]
-pub(crate) struct Queued {
+pub(crate) struct QueuedTransfers {
     /// Per bundle, the changes from its active goal to its queued goal.
-    next: BTreeMap<String, Turnover>,
+    queued: BTreeMap<String, ObjectChanges>,
     /// Per bundle, the changes from its assignments to its active goal.
-    present: BTreeMap<String, Turnover>,
+    active: BTreeMap<String, ObjectChanges>,
 }
 
-impl Queued {
-    pub(crate) fn follow(&mut self, fleet: &Fleet, facts: &impl Facts) {
-        self.next.retain(|name, _| fleet.bundles.get(name).is_some_and(|bundle| bundle.next.is_some()));
-        self.present.retain(|name, _| !self.next.is_empty() && fleet.bundles.contains_key(name));
+impl QueuedTransfers {
+    pub(crate) fn update(&mut self, fleet: &Fleet, facts: &impl Facts) {
+        self.queued.retain(|name, _| fleet.bundles.get(name).is_some_and(|bundle| bundle.queued.is_some()));
+        self.active.retain(|name, _| !self.queued.is_empty() && fleet.bundles.contains_key(name));
         for (name, bundle) in &fleet.bundles {
-            if let Some(next) = &bundle.next {
-                self.next.entry(name.clone()).or_default().follow(fleet, facts, &bundle.goal, &next.goal);
+            if let Some(next) = &bundle.queued {
+                self.queued.entry(name.clone()).or_default().update(fleet, facts, &bundle.goal, &next.goal);
             }
         }
     }
@@ -47,31 +47,32 @@ impl Queued {
         name: &str,
         bundle: &Bundle,
     ) -> Vec<(String, RoaringBitmap)> {
-        let mut others = self.next.iter().filter(|(other, next)| !next.is_nothing() && *other != name).peekable();
-        if others.peek().is_none() || bundle.goes_back() {
+        let mut others = self.queued.iter().filter(|(other, next)| !next.is_empty() && *other != name).peekable();
+        if others.peek().is_none() || bundle.is_rolling_back() {
             return Vec::new();
         }
-        let own = self.present.entry(name.to_owned()).or_default();
-        own.follow(fleet, facts, &bundle.assigned, &bundle.goal);
-        let found = others.map(|(other, next)| (other, own.meets(next))).filter(|(_, clusters)| !clusters.is_empty());
+        let own = self.active.entry(name.to_owned()).or_default();
+        own.update(fleet, facts, &bundle.assigned, &bundle.goal);
+        let found =
+            others.map(|(other, next)| (other, own.transfers_with(next))).filter(|(_, clusters)| !clusters.is_empty());
         found.map(|(other, clusters)| (other.clone(), clusters)).collect()
     }
 }
 
 /// The objects that are added and removed between two sets of pairs, and in which clusters.
 #[derive(Debug, Default)]
-struct Turnover {
+struct ObjectChanges {
     from: Pairs,
     to: Pairs,
-    comes: BTreeMap<Identity, RoaringBitmap>,
-    goes: BTreeMap<Identity, RoaringBitmap>,
+    added: BTreeMap<Identity, RoaringBitmap>,
+    removed: BTreeMap<Identity, RoaringBitmap>,
     /// Clusters for which a body is missing.
-    blind: RoaringBitmap,
+    missing_body: RoaringBitmap,
     /// Clusters that have made the change since it was computed.
     arrived: RoaringBitmap,
 }
 
-impl Turnover {
+impl ObjectChanges {
     fn new(fleet: &Fleet, facts: &impl Facts, from: &Pairs, to: &Pairs) -> Self {
         let mut new = Self { from: from.clone(), to: to.clone(), ..Self::default() };
         let nothing = Arc::<Identities>::default();
@@ -87,11 +88,11 @@ impl Turnover {
                     let transition = transitions.entry((Arc::as_ptr(&before), Arc::as_ptr(&after)));
                     transition.or_insert_with(|| (before, after, RoaringBitmap::new())).2.insert(cluster)
                 }
-                None => new.blind.insert(cluster),
+                None => new.missing_body.insert(cluster),
             };
         }
         for (before, after, clusters) in transitions.values() {
-            for (found, with, without) in [(&mut new.comes, after, before), (&mut new.goes, before, after)] {
+            for (found, with, without) in [(&mut new.added, after, before), (&mut new.removed, before, after)] {
                 for identity in with.objects.keys().filter(|one| !without.objects.contains_key(one)) {
                     *found.entry(identity.clone()).or_default() |= clusters;
                 }
@@ -101,10 +102,10 @@ impl Turnover {
     }
 
     /// Updates incrementally in the common case, in which clusters merely reached their target. Otherwise recomputes.
-    fn follow(&mut self, fleet: &Fleet, facts: &impl Facts, from: &Pairs, to: &Pairs) {
+    fn update(&mut self, fleet: &Fleet, facts: &impl Facts, from: &Pairs, to: &Pairs) {
         let moved: RoaringBitmap = differences(&self.from, from).collect();
         let have_arrived = moved.iter().all(|cluster| from.get(&cluster) == to.get(&cluster));
-        if have_arrived && self.to.ptr_eq(to) && self.blind.is_empty() {
+        if have_arrived && self.to.ptr_eq(to) && self.missing_body.is_empty() {
             self.from = from.clone();
             self.arrived |= moved;
         } else {
@@ -112,20 +113,20 @@ impl Turnover {
         }
     }
 
-    fn is_nothing(&self) -> bool {
-        self.comes.is_empty() && self.goes.is_empty() && self.blind.is_empty()
+    fn is_empty(&self) -> bool {
+        self.added.is_empty() && self.removed.is_empty() && self.missing_body.is_empty()
     }
 
     /// Clusters in which one side removes an object that the other adds.
-    fn meets(&self, other: &Self) -> RoaringBitmap {
+    fn transfers_with(&self, other: &Self) -> RoaringBitmap {
         let mut found = RoaringBitmap::new();
-        for (identity, clusters) in &self.goes {
-            found.extend(other.comes.get(identity).into_iter().flat_map(|there| clusters & there));
+        for (identity, clusters) in &self.removed {
+            found.extend(other.added.get(identity).into_iter().flat_map(|there| clusters & there));
             // A pair whose body is missing could declare any object.
-            found |= clusters & &other.blind;
+            found |= clusters & &other.missing_body;
         }
-        for (identity, clusters) in other.goes.iter().filter(|(identity, _)| !identity.kind.is_shared()) {
-            found.extend(self.comes.get(identity).into_iter().flat_map(|here| clusters & here));
+        for (identity, clusters) in other.removed.iter().filter(|(identity, _)| !identity.kind.is_shared()) {
+            found.extend(self.added.get(identity).into_iter().flat_map(|here| clusters & here));
         }
         found - &self.arrived - &other.arrived
     }

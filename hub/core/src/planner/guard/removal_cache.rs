@@ -8,36 +8,36 @@ use std::sync::Arc;
 
 use proto_model::Identity;
 
-use super::{Facts, Identities, Loss, identities};
+use super::{Facts, Identities, Removals, identities};
 use crate::state::{Bundle, Fleet};
 
 /// Caches removals for one state of the fleet. Most bundles declare the same objects everywhere, so clusters share
 /// results.
-pub struct Losses<'a, F> {
+pub struct RemovalCache<'a, F> {
     fleet: &'a Fleet,
     facts: &'a F,
-    by_pairs: BTreeMap<Way, Known>,
-    by_sets: BTreeMap<(usize, usize), Between>,
+    by_pairs: BTreeMap<Transition, MaybeRemovals>,
+    by_sets: BTreeMap<(usize, usize), CachedDiff>,
     /// The distinct goal pairs of each bundle, computed when the first removal is found.
     goals: Option<Vec<(&'a str, &'a Bundle, BTreeSet<u32>)>>,
 }
 
 /// (assigned pair, goal pair).
-type Way = (Option<u32>, Option<u32>);
+type Transition = (Option<u32>, Option<u32>);
 /// `None` while a body is missing.
-type Known = Option<Arc<Loss>>;
+type MaybeRemovals = Option<Arc<Removals>>;
 /// Two object lists and the removals between them.
-type Between = (Arc<Identities>, Arc<Identities>, Arc<Loss>);
+type CachedDiff = (Arc<Identities>, Arc<Identities>, Arc<Removals>);
 /// The objects that another bundle's goal takes over; `None` while its body is missing.
-type Taken = Option<BTreeSet<Identity>>;
+type TakenObjects = Option<BTreeSet<Identity>>;
 
 /// A new owner's index in [`NewOwners`], with its goal and its assignment in one cluster.
-type Take = (usize, u32, Option<u32>);
+type Takeover = (usize, u32, Option<u32>);
 
 /// Bundles whose goals declare some of the removed objects.
-struct Takers<'a>(Vec<(&'a str, &'a Bundle, BTreeMap<u32, Taken>)>);
+struct NewOwners<'a>(Vec<(&'a str, &'a Bundle, BTreeMap<u32, TakenObjects>)>);
 
-impl<'a, F: Facts> Losses<'a, F> {
+impl<'a, F: Facts> RemovalCache<'a, F> {
     pub fn fleet(&self) -> &'a Fleet {
         self.fleet
     }
@@ -48,9 +48,9 @@ impl<'a, F: Facts> Losses<'a, F> {
 
     /// Whether moving to the goal removes any object from the bundle, transfers included; `None` while a body is
     /// missing.
-    pub fn takes_away(&mut self, bundle: &Bundle, cluster: u32) -> Option<bool> {
+    pub fn removes_objects(&mut self, bundle: &Bundle, cluster: u32) -> Option<bool> {
         let transition = (bundle.assigned.get(&cluster).copied(), bundle.goal.get(&cluster).copied());
-        self.alone(transition).map(|removals| !removals.is_nothing())
+        self.without_transfers(transition).map(|removals| !removals.is_empty())
     }
 
     pub fn new(fleet: &'a Fleet, facts: &'a F) -> Self {
@@ -58,18 +58,18 @@ impl<'a, F: Facts> Losses<'a, F> {
     }
 
     /// The removals in each cluster if it moved to the bundle's goal. Clusters with a missing body are omitted.
-    pub fn of(
+    pub fn for_clusters(
         &mut self,
         name: &str,
         bundle: &Bundle,
         clusters: impl IntoIterator<Item = u32>,
-    ) -> BTreeMap<u32, Arc<Loss>> {
+    ) -> BTreeMap<u32, Arc<Removals>> {
         let transition = |cluster: &u32| (bundle.assigned.get(cluster).copied(), bundle.goal.get(cluster).copied());
         let clusters = clusters.into_iter();
-        let unadjusted: BTreeMap<u32, Arc<Loss>> =
-            clusters.filter_map(|cluster| Some((cluster, self.alone(transition(&cluster))?))).collect();
+        let unadjusted: BTreeMap<u32, Arc<Removals>> =
+            clusters.filter_map(|cluster| Some((cluster, self.without_transfers(transition(&cluster))?))).collect();
         // Many clusters usually share one result.
-        let distinct: BTreeMap<usize, &Loss> =
+        let distinct: BTreeMap<usize, &Removals> =
             unadjusted.values().map(|removals| (Arc::as_ptr(removals) as usize, &**removals)).collect();
         // Objects that would be orphaned can be taken over too.
         let removed: BTreeSet<&Identity> =
@@ -78,27 +78,27 @@ impl<'a, F: Facts> Losses<'a, F> {
             return unadjusted;
         }
         let only = unadjusted.keys().next().filter(|_| unadjusted.len() == 1);
-        let owners = self.takers(name, &removed, only.copied());
+        let owners = self.new_owners(name, &removed, only.copied());
         if owners.0.is_empty() {
             return unadjusted;
         }
-        let mut shared: BTreeMap<(Way, Vec<Take>), Known> = BTreeMap::new();
+        let mut shared: BTreeMap<(Transition, Vec<Takeover>), MaybeRemovals> = BTreeMap::new();
         let transferred = unadjusted.iter().filter_map(|(cluster, removals)| {
             let takeovers = owners.of(*cluster);
             if takeovers.is_empty() || removals.objects.is_empty() && removals.kept.is_empty() {
                 return Some((*cluster, Arc::clone(removals)));
             }
             let key = (transition(cluster), takeovers);
-            let known = shared
-                .entry(key)
-                .or_insert_with_key(|(transition, takeovers)| self.handing(*transition, takeovers, &owners, removals));
+            let known = shared.entry(key).or_insert_with_key(|(transition, takeovers)| {
+                self.subtract_transfers(*transition, takeovers, &owners, removals)
+            });
             Some((*cluster, known.clone()?))
         });
         transferred.collect()
     }
 
     /// The removals, ignoring other bundles.
-    fn alone(&mut self, transition: Way) -> Known {
+    fn without_transfers(&mut self, transition: Transition) -> MaybeRemovals {
         if let Some(known) = self.by_pairs.get(&transition) {
             return known.clone();
         }
@@ -107,13 +107,13 @@ impl<'a, F: Facts> Losses<'a, F> {
         found
     }
 
-    fn between(&mut self, (assigned, goal): Way) -> Known {
+    fn between(&mut self, (assigned, goal): Transition) -> MaybeRemovals {
         let (before, after) = (self.identities(assigned)?, self.identities(goal)?);
         // The cache keeps the lists alive, so that their addresses remain unique. An empty goal differs from no goal.
         let address = |set: &Arc<Identities>| Arc::as_ptr(set) as usize;
         let key = (address(&before), goal.map_or(0, |_| address(&after)));
         let made = || {
-            let removals = Arc::new(Loss::between(&before, goal.map(|_| &*after)));
+            let removals = Arc::new(Removals::between(&before, goal.map(|_| &*after)));
             (Arc::clone(&before), Arc::clone(&after), removals)
         };
         Some(Arc::clone(&self.by_sets.entry(key).or_insert_with(made).2))
@@ -127,7 +127,7 @@ impl<'a, F: Facts> Losses<'a, F> {
     }
 
     /// Other bundles whose goals declare any of the removed objects, in cluster `only` or in any cluster.
-    fn takers(&mut self, name: &str, removed: &BTreeSet<&Identity>, only: Option<u32>) -> Takers<'a> {
+    fn new_owners(&mut self, name: &str, removed: &BTreeSet<&Identity>, only: Option<u32>) -> NewOwners<'a> {
         let bundles = self.fleet.bundles.iter().map(|(name, one)| (name.as_str(), &**one));
         let in_one: Vec<_>;
         let goals = match only {
@@ -148,14 +148,20 @@ impl<'a, F: Facts> Losses<'a, F> {
                 let taken = named.map(|named| common(&named, removed));
                 taken.as_ref().is_none_or(|taken| !taken.is_empty()).then_some((*pair, taken))
             });
-            let taken: BTreeMap<u32, Taken> = taken.collect();
+            let taken: BTreeMap<u32, TakenObjects> = taken.collect();
             (!taken.is_empty()).then_some((*other, *bundle, taken))
         });
-        Takers(owners.collect())
+        NewOwners(owners.collect())
     }
 
     /// The removals after transfers are subtracted; `None` while a body is missing.
-    fn handing(&self, transition: Way, takeovers: &[Take], owners: &Takers<'_>, unadjusted: &Arc<Loss>) -> Known {
+    fn subtract_transfers(
+        &self,
+        transition: Transition,
+        takeovers: &[Takeover],
+        owners: &NewOwners<'_>,
+        unadjusted: &Arc<Removals>,
+    ) -> MaybeRemovals {
         let mut remaining: BTreeSet<&Identity> = unadjusted.objects.iter().chain(&unadjusted.kept).collect();
         let (mut transferred, mut pending) = (BTreeMap::new(), BTreeSet::new());
         for (at, goal, assigned) in takeovers {
@@ -179,13 +185,13 @@ impl<'a, F: Facts> Losses<'a, F> {
             return Some(Arc::clone(unadjusted));
         }
         let (before, after) = (self.identities(transition.0)?, self.identities(transition.1)?);
-        Some(Arc::new(Loss::handing(&before, transition.1.map(|_| &*after), transferred, pending)))
+        Some(Arc::new(Removals::with_transfers(&before, transition.1.map(|_| &*after), transferred, pending)))
     }
 }
 
-impl Takers<'_> {
+impl NewOwners<'_> {
     /// The candidates whose goal in this cluster declares a removed object.
-    fn of(&self, cluster: u32) -> Vec<Take> {
+    fn of(&self, cluster: u32) -> Vec<Takeover> {
         let all = self.0.iter().enumerate();
         let takeovers = all.filter_map(|(at, (_, bundle, taken))| {
             let goal = bundle.goal.get(&cluster).filter(|goal| taken.contains_key(goal))?;

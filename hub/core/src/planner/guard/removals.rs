@@ -9,15 +9,15 @@ use crate::source::catalog::Guard;
 use crate::state::Identities;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Loss {
+pub struct Removals {
     /// Objects to delete, sorted.
     pub objects: Vec<Identity>,
     /// Objects that are orphaned, because of their own or the bundle's prune policy.
     pub kept: Vec<Identity>,
     /// Objects that are transferred, by the full name of the new owner.
-    pub handed: BTreeMap<String, Vec<Identity>>,
+    pub transferred: BTreeMap<String, Vec<Identity>>,
     /// New owners that are not assigned those objects yet. This move must not precede theirs.
-    pub waits: BTreeSet<String>,
+    pub pending_owners: BTreeSet<String>,
     /// The number of deletions that count against the guard. Generated ConfigMaps and Secrets that the same move
     /// replaces are exempt.
     pub counted: u64,
@@ -45,16 +45,16 @@ fn is_workload(identity: &Identity) -> bool {
     )
 }
 
-impl Loss {
+impl Removals {
     /// Compares two object lists. `after` is `None` if the bundle is removed.
     #[must_use]
     pub fn between(before: &Identities, after: Option<&Identities>) -> Self {
-        Self::handing(before, after, BTreeMap::new(), BTreeSet::new())
+        Self::with_transfers(before, after, BTreeMap::new(), BTreeSet::new())
     }
 
     /// Like [`Self::between`], with some objects transferred to other bundles.
     #[must_use]
-    pub fn handing(
+    pub fn with_transfers(
         before: &Identities,
         after: Option<&Identities>,
         transferred: BTreeMap<String, Vec<Identity>>,
@@ -81,7 +81,7 @@ impl Loss {
         removals.empties = named.is_empty() && !has_survivors && !before.objects.is_empty();
         removals.is_last_workload =
             !named.is_empty() && removals.objects.iter().any(is_workload) && !named.keys().any(is_workload);
-        Self { handed: transferred, waits: pending_owners, ..removals }
+        Self { transferred, pending_owners, ..removals }
     }
 
     /// The permit for exactly these deletions.
@@ -107,15 +107,15 @@ impl Loss {
     }
 
     #[must_use]
-    pub fn is_nothing(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         let is_less = self.orphans || self.empties || !self.objects.is_empty();
-        !is_less && self.kept.is_empty() && self.handed.is_empty()
+        !is_less && self.kept.is_empty() && self.transferred.is_empty()
     }
 
     /// The number of objects that leave the bundle without being deleted.
     #[must_use]
-    pub fn stay(&self) -> u64 {
-        (self.kept.len() + self.handed.values().map(Vec::len).sum::<usize>()) as u64
+    pub fn surviving(&self) -> u64 {
+        (self.kept.len() + self.transferred.values().map(Vec::len).sum::<usize>()) as u64
     }
 }
 
@@ -141,7 +141,7 @@ mod tests {
         names.iter().map(|name| config_map(name)).collect()
     }
 
-    fn asking(policies: &[(&str, Prune)]) -> Identities {
+    fn with_policies(policies: &[(&str, Prune)]) -> Identities {
         Identities {
             objects: policies.iter().map(|(name, prune)| (config_map(name), *prune)).collect(),
             orphans: false,
@@ -151,72 +151,74 @@ mod tests {
     #[test]
     fn replaced_generated_objects_do_not_count() {
         let removals =
-            Loss::between(&config_maps(&["web-5h2k9d8fct", "plain-name"]), Some(&config_maps(&["web-7k4m2h9t6b"])));
+            Removals::between(&config_maps(&["web-5h2k9d8fct", "plain-name"]), Some(&config_maps(&["web-7k4m2h9t6b"])));
         assert_eq!((removals.objects.len(), removals.counted, removals.empties), (2, 1, false));
     }
 
     #[test]
     fn reported_identities_round_trip() {
-        let reported = Identities { orphans: true, ..asking(&[("a", Prune::Keep), ("b", Prune::Delete)]) };
+        let reported = Identities { orphans: true, ..with_policies(&[("a", Prune::Keep), ("b", Prune::Delete)]) };
         assert_eq!(Identities::decode(&reported.encode()), Some(reported));
         assert_eq!(Identities::decode(b"{}"), None);
     }
 
     #[test]
     fn identities_from_two_clusters_are_merged() {
-        let mut one = asking(&[("a", Prune::Keep), ("b", Prune::Delete)]);
-        one.join(&asking(&[("a", Prune::Delete), ("c", Prune::Delete)]));
-        assert_eq!(one, asking(&[("a", Prune::Confirm), ("b", Prune::Delete), ("c", Prune::Delete)]));
+        let mut one = with_policies(&[("a", Prune::Keep), ("b", Prune::Delete)]);
+        one.join(&with_policies(&[("a", Prune::Delete), ("c", Prune::Delete)]));
+        assert_eq!(one, with_policies(&[("a", Prune::Confirm), ("b", Prune::Delete), ("c", Prune::Delete)]));
     }
 
     #[test]
     fn deleting_every_object_empties_the_bundle() {
-        assert!(Loss::between(&config_maps(&["a"]), None).empties);
-        assert!(Loss::between(&config_maps(&["a"]), Some(&config_maps(&[]))).empties);
-        assert!(!Loss::between(&config_maps(&[]), None).empties);
+        assert!(Removals::between(&config_maps(&["a"]), None).empties);
+        assert!(Removals::between(&config_maps(&["a"]), Some(&config_maps(&[]))).empties);
+        assert!(!Removals::between(&config_maps(&[]), None).empties);
     }
 
     #[test]
     fn prune_keep_objects_are_not_deleted() {
-        let before = asking(&[("a", Prune::Keep), ("b", Prune::Delete), ("c", Prune::First)]);
-        let removals = Loss::between(&before, None);
+        let before = with_policies(&[("a", Prune::Keep), ("b", Prune::Delete), ("c", Prune::First)]);
+        let removals = Removals::between(&before, None);
         assert_eq!((removals.objects.len(), removals.counted, removals.kept.len(), removals.before), (2, 2, 1, 3));
         assert!(!removals.empties, "one object is kept");
         assert_eq!(removals.permit(&Guard::default()).deletions, 2);
-        let all = Loss::between(&asking(&[("a", Prune::Keep)]), None);
+        let all = Removals::between(&with_policies(&[("a", Prune::Keep)]), None);
         assert_eq!((all.objects.len(), all.empties, all.permit(&Guard::default())), (0, false, Permit::default()));
     }
 
     #[test]
     fn prune_confirm_needs_approval_and_sets_the_permit_flag() {
-        let removals =
-            Loss::between(&asking(&[("a", Prune::Confirm), ("b", Prune::Delete)]), Some(&config_maps(&["b"])));
+        let removals = Removals::between(
+            &with_policies(&[("a", Prune::Confirm), ("b", Prune::Delete)]),
+            Some(&config_maps(&["b"])),
+        );
         assert!(removals.is_protected(&Guard::default()));
         let permit = removals.permit(&Guard::default());
         assert!(permit.confirmed && permit.deletions == 1, "{permit:?}");
         // An object that is not deleted needs no confirmation.
         assert!(
-            !Loss::between(&asking(&[("a", Prune::Confirm)]), Some(&config_maps(&["a"])))
+            !Removals::between(&with_policies(&[("a", Prune::Confirm)]), Some(&config_maps(&["a"])))
                 .is_protected(&Guard::default())
         );
     }
 
     #[test]
     fn removing_an_orphaning_bundle_deletes_nothing() {
-        let before = Identities { orphans: true, ..asking(&[("a", Prune::Confirm), ("b", Prune::Delete)]) };
-        let removals = Loss::between(&before, None);
+        let before = Identities { orphans: true, ..with_policies(&[("a", Prune::Confirm), ("b", Prune::Delete)]) };
+        let removals = Removals::between(&before, None);
         assert_eq!((removals.objects.len(), removals.kept.len(), removals.empties), (0, 2, false));
         let permit = removals.permit(&Guard::default());
         assert_eq!(permit, Permit { orphan: true, ..Permit::default() });
         // While the bundle exists, objects that it no longer declares are deleted.
-        let less = Loss::between(&before, Some(&config_maps(&["a"])));
+        let less = Removals::between(&before, Some(&config_maps(&["a"])));
         assert_eq!((less.objects.len(), less.orphans), (1, false));
     }
 
     #[test]
     fn transferred_objects_are_not_deleted() {
         let transferred: BTreeMap<String, Vec<Identity>> = [("main/new".to_owned(), vec![config_map("a")])].into();
-        let removals = Loss::handing(&config_maps(&["a", "b"]), None, transferred, BTreeSet::new());
+        let removals = Removals::with_transfers(&config_maps(&["a", "b"]), None, transferred, BTreeSet::new());
         assert_eq!((removals.objects, removals.counted, removals.empties), (vec![config_map("b")], 1, false));
     }
 }

@@ -2,10 +2,10 @@
 
 use roaring::RoaringBitmap;
 
-use super::{Candidate, places, wave_label};
+use super::{Candidate, assign_groups, wave_label};
 use crate::source::catalog::Amount;
 use crate::source::catalog::spec::{RolloutPolicySpec, Window, Windows};
-use crate::state::rollout::Place;
+use crate::state::rollout::WaveGroup;
 
 /// The maximum number of clusters named in one warning; the rest are only counted.
 const NAMED_MAX: usize = 5;
@@ -13,12 +13,12 @@ const NAMED_MAX: usize = 5;
 /// Checks a policy against the clusters of one bundle and returns (field path, message) pairs. `maintenance` looks up a
 /// cluster's windows.
 #[must_use]
-pub fn notes<'a>(
+pub fn lint_policy<'a>(
     policy: &RolloutPolicySpec,
     clusters: &[Candidate<'_>],
     maintenance: impl Fn(&str) -> &'a [Window],
 ) -> Vec<(String, String)> {
-    let groups = places(policy, clusters);
+    let groups = assign_groups(policy, clusters);
     let named = |members: &RoaringBitmap| {
         let names = clusters.iter().filter(|one| members.contains(one.number)).map(|one| one.name);
         let names: Vec<&str> = names.collect();
@@ -46,7 +46,7 @@ pub fn notes<'a>(
     }
     for (at, wave) in (0..).zip(&policy.waves) {
         let path = |field: &str| format!("spec.waves.{at}{field}");
-        let name = wave_label(policy, &Place { wave: at, group: String::new() });
+        let name = wave_label(policy, &WaveGroup { wave: at, group: String::new() });
         let members: RoaringBitmap =
             groups.iter().filter(|(group, _)| group.wave == at).flat_map(|(_, members)| members).collect();
         if members.is_empty() {
@@ -85,32 +85,32 @@ mod tests {
 
     use super::*;
 
-    fn of(policy: &str) -> Vec<String> {
+    fn warnings(policy: &str) -> Vec<String> {
         let policy: RolloutPolicySpec = serde_json::from_str(policy).unwrap();
         let labels = |tier: &str| BTreeMap::from([("tier".to_owned(), tier.to_owned())]);
         let labels = [labels("canary"), labels("edge"), labels("edge")];
         let clusters = labels.iter().zip(0_u32..).zip(["a", "b", "c"]);
-        let clusters = clusters.map(|((labels, number), name)| Candidate { number, name, labels, is_aside: false });
+        let clusters = clusters.map(|((labels, number), name)| Candidate { number, name, labels, is_deferred: false });
         let short = [serde_json::from_str(r#"{"schedule": "0 2 * * *", "duration": "10m"}"#).unwrap()];
         let maintenance = |name: &str| if name == "b" { &short[..] } else { &[] };
-        let found = notes(&policy, &clusters.collect::<Vec<_>>(), maintenance);
+        let found = lint_policy(&policy, &clusters.collect::<Vec<_>>(), maintenance);
         found.into_iter().map(|(path, message)| format!("{path} {message}")).collect()
     }
 
     #[test]
     fn sound_policy_has_no_warnings() {
-        assert_eq!(of(r#"{"waves": [{"take": 1}, {}], "failureBudget": 0}"#), [""; 0]);
-        assert_eq!(of(r#"{"waves": [{"windows": "cluster"}], "deadline": "5m"}"#), [""; 0]);
+        assert_eq!(warnings(r#"{"waves": [{"take": 1}, {}], "failureBudget": 0}"#), [""; 0]);
+        assert_eq!(warnings(r#"{"waves": [{"windows": "cluster"}], "deadline": "5m"}"#), [""; 0]);
     }
 
     #[test]
     fn warns_about_surprising_policies() {
         assert_eq!(
-            of(r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}}]}"#),
+            warnings(r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}}]}"#),
             ["spec.waves these clusters match no wave and are updated last, 25% at a time: b, c"]
         );
         assert_eq!(
-            of(r#"{"waves": [{"name": "all"}, {"name": "rest"}], "failureBudget": "10%"}"#),
+            warnings(r#"{"waves": [{"name": "all"}, {"name": "rest"}], "failureBudget": "10%"}"#),
             [
                 "spec.failureBudget failureBudget 10% rounds down to 0 clusters in wave \"all\", so a single \
                      failure there exceeds the budget",
@@ -119,7 +119,7 @@ mod tests {
             ]
         );
         assert_eq!(
-            of(r#"{"waves": [{"windows": "cluster"}]}"#),
+            warnings(r#"{"waves": [{"windows": "cluster"}]}"#),
             ["spec.waves.0.windows the maintenance windows of wave 1 are shorter than the deadline, so an \
                      update that starts in a window may finish outside it"]
         );

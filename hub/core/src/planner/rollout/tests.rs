@@ -15,17 +15,17 @@ struct Fixture {
     rollout: Rollout,
     names: Vec<String>,
     labels: Vec<BTreeMap<String, String>>,
-    off: RoaringBitmap,
+    off_goal: RoaringBitmap,
     held: RoaringBitmap,
-    left_alone: RoaringBitmap,
+    excluded: RoaringBitmap,
     suspended: RoaringBitmap,
-    away: RoaringBitmap,
-    silent: RoaringBitmap,
-    unjoined: RoaringBitmap,
-    well: RoaringBitmap,
-    broken: RoaringBitmap,
+    disconnected: RoaringBitmap,
+    offline: RoaringBitmap,
+    unenrolled: RoaringBitmap,
+    healthy: RoaringBitmap,
+    apply_failed: RoaringBitmap,
     blocked: RoaringBitmap,
-    shut: RoaringBitmap,
+    window_closed: RoaringBitmap,
     now: u64,
     is_impaired: bool,
 }
@@ -40,45 +40,45 @@ impl Fixture {
             rollout: Rollout::new(1, Digest::of(b"goal"), Digest::default(), policy),
             names: (0..tiers.len()).map(|number| format!("c{number}")).collect(),
             labels: tiers.iter().map(label).collect(),
-            off: (0..u32::try_from(tiers.len()).unwrap()).collect(),
+            off_goal: (0..u32::try_from(tiers.len()).unwrap()).collect(),
             held: none(),
-            left_alone: none(),
+            excluded: none(),
             suspended: none(),
-            away: none(),
-            silent: none(),
-            unjoined: none(),
-            well: none(),
-            broken: none(),
+            disconnected: none(),
+            offline: none(),
+            unenrolled: none(),
+            healthy: none(),
+            apply_failed: none(),
             blocked: none(),
-            shut: none(),
+            window_closed: none(),
             now: 0,
             is_impaired: false,
         }
     }
 
-    fn see<T>(&self, evaluation: impl FnOnce(&Sight<'_>) -> T) -> T {
+    fn with_inputs<T>(&self, evaluation: impl FnOnce(&RolloutInputs<'_>) -> T) -> T {
         let clusters = (0..).zip(self.names.iter().zip(&self.labels));
-        let deferred = &self.rollout.aside;
+        let deferred = &self.rollout.deferred;
         let clusters = clusters.map(|(number, (name, labels))| Candidate {
             number,
             name,
             labels,
-            is_aside: deferred.contains(number),
+            is_deferred: deferred.contains(number),
         });
         let clusters: Vec<_> = clusters.collect();
-        evaluation(&Sight {
-            places: &places(&self.rollout.policy, &clusters),
-            off: &self.off,
+        evaluation(&RolloutInputs {
+            groups: &assign_groups(&self.rollout.policy, &clusters),
+            off_goal: &self.off_goal,
             held: &self.held,
-            left_alone: &(&self.left_alone | &self.suspended),
+            excluded: &(&self.excluded | &self.suspended),
             suspended: &self.suspended,
-            away: &(&self.away | &self.silent),
-            silent: &self.silent,
-            unjoined: &self.unjoined,
-            well: &self.well,
-            broken: &self.broken,
+            disconnected: &(&self.disconnected | &self.offline),
+            offline: &self.offline,
+            unenrolled: &self.unenrolled,
+            healthy: &self.healthy,
+            apply_failed: &self.apply_failed,
             blocked: &self.blocked,
-            shut: &self.shut,
+            window_closed: &self.window_closed,
             now_millis: self.now,
             is_impaired: self.is_impaired,
         })
@@ -87,11 +87,11 @@ impl Fixture {
     /// Advances time, evaluates the rollout and applies the result. Returns the clusters that were assigned the goal.
     fn after(&mut self, minutes: u64) -> Vec<u32> {
         self.now += minutes * MINUTE;
-        let next = self.see(|inputs| look(&self.rollout, inputs));
-        next.steps.iter().for_each(|step| self.rollout.take(step, self.now));
-        self.rollout.give(&next.start, self.now);
-        self.off -= &next.start;
-        let again = self.see(|inputs| look(&self.rollout, inputs));
+        let next = self.with_inputs(|inputs| evaluate(&self.rollout, inputs));
+        next.steps.iter().for_each(|step| self.rollout.apply_step(step, self.now));
+        self.rollout.record_assigned(&next.start, self.now);
+        self.off_goal -= &next.start;
+        let again = self.with_inputs(|inputs| evaluate(&self.rollout, inputs));
         assert_eq!(
             (again.steps, again.start),
             (Vec::new(), RoaringBitmap::new()),
@@ -100,29 +100,29 @@ impl Fixture {
         next.start.iter().collect()
     }
 
-    fn are_well(&mut self, clusters: impl IntoIterator<Item = u32>) {
+    fn report_healthy(&mut self, clusters: impl IntoIterator<Item = u32>) {
         for cluster in clusters {
-            self.well.insert(cluster);
-            self.rollout.hear(cluster, true, self.now);
+            self.healthy.insert(cluster);
+            self.rollout.record_health(cluster, true, self.now);
         }
     }
 
-    fn is_ill(&mut self, cluster: u32) {
-        self.well.remove(cluster);
-        self.rollout.hear(cluster, false, self.now);
+    fn report_unhealthy(&mut self, cluster: u32) {
+        self.healthy.remove(cluster);
+        self.rollout.record_health(cluster, false, self.now);
     }
 
     fn awaited(&self, wave: u32) -> Vec<u32> {
-        self.see(|inputs| awaited(&self.rollout, inputs, &place(wave))).iter().collect()
+        self.with_inputs(|inputs| awaited(&self.rollout, inputs, &first_group(wave))).iter().collect()
     }
 
-    fn why(&self, cluster: u32) -> Option<Wait> {
-        self.see(|inputs| why(&self.rollout, inputs, cluster))
+    fn wait_reason(&self, cluster: u32) -> Option<WaitReason> {
+        self.with_inputs(|inputs| wait_reason(&self.rollout, inputs, cluster))
     }
 }
 
-fn place(wave: u32) -> Place {
-    Place { wave, group: String::new() }
+fn first_group(wave: u32) -> WaveGroup {
+    WaveGroup { wave, group: String::new() }
 }
 
 const TWO: &str = r#"{"waves": [
@@ -135,14 +135,18 @@ fn wave_starts_after_the_previous_soak() {
     let mut fixture = Fixture::new(TWO, &["canary", "edge", "edge"]);
     assert_eq!(fixture.after(0), [0]);
     assert_eq!(fixture.after(1), NONE, "not healthy yet");
-    fixture.are_well([0]);
-    let waits =
-        Wait::Wave { place: place(1), at: Some(place(0)), soaks_until_millis: Some(11 * MINUTE), is_asked: false };
-    assert_eq!(fixture.why(1), Some(waits));
-    assert_eq!(fixture.see(|inputs| look(&fixture.rollout, inputs)).again_at_millis, Some(11 * MINUTE));
+    fixture.report_healthy([0]);
+    let waits = WaitReason::Wave {
+        group: first_group(1),
+        current: Some(first_group(0)),
+        soaks_until_millis: Some(11 * MINUTE),
+        awaits_approval: false,
+    };
+    assert_eq!(fixture.wait_reason(1), Some(waits));
+    assert_eq!(fixture.with_inputs(|inputs| evaluate(&fixture.rollout, inputs)).again_at_millis, Some(11 * MINUTE));
     assert_eq!(fixture.after(9), NONE);
     assert_eq!(fixture.after(1), [1, 2]);
-    fixture.are_well([1, 2]);
+    fixture.report_healthy([1, 2]);
     fixture.after(5);
     assert_eq!(fixture.rollout.state, State::Done);
 }
@@ -151,11 +155,11 @@ fn wave_starts_after_the_previous_soak() {
 fn lost_health_restarts_the_soak() {
     let mut fixture = Fixture::new(TWO, &["canary", "edge"]);
     fixture.after(0);
-    fixture.are_well([0]);
+    fixture.report_healthy([0]);
     fixture.after(9);
     // Health flaps between two evaluations.
-    fixture.is_ill(0);
-    fixture.are_well([0]);
+    fixture.report_unhealthy(0);
+    fixture.report_healthy([0]);
     assert_eq!(fixture.after(9), NONE);
     assert_eq!(fixture.after(1), [1]);
 }
@@ -164,11 +168,11 @@ fn lost_health_restarts_the_soak() {
 fn offline_cluster_is_not_healthy() {
     let mut fixture = Fixture::new(TWO, &["canary", "edge"]);
     fixture.after(0);
-    fixture.are_well([0]);
-    fixture.silent.insert(0);
+    fixture.report_healthy([0]);
+    fixture.offline.insert(0);
     assert_eq!(fixture.after(2), NONE);
     assert_eq!(fixture.after(10), NONE, "the canary went offline before its soak ended");
-    fixture.silent.clear();
+    fixture.offline.clear();
     assert_eq!(fixture.after(1), NONE);
     assert_eq!(fixture.after(10), [1]);
 }
@@ -179,23 +183,23 @@ fn going_offline_after_the_soak_is_not_a_failure() {
         "deadline": "1h"}"#;
     let mut fixture = Fixture::new(policy, &["canary", "edge", "edge"]);
     fixture.after(0);
-    fixture.are_well([0]);
+    fixture.report_healthy([0]);
     assert_eq!(fixture.after(10), [1]);
-    fixture.are_well([1]);
+    fixture.report_healthy([1]);
     assert_eq!(fixture.after(1), [2]);
     // One cluster of a passed wave, then one of the current wave.
-    fixture.silent.insert(0);
+    fixture.offline.insert(0);
     fixture.after(5);
-    fixture.silent.insert(1);
+    fixture.offline.insert(1);
     fixture.after(1);
-    assert_eq!(fixture.rollout.late.keys().copied().collect::<Vec<_>>(), [1, 2]);
-    fixture.silent.remove(1);
+    assert_eq!(fixture.rollout.unhealthy.keys().copied().collect::<Vec<_>>(), [1, 2]);
+    fixture.offline.remove(1);
     fixture.after(1);
     fixture.after(12);
-    fixture.silent.insert(1);
+    fixture.offline.insert(1);
     fixture.after(1);
-    assert_eq!(fixture.rollout.late.keys().copied().collect::<Vec<_>>(), [2]);
-    fixture.are_well([2]);
+    assert_eq!(fixture.rollout.unhealthy.keys().copied().collect::<Vec<_>>(), [2]);
+    fixture.report_healthy([2]);
     fixture.after(16);
     assert_eq!((&fixture.rollout.state, fixture.rollout.failed.is_empty()), (&State::Done, true));
 }
@@ -205,13 +209,13 @@ fn updated_cluster_that_goes_offline_keeps_its_slot_until_the_deadline() {
     let policy = r#"{"waves": [{"maxConcurrent": 1}], "deadline": "15m"}"#;
     let mut fixture = Fixture::new(policy, &["edge", "edge", "edge"]);
     assert_eq!(fixture.after(0), [0]);
-    fixture.silent.insert(0);
+    fixture.offline.insert(0);
     assert_eq!(fixture.after(14), NONE);
-    assert_eq!(fixture.why(1), Some(Wait::Slot { slots: 1 }));
+    assert_eq!(fixture.wait_reason(1), Some(WaitReason::Slot { slots: 1 }));
     assert_eq!(fixture.after(1), NONE);
     assert_eq!(fixture.rollout.failed.0.iter().collect::<Vec<_>>(), [0]);
-    assert_eq!(fixture.rollout.state, State::Failed(place(0)));
-    assert_eq!(fixture.why(1), Some(Wait::Failed(place(0))));
+    assert_eq!(fixture.rollout.state, State::Failed(first_group(0)));
+    assert_eq!(fixture.wait_reason(1), Some(WaitReason::Failed(first_group(0))));
 }
 
 #[test]
@@ -219,11 +223,11 @@ fn failures_within_the_budget_do_not_stop_the_rollout() {
     let policy = r#"{"waves": [{"maxConcurrent": 2}], "failureBudget": 1}"#;
     let mut fixture = Fixture::new(policy, &["edge"; 4]);
     assert_eq!(fixture.after(0), [0, 1]);
-    fixture.broken.insert(0);
+    fixture.apply_failed.insert(0);
     assert_eq!(fixture.after(0), [2], "a failed cluster takes no slot");
-    fixture.broken.insert(2);
+    fixture.apply_failed.insert(2);
     assert_eq!(fixture.after(0), NONE, "the second is one too many");
-    assert_eq!(fixture.rollout.state, State::Failed(place(0)));
+    assert_eq!(fixture.rollout.state, State::Failed(first_group(0)));
 }
 
 #[test]
@@ -231,11 +235,11 @@ fn on_failure_continue_finishes_and_records_failures() {
     let policy = r#"{"waves": [{"maxConcurrent": 1}], "onFailure": "continue"}"#;
     let mut fixture = Fixture::new(policy, &["edge"; 3]);
     fixture.after(0);
-    fixture.broken.insert(0);
+    fixture.apply_failed.insert(0);
     assert_eq!(fixture.after(0), [1]);
-    fixture.are_well([1]);
+    fixture.report_healthy([1]);
     assert_eq!(fixture.after(0), [2]);
-    fixture.are_well([2]);
+    fixture.report_healthy([2]);
     fixture.after(0);
     assert_eq!((&fixture.rollout.state, fixture.rollout.failed.0.len()), (&State::Done, 1));
 }
@@ -243,14 +247,14 @@ fn on_failure_continue_finishes_and_records_failures() {
 #[test]
 fn offline_clusters_are_deferred_and_catch_up() {
     let mut fixture = Fixture::new(TWO, &["canary", "canary", "edge", "edge"]);
-    fixture.silent.insert(1);
+    fixture.offline.insert(1);
     assert_eq!(fixture.after(0), [0]);
-    assert_eq!((fixture.why(1), fixture.awaited(0)), (Some(Wait::Offline), Vec::new()));
-    fixture.are_well([0]);
+    assert_eq!((fixture.wait_reason(1), fixture.awaited(0)), (Some(WaitReason::Offline), Vec::new()));
+    fixture.report_healthy([0]);
     assert_eq!(fixture.after(10), [2, 3]);
-    fixture.silent.clear();
+    fixture.offline.clear();
     assert_eq!(fixture.after(1), [1], "its wave has passed");
-    fixture.are_well([1, 2, 3]);
+    fixture.report_healthy([1, 2, 3]);
     fixture.after(5);
     assert_eq!(fixture.rollout.state, State::Done);
 }
@@ -258,10 +262,10 @@ fn offline_clusters_are_deferred_and_catch_up() {
 #[test]
 fn untried_goal_waits_for_an_offline_canary() {
     let mut fixture = Fixture::new(TWO, &["canary", "edge"]);
-    fixture.silent.insert(0);
+    fixture.offline.insert(0);
     assert_eq!(fixture.after(60), NONE);
     assert_eq!(fixture.awaited(0), [0]);
-    fixture.silent.clear();
+    fixture.offline.clear();
     assert_eq!(fixture.after(0), [0]);
 }
 
@@ -284,16 +288,16 @@ fn untried_goal_waits_for_a_suspended_canary() {
 #[test]
 fn offline_policy_can_wait_or_fail() {
     let mut fixture = Fixture::new(r#"{"waves": [{}], "offline": "wait"}"#, &["edge", "edge"]);
-    fixture.silent.insert(0);
+    fixture.offline.insert(0);
     assert_eq!(fixture.after(0), [1]);
     assert_eq!(fixture.awaited(0), [0]);
-    fixture.are_well([1]);
+    fixture.report_healthy([1]);
     fixture.after(60);
     assert_eq!(fixture.rollout.state, State::Running);
     let mut fixture = Fixture::new(r#"{"waves": [{}], "offline": "fail"}"#, &["edge", "edge"]);
-    fixture.silent.insert(0);
+    fixture.offline.insert(0);
     assert_eq!(fixture.after(0), NONE);
-    assert_eq!(fixture.rollout.state, State::Failed(place(0)));
+    assert_eq!(fixture.rollout.state, State::Failed(first_group(0)));
 }
 
 #[test]
@@ -301,13 +305,13 @@ fn unenrolled_cluster_neither_blocks_nor_fails() {
     for offline in ["skip", "wait", "fail"] {
         let policy = format!(r#"{{"waves": [{{}}], "offline": "{offline}"}}"#);
         let mut fixture = Fixture::new(&policy, &["edge", "edge"]);
-        fixture.silent.insert(0);
-        fixture.unjoined.insert(0);
+        fixture.offline.insert(0);
+        fixture.unenrolled.insert(0);
         assert_eq!(fixture.after(0), [1], "{offline}");
-        fixture.are_well([1]);
+        fixture.report_healthy([1]);
         fixture.after(1);
         assert_eq!(fixture.rollout.state, State::Done, "{offline}");
-        (fixture.silent, fixture.unjoined) = (RoaringBitmap::new(), RoaringBitmap::new());
+        (fixture.offline, fixture.unenrolled) = (RoaringBitmap::new(), RoaringBitmap::new());
         assert_eq!(fixture.after(1), [0], "{offline}: the cluster is updated once it enrolls");
     }
 }
@@ -317,10 +321,10 @@ fn wave_waits_for_required_approval() {
     let policy = r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}}, {"approval": "required"}]}"#;
     let mut fixture = Fixture::new(policy, &["canary", "edge"]);
     fixture.after(0);
-    fixture.are_well([0]);
+    fixture.report_healthy([0]);
     assert_eq!(fixture.after(0), NONE);
-    assert_eq!(fixture.why(1), Some(Wait::Approval { wave: 1 }));
-    fixture.rollout.approved.insert(1, Said::default());
+    assert_eq!(fixture.wait_reason(1), Some(WaitReason::Approval { wave: 1 }));
+    fixture.rollout.approved.insert(1, Attribution::default());
     assert_eq!(fixture.after(0), [1]);
 }
 
@@ -328,18 +332,21 @@ fn wave_waits_for_required_approval() {
 fn wave_of_offline_clusters_still_needs_approval() {
     let policy = r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}}, {"approval": "required"}]}"#;
     let mut fixture = Fixture::new(policy, &["canary", "edge", "edge"]);
-    (fixture.silent, fixture.unjoined) = ([1, 2].into_iter().collect(), [2].into_iter().collect());
+    (fixture.offline, fixture.unenrolled) = ([1, 2].into_iter().collect(), [2].into_iter().collect());
     fixture.after(0);
-    fixture.are_well([0]);
+    fixture.report_healthy([0]);
     fixture.after(60);
-    assert_eq!(fixture.see(|inputs| stand(&fixture.rollout, inputs, &place(1))).0, Stand::Approval);
-    (fixture.silent, fixture.unjoined) = (RoaringBitmap::new(), RoaringBitmap::new());
+    assert_eq!(
+        fixture.with_inputs(|inputs| wave_state(&fixture.rollout, inputs, &first_group(1))).0,
+        WaveState::Approval
+    );
+    (fixture.offline, fixture.unenrolled) = (RoaringBitmap::new(), RoaringBitmap::new());
     assert_eq!(fixture.after(1), NONE);
-    (fixture.silent, fixture.unjoined) = ([1, 2].into_iter().collect(), [2].into_iter().collect());
-    fixture.rollout.approved.insert(1, Said::default());
+    (fixture.offline, fixture.unenrolled) = ([1, 2].into_iter().collect(), [2].into_iter().collect());
+    fixture.rollout.approved.insert(1, Attribution::default());
     fixture.after(1);
     assert_eq!(fixture.rollout.state, State::Done, "after the approval, offline clusters are not waited for");
-    fixture.silent.clear();
+    fixture.offline.clear();
     assert_eq!(fixture.after(1), [1, 2]);
 }
 
@@ -348,7 +355,7 @@ fn groups_run_in_sequence() {
     let policy = r#"{"waves": [{"groupBy": "tier", "soak": "5m"}]}"#;
     let mut fixture = Fixture::new(policy, &["north", "south", "north"]);
     assert_eq!(fixture.after(0), [0, 2]);
-    fixture.are_well([0, 2]);
+    fixture.report_healthy([0, 2]);
     assert_eq!(fixture.after(4), NONE);
     assert_eq!(fixture.after(1), [1]);
 }
@@ -357,31 +364,32 @@ fn groups_run_in_sequence() {
 fn take_selects_stable_clusters_by_name() {
     let policy = r#"{"waves": [{"take": 1}, {"take": "10%"}, {}]}"#;
     let fixture = Fixture::new(policy, &["edge"; 20]);
-    let sizes =
-        |fixture: &Fixture| fixture.see(|inputs| inputs.places.values().map(RoaringBitmap::len).collect::<Vec<_>>());
+    let sizes = |fixture: &Fixture| {
+        fixture.with_inputs(|inputs| inputs.groups.values().map(RoaringBitmap::len).collect::<Vec<_>>())
+    };
     assert_eq!(sizes(&fixture), [1, 1, 18]);
-    let first = fixture.see(|inputs| inputs.places.get(&place(0)).cloned());
-    let again = Fixture::new(policy, &["edge"; 19]).see(|inputs| inputs.places.get(&place(0)).cloned());
+    let first = fixture.with_inputs(|inputs| inputs.groups.get(&first_group(0)).cloned());
+    let again = Fixture::new(policy, &["edge"; 19]).with_inputs(|inputs| inputs.groups.get(&first_group(0)).cloned());
     assert!(first == again || first.unwrap().contains(19));
 }
 
 #[test]
 fn take_defers_all_offline_clusters_in_one_step() {
     let mut fixture = Fixture::new(r#"{"waves": [{"take": 1, "soak": "5m"}, {}]}"#, &["edge"; 20]);
-    let first = fixture.see(|inputs| inputs.places[&place(0)].min().unwrap());
-    fixture.silent = (0..20).filter(|number| number % 2 == first % 2).collect();
-    let next = fixture.see(|inputs| look(&fixture.rollout, inputs));
-    assert!(next.steps.contains(&Step::Aside(Bits(fixture.silent.clone()))), "{:?}", next.steps);
+    let first = fixture.with_inputs(|inputs| inputs.groups[&first_group(0)].min().unwrap());
+    fixture.offline = (0..20).filter(|number| number % 2 == first % 2).collect();
+    let next = fixture.with_inputs(|inputs| evaluate(&fixture.rollout, inputs));
+    assert!(next.steps.contains(&Step::Defer(Bits(fixture.offline.clone()))), "{:?}", next.steps);
 }
 
 #[test]
 fn no_update_starts_outside_a_window() {
     let policy = r#"{"waves": [{"windows": "cluster"}]}"#;
     let mut fixture = Fixture::new(policy, &["edge", "edge"]);
-    fixture.shut.insert(0);
+    fixture.window_closed.insert(0);
     assert_eq!(fixture.after(0), [1]);
-    assert_eq!(fixture.why(0), Some(Wait::Window));
-    fixture.shut = [1].into_iter().collect();
+    assert_eq!(fixture.wait_reason(0), Some(WaitReason::Window));
+    fixture.window_closed = [1].into_iter().collect();
     assert_eq!(fixture.after(0), [0], "a started update continues outside its window");
 }
 
@@ -396,17 +404,17 @@ fn deadline_does_not_run_while_a_dependency_blocks() {
     fixture.after(14);
     assert_eq!(fixture.rollout.state, State::Running);
     fixture.after(1);
-    assert_eq!(fixture.rollout.state, State::Failed(place(0)));
+    assert_eq!(fixture.rollout.state, State::Failed(first_group(0)));
 }
 
 #[test]
 fn held_clusters_block_their_wave_and_excluded_ones_do_not() {
     let mut fixture = Fixture::new(TWO, &["canary", "canary", "edge"]);
-    (fixture.held, fixture.left_alone) = ([0].into_iter().collect(), [1].into_iter().collect());
+    (fixture.held, fixture.excluded) = ([0].into_iter().collect(), [1].into_iter().collect());
     assert_eq!(fixture.after(60), NONE);
     fixture.held.clear();
     assert_eq!(fixture.after(0), [0]);
-    fixture.are_well([0]);
+    fixture.report_healthy([0]);
     assert_eq!(fixture.after(10), [2]);
 }
 
@@ -414,11 +422,11 @@ fn held_clusters_block_their_wave_and_excluded_ones_do_not() {
 fn impaired_hub_starts_and_fails_nothing() {
     let mut fixture = Fixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#, &["edge", "edge"]);
     fixture.after(0);
-    fixture.are_well([0]);
-    (fixture.silent, fixture.is_impaired) = ((0..2).collect(), true);
+    fixture.report_healthy([0]);
+    (fixture.offline, fixture.is_impaired) = ((0..2).collect(), true);
     assert_eq!(fixture.after(60), NONE);
-    assert!(fixture.rollout.failed.is_empty() && fixture.rollout.late.is_empty());
-    (fixture.silent, fixture.is_impaired) = (RoaringBitmap::new(), false);
+    assert!(fixture.rollout.failed.is_empty() && fixture.rollout.unhealthy.is_empty());
+    (fixture.offline, fixture.is_impaired) = (RoaringBitmap::new(), false);
     assert_eq!(fixture.after(0), [1]);
 }
 
@@ -427,7 +435,7 @@ fn clusters_that_match_no_wave_come_last() {
     let policy = r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}}]}"#;
     let mut fixture = Fixture::new(policy, &["edge", "canary"]);
     assert_eq!(fixture.after(0), [1]);
-    fixture.are_well([1]);
+    fixture.report_healthy([1]);
     assert_eq!(fixture.after(0), [0]);
 }
 
@@ -435,9 +443,9 @@ fn clusters_that_match_no_wave_come_last() {
 fn cluster_that_changes_wave_soaks_with_the_new_one() {
     let mut fixture = Fixture::new(TWO, &["canary", "edge", "edge"]);
     assert_eq!(fixture.after(0), [0]);
-    fixture.are_well([0]);
+    fixture.report_healthy([0]);
     assert_eq!(fixture.after(10), [1, 2]);
-    fixture.are_well([1, 2]);
+    fixture.report_healthy([1, 2]);
     fixture.after(4);
     fixture.labels[0].insert("tier".into(), "edge".into());
     fixture.after(1);

@@ -7,7 +7,7 @@ use roaring::RoaringBitmap;
 
 use crate::source::catalog::Amount;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::rollout::{Place, title};
+use crate::state::rollout::{WaveGroup, title};
 
 /// The attributes of a cluster that decide its wave.
 #[derive(Clone, Copy, Debug)]
@@ -16,18 +16,18 @@ pub struct Candidate<'a> {
     pub name: &'a str,
     pub labels: &'a BTreeMap<String, String>,
     /// Whether it was offline during its wave. A wave with `take` prefers other clusters.
-    pub is_aside: bool,
+    pub is_deferred: bool,
 }
 
 /// The clusters of each non-empty group.
-pub type Places = BTreeMap<Place, RoaringBitmap>;
+pub type GroupMembers = BTreeMap<WaveGroup, RoaringBitmap>;
 
 /// The clusters of each non-empty wave, by wave index.
-pub type Waves = BTreeMap<u32, RoaringBitmap>;
+pub type WaveMembers = BTreeMap<u32, RoaringBitmap>;
 
 #[must_use]
-pub fn by_wave(groups: &Places) -> Waves {
-    let mut waves = Waves::new();
+pub fn by_wave(groups: &GroupMembers) -> WaveMembers {
+    let mut waves = WaveMembers::new();
     for (group, members) in groups {
         *waves.entry(group.wave).or_default() |= members;
     }
@@ -36,8 +36,8 @@ pub fn by_wave(groups: &Places) -> Waves {
 
 /// Puts every cluster into the first wave that it matches.
 #[must_use]
-pub fn places(policy: &RolloutPolicySpec, clusters: &[Candidate<'_>]) -> Places {
-    let mut groups = Places::new();
+pub fn assign_groups(policy: &RolloutPolicySpec, clusters: &[Candidate<'_>]) -> GroupMembers {
+    let mut groups = GroupMembers::new();
     let mut remaining: Vec<Candidate<'_>> = clusters.to_vec();
     for (index, wave) in (0..).zip(&policy.waves) {
         let (mut matching, rest): (Vec<_>, Vec<_>) =
@@ -47,15 +47,15 @@ pub fn places(policy: &RolloutPolicySpec, clusters: &[Candidate<'_>]) -> Places 
             let count = usize::try_from(at_least_one(take, matching.len() as u64)).unwrap_or(usize::MAX);
             // Sort by name digest, so that canaries are not always the first names in the alphabet and a new cluster
             // displaces at most one.
-            matching.sort_by_cached_key(|cluster| (cluster.is_aside, Digest::of(cluster.name.as_bytes())));
+            matching.sort_by_cached_key(|cluster| (cluster.is_deferred, Digest::of(cluster.name.as_bytes())));
             remaining.extend(matching.split_off(count.min(matching.len())));
         }
         for cluster in matching {
             let group = wave.group_by.as_ref().and_then(|label| cluster.labels.get(label)).cloned().unwrap_or_default();
-            groups.entry(Place { wave: index, group }).or_default().insert(cluster.number);
+            groups.entry(WaveGroup { wave: index, group }).or_default().insert(cluster.number);
         }
     }
-    let unmatched = Place { wave: u32::try_from(policy.waves.len()).unwrap_or(u32::MAX), group: String::new() };
+    let unmatched = WaveGroup { wave: u32::try_from(policy.waves.len()).unwrap_or(u32::MAX), group: String::new() };
     if !remaining.is_empty() {
         groups.entry(unmatched).or_default().extend(remaining.iter().map(|cluster| cluster.number));
     }
@@ -64,7 +64,7 @@ pub fn places(policy: &RolloutPolicySpec, clusters: &[Candidate<'_>]) -> Places 
 
 /// Names a group in a message: `wave "canary"`, or `wave 2` if the wave has no name.
 #[must_use]
-pub fn wave_label(policy: &RolloutPolicySpec, group: &Place) -> String {
+pub fn wave_label(policy: &RolloutPolicySpec, group: &WaveGroup) -> String {
     let is_named = policy.waves.get(group.wave as usize).is_some_and(|wave| wave.name.is_some());
     if is_named { format!("wave \"{}\"", title(policy, group)) } else { title(policy, group) }
 }

@@ -102,11 +102,11 @@ impl JsonSchema for Amount {
 
 /// A duration in whole seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Span {
+pub struct DurationSpec {
     pub secs: u64,
 }
 
-impl Span {
+impl DurationSpec {
     #[must_use]
     pub const fn minutes(minutes: u64) -> Self {
         Self { secs: minutes * 60 }
@@ -119,7 +119,7 @@ impl Span {
     }
 }
 
-impl fmt::Display for Span {
+impl fmt::Display for DurationSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest = self.secs;
         for (unit, secs) in UNITS {
@@ -132,13 +132,13 @@ impl fmt::Display for Span {
     }
 }
 
-impl Serialize for Span {
+impl Serialize for DurationSpec {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Span {
+impl<'de> Deserialize<'de> for DurationSpec {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         Self::parse(&text).ok_or_else(|| {
@@ -147,7 +147,7 @@ impl<'de> Deserialize<'de> for Span {
     }
 }
 
-impl JsonSchema for Span {
+impl JsonSchema for DurationSpec {
     fn inline_schema() -> bool {
         true
     }
@@ -172,12 +172,12 @@ mod tests {
     #[test]
     fn parses_and_formats_durations() {
         for (text, secs) in [("10m", 600), ("1h30m", 5_400), ("0", 0), ("0s", 0), ("2d", 172_800)] {
-            assert_eq!(Span::parse(text), Some(Span { secs }), "{text}");
+            assert_eq!(DurationSpec::parse(text), Some(DurationSpec { secs }), "{text}");
         }
         for bad in ["", "10", "m", "1m1h", "-1m", "1.5h", "10x", "1µ", "99999999999999999999s"] {
-            assert_eq!(Span::parse(bad), None, "{bad}");
+            assert_eq!(DurationSpec::parse(bad), None, "{bad}");
         }
-        assert_eq!(Span { secs: 5_401 }.to_string(), "1h30m1s");
+        assert_eq!(DurationSpec { secs: 5_401 }.to_string(), "1h30m1s");
     }
 
     #[test]

@@ -8,20 +8,20 @@ use super::{Declared, full_name};
 
 /// In a strongly connected component up to this size, each bundle is shown a cycle through itself. In a larger one, all
 /// are shown the same cycle.
-const OWN_CIRCLE_MAX: usize = 50;
+const OWN_CYCLE_MAX: usize = 50;
 /// The maximum number of bundles that a message names.
 const NAMED_MAX: usize = 12;
 
 /// Maps each bundle that is part of a dependency cycle to a description of such a cycle.
-pub(super) fn circles(bundles: &BTreeMap<String, Declared<BundleSpec>>) -> BTreeMap<String, String> {
+pub(super) fn find_cycles(bundles: &BTreeMap<String, Declared<BundleSpec>>) -> BTreeMap<String, String> {
     let graph = Graph::of(bundles);
     let mut found = BTreeMap::new();
-    for component in graph.tangles() {
-        let shared = (component.len() > OWN_CIRCLE_MAX)
-            .then(|| component.first().and_then(|node| graph.circle(*node)))
+    for component in graph.cyclic_components() {
+        let shared = (component.len() > OWN_CYCLE_MAX)
+            .then(|| component.first().and_then(|node| graph.shortest_cycle(*node)))
             .flatten();
         for node in component {
-            let cycle = shared.clone().or_else(|| graph.circle(node));
+            let cycle = shared.clone().or_else(|| graph.shortest_cycle(node));
             found.extend(cycle.map(|cycle| (graph.name(node).to_owned(), cycle)));
         }
     }
@@ -48,12 +48,12 @@ impl<'a> Graph<'a> {
         self.names.get(node).copied().unwrap_or_default()
     }
 
-    fn on(&self, node: usize) -> &[usize] {
+    fn dependencies(&self, node: usize) -> &[usize] {
         self.edges.get(node).map_or(&[], Vec::as_slice)
     }
 
     /// The strongly connected components that contain a cycle (Kosaraju's algorithm, without recursion).
-    fn tangles(&self) -> Vec<Vec<usize>> {
+    fn cyclic_components(&self) -> Vec<Vec<usize>> {
         let mut dependents = vec![Vec::new(); self.edges.len()];
         for (node, on) in self.edges.iter().enumerate() {
             for next in on {
@@ -72,7 +72,7 @@ impl<'a> Graph<'a> {
         for start in done.into_iter().rev() {
             let mut component = Vec::new();
             visit(start, &dependents, &mut seen, &mut component);
-            if component.len() > 1 || self.on(start).contains(&start) && !component.is_empty() {
+            if component.len() > 1 || self.dependencies(start).contains(&start) && !component.is_empty() {
                 component.sort_unstable();
                 components.push(component);
             }
@@ -81,18 +81,18 @@ impl<'a> Graph<'a> {
     }
 
     /// Describes a shortest cycle through `start`.
-    fn circle(&self, start: usize) -> Option<String> {
+    fn shortest_cycle(&self, start: usize) -> Option<String> {
         let mut from: BTreeMap<usize, usize> = BTreeMap::new();
         let mut next = VecDeque::from([start]);
         while let Some(node) = next.pop_front() {
-            for on in self.on(node) {
+            for on in self.dependencies(node) {
                 if *on == start {
                     let mut path = vec![node];
                     while let Some(before) = path.last().and_then(|last| from.get(last)) {
                         path.push(*before);
                     }
                     path.reverse();
-                    return Some(self.words(&path));
+                    return Some(self.describe(&path));
                 }
                 if !from.contains_key(on) {
                     from.insert(*on, node);
@@ -103,7 +103,7 @@ impl<'a> Graph<'a> {
         None
     }
 
-    fn words(&self, path: &[usize]) -> String {
+    fn describe(&self, path: &[usize]) -> String {
         let mut names: Vec<String> = path.iter().take(NAMED_MAX).map(|node| self.name(*node).to_owned()).collect();
         if let Some(more @ 1..) = path.len().checked_sub(NAMED_MAX) {
             names.push(format!("{more} more"));
@@ -149,22 +149,22 @@ mod tests {
     fn excludes_bundles_that_only_lead_to_a_cycle() {
         // a → b → c → b, d → a, e ↔ f.
         let graph = graph(&[&[1], &[2], &[1], &[0], &[5], &[4]]);
-        let mut components = graph.tangles();
+        let mut components = graph.cyclic_components();
         components.sort();
         assert_eq!(components, [vec![1, 2], vec![4, 5]]);
-        assert_eq!(graph.circle(1).as_deref(), Some("b → c → b"));
-        assert_eq!(graph.circle(5).as_deref(), Some("f → e → f"));
-        assert_eq!(graph.circle(0), None);
+        assert_eq!(graph.shortest_cycle(1).as_deref(), Some("b → c → b"));
+        assert_eq!(graph.shortest_cycle(5).as_deref(), Some("f → e → f"));
+        assert_eq!(graph.shortest_cycle(0), None);
     }
 
     #[test]
     fn reports_shortest_cycle_and_truncates_long_ones() {
         // a → b → c → d → a, and c → a.
         let short = graph(&[&[1], &[2], &[3, 0], &[0]]);
-        assert_eq!(short.circle(0).as_deref(), Some("a → b → c → a"));
+        assert_eq!(short.shortest_cycle(0).as_deref(), Some("a → b → c → a"));
         let long = Graph { names: vec!["x"; 1_000], edges: (0..1_000).map(|node| vec![(node + 1) % 1_000]).collect() };
-        assert_eq!(long.tangles().len(), 1);
-        let names = long.circle(0).unwrap_or_default();
+        assert_eq!(long.cyclic_components().len(), 1);
+        let names = long.shortest_cycle(0).unwrap_or_default();
         assert!(names.contains("988 more") && names.len() < 200, "{names}");
     }
 }

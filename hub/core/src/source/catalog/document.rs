@@ -34,7 +34,7 @@ const KINDS: [(&str, Kind); 6] = [
 
 /// A parsed document. It records neither source nor file, so that identical content is parsed only once.
 #[derive(Debug)]
-pub(super) struct Read {
+pub(super) struct ParsedDocument {
     pub(super) line: u32,
     /// Kind and name, if they could be read.
     pub(super) kind: Option<Kind>,
@@ -70,10 +70,10 @@ struct Metadata {
 }
 
 /// Parses a non-empty document.
-pub(super) fn read(document: &Document) -> Read {
+pub(super) fn read(document: &Document) -> ParsedDocument {
     let root = &document.root;
     let kind_text = root.get("kind").and_then(Node::text);
-    let mut parsed = Read {
+    let mut parsed = ParsedDocument {
         line: document.line,
         kind: KINDS.iter().find(|(name, _)| Some(*name) == kind_text).map(|(_, kind)| *kind),
         name: root
@@ -94,7 +94,7 @@ pub(super) fn read(document: &Document) -> Read {
     parsed
 }
 
-fn header(root: &Node, kind: Option<&str>, parsed: &mut Read) -> Result<(), Finding> {
+fn header(root: &Node, kind: Option<&str>, parsed: &mut ParsedDocument) -> Result<(), Finding> {
     let Data::Map(entries) = &root.data else {
         return Err(Finding::defect(
             root.line,
@@ -200,7 +200,7 @@ fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {
 
 fn declared<S: DeserializeOwned>(root: &Node, spec: &Node, metadata: Metadata) -> Result<Declared<S>, Finding> {
     // YAML aliases can expand a short document enormously, and the expanded form is stored with every commit.
-    let bytes = spec.length();
+    let bytes = spec.expanded_size();
     if bytes > limits::DECLARATION_BYTES_MAX {
         let message = format!(
             "the declaration is {bytes} bytes after expanding YAML aliases; the limit is {}",

@@ -6,22 +6,22 @@ use std::sync::Arc;
 
 use proto_model::limits;
 
-use super::document::{self, Item, Kind, Read};
+use super::document::{self, Item, Kind, ParsedDocument};
 use super::spec::May;
-use super::validate::{Finding, Weight};
-use super::{Catalog, Declared, Defect, full_name, references, shown};
+use super::validate::{Finding, Severity};
+use super::{Catalog, Declared, Defect, full_name, references, sanitize};
 use crate::source::tree::{File, Snapshot, is_declaration};
 use crate::source::yaml;
 
 /// Parsed declaration files by Git blob id, so that a commit parses only the files that it changes.
 #[derive(Debug, Default)]
 pub struct Cache {
-    files: BTreeMap<String, Arc<FileRead>>,
+    files: BTreeMap<String, Arc<ParsedFile>>,
 }
 
 #[derive(Debug)]
-struct FileRead {
-    documents: Result<Vec<Read>, yaml::Error>,
+struct ParsedFile {
+    documents: Result<Vec<ParsedDocument>, yaml::Error>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -33,9 +33,9 @@ pub struct Parsed {
 }
 
 /// A document that declares a certain kind and name. There may be several for the same one.
-struct Claim<'a> {
+struct Candidate<'a> {
     file: &'a str,
-    read: &'a Read,
+    read: &'a ParsedDocument,
 }
 
 /// Parses the declarations of a snapshot. `last` is the source's previous catalog. It supplies the last valid version
@@ -55,7 +55,7 @@ pub fn parse_within(
     cache: &mut Cache,
 ) -> Parsed {
     let empty = Catalog::default();
-    let mut builder = State {
+    let mut builder = CatalogBuilder {
         source,
         last: last.unwrap_or(&empty),
         catalog: Catalog { may: may.cloned(), ..Catalog::default() },
@@ -67,7 +67,7 @@ pub fn parse_within(
         if !snapshot.declares(path) {
             // Removing the opt-in must not remove the declarations of the other files.
             if declared_in(builder.last, path) {
-                builder.refuse_file(
+                builder.reject_file(
                     path,
                     0,
                     ".yml declarations are read only if the source's root has a drover.yml; rename the file to .yaml",
@@ -79,32 +79,32 @@ pub fn parse_within(
             Ok(read) => {
                 used.insert(path.as_str(), (file.id.clone(), read));
             }
-            Err(message) => builder.refuse_file(path, 0, &message),
+            Err(message) => builder.reject_file(path, 0, &message),
         }
     }
     cache.files = used.values().cloned().collect();
-    let mut candidates: BTreeMap<(Kind, &str), Vec<Claim<'_>>> = BTreeMap::new();
+    let mut candidates: BTreeMap<(Kind, &str), Vec<Candidate<'_>>> = BTreeMap::new();
     for (path, (_, file)) in &used {
         match &file.documents {
-            Err(error) => builder.refuse_file(path, error.line, &error.message),
+            Err(error) => builder.reject_file(path, error.line, &error.message),
             Ok(documents) => {
                 for read in documents {
-                    builder.tell(path, read);
+                    builder.report_findings(path, read);
                     match (read.kind, &read.name) {
                         (Some(kind), Some(name)) => {
-                            candidates.entry((kind, name)).or_default().push(Claim { file: path, read });
+                            candidates.entry((kind, name)).or_default().push(Candidate { file: path, read });
                         }
-                        _ => builder.refuse_document(path, read),
+                        _ => builder.reject_document(path, read),
                     }
                 }
             }
         }
     }
     for ((kind, name), candidates) in candidates {
-        builder.settle(kind, name, candidates);
+        builder.resolve(kind, name, candidates);
     }
     builder.keep_unreadable();
-    builder.forget_forbidden();
+    builder.drop_forbidden();
     references::check(&mut builder.catalog, builder.last, source, &mut builder.defects);
     builder.catalog.variable_sets.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     builder.catalog.health_checks.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
@@ -120,7 +120,7 @@ fn declared_in(catalog: &Catalog, file: &str) -> bool {
         || catalog.health_checks.iter().any(|item| item.file == file)
 }
 
-fn read_file(file: &File, cache: &Cache) -> Result<Arc<FileRead>, String> {
+fn read_file(file: &File, cache: &Cache) -> Result<Arc<ParsedFile>, String> {
     if let Some(read) = cache.files.get(&file.id) {
         return Ok(Arc::clone(read));
     }
@@ -134,7 +134,7 @@ fn read_file(file: &File, cache: &Cache) -> Result<Arc<FileRead>, String> {
         Some(bytes) if bytes.len() <= max => {
             let documents = yaml::read(bytes)
                 .map(|documents| documents.iter().filter(|item| !item.root.is_null()).map(document::read).collect());
-            Ok(Arc::new(FileRead { documents }))
+            Ok(Arc::new(ParsedFile { documents }))
         }
         Some(_) => Err(format!("the file is larger than {max} bytes; split it")),
         None => {
@@ -147,7 +147,7 @@ fn read_file(file: &File, cache: &Cache) -> Result<Arc<FileRead>, String> {
     }
 }
 
-struct State<'a> {
+struct CatalogBuilder<'a> {
     source: &'a str,
     last: &'a Catalog,
     catalog: Catalog,
@@ -156,42 +156,42 @@ struct State<'a> {
     unreadable: BTreeMap<&'a str, Defect>,
 }
 
-impl<'a> State<'a> {
-    fn full(&self, name: &str) -> String {
+impl<'a> CatalogBuilder<'a> {
+    fn qualify(&self, name: &str) -> String {
         full_name(self.source, name)
     }
 
-    fn refuse_file(&mut self, path: &'a str, line: u32, message: &str) {
+    fn reject_file(&mut self, path: &'a str, line: u32, message: &str) {
         let defect = Defect { file: path.into(), line, message: message.into(), bundle: None, note: false };
         self.defects.insert(defect.clone());
         self.unreadable.insert(path, defect);
-        self.boundary(path, None);
+        self.add_boundary(path, None);
     }
 
     /// A document without a readable kind or name could be any declaration that its file had before.
-    fn refuse_document(&mut self, path: &'a str, read: &Read) {
+    fn reject_document(&mut self, path: &'a str, read: &ParsedDocument) {
         let finding = read.findings.iter().find(|finding| finding.is_defect());
         let line = finding.map_or(read.line, |finding| finding.line);
         let message = finding.map_or("the declaration is invalid", |finding| &finding.message).to_owned();
         let defect = Defect { file: path.into(), line, message, bundle: None, note: false };
         self.unreadable.entry(path).or_insert(defect);
-        self.boundary(path, read.path.as_deref());
+        self.add_boundary(path, read.path.as_deref());
     }
 
-    fn boundary(&mut self, file: &str, path: Option<&str>) {
+    fn add_boundary(&mut self, file: &str, path: Option<&str>) {
         if let Some(directory) = directory(file, path.unwrap_or(".")) {
             self.catalog.boundaries.insert(directory);
         }
     }
 
     /// Turns the findings of a document into defects.
-    fn tell(&mut self, file: &str, read: &Read) {
+    fn report_findings(&mut self, file: &str, read: &ParsedDocument) {
         let bundle = match (read.kind, &read.name) {
-            (Some(Kind::Bundle), Some(name)) => Some(self.full(name)),
+            (Some(Kind::Bundle), Some(name)) => Some(self.qualify(name)),
             _ => None,
         };
-        for Finding { line, message, weight } in &read.findings {
-            let note = *weight == Weight::Note;
+        for Finding { line, message, severity: weight } in &read.findings {
+            let note = *weight == Severity::Note;
             self.defects.insert(Defect {
                 file: file.into(),
                 line: *line,
@@ -203,7 +203,7 @@ impl<'a> State<'a> {
     }
 
     /// Chooses among the documents that declare the same kind and name.
-    fn settle(&mut self, kind: Kind, name: &str, candidates: Vec<Claim<'a>>) {
+    fn resolve(&mut self, kind: Kind, name: &str, candidates: Vec<Candidate<'a>>) {
         let before = self.last_file(kind, name);
         let winner = candidates.iter().position(|candidate| Some(candidate.file) == before).unwrap_or(0);
         let Some(first) = candidates.get(winner) else {
@@ -217,33 +217,33 @@ impl<'a> State<'a> {
             let line = loser.read.line;
             self.defects.insert(Defect { file: loser.file.into(), line, message, bundle: None, note: false });
             if kind == Kind::Bundle {
-                self.boundary(loser.file, loser.read.path.as_deref());
+                self.add_boundary(loser.file, loser.read.path.as_deref());
             }
         }
         if let Some(message) = self.forbidden(kind, name) {
-            self.refuse(kind, name, first, &message);
+            self.reject(kind, name, first, &message);
             // A forbidden declaration does not keep its last valid version, except that a bundle is held.
             if kind == Kind::Bundle {
-                self.keep(kind, name, first, Some(message));
+                self.keep_last_valid(kind, name, first, Some(message));
             }
             return;
         }
-        match (&first.read.item, self.max(kind)) {
+        match (&first.read.item, self.reached_limit(kind)) {
             (Some(_), Some(max)) => {
                 let message =
                     format!("{kind:?} {name} exceeds the limit of {max} declarations of this kind; remove some");
-                self.refuse(kind, name, first, &message);
-                self.keep(kind, name, first, Some(message));
+                self.reject(kind, name, first, &message);
+                self.keep_last_valid(kind, name, first, Some(message));
             }
-            (Some(item), None) => self.take(first, item),
-            (None, _) => self.keep(kind, name, first, None),
+            (Some(item), None) => self.accept(first, item),
+            (None, _) => self.keep_last_valid(kind, name, first, None),
         }
     }
 
     /// Why this source may not declare this kind and name, regardless of the spec.
     fn forbidden(&self, kind: Kind, name: &str) -> Option<String> {
         match &self.catalog.may {
-            Some(may) => may.refuses(kind),
+            Some(may) => may.forbids(kind),
             None if kind == Kind::Source && name == self.source => {
                 Some(format!("the source name {name} is taken by the root source; choose another name"))
             }
@@ -251,14 +251,14 @@ impl<'a> State<'a> {
         }
     }
 
-    fn refuse(&mut self, kind: Kind, name: &str, candidate: &Claim<'_>, message: &str) {
-        let bundle = (kind == Kind::Bundle).then(|| self.full(name));
+    fn reject(&mut self, kind: Kind, name: &str, candidate: &Candidate<'_>, message: &str) {
+        let bundle = (kind == Kind::Bundle).then(|| self.qualify(name));
         let (file, line, message) = (candidate.file.into(), candidate.read.line, message.to_owned());
         self.defects.insert(Defect { file, line, message, bundle, note: false });
     }
 
     /// The limit for a kind, if it has been reached.
-    fn max(&self, kind: Kind) -> Option<usize> {
+    fn reached_limit(&self, kind: Kind) -> Option<usize> {
         let (found, max) = match kind {
             Kind::Cluster => (self.catalog.clusters.len(), limits::CLUSTERS_MAX),
             Kind::Bundle => (self.catalog.bundles.len(), limits::BUNDLES_PER_SOURCE_MAX),
@@ -271,7 +271,7 @@ impl<'a> State<'a> {
     }
 
     fn last_file(&self, kind: Kind, name: &str) -> Option<&'a str> {
-        let qualified_name = self.full(name);
+        let qualified_name = self.qualify(name);
         match kind {
             Kind::Cluster => self.last.clusters.get(name).map(|item| &*item.file),
             Kind::VariableSet => self.last.variable_sets.iter().find(|item| item.name == name).map(|item| &*item.file),
@@ -282,36 +282,36 @@ impl<'a> State<'a> {
         }
     }
 
-    fn take(&mut self, candidate: &Claim<'_>, item: &Item) {
+    fn accept(&mut self, candidate: &Candidate<'_>, item: &Item) {
         match item {
             Item::Cluster(item) => {
-                let item = self.placed(candidate, item);
+                let item = self.with_location(candidate, item);
                 self.catalog.clusters.insert(item.name.clone(), item);
             }
             Item::VariableSet(item) => {
-                let item = self.placed(candidate, item);
+                let item = self.with_location(candidate, item);
                 self.catalog.variable_sets.push(item);
             }
             Item::Bundle(item) => {
-                let item = self.placed(candidate, item);
+                let item = self.with_location(candidate, item);
                 self.catalog.bundles.insert(item.full_name(), item);
             }
             Item::RolloutPolicy(item) => {
-                let item = self.placed(candidate, item);
+                let item = self.with_location(candidate, item);
                 self.catalog.policies.insert(item.full_name(), item);
             }
             Item::HealthCheck(item) => {
-                let item = self.placed(candidate, item);
+                let item = self.with_location(candidate, item);
                 self.catalog.health_checks.push(item);
             }
             Item::Source(item) => {
-                let item = self.placed(candidate, item);
+                let item = self.with_location(candidate, item);
                 self.catalog.sources.insert(item.name.clone(), item);
             }
         }
     }
 
-    fn placed<S: Clone>(&self, candidate: &Claim<'_>, item: &Declared<S>) -> Declared<S> {
+    fn with_location<S: Clone>(&self, candidate: &Candidate<'_>, item: &Declared<S>) -> Declared<S> {
         let mut item = item.clone();
         item.source = self.source.into();
         item.file = candidate.file.into();
@@ -320,8 +320,8 @@ impl<'a> State<'a> {
 
     /// Keeps the last valid version of a rejected declaration. `why` is given if the reason is not among the document's
     /// findings.
-    fn keep(&mut self, kind: Kind, name: &str, candidate: &Claim<'_>, reason: Option<String>) {
-        let qualified_name = self.full(name);
+    fn keep_last_valid(&mut self, kind: Kind, name: &str, candidate: &Candidate<'_>, reason: Option<String>) {
+        let qualified_name = self.qualify(name);
         match kind {
             Kind::Cluster => {
                 let last = self.last.clusters.get(name).cloned();
@@ -339,7 +339,7 @@ impl<'a> State<'a> {
                 let reason = found.map(|finding| finding.message.clone()).or(reason);
                 let reason = reason.unwrap_or_else(|| "the declaration is invalid".into());
                 self.hold(qualified_name, format!("{}:{line}: {reason}", candidate.file));
-                self.boundary(candidate.file, candidate.read.path.as_deref());
+                self.add_boundary(candidate.file, candidate.read.path.as_deref());
             }
             Kind::HealthCheck => {
                 let last = self.last.health_checks.iter().find(|item| item.name == name);
@@ -362,14 +362,14 @@ impl<'a> State<'a> {
         if let Some(last) = self.last.bundles.get(&qualified_name) {
             self.catalog.bundles.insert(qualified_name.clone(), last.clone());
         }
-        self.catalog.held.insert(qualified_name, shown(&reason, limits::DEFECT_BYTES_MAX));
+        self.catalog.held.insert(qualified_name, sanitize(&reason, limits::DEFECT_BYTES_MAX));
     }
 
     /// Drops kept declarations that the source is no longer permitted to have.
-    fn forget_forbidden(&mut self) {
+    fn drop_forbidden(&mut self) {
         let Some(may) = self.catalog.may.clone() else { return };
         let Catalog { clusters, variable_sets, health_checks, policies, sources, .. } = &mut self.catalog;
-        let forbids = |kind| may.refuses(kind).is_some();
+        let forbids = |kind| may.forbids(kind).is_some();
         clusters.retain(|_, _| !forbids(Kind::Cluster));
         variable_sets.retain(|_| !forbids(Kind::VariableSet));
         health_checks.retain(|_| !forbids(Kind::HealthCheck));
@@ -417,7 +417,7 @@ impl<'a> State<'a> {
                 self.hold(qualified_name.clone(), format!("{location}: {}", reason.message));
                 // Status finds the reason for a hold through the defect that names the bundle.
                 self.defects.remove(reason);
-                self.defects.insert(reason.clone().holding(qualified_name));
+                self.defects.insert(reason.clone().with_held_bundle(qualified_name));
             }
         }
     }

@@ -17,7 +17,7 @@ const DEFAULT_NAMESPACE: &str = "default";
 
 impl May {
     /// Why the source may not declare `kind`; `None` if it may.
-    pub(super) fn refuses(&self, kind: Kind) -> Option<String> {
+    pub(super) fn forbids(&self, kind: Kind) -> Option<String> {
         let declarable = match kind {
             Kind::Cluster | Kind::Source => {
                 return Some(format!("a {kind:?} can only be declared in the root source; move the document there"));
@@ -38,8 +38,8 @@ impl May {
     /// Checks a bundle's declaration.
     pub(super) fn check(&self, item: &Declared<BundleSpec>) -> Vec<Defect> {
         let mut defects = Vec::new();
-        if let Some(namespace) = item.spec.namespace.as_deref().filter(|entry| !self.takes_namespace(entry)) {
-            defects.push(item.defect("spec.namespace", self.wrong_namespace(namespace)));
+        if let Some(namespace) = item.spec.namespace.as_deref().filter(|entry| !self.allows_namespace(entry)) {
+            defects.push(item.defect("spec.namespace", self.namespace_error(namespace)));
         }
         let helm = item.spec.render.as_ref().and_then(|render| render.helm.as_ref());
         if let Some(name) =
@@ -60,8 +60,8 @@ impl May {
         // Impersonating a service account of another namespace would gain that account's permissions.
         let account = item.spec.service_account.as_ref();
         let account = account.and_then(|text| service_account(text, item.spec.namespace.as_deref()).ok());
-        if let Some(account) = account.filter(|entry| !self.takes_namespace(&entry.namespace)) {
-            defects.push(item.defect("spec.serviceAccount", self.wrong_namespace(&account.namespace)));
+        if let Some(account) = account.filter(|entry| !self.allows_namespace(&entry.namespace)) {
+            defects.push(item.defect("spec.serviceAccount", self.namespace_error(&account.namespace)));
         }
         defects
     }
@@ -88,16 +88,16 @@ impl May {
             });
         }
         let namespace = if identity.namespace.is_empty() { DEFAULT_NAMESPACE } else { &identity.namespace };
-        (!self.takes_namespace(namespace)).then(|| format!("{identity}: {}", self.wrong_namespace(namespace)))
+        (!self.allows_namespace(namespace)).then(|| format!("{identity}: {}", self.namespace_error(namespace)))
     }
 
-    fn takes_namespace(&self, namespace: &str) -> bool {
+    fn allows_namespace(&self, namespace: &str) -> bool {
         // Validation of the Source rejects invalid globs. Here they match nothing.
         let matches = |glob: &String| matcher(glob).is_some_and(|glob| glob.is_match(namespace));
         self.namespaces.as_ref().is_none_or(|globs| globs.iter().any(matches))
     }
 
-    fn wrong_namespace(&self, namespace: &str) -> String {
+    fn namespace_error(&self, namespace: &str) -> String {
         let globs = self.namespaces.iter().flatten().map(String::as_str);
         let globs: Vec<&str> = globs.collect();
         format!("namespace {namespace} is not allowed for this source; may.namespaces allows: {}", globs.join(", "))
@@ -160,7 +160,7 @@ mod tests {
         let limit = |text: &str| May { clusters: Some(serde_json::from_str(text).unwrap()), ..May::default() };
         let labels = |team: &str| [("team".to_owned(), team.to_owned())].into();
         let may = limit(r#"{"selector": {"matchLabels": {"team": "a"}}}"#);
-        assert!(may.sees(&labels("a")) && !may.sees(&labels("b")));
-        assert!(limit(r#"{"selector": {}}"#).sees(&labels("b")) && May::default().sees(&labels("b")));
+        assert!(may.can_target(&labels("a")) && !may.can_target(&labels("b")));
+        assert!(limit(r#"{"selector": {}}"#).can_target(&labels("b")) && May::default().can_target(&labels("b")));
     }
 }

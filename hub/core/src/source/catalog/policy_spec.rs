@@ -6,7 +6,7 @@ use std::fmt;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::amount::{Amount, Span};
+use super::amount::{Amount, DurationSpec};
 use super::guard::GuardSpec;
 use crate::source::selector::Selector;
 
@@ -20,7 +20,7 @@ pub struct RolloutPolicySpec {
     pub waves: Vec<Wave>,
     /// Time that each cluster has to become Healthy, counted from when its dependencies are met.
     #[serde(default = "default_deadline")]
-    pub deadline: Span,
+    pub deadline: DurationSpec,
     /// Number or percentage of failed clusters tolerated per wave, or per group with `groupBy`.
     #[serde(default = "zero")]
     pub failure_budget: Amount,
@@ -56,14 +56,14 @@ impl RolloutPolicySpec {
 
     /// Whether the policy is a single wave with default settings, which updates all clusters at once, connected or not.
     #[must_use]
-    pub fn is_at_once(&self) -> bool {
+    pub fn is_all_at_once(&self) -> bool {
         self.waves == [Wave::default()]
     }
 
     /// Removes all soak times. Used for a bundle's first deployment, which cannot break anything that is running.
     #[must_use]
     pub fn without_soak(mut self) -> Self {
-        self.waves.iter_mut().for_each(|wave| wave.soak = Span::default());
+        self.waves.iter_mut().for_each(|wave| wave.soak = DurationSpec::default());
         self
     }
 }
@@ -87,7 +87,7 @@ pub struct Wave {
     pub max_concurrent: Amount,
     /// How long all clusters of the wave must stay Healthy before the next wave starts.
     #[serde(default)]
-    pub soak: Span,
+    pub soak: DurationSpec,
     /// Whether an operator must approve the wave before it starts.
     #[serde(default)]
     pub approval: Approval,
@@ -107,7 +107,7 @@ impl Default for Wave {
             selector: Selector::default(),
             take: None,
             max_concurrent: hundred_percent(),
-            soak: Span::default(),
+            soak: DurationSpec::default(),
             approval: Approval::default(),
             group_by: None,
             windows: None,
@@ -159,7 +159,7 @@ pub struct Window {
     /// Start of the window, as a cron expression with five fields.
     pub schedule: String,
     /// How long the window stays open.
-    pub duration: Span,
+    pub duration: DurationSpec,
     /// IANA time zone of the schedule, such as `Europe/Berlin`.
     #[serde(default = "utc")]
     pub timezone: String,
@@ -226,13 +226,13 @@ impl JsonSchema for Windows {
 }
 
 fn default_waves() -> Vec<Wave> {
-    let canary = |take| Wave { take: Some(take), soak: Span::minutes(5), ..Wave::default() };
+    let canary = |take| Wave { take: Some(take), soak: DurationSpec::minutes(5), ..Wave::default() };
     let others = Wave { max_concurrent: Amount::Percent(25), ..Wave::default() };
     vec![canary(Amount::Count(1)), canary(Amount::Percent(10)), others]
 }
 
-fn default_deadline() -> Span {
-    Span::minutes(15)
+fn default_deadline() -> DurationSpec {
+    DurationSpec::minutes(15)
 }
 
 fn zero() -> Amount {

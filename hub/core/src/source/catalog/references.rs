@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cycles::circles;
+use super::cycles::find_cycles;
 use super::parse::directory;
 use super::{Catalog, Declared, Defect, full_name};
 use crate::source::catalog::spec::BundleSpec;
@@ -10,12 +10,12 @@ use crate::source::yaml::unknown;
 
 /// Budget of name comparisons for "did you mean" suggestions, across all defects of a source. Each suggestion compares
 /// against every bundle.
-const NEAREST_LOOKS_MAX: usize = 1_000_000;
+const SUGGESTION_COMPARISONS_MAX: usize = 1_000_000;
 
 /// Holds the bundles with invalid references, restoring their last valid version from `last`.
 pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects: &mut BTreeSet<Defect>) {
     let known: BTreeSet<&String> = catalog.bundles.keys().chain(catalog.held.keys()).collect();
-    let cyclic = circles(&catalog.bundles);
+    let cyclic = find_cycles(&catalog.bundles);
     let successors = successors(catalog, last);
     let mut held = Vec::new();
     for (qualified_name, item) in &catalog.bundles {
@@ -23,11 +23,11 @@ pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects
             continue;
         }
         let mut found = Vec::new();
-        path(item, &mut found);
+        check_path(item, &mut found);
         found.extend(catalog.may.iter().flat_map(|may| may.check(item)));
-        policy(catalog, item, &mut found);
-        dependencies(item, source, &known, defects.len(), &mut found);
-        replaces(item, &known, &successors, &mut found);
+        check_policy(catalog, item, &mut found);
+        check_dependencies(item, source, &known, defects.len(), &mut found);
+        check_replaces(item, &known, &successors, &mut found);
         if let Some(cycle) = cyclic.get(qualified_name) {
             found.push(item.defect("spec.dependsOn", format!("dependency cycle: {cycle}")));
         }
@@ -36,7 +36,7 @@ pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects
         }
         defects.extend(found.into_iter().map(|defect| match defect.note {
             true => defect,
-            false => defect.holding(qualified_name),
+            false => defect.with_held_bundle(qualified_name),
         }));
     }
     for (qualified_name, reason) in held {
@@ -53,14 +53,14 @@ pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects
     }
 }
 
-fn path(item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
+fn check_path(item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
     if directory(&item.file, &item.spec.path).is_none() {
         let message = format!("path {:?} is outside the source", item.spec.path);
         defects.push(item.defect("spec.path", message));
     }
 }
 
-fn policy(catalog: &Catalog, item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
+fn check_policy(catalog: &Catalog, item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
     let Some(name) = &item.spec.rollout else {
         return;
     };
@@ -88,7 +88,7 @@ fn successors(catalog: &Catalog, last: &Catalog) -> BTreeMap<String, String> {
 }
 
 /// A bundle may only replace bundles of its own source that are no longer declared.
-fn replaces(
+fn check_replaces(
     item: &Declared<BundleSpec>,
     known: &BTreeSet<&String>,
     successors: &BTreeMap<String, String>,
@@ -113,7 +113,7 @@ fn replaces(
     }
 }
 
-fn dependencies(
+fn check_dependencies(
     item: &Declared<BundleSpec>,
     source: &str,
     known: &BTreeSet<&String>,
@@ -128,7 +128,7 @@ fn dependencies(
         let field = format!("spec.dependsOn.{index}");
         found.push(if qualified_name.starts_with(&format!("{source}/")) {
             let own = known.iter().filter_map(|name| name.strip_prefix(source)?.strip_prefix('/'));
-            let message = match defects.saturating_mul(known.len()) < NEAREST_LOOKS_MAX {
+            let message = match defects.saturating_mul(known.len()) < SUGGESTION_COMPARISONS_MAX {
                 true => unknown("bundle", &dependency.bundle, &own.collect::<Vec<_>>()),
                 false => format!("unknown bundle {:?}", dependency.bundle),
             };

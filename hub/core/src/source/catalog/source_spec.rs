@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::amount::Span;
+use super::amount::DurationSpec;
 use crate::source::selector::Selector;
 
 /// An additional Git repository for the hub to read. Only the root source can declare one.
@@ -26,7 +26,7 @@ pub struct SourceSpec {
     pub credentials: Option<String>,
     /// How often to poll for new commits. Defaults to about one minute. A webhook triggers a fetch immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub poll: Option<Span>,
+    pub poll: Option<DurationSpec>,
     /// Action to take when the ref moves to a commit that does not descend from the previous one, as after a force
     /// push.
     #[serde(default)]
@@ -127,7 +127,7 @@ impl Default for May {
 impl May {
     /// Whether the source's bundles may target a cluster with these labels.
     #[must_use]
-    pub fn sees(&self, labels: &BTreeMap<String, String>) -> bool {
+    pub fn can_target(&self, labels: &BTreeMap<String, String>) -> bool {
         self.clusters.as_ref().is_none_or(|limit| limit.selector.matches(labels))
     }
 }

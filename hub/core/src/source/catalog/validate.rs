@@ -22,11 +22,11 @@ use crate::source::window;
 pub(super) struct Finding {
     pub(super) line: u32,
     pub(super) message: String,
-    pub(super) weight: Weight,
+    pub(super) severity: Severity,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Weight {
+pub(super) enum Severity {
     /// The document is rejected.
     Defect,
     /// The document is still accepted.
@@ -35,11 +35,11 @@ pub(super) enum Weight {
 
 impl Finding {
     pub(super) fn defect(line: u32, message: impl Into<String>) -> Self {
-        Self { line, message: message.into(), weight: Weight::Defect }
+        Self { line, message: message.into(), severity: Severity::Defect }
     }
 
     pub(super) fn is_defect(&self) -> bool {
-        self.weight == Weight::Defect
+        self.severity == Severity::Defect
     }
 }
 
@@ -50,12 +50,12 @@ struct Findings<'a, S> {
 }
 
 impl<S> Findings<'_, S> {
-    fn add(&mut self, path: &str, severity: Weight, message: impl Into<String>) {
-        self.out.push(Finding { line: self.item.line_of(path), message: message.into(), weight: severity });
+    fn add(&mut self, path: &str, severity: Severity, message: impl Into<String>) {
+        self.out.push(Finding { line: self.item.line_of(path), message: message.into(), severity });
     }
 
     fn defect(&mut self, path: &str, message: impl Into<String>) {
-        self.add(path, Weight::Defect, message);
+        self.add(path, Severity::Defect, message);
     }
 
     fn selector(&mut self, path: &str, selector: &Selector) {
@@ -88,7 +88,7 @@ impl<S> Findings<'_, S> {
     }
 
     /// Validates the health check at `path`.
-    fn check(&mut self, path: &str, check: &HealthCheckSpec) {
+    fn health_check(&mut self, path: &str, check: &HealthCheckSpec) {
         // Lines are recorded only down to a certain depth.
         let field_path = |field: &str| match format!("{path}.{field}") {
             deep if self.item.lines.contains_key(&deep) => deep,
@@ -147,7 +147,7 @@ pub(super) fn variable_set(item: &Declared<VariableSetSpec>, out: &mut Vec<Findi
 
 pub(super) fn health_check(item: &Declared<HealthCheckSpec>, out: &mut Vec<Finding>) {
     let mut findings = Findings { item, out };
-    findings.check("spec", &item.spec);
+    findings.health_check("spec", &item.spec);
 }
 
 pub(super) fn policy(item: &Declared<RolloutPolicySpec>, out: &mut Vec<Finding>) {
@@ -242,13 +242,13 @@ pub fn url(url: &str) -> Result<(), &'static str> {
 
 pub(super) fn bundle(item: &Declared<BundleSpec>, out: &mut Vec<Finding>) {
     let mut findings = Findings { item, out };
-    shape(item, &mut findings);
+    bundle_fields(item, &mut findings);
     variables(item, &mut findings);
     render(item, &mut findings);
     apply_options::check(item, &mut findings);
 }
 
-fn shape(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
+fn bundle_fields(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
     let spec = &item.spec;
     if let Some(namespace) = &spec.namespace
         && let Err(error) = name::check_label("namespace", namespace, 63)
@@ -265,7 +265,7 @@ fn shape(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
     let checks = spec.health.iter().flat_map(|health| &health.checks);
     findings.at_most("spec.health.checks", checks.clone().count(), limits::HEALTH_CHECKS_PER_BUNDLE_MAX);
     for (index, check) in checks.enumerate() {
-        findings.check(&format!("spec.health.checks.{index}"), check);
+        findings.health_check(&format!("spec.health.checks.{index}"), check);
     }
     findings.at_most("spec.targets", spec.targets.len(), limits::TARGETS_PER_BUNDLE_MAX);
     findings.at_most("spec.overrides", spec.overrides.len(), limits::TARGETS_PER_BUNDLE_MAX);

@@ -140,7 +140,7 @@ impl<'de> Deserializer<'de> for &'de Node {
     ) -> Result<V::Value, DeError> {
         let Data::Text(text) = &self.data else {
             return self
-                .deserialize_any(Words { name, variants })
+                .deserialize_any(ExpectedVariants { name, variants })
                 .and_then(|never: String| Err(de::Error::unknown_variant(&never, variants)));
         };
         let variant: StrDeserializer<'_, DeError> = text.as_str().into_deserializer();
@@ -154,12 +154,12 @@ impl<'de> Deserializer<'de> for &'de Node {
 }
 
 /// Lists an enum's variants in the error for a value that is not a string.
-struct Words {
+struct ExpectedVariants {
     name: &'static str,
     variants: &'static [&'static str],
 }
 
-impl Visitor<'_> for Words {
+impl Visitor<'_> for ExpectedVariants {
     type Value = String;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -12,7 +12,7 @@ use super::{Data, Document, Error, Key, Node, scalar};
 /// The outer error means that the text is not JSON, and may still be YAML.
 pub(super) fn read(text: &str) -> Result<Result<Vec<Document>, Error>, serde_json::Error> {
     let mut documents = Vec::new();
-    let mut stream = serde_json::Deserializer::from_str(text).into_iter::<Loose>();
+    let mut stream = serde_json::Deserializer::from_str(text).into_iter::<Unlocated>();
     loop {
         let offset = stream.byte_offset();
         let start = text.len() - text[offset..].trim_start().len();
@@ -27,7 +27,7 @@ pub(super) fn read(text: &str) -> Result<Result<Vec<Document>, Error>, serde_jso
                 return Ok(Err(Error::new(line, message)));
             }
             Some(Err(error)) => return Err(error),
-            Some(Ok(Loose(data))) => {
+            Some(Ok(Unlocated(data))) => {
                 let mut root = Node { line, data };
                 set_lines(&mut root, line);
                 documents.push(Document { line, root });
@@ -51,9 +51,9 @@ fn set_lines(node: &mut Node, line: u32) {
 }
 
 /// A value whose lines are not set yet.
-struct Loose(Data);
+struct Unlocated(Data);
 
-impl<'de> Deserialize<'de> for Loose {
+impl<'de> Deserialize<'de> for Unlocated {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(Visitor { depth: 0 }).map(Self)
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
 use super::scalar::{self, TYPES};
-use super::{Budget, Data, Document, Error, Key, Node, check_depth, twice};
+use super::{Budget, Data, Document, Error, Key, Node, check_depth, duplicate_key};
 
 /// Each anchored node with its depth and node count, by anchor id.
 type Anchors = BTreeMap<usize, (Node, usize, usize)>;
@@ -166,14 +166,14 @@ impl<'a> Reader<'a> {
 struct Entries {
     list: Vec<(Key, Node)>,
     /// For each key: its index in `list`, and whether it was written explicitly rather than merged in.
-    at: BTreeMap<String, (usize, bool)>,
+    positions: BTreeMap<String, (usize, bool)>,
 }
 
 impl Entries {
     fn insert(&mut self, key: Key, value: Node, repeated: Option<&mut Vec<Key>>) -> Result<(), Error> {
-        match self.at.get_mut(&key.text) {
+        match self.positions.get_mut(&key.text) {
             Some((index, true)) => {
-                repeated.ok_or_else(|| twice(&key.text, key.line, self.list[*index].0.line))?.push(key.clone());
+                repeated.ok_or_else(|| duplicate_key(&key.text, key.line, self.list[*index].0.line))?.push(key.clone());
                 self.list[*index] = (key, value);
                 Ok(())
             }
@@ -183,7 +183,7 @@ impl Entries {
                 Ok(())
             }
             None => {
-                self.at.insert(key.text.clone(), (self.list.len(), true));
+                self.positions.insert(key.text.clone(), (self.list.len(), true));
                 self.list.push((key, value));
                 Ok(())
             }
@@ -196,10 +196,10 @@ impl Entries {
         match value.data {
             Data::Map(entries) => {
                 for (key, value) in entries {
-                    if let Some((index, _)) = self.at.get(&key.text) {
+                    if let Some((index, _)) = self.positions.get(&key.text) {
                         self.list[*index] = (key, value);
                     } else {
-                        self.at.insert(key.text.clone(), (self.list.len(), false));
+                        self.positions.insert(key.text.clone(), (self.list.len(), false));
                         self.list.push((key, value));
                     }
                 }

@@ -4,17 +4,17 @@ use std::borrow::Cow;
 
 use super::Error;
 
-const MARK: char = '\u{feff}';
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
-pub(super) fn of(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
+pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
     let text: Cow<'_, str> = match bytes {
         // Windows shells write UTF-16 when their output is redirected to a file.
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?.into(),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?.into(),
         _ => utf8(bytes)?.into(),
     };
-    let needs_normalizing = text.contains(MARK) || text.contains("---#") || text.contains("\r\r\n");
-    Ok(if needs_normalizing { lines(&text).into() } else { text })
+    let needs_normalizing = text.contains(BYTE_ORDER_MARK) || text.contains("---#") || text.contains("\r\r\n");
+    Ok(if needs_normalizing { normalize_lines(&text).into() } else { text })
 }
 
 fn utf8(bytes: &[u8]) -> Result<&str, Error> {
@@ -40,11 +40,11 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> {
 /// Applies kubectl's line-by-line preprocessing without changing the number of lines. It removes the byte order marks
 /// of concatenated files, accepts `---#` as a separator although YAML requires a space, and drops one carriage return
 /// before a line feed.
-fn lines(text: &str) -> String {
+fn normalize_lines(text: &str) -> String {
     let mut normalized = String::with_capacity(text.len() + 16);
     let mut at_document_start = true;
     for line in text.split_inclusive('\n') {
-        let bare = line.trim_start_matches(MARK);
+        let bare = line.trim_start_matches(BYTE_ORDER_MARK);
         let separator =
             bare.strip_prefix("---").filter(|rest| rest.trim_start().is_empty() || rest.starts_with([' ', '#']));
         let line = if at_document_start || separator.is_some() { bare } else { line };

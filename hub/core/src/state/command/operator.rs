@@ -8,18 +8,21 @@ use super::Token;
 /// An audited request from an operator.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Act {
+pub struct OperatorRequest {
     /// The client's request id: a repetition returns the first result.
     pub request: String,
     /// The name in the operator's certificate.
-    pub who: String,
-    pub why: String,
-    pub deed: Deed,
+    #[serde(rename = "who")]
+    pub actor: String,
+    #[serde(rename = "why")]
+    pub reason: String,
+    #[serde(rename = "deed")]
+    pub action: OperatorAction,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub enum Deed {
+pub enum OperatorAction {
     CreateToken(Token),
     CreateReplicaToken {
         id: String,
@@ -41,7 +44,8 @@ pub enum Deed {
         cluster: String,
         /// Full name of the bundle; `None`: the whole cluster.
         bundle: Option<String>,
-        span_millis: u64,
+        #[serde(rename = "span_millis")]
+        duration_millis: u64,
     },
     /// Records that a backup, which includes the hub's keys, was taken.
     Backup,
@@ -65,7 +69,8 @@ pub enum Deed {
         bundle: String,
         /// Digest of the goal that the operator reviewed. The action is refused for any other.
         goal: Digest,
-        order: Order,
+        #[serde(rename = "order")]
+        action: RolloutAction,
     },
     ApproveDeletions {
         bundle: String,
@@ -76,7 +81,7 @@ pub enum Deed {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub enum Order {
+pub enum RolloutAction {
     /// Starts no further clusters.
     Pause,
     /// Continues after a pause or despite failures.

@@ -5,8 +5,8 @@ use super::*;
 /// Applies all queued entries and returns them.
 fn entries(hub: &mut Hub) -> Vec<Entry> {
     let mut out = Vec::new();
-    while let Some(next) = hub.waiting.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now) {
-        assert_eq!(next.complaints, []);
+    while let Some(next) = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now) {
+        assert_eq!(next.invalid_moves, []);
         hub.fleet.apply(&next.entry).unwrap();
         out.push(next.entry);
     }
@@ -23,7 +23,7 @@ fn large_fleet_stays_within_entry_limits() {
     let declared: BTreeMap<_, _> =
         (0..1_000).map(|n| format!("cluster-{n}")).map(|name| (name.clone(), labels(&name))).collect();
     while let Some(command) = publish::declare(&hub.fleet, "main", &declared) {
-        hub.waiting.push(command);
+        hub.queue.push(command);
         assert!(entries(&mut hub).iter().all(|entry| entry.encode().len() <= limits::ENTRY_BYTES_MAX));
     }
     assert_eq!(hub.fleet.clusters.len(), 1_000);
@@ -33,21 +33,21 @@ fn large_fleet_stays_within_entry_limits() {
     let wanted: Vec<(&str, Pair)> = bundles.iter().map(|name| (&**name, pair)).collect();
     let names: Vec<&str> = declared.keys().map(String::as_str).collect();
     for command in hub.commands("c1", &wanted, &names) {
-        hub.waiting.push(command);
+        hub.queue.push(command);
     }
     assert!(entries(&mut hub).iter().all(|entry| entry.encode().len() <= limits::ENTRY_BYTES_MAX));
     assert!(hub.fleet.bundles.values().all(|bundle| bundle.is_at_goal() && bundle.assigned.len() == 1_000));
     // Report every bundle in a few clusters, then remove everything from Git.
-    let report = hub.a_report(&pair);
+    let report = hub.healthy_report(&pair);
     for bundle in &bundles {
         for cluster in 0..5 {
             let report = Report { bundle: format!("main/{bundle}"), ..report.clone() };
             let cluster = format!("cluster-{cluster}");
-            hub.waiting.report(cluster.clone(), hub.session(&cluster), report);
+            hub.queue.report(cluster.clone(), hub.session(&cluster), report);
         }
     }
     for command in hub.commands("c2", &[], &[]) {
-        hub.waiting.push(command);
+        hub.queue.push(command);
     }
     for entry in entries(&mut hub) {
         assert!(entry.encode().len() <= limits::ENTRY_BYTES_MAX, "{}", entry.encode().len());
@@ -77,10 +77,10 @@ fn many_fallbacks_stay_within_entry_limits() {
     let clusters = hub.fleet.clusters.values().map(|known| (own(known), known.number));
     let goal =
         clusters.map(|(variables, number)| (Pair { variables, ..two }, [number].into_iter().collect())).collect();
-    let wanted = Wanted { path: "web".into(), guard: Guard::default(), policy: hub.policy.clone(), goal };
+    let wanted = DesiredBundle { path: "web".into(), guard: Guard::default(), policy: hub.policy.clone(), goal };
     let bundles = [("main/web".to_owned(), wanted)].into();
     let head = publish::Head { source: "main".into(), commit: "c3".into(), bundles, ..publish::Head::default() };
-    publish::publish(&hub.fleet, &head).into_iter().for_each(|command| hub.waiting.push(command));
+    publish::publish(&hub.fleet, &head).into_iter().for_each(|command| hub.queue.push(command));
     assert!(entries(hub).iter().all(|entry| entry.encode().len() <= limits::ENTRY_BYTES_MAX));
     let bundle = hub.bundle("web");
     let have = bundle.assigned.keys().filter_map(|cluster| hub.fleet.assigned(&bundle, *cluster));
@@ -119,11 +119,11 @@ fn readded_bundle_survives_a_late_removal_report() {
     hub.approve("web", "r1");
     assert!(hub.bundle("web").removing.contains(0));
     // The report and the publish share one entry.
-    let gone = Report { variant: None, objects: 0, generation: hub.generation("a"), ..hub.a_report(&pair) };
+    let gone = Report { variant: None, objects: 0, generation: hub.generation("a"), ..hub.healthy_report(&pair) };
     for command in hub.commands("c3", &[("web", pair)], &["a"]) {
-        hub.waiting.push(command);
+        hub.queue.push(command);
     }
-    hub.waiting.report("a".into(), hub.session("a"), Report { bundle: "main/web".into(), ..gone });
+    hub.queue.report("a".into(), hub.session("a"), Report { bundle: "main/web".into(), ..gone });
     hub.run();
     assert_eq!(hub.fleet.assigned(&hub.bundle("web"), 0), Some(pair));
 }
@@ -138,12 +138,13 @@ fn approval_covers_only_the_reviewed_moves() {
     let shown = held_digest(&held(&hub.fleet, &known));
     // The held moves change before the approval.
     hub.publish_to("c3", &[("web", pair)], &["a"]);
-    let action = Deed::ApproveDeletions { bundle: "main/web".into(), shown };
+    let action = OperatorAction::ApproveDeletions { bundle: "main/web".into(), shown };
     assert!(apply(&mut hub.fleet, operator("r1", action)).is_err());
     // They change after the approval, before the move.
     let known = hub.bundle("web");
     let shown = held_digest(&held(&hub.fleet, &known));
-    apply(&mut hub.fleet, operator("r2", Deed::ApproveDeletions { bundle: "main/web".into(), shown })).unwrap();
+    apply(&mut hub.fleet, operator("r2", OperatorAction::ApproveDeletions { bundle: "main/web".into(), shown }))
+        .unwrap();
     assert_eq!(hub.bundle("web").approved.len(), 1);
     for command in hub.commands("c4", &[("web", pair)], &["a", "b"]) {
         apply(&mut hub.fleet, command).unwrap();
@@ -159,7 +160,7 @@ fn rewind_approval_is_used_once() {
     let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish_to("c2", &[("web", pair)], &["a"]);
     let rewind = |commit: &str| Command::Rewind { source: "main".into(), commit: commit.into() };
-    let approve = Deed::ApproveRewind { source: "main".into(), commit: "c1".into() };
+    let approve = OperatorAction::ApproveRewind { source: "main".into(), commit: "c1".into() };
     apply(&mut hub.fleet, rewind("c1")).unwrap();
     apply(&mut hub.fleet, operator("r1", approve)).unwrap();
     // Publishing the accepted head again, after a cluster was removed, keeps the approval.
@@ -203,6 +204,6 @@ fn changed_source_url_discards_the_head_and_is_audited() {
     assert!(hub.fleet.sources["main"].head.is_some() && hub.fleet.audit.is_empty());
     apply(&mut hub.fleet, from("/elsewhere")).unwrap();
     assert_eq!(hub.fleet.sources["main"].head, None);
-    assert!(hub.fleet.audit.back().unwrap().what.contains("c1"), "{:?}", hub.fleet.audit);
+    assert!(hub.fleet.audit.back().unwrap().action.contains("c1"), "{:?}", hub.fleet.audit);
     assert_eq!(hub.bundle("web").goal.len(), 1, "goals stay until a new head is published");
 }

@@ -2,7 +2,7 @@
 
 use super::rollout::RolloutFixture;
 use super::*;
-use crate::state::command::Order;
+use crate::state::command::RolloutAction;
 
 const HOUR: u64 = 3_600_000;
 
@@ -17,7 +17,7 @@ fn deletions_are_summed_over_the_fleet_and_a_day() {
     assert_eq!(hub.bundle("y").held[&0].objects, 4, "four more are too many for one day");
     for (hours, is_allowed) in [(22, false), (3, true)] {
         hub.now += hours * HOUR;
-        hub.waiting.plan_all();
+        hub.queue.plan_all();
         hub.run();
         assert_eq!(hub.bundle("y").is_at_goal(), is_allowed, "{hours} hours later");
     }
@@ -29,15 +29,15 @@ fn rollback_respects_max_concurrent() {
     let release = fixture.hub.bundle("web").releases[0].release;
     let two = fixture.publish("c2", 3);
     for count in 1..=3 {
-        let have: Vec<String> = fixture.have(two).into_iter().map(str::to_owned).collect();
+        let have: Vec<String> = fixture.clusters_with(two).into_iter().map(str::to_owned).collect();
         assert_eq!(have.len(), count);
-        have.iter().for_each(|cluster| fixture.is_well(cluster, two));
+        have.iter().for_each(|cluster| fixture.report_healthy(cluster, two));
     }
-    fixture.order(Order::RollBack { to: release }).unwrap();
+    fixture.act(RolloutAction::RollBack { to: release }).unwrap();
     for count in 1..=3 {
-        let have: Vec<String> = fixture.have(first).into_iter().map(str::to_owned).collect();
+        let have: Vec<String> = fixture.clusters_with(first).into_iter().map(str::to_owned).collect();
         assert_eq!(have.len(), count, "{:?}", fixture.rollout());
-        have.iter().for_each(|cluster| fixture.is_well(cluster, first));
+        have.iter().for_each(|cluster| fixture.report_healthy(cluster, first));
     }
 }
 
@@ -48,13 +48,13 @@ fn previously_unhealthy_cluster_takes_no_slot() {
         bundle: "main/web".into(),
         generation: fixture.hub.generation("b"),
         health: Health::Degraded,
-        ..fixture.hub.a_report(&first)
+        ..fixture.hub.healthy_report(&first)
     };
-    fixture.hub.waiting.report("b".into(), fixture.hub.session("b"), degraded);
+    fixture.hub.queue.report("b".into(), fixture.hub.session("b"), degraded);
     fixture.hub.run();
     let two = fixture.publish("c2", 3);
     assert_eq!(fixture.hub.bundle("web").health(1), Health::Degraded, "b");
-    assert_eq!(fixture.have(two), ["a"], "there is one slot, and a has it");
+    assert_eq!(fixture.clusters_with(two), ["a"], "there is one slot, and a has it");
 }
 
 #[test]

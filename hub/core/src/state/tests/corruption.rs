@@ -17,19 +17,19 @@ fn hub() -> (Hub, Vec<Entry>) {
     let mut commands = hub.commands("c2", &[("web", pairs[1])], &["a", "b"]);
     commands.push(Command::Enrol { cluster: "c".into(), token: "t".into(), key: Digest([1; 32]) });
     commands.push(Command::Attach { cluster: "c".into(), session: 1, presented: 0, uid: "u".into(), incarnation: 0 });
-    commands.push(operator("r", Deed::ReplaceCluster("a".into())));
+    commands.push(operator("r", OperatorAction::ReplaceCluster("a".into())));
     let moves = command::BundleMoves {
         bundle: "main/web".into(),
         clusters: command::Bits([0, 1].into()),
         permits: vec![(0, proto_model::Permit { deletions: 2, ..Default::default() }, 2)],
         held: vec![(4, command::Bits([1].into()))],
-        stays: command::Bits([1].into()),
-        hands: command::Bits([0].into()),
-        takers: [("main/web".into(), command::Bits([0].into()))].into(),
-        leaves: command::Bits([0].into()),
-        joins: Vec::new(),
+        keeps_objects: command::Bits([1].into()),
+        transfers: command::Bits([0].into()),
+        new_owners: [("main/web".into(), command::Bits([0].into()))].into(),
+        orphans: command::Bits([0].into()),
+        fallbacks: Vec::new(),
         steps: vec![crate::state::rollout::Step::End],
-        words: vec![(7, "Failed".into())],
+        messages: vec![(7, "Failed".into())],
     };
     commands.push(Command::Move(moves));
     for command in commands {
@@ -84,7 +84,7 @@ proptest! {
             for cluster in clusters {
                 let _ = read.entries(&cluster, |_| None);
             }
-            let _ = crate::planner::plan(&mut crate::planner::Survey::default(), &read, &hub.facts, &Guard::default(), &crate::planner::Around::default(), read.bundles.keys());
+            let _ = crate::planner::plan(&mut crate::planner::PlannerIndex::default(), &read, &hub.facts, &Guard::default(), &crate::planner::PlannerInputs::default(), read.bundles.keys());
         }
     }
 }

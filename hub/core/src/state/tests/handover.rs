@@ -5,11 +5,11 @@ use proto_model::annotations::Prune;
 
 use super::*;
 
-fn some(range: std::ops::Range<usize>) -> Vec<String> {
+fn object_names(range: std::ops::Range<usize>) -> Vec<String> {
     range.map(|n| format!("object-{n}")).collect()
 }
 
-fn asking(names: &[(&str, Prune)], orphans: bool) -> Identities {
+fn with_policies(names: &[(&str, Prune)], orphans: bool) -> Identities {
     let identity =
         |name: &str| Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "shop".into(), name: name.into() };
     Identities { objects: names.iter().map(|(name, prune)| (identity(name), *prune)).collect(), orphans }
@@ -20,11 +20,11 @@ impl Hub {
     fn entries(&mut self, commit: &str, bundles: &[(&str, Pair)]) -> Vec<Vec<String>> {
         let all: Vec<String> = self.fleet.clusters.keys().cloned().collect();
         for command in self.commands(commit, bundles, &all.iter().map(String::as_str).collect::<Vec<_>>()) {
-            self.waiting.push(command);
+            self.queue.push(command);
         }
         let mut out = Vec::new();
-        while let Some(next) = self.waiting.next(&self.fleet, &self.facts, &Guard::default(), self.now) {
-            assert_eq!(next.complaints, []);
+        while let Some(next) = self.queue.next(&self.fleet, &self.facts, &Guard::default(), self.now) {
+            assert_eq!(next.invalid_moves, []);
             let moves = next.entry.commands.iter().filter_map(|command| match command {
                 Command::Move(moves) if !moves.clusters.0.is_empty() => Some(moves.bundle.clone()),
                 _ => None,
@@ -54,9 +54,9 @@ fn renamed_bundle_transfers_everything_in_one_entry() {
 #[test]
 fn objects_the_new_owner_omits_count_as_deletions() {
     let mut hub = Hub::new(&["a"]);
-    let all = hub.facts.variant("ConfigMap", &some(0..30));
-    let most = hub.facts.variant("ConfigMap", &some(0..29));
-    let few = hub.facts.variant("ConfigMap", &some(0..10));
+    let all = hub.facts.variant("ConfigMap", &object_names(0..30));
+    let most = hub.facts.variant("ConfigMap", &object_names(0..29));
+    let few = hub.facts.variant("ConfigMap", &object_names(0..10));
     hub.publish("c1", &[("old", all)]);
     hub.publish("c2", &[("new", most)]);
     assert_eq!(hub.bundle("old").permit(0).deletions, 1, "one is deleted, the others are transferred");
@@ -75,7 +75,8 @@ fn objects_the_new_owner_omits_count_as_deletions() {
 #[test]
 fn two_bundles_swap_objects_in_one_entry() {
     let mut hub = Hub::new(&["a"]);
-    let (one, two) = (hub.facts.variant("ConfigMap", &some(0..9)), hub.facts.variant("ConfigMap", &some(9..18)));
+    let (one, two) =
+        (hub.facts.variant("ConfigMap", &object_names(0..9)), hub.facts.variant("ConfigMap", &object_names(9..18)));
     hub.publish("c1", &[("x", one), ("y", two)]);
     assert_eq!(hub.entries("c2", &[("x", two), ("y", one)]), [["main/x", "main/y"]]);
     assert!(hub.bundle("x").is_at_goal() && hub.bundle("y").is_at_goal());
@@ -85,10 +86,10 @@ fn two_bundles_swap_objects_in_one_entry() {
 #[test]
 fn transfer_waits_for_a_held_new_owner() {
     let mut hub = Hub::new(&["a"]);
-    let mine = hub.facts.variant("ConfigMap", &some(0..2));
-    let less = hub.facts.variant("ConfigMap", &some(0..1));
-    let theirs = hub.facts.variant("ConfigMap", &some(10..40));
-    let taken = hub.facts.variant("ConfigMap", &some(1..2));
+    let mine = hub.facts.variant("ConfigMap", &object_names(0..2));
+    let less = hub.facts.variant("ConfigMap", &object_names(0..1));
+    let theirs = hub.facts.variant("ConfigMap", &object_names(10..40));
+    let taken = hub.facts.variant("ConfigMap", &object_names(1..2));
     hub.publish("c1", &[("giver", mine), ("taker", theirs)]);
     // The new owner would delete thirty objects, which the guard holds.
     assert_eq!(hub.entries("c2", &[("giver", less), ("taker", taken)]), [[""; 0]; 0]);
@@ -104,9 +105,10 @@ fn transfer_waits_for_a_held_new_owner() {
 #[test]
 fn object_dropped_during_a_transfer_may_be_deleted_by_either_owner() {
     let mut hub = Hub::new(&["a"]);
-    let (both, one) = (hub.facts.variant("ConfigMap", &some(0..2)), hub.facts.variant("ConfigMap", &some(0..1)));
+    let (both, one) =
+        (hub.facts.variant("ConfigMap", &object_names(0..2)), hub.facts.variant("ConfigMap", &object_names(0..1)));
     let (theirs, more) = (
-        hub.facts.variant("ConfigMap", &some(5..6)),
+        hub.facts.variant("ConfigMap", &object_names(5..6)),
         hub.facts.variant("ConfigMap", &["object-1".into(), "object-5".into()]),
     );
     hub.publish("c1", &[("giver", both), ("taker", theirs)]);
@@ -114,12 +116,12 @@ fn object_dropped_during_a_transfer_may_be_deleted_by_either_owner() {
     assert_eq!(hub.bundle("giver").permit(0), Permit::default());
     let mut settled = Hub {
         fleet: hub.fleet.clone(),
-        waiting: Waiting::new(),
+        queue: ProposalQueue::new(),
         facts: FakeFacts(hub.facts.0.clone(), BTreeMap::new(), BTreeMap::new()),
         ..hub
     };
     hub = Hub {
-        waiting: Waiting::new(),
+        queue: ProposalQueue::new(),
         fleet: settled.fleet.clone(),
         facts: FakeFacts(settled.facts.0.clone(), BTreeMap::new(), BTreeMap::new()),
         now: settled.now,
@@ -137,8 +139,10 @@ fn object_dropped_during_a_transfer_may_be_deleted_by_either_owner() {
 #[test]
 fn previous_owner_inherits_the_orphan_permit() {
     let mut hub = Hub::new(&["a"]);
-    let (both, one) = (hub.facts.variant("ConfigMap", &some(0..2)), hub.facts.variant("ConfigMap", &some(0..1)));
-    let leaves = |names: &[&str]| asking(&names.iter().map(|name| (*name, Prune::Delete)).collect::<Vec<_>>(), true);
+    let (both, one) =
+        (hub.facts.variant("ConfigMap", &object_names(0..2)), hub.facts.variant("ConfigMap", &object_names(0..1)));
+    let leaves =
+        |names: &[&str]| with_policies(&names.iter().map(|name| (*name, Prune::Delete)).collect::<Vec<_>>(), true);
     let (theirs, more) = (hub.facts.of(leaves(&["object-5"])), hub.facts.of(leaves(&["object-1", "object-5"])));
     hub.publish("c1", &[("giver", both), ("taker", theirs)]);
     hub.publish("c2", &[("giver", one), ("taker", more)]);
@@ -150,9 +154,10 @@ fn previous_owner_inherits_the_orphan_permit() {
 #[test]
 fn previous_owner_does_not_delete_an_object_the_new_owner_keeps() {
     let mut hub = Hub::new(&["a"]);
-    let (both, one) = (hub.facts.variant("ConfigMap", &some(0..2)), hub.facts.variant("ConfigMap", &some(0..1)));
-    let kept = hub.facts.of(asking(&[("object-1", Prune::Keep), ("object-5", Prune::Delete)], false));
-    let less = hub.facts.of(asking(&[("object-5", Prune::Delete)], false));
+    let (both, one) =
+        (hub.facts.variant("ConfigMap", &object_names(0..2)), hub.facts.variant("ConfigMap", &object_names(0..1)));
+    let kept = hub.facts.of(with_policies(&[("object-1", Prune::Keep), ("object-5", Prune::Delete)], false));
+    let less = hub.facts.of(with_policies(&[("object-5", Prune::Delete)], false));
     hub.publish("c1", &[("giver", both), ("taker", less)]);
     hub.publish("c2", &[("giver", one), ("taker", kept)]);
     // The cluster missed both commits: it still has the object, and no bundle declares it.
@@ -175,18 +180,18 @@ fn validation_rejects_a_move_before_the_new_owner() {
         ..Default::default()
     };
     let lint = |moves: &[command::BundleMoves]| {
-        guard::lint(&Guard::default(), &mut guard::Losses::new(&hub.fleet, &hub.facts), moves)
+        guard::validate(&Guard::default(), &mut guard::RemovalCache::new(&hub.fleet, &hub.facts), moves)
     };
     assert_eq!(lint(&[one("main/old"), one("main/new")]), []);
-    let early = guard::Complaint::Early { bundle: "main/old".into(), cluster: 0, to: "main/new".into() };
+    let early = guard::InvalidMove::BeforeNewOwner { bundle: "main/old".into(), cluster: 0, to: "main/new".into() };
     assert_eq!(lint(&[one("main/old")]), [early]);
 }
 
 #[test]
 fn prune_confirm_waits_for_approval() {
     let mut hub = Hub::new(&["a"]);
-    let both = hub.facts.of(asking(&[("a", Prune::Confirm), ("b", Prune::Delete)], false));
-    let less = hub.facts.of(asking(&[("b", Prune::Delete)], false));
+    let both = hub.facts.of(with_policies(&[("a", Prune::Confirm), ("b", Prune::Delete)], false));
+    let less = hub.facts.of(with_policies(&[("b", Prune::Delete)], false));
     hub.publish("c1", &[("web", both)]);
     hub.publish("c2", &[("web", less)]);
     assert_eq!(hub.bundle("web").held.get(&0).map(|hold| hold.objects), Some(1), "held although it is only one object");
@@ -201,7 +206,7 @@ fn removing_an_orphaning_bundle_keeps_its_objects() {
     let mut hub = Hub::new(&["a"]);
     let many: Vec<String> = names(30);
     let all: Vec<(&str, Prune)> = many.iter().map(|name| (name.as_str(), Prune::Delete)).collect();
-    let pair = hub.facts.of(asking(&all, true));
+    let pair = hub.facts.of(with_policies(&all, true));
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     let web = hub.bundle("web");
@@ -233,7 +238,7 @@ fn prune_keep_objects_do_not_trigger_the_guard() {
     let mut hub = Hub::new(&["a"]);
     let many: Vec<String> = names(30);
     let all: Vec<(&str, Prune)> = many.iter().map(|name| (name.as_str(), Prune::Keep)).collect();
-    let pair = hub.facts.of(asking(&all, false));
+    let pair = hub.facts.of(with_policies(&all, false));
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     let web = hub.bundle("web");

@@ -1,12 +1,12 @@
 //! Regression tests for mistakes that other rollout controllers are known to make.
 
 use super::rollout::{CANARY, RolloutFixture};
-use crate::state::command::Order;
+use crate::state::command::RolloutAction;
 use crate::state::rollout::State;
 
 /// The clusters that have a pair, and then all others.
 fn split(fixture: &RolloutFixture, pair: crate::state::command::Pair) -> (Vec<String>, Vec<String>) {
-    let have: Vec<String> = fixture.have(pair).into_iter().map(str::to_owned).collect();
+    let have: Vec<String> = fixture.clusters_with(pair).into_iter().map(str::to_owned).collect();
     let others = ["a", "b", "c"].into_iter().filter(|one| !have.iter().any(|cluster| cluster == one));
     let others = others.map(str::to_owned).collect();
     (have, others)
@@ -19,45 +19,45 @@ fn does_not_advance_on_stale_status() {
     let canary = split(&fixture, two).0.remove(0);
     // The canary reports again that it is healthy on the old content.
     fixture.hub.report(&canary, "web", fixture.hub.generation(&canary) - 1, Some(first));
-    fixture.after(12);
-    assert_eq!(fixture.have(two).len(), 1);
+    fixture.advance(12);
+    assert_eq!(fixture.clusters_with(two).len(), 1);
 }
 
 #[test]
 fn offline_cluster_does_not_keep_a_slot_forever() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
-    fixture.silent(&["a"]);
+    fixture.set_offline(&["a"]);
     let two = fixture.publish("c2", 3);
     for cluster in ["b", "c"] {
-        fixture.is_well(cluster, two);
-        fixture.after(1);
+        fixture.report_healthy(cluster, two);
+        fixture.advance(1);
     }
-    assert_eq!(fixture.have(two), ["b", "c"]);
+    assert_eq!(fixture.clusters_with(two), ["b", "c"]);
     assert_eq!(fixture.rollout().state, State::Done);
     // A cluster that goes offline after its update does not keep the slot either.
-    fixture.silent(&[]);
-    fixture.is_well("a", two);
+    fixture.set_offline(&[]);
+    fixture.report_healthy("a", two);
     let three = fixture.publish("c3", 4);
     let (given, _) = split(&fixture, three);
-    fixture.silent(&[&given[0]]);
-    fixture.after(16);
-    fixture.order(Order::Resume).unwrap();
-    assert_eq!(fixture.have(three).len(), 2);
+    fixture.set_offline(&[&given[0]]);
+    fixture.advance(16);
+    fixture.act(RolloutAction::Resume).unwrap();
+    assert_eq!(fixture.clusters_with(three).len(), 2);
 }
 
 #[test]
 fn soak_does_not_use_an_old_timestamp() {
     let (mut fixture, _) = RolloutFixture::new(CANARY);
     // All clusters have been healthy for an hour.
-    fixture.after(60);
+    fixture.advance(60);
     let two = fixture.publish("c2", 3);
     let canary = split(&fixture, two).0.remove(0);
-    fixture.after(5);
-    fixture.is_well(&canary, two);
-    fixture.after(9);
-    assert_eq!(fixture.have(two).len(), 1);
-    fixture.after(1);
-    assert_eq!(fixture.have(two).len(), 3);
+    fixture.advance(5);
+    fixture.report_healthy(&canary, two);
+    fixture.advance(9);
+    assert_eq!(fixture.clusters_with(two).len(), 1);
+    fixture.advance(1);
+    assert_eq!(fixture.clusters_with(two).len(), 3);
 }
 
 #[test]
@@ -65,14 +65,14 @@ fn new_cluster_does_not_restart_the_rollout() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1, "soak": "10m"}]}"#);
     let two = fixture.publish("c2", 3);
     let first = split(&fixture, two).0.remove(0);
-    fixture.after(5);
+    fixture.advance(5);
     let before = fixture.rollout();
     fixture.hub.declare(&["a", "b", "c", "d"]);
     fixture.publish("c2", 3);
     let now = fixture.rollout();
-    assert_eq!((now.number, now.well_since, now.moved), (before.number, before.well_since, before.moved));
-    fixture.is_well(&first, two);
-    assert_eq!(fixture.have(two).len(), 2);
+    assert_eq!((now.number, now.soak_start, now.moved), (before.number, before.soak_start, before.moved));
+    fixture.report_healthy(&first, two);
+    assert_eq!(fixture.clusters_with(two).len(), 2);
 }
 
 #[test]
@@ -80,10 +80,10 @@ fn clusters_matching_no_wave_are_deployed() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"selector": {"matchLabels": {"tier": "nowhere"}}}]}"#);
     let two = fixture.publish("c2", 3);
     for cluster in ["a", "b", "c"] {
-        fixture.is_well(cluster, two);
-        fixture.after(0);
+        fixture.report_healthy(cluster, two);
+        fixture.advance(0);
     }
-    assert_eq!(fixture.have(two).len(), 3);
+    assert_eq!(fixture.clusters_with(two).len(), 3);
 }
 
 #[test]
@@ -92,9 +92,9 @@ fn respects_maintenance_windows() {
     let never = r#"{"waves": [{"windows": [{"schedule": "0 0 30 2 *", "duration": "1h"}]}]}"#;
     let (mut fixture, _) = RolloutFixture::new(never);
     let two = fixture.publish("c2", 3);
-    fixture.silent(&[]);
-    fixture.after(24 * 60);
-    assert_eq!(fixture.have(two).len(), 0);
+    fixture.set_offline(&[]);
+    fixture.advance(24 * 60);
+    assert_eq!(fixture.clusters_with(two).len(), 0);
 }
 
 #[test]
@@ -102,16 +102,16 @@ fn next_commit_does_not_undo_a_rollback() {
     let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
     let two = fixture.publish("c2", 3);
     for cluster in ["a", "b", "c"] {
-        fixture.is_well(cluster, two);
+        fixture.report_healthy(cluster, two);
     }
     let before = fixture.hub.bundle("web").releases.iter().find(|one| one.commit == "c1").map(|one| one.release);
-    let result = fixture.order(Order::RollBack { to: before.unwrap() });
+    let result = fixture.act(RolloutAction::RollBack { to: before.unwrap() });
     assert!(result.is_ok(), "{result:?}");
-    assert_eq!(fixture.have(first).len(), 3);
+    assert_eq!(fixture.clusters_with(first).len(), 3);
     // Further commits still contain the rolled-back content.
     for commit in ["c3", "c4"] {
         fixture.publish(commit, 3);
-        fixture.after(60);
+        fixture.advance(60);
     }
-    assert_eq!((fixture.have(first).len(), fixture.have(two).len()), (3, 0));
+    assert_eq!((fixture.clusters_with(first).len(), fixture.clusters_with(two).len()), (3, 0));
 }

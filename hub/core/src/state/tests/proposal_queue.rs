@@ -11,8 +11,8 @@ fn attach(cluster: &str, session: u64) -> Command {
 }
 
 fn join(hub: &mut Hub, cluster: &str) {
-    hub.waiting.push(Command::Token(Token { names: vec!["*".into()], ..token(100) }));
-    hub.waiting.push(enrol(cluster));
+    hub.queue.push(Command::Token(Token { names: vec!["*".into()], ..token(100) }));
+    hub.queue.push(enrol(cluster));
     hub.run();
 }
 
@@ -20,16 +20,16 @@ fn join(hub: &mut Hub, cluster: &str) {
 fn batches_attaches_and_isolates_refused_commands() {
     let mut hub = Hub::new(&[]);
     let admits = Token { names: vec!["*".into()], ..token(100) };
-    hub.waiting.push(Command::Token(admits));
+    hub.queue.push(Command::Token(admits));
     for cluster in ["a", "b"] {
-        hub.waiting.push(enrol(cluster));
-        hub.waiting.push(attach(cluster, 1));
+        hub.queue.push(enrol(cluster));
+        hub.queue.push(attach(cluster, 1));
     }
-    hub.waiting.push(attach("nobody", 1));
-    hub.waiting.push(attach("a", 1));
-    hub.waiting.push(attach("b", 2));
+    hub.queue.push(attach("nobody", 1));
+    hub.queue.push(attach("a", 1));
+    hub.queue.push(attach("b", 2));
     let mut sizes = Vec::new();
-    while let Some(next) = hub.waiting.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now) {
+    while let Some(next) = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now) {
         sizes.push((next.entry.commands.len(), hub.fleet.apply(&next.entry).is_ok()));
     }
     assert_eq!(sizes, [(5, true), (1, false), (1, false), (1, true)]);
@@ -41,16 +41,16 @@ fn steady_commands_do_not_starve_moves() {
     let mut hub = Hub::new(&["a"]);
     let pair = hub.facts.variant("ConfigMap", &names(2));
     for command in hub.commands("c1", &[("web", pair)], &["a"]) {
-        hub.waiting.push(command);
+        hub.queue.push(command);
     }
     for turn in 0..3 {
         // Keep the command queue non-empty.
-        hub.waiting.push(Command::Token(Token { id: format!("t{turn}"), ..token(1) }));
-        let next = hub.waiting.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
+        hub.queue.push(Command::Token(Token { id: format!("t{turn}"), ..token(1) }));
+        let next = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
         hub.fleet.apply(&next.entry).unwrap();
     }
     assert!(hub.bundle("web").is_at_goal());
-    assert!(!hub.waiting.is_empty());
+    assert!(!hub.queue.is_empty());
 }
 
 #[test]
@@ -59,21 +59,21 @@ fn queued_moves_are_replanned_when_their_bundle_changes() {
     let all: Vec<String> = (0..3_000).map(|n| format!("c{n}")).collect();
     let declared = all.iter().map(|name| (name.clone(), BTreeMap::from([("a".into(), "b".into())]))).collect();
     while let Some(command) = publish::declare(&hub.fleet, "main", &declared) {
-        hub.waiting.push(command);
+        hub.queue.push(command);
         hub.run();
     }
     let (all, pair) = (all.iter().map(String::as_str).collect::<Vec<_>>(), hub.facts.variant("ConfigMap", &names(2)));
     for command in hub.commands("c1", &[("x", pair), ("y", pair)], &all) {
-        hub.waiting.push(command);
+        hub.queue.push(command);
     }
     while hub.fleet.bundles.get("main/x").is_none_or(|bundle| bundle.assigned.is_empty()) {
-        let next = hub.waiting.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
+        let next = hub.queue.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
         hub.fleet.apply(&next.entry).unwrap();
     }
     assert!(hub.bundle("y").assigned.is_empty(), "no room for both in one entry");
     let other = hub.facts.variant("ConfigMap", &names(3));
     for command in hub.commands("c2", &[("x", pair), ("y", other)], &all) {
-        hub.waiting.push(command);
+        hub.queue.push(command);
     }
     hub.run();
     assert_eq!(hub.fleet.assigned(&hub.bundle("y"), 0), Some(other));
@@ -104,18 +104,18 @@ fn ignores_report_from_an_earlier_session() {
     hub.publish("c1", &[("web", pair)]);
     join(&mut hub, "a");
     let (before, generation) = (hub.session("a"), hub.generation("a"));
-    hub.waiting.push(attach("a", before.number + 1));
+    hub.queue.push(attach("a", before.number + 1));
     hub.run();
     let now = hub.session("a");
-    let healthy = Report { bundle: "main/web".into(), generation, ..hub.a_report(&pair) };
+    let healthy = Report { bundle: "main/web".into(), generation, ..hub.healthy_report(&pair) };
     let degraded = Report { health: Health::Degraded, ..healthy.clone() };
     // The previous replica forwards its cached report, both before and after the newer one is applied.
-    hub.waiting.report("a".into(), now, degraded.clone());
-    hub.waiting.report("a".into(), before, healthy.clone());
+    hub.queue.report("a".into(), now, degraded.clone());
+    hub.queue.report("a".into(), before, healthy.clone());
     hub.run();
     assert_eq!(hub.bundle("web").health(0), Health::Degraded);
-    assert!(!crate::leader::proposals::is_news(&hub.fleet, "a", before, &healthy));
-    hub.waiting.report("a".into(), before, healthy);
+    assert!(!crate::leader::proposals::changes_fleet(&hub.fleet, "a", before, &healthy));
+    hub.queue.report("a".into(), before, healthy);
     hub.run();
     assert_eq!(hub.bundle("web").health(0), Health::Degraded);
 }
@@ -130,7 +130,7 @@ fn refuses_attach_for_another_incarnation() {
     let entry = |hub: &Hub, command| Entry { parent: hub.fleet.revision, at_unix_millis: 0, commands: vec![command] };
     let refused = hub.fleet.apply(&entry(&hub, late(incarnation + 1)));
     assert!(refused.is_err_and(|error| error.to_string().contains("replaced")));
-    assert_eq!(hub.fleet.apply(&entry(&hub, late(incarnation))), Ok(vec![Answer::Done]));
+    assert_eq!(hub.fleet.apply(&entry(&hub, late(incarnation))), Ok(vec![CommandOutput::Done]));
 }
 
 /// A partitioned replica forwards an old report with the same session and content.
@@ -145,13 +145,14 @@ fn ignores_stale_report_before_and_after_a_newer_one() {
     hub.report("a", "web", 1, Some(one));
     assert_eq!(hub.bundle("web").health(0), Health::Unknown);
     let session = hub.session("a");
-    let newer = Report { bundle: "main/web".into(), generation: 3, health: Health::Progressing, ..hub.a_report(&one) };
-    hub.waiting.report("a".into(), session, newer.clone());
+    let newer =
+        Report { bundle: "main/web".into(), generation: 3, health: Health::Progressing, ..hub.healthy_report(&one) };
+    hub.queue.report("a".into(), session, newer.clone());
     hub.run();
     hub.report("a", "web", 1, Some(one));
     assert_eq!(hub.bundle("web").health(0), Health::Progressing);
     // Reports on the current assignment still count.
-    hub.waiting.report("a".into(), session, Report { health: Health::Healthy, ..newer });
+    hub.queue.report("a".into(), session, Report { health: Health::Healthy, ..newer });
     hub.run();
     assert!(hub.bundle("web").is_settled(0));
 }

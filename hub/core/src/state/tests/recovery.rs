@@ -3,29 +3,34 @@
 use proto_model::Permit;
 
 use super::*;
-use command::{Counted, Recounted};
+use command::{ResyncedBundle, ResyncedCluster};
 
-fn recounted(hub: &Hub, cluster: &str, held: Vec<Counted>, gone: &[&str]) -> Recounted {
+fn resync(hub: &Hub, cluster: &str, held: Vec<ResyncedBundle>, gone: &[&str]) -> ResyncedCluster {
     let session = hub.fleet.clusters[cluster].session;
     let gone = gone.iter().map(|name| format!("main/{name}")).collect();
-    Recounted { cluster: cluster.into(), session, generation: 40, held, gone, is_last: true }
+    ResyncedCluster { cluster: cluster.into(), session, generation: 40, held, gone, is_last: true }
 }
 
-fn counted(bundle: &str, pair: Pair) -> Counted {
-    Counted { bundle: format!("main/{bundle}"), run: Some(pair), permit: Permit::default(), objects: None }
+fn resynced_bundle(bundle: &str, pair: Pair) -> ResyncedBundle {
+    ResyncedBundle { bundle: format!("main/{bundle}"), run: Some(pair), permit: Permit::default(), objects: None }
 }
 
 /// Publishes `web` and `old`, then recovers the hub from that state.
 fn recovered(hub: &mut Hub, web: Pair, old: Pair) {
     hub.publish("c1", &[("web", web), ("old", old)]);
     hub.fleet = hub.fleet.clone().recovered(hub.now + 5_000);
-    hub.waiting = Waiting::new();
+    hub.queue = ProposalQueue::new();
     hub.run();
 }
 
 fn resume(hub: &mut Hub) {
-    let request = Act { request: "go".into(), who: "ada".into(), why: String::new(), deed: Deed::ResumeHub };
-    assert!(hub.waiting.operate(request));
+    let request = OperatorRequest {
+        request: "go".into(),
+        actor: "ada".into(),
+        reason: String::new(),
+        action: OperatorAction::ResumeHub,
+    };
+    assert!(hub.queue.push_request(request));
     hub.run();
 }
 
@@ -45,18 +50,18 @@ fn adopts_spoke_assignments_and_moves_nothing_until_resumed() {
     // Since the backup, `web` was changed, `old` was removed and `new` was added.
     hub.publish("c2", &[("web", second), ("new", new)]);
     assert_eq!(assigned(&hub, "web", "a"), Some(first), "nothing moves");
-    let reported = recounted(&hub, "a", vec![counted("web", second), counted("new", new)], &["old"]);
-    hub.waiting.push(Command::Recount(reported));
+    let reported = resync(&hub, "a", vec![resynced_bundle("web", second), resynced_bundle("new", new)], &["old"]);
+    hub.queue.push(Command::Recount(reported));
     hub.run();
     let a = &hub.fleet.clusters["a"];
-    assert!(a.generation > 40 && hub.fleet.is_counted(a));
+    assert!(a.generation > 40 && hub.fleet.is_resynced(a));
     assert_eq!((assigned(&hub, "web", "a"), assigned(&hub, "old", "a")), (Some(second), None));
     resume(&mut hub);
     // Cluster `a` is at its goal. Cluster `b` has not resynchronized and stays unchanged.
     assert_eq!(assigned(&hub, "new", "a"), Some(new));
     assert_eq!((assigned(&hub, "web", "b"), assigned(&hub, "new", "b")), (Some(first), None));
-    let reported = recounted(&hub, "b", Vec::new(), &[]);
-    hub.waiting.push(Command::Recount(reported));
+    let reported = resync(&hub, "b", Vec::new(), &[]);
+    hub.queue.push(Command::Recount(reported));
     hub.run();
     assert_eq!((assigned(&hub, "web", "b"), assigned(&hub, "new", "b")), (Some(second), Some(new)));
 }
@@ -68,8 +73,8 @@ fn new_guard_activates_once_all_clusters_resync_at_the_goal() {
     recovered(&mut hub, first, first);
     let strict = hub.publish_strictly("c2", second, &["a"]);
     assert_eq!(hub.bundle("web").guard, Guard::default(), "no cluster is known to be at the goal");
-    let reported = recounted(&hub, "a", vec![counted("web", second)], &[]);
-    hub.waiting.push(Command::Recount(reported));
+    let reported = resync(&hub, "a", vec![resynced_bundle("web", second)], &[]);
+    hub.queue.push(Command::Recount(reported));
     hub.run();
     assert_eq!(hub.bundle("web").guard, strict);
 }
@@ -79,8 +84,8 @@ fn stale_goal_is_not_deployed() {
     let mut hub = Hub::new(&["a"]);
     let [first, second, old] = [["w1"], ["w2"], ["o"]].map(|one| hub.facts.variant("Service", &one.map(str::to_owned)));
     recovered(&mut hub, first, old);
-    let reported = recounted(&hub, "a", vec![counted("web", second)], &[]);
-    hub.waiting.push(Command::Recount(reported));
+    let reported = resync(&hub, "a", vec![resynced_bundle("web", second)], &[]);
+    hub.queue.push(Command::Recount(reported));
     hub.run();
     resume(&mut hub);
     assert_eq!(assigned(&hub, "web", "a"), Some(second), "Git was not read since: {:?}", hub.fleet.bundles["main/web"]);
@@ -98,9 +103,9 @@ fn unclaimed_bundle_is_removed_after_approval() {
     // The variant is lost, and the spoke has reported its objects.
     let lost = Pair { variant: Digest::of(b"lost"), ..found };
     let objects = Digest::of(b"objects");
-    let reported = Counted { objects: Some(objects), ..counted("found", lost) };
-    let reported = recounted(&hub, "a", vec![reported], &[]);
-    hub.waiting.push(Command::Recount(reported));
+    let reported = ResyncedBundle { objects: Some(objects), ..resynced_bundle("found", lost) };
+    let reported = resync(&hub, "a", vec![reported], &[]);
+    hub.queue.push(Command::Recount(reported));
     hub.run();
     assert!(hub.bundle("found").stale, "Git may declare it");
     hub.publish("c1", &[("web", web), ("old", old)]);
@@ -111,8 +116,13 @@ fn unclaimed_bundle_is_removed_after_approval() {
     let bundle = &hub.fleet.bundles["main/found"];
     assert_eq!((assigned(&hub, "found", "a"), bundle.held.len()), (Some(lost), 1), "held, and shown");
     let shown = held_digest(&held(&hub.fleet, bundle));
-    let action = Deed::ApproveDeletions { bundle: "main/found".into(), shown };
-    assert!(hub.waiting.operate(Act { request: "yes".into(), who: "ada".into(), why: String::new(), deed: action }));
+    let action = OperatorAction::ApproveDeletions { bundle: "main/found".into(), shown };
+    assert!(hub.queue.push_request(OperatorRequest {
+        request: "yes".into(),
+        actor: "ada".into(),
+        reason: String::new(),
+        action
+    }));
     hub.run();
     assert_eq!(assigned(&hub, "found", "a"), None);
 }
@@ -122,21 +132,26 @@ fn refuses_resync_from_an_old_session_and_a_second_resume() {
     let mut hub = Hub::new(&["a"]);
     let web = hub.facts.variant("Service", &["w".to_owned()]);
     recovered(&mut hub, web, web);
-    let late = Recounted { session: 7, ..recounted(&hub, "a", Vec::new(), &["web"]) };
+    let late = ResyncedCluster { session: 7, ..resync(&hub, "a", Vec::new(), &["web"]) };
     let entry = Entry { parent: hub.fleet.revision, at_unix_millis: hub.now, commands: vec![Command::Recount(late)] };
     assert!(hub.fleet.apply(&entry).is_err());
     let entry = Entry {
         parent: hub.fleet.revision,
         at_unix_millis: hub.now,
-        commands: vec![Command::Operator(Act {
+        commands: vec![Command::Operator(OperatorRequest {
             request: "go".into(),
-            who: "ada".into(),
-            why: String::new(),
-            deed: Deed::ResumeHub,
+            actor: "ada".into(),
+            reason: String::new(),
+            action: OperatorAction::ResumeHub,
         })],
     };
     hub.fleet.apply(&entry).unwrap();
-    let again = Act { request: "again".into(), who: "ada".into(), why: String::new(), deed: Deed::ResumeHub };
+    let again = OperatorRequest {
+        request: "again".into(),
+        actor: "ada".into(),
+        reason: String::new(),
+        action: OperatorAction::ResumeHub,
+    };
     let again = Entry { parent: hub.fleet.revision, at_unix_millis: 0, commands: vec![Command::Operator(again)] };
     assert!(hub.fleet.apply(&again).is_err_and(|refused| refused.to_string().contains("nothing to resume")));
 }
@@ -148,13 +163,13 @@ fn rollback_of_resynced_content_stays_held_across_many_commits() {
     fixture.hub.fleet = fixture.hub.fleet.clone().recovered(fixture.hub.now + 5_000);
     let more = fixture.publish("c2", 3);
     for cluster in ["a", "b", "c"] {
-        let reported = recounted(&fixture.hub, cluster, vec![counted("web", more)], &[]);
-        fixture.hub.waiting.push(Command::Recount(reported));
+        let reported = resync(&fixture.hub, cluster, vec![resynced_bundle("web", more)], &[]);
+        fixture.hub.queue.push(Command::Recount(reported));
     }
     resume(&mut fixture.hub);
-    fixture.order(command::Order::RollBack { to }).unwrap();
+    fixture.act(command::RolloutAction::RollBack { to }).unwrap();
     for objects in (4..).take(limits::RELEASES_KEPT + 2) {
-        assert_eq!((fixture.have(more).len(), fixture.hub.bundle("web").held.len()), (3, 3), "{objects}");
+        assert_eq!((fixture.clusters_with(more).len(), fixture.hub.bundle("web").held.len()), (3, 3), "{objects}");
         fixture.publish(&format!("c{objects}"), objects);
     }
 }

@@ -3,7 +3,7 @@
 use proto_model::variant::Until;
 
 use super::*;
-use crate::state::command::Order;
+use crate::state::command::RolloutAction;
 use crate::state::rollout::State;
 
 const MINUTE: u64 = 60_000;
@@ -24,8 +24,8 @@ impl RolloutFixture {
         hub.publish("c1", &[("web", first)]);
         hub.policy = Some(Arc::new(serde_json::from_str(policy).unwrap()));
         let mut fixture = Self::over(hub);
-        fixture.after(0);
-        ["a", "b", "c"].iter().for_each(|cluster| fixture.is_well(cluster, first));
+        fixture.advance(0);
+        ["a", "b", "c"].iter().for_each(|cluster| fixture.report_healthy(cluster, first));
         (fixture, first)
     }
 
@@ -33,29 +33,30 @@ impl RolloutFixture {
         Self { hub, mono: 0 }
     }
 
-    pub(super) fn after(&mut self, minutes: u64) {
+    pub(super) fn advance(&mut self, minutes: u64) {
         self.mono += minutes * MINUTE;
-        let _ = self.hub.waiting.mind_clocks(&self.hub.fleet, self.hub.now, self.mono);
+        let _ = self.hub.queue.poll_timers(&self.hub.fleet, self.hub.now, self.mono);
         self.hub.run();
     }
 
     /// Marks exactly these clusters as offline.
-    pub(super) fn silent(&mut self, clusters: &[&str]) {
+    pub(super) fn set_offline(&mut self, clusters: &[&str]) {
         let numbers = clusters.iter().filter_map(|name| self.hub.fleet.clusters.get(*name));
         let offline: roaring::RoaringBitmap = numbers.map(|known| known.number).collect();
-        let connectivity = crate::planner::Heard { away: offline.clone(), silent: offline, ..Default::default() };
-        self.hub.waiting.look_around(&self.hub.fleet, connectivity, Arc::default(), Some(0));
-        self.after(0);
+        let connectivity =
+            crate::planner::Connectivity { disconnected: offline.clone(), offline, ..Default::default() };
+        self.hub.queue.update_inputs(&self.hub.fleet, connectivity, Arc::default(), Some(0));
+        self.advance(0);
     }
 
     /// Clusters that are assigned a pair.
-    pub(super) fn have(&self, pair: Pair) -> Vec<&str> {
+    pub(super) fn clusters_with(&self, pair: Pair) -> Vec<&str> {
         let bundle = self.hub.bundle("web");
         let has = |(_, known): &(&String, &Cluster)| self.hub.fleet.assigned(&bundle, known.number) == Some(pair);
         self.hub.fleet.clusters.iter().filter(has).map(|(name, _)| name.as_str()).collect()
     }
 
-    pub(super) fn is_well(&mut self, cluster: &str, pair: Pair) {
+    pub(super) fn report_healthy(&mut self, cluster: &str, pair: Pair) {
         let generation = self.hub.generation(cluster);
         self.hub.report(cluster, "web", generation, Some(pair));
     }
@@ -75,25 +76,25 @@ impl RolloutFixture {
 fn commit_reaches_the_canary_and_the_rest_after_the_soak() {
     let (mut fixture, _) = RolloutFixture::new(CANARY);
     let two = fixture.publish("c2", 3);
-    let first: Vec<String> = fixture.have(two).into_iter().map(str::to_owned).collect();
+    let first: Vec<String> = fixture.clusters_with(two).into_iter().map(str::to_owned).collect();
     assert_eq!(first.len(), 1);
-    fixture.after(1);
-    fixture.is_well(&first[0], two);
-    fixture.after(9);
-    assert_eq!(fixture.have(two).len(), 1);
-    fixture.after(1);
-    assert_eq!(fixture.have(two).len(), 3);
+    fixture.advance(1);
+    fixture.report_healthy(&first[0], two);
+    fixture.advance(9);
+    assert_eq!(fixture.clusters_with(two).len(), 1);
+    fixture.advance(1);
+    assert_eq!(fixture.clusters_with(two).len(), 3);
 }
 
 #[test]
 fn fix_supersedes_a_failed_first_wave() {
     let (mut fixture, _) = RolloutFixture::new(CANARY);
     let bad = fixture.publish("c2", 3);
-    fixture.after(15);
+    fixture.advance(15);
     assert!(matches!(fixture.rollout().state, State::Failed(_)));
-    assert_eq!(fixture.have(bad).len(), 1);
+    assert_eq!(fixture.clusters_with(bad).len(), 1);
     let fix = fixture.publish("c3", 4);
-    assert_eq!((fixture.have(fix).len(), fixture.have(bad).len()), (1, 0));
+    assert_eq!((fixture.clusters_with(fix).len(), fixture.clusters_with(bad).len()), (1, 0));
     assert_eq!(fixture.rollout().number, 2);
 }
 
@@ -102,19 +103,22 @@ fn commit_during_a_later_wave_is_queued() {
     let policy = r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#;
     let (mut fixture, _) = RolloutFixture::new(policy);
     let two = fixture.publish("c2", 3);
-    let first = fixture.have(two)[0].to_owned();
-    fixture.is_well(&first, two);
-    assert_eq!(fixture.have(two).len(), 2, "the second wave has begun");
+    let first = fixture.clusters_with(two)[0].to_owned();
+    fixture.report_healthy(&first, two);
+    assert_eq!(fixture.clusters_with(two).len(), 2, "the second wave has begun");
     let three = fixture.publish("c3", 4);
-    assert_eq!(fixture.have(three), Vec::<&str>::new());
+    assert_eq!(fixture.clusters_with(three), Vec::<&str>::new());
     let newest = fixture.publish("c4", 5);
     for cluster in ["a", "b", "c"] {
-        fixture.is_well(cluster, two);
+        fixture.report_healthy(cluster, two);
     }
     for cluster in ["a", "b", "c"] {
-        fixture.is_well(cluster, two);
+        fixture.report_healthy(cluster, two);
     }
-    assert_eq!((fixture.have(newest).len(), fixture.have(three).len(), fixture.have(two).len()), (1, 0, 2));
+    assert_eq!(
+        (fixture.clusters_with(newest).len(), fixture.clusters_with(three).len(), fixture.clusters_with(two).len()),
+        (1, 0, 2)
+    );
     let revision = fixture.hub.fleet.revision;
     fixture.publish("c4", 5);
     assert_eq!(fixture.hub.fleet.revision, revision, "the same goal is already known");
@@ -124,44 +128,44 @@ fn commit_during_a_later_wave_is_queued() {
 fn time_without_a_leader_does_not_count() {
     let (mut fixture, _) = RolloutFixture::new(CANARY);
     let two = fixture.publish("c2", 3);
-    let first = fixture.have(two)[0].to_owned();
-    fixture.is_well(&first, two);
-    fixture.after(6);
-    fixture.hub.waiting = Waiting::new();
-    fixture.after(60);
-    fixture.after(3);
-    assert_eq!(fixture.have(two).len(), 1);
-    fixture.after(10);
-    assert_eq!(fixture.have(two).len(), 3);
+    let first = fixture.clusters_with(two)[0].to_owned();
+    fixture.report_healthy(&first, two);
+    fixture.advance(6);
+    fixture.hub.queue = ProposalQueue::new();
+    fixture.advance(60);
+    fixture.advance(3);
+    assert_eq!(fixture.clusters_with(two).len(), 1);
+    fixture.advance(10);
+    assert_eq!(fixture.clusters_with(two).len(), 3);
 }
 
 #[test]
 fn new_leader_continues_the_soak() {
     let (mut fixture, _) = RolloutFixture::new(CANARY);
     let two = fixture.publish("c2", 3);
-    let first = fixture.have(two)[0].to_owned();
-    fixture.is_well(&first, two);
+    let first = fixture.clusters_with(two)[0].to_owned();
+    fixture.report_healthy(&first, two);
     for _ in 0..9 {
-        fixture.after(1);
+        fixture.advance(1);
     }
-    fixture.hub.waiting = Waiting::new();
-    fixture.after(60);
-    fixture.after(1);
-    assert_eq!(fixture.have(two).len(), 3, "the soak time from before the leader change counts");
+    fixture.hub.queue = ProposalQueue::new();
+    fixture.advance(60);
+    fixture.advance(1);
+    assert_eq!(fixture.clusters_with(two).len(), 3, "the soak time from before the leader change counts");
 }
 
 impl RolloutFixture {
-    pub(super) fn order(&mut self, order: Order) -> Result<String, Refused> {
-        let goal = self.hub.fleet.subject(&self.hub.bundle("web"), &order);
+    pub(super) fn act(&mut self, order: RolloutAction) -> Result<String, Refused> {
+        let goal = self.hub.fleet.action_digest(&self.hub.bundle("web"), &order);
         let request = format!("request-{}", self.hub.fleet.revision);
-        let action = Deed::Rollout { bundle: "main/web".into(), goal, order };
-        let operator_request = Act { request, who: "ann".into(), why: "it hurts".into(), deed: action };
-        assert!(self.hub.waiting.operate(operator_request));
-        let next = self.hub.waiting.next(&self.hub.fleet, &self.hub.facts, &Guard::default(), self.hub.now).unwrap();
+        let action = OperatorAction::Rollout { bundle: "main/web".into(), goal, action: order };
+        let operator_request = OperatorRequest { request, actor: "ann".into(), reason: "it hurts".into(), action };
+        assert!(self.hub.queue.push_request(operator_request));
+        let next = self.hub.queue.next(&self.hub.fleet, &self.hub.facts, &Guard::default(), self.hub.now).unwrap();
         let answers = self.hub.fleet.apply(&next.entry)?;
         self.hub.run();
         match &answers[..] {
-            [.., Answer::Operator { message, .. }] => Ok(message.clone()),
+            [.., CommandOutput::Operator { message, .. }] => Ok(message.clone()),
             other => panic!("{other:?}"),
         }
     }
@@ -171,15 +175,15 @@ impl RolloutFixture {
 fn pause_stops_the_rollout_until_resumed() {
     let (mut fixture, _) = RolloutFixture::new(CANARY);
     let two = fixture.publish("c2", 3);
-    let first = fixture.have(two)[0].to_owned();
-    fixture.order(Order::Pause).unwrap();
-    fixture.is_well(&first, two);
-    fixture.after(60);
-    assert_eq!(fixture.have(two).len(), 1);
-    fixture.order(Order::Resume).unwrap();
-    fixture.after(0);
-    assert_eq!(fixture.have(two).len(), 3);
-    let last_line = fixture.hub.fleet.audit.iter().map(|line| (&*line.what, &*line.why)).next_back();
+    let first = fixture.clusters_with(two)[0].to_owned();
+    fixture.act(RolloutAction::Pause).unwrap();
+    fixture.report_healthy(&first, two);
+    fixture.advance(60);
+    assert_eq!(fixture.clusters_with(two).len(), 1);
+    fixture.act(RolloutAction::Resume).unwrap();
+    fixture.advance(0);
+    assert_eq!(fixture.clusters_with(two).len(), 3);
+    let last_line = fixture.hub.fleet.audit.iter().map(|line| (&*line.action, &*line.reason)).next_back();
     assert_eq!(
         last_line,
         Some(("resumed the rollout of main/web: number 1, release 019bdd38a00b, wave 1", "it hurts"))
@@ -190,74 +194,74 @@ fn pause_stops_the_rollout_until_resumed() {
 fn aborted_content_is_not_redeployed_automatically() {
     let (mut fixture, _) = RolloutFixture::new(CANARY);
     let bad = fixture.publish("c2", 3);
-    fixture.order(Order::Abort).unwrap();
+    fixture.act(RolloutAction::Abort).unwrap();
     let good = fixture.publish("c3", 4);
-    assert_eq!(fixture.have(good).len(), 1, "different content starts rolling out");
+    assert_eq!(fixture.clusters_with(good).len(), 1, "different content starts rolling out");
     fixture.publish("c4", 3);
-    assert_eq!(fixture.have(bad), Vec::<&str>::new());
+    assert_eq!(fixture.clusters_with(bad), Vec::<&str>::new());
     assert!(matches!(fixture.rollout().state, State::Aborted(_)));
-    fixture.order(Order::Retry { cluster: None }).unwrap();
-    assert_eq!(fixture.have(bad).len(), 1);
+    fixture.act(RolloutAction::Retry { cluster: None }).unwrap();
+    assert_eq!(fixture.clusters_with(bad).len(), 1);
 }
 
 #[test]
 fn retry_restarts_the_deadline_and_resume_accepts_the_failure() {
     let (mut fixture, _) = RolloutFixture::new(CANARY);
     let two = fixture.publish("c2", 3);
-    let first = fixture.have(two)[0].to_owned();
-    fixture.after(15);
-    fixture.order(Order::Retry { cluster: Some(first.clone()) }).unwrap();
+    let first = fixture.clusters_with(two)[0].to_owned();
+    fixture.advance(15);
+    fixture.act(RolloutAction::Retry { cluster: Some(first.clone()) }).unwrap();
     assert_eq!(fixture.rollout().state, State::Running);
-    fixture.after(15);
+    fixture.advance(15);
     assert!(matches!(fixture.rollout().state, State::Failed(_)));
-    fixture.order(Order::Resume).unwrap();
-    fixture.after(10);
-    assert_eq!(fixture.have(two).len(), 3);
+    fixture.act(RolloutAction::Resume).unwrap();
+    fixture.advance(10);
+    assert_eq!(fixture.clusters_with(two).len(), 3);
 }
 
 #[test]
 fn supersede_starts_the_queued_commit() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
     let two = fixture.publish("c2", 3);
-    let first = fixture.have(two)[0].to_owned();
-    fixture.is_well(&first, two);
-    assert!(fixture.order(Order::Supersede).is_err(), "nothing is queued");
+    let first = fixture.clusters_with(two)[0].to_owned();
+    fixture.report_healthy(&first, two);
+    assert!(fixture.act(RolloutAction::Supersede).is_err(), "nothing is queued");
     let three = fixture.publish("c3", 4);
-    assert_eq!(fixture.have(three).len(), 0);
-    fixture.order(Order::Supersede).unwrap();
-    assert_eq!(fixture.have(three).len(), 1);
+    assert_eq!(fixture.clusters_with(three).len(), 0);
+    fixture.act(RolloutAction::Supersede).unwrap();
+    assert_eq!(fixture.clusters_with(three).len(), 1);
 }
 
 #[test]
 fn expedite_skips_the_soak() {
     let (mut fixture, _) = RolloutFixture::new(CANARY);
     let two = fixture.publish("c2", 3);
-    let first = fixture.have(two)[0].to_owned();
-    fixture.is_well(&first, two);
-    assert_eq!(fixture.have(two).len(), 1);
-    fixture.order(Order::Expedite).unwrap();
-    assert_eq!(fixture.have(two).len(), 3);
+    let first = fixture.clusters_with(two)[0].to_owned();
+    fixture.report_healthy(&first, two);
+    assert_eq!(fixture.clusters_with(two).len(), 1);
+    fixture.act(RolloutAction::Expedite).unwrap();
+    assert_eq!(fixture.clusters_with(two).len(), 3);
 }
 
 #[test]
 fn on_failure_rollback_restores_the_previous_release() {
     let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#);
     let bad = fixture.publish("c2", 3);
-    let canary = fixture.have(bad)[0].to_owned();
-    fixture.is_well(&canary, bad);
-    assert_eq!(fixture.have(bad).len(), 3);
-    fixture.after(15);
-    assert_eq!(fixture.have(bad), [&*canary], "the last wave is rolled back first");
+    let canary = fixture.clusters_with(bad)[0].to_owned();
+    fixture.report_healthy(&canary, bad);
+    assert_eq!(fixture.clusters_with(bad).len(), 3);
+    fixture.advance(15);
+    assert_eq!(fixture.clusters_with(bad), [&*canary], "the last wave is rolled back first");
     for cluster in ["a", "b", "c"] {
-        fixture.is_well(cluster, first);
+        fixture.report_healthy(cluster, first);
     }
-    assert_eq!(fixture.have(first).len(), 3);
-    fixture.is_well(&canary, first);
-    fixture.after(60);
-    assert_eq!(fixture.have(first).len(), 3, "it is not tried again");
+    assert_eq!(fixture.clusters_with(first).len(), 3);
+    fixture.report_healthy(&canary, first);
+    fixture.advance(60);
+    assert_eq!(fixture.clusters_with(first).len(), 3, "it is not tried again");
     assert!(matches!(fixture.rollout().state, State::Aborted(_)));
     let fix = fixture.publish("c3", 4);
-    assert_eq!(fixture.have(fix).len(), 1);
+    assert_eq!(fixture.clusters_with(fix).len(), 1);
 }
 
 #[test]
@@ -267,21 +271,21 @@ fn rollback_stays_pinned_until_unpinned() {
     let two = fixture.publish("c2", 3);
     let three = fixture.publish("c3", 4);
     for cluster in ["a", "b", "c"] {
-        fixture.is_well(cluster, three);
+        fixture.report_healthy(cluster, three);
     }
     let kept = |hub: &Hub| hub.bundle("web").releases.iter().find(|one| one.commit == "c2").map(|one| one.release);
     let release = kept(&fixture.hub).unwrap();
-    let result = fixture.order(Order::RollBack { to: release }).unwrap();
+    let result = fixture.act(RolloutAction::RollBack { to: release }).unwrap();
     assert!(result.contains("of commit c2"), "{result}");
-    assert_eq!(fixture.have(two).len(), 3);
+    assert_eq!(fixture.clusters_with(two).len(), 3);
     let four = fixture.publish("c4", 5);
     for cluster in ["a", "b", "c"] {
-        fixture.is_well(cluster, two);
+        fixture.report_healthy(cluster, two);
     }
-    fixture.after(60);
-    assert_eq!((fixture.have(two).len(), fixture.have(four).len()), (3, 0));
-    fixture.order(Order::Unpin).unwrap();
-    assert_eq!(fixture.have(four).len(), 3);
+    fixture.advance(60);
+    assert_eq!((fixture.clusters_with(two).len(), fixture.clusters_with(four).len()), (3, 0));
+    fixture.act(RolloutAction::Unpin).unwrap();
+    assert_eq!(fixture.clusters_with(four).len(), 3);
 }
 
 /// The variables of a rollback target are checked only once, before the request is proposed.
@@ -293,15 +297,15 @@ fn rollback_digest_covers_the_reviewed_variables() {
     fixture.publish("c2", 3);
     let three = Pair { variables: Digest::of(b"none"), ..fixture.hub.facts.variant("ConfigMap", &names(4)) };
     fixture.hub.publish("c3", &[("web", three)]);
-    let action = Order::RollBack { to: release };
+    let action = RolloutAction::RollBack { to: release };
     let seen = |hub: &Hub| {
         let bundle = hub.bundle("web");
-        let pairs = hub.fleet.as_of(&bundle, bundle.kept(&release).unwrap());
-        (pairs[0].1, hub.fleet.subject(&bundle, &action))
+        let pairs = hub.fleet.rollback_pairs(&bundle, bundle.retained_release(&release).unwrap());
+        (pairs[0].1, hub.fleet.action_digest(&bundle, &action))
     };
     let (had, shown) = seen(&fixture.hub);
     assert_eq!(had, first);
-    ["a", "b", "c"].iter().for_each(|cluster| fixture.is_well(cluster, three));
+    ["a", "b", "c"].iter().for_each(|cluster| fixture.report_healthy(cluster, three));
     let four = Pair { variables: Digest::of(b"later"), ..fixture.hub.facts.variant("ConfigMap", &names(5)) };
     fixture.hub.publish("c4", &[("web", four)]);
     let (would_have, about) = seen(&fixture.hub);
@@ -313,17 +317,21 @@ fn rollback_digest_covers_the_reviewed_variables() {
 #[test]
 fn deadline_applies_to_clusters_that_catch_up() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}], "deadline": "15m"}"#);
-    fixture.silent(&["b", "c"]);
+    fixture.set_offline(&["b", "c"]);
     let two = fixture.publish("c2", 3);
-    let first = fixture.have(two)[0].to_owned();
-    fixture.is_well(&first, two);
-    assert_eq!((fixture.rollout().state, fixture.have(two).len()), (State::Done, 1), "the other clusters are offline");
-    fixture.silent(&[]);
-    assert_eq!(fixture.have(two).len(), 2);
-    fixture.after(14);
-    assert_eq!(fixture.have(two).len(), 2);
-    fixture.after(1);
-    assert_eq!(fixture.have(two).len(), 3);
+    let first = fixture.clusters_with(two)[0].to_owned();
+    fixture.report_healthy(&first, two);
+    assert_eq!(
+        (fixture.rollout().state, fixture.clusters_with(two).len()),
+        (State::Done, 1),
+        "the other clusters are offline"
+    );
+    fixture.set_offline(&[]);
+    assert_eq!(fixture.clusters_with(two).len(), 2);
+    fixture.advance(14);
+    assert_eq!(fixture.clusters_with(two).len(), 2);
+    fixture.advance(1);
+    assert_eq!(fixture.clusters_with(two).len(), 3);
 }
 
 #[test]
@@ -333,16 +341,16 @@ fn deadline_starts_once_dependencies_are_ready() {
     let first = Dependency { bundle: "main/db".into(), until: Until::Installed };
     fixture.hub.facts.1.insert(web.variant, vec![first]);
     fixture.hub.publish("c2", &[("web", web), ("db", db)]);
-    fixture.after(14);
-    assert_eq!(fixture.rollout().waiting.0.len(), 3);
+    fixture.advance(14);
+    assert_eq!(fixture.rollout().blocked.0.len(), 3);
     for cluster in ["a", "b", "c"] {
         let generation = fixture.hub.generation(cluster);
         fixture.hub.report(cluster, "db", generation, Some(db));
     }
-    assert!(fixture.rollout().waiting.is_empty());
-    fixture.after(14);
+    assert!(fixture.rollout().blocked.is_empty());
+    fixture.advance(14);
     assert_eq!(fixture.rollout().state, State::Running);
-    fixture.after(1);
+    fixture.advance(1);
     assert!(matches!(fixture.rollout().state, State::Failed(_)));
 }
 
@@ -350,29 +358,36 @@ fn deadline_starts_once_dependencies_are_ready() {
 fn new_cluster_gets_the_proven_release_during_a_rollout() {
     let (mut fixture, first) = RolloutFixture::new(CANARY);
     let two = fixture.publish("c2", 3);
-    assert_eq!(fixture.have(two).len(), 1);
+    assert_eq!(fixture.clusters_with(two).len(), 1);
     fixture.hub.declare(&["a", "b", "c", "d"]);
     fixture.publish("c2", 3);
-    assert!(fixture.have(first).contains(&"d"), "{:?}", fixture.have(first));
-    assert_eq!((fixture.have(first).len(), fixture.have(two).len()), (3, 1), "no other cluster moves");
+    assert!(fixture.clusters_with(first).contains(&"d"), "{:?}", fixture.clusters_with(first));
+    assert_eq!(
+        (fixture.clusters_with(first).len(), fixture.clusters_with(two).len()),
+        (3, 1),
+        "no other cluster moves"
+    );
 }
 
 #[test]
 fn reconnected_cluster_gets_the_proven_release() {
     let (mut fixture, first) = RolloutFixture::new(CANARY);
     let two = fixture.publish("c2", 3);
-    let canary = fixture.have(two)[0].to_owned();
+    let canary = fixture.clusters_with(two)[0].to_owned();
     let others: Vec<&str> = ["a", "b", "c"].into_iter().filter(|one| *one != canary).collect();
-    fixture.silent(&others[..1]);
+    fixture.set_offline(&others[..1]);
     for cluster in [&canary, others[1]] {
-        fixture.is_well(cluster, two);
-        fixture.after(10);
+        fixture.report_healthy(cluster, two);
+        fixture.advance(10);
     }
-    assert_eq!((fixture.rollout().state.clone(), fixture.have(first)), (State::Done, vec![others[0]]));
+    assert_eq!((fixture.rollout().state.clone(), fixture.clusters_with(first)), (State::Done, vec![others[0]]));
     let three = fixture.publish("c3", 4);
-    assert_eq!(fixture.have(three), [canary.as_str()]);
-    fixture.silent(&[]);
-    assert_eq!((fixture.have(first).len(), fixture.have(two).len(), fixture.have(three).len()), (0, 2, 1));
+    assert_eq!(fixture.clusters_with(three), [canary.as_str()]);
+    fixture.set_offline(&[]);
+    assert_eq!(
+        (fixture.clusters_with(first).len(), fixture.clusters_with(two).len(), fixture.clusters_with(three).len()),
+        (0, 2, 1)
+    );
     // The cluster has caught up on the proven release.
     assert!(fixture.hub.bundle("web").missed.is_empty());
 }
@@ -381,34 +396,35 @@ fn reconnected_cluster_gets_the_proven_release() {
 fn fallback_deletes_nothing() {
     let (mut fixture, first) = RolloutFixture::new(CANARY);
     let less = fixture.publish("c2", 1);
-    let canary = fixture.have(less)[0].to_owned();
+    let canary = fixture.clusters_with(less)[0].to_owned();
     let others: Vec<&str> = ["a", "b", "c"].into_iter().filter(|one| *one != canary).collect();
-    fixture.silent(&others[..1]);
+    fixture.set_offline(&others[..1]);
     for cluster in [&canary, others[1]] {
-        fixture.is_well(cluster, less);
-        fixture.after(10);
+        fixture.report_healthy(cluster, less);
+        fixture.advance(10);
     }
     fixture.publish("c3", 4);
-    fixture.silent(&[]);
-    assert_eq!(fixture.have(first), [others[0]]);
+    fixture.set_offline(&[]);
+    assert_eq!(fixture.clusters_with(first), [others[0]]);
 }
 
 #[test]
 fn resume_overrides_hub_impairment() {
     let (mut fixture, _) = RolloutFixture::new(CANARY);
     let impair = |fixture: &mut RolloutFixture| {
-        let connectivity = crate::planner::Heard { is_impaired: true, ..crate::planner::Heard::default() };
-        fixture.hub.waiting.look_around(&fixture.hub.fleet, connectivity, Arc::default(), Some(0));
-        fixture.after(1);
+        let connectivity =
+            crate::planner::Connectivity { is_impaired: true, ..crate::planner::Connectivity::default() };
+        fixture.hub.queue.update_inputs(&fixture.hub.fleet, connectivity, Arc::default(), Some(0));
+        fixture.advance(1);
     };
     impair(&mut fixture);
     let two = fixture.publish("c2", 3);
     impair(&mut fixture);
-    assert_eq!(fixture.have(two).len(), 0);
-    let result = fixture.order(Order::Resume).unwrap();
+    assert_eq!(fixture.clusters_with(two).len(), 0);
+    let result = fixture.act(RolloutAction::Resume).unwrap();
     assert!(result.contains("for 10 minutes silence counts for what it is"), "{result}");
     impair(&mut fixture);
-    assert_eq!(fixture.have(two).len(), 1);
+    assert_eq!(fixture.clusters_with(two).len(), 1);
 }
 
 #[test]
@@ -416,59 +432,59 @@ fn recovery_restarts_soaks_and_deadlines() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 2, "soak": "10m"}, {}]}"#);
     let two = fixture.publish("c2", 3);
     let [healthy, late] =
-        <[String; 2]>::try_from(fixture.have(two).into_iter().map(str::to_owned).collect::<Vec<_>>()).unwrap();
-    fixture.is_well(&healthy, two);
-    fixture.after(8);
+        <[String; 2]>::try_from(fixture.clusters_with(two).into_iter().map(str::to_owned).collect::<Vec<_>>()).unwrap();
+    fixture.report_healthy(&healthy, two);
+    fixture.advance(8);
     fixture.hub.fleet = fixture.hub.fleet.clone().recovered(fixture.hub.now + 1);
     // Any entry will do to record the elapsed time.
-    fixture.order(Order::Approve { wave: 1 }).unwrap();
-    fixture.after(8);
-    fixture.hub.act(Deed::ResumeHub).unwrap();
+    fixture.act(RolloutAction::Approve { wave: 1 }).unwrap();
+    fixture.advance(8);
+    fixture.hub.request(OperatorAction::ResumeHub).unwrap();
     let (clock, rollout) = (fixture.hub.fleet.clock_millis, fixture.rollout());
-    let late = rollout.late.get(&fixture.hub.fleet.clusters[&late].number).copied();
-    assert!(clock > 0 && (rollout.well_since, late) == (clock, Some(clock)), "{rollout:?}");
+    let late = rollout.unhealthy.get(&fixture.hub.fleet.clusters[&late].number).copied();
+    assert!(clock > 0 && (rollout.soak_start, late) == (clock, Some(clock)), "{rollout:?}");
 }
 
 #[test]
 fn deferred_cluster_without_a_goal_is_cleared_on_reconnect() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
     fixture.hub.declare(&["a", "b", "c", "d"]);
-    fixture.silent(&["d"]);
+    fixture.set_offline(&["d"]);
     let two = fixture.publish("c2", 3);
-    assert_eq!(fixture.rollout().aside.0.len(), 1);
+    assert_eq!(fixture.rollout().deferred.0.len(), 1);
     fixture.hub.publish_to("c3", &[("web", two)], &["a", "b", "c"]);
-    fixture.silent(&[]);
-    let Hub { fleet, waiting, facts, .. } = &fixture.hub;
-    let (mut nothing, guard) = (crate::planner::Survey::default(), Guard::default());
-    let all = crate::planner::plan(&mut nothing, fleet, facts, &guard, waiting.around(), fleet.bundles.keys());
-    assert_eq!((all.groups, fixture.rollout().aside.0.len()), (Vec::new(), 0));
+    fixture.set_offline(&[]);
+    let Hub { fleet, queue: waiting, facts, .. } = &fixture.hub;
+    let (mut nothing, guard) = (crate::planner::PlannerIndex::default(), Guard::default());
+    let all = crate::planner::plan(&mut nothing, fleet, facts, &guard, waiting.inputs(), fleet.bundles.keys());
+    assert_eq!((all.groups, fixture.rollout().deferred.0.len()), (Vec::new(), 0));
 }
 
 #[test]
 fn deferred_cluster_found_at_its_goal_is_cleared() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
     let two = fixture.publish("c2", 3);
-    ["a", "b", "c"].iter().for_each(|cluster| fixture.is_well(cluster, two));
+    ["a", "b", "c"].iter().for_each(|cluster| fixture.report_healthy(cluster, two));
     assert_eq!(fixture.rollout().state, State::Done);
     let bundle = Arc::make_mut(&mut fixture.hub.fleet.bundles["main/web"]);
-    Arc::make_mut(bundle.rollout.as_mut().unwrap()).aside.0.insert(0);
-    fixture.hub.waiting.plan_all();
-    fixture.after(0);
-    assert!(fixture.rollout().aside.is_empty());
+    Arc::make_mut(bundle.rollout.as_mut().unwrap()).deferred.0.insert(0);
+    fixture.hub.queue.plan_all();
+    fixture.advance(0);
+    assert!(fixture.rollout().deferred.is_empty());
 }
 
 #[test]
 fn wave_ends_with_its_soak_while_the_next_awaits_approval() {
     let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"take": 1, "soak": "10m"}, {"approval": "required"}]}"#);
     let two = fixture.publish("c2", 3);
-    let canary = fixture.have(two)[0].to_owned();
-    fixture.is_well(&canary, two);
+    let canary = fixture.clusters_with(two)[0].to_owned();
+    fixture.report_healthy(&canary, two);
     fixture.hub.now += 10 * MINUTE;
-    fixture.after(10);
+    fixture.advance(10);
     let soaked = fixture.hub.fleet.at_unix_millis;
     fixture.hub.now += 60 * MINUTE;
-    fixture.order(Order::Approve { wave: 1 }).unwrap();
-    let past = fixture.hub.fleet.past(&fixture.hub.bundle("web"), &fixture.rollout(), 0);
+    fixture.act(RolloutAction::Approve { wave: 1 }).unwrap();
+    let past = fixture.hub.fleet.rollout_record(&fixture.hub.bundle("web"), &fixture.rollout(), 0);
     let [canary, rest] = &past.waves[..] else { panic!("{past:?}") };
     assert!(canary.began_unix_millis < soaked && rest.began_unix_millis >= soaked + 60 * MINUTE, "{past:?}");
     assert_eq!((canary.ended_unix_millis, rest.ended_unix_millis), (soaked, 0));

@@ -3,35 +3,35 @@
 use proto_model::suspend::CLUSTER;
 
 use super::*;
-use crate::planner::guard::Complaint;
-use crate::state::command::{Bits, BundleMoves, Order};
+use crate::planner::guard::InvalidMove;
+use crate::state::command::{Bits, BundleMoves, RolloutAction};
 
 const HOUR: u64 = 3_600_000;
 
 impl Hub {
-    pub(super) fn act(&mut self, action: Deed) -> Result<String, Refused> {
+    pub(super) fn request(&mut self, action: OperatorAction) -> Result<String, Refused> {
         let request = format!("request-{}", self.fleet.requests.len());
-        let operator_request = Act { request, who: "ada".into(), why: "an audit".into(), deed: action };
-        assert!(self.waiting.operate(operator_request));
-        let next = self.waiting.next(&self.fleet, &self.facts, &Guard::default(), self.now).unwrap();
+        let operator_request = OperatorRequest { request, actor: "ada".into(), reason: "an audit".into(), action };
+        assert!(self.queue.push_request(operator_request));
+        let next = self.queue.next(&self.fleet, &self.facts, &Guard::default(), self.now).unwrap();
         let answers = self.fleet.apply(&next.entry)?;
         self.run();
         match &answers[..] {
-            [Answer::Operator { message, .. }] => Ok(message.clone()),
+            [CommandOutput::Operator { message, .. }] => Ok(message.clone()),
             other => panic!("{other:?}"),
         }
     }
 
     fn suspend(&mut self, bundle: Option<&str>, duration_millis: u64) -> Result<String, Refused> {
-        self.act(Deed::Suspend { cluster: "a".into(), bundle: bundle.map(Into::into), span_millis: duration_millis })
+        self.request(OperatorAction::Suspend { cluster: "a".into(), bundle: bundle.map(Into::into), duration_millis })
     }
 
     fn resume(&mut self, bundle: Option<&str>) -> Result<String, Refused> {
-        self.act(Deed::Resume { cluster: "a".into(), bundle: bundle.map(Into::into) })
+        self.request(OperatorAction::Resume { cluster: "a".into(), bundle: bundle.map(Into::into) })
     }
 
     fn leave(&mut self, deletes_objects: bool) -> Result<String, Refused> {
-        self.act(Deed::Leave { cluster: "a".into(), deletes_objects })
+        self.request(OperatorAction::Leave { cluster: "a".into(), deletes_objects })
     }
 
     fn assigned(&self, bundle: &str) -> Option<Pair> {
@@ -40,13 +40,13 @@ impl Hub {
 
     /// Removes all cluster declarations from Git.
     fn undeclare(&mut self) {
-        self.waiting.push(publish::declare(&self.fleet, "main", &BTreeMap::new()).unwrap());
+        self.queue.push(publish::declare(&self.fleet, "main", &BTreeMap::new()).unwrap());
         self.run();
     }
 
     fn enrol(&mut self, cluster: &str) {
-        self.waiting.push(Command::Token(Token { names: vec!["*".into()], ..token(9) }));
-        self.waiting.push(Command::Enrol { cluster: cluster.into(), token: "t".into(), key: Digest([1; 32]) });
+        self.queue.push(Command::Token(Token { names: vec!["*".into()], ..token(9) }));
+        self.queue.push(Command::Enrol { cluster: cluster.into(), token: "t".into(), key: Digest([1; 32]) });
         self.run();
     }
 }
@@ -76,21 +76,21 @@ fn suspended_bundle_does_not_move_until_expiry() {
     assert_eq!((hub.assigned("web"), hub.assigned("db")), (Some(one), Some(two)));
     // Validation catches a plan that ignores the suspension.
     let moves = BundleMoves { bundle: "main/web".into(), clusters: Bits([0].into()), ..BundleMoves::default() };
-    let mut cache = guard::Losses::new(&hub.fleet, &hub.facts);
-    let errors = guard::lint(&Guard::default(), &mut cache, &[moves]);
-    assert!(errors.iter().any(|one| matches!(one, Complaint::Suspended { .. })), "{errors:?}");
+    let mut cache = guard::RemovalCache::new(&hub.fleet, &hub.facts);
+    let errors = guard::validate(&Guard::default(), &mut cache, &[moves]);
+    assert!(errors.iter().any(|one| matches!(one, InvalidMove::Suspended { .. })), "{errors:?}");
     let (now, mono) = (hub.now, 5_000);
-    assert_eq!(hub.waiting.mind_clocks(&hub.fleet, now, mono), Some(HOUR));
-    assert!(hub.waiting.is_empty());
+    assert_eq!(hub.queue.poll_timers(&hub.fleet, now, mono), Some(HOUR));
+    assert!(hub.queue.is_empty());
     // Setting the wall clock back does not extend the suspension.
-    assert_eq!(hub.waiting.mind_clocks(&hub.fleet, now - HOUR, mono + HOUR - 1), Some(1));
-    assert_eq!(hub.waiting.mind_clocks(&hub.fleet, now - HOUR, mono + HOUR), None);
-    assert!(!hub.waiting.is_empty());
+    assert_eq!(hub.queue.poll_timers(&hub.fleet, now - HOUR, mono + HOUR - 1), Some(1));
+    assert_eq!(hub.queue.poll_timers(&hub.fleet, now - HOUR, mono + HOUR), None);
+    assert!(!hub.queue.is_empty());
     hub.run();
     assert!(hub.fleet.suspensions.is_empty());
     assert!(hub.bundle("web").held.contains_key(&0), "the guard applies again");
-    assert!(hub.fleet.audit.iter().any(|line| line.what == "the suspension of main/web in a is over"));
-    assert!(hub.waiting.is_empty());
+    assert!(hub.fleet.audit.iter().any(|line| line.action == "the suspension of main/web in a is over"));
+    assert!(hub.queue.is_empty());
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn new_guard_activates_when_the_last_off_goal_cluster_is_removed() {
     let strict = hub.publish_strictly("c2", one, &["a"]);
     assert_eq!(hub.bundle("web").guard, Guard::default(), "`b` would be emptied, which needs approval");
     hub.declare(&["a"]);
-    hub.act(Deed::RemoveCluster("b".into())).unwrap();
+    hub.request(OperatorAction::RemoveCluster("b".into())).unwrap();
     assert_eq!(hub.bundle("web").guard, strict);
 }
 
@@ -176,7 +176,7 @@ fn restored_declaration_cancels_the_removal() {
     hub.undeclare();
     hub.leave(false).unwrap();
     let all = ["a", "b"].map(|name| (name.to_owned(), BTreeMap::from([("a".to_owned(), "b".to_owned())])));
-    hub.waiting.push(publish::declare(&hub.fleet, "main", &all.into()).unwrap());
+    hub.queue.push(publish::declare(&hub.fleet, "main", &all.into()).unwrap());
     hub.run();
     assert_eq!(hub.fleet.clusters["a"].leaving, None);
     hub.publish("c2", &[("web", one), ("db", one)]);
@@ -197,12 +197,12 @@ fn refuses_graceful_removal_of_a_suspended_or_revoked_cluster() {
     let refused = hub.leave(false).unwrap_err().to_string();
     assert!(refused.contains("run `drover resume a main/web` first"), "{refused}");
     hub.resume(Some("main/web")).unwrap();
-    hub.act(Deed::RevokeCluster("a".into())).unwrap();
+    hub.request(OperatorAction::RevokeCluster("a".into())).unwrap();
     let refused = hub.leave(false).unwrap_err().to_string();
     assert!(refused.contains("`drover cluster remove a --now`"), "{refused}");
-    hub.act(Deed::RemoveCluster("a".into())).unwrap();
+    hub.request(OperatorAction::RemoveCluster("a".into())).unwrap();
     // A cluster that never joined is removed immediately.
-    hub.act(Deed::Leave { cluster: "b".into(), deletes_objects: false }).unwrap();
+    hub.request(OperatorAction::Leave { cluster: "b".into(), deletes_objects: false }).unwrap();
     assert!(hub.fleet.clusters.is_empty());
 }
 
@@ -220,29 +220,29 @@ fn repeated_orphaning_keeps_the_generation() {
     let (hub, ..) = hub();
     let mut web = (*hub.bundle("web")).clone();
     web.release(0, 5);
-    assert_eq!(web.unseen.get(&0), Some(&5));
+    assert_eq!(web.unconfirmed.get(&0), Some(&5));
     web.release(0, 7);
-    assert_eq!(web.unseen.get(&0), Some(&5), "the assignment is unchanged, so the spoke gets no update");
+    assert_eq!(web.unconfirmed.get(&0), Some(&5), "the assignment is unchanged, so the spoke gets no update");
 }
 
 #[test]
 fn removed_cluster_is_dropped_from_the_queued_goal() {
-    let leave = |cluster: &str| Deed::Leave { cluster: cluster.into(), deletes_objects: false };
-    for action in [|cluster: &str| Deed::RemoveCluster(cluster.into()), leave] {
+    let leave = |cluster: &str| OperatorAction::Leave { cluster: cluster.into(), deletes_objects: false };
+    for action in [|cluster: &str| OperatorAction::RemoveCluster(cluster.into()), leave] {
         let (mut fixture, _) = rollout::RolloutFixture::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
         let two = fixture.publish("c2", 3);
-        let first = fixture.have(two)[0].to_owned();
-        fixture.is_well(&first, two);
+        let first = fixture.clusters_with(two)[0].to_owned();
+        fixture.report_healthy(&first, two);
         // The second wave is running, so this commit is queued.
         let three = fixture.publish("c3", 4);
         let all = ["a", "b", "c"];
         let (gone, stay): (Vec<&str>, Vec<&str>) =
-            all.into_iter().partition(|cluster| !fixture.have(two).contains(cluster));
+            all.into_iter().partition(|cluster| !fixture.clusters_with(two).contains(cluster));
         fixture.hub.declare(&stay);
-        fixture.hub.act(action(gone[0])).unwrap();
-        fixture.order(Order::Supersede).unwrap();
-        fixture.is_well(&first, three);
-        assert_eq!(fixture.have(three).len(), 2, "the other clusters continue");
+        fixture.hub.request(action(gone[0])).unwrap();
+        fixture.act(RolloutAction::Supersede).unwrap();
+        fixture.report_healthy(&first, three);
+        assert_eq!(fixture.clusters_with(three).len(), 2, "the other clusters continue");
         assert_eq!(fixture.hub.bundle("web").goal.len(), 2);
     }
 }

@@ -14,7 +14,7 @@ impl Hub {
         if let Some(command) =
             admission::spoke_rules(&self.fleet, cluster, self.fleet.clusters[cluster].session_id(), rules)
         {
-            self.waiting.push(command);
+            self.queue.push(command);
         }
         self.run();
     }
@@ -26,7 +26,7 @@ impl Hub {
 
 fn upgraded_hub() -> Hub {
     let mut hub = Hub::new(&["old", "new"]);
-    hub.waiting.push(Command::Level(SPOKE_RULES_LEVEL));
+    hub.queue.push(Command::Level(SPOKE_RULES_LEVEL));
     hub.run();
     hub.connect_spoke("old", 0);
     hub.connect_spoke("new", 2);

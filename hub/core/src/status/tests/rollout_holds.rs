@@ -2,14 +2,14 @@
 
 use super::*;
 use crate::state::command::Bits;
-use crate::state::rollout::{Place, Rollout, Said, State, Step};
+use crate::state::rollout::{Attribution, Rollout, State, Step, WaveGroup};
 use crate::state::stored_text;
 
 const POLICY: &str = r#"{"waves": [{"name": "canary", "selector": {"matchLabels": {"canary": "true"}}, "soak": "10m"},
     {"name": "regions", "groupBy": "region", "approval": "required", "maxConcurrent": 1, "windows": "cluster"}]}"#;
 
-fn place(wave: u32) -> Place {
-    Place { wave, group: String::new() }
+fn place(wave: u32) -> WaveGroup {
+    WaveGroup { wave, group: String::new() }
 }
 
 impl Fixture {
@@ -29,14 +29,15 @@ fn hold_names_the_reason_for_waiting() {
     let mut fixture = Fixture::new();
     fixture.see("v1", Sync::Applied, Health::Healthy, None);
     fixture.publish("c2", Some("v2"));
-    let enter = |wave| move |rollout: &mut Rollout| rollout.take(&Step::Enter(place(wave), Bits::default()), 0);
+    let enter = |wave| move |rollout: &mut Rollout| rollout.apply_step(&Step::Enter(place(wave), Bits::default()), 0);
     assert_eq!(fixture.rollout_hold(enter(0)), "wave ? waiting for wave \"regions\"; wave \"canary\" is running");
-    let data = |fixture: &Fixture| fixture.bundle().hold.map(|hold| (hold.wave, hold.behind, hold.slots)).unwrap();
+    let data =
+        |fixture: &Fixture| fixture.bundle().hold.map(|hold| (hold.wave, hold.blocking_wave, hold.slots)).unwrap();
     assert_eq!(data(&fixture), (Some("regions".into()), Some("canary".into()), None));
     let soaking = |rollout: &mut Rollout| {
-        rollout.take(&Step::Enter(place(0), Bits([7].into())), 0);
-        rollout.give(&[7].into(), 0);
-        rollout.hear(7, true, 0);
+        rollout.apply_step(&Step::Enter(place(0), Bits([7].into())), 0);
+        rollout.record_assigned(&[7].into(), 0);
+        rollout.record_health(7, true, 0);
     };
     assert_eq!(
         fixture.rollout_hold(soaking),
@@ -46,15 +47,15 @@ fn hold_names_the_reason_for_waiting() {
     assert_eq!(fixture.rollout_hold(enter(1)), approval);
     let taken = |rollout: &mut Rollout| {
         enter(1)(rollout);
-        rollout.approved.insert(1, Said::default());
-        rollout.give(&[7].into(), 0);
+        rollout.approved.insert(1, Attribution::default());
+        rollout.record_assigned(&[7].into(), 0);
     };
     assert_eq!(
         fixture.rollout_hold(taken),
         "slot ? waiting for a free slot: the wave updates 1 at a time (maxConcurrent)"
     );
     assert_eq!(data(&fixture), (Some("regions".into()), None, Some(1)));
-    let by = || Said { who: "ann".into(), why: "it hurts".into() };
+    let by = || Attribution { actor: "ann".into(), reason: "it hurts".into() };
     let paused = |rollout: &mut Rollout| rollout.state = State::Paused(by());
     assert_eq!(fixture.rollout_hold(paused), "paused ? the rollout was paused by ann: it hurts");
     let failed = fixture.rollout_hold(|rollout| rollout.state = State::Failed(place(0)));
@@ -74,16 +75,16 @@ fn hold_names_the_reason_for_waiting() {
 fn blocked_release_shows_a_readable_reason() {
     let mut fixture = Fixture::new();
     fixture.publish("c2", Some("v2"));
-    let stored = Said { who: stored_text::HUB.into(), why: stored_text::REPEATS_FAILED_CONTENT.into() };
+    let stored = Attribution { actor: stored_text::HUB.into(), reason: stored_text::REPEATS_FAILED_CONTENT.into() };
     let block = |rollout: &mut Rollout| rollout.state = State::Aborted(stored.clone());
     let prefix = "aborted ? the rollout was aborted by drover-hub: Git still asks for a release that failed";
     assert_eq!(fixture.rollout_hold(block), format!("{prefix}, was aborted or was rolled back earlier"));
 
     fixture.rollout_hold(|rollout| rollout.failed = Bits([0].into()));
     let mut bundle = (*fixture.fleet.bundles["main/web"]).clone();
-    bundle.past.push_back(fixture.fleet.past(&bundle, bundle.rollout.as_ref().unwrap(), 1));
+    bundle.history.push_back(fixture.fleet.rollout_record(&bundle, bundle.rollout.as_ref().unwrap(), 1));
     fixture.fleet.bundles.insert("main/web".into(), Arc::new(bundle));
     assert_eq!(fixture.rollout_hold(block), format!("{prefix} on a"));
     let shown = rollouts(&fixture.fleet, &fixture, &[]).remove(0).rollout;
-    assert!(matches!(&shown.state, State::Aborted(by) if by.why.ends_with("failed on a")), "{shown:?}");
+    assert!(matches!(&shown.state, State::Aborted(by) if by.reason.ends_with("failed on a")), "{shown:?}");
 }

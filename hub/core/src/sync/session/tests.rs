@@ -50,15 +50,15 @@ fn hello(fence: Fence, root: Digest) -> Hello {
         fence,
         fence_mac: Vec::new(),
         root,
-        level: Digest::default(),
+        reports_digest: Digest::default(),
         session_token: Vec::new(),
         cluster_uid: "uid".into(),
         rules: RULES,
         version: "0".into(),
-        asks: 0,
-        suspends: 0,
+        live_diff_version: 0,
+        suspend_version: 0,
         suspended: false,
-        recounts: 1,
+        recount_version: 1,
         apply_rules: 0,
     }
 }
@@ -132,7 +132,7 @@ fn changes_during_a_delta_are_merged_into_the_next() {
     assert_eq!(drain(&mut session), []);
     let root = head(&first).root;
     let event = session.receive(ToHub::Ack { generation: 1, root });
-    assert_eq!(event, Some(News::Acked(1)));
+    assert_eq!(event, Some(SessionEvent::Acked(1)));
     assert_eq!(head(&drain(&mut session)).fence.generation, 3);
 }
 
@@ -141,7 +141,7 @@ fn unknown_root_requests_a_listing() {
     let held = target(1, &[("main/old", "v1")]);
     let mut session = open(Some(&held), target(4, &[("main/web", "v2")]));
     assert_eq!(drain(&mut session), [list_wanted()]);
-    session.receive(ToHub::Holding(holding(&held.entries)));
+    session.receive(ToHub::Holding(held_entries(&held.entries)));
     let items = drain(&mut session);
     assert_eq!(head(&items).forget, ["main/old"]);
     assert_eq!(head(&items).base, held.root());
@@ -155,21 +155,21 @@ fn recovered_hub_resyncs_first() {
     assert_eq!(drain(&mut session), [Item::Welcome { want_holding: true, want_reports: true, want_recount: true }]);
     let (bundle, objects) = ("main/web".to_owned(), BTreeMap::new());
     let recount = Recount { entry: held.entries[&bundle].clone(), bundle, objects, orphans: false };
-    assert_eq!(session.receive(ToHub::Recount(recount.clone())), Some(News::Recount(recount.clone())));
-    assert_eq!(session.receive(ToHub::Holding(holding(&held.entries))), Some(News::Recounted));
+    assert_eq!(session.receive(ToHub::Recount(recount.clone())), Some(SessionEvent::ResyncItem(recount.clone())));
+    assert_eq!(session.receive(ToHub::Holding(held_entries(&held.entries))), Some(SessionEvent::ResyncComplete));
     assert_eq!(drain(&mut session), []);
-    assert!(!session.is_current() && session.is_counting());
+    assert!(!session.is_current() && session.is_resyncing());
     // Once the resync is in the log, this session does not ask again, even without a target.
-    session.counted();
-    assert!(!session.is_counting());
+    session.mark_resynced();
+    assert!(!session.is_resyncing());
     // The hub adopts the spoke's assignments, so the delta carries only the new epoch.
     let mut next = held.clone();
     next.fence = Fence { epoch: 2, generation: 8, ..held.fence.clone() };
     session.retarget(next);
     let items = drain(&mut session);
     assert!(items.len() == 1 && head(&items).set.is_empty() && head(&items).forget.is_empty(), "{items:?}");
-    assert!(matches!(session.receive(ToHub::Recount(recount)), Some(News::Protocol(_))));
-    let old = Hello { recounts: 0, ..hello };
+    assert!(matches!(session.receive(ToHub::Recount(recount)), Some(SessionEvent::ProtocolError(_))));
+    let old = Hello { recount_version: 0, ..hello };
     assert_eq!(Session::open(&old, None, None).err(), Some(Refusal::TooOld));
 }
 
@@ -187,14 +187,14 @@ fn rejected_generation_is_resent_once_and_then_on_retry() {
     let mut session = open(None, target(1, &[("main/web", "v1")]));
     drain(&mut session);
     let nack = || ToHub::Nack { generation: 1, message: "no".into() };
-    assert_eq!(session.receive(nack()), Some(News::Nacked(1, "no".into())));
+    assert_eq!(session.receive(nack()), Some(SessionEvent::Nacked(1, "no".into())));
     assert_eq!(drain(&mut session), [list_wanted()]);
     session.receive(ToHub::Holding(BTreeMap::new()));
     assert_eq!(drain(&mut session).len(), 4);
     session.receive(nack());
     assert_eq!(drain(&mut session), []);
-    assert!(!session.is_under_way());
-    session.try_again();
+    assert!(!session.has_delta_in_flight());
+    session.retry_rejected();
     assert_eq!(head(&drain(&mut session)).fence.generation, 1, "the cause may have been temporary");
     session.receive(nack());
     session.receive(ToHub::Holding(BTreeMap::new()));
@@ -218,7 +218,7 @@ fn refuses_a_spoke_that_is_ahead_of_the_hub() {
 fn mismatched_ack_is_a_protocol_error() {
     let mut session = open(None, target(1, &[("main/web", "v1")]));
     let event = session.receive(ToHub::Ack { generation: 1, root: digest("x") });
-    assert!(matches!(event, Some(News::Protocol(_))));
+    assert!(matches!(event, Some(SessionEvent::ProtocolError(_))));
     assert!(!session.is_current());
 }
 
@@ -250,14 +250,14 @@ fn requested_body_is_sent_in_full() {
 
 fn suspended(id: u64) -> Suspensions {
     let (actor, reason) = ("ada".to_owned(), "an audit".to_owned());
-    let one = Suspension { id, who: actor, why: reason, at_unix_millis: 1_000, until_unix_millis: 9_000 };
+    let one = Suspension { id, actor, reason, at_unix_millis: 1_000, until_unix_millis: 9_000 };
     [("main/web".to_owned(), one)].into()
 }
 
 #[test]
 fn suspensions_are_sent_once_and_before_any_delta() {
     let supporting =
-        |suspended| Hello { suspends: 1, suspended, ..hello(Fence::default(), assign::root(&BTreeMap::new())) };
+        |suspended| Hello { suspend_version: 1, suspended, ..hello(Fence::default(), assign::root(&BTreeMap::new())) };
     let session = |hello: &Hello| Session::open(hello, Some(target(1, &[("main/web", "v1")])), None).unwrap();
     let mut current = session(&supporting(false));
     current.suspend(&suspended(3));
@@ -283,8 +283,12 @@ fn suspensions_are_sent_once_and_before_any_delta() {
 
 #[test]
 fn suspensions_are_sent_with_their_remaining_time() {
-    let reported = told(&suspended(3), 4_000);
-    assert_eq!(reported["main/web"].left_millis, 5_000);
-    assert!(told(&suspended(3), 9_000).is_empty(), "expired suspensions are not sent");
-    assert_eq!(told(&suspended(3), 0)["main/web"].left_millis, 8_000, "a clock that was set back");
+    let reported = remaining_suspensions(&suspended(3), 4_000);
+    assert_eq!(reported["main/web"].remaining_millis, 5_000);
+    assert!(remaining_suspensions(&suspended(3), 9_000).is_empty(), "expired suspensions are not sent");
+    assert_eq!(
+        remaining_suspensions(&suspended(3), 0)["main/web"].remaining_millis,
+        8_000,
+        "a clock that was set back"
+    );
 }

@@ -17,37 +17,37 @@ const HEADERS_BYTES: usize = 64 * 1024;
 /// The remaining bytes and files for a chart and all its subcharts. They share one limit, so that subcharts cannot
 /// multiply it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
+pub(super) struct ChartBudget {
     bytes: usize,
     files: usize,
 }
 
-impl Default for Room {
+impl Default for ChartBudget {
     fn default() -> Self {
         Self { bytes: limits::BUNDLE_BYTES_MAX, files: limits::CHART_FILES_MAX }
     }
 }
 
-impl Room {
+impl ChartBudget {
     /// Counts one file against the limits.
-    pub(super) fn take(&mut self, bytes: usize) -> Result<(), String> {
+    pub(super) fn consume(&mut self, bytes: usize) -> Result<(), String> {
         match (self.files.checked_sub(1), self.bytes.checked_sub(bytes)) {
             (Some(files), Some(bytes)) => {
                 *self = Self { bytes, files };
                 Ok(())
             }
-            _ => Err(too_much()),
+            _ => Err(too_large()),
         }
     }
 }
 
-fn too_much() -> String {
+fn too_large() -> String {
     let (files_max, bytes_max) = (limits::CHART_FILES_MAX, limits::BUNDLE_BYTES_MAX);
     format!("the chart and its subcharts have more than {files_max} files or {bytes_max} bytes; split the chart")
 }
 
 /// The files of an archive, by their path in the chart.
-pub(super) fn unpack(bytes: &[u8], budget: &mut Room) -> Result<Files, String> {
+pub(super) fn unpack(bytes: &[u8], budget: &mut ChartBudget) -> Result<Files, String> {
     // Limit the decompressed size to stop compression bombs, allowing for each entry's header.
     let max = budget.bytes.saturating_mul(2).saturating_add(HEADERS_BYTES);
     let mut archive = Archive::new(GzDecoder::new(bytes).take(u64::try_from(max).unwrap_or(u64::MAX)));
@@ -59,17 +59,17 @@ pub(super) fn unpack(bytes: &[u8], budget: &mut Room) -> Result<Files, String> {
         let mut entry = entry.map_err(bad)?;
         entries += 1;
         if entries > limits::CHART_FILES_MAX {
-            return Err(too_much());
+            return Err(too_large());
         }
         let path = entry.path().map_err(bad)?.into_owned();
-        let inside = within(&path)?;
+        let inside = path_in_chart(&path)?;
         match entry.header().entry_type() {
             EntryType::Regular | EntryType::Continuous => {}
             EntryType::Directory | EntryType::XGlobalHeader | EntryType::XHeader => continue,
             _ => {
                 return Err(format!(
                     "the archive contains {}, which is neither a file nor a folder; links are not followed",
-                    shown(&path)
+                    display_path(&path)
                 ));
             }
         }
@@ -78,31 +78,37 @@ pub(super) fn unpack(bytes: &[u8], budget: &mut Room) -> Result<Files, String> {
         let mut content = Vec::new();
         let left = u64::try_from(budget.bytes).unwrap_or(u64::MAX).saturating_add(1);
         entry.by_ref().take(left).read_to_end(&mut content).map_err(bad)?;
-        budget.take(content.len())?;
+        budget.consume(content.len())?;
         files.insert(inside, Arc::from(content));
     }
     Ok(files)
 }
 
 /// The path within the chart's top-level folder; `None` for an entry at the archive's root.
-fn within(path: &Path) -> Result<Option<String>, String> {
+fn path_in_chart(path: &Path) -> Result<Option<String>, String> {
     let mut parts = Vec::new();
     for part in path.components() {
         match part {
             Component::Normal(part) => {
                 parts.push(
-                    part.to_str()
-                        .ok_or_else(|| format!("the archive contains {}, whose name is not UTF-8", shown(path)))?,
+                    part.to_str().ok_or_else(|| {
+                        format!("the archive contains {}, whose name is not UTF-8", display_path(path))
+                    })?,
                 );
             }
             Component::CurDir => {}
-            _ => return Err(format!("the archive contains {}, which is outside the chart's folder", shown(path))),
+            _ => {
+                return Err(format!(
+                    "the archive contains {}, which is outside the chart's folder",
+                    display_path(path)
+                ));
+            }
         }
     }
     Ok((parts.len() > 1).then(|| parts[1..].join("/")))
 }
 
-fn shown(path: &Path) -> String {
+fn display_path(path: &Path) -> String {
     path.to_string_lossy().chars().filter(|character| !character.is_control()).take(200).collect()
 }
 
@@ -127,13 +133,13 @@ mod tests {
         archive.into_inner().unwrap().finish().unwrap()
     }
 
-    fn whole(bytes: &[u8]) -> Result<Files, String> {
-        unpack(bytes, &mut Room::default())
+    fn unpack_default(bytes: &[u8]) -> Result<Files, String> {
+        unpack(bytes, &mut ChartBudget::default())
     }
 
     #[test]
     fn strips_the_top_level_folder() {
-        let files = whole(&packed(&[
+        let files = unpack_default(&packed(&[
             ("app/Chart.yaml", EntryType::Regular, b"name: app"),
             ("app/templates/a.yaml", EntryType::Regular, b"x"),
         ]))
@@ -150,17 +156,17 @@ mod tests {
             ("app/x", EntryType::Link, "links are not followed"),
             ("app/x", EntryType::Fifo, "neither a file nor a folder"),
         ] {
-            let error = whole(&packed(&[(path, kind, b"")])).unwrap_err();
+            let error = unpack_default(&packed(&[(path, kind, b"")])).unwrap_err();
             assert!(error.contains(expected), "{path}: {error}");
         }
-        assert!(whole(b"no archive").is_err());
-        assert!(whole(&packed(&[("app/x", EntryType::Regular, b"abc")])[..20]).is_err());
+        assert!(unpack_default(b"no archive").is_err());
+        assert!(unpack_default(&packed(&[("app/x", EntryType::Regular, b"abc")])[..20]).is_err());
     }
 
     #[test]
     fn archives_share_one_limit() {
         let archive = packed(&[("app/x", EntryType::Regular, &[0; 60_000])]);
-        let mut budget = Room { bytes: 100_000, files: 10 };
+        let mut budget = ChartBudget { bytes: 100_000, files: 10 };
         assert!(unpack(&archive, &mut budget).is_ok());
         assert!(unpack(&archive, &mut budget).unwrap_err().contains("have more than"));
     }
@@ -170,11 +176,11 @@ mod tests {
         let bomb =
             packed(&[("app/x", EntryType::Regular, &[0; 100_000]), ("app/y", EntryType::Regular, &[0; 100_000])]);
         assert!(bomb.len() < 20_000);
-        let within = |bytes| unpack(&bomb, &mut Room { bytes, files: 10 });
+        let within = |bytes| unpack(&bomb, &mut ChartBudget { bytes, files: 10 });
         assert!(within(200_000).is_ok());
         assert!(within(150_000).unwrap_err().contains("have more than"));
         assert!(within(50_000).unwrap_err().contains("have more than"));
-        assert!(unpack(&bomb, &mut Room { bytes: 1_000_000, files: 1 }).is_err());
+        assert!(unpack(&bomb, &mut ChartBudget { bytes: 1_000_000, files: 1 }).is_err());
         // Decompression stops at the limit.
         assert!(within(10_000).is_err());
     }

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 
 use super::builtin_apis::{self, is_builtin};
 use super::chart::Chart;
-use crate::manifest::document::Placed;
+use crate::manifest::document::Manifest;
 
 const HAS: &str = "APIVersions.Has";
 
@@ -21,9 +21,9 @@ pub(super) struct Capabilities {
     /// From the `crds/` of subcharts, which values can disable.
     of_subcharts: BTreeSet<String>,
     /// The literal arguments of `Has`, each with the templates that use it.
-    asked: BTreeMap<String, BTreeSet<String>>,
+    checked_apis: BTreeMap<String, BTreeSet<String>>,
     /// Whether a template uses the list in another way than `Has` with a literal.
-    asks_dynamically: bool,
+    checks_dynamically: bool,
 }
 
 impl Capabilities {
@@ -34,14 +34,14 @@ impl Capabilities {
         for (path, bytes) in chart.templates() {
             for rest in String::from_utf8_lossy(bytes).split(".APIVersions").skip(1) {
                 if let Some(api) = rest.strip_prefix(".Has").and_then(literal) {
-                    all.asked.entry(api.to_owned()).or_default().insert(path.to_owned());
+                    all.checked_apis.entry(api.to_owned()).or_default().insert(path.to_owned());
                 } else {
-                    all.asks_dynamically = true;
+                    all.checks_dynamically = true;
                 }
             }
         }
         // `helm install` creates `crds/` before it renders the templates.
-        if !helm.skip_crds && all.has_open_questions() {
+        if !helm.skip_crds && all.may_need_crds() {
             let (mut own, mut of_subcharts) = (BTreeSet::new(), BTreeSet::new());
             for (path, bytes) in chart.in_each("crds/") {
                 let (documents, _) = yaml::read_lenient(bytes).unwrap_or_default();
@@ -55,8 +55,8 @@ impl Capabilities {
     }
 
     /// Whether more CRDs could change the output.
-    pub(super) fn has_open_questions(&self) -> bool {
-        self.asks_dynamically || self.asked.keys().any(|api| !is_builtin(api) && !self.served.contains(api))
+    pub(super) fn may_need_crds(&self) -> bool {
+        self.checks_dynamically || self.checked_apis.keys().any(|api| !is_builtin(api) && !self.served.contains(api))
     }
 
     pub(super) fn provide(&mut self, apis: BTreeSet<String>, chart: &Chart) {
@@ -72,8 +72,8 @@ impl Capabilities {
         let mut groups = BTreeMap::new();
         apis.retain(|api| {
             let group = api.split('/').next().unwrap_or_default().to_owned();
-            self.asked.contains_key(api)
-                || self.asks_dynamically && *groups.entry(group).or_insert_with_key(is_mentioned)
+            self.checked_apis.contains_key(api)
+                || self.checks_dynamically && *groups.entry(group).or_insert_with_key(is_mentioned)
         });
         apis
     }
@@ -84,7 +84,7 @@ impl Capabilities {
     }
 
     /// Drops the APIs of subcharts that a trial run left out.
-    pub(super) fn keep_rendered(&mut self, objects: &[Placed]) {
+    pub(super) fn keep_rendered(&mut self, objects: &[Manifest]) {
         let rendered: BTreeSet<String> = objects.iter().flat_map(|object| defined_by(&object.node.to_json())).collect();
         self.of_subcharts.retain(|api| rendered.contains(api));
     }
@@ -98,7 +98,7 @@ impl Capabilities {
     pub(super) fn hide_unserved(&self, chart: &mut Chart) {
         let is_hidden = |api: &str| is_builtin(api) && !self.served.contains(api);
         let paths: BTreeSet<&String> =
-            self.asked.iter().filter(|(api, _)| is_hidden(api)).flat_map(|(_, paths)| paths).collect();
+            self.checked_apis.iter().filter(|(api, _)| is_hidden(api)).flat_map(|(_, paths)| paths).collect();
         for path in paths {
             let Some(bytes) = chart.files.get_mut(path) else { continue };
             let Ok(text) = std::str::from_utf8(bytes) else { continue };
@@ -111,11 +111,11 @@ impl Capabilities {
     }
 
     /// Notes on custom APIs that the chart does not find, and on objects with a removed API version.
-    pub(super) fn notes(&self, chart: &Chart, objects: &[Placed]) -> Vec<Defect> {
+    pub(super) fn notes(&self, chart: &Chart, objects: &[Manifest]) -> Vec<Defect> {
         let is_missing = |api: &str| !is_builtin(api) && !self.served.contains(api) && !self.of_subcharts.contains(api);
-        let missing: Vec<&str> = self.asked.keys().map(String::as_str).filter(|api| is_missing(api)).collect();
+        let missing: Vec<&str> = self.checked_apis.keys().map(String::as_str).filter(|api| is_missing(api)).collect();
         let mut notes = Vec::new();
-        if let Some(path) = missing.first().and_then(|api| self.asked.get(*api)?.first()) {
+        if let Some(path) = missing.first().and_then(|api| self.checked_apis.get(*api)?.first()) {
             let message = format!(
                 "the chart checks for APIs that it does not find: {}; if the clusters have them, list them in \
                  render.apiVersions, or add the bundle with their CRDs to dependsOn",
@@ -129,7 +129,7 @@ impl Capabilities {
             if builtin_apis::is_removed(version, text("kind"), minor) {
                 let message = format!(
                     "{}: Kubernetes 1.{minor} does not serve {version}; update the chart, or set render.kubeVersion",
-                    object.words()
+                    object.display_name()
                 );
                 notes.push(object.defect([], message).as_note());
             }

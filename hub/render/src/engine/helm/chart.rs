@@ -8,7 +8,7 @@ use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{self, Data, Node};
 use proto_model::limits;
 
-use super::archive::{Room, unpack};
+use super::archive::{ChartBudget, unpack};
 use crate::engine::input::{Files, below, join, resolve};
 use crate::error::at_file;
 
@@ -17,14 +17,14 @@ pub(super) struct Chart {
     /// By path in the chart; packed subcharts are unpacked.
     pub(super) files: Files,
     /// The chart and each subchart, by folder. The top-level chart has the empty key.
-    charts: BTreeMap<String, Declared>,
+    charts: BTreeMap<String, ChartMetadata>,
     /// The source location of each folder that does not share its parent's.
-    places: BTreeMap<String, Place>,
+    locations: BTreeMap<String, ChartLocation>,
 }
 
 /// The location of a chart in the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum ChartLocation {
     Folder(String),
     /// The path of an archive.
     Archive(String),
@@ -32,7 +32,7 @@ pub(super) enum Place {
 
 /// The relevant fields of a Chart.yaml.
 #[derive(Clone, Debug, Default)]
-struct Declared {
+struct ChartMetadata {
     name: String,
     /// The file that declares the dependencies, by its path in the chart.
     file: String,
@@ -50,16 +50,16 @@ struct Dependency {
 impl Chart {
     /// Assembles a chart: unpacks archived subcharts, and copies local dependencies (`repository: file://../x`) into
     /// `charts/`.
-    pub(super) fn of(root: Place, files: Files, source: &Files) -> Result<Self, Vec<Defect>> {
+    pub(super) fn of(root: ChartLocation, files: Files, source: &Files) -> Result<Self, Vec<Defect>> {
         let mut chart =
-            Self { files, charts: BTreeMap::new(), places: BTreeMap::from([(String::new(), root.clone())]) };
+            Self { files, charts: BTreeMap::new(), locations: BTreeMap::from([(String::new(), root.clone())]) };
         let mut defects = Vec::new();
         if !chart.files.contains_key("Chart.yaml") {
-            let (Place::Folder(file) | Place::Archive(file)) = root;
+            let (ChartLocation::Folder(file) | ChartLocation::Archive(file)) = root;
             return Err(vec![at_file(&file, "not a Helm chart: Chart.yaml is missing")]);
         }
-        let mut budget = Room::default();
-        if let Some(reason) = chart.files.values().find_map(|bytes| budget.take(bytes.len()).err()) {
+        let mut budget = ChartBudget::default();
+        if let Some(reason) = chart.files.values().find_map(|bytes| budget.consume(bytes.len()).err()) {
             return Err(vec![chart.defect("Chart.yaml", 0, reason)]);
         }
         let mut pending = vec![(String::new(), 0)];
@@ -69,11 +69,11 @@ impl Chart {
                 defects.push(chart.defect(&join(&folder, "Chart.yaml"), 0, message));
                 break;
             }
-            chart.charts.insert(folder.clone(), declared(&chart.files, &folder));
-            if let Err(defect) = chart.unpack_in(&folder, &mut budget) {
+            chart.charts.insert(folder.clone(), read_metadata(&chart.files, &folder));
+            if let Err(defect) = chart.unpack_subcharts(&folder, &mut budget) {
                 defects.push(defect);
             }
-            if let Err(defect) = chart.bring_in(&folder, source, &mut budget) {
+            if let Err(defect) = chart.copy_local_dependencies(&folder, source, &mut budget) {
                 defects.push(defect);
                 break;
             }
@@ -81,7 +81,7 @@ impl Chart {
         }
         // A subchart that failed to unpack would also be reported as missing.
         if defects.is_empty() {
-            defects.extend(chart.missing());
+            defects.extend(chart.missing_dependencies());
         }
         if defects.is_empty() { Ok(chart) } else { Err(defects) }
     }
@@ -109,15 +109,15 @@ impl Chart {
     pub(super) fn defect(&self, path: &str, line: u32, message: String) -> Defect {
         let contains_path =
             |prefix: &str| prefix.is_empty() || path.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('/'));
-        let locations = self.places.iter().filter(|(prefix, _)| contains_path(prefix));
+        let locations = self.locations.iter().filter(|(prefix, _)| contains_path(prefix));
         let Some((prefix, location)) = locations.max_by_key(|(prefix, _)| prefix.len()) else {
             return Defect { line, ..at_file(path, message) };
         };
         let inside = path[prefix.len()..].trim_start_matches('/');
         match location {
-            Place::Folder(folder) => Defect { line, ..at_file(&join(folder, inside), message) },
-            Place::Archive(file) if line == 0 => at_file(file, format!("{inside}: {message}")),
-            Place::Archive(file) => at_file(file, format!("{inside}:{line}: {message}")),
+            ChartLocation::Folder(folder) => Defect { line, ..at_file(&join(folder, inside), message) },
+            ChartLocation::Archive(file) if line == 0 => at_file(file, format!("{inside}: {message}")),
+            ChartLocation::Archive(file) => at_file(file, format!("{inside}:{line}: {message}")),
         }
     }
 
@@ -146,7 +146,7 @@ impl Chart {
         names.filter(|name| !name.contains('/')).map(|name| join(&charts, name)).collect()
     }
 
-    fn unpack_in(&mut self, folder: &str, budget: &mut Room) -> Result<(), Defect> {
+    fn unpack_subcharts(&mut self, folder: &str, budget: &mut ChartBudget) -> Result<(), Defect> {
         let charts = join(folder, "charts");
         let packed: Vec<String> = below(&self.files, &charts)
             .filter_map(|(name, _)| name.strip_suffix(".tgz").filter(|name| !name.contains('/')))
@@ -157,39 +157,45 @@ impl Chart {
             let Some(bytes) = self.files.remove(&path) else { continue };
             let files = unpack(&bytes, budget).map_err(|reason| self.defect(&path, 0, reason))?;
             let location = self.defect(&path, 0, String::new()).file;
-            self.places.insert(target.clone(), Place::Archive(location));
+            self.locations.insert(target.clone(), ChartLocation::Archive(location));
             self.files.extend(files.into_iter().map(|(inside, bytes)| (join(&target, &inside), bytes)));
         }
         Ok(())
     }
 
     /// Copies local dependencies into `charts/`.
-    fn bring_in(&mut self, folder: &str, source: &Files, budget: &mut Room) -> Result<(), Defect> {
-        let Some(Place::Folder(location)) = self.places.get(folder).cloned() else { return Ok(()) };
-        let Some(Declared { file, dependencies, .. }) = self.charts.get(folder).cloned() else { return Ok(()) };
+    fn copy_local_dependencies(
+        &mut self,
+        folder: &str,
+        source: &Files,
+        budget: &mut ChartBudget,
+    ) -> Result<(), Defect> {
+        let Some(ChartLocation::Folder(location)) = self.locations.get(folder).cloned() else { return Ok(()) };
+        let Some(ChartMetadata { file, dependencies, .. }) = self.charts.get(folder).cloned() else { return Ok(()) };
         let children = self.children(folder);
-        let mut vendored: BTreeSet<String> = children.iter().map(|child| declared(&self.files, child).name).collect();
+        let mut vendored: BTreeSet<String> =
+            children.iter().map(|child| read_metadata(&self.files, child).name).collect();
         for dependency in dependencies {
             let local = dependency.repository.strip_prefix("file://").and_then(|path| resolve(&location, path));
             let Some(local) = local.filter(|_| !vendored.contains(&dependency.name)) else { continue };
             let target = join(&join(folder, "charts"), &dependency.name);
             let mut exists = false;
             for (inside, bytes) in below(source, &local) {
-                budget.take(bytes.len()).map_err(|reason| {
+                budget.consume(bytes.len()).map_err(|reason| {
                     self.defect(&file, dependency.line, format!("cannot add this dependency: {reason}"))
                 })?;
                 self.files.insert(join(&target, inside), bytes.clone());
                 exists = true;
             }
             if exists {
-                vendored.insert(declared(&self.files, &target).name);
-                self.places.insert(target, Place::Folder(local));
+                vendored.insert(read_metadata(&self.files, &target).name);
+                self.locations.insert(target, ChartLocation::Folder(local));
             }
         }
         Ok(())
     }
 
-    fn missing(&self) -> Vec<Defect> {
+    fn missing_dependencies(&self) -> Vec<Defect> {
         let mut defects = Vec::new();
         for (folder, chart) in self.charts.iter().filter(|(_, chart)| !chart.dependencies.is_empty()) {
             let children = self.children(folder);
@@ -210,30 +216,30 @@ impl Chart {
 
 /// The names of the charts in a chart's `charts/`. [`Chart::of`] reports archives that cannot be read.
 pub(super) fn vendored_names(files: &Files, folder: &str) -> BTreeSet<String> {
-    let (charts, mut budget) = (join(folder, "charts"), Room::default());
+    let (charts, mut budget) = (join(folder, "charts"), ChartBudget::default());
     let names = below(files, &charts).filter_map(|(path, bytes)| match path.split_once('/') {
-        Some((child, "Chart.yaml")) => Some(declared(files, &join(&charts, child)).name),
-        None if path.ends_with(".tgz") => Some(declared(&unpack(bytes, &mut budget).ok()?, "").name),
+        Some((child, "Chart.yaml")) => Some(read_metadata(files, &join(&charts, child)).name),
+        None if path.ends_with(".tgz") => Some(read_metadata(&unpack(bytes, &mut budget).ok()?, "").name),
         _ => None,
     });
     names.collect()
 }
 
 /// Reads a chart's metadata as far as possible. Errors are left for Helm to report.
-fn declared(files: &Files, folder: &str) -> Declared {
+fn read_metadata(files: &Files, folder: &str) -> ChartMetadata {
     let read = |name: &str| {
         let path = join(folder, name);
         let document = yaml::read(files.get(&path)?).ok()?.into_iter().next()?;
         Some((path, document.root))
     };
-    let Some((path, root)) = read("Chart.yaml") else { return Declared::default() };
+    let Some((path, root)) = read("Chart.yaml") else { return ChartMetadata::default() };
     let name = root.get("name").and_then(Node::text).unwrap_or_default().to_owned();
     // Charts with `apiVersion: v1` list their dependencies in requirements.yaml.
     let (file, dependencies) = match root.get("dependencies") {
         None => read("requirements.yaml").map_or((path, Vec::new()), |(path, root)| (path, dependencies(&root))),
         Some(_) => (path, dependencies(&root)),
     };
-    Declared { name, file, dependencies }
+    ChartMetadata { name, file, dependencies }
 }
 
 fn dependencies(root: &Node) -> Vec<Dependency> {
@@ -258,7 +264,7 @@ mod tests {
     fn chart(list: &[(&str, &str)]) -> Result<Chart, Vec<Defect>> {
         let source = files(list);
         let own = below(&source, "app").map(|(path, bytes)| (path.to_owned(), bytes.clone())).collect();
-        Chart::of(Place::Folder("app".into()), own, &source)
+        Chart::of(ChartLocation::Folder("app".into()), own, &source)
     }
 
     #[test]

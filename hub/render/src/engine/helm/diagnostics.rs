@@ -1,9 +1,9 @@
 //! Extracts the template, line and message from Helm's error output.
 
-use crate::redact::{discreet, one_line};
+use crate::redact::{one_line, redact};
 
 /// The template that failed, as Helm names it, and the line (0 if unknown). `None` if the error names no chart file.
-pub(super) fn place(text: &str) -> Option<(String, u32)> {
+pub(super) fn location(text: &str) -> Option<(String, u32)> {
     let mut words = text.split_whitespace().filter_map(file_and_line);
     // Templates include each other, and the last one named is the innermost.
     let with_line = words.clone().rfind(|(_, line)| *line > 0);
@@ -32,8 +32,8 @@ pub(super) fn yaml_line(text: &str) -> u32 {
 }
 
 /// The redacted error on one line, without Helm's warnings and its `--debug` hint.
-pub(super) fn words(text: &str) -> String {
-    let text = discreet(text);
+pub(super) fn message(text: &str) -> String {
+    let text = redact(text);
     let lines = text.lines().filter(|line| {
         let line = line.trim_start();
         !line.starts_with("Use --debug flag") && !line.starts_with("level=WARN")
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     fn found(text: &str) -> Option<(String, u32)> {
-        place(text)
+        location(text)
     }
 
     #[test]
@@ -80,6 +80,6 @@ mod tests {
 
     #[test]
     fn strips_prefix_and_debug_hint() {
-        assert_eq!(words("Error: it is\n bad\n\nUse --debug flag to render out invalid YAML\n"), "it is bad");
+        assert_eq!(message("Error: it is\n bad\n\nUse --debug flag to render out invalid YAML\n"), "it is bad");
     }
 }

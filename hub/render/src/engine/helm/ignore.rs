@@ -6,7 +6,7 @@ const FILE: &str = ".helmignore";
 /// A rule that Helm always adds.
 const HIDDEN_TEMPLATES: &str = "templates/.?*";
 
-pub(super) struct Ignored {
+pub(super) struct HelmIgnore {
     rules: Vec<Rule>,
 }
 
@@ -16,10 +16,10 @@ struct Rule {
     negated: bool,
     only_folders: bool,
     /// Matches the whole path instead of its last component.
-    whole: bool,
+    matches_whole_path: bool,
 }
 
-impl Ignored {
+impl HelmIgnore {
     /// Parses the rules. `read` returns a file by its path in the chart.
     pub(super) fn of<'a>(read: impl FnOnce(&str) -> Option<&'a [u8]>) -> Self {
         let text = read(FILE).map(String::from_utf8_lossy).unwrap_or_default();
@@ -28,14 +28,14 @@ impl Ignored {
     }
 
     /// Whether a file or one of its parent folders is ignored.
-    pub(super) fn has(&self, path: &str) -> bool {
+    pub(super) fn is_ignored(&self, path: &str) -> bool {
         let folders = path.match_indices('/').map(|(offset, _)| (&path[..offset], true));
         folders.chain([(path, false)]).any(|(path, is_folder)| self.matches(path, is_folder))
     }
 
     fn matches(&self, path: &str, is_folder: bool) -> bool {
         self.rules.iter().any(|rule| {
-            let name = if rule.whole { path } else { path.rsplit('/').next().unwrap_or(path) };
+            let name = if rule.matches_whole_path { path } else { path.rsplit('/').next().unwrap_or(path) };
             let is_match = rule.glob.is_match(name);
             match (rule.negated, rule.only_folders && !is_folder) {
                 (true, not_for_files) => not_for_files || !is_match,
@@ -56,27 +56,27 @@ fn rule(line: &str) -> Option<Rule> {
     let whole = line.contains('/');
     let line = line.strip_prefix('/').unwrap_or(line);
     let glob = GlobBuilder::new(line).literal_separator(true).backslash_escape(true).build().ok()?;
-    Some(Rule { glob: glob.compile_matcher(), negated, only_folders, whole })
+    Some(Rule { glob: glob.compile_matcher(), negated, only_folders, matches_whole_path: whole })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn left_out(rules: &str, paths: &[&'static str]) -> Vec<&'static str> {
-        let ignored = Ignored::of(|_| Some(rules.as_bytes()));
-        paths.iter().filter(|path| ignored.has(path)).copied().collect()
+    fn ignored_paths(rules: &str, paths: &[&'static str]) -> Vec<&'static str> {
+        let ignored = HelmIgnore::of(|_| Some(rules.as_bytes()));
+        paths.iter().filter(|path| ignored.is_ignored(path)).copied().collect()
     }
 
     #[test]
     fn follows_helm_rules() {
         let paths = ["Chart.yaml", "a.png", "img/b.png", "img/deep/c.png", "docs/x.md", "templates/.swp"];
-        assert_eq!(left_out("# nothing\n\n", &paths), ["templates/.swp"]);
-        assert_eq!(left_out("*.png", &paths), ["a.png", "img/b.png", "img/deep/c.png", "templates/.swp"]);
-        assert_eq!(left_out("/*.png", &paths), ["a.png", "templates/.swp"]);
-        assert_eq!(left_out("img/*.png\ndocs/", &paths), ["img/b.png", "docs/x.md", "templates/.swp"]);
-        assert_eq!(left_out("img", &paths), ["img/b.png", "img/deep/c.png", "templates/.swp"]);
-        assert_eq!(left_out("Chart.yaml/", &paths), ["templates/.swp"], "a folder rule does not match a file");
-        assert_eq!(left_out("[", &paths), ["templates/.swp"]);
+        assert_eq!(ignored_paths("# nothing\n\n", &paths), ["templates/.swp"]);
+        assert_eq!(ignored_paths("*.png", &paths), ["a.png", "img/b.png", "img/deep/c.png", "templates/.swp"]);
+        assert_eq!(ignored_paths("/*.png", &paths), ["a.png", "templates/.swp"]);
+        assert_eq!(ignored_paths("img/*.png\ndocs/", &paths), ["img/b.png", "docs/x.md", "templates/.swp"]);
+        assert_eq!(ignored_paths("img", &paths), ["img/b.png", "img/deep/c.png", "templates/.swp"]);
+        assert_eq!(ignored_paths("Chart.yaml/", &paths), ["templates/.swp"], "a folder rule does not match a file");
+        assert_eq!(ignored_paths("[", &paths), ["templates/.swp"]);
     }
 }

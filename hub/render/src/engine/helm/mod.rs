@@ -18,19 +18,19 @@ use hub_core::source::catalog::spec::Lookup;
 use hub_core::source::yaml::{self, Data};
 use serde_json::Value as Json;
 
-use crate::engine::early_binding::Early;
+use crate::engine::early_binding::EarlyVariables;
 use crate::engine::input::{self, Files, Read, archive_path, below};
-use crate::engine::pipeline::{failed, not_laid_out};
+use crate::engine::pipeline::{run_error, write_error};
 use crate::engine::providers;
-use crate::error::{Unrendered, at_file};
-use crate::exec::{Failure, Runs, Tool, Work};
-use crate::manifest::document::Placed;
+use crate::error::{RenderError, at_file};
+use crate::exec::{Failure, Runner, Tool, WorkDir};
+use crate::manifest::document::Manifest;
 use crate::manifest::output;
 use crate::rendered::GeneratedValues;
-use archive::Room;
+use archive::ChartBudget;
 use capabilities::Capabilities;
-use chart::{Chart, Place};
-use ignore::Ignored;
+use chart::{Chart, ChartLocation};
+use ignore::HelmIgnore;
 
 /// The chart's folder in the work directory.
 const CHART: &str = "chart";
@@ -39,18 +39,18 @@ const CLOCK_STEP: Duration = Duration::from_millis(1_100);
 
 /// Renders a chart into objects.
 pub(crate) fn objects(
-    runner: Runs<'_>,
+    runner: Runner<'_>,
     input: &RenderInput,
     helm: &Helm,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
     generated: &mut GeneratedValues,
-) -> Result<Vec<Placed>, Unrendered> {
+) -> Result<Vec<Manifest>, RenderError> {
     let location = match &helm.chart {
-        Where::Folder(folder) => Place::Folder(folder.clone()),
-        Where::Archive { digest, .. } => Place::Archive(archive_path(digest)),
+        Where::Folder(folder) => ChartLocation::Folder(folder.clone()),
+        Where::Archive { digest, .. } => ChartLocation::Archive(archive_path(digest)),
     };
-    let (Place::Folder(file) | Place::Archive(file)) = &location;
+    let (ChartLocation::Folder(file) | ChartLocation::Archive(file)) = &location;
     runner.programs.require(Tool::Helm, file)?;
     // Archives and values files are checked for Git LFS pointers now, and other files once `.helmignore` is known.
     let mut files = input::collect(input, read, |path| {
@@ -58,28 +58,30 @@ pub(crate) fn objects(
     })?;
     add_subcharts(input, &mut files, read)?;
     let own = match &location {
-        Place::Folder(folder) => below(&files, folder).map(|(path, bytes)| (path.to_owned(), bytes.clone())).collect(),
-        Place::Archive(path) => {
+        ChartLocation::Folder(folder) => {
+            below(&files, folder).map(|(path, bytes)| (path.to_owned(), bytes.clone())).collect()
+        }
+        ChartLocation::Archive(path) => {
             let bytes = read(path).ok_or_else(|| not_fetched(path))?;
-            let unpacked = archive::unpack(&bytes, &mut Room::default());
+            let unpacked = archive::unpack(&bytes, &mut ChartBudget::default());
             unpacked.map_err(|reason| vec![at_file(path, reason)])?
         }
     };
     let mut chart = Chart::of(location.clone(), own, &files)?;
-    refuse_pointers(&chart)?;
-    refuse_ciphertext(helm, &chart, &files)?;
+    reject_lfs_pointers(&chart)?;
+    reject_ciphertext(helm, &chart, &files)?;
     check_lookups(helm, &chart, notes)?;
     let mut capabilities = Capabilities::of(helm, &chart);
-    if capabilities.has_open_questions() {
+    if capabilities.may_need_crds() {
         capabilities.provide(providers::apis(runner, input, read)?, &chart);
     }
     capabilities.hide_unserved(&mut chart);
-    let work_dir = runner.programs.work().map_err(|failure| failed(Tool::Helm, file, &failure))?;
-    lay_out(&work_dir, input, helm, &chart, &files)?;
+    let work_dir = runner.programs.work_dir().map_err(|failure| run_error(Tool::Helm, file, &failure))?;
+    write_inputs(&work_dir, input, helm, &chart, &files)?;
     let run_with = |capabilities: &Capabilities| {
         let args = arguments(input, helm, &capabilities.list());
         let output = runner.run(Tool::Helm, input.tools.helm.as_deref(), &work_dir, args);
-        output.map_err(|failure| complain(&failure, &chart, &work_dir, file))
+        output.map_err(|failure| render_error(&failure, &chart, &work_dir, file))
     };
     if capabilities.depends_on_subcharts() {
         capabilities.keep_rendered(&parse(&run_with(&capabilities)?, &chart, &mut Vec::new())?);
@@ -101,19 +103,19 @@ pub(crate) fn objects(
 
 /// The version of a packed chart.
 pub(crate) fn version_of(archive: &[u8]) -> Option<String> {
-    let files = archive::unpack(archive, &mut Room::default()).ok()?;
+    let files = archive::unpack(archive, &mut ChartBudget::default()).ok()?;
     match &yaml::read(files.get("Chart.yaml")?).ok()?.first()?.root.get("version")?.data {
         Data::Text(version) | Data::Number(_, version) => Some(version.clone()),
         _ => None,
     }
 }
 
-fn not_fetched(path: &str) -> Unrendered {
-    Unrendered::passing(at_file(path, "the chart's archive has not been fetched"))
+fn not_fetched(path: &str) -> RenderError {
+    RenderError::transient(at_file(path, "the chart's archive has not been fetched"))
 }
 
 /// Puts pinned dependencies where `helm dependency build` would. A chart that is already in `charts/` wins.
-fn add_subcharts(input: &RenderInput, files: &mut Files, read: Read<'_>) -> Result<(), Unrendered> {
+fn add_subcharts(input: &RenderInput, files: &mut Files, read: Read<'_>) -> Result<(), RenderError> {
     let mut vendored = BTreeMap::new();
     for subchart in &input.additions.subcharts {
         let Where::Archive { origin, digest, .. } = &subchart.chart else { continue };
@@ -128,7 +130,7 @@ fn add_subcharts(input: &RenderInput, files: &mut Files, read: Read<'_>) -> Resu
 }
 
 /// Checks values before rendering, because a template can hash or encode ciphertext beyond recognition.
-fn refuse_ciphertext(helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Vec<Defect>> {
+fn reject_ciphertext(helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Vec<Defect>> {
     let given = helm.values_files.iter().filter(|path| files.get(*path).is_some_and(|bytes| sops::in_yaml(bytes)));
     let mut defects: Vec<Defect> = given.map(|path| at_file(path, sops::REFUSAL)).collect();
     let own =
@@ -141,10 +143,10 @@ fn refuse_ciphertext(helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Ve
 }
 
 /// Rejects Git LFS pointers in every file that Helm loads, because a template can read any of them.
-fn refuse_pointers(chart: &Chart) -> Result<(), Vec<Defect>> {
-    let ignored = Ignored::of(|path| chart.files.get(path).map(AsRef::as_ref));
-    let pointers = chart.files.iter().filter(|(path, bytes)| input::is_pointer(bytes) && !ignored.has(path));
-    let message = format!("{}, or list it in .helmignore", input::POINTER);
+fn reject_lfs_pointers(chart: &Chart) -> Result<(), Vec<Defect>> {
+    let ignored = HelmIgnore::of(|path| chart.files.get(path).map(AsRef::as_ref));
+    let pointers = chart.files.iter().filter(|(path, bytes)| input::is_lfs_pointer(bytes) && !ignored.is_ignored(path));
+    let message = format!("{}, or list it in .helmignore", input::LFS_POINTER_ERROR);
     let defects: Vec<Defect> = pointers.map(|(path, _)| chart.defect(path, 1, message.clone())).collect();
     if defects.is_empty() { Ok(()) } else { Err(defects) }
 }
@@ -194,8 +196,14 @@ fn arguments(input: &RenderInput, helm: &Helm, api_versions: &[&str]) -> Vec<Str
 }
 
 /// Writes the chart and the values to the work directory, with early variables substituted.
-fn lay_out(work_dir: &Work, input: &RenderInput, helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Unrendered> {
-    let early = Early::of(&input.early).with_syntax(&input.settings.binds);
+fn write_inputs(
+    work_dir: &WorkDir,
+    input: &RenderInput,
+    helm: &Helm,
+    chart: &Chart,
+    files: &Files,
+) -> Result<(), RenderError> {
+    let early = EarlyVariables::of(&input.early).with_syntax(&input.settings.binds);
     let mut values_files: BTreeMap<String, Vec<u8>> = BTreeMap::new();
     for (number, path) in helm.values_files.iter().enumerate() {
         let Some(bytes) = files.get(path) else {
@@ -218,15 +226,15 @@ fn lay_out(work_dir: &Work, input: &RenderInput, helm: &Helm, chart: &Chart, fil
     let chart = chart.files.iter().map(|(path, bytes)| (format!("{CHART}/{path}"), bytes.as_ref()));
     let values = values_files.iter().map(|(path, bytes)| (path.clone(), bytes.as_slice()));
     for (path, bytes) in chart.chain(values) {
-        work_dir.lay_out(&path, bytes).map_err(|error| not_laid_out(&input.path, Tool::Helm, &error))?;
+        work_dir.write_input(&path, bytes).map_err(|error| write_error(&input.path, Tool::Helm, &error))?;
     }
     Ok(())
 }
 
-fn complain(failure: &Failure, chart: &Chart, work_dir: &Work, file: &str) -> Unrendered {
-    let Failure::Complaint(text) = failure else { return failed(Tool::Helm, file, failure) };
-    let message = diagnostics::words(&work_dir.strip(text));
-    if let Some((helm_path, line)) = diagnostics::place(text) {
+fn render_error(failure: &Failure, chart: &Chart, work_dir: &WorkDir, file: &str) -> RenderError {
+    let Failure::Stderr(text) = failure else { return run_error(Tool::Helm, file, failure) };
+    let message = diagnostics::message(&work_dir.strip(text));
+    if let Some((helm_path, line)) = diagnostics::location(text) {
         return vec![chart.defect(&chart.path_of(&helm_path), line, message)].into();
     }
     // Errors in chart files other than templates.
@@ -239,7 +247,7 @@ fn complain(failure: &Failure, chart: &Chart, work_dir: &Work, file: &str) -> Un
 }
 
 /// Parses Helm's output. Its `# Source:` comments name the template of each document.
-fn parse(output: &[u8], chart: &Chart, notes: &mut Vec<Defect>) -> Result<Vec<Placed>, Vec<Defect>> {
+fn parse(output: &[u8], chart: &Chart, notes: &mut Vec<Defect>) -> Result<Vec<Manifest>, Vec<Defect>> {
     let text = String::from_utf8_lossy(output);
     let sources: BTreeMap<u32, &str> =
         (1..).zip(text.lines()).filter_map(|(line, text)| Some((line, text.strip_prefix("# Source: ")?))).collect();

@@ -1,6 +1,6 @@
 //! Extracts the cause from Kustomize's errors, which are long chains with the cause at the end.
 
-use crate::redact::{discreet, one_line};
+use crate::redact::{one_line, redact};
 
 /// Kustomize's error for a kustomization with `helmCharts`.
 const ENABLE_HELM: &str = "must specify --enable-helm";
@@ -31,8 +31,8 @@ pub(super) fn yaml_line(text: &str) -> u32 {
 }
 
 /// The redacted error, reworded for the common cases.
-pub(super) fn words(text: &str) -> String {
-    let text = discreet(text);
+pub(super) fn message(text: &str) -> String {
+    let text = redact(text);
     let text = text.trim().trim_start_matches("Error: ");
     let between = |from: &str, to: &str| text.split(from).nth(1)?.split(to).next().map(ToOwned::to_owned);
     let message = if let Some(file) = between("security; file '", "'") {
@@ -71,17 +71,17 @@ mod tests {
         let missing = "Error: accumulating resources: accumulation err='accumulating resources from 'nope.yaml': evalsymlink \
                        failure on 'o/nope.yaml' : lstat o/nope.yaml: no such file or directory': must build at directory: \
                        not a valid directory: evalsymlink failure on 'o/nope.yaml' : lstat o/nope.yaml: no such file";
-        assert_eq!(words(missing), "o/nope.yaml is not in the source, or is a symbolic link");
+        assert_eq!(message(missing), "o/nope.yaml is not in the source, or is a symbolic link");
         assert!(names(missing).contains(&"nope.yaml"));
         let outside = "Error: accumulating resources: accumulation err='accumulating resources from '../base/cm.yaml': \
                        security; file 'base/cm.yaml' is not in or below 'o'': must build at directory";
-        assert!(words(outside).starts_with("file base/cm.yaml is outside"));
+        assert!(message(outside).starts_with("file base/cm.yaml is outside"));
         let cycle = "Error: x: cycle detected: candidate root 'o' contains visited root 'o'";
-        assert!(words(cycle).contains("cycle: candidate root 'o'"));
+        assert!(message(cycle).contains("cycle: candidate root 'o'"));
         let plugin = "Error: external plugins disabled; unable to load external plugin 'Foo'";
-        assert!(words(plugin).contains("does not allow") && names(plugin) == ["Foo"]);
+        assert!(message(plugin).contains("does not allow") && names(plugin) == ["Foo"]);
         assert_eq!(
-            words("Error: invalid Kustomization: json: unknown field \"a\""),
+            message("Error: invalid Kustomization: json: unknown field \"a\""),
             "invalid Kustomization: json: unknown field \"a\""
         );
     }

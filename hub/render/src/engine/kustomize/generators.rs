@@ -9,7 +9,7 @@ use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{Data, Node};
 
 use super::graph::Kustomization;
-use crate::engine::early_binding::Early;
+use crate::engine::early_binding::EarlyVariables;
 use crate::engine::input::{Files, resolve};
 use crate::error::at_file;
 
@@ -17,7 +17,7 @@ const GENERATORS: [&str; 2] = ["configMapGenerator", "secretGenerator"];
 
 /// Binds the literals of generators and the files that they read. Each file is bound once, however many generators name
 /// it, so that substituted text is never scanned again.
-pub(super) fn bind(parsed: &[Kustomization], files: &mut Files, early: &Early<'_>) -> Result<(), Vec<Defect>> {
+pub(super) fn bind(parsed: &[Kustomization], files: &mut Files, early: &EarlyVariables<'_>) -> Result<(), Vec<Defect>> {
     let (mut bound, mut defects) = (Files::new(), Vec::new());
     let named = parsed.iter().flat_map(|kustomization| {
         kustomization.root_generators().flat_map(|generator| sources(kustomization, generator))
@@ -28,13 +28,13 @@ pub(super) fn bind(parsed: &[Kustomization], files: &mut Files, early: &Early<'_
         *read.entry(path).or_default() |= is_env;
     }
     for (path, is_env) in read {
-        match file(&path, is_env, files, early) {
+        match bind_file(&path, is_env, files, early) {
             Ok(content) => bound.extend(content.map(|content| (path, content))),
             Err(defect) => defects.push(defect),
         }
     }
     for kustomization in parsed {
-        match literals(kustomization, early) {
+        match bind_literals(kustomization, early) {
             // If a generator reads a kustomization file, this version replaces the one bound above.
             Ok(content) => bound.extend(content.map(|content| (kustomization.path.clone(), content))),
             Err(defect) => defects.push(defect),
@@ -45,7 +45,7 @@ pub(super) fn bind(parsed: &[Kustomization], files: &mut Files, early: &Early<'_
 }
 
 /// Refuses encrypted files that generators read, which names them better than the check of the output.
-pub(super) fn refuse_ciphertext(parsed: &[Kustomization], files: &Files) -> Result<(), Vec<Defect>> {
+pub(super) fn reject_ciphertext(parsed: &[Kustomization], files: &Files) -> Result<(), Vec<Defect>> {
     let named = parsed.iter().flat_map(|kustomization| {
         kustomization.root_generators().flat_map(|generator| sources(kustomization, generator))
     });
@@ -78,7 +78,7 @@ fn sources(kustomization: &Kustomization, generator: &Node) -> Vec<(String, bool
 }
 
 /// The kustomization as JSON with its literals bound; `None` if nothing changed.
-fn literals(kustomization: &Kustomization, early: &Early<'_>) -> Result<Option<Arc<[u8]>>, Defect> {
+fn bind_literals(kustomization: &Kustomization, early: &EarlyVariables<'_>) -> Result<Option<Arc<[u8]>>, Defect> {
     let before = kustomization.root.to_json();
     let after =
         early.generators(&before).map_err(|reason| at_file(&kustomization.path, format!("literals: {reason}")))?;
@@ -86,7 +86,7 @@ fn literals(kustomization: &Kustomization, early: &Early<'_>) -> Result<Option<A
 }
 
 /// The bound content of a file; `None` if it has nothing to bind.
-fn file(path: &str, is_env: bool, files: &Files, early: &Early<'_>) -> Result<Option<Arc<[u8]>>, Defect> {
+fn bind_file(path: &str, is_env: bool, files: &Files, early: &EarlyVariables<'_>) -> Result<Option<Arc<[u8]>>, Defect> {
     // Missing files are left for Kustomize to report, and binary files have no variables.
     let Some(text) = files.get(path).filter(|bytes| early.may_be_in(bytes)) else { return Ok(None) };
     let Ok(text) = std::str::from_utf8(text) else { return Ok(None) };
@@ -119,7 +119,7 @@ mod tests {
         let mut files: Files = list.map(|(path, text)| (path.to_owned(), Arc::from(text.as_bytes()))).into();
         let variables = Variables([("v".to_owned(), proto_model::Value::Text(value.to_owned()))].into());
         let parsed = kustomizations(&files, "o");
-        bind(&parsed, &mut files, &Early::of(&variables)).map(|()| files)
+        bind(&parsed, &mut files, &EarlyVariables::of(&variables)).map(|()| files)
     }
 
     fn text(files: &Files, path: &str) -> String {
@@ -145,7 +145,7 @@ mod tests {
         let value = |text: &str| proto_model::Value::Text(text.to_owned());
         let variables = Variables([("v".to_owned(), value("${w}")), ("w".to_owned(), value("secret"))].into());
         let parsed = kustomizations(&files, "o");
-        bind(&parsed, &mut files, &Early::of(&variables)).unwrap();
+        bind(&parsed, &mut files, &EarlyVariables::of(&variables)).unwrap();
         assert_eq!(text(&files, "o/c.txt"), "a=${w}", "substituted text is not scanned again");
     }
 

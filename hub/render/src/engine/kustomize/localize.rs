@@ -10,9 +10,9 @@ use serde_json::{Map, Value as Json};
 use super::graph;
 use crate::engine::helm;
 use crate::engine::input::{Files, Read, folder_digest, join, resolve};
-use crate::error::{Unrendered, at_file, too_many_bytes};
-use crate::exec::Runs;
-use crate::manifest::document::Placed;
+use crate::error::{RenderError, at_file, too_many_bytes};
+use crate::exec::Runner;
+use crate::manifest::document::Manifest;
 use crate::rendered::GeneratedValues;
 
 /// The folder, in a kustomization's own, with copies of the files that it names elsewhere.
@@ -57,12 +57,12 @@ pub(super) fn verify_bases(input: &RenderInput, files: &Files) -> Result<(), Vec
 
 /// The output of `helmCharts`, by the file of the kustomization.
 pub(super) fn render_charts(
-    runner: Runs<'_>,
+    runner: Runner<'_>,
     input: &RenderInput,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
     generated: &mut GeneratedValues,
-) -> Result<BTreeMap<String, String>, Unrendered> {
+) -> Result<BTreeMap<String, String>, RenderError> {
     let mut charts: BTreeMap<String, String> = BTreeMap::new();
     let version = runner.programs.kustomize_version().unwrap_or_default();
     let is_marked = version.split('.').map_while(|part| part.parse::<u32>().ok()).ge([5, 8]);
@@ -82,7 +82,7 @@ pub(super) fn render_charts(
 }
 
 /// Since 5.8, Kustomize marks the objects of charts, leaves their namespace alone, and removes the mark again.
-fn chart_document(object: &Placed, is_marked: bool) -> String {
+fn chart_document(object: &Manifest, is_marked: bool) -> String {
     let mut object = object.node.to_json();
     if let Some(annotations @ (Json::Null | Json::Object(_))) = object
         .get_mut("metadata")

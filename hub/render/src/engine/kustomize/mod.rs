@@ -9,24 +9,24 @@ use hub_core::desired::RenderInput;
 use hub_core::source::catalog::Defect;
 use proto_model::bind::is_flux;
 
-use crate::engine::early_binding::Early;
+use crate::engine::early_binding::EarlyVariables;
 use crate::engine::input::{self, Read};
-use crate::engine::pipeline::{failed, not_laid_out};
-use crate::error::{Unrendered, at_file};
-use crate::exec::{Failure, Runs, Tool};
-use crate::manifest::document::Placed;
+use crate::engine::pipeline::{run_error, write_error};
+use crate::error::{RenderError, at_file};
+use crate::exec::{Failure, Runner, Tool};
+use crate::manifest::document::Manifest;
 use crate::manifest::output;
 use crate::rendered::GeneratedValues;
 
 /// Renders the kustomization in `root` into objects.
 pub(crate) fn objects(
-    runner: Runs<'_>,
+    runner: Runner<'_>,
     input: &RenderInput,
     root: &str,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
     generated: &mut GeneratedValues,
-) -> Result<Vec<Placed>, Unrendered> {
+) -> Result<Vec<Manifest>, RenderError> {
     let mut files = input::collect(input, read, |_| true)?;
     let Some(file) = graph::file_of(&files, root) else {
         return Err(
@@ -36,25 +36,25 @@ pub(crate) fn objects(
     runner.programs.require(Tool::Kustomize, &file)?;
     let all = graph::kustomizations(&files, root);
     localize::verify_bases(input, &files)?;
-    generators::refuse_ciphertext(&all, &files)?;
+    generators::reject_ciphertext(&all, &files)?;
     if !input.early.0.is_empty() && !is_flux(&input.settings.binds) {
-        generators::bind(&all, &mut files, &Early::of(&input.early))?;
+        generators::bind(&all, &mut files, &EarlyVariables::of(&input.early))?;
     }
     let charts = localize::render_charts(runner, input, read, notes, generated)?;
     localize::rewrite(input, root, charts, &mut files)?;
-    let work_dir = runner.programs.work().map_err(|failure| failed(Tool::Kustomize, &file, &failure))?;
+    let work_dir = runner.programs.work_dir().map_err(|failure| run_error(Tool::Kustomize, &file, &failure))?;
     for (path, bytes) in &files {
-        work_dir.lay_out(path, bytes).map_err(|error| not_laid_out(path, Tool::Kustomize, &error))?;
+        work_dir.write_input(path, bytes).map_err(|error| write_error(path, Tool::Kustomize, &error))?;
     }
     let folder = if root.is_empty() { "." } else { root };
     let args = vec!["build".into(), "--".into(), folder.into()];
     let stdout = runner.run(Tool::Kustomize, input.tools.kustomize.as_deref(), &work_dir, args);
     let stdout = stdout.map_err(|failure| {
-        let Failure::Complaint(text) = &failure else { return failed(Tool::Kustomize, &file, &failure) };
+        let Failure::Stderr(text) = &failure else { return run_error(Tool::Kustomize, &file, &failure) };
         let text = localize::original_paths(&work_dir.strip(text));
         let location = diagnostics::names(&text).into_iter().rev().find_map(|name| graph::find(&all, &files, name));
         let (file, line) = location.unwrap_or_else(|| (file.clone(), diagnostics::yaml_line(&text)));
-        vec![Defect { line, ..at_file(&file, diagnostics::words(&text)) }].into()
+        vec![Defect { line, ..at_file(&file, diagnostics::message(&text)) }].into()
     })?;
     Ok(output::read("kustomize", &stdout, |_| file.clone())?)
 }

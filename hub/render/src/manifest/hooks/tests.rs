@@ -7,7 +7,7 @@ use crate::manifest::document;
 
 fn mapped(text: &str) -> (Vec<Json>, Vec<String>, Vec<String>) {
     let mut defects = Vec::new();
-    let Mapped { placed, notes } = map(document::read("a.yaml", text.as_bytes()).unwrap(), &mut defects);
+    let Mapped { manifests: placed, notes } = map(document::read("a.yaml", text.as_bytes()).unwrap(), &mut defects);
     let messages = |all: Vec<Defect>| all.into_iter().map(|item| item.message).collect();
     (placed.iter().map(|item| item.node.to_json()).collect(), messages(notes), messages(defects))
 }

@@ -6,7 +6,7 @@ use hub_core::desired::PairContent;
 use proto_model::{Digest, GroupKind, Identity, Value};
 use serde_json::Value as Json;
 
-use super::{Compare, ObjectChange, Offline, Way, What, differences, placed};
+use super::{BundleComparison, ChangeKind, ObjectChange, Transition, Worktree, differences, identity_in_namespace};
 
 /// Numbers the distinct edits of one bundle.
 #[derive(Default)]
@@ -24,11 +24,16 @@ struct Key {
     /// Name, old and new value. An edit to one cluster's variable must not hide behind another cluster's example.
     edited_variables: Vec<(String, Value, Value)>,
     /// Each object's change without names and values.
-    outline: Vec<(What, GroupKind, Option<String>, bool, usize)>,
+    outline: Vec<(ChangeKind, GroupKind, Option<String>, bool, usize)>,
 }
 
 impl Folds {
-    pub(super) fn number(&mut self, compare: &Compare<'_>, (old, new): Way<'_>, objects: &[ObjectChange]) -> usize {
+    pub(super) fn number(
+        &mut self,
+        compare: &BundleComparison<'_>,
+        (old, new): Transition<'_>,
+        objects: &[ObjectChange],
+    ) -> usize {
         let variants = [old, new].map(|content| content.map(|content| content.variant));
         let edit = *self.edit_of.entry(variants).or_insert_with(|| {
             let before = unbound(compare.before, compare.bundle, old);
@@ -43,7 +48,7 @@ impl Folds {
             (before != after).then(|| (name.clone(), before.clone(), after.clone()))
         });
         let outline = objects.iter().map(|change| {
-            (change.what, change.object.kind.clone(), change.other.clone(), change.confirm, change.fields.len())
+            (change.kind, change.object.kind.clone(), change.other_bundle.clone(), change.confirm, change.fields.len())
         });
         let key = Key { edit, edited_variables: edited.collect(), outline: outline.collect() };
         let next = self.numbers.len();
@@ -51,11 +56,11 @@ impl Folds {
     }
 }
 
-fn unbound(tree: &Offline, bundle: &str, content: Option<&PairContent>) -> BTreeMap<Identity, Json> {
+fn unbound(tree: &Worktree, bundle: &str, content: Option<&PairContent>) -> BTreeMap<Identity, Json> {
     let Some(rendered) = content.and_then(|content| tree.rendered(bundle, &content.variant)) else {
         return BTreeMap::new();
     };
     let namespace = rendered.variant.settings.namespace.as_deref();
     let manifests = rendered.objects.iter().map(|object| object.manifest());
-    manifests.filter_map(|manifest| Some((placed(&manifest, namespace)?, manifest))).collect()
+    manifests.filter_map(|manifest| Some((identity_in_namespace(&manifest, namespace)?, manifest))).collect()
 }

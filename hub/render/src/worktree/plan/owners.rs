@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::planner::guard::{Identities, Loss};
+use hub_core::planner::guard::{Identities, Removals};
 use proto_model::Identity;
 use roaring::RoaringBitmap;
 
-use super::super::Offline;
+use super::super::Worktree;
 
 pub(super) struct Owners<'a> {
     numbers: BTreeMap<&'a str, u32>,
@@ -15,7 +15,7 @@ pub(super) struct Owners<'a> {
 }
 
 impl<'a> Owners<'a> {
-    pub(super) fn of(tree: &'a Offline) -> Self {
+    pub(super) fn of(tree: &'a Worktree) -> Self {
         let mut by_object: BTreeMap<Identity, Vec<(&str, RoaringBitmap)>> = BTreeMap::new();
         for (bundle_name, identities, clusters) in tree.owned() {
             for identity in identities {
@@ -36,7 +36,13 @@ impl<'a> Owners<'a> {
     }
 
     /// The objects that a cluster loses from a bundle. Those that another bundle contains count as transferred.
-    pub(super) fn loss(&self, bundle: &str, cluster: &str, before: &Identities, after: Option<&Identities>) -> Loss {
+    pub(super) fn loss(
+        &self,
+        bundle: &str,
+        cluster: &str,
+        before: &Identities,
+        after: Option<&Identities>,
+    ) -> Removals {
         let removed = before.objects.keys().filter(|id| after.is_none_or(|after| !after.objects.contains_key(id)));
         let mut transferred: BTreeMap<String, Vec<Identity>> = BTreeMap::new();
         for id in removed {
@@ -44,6 +50,6 @@ impl<'a> Owners<'a> {
                 transferred.entry(to.to_owned()).or_default().push(id.clone());
             }
         }
-        Loss::handing(before, after, transferred, std::collections::BTreeSet::new())
+        Removals::with_transfers(before, after, transferred, std::collections::BTreeSet::new())
     }
 }

@@ -74,7 +74,7 @@ impl LiveDiffs {
             )));
         };
         stream.changed.notify_one();
-        match timeout(Duration::from_secs(limits::ASK_SECS_MAX), answer).await {
+        match timeout(Duration::from_secs(limits::LIVE_DIFF_TIMEOUT_SECS), answer).await {
             Ok(Ok(Ok(diff))) => Ok(response(&diff)),
             Ok(Ok(Err(reason))) => {
                 Err(Status::failed_precondition(format!("the spoke of {cluster} refused the diff: {reason}")))
@@ -84,7 +84,7 @@ impl LiveDiffs {
             }
             Err(_) => Err(Status::aborted(format!(
                 "the spoke of {cluster} did not answer within {} s; try again",
-                limits::ASK_SECS_MAX
+                limits::LIVE_DIFF_TIMEOUT_SECS
             ))),
         }
     }
@@ -95,8 +95,8 @@ fn response(diff: &BundleDiff) -> wire::DiffResponse {
         generation: diff.generation,
         variant: diff.variant.map(|digest| digest.to_string()).unwrap_or_default(),
         objects: diff.objects.iter().map(object).collect(),
-        same: diff.same,
-        unseen: diff.unseen,
+        same: diff.unchanged,
+        unseen: diff.skipped,
     }
 }
 

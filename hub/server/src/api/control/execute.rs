@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use hub_core::planner::guard;
 use hub_core::state::Fleet;
-use hub_core::state::command::{Act, Deed, Token};
-use hub_core::status::Memory as _;
+use hub_core::state::command::{OperatorAction, OperatorRequest, Token};
+use hub_core::status::StatusSource as _;
 use proto_model::token::JoinToken;
 use proto_model::{Digest, limits};
 use proto_wire::control::execute_request::Command;
@@ -59,14 +59,14 @@ impl Commands {
                 let (action, token) = self.replica_token(&operator, &request_id, args.ttl_secs);
                 (action, token.encode())
             }
-            Command::ResumeHub(_) => (Deed::ResumeHub, String::new()),
+            Command::ResumeHub(_) => (OperatorAction::ResumeHub, String::new()),
             Command::RemoveReplica(args) => {
                 self.remove_replica(args.replica).await?;
-                (Deed::RemoveReplica(args.replica), String::new())
+                (OperatorAction::RemoveReplica(args.replica), String::new())
             }
             Command::CreateJoinToken(args) => {
                 let (token, text) = self.join_token(&operator, &request_id, args);
-                (Deed::CreateToken(token), text)
+                (OperatorAction::CreateToken(token), text)
             }
             Command::RemoveCluster(args) => {
                 (remove(known(args.cluster)?, args.delete_objects, args.now)?, String::new())
@@ -74,25 +74,26 @@ impl Commands {
             Command::Suspend(args) => {
                 let (cluster, bundle) = (known(args.cluster)?, non_empty(args.bundle));
                 let duration_millis = args.span_secs.saturating_mul(1_000);
-                (Deed::Suspend { cluster, bundle, span_millis: duration_millis }, String::new())
+                (OperatorAction::Suspend { cluster, bundle, duration_millis }, String::new())
             }
-            Command::Resume(args) => {
-                (Deed::Resume { cluster: known(args.cluster)?, bundle: non_empty(args.bundle) }, String::new())
-            }
-            Command::ReplaceCluster(args) => (Deed::ReplaceCluster(known(args.cluster)?), String::new()),
-            Command::RevokeCluster(args) => (Deed::RevokeCluster(known(args.cluster)?), String::new()),
+            Command::Resume(args) => (
+                OperatorAction::Resume { cluster: known(args.cluster)?, bundle: non_empty(args.bundle) },
+                String::new(),
+            ),
+            Command::ReplaceCluster(args) => (OperatorAction::ReplaceCluster(known(args.cluster)?), String::new()),
+            Command::RevokeCluster(args) => (OperatorAction::RevokeCluster(known(args.cluster)?), String::new()),
             Command::SteerRollout(args) => (
                 super::rollout_actions::action(self.log.state().fleet(), &*self.status, &request_id, args)?,
                 String::new(),
             ),
             Command::ApproveRewind(args) => {
-                (Deed::ApproveRewind { source: args.source, commit: args.head }, String::new())
+                (OperatorAction::ApproveRewind { source: args.source, commit: args.head }, String::new())
             }
             Command::ApproveDeletions(args) => {
                 (approve_deletions(self.log.state().fleet(), &request_id, &args)?, String::new())
             }
         };
-        let act = Act { request: request_id, who: operator, why: reason, deed: action.clone() };
+        let act = OperatorRequest { request: request_id, actor: operator, reason, action: action.clone() };
         let done = self.leader.operate(act).await.map_err(|error| match error {
             CommandError::Rejected(reason) => Status::failed_precondition(reason + &self.status_hint(&action)),
             other => Status::unavailable(other.to_string()),
@@ -103,20 +104,26 @@ impl Commands {
     /// Records a backup in the audit log and returns the index of that entry.
     pub(super) async fn audit_backup(&self, operator: String, request: String, reason: String) -> Result<u64, Status> {
         validate(&request, &reason)?;
-        Ok(self.leader.operate(Act { request, who: operator, why: reason, deed: Deed::Backup }).await?.index)
+        Ok(self
+            .leader
+            .operate(OperatorRequest { request, actor: operator, reason, action: OperatorAction::Backup })
+            .await?
+            .index)
     }
 
     /// Text appended to the result from unreplicated status: whether the spoke is connected, and local suspensions.
-    fn status_hint(&self, action: &Deed) -> String {
+    fn status_hint(&self, action: &OperatorAction) -> String {
         let connected = |cluster: &str| self.status.connection(cluster).filter(|connection| connection.connected);
         match action {
-            Deed::RemoveCluster(_) => "; its objects keep their owner labels".into(),
-            Deed::Leave { cluster, .. } if !self.log.state().fleet().clusters.contains_key(cluster) => String::new(),
-            Deed::Leave { cluster, .. } if connected(cluster).is_none() => format!(
+            OperatorAction::RemoveCluster(_) => "; its objects keep their owner labels".into(),
+            OperatorAction::Leave { cluster, .. } if !self.log.state().fleet().clusters.contains_key(cluster) => {
+                String::new()
+            }
+            OperatorAction::Leave { cluster, .. } if connected(cluster).is_none() => format!(
                 ". Its spoke is not connected, so the cluster is removed when it reconnects. To remove it now \
                  and leave the owner labels on its objects, run `drover cluster remove {cluster} --now`"
             ),
-            Deed::Suspend { cluster, .. } => match connected(cluster) {
+            OperatorAction::Suspend { cluster, .. } => match connected(cluster) {
                 None => ". Its spoke is not connected; the suspension takes effect when it reconnects".into(),
                 Some(connection) if connection.ignores_suspensions => {
                     ". Its spoke is too old to support suspensions: it gets no updates, but keeps correcting drift"
@@ -124,7 +131,7 @@ impl Commands {
                 }
                 Some(_) => String::new(),
             },
-            Deed::Resume { cluster, bundle } => {
+            OperatorAction::Resume { cluster, bundle } => {
                 let local = self.status.locally_suspended(cluster, bundle.as_deref());
                 if local.is_empty() {
                     return String::new();
@@ -154,12 +161,15 @@ impl Commands {
     }
 
     /// Like [`Self::join_token`], for a replica.
-    fn replica_token(&self, operator: &str, request_id: &str, ttl_secs: u64) -> (Deed, ReplicaToken) {
+    fn replica_token(&self, operator: &str, request_id: &str, ttl_secs: u64) -> (OperatorAction, ReplicaToken) {
         let (id, secret) = self.identity.mac.join_token(operator, &format!("replica {request_id}"));
         let ttl = if ttl_secs == 0 { limits::REPLICA_TOKEN_SECS } else { ttl_secs };
         let expires_unix_millis = unix_millis().saturating_add(ttl.saturating_mul(1_000));
-        let action =
-            Deed::CreateReplicaToken { id: id.clone(), secret: Digest::of(secret.as_bytes()), expires_unix_millis };
+        let action = OperatorAction::CreateReplicaToken {
+            id: id.clone(),
+            secret: Digest::of(secret.as_bytes()),
+            expires_unix_millis,
+        };
         let ca = self.identity.authority.roots_pem().to_owned();
         (action, ReplicaToken { addresses: self.replicas.addresses(), ca, id, secret })
     }
@@ -190,23 +200,23 @@ fn non_empty(name: String) -> Option<String> {
     Some(name).filter(|name| !name.is_empty())
 }
 
-fn remove(cluster: String, deletes_objects: bool, now: bool) -> Result<Deed, Status> {
+fn remove(cluster: String, deletes_objects: bool, now: bool) -> Result<OperatorAction, Status> {
     match (now, deletes_objects) {
         (true, true) => Err(Status::invalid_argument(
             "--now cannot be combined with --delete-objects: a cluster that is removed immediately cannot \
                  delete its objects",
         )),
-        (true, false) => Ok(Deed::RemoveCluster(cluster)),
-        (false, _) => Ok(Deed::Leave { cluster, deletes_objects }),
+        (true, false) => Ok(OperatorAction::RemoveCluster(cluster)),
+        (false, _) => Ok(OperatorAction::Leave { cluster, deletes_objects }),
     }
 }
 
 /// Approves the deletions that the guard holds now. If the request names the set that was shown, it must still match.
-fn approve_deletions(fleet: &Fleet, request_id: &str, args: &ApproveDeletions) -> Result<Deed, Status> {
+fn approve_deletions(fleet: &Fleet, request_id: &str, args: &ApproveDeletions) -> Result<OperatorAction, Status> {
     let known = fleet.bundles.get(&args.bundle);
     let moves = known.map(|bundle| guard::held(fleet, bundle)).unwrap_or_default();
     let shown = guard::held_digest(&moves);
-    let action = Deed::ApproveDeletions { bundle: args.bundle.clone(), shown };
+    let action = OperatorAction::ApproveDeletions { bundle: args.bundle.clone(), shown };
     // A retry may arrive when nothing is held any more; the log remembers the request's result.
     if fleet.requests.contains_key(request_id) {
         return Ok(action);

@@ -2,9 +2,9 @@
 
 use hub_core::planner;
 use hub_core::state::Fleet;
-use hub_core::state::command::{Deed, Order};
+use hub_core::state::command::{OperatorAction, RolloutAction};
 use hub_core::state::rollout::State;
-use hub_core::status::Memory;
+use hub_core::status::StatusSource;
 use proto_model::Digest;
 use proto_wire::control::SteerRollout;
 use proto_wire::control::steer_rollout::Order as Wanted;
@@ -13,15 +13,15 @@ use tonic::Status;
 /// The action applies only to the rollout that the operator was shown.
 pub(super) fn action(
     fleet: &Fleet,
-    status: &impl Memory,
+    status: &impl StatusSource,
     request_id: &str,
     request: SteerRollout,
-) -> Result<Deed, Status> {
+) -> Result<OperatorAction, Status> {
     let wanted = request.order();
     let SteerRollout { bundle, goal, wave, cluster, release, .. } = request;
     // For a retry, the log returns the remembered result and ignores the action, so skip validation.
     if fleet.requests.contains_key(request_id) {
-        return Ok(Deed::Rollout { bundle, goal: Digest::default(), order: Order::Pause });
+        return Ok(OperatorAction::Rollout { bundle, goal: Digest::default(), action: RolloutAction::Pause });
     }
     let known = fleet.bundles.get(&bundle);
     let known = known.ok_or_else(|| {
@@ -32,26 +32,28 @@ pub(super) fn action(
         false => Ok(cluster.clone()),
     };
     let order = match wanted {
-        Wanted::Pause => Order::Pause,
+        Wanted::Pause => RolloutAction::Pause,
         Wanted::Resume => {
             let runs = known.rollout.as_ref().is_some_and(|rollout| rollout.state == State::Running);
-            if runs && !status.around().heard.is_impaired {
+            if runs && !status.planner_inputs().connectivity.is_impaired {
                 return Err(Status::failed_precondition(format!("{bundle}: the rollout is already running")));
             }
-            Order::Resume
+            RolloutAction::Resume
         }
-        Wanted::Approve => Order::Approve { wave },
-        Wanted::Retry => Order::Retry { cluster: cluster_named().ok() },
-        Wanted::Skip => Order::Skip { cluster: cluster_named()? },
-        Wanted::Abort => Order::Abort,
-        Wanted::Supersede => Order::Supersede,
-        Wanted::Expedite => Order::Expedite,
+        Wanted::Approve => RolloutAction::Approve { wave },
+        Wanted::Retry => RolloutAction::Retry { cluster: cluster_named().ok() },
+        Wanted::Skip => RolloutAction::Skip { cluster: cluster_named()? },
+        Wanted::Abort => RolloutAction::Abort,
+        Wanted::Supersede => RolloutAction::Supersede,
+        Wanted::Expedite => RolloutAction::Expedite,
         Wanted::RollBack => {
             let found = known.find_release(&release);
-            let target = found.and_then(|to| planner::can_go_back(fleet, status, known, &to).map(|()| to));
-            Order::RollBack { to: target.map_err(|reason| Status::failed_precondition(format!("{bundle}: {reason}")))? }
+            let target = found.and_then(|to| planner::check_rollback(fleet, status, known, &to).map(|()| to));
+            RolloutAction::RollBack {
+                to: target.map_err(|reason| Status::failed_precondition(format!("{bundle}: {reason}")))?,
+            }
         }
-        Wanted::Unpin => Order::Unpin,
+        Wanted::Unpin => RolloutAction::Unpin,
         Wanted::Unspecified => return Err(Status::invalid_argument("order is required")),
     };
     let shown = match goal.is_empty() {
@@ -62,15 +64,15 @@ pub(super) fn action(
     };
     let current = known.rollout.as_ref().map(|rollout| rollout.goal);
     let goal = match (&order, shown) {
-        (Order::RollBack { .. }, Some(_)) if shown != current => {
+        (RolloutAction::RollBack { .. }, Some(_)) if shown != current => {
             let reason = format!(
                 "the rollout of {bundle} changed after it was shown; review it again with `drover rollout \
                      describe {bundle}`"
             );
             return Err(Status::failed_precondition(reason));
         }
-        (Order::RollBack { .. }, _) | (_, None) => fleet.subject(known, &order),
+        (RolloutAction::RollBack { .. }, _) | (_, None) => fleet.action_digest(known, &order),
         (_, Some(shown)) => shown,
     };
-    Ok(Deed::Rollout { bundle, goal, order })
+    Ok(OperatorAction::Rollout { bundle, goal, action: order })
 }

@@ -1,10 +1,10 @@
 //! Converts rollout views to their protobuf messages.
 
-use hub_core::planner::rollout::Stand;
+use hub_core::planner::rollout::WaveState;
 use hub_core::source::catalog::spec::OnFailure;
-use hub_core::state::rollout::{Said, State, title};
-use hub_core::state::{Failed, Fleet, Past};
-use hub_core::status::{self, RolloutView, WaveView, last_word, word};
+use hub_core::state::rollout::{Attribution, State, title};
+use hub_core::state::{FailedCluster, Fleet, RolloutRecord};
+use hub_core::status::{self, RolloutView, WaveView, final_state_name, state_name};
 use proto_wire::control::{self, PastRollout, PastWave, Rollout, Wave};
 
 use crate::status::StatusStore;
@@ -15,16 +15,26 @@ pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, bundles: &[String]) -
         let Some(bundle) = fleet.bundles.get(&one.bundle).filter(|_| !bundles.is_empty()) else {
             return rollout(one);
         };
-        let record = fleet.past(bundle, &one.rollout, one.rollout.ended_unix_millis);
-        let record = Some(past_rollout(&record, word(&record.state)));
-        let past = one.past.iter().map(|past| past_rollout(past, last_word(&past.state))).collect();
+        let record = fleet.rollout_record(bundle, &one.rollout, one.rollout.ended_unix_millis);
+        let record = Some(past_rollout(&record, state_name(&record.state)));
+        let past = one.history.iter().map(|past| past_rollout(past, final_state_name(&past.state))).collect();
         Rollout { past, record, ..rollout(one) }
     };
     status::rollouts(fleet, store, bundles).into_iter().map(convert).collect()
 }
 
 fn rollout(view: RolloutView) -> Rollout {
-    let RolloutView { bundle, rollout, clusters, well, waves, has_next, pinned, is_impaired, .. } = view;
+    let RolloutView {
+        bundle,
+        rollout,
+        clusters,
+        healthy: well,
+        waves,
+        has_queued_goal: has_next,
+        pinned,
+        is_impaired,
+        ..
+    } = view;
     let failed_wave = match &rollout.state {
         State::Failed(place) => title(&rollout.policy, place),
         _ => String::new(),
@@ -35,10 +45,10 @@ fn rollout(view: RolloutView) -> Rollout {
         release: rollout.release.to_string(),
         commit: rollout.commit.clone(),
         goal: rollout.goal.0.to_vec().into(),
-        state: word(&rollout.state).into(),
+        state: state_name(&rollout.state).into(),
         said: stopped_by(&rollout.state),
         failed_wave,
-        back: rollout.is_back,
+        back: rollout.is_rollback,
         next: has_next,
         pinned: pinned.as_ref().map(|(release, _)| release.to_string()).unwrap_or_default(),
         pinned_by: pinned.map(|(_, by)| attribution(&by)),
@@ -57,15 +67,15 @@ fn rollout(view: RolloutView) -> Rollout {
 
 fn wave(view: WaveView) -> Wave {
     // Clients compare these values, so they must not change.
-    let state = match view.stand {
-        Stand::Later => "later",
-        Stand::Approval => "approval",
-        Stand::UnderWay => "under way",
-        Stand::Soaks(_) => "soaks",
-        Stand::Stopped => "stopped",
-        Stand::Done => "done",
+    let state = match view.state {
+        WaveState::Later => "later",
+        WaveState::Approval => "approval",
+        WaveState::InProgress => "under way",
+        WaveState::Soaking(_) => "soaks",
+        WaveState::Stopped => "stopped",
+        WaveState::Done => "done",
     };
-    let troubles = view.troubles.into_iter();
+    let troubles = view.problems.into_iter();
     let troubles = troubles.map(|one| control::Trouble {
         cluster: one.cluster,
         failed: one.has_failed,
@@ -76,26 +86,30 @@ fn wave(view: WaveView) -> Wave {
         title: view.title,
         wave: view.wave,
         state: state.into(),
-        soaks_millis: view.soaks_millis,
+        soaks_millis: view.soak_remaining_millis,
         slots: view.slots,
         clusters: view.clusters,
-        well: view.well,
-        under_way: view.under_way,
+        well: view.healthy,
+        under_way: view.in_flight,
         failed: view.failed,
-        silent: view.silent,
-        shut: view.shut,
+        silent: view.offline,
+        shut: view.window_closed,
         held: view.held,
         began_unix_millis: view.began_unix_millis,
         approved: view.approved.as_ref().map(attribution),
         troubles: troubles.collect(),
-        troubles_more: view.troubles_more,
+        troubles_more: view.problems_more,
     }
 }
 
-fn past_rollout(past: &Past, state: &str) -> PastRollout {
-    let failed =
-        |one: &Failed| control::Trouble { cluster: one.0.clone(), failed: true, message: one.why(), awaited: false };
-    let wave = |wave: &hub_core::state::PastWave| PastWave {
+fn past_rollout(past: &RolloutRecord, state: &str) -> PastRollout {
+    let failed = |one: &FailedCluster| control::Trouble {
+        cluster: one.0.clone(),
+        failed: true,
+        message: one.reason(),
+        awaited: false,
+    };
+    let wave = |wave: &hub_core::state::WaveRecord| PastWave {
         title: wave.title.clone(),
         began_unix_millis: wave.began_unix_millis,
         approved: wave.approved.as_ref().map(attribution),
@@ -104,7 +118,7 @@ fn past_rollout(past: &Past, state: &str) -> PastRollout {
     PastRollout {
         number: past.number,
         release: past.release.to_string(),
-        back: past.is_back,
+        back: past.is_rollback,
         state: state.into(),
         said: stopped_by(&past.state),
         ended_unix_millis: past.ended_unix_millis,
@@ -123,6 +137,6 @@ fn stopped_by(state: &State) -> Option<control::Said> {
     }
 }
 
-fn attribution(Said { who, why }: &Said) -> control::Said {
+fn attribution(Attribution { actor: who, reason: why }: &Attribution) -> control::Said {
     control::Said { who: who.clone(), why: why.clone() }
 }

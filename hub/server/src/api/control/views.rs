@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::desired::{ClusterFacts, Common, Resolved, layers};
+use hub_core::desired::{ClusterFacts, Resolved, SharedDeclarations, layers};
 use hub_core::source::catalog::spec::BundleSpec;
 use hub_core::source::catalog::{Catalog, Declared, Defect};
 use hub_core::source::selector::Index;
 use hub_core::state::{Cluster, Fleet, Source};
-use hub_core::status::{self, BundleView, ClusterView, Hold, Memory as _};
+use hub_core::status::{self, BundleView, ClusterView, Hold, StatusSource as _};
 use hub_raft::{Leader, Member};
 use proto_model::bind::CLUSTER;
 use proto_model::{Digest, Variables};
@@ -85,9 +85,9 @@ impl Views {
             Some(What::Audit(_)) => {
                 let lines = fleet.audit.iter().map(|line| wire::Audit {
                     unix_millis: line.at_unix_millis,
-                    who: line.who.clone(),
-                    what: line.what.clone(),
-                    why: line.why.clone(),
+                    who: line.actor.clone(),
+                    what: line.action.clone(),
+                    why: line.reason.clone(),
                 });
                 response.audit = lines.collect();
             }
@@ -172,7 +172,7 @@ impl Views {
         let catalogs: BTreeMap<&str, Catalog> =
             fleet.sources.iter().filter_map(|(name, source)| Some((&**name, decode(source)?))).collect();
         let others = catalogs.iter().filter(|(name, _)| **name != ROOT_SOURCE).map(|(_, catalog)| catalog);
-        let common = Common::of(catalogs.get(ROOT_SOURCE).into_iter().chain(others));
+        let common = SharedDeclarations::of(catalogs.get(ROOT_SOURCE).into_iter().chain(others));
         let mut out = Vec::new();
         for one in &view.bundles {
             let Some(catalog) = one.bundle.split('/').next().and_then(|name| catalogs.get(name)) else {
@@ -196,7 +196,7 @@ fn recovery(fleet: &Fleet) -> Option<wire::Recovery> {
     fleet.recovery.as_ref().map(|recovery| wire::Recovery {
         since_unix_millis: recovery.at_unix_millis,
         state_unix_millis: recovery.state_unix_millis,
-        uncounted: fleet.uncounted().count() as u64,
+        uncounted: fleet.unsynced().count() as u64,
     })
 }
 
@@ -248,7 +248,7 @@ fn bundle(view: BundleView) -> wire::Bundle {
     }
 }
 
-fn suspension(view: status::Suspended) -> wire::Suspension {
+fn suspension(view: status::SuspensionView) -> wire::Suspension {
     wire::Suspension {
         at_hub: view.at_hub,
         whole_cluster: view.whole_cluster,
@@ -269,7 +269,7 @@ fn hold(hold: Hold) -> wire::Hold {
         until_unix_millis: hold.until_unix_millis.unwrap_or_default(),
         by: hold.by.unwrap_or_default(),
         wave: hold.wave.unwrap_or_default(),
-        behind: hold.behind.unwrap_or_default(),
+        behind: hold.blocking_wave.unwrap_or_default(),
         slots: hold.slots.unwrap_or_default(),
         bundle: hold.bundle.unwrap_or_default(),
     }
@@ -322,7 +322,7 @@ fn bound_names(item: &Declared<BundleSpec>, table: Option<&Variables>) -> BTreeS
 fn origin(bundle: &str, name: &str, all: Vec<Resolved>) -> wire::VariableOrigin {
     let mut all = all.into_iter().map(|one| wire::VariableValue {
         value: one.value.to_string(),
-        origin: one.place,
+        origin: one.origin,
         file: one.file,
         line: one.line,
     });

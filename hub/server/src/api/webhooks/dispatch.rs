@@ -17,7 +17,7 @@ use crate::replicas::Replicas;
 use crate::sources::{Trigger, Triggers};
 
 /// Limits concurrent verifications: each one hashes the whole body once per secret.
-static VERIFICATIONS: Semaphore = Semaphore::const_new(limits::HOOKS_DECIDED_AT_ONCE_MAX);
+static VERIFICATIONS: Semaphore = Semaphore::const_new(limits::WEBHOOK_VERIFICATIONS_MAX);
 
 /// Verifies a webhook and triggers the matching sources. `memory` is the permit for a large body.
 pub(super) async fn handle(
@@ -97,4 +97,4 @@ fn candidate(trigger: &Trigger) -> Candidate {
 }
 
 const _: () =
-    assert!(limits::HOOK_BYTES_MAX + limits::HOOK_HEADER_BYTES_MAX + 1024 < limits::REPLICA_MESSAGE_BYTES_MAX);
+    assert!(limits::WEBHOOK_BYTES_MAX + limits::WEBHOOK_HEADER_BYTES_MAX + 1024 < limits::REPLICA_MESSAGE_BYTES_MAX);

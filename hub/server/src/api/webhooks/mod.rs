@@ -61,8 +61,8 @@ pub(crate) struct WebhookServer {
 
 impl WebhookServer {
     pub(crate) fn new(triggers: Arc<Triggers>, replicas: Replicas, metrics: Arc<Metrics>, stop: StopSignal) -> Self {
-        let rate = RateLimiter::new(limits::HOOKS_PER_SEC_MAX, Instant::now());
-        let large = Arc::new(Semaphore::new(limits::HOOKS_LARGE_MAX));
+        let rate = RateLimiter::new(limits::WEBHOOKS_PER_SEC_MAX, Instant::now());
+        let large = Arc::new(Semaphore::new(limits::LARGE_WEBHOOKS_MAX));
         Self { triggers, replicas, metrics, stop, rate, large, tls: None }
     }
 
@@ -95,7 +95,7 @@ impl WebhookServer {
 }
 
 async fn accept(server: Arc<WebhookServer>, listener: TcpListener) {
-    let permits = Arc::new(Semaphore::new(limits::HOOK_CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(limits::WEBHOOK_CONNECTIONS_MAX));
     let mut stop = server.stop.clone();
     loop {
         let accepted = tokio::select! {
@@ -117,7 +117,7 @@ async fn accept(server: Arc<WebhookServer>, listener: TcpListener) {
         };
         let server = Arc::clone(&server);
         tokio::spawn(async move {
-            let limit = Duration::from_secs(limits::HOOK_SECS_MAX);
+            let limit = Duration::from_secs(limits::WEBHOOK_SECS_MAX);
             if timeout(limit, connection(server, socket)).await.is_err() {
                 debug!("webhook connection timed out");
             }
@@ -143,8 +143,8 @@ async fn http(server: Arc<WebhookServer>, stream: impl AsyncRead + AsyncWrite + 
     });
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
-        .header_read_timeout(Duration::from_secs(limits::HOOK_HEADER_SECS_MAX))
-        .max_buf_size(limits::HOOK_HEADER_BYTES_MAX)
+        .header_read_timeout(Duration::from_secs(limits::WEBHOOK_HEADER_SECS_MAX))
+        .max_buf_size(limits::WEBHOOK_HEADER_BYTES_MAX)
         .keep_alive(false);
     if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
         debug!(%error, "webhook connection failed");
@@ -208,9 +208,9 @@ impl WebhookServer {
             return Err(Reply::new(StatusCode::TOO_MANY_REQUESTS, Outcome::TooMany, message));
         }
         let (head, body) = request.into_parts();
-        let limit = Duration::from_secs(limits::HOOK_BODY_SECS_MAX);
+        let limit = Duration::from_secs(limits::WEBHOOK_BODY_SECS_MAX);
         let (body, memory) = timeout(limit, self.read(body)).await.map_err(|_| {
-            let message = format!("the body did not arrive within {} seconds", limits::HOOK_BODY_SECS_MAX);
+            let message = format!("the body did not arrive within {} seconds", limits::WEBHOOK_BODY_SECS_MAX);
             Reply::new(StatusCode::REQUEST_TIMEOUT, Outcome::TooSlow, message)
         })??;
         if self.replicas.is_leader() {
@@ -222,10 +222,10 @@ impl WebhookServer {
     /// Reads the body. A large one comes with its memory permit.
     async fn read(&self, mut body: Incoming) -> Result<(BytesMut, Option<OwnedSemaphorePermit>), Reply> {
         let too_large = || {
-            let message = format!("the body is larger than {} bytes", limits::HOOK_BYTES_MAX);
+            let message = format!("the body is larger than {} bytes", limits::WEBHOOK_BYTES_MAX);
             Reply::new(StatusCode::PAYLOAD_TOO_LARGE, Outcome::TooLarge, message)
         };
-        if body.size_hint().lower() > limits::HOOK_BYTES_MAX as u64 {
+        if body.size_hint().lower() > limits::WEBHOOK_BYTES_MAX as u64 {
             return Err(too_large());
         }
         let (mut read, mut memory) = (BytesMut::new(), None);
@@ -233,11 +233,11 @@ impl WebhookServer {
             let frame =
                 frame.map_err(|_| Reply::new(StatusCode::BAD_REQUEST, Outcome::Invalid, "the body is truncated"))?;
             let Some(data) = frame.data_ref() else { continue };
-            if read.len() + data.len() > limits::HOOK_BYTES_MAX {
+            if read.len() + data.len() > limits::WEBHOOK_BYTES_MAX {
                 return Err(too_large());
             }
             read.extend_from_slice(data);
-            if read.len() > limits::HOOK_SMALL_BYTES_MAX && memory.is_none() {
+            if read.len() > limits::WEBHOOK_SMALL_BYTES_MAX && memory.is_none() {
                 memory = Some(Arc::clone(&self.large).try_acquire_owned().map_err(|_| {
                     let message = "too many large webhooks are in progress; try again";
                     Reply::new(StatusCode::SERVICE_UNAVAILABLE, Outcome::TooMany, message)

@@ -19,13 +19,13 @@ pub(super) fn read(path: &Path) -> io::Result<Vec<Zeroizing<String>>> {
         return Err(io::Error::other("the file is accessible to all users; run `chmod o-rwx` on it"));
     }
     // Allocate the full size up front: a reallocation would leave a copy that is not zeroized.
-    let mut text = Zeroizing::new(String::with_capacity(limits::HOOK_SECRET_BYTES_MAX as usize + 1));
-    file.take(limits::HOOK_SECRET_BYTES_MAX + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > limits::HOOK_SECRET_BYTES_MAX {
-        return Err(io::Error::other(format!("the file is larger than {} bytes", limits::HOOK_SECRET_BYTES_MAX)));
+    let mut text = Zeroizing::new(String::with_capacity(limits::WEBHOOK_SECRET_BYTES_MAX as usize + 1));
+    file.take(limits::WEBHOOK_SECRET_BYTES_MAX + 1).read_to_string(&mut text)?;
+    if text.len() as u64 > limits::WEBHOOK_SECRET_BYTES_MAX {
+        return Err(io::Error::other(format!("the file is larger than {} bytes", limits::WEBHOOK_SECRET_BYTES_MAX)));
     }
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    Ok(lines.take(limits::HOOK_SECRETS_MAX).map(|line| Zeroizing::new(line.to_owned())).collect())
+    Ok(lines.take(limits::WEBHOOK_SECRETS_MAX).map(|line| Zeroizing::new(line.to_owned())).collect())
 }
 
 #[cfg(test)]

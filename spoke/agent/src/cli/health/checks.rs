@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto_model::HealthCheck;
-use proto_model::health_check::{BadExpression, Expression, LabelRule, LabelTest};
+use proto_model::health_check::{Expression, InvalidExpression, LabelRule, LabelTest};
 use serde::Deserialize;
 use spoke_core::object::health::Checks;
 
@@ -23,7 +23,7 @@ pub(super) enum InvalidCheck {
         title: String,
         /// `healthy` or `degraded`.
         field: &'static str,
-        error: BadExpression,
+        error: InvalidExpression,
     },
 }
 

@@ -25,7 +25,7 @@ pub(super) enum InvalidObjects {
     NotAnObject {
         /// Counted from 1.
         number: usize,
-        error: object::BadObject,
+        error: object::InvalidObject,
     },
 }
 

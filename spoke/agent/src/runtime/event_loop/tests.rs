@@ -21,7 +21,7 @@ fn running(cluster: Memory, secs: &Arc<AtomicU64>) -> EventLoop {
         AdminServer::new(mpsc::channel(1).1),
     );
     complete_renewal(&mut spoke, 0);
-    spoke.step([Event::Started { id: 1, records: BTreeMap::new(), cluster_uid: "uid".into() }]).unwrap();
+    spoke.step([Event::LedgerLoaded { id: 1, records: BTreeMap::new(), cluster_uid: "uid".into() }]).unwrap();
     spoke
 }
 
@@ -30,7 +30,7 @@ fn complete_renewal(spoke: &mut EventLoop, sent_at: u64) {
 }
 
 fn idle_reason(spoke: &EventLoop) -> String {
-    spoke.agent.status(&Outside::default(), spoke.now()).idle_because
+    spoke.agent.status(&RuntimeErrors::default(), spoke.now()).idle_because
 }
 
 #[tokio::test]

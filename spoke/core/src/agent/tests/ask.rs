@@ -1,22 +1,22 @@
 //! Asks: what is live against what is bound, within the spoke's policy.
 
 use proto_model::delta::{ToHub, ToSpoke};
-use proto_model::live_diff::{Answer, BundleDiff, Change, FieldDiff};
+use proto_model::live_diff::{BundleDiff, Change, FieldDiff, LiveDiffResponse};
 use proto_model::{Settings, limits};
 
 use super::fake::{World, config, failure, permit};
-use crate::agent::{AskPolicy, Event};
+use crate::agent::{DiffPolicy, Event};
 use crate::port::Reason;
 
 impl World {
     fn ask(&mut self, id: u64, bundle: &str) -> Option<Result<BundleDiff, String>> {
-        self.hub(ToSpoke::Ask { id, bundle: bundle.into() });
+        self.hub(ToSpoke::LiveDiffRequest { id, bundle: bundle.into() });
         self.answered(id)
     }
 
     fn answered(&self, id: u64) -> Option<Result<BundleDiff, String>> {
         let mut answers = self.said.iter().filter_map(|said| match said {
-            ToHub::Answer(Answer { id: of, outcome }) if *of == id => Some(outcome.clone()),
+            ToHub::LiveDiffResponse(LiveDiffResponse { id: of, outcome }) if *of == id => Some(outcome.clone()),
             _ => None,
         });
         let first = answers.next();
@@ -50,7 +50,7 @@ fn nothing_differs_after_an_apply() {
     world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
     world.log();
     let diff = world.ask(7, "main/web").unwrap().unwrap();
-    assert_eq!((words(&diff), diff.same, diff.unseen, diff.generation), (Vec::new(), 2, 0, 1));
+    assert_eq!((words(&diff), diff.unchanged, diff.skipped, diff.generation), (Vec::new(), 2, 0, 1));
     let log = world.log();
     assert!(!log.iter().any(|line| line.starts_with("apply") || line.starts_with("store")), "{log:?}");
 }
@@ -86,11 +86,11 @@ fn what_cannot_be_answered_says_why() {
         world.ask(1, "main/other").unwrap().unwrap_err(),
         "the spoke has not received an assignment for bundle main/other yet"
     );
-    world.agent.set_ask_policy(AskPolicy::None);
+    world.agent.set_diff_policy(DiffPolicy::None);
     assert!(world.ask(2, "main/web").unwrap().unwrap_err().contains("--ask none"));
     world.restart();
     world.connect();
-    world.agent.set_ask_policy(AskPolicy::Diff);
+    world.agent.set_diff_policy(DiffPolicy::Diff);
     assert!(world.ask(3, "main/web").unwrap().is_ok());
 }
 
@@ -101,13 +101,13 @@ fn an_ask_ends_in_time_and_with_its_session() {
     world.is_held = true;
     assert_eq!(world.ask(1, "main/web"), None);
     assert!(world.ask(2, "main/web").unwrap().unwrap_err().contains("another diff"));
-    world.pass(limits::ASK_MILLIS_MAX);
+    world.pass(limits::LIVE_DIFF_MILLIS_MAX);
     let diff = world.answered(1).unwrap().unwrap();
-    assert_eq!((diff.same, diff.unseen), (0, 2));
+    assert_eq!((diff.unchanged, diff.skipped), (0, 2));
     assert_eq!(world.ask(3, "main/web"), None);
     world.step(Event::Disconnected);
     world.connect();
     world.release();
     assert_eq!(world.answered(3), None, "nobody waits for it any more");
-    assert_eq!(world.ask(4, "main/web").unwrap().unwrap().same, 2);
+    assert_eq!(world.ask(4, "main/web").unwrap().unwrap().unchanged, 2);
 }

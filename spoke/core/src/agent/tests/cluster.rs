@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use super::fake::{Thing, World, failure};
 use super::log::say;
 use crate::agent::{Effect, Event};
-use crate::object::contents::{Contents, Member, Survey};
+use crate::object::contents::{Contents, ContentsScan, ListedObject};
 use crate::port::{Failure, Kind, Live, Marked, OWNER_ANNOTATION, Observation, Op, Outcome, OwnerMark, Reason, Write};
 
 impl World {
@@ -41,8 +41,8 @@ impl World {
                 self.list(new)
             }
             Effect::EndSession { .. } => vec![Event::Disconnected],
-            Effect::Halt { .. } | Effect::Obeyed { .. } => Vec::new(),
-            Effect::Tell(note) => {
+            Effect::Halt { .. } | Effect::SuspensionResponse { .. } => Vec::new(),
+            Effect::RecordEvent(note) => {
                 self.notes.push(note);
                 Vec::new()
             }
@@ -61,7 +61,7 @@ impl World {
 
     /// What the reading of the ledger comes to now.
     pub(super) fn loaded(&self, id: u64) -> Event {
-        Event::Started { id, records: self.records.clone(), cluster_uid: "cluster".into() }
+        Event::LedgerLoaded { id, records: self.records.clone(), cluster_uid: "cluster".into() }
     }
 
     fn store(&mut self, write: Write) -> Result<(), Failure> {
@@ -144,11 +144,11 @@ impl World {
             "Namespace" => one.namespace == of.name,
             _ => one.kind.group == group,
         };
-        let mut survey = Survey::new(inventoried);
+        let mut survey = ContentsScan::new(inventoried);
         for (identity, thing) in self.things.iter().filter(|(identity, _)| is_in_it(identity)) {
-            let mut member = Member::read(&identity.kind, &thing.manifest["metadata"]);
+            let mut member = ListedObject::read(&identity.kind, &thing.manifest["metadata"]);
             member.uid.clone_from(&thing.uid);
-            survey.see(member);
+            survey.add(member);
         }
         survey.finish()
     }
@@ -254,13 +254,13 @@ pub(super) fn live(identity: &Identity, thing: &Thing) -> Live {
         finalizers: thing.finalizers.clone(),
         owners,
         managed: thing.managed.clone(),
-        hands_off: proto_model::annotations::is_hands_off(&thing.manifest["metadata"]),
-        prune: proto_model::Wishes::read_live(&thing.manifest).prune,
+        reconcile_disabled: proto_model::annotations::is_reconcile_disabled(&thing.manifest["metadata"]),
+        prune: proto_model::ObjectPolicy::read_live(&thing.manifest).prune,
         scaled: false,
         owns_replicas: false,
         manual_fields: Vec::new(),
         hook_run: object::annotation(&thing.manifest, proto_model::hook::RUN).map(str::to_owned),
-        joint: crate::object::managed_fields::are_joint(&thing.manifest["metadata"]),
+        has_shared_fields: crate::object::managed_fields::has_shared_fields(&thing.manifest["metadata"]),
         changed_by: crate::object::competing_manager::last_writer(&thing.manifest["metadata"]),
         has_status: identity.kind.kind == "Gadget",
         object: Some(Arc::new(thing.manifest.clone())),

@@ -98,7 +98,7 @@ fn a_fight_is_slowed_down_and_then_contested() {
         words,
         "Applied Healthy drifted [ConfigMap shop/a is contested: another field manager keeps reverting the fields set by drover/main/web; drift correction paused for 10 min]"
     );
-    world.pass(limits::CONTEST_MILLIS);
+    world.pass(limits::CONFLICT_WINDOW_MILLIS);
     assert_eq!(applies(&mut world).len(), 1);
 }
 
@@ -119,7 +119,7 @@ fn edits_far_apart_are_no_fight() {
     let mut world = web();
     for _ in 0..10 {
         world.meddle("a");
-        world.pass(limits::CONTEST_MILLIS * 6 / 10);
+        world.pass(limits::CONFLICT_WINDOW_MILLIS * 6 / 10);
     }
     assert_eq!(applies(&mut world).len(), 10);
     assert_eq!(world.words("main/web"), "Applied Healthy");
@@ -424,7 +424,7 @@ fn what_is_contested_stops_no_other_field() {
     assert_eq!(world.thing_mut("a").manifest["data"], json!({"y": "1"}), "what was sent");
     assert_eq!(applies(&mut world).len(), 1);
     assert!(world.words("main/web").contains("is contested"), "{}", world.words("main/web"));
-    world.pass(limits::CONTEST_MILLIS);
+    world.pass(limits::CONFLICT_WINDOW_MILLIS);
     assert_eq!(applies(&mut world).len(), 1);
     assert_eq!(world.thing_mut("a").manifest["data"], json!({"x": "1", "y": "1"}));
     assert_eq!(world.words("main/web"), "Applied Healthy");

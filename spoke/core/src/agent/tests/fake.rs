@@ -12,7 +12,7 @@ use super::cluster::live;
 use super::log::say;
 use crate::agent::{Agent, Effect, Event, Now};
 use crate::ledger;
-use crate::port::{Depth, Failure, Kind, Live, Note, Observation, Reason};
+use crate::port::{Depth, Failure, Kind, KubeEvent, Live, Observation, Reason};
 use crate::session::unpack::tests::pack;
 
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ pub(super) struct World {
     pub(super) wake: Option<u64>,
     pub(super) log: Vec<String>,
     pub(super) said: Vec<ToHub>,
-    pub(super) notes: Vec<Note>,
+    pub(super) notes: Vec<KubeEvent>,
     pub(super) published: Vec<BTreeMap<String, String>>,
     /// How far the clock on the wall was set, in milliseconds.
     pub(super) wall: i64,
@@ -189,7 +189,7 @@ impl World {
                 together.extend(events.pop_front());
             }
             let now = self.clock();
-            for effect in self.agent.steps(together, now) {
+            for effect in self.agent.step_batch(together, now) {
                 self.note(&effect);
                 if self.is_held && matches!(effect, Effect::Execute { .. }) {
                     self.held.push_back(effect);

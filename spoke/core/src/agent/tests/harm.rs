@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use super::fake::{World, config, failure, manifest, permit};
 use crate::agent::Event;
-use crate::ledger::suspension::Order;
+use crate::ledger::suspension::SuspensionRequest;
 use crate::port::Reason;
 
 const HOUR: u64 = 3_600_000;
@@ -91,12 +91,12 @@ fn what_is_put_back_by_hand_during_a_suspension_is_looked_at_first() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
     let (reason, by) = (String::new(), String::new());
-    let order = Order::Suspend { bundle: None, span_millis: HOUR, reason, by };
-    world.step(Event::Order { id: 1, order });
+    let order = SuspensionRequest::Suspend { bundle: None, duration_millis: HOUR, reason, by };
+    world.step(Event::SuspensionRequest { id: 1, request: order });
     world.destroy("a");
     world.put(config("a", "restored by hand"));
     world.log();
-    world.step(Event::Order { id: 2, order: Order::Resume { bundle: None } });
+    world.step(Event::SuspensionRequest { id: 2, request: SuspensionRequest::Resume { bundle: None } });
     world.pass(HOUR);
     assert_eq!(world.thing_mut("a").manifest["data"]["value"], "restored by hand");
     assert!(world.words("main/web").contains("exists, not ours"), "{}", world.words("main/web"));
@@ -172,12 +172,15 @@ fn what_a_suspended_bundle_owns_is_given_to_nobody() {
     world.resend(&[("main/one", &[config("a", "1"), config("c", "1")]), ("main/two", &[config("b", "1")])], permit(0));
     let (reason, by) = (String::new(), String::new());
     let bundle = Some("main/one".to_owned());
-    world.step(Event::Order { id: 1, order: Order::Suspend { bundle: bundle.clone(), span_millis: HOUR, reason, by } });
+    world.step(Event::SuspensionRequest {
+        id: 1,
+        request: SuspensionRequest::Suspend { bundle: bundle.clone(), duration_millis: HOUR, reason, by },
+    });
     world.log();
     world.resend(&[("main/one", &[config("c", "1")]), ("main/two", &[config("a", "2"), config("b", "1")])], permit(0));
     world.pass(HOUR / 2);
     assert_eq!(world.thing_mut("a").manifest["data"]["value"], "1");
-    world.step(Event::Order { id: 2, order: Order::Resume { bundle } });
+    world.step(Event::SuspensionRequest { id: 2, request: SuspensionRequest::Resume { bundle } });
     world.pass(60_000);
     assert_eq!(world.thing_mut("a").manifest["data"]["value"], "2");
     assert_eq!(world.words("main/two"), "Applied Healthy");
@@ -233,7 +236,10 @@ fn a_report_that_waits_hides_no_other_timer() {
     world.destroy("b");
     world.stores_fail = true;
     let (reason, by) = (String::new(), String::new());
-    world.step(Event::Order { id: 1, order: Order::Suspend { bundle: None, span_millis: HOUR, reason, by } });
+    world.step(Event::SuspensionRequest {
+        id: 1,
+        request: SuspensionRequest::Suspend { bundle: None, duration_millis: HOUR, reason, by },
+    });
     world.pass(limits::REPORT_MILLIS_MIN * 4);
     assert!(world.wake.is_some_and(|at| at > world.now), "{:?} at {}", world.wake, world.now);
     world.stores_fail = false;

@@ -42,7 +42,7 @@ fn ninety_days_alone_and_then_back() {
         assert_eq!(applies, 2, "day {day}: {log:?}");
         stores += log.iter().filter(|line| line.starts_with("store")).count();
         assert!(log.len() < 30, "day {day}: {log:?}");
-        assert!(world.agent.recorder.size() <= limits::NOTES_REMEMBERED_MAX, "day {day}");
+        assert!(world.agent.recorder.size() <= limits::EVENT_DEDUP_ENTRIES_MAX, "day {day}");
     }
     assert!(stores <= 6 * 90, "{stores} writes of the ledger");
     // Reports that nobody took wait once each, not once a day.

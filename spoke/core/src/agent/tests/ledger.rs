@@ -6,7 +6,7 @@ use proto_model::{GroupKind, limits};
 use serde_json::json;
 
 use super::fake::{World, config, failure, manifest, parts, permit, run};
-use crate::agent::{Event, Outside};
+use crate::agent::{Event, RuntimeErrors};
 use crate::port::{Kind, Reason};
 
 #[test]
@@ -201,7 +201,7 @@ fn a_search_that_could_not_list_a_kind_is_not_over() {
     world.assign_with("main/web", Settings::default(), &[config("a", "1")], permit(5));
     world.pass(5_000);
     assert!(world.log().contains(&"recover".to_owned()));
-    let told = world.agent.status(&Outside::default(), world.clock()).search_trouble;
+    let told = world.agent.status(&RuntimeErrors::default(), world.clock()).search_trouble;
     assert!(told.contains("cannot list ConfigMap (may not list configmaps)"), "{told}");
     assert!(world.published.last().unwrap()["cluster"].contains("may not list configmaps"));
     assert_eq!(world.things.len(), 2);
@@ -209,13 +209,13 @@ fn a_search_that_could_not_list_a_kind_is_not_over() {
     world.restart();
     world.connect();
     assert!(world.log().contains(&"recover".to_owned()));
-    world.pass(limits::SEARCH_AGAIN_MILLIS_MIN);
+    world.pass(limits::SEARCH_RETRY_MILLIS_MIN);
     assert!(!world.log().contains(&"recover".to_owned()), "rights are seldom granted");
     world.unlisted.clear();
-    world.pass(limits::SEARCH_AGAIN_MILLIS);
+    world.pass(limits::SEARCH_RETRY_MILLIS);
     assert!(world.log().contains(&"delete ConfigMap shop/b".to_owned()));
-    assert!(world.agent.status(&Outside::default(), world.clock()).search_trouble.is_empty());
-    world.pass(limits::SEARCH_AGAIN_MILLIS);
+    assert!(world.agent.status(&RuntimeErrors::default(), world.clock()).search_trouble.is_empty());
+    world.pass(limits::SEARCH_RETRY_MILLIS);
     assert!(!world.log().contains(&"recover".to_owned()), "it is over");
 }
 

@@ -5,13 +5,13 @@ use proto_model::{Identity, limits};
 use serde_json::json;
 
 use super::fake::{World, config, failure, manifest};
-use crate::agent::{Agent, Event, Outside};
+use crate::agent::{Agent, Event, RuntimeErrors};
 use crate::port::Reason;
 use crate::status::local::{Object, State};
 
 fn world() -> World {
     let mut world = World::new();
-    world.agent.introduce("edge-1");
+    world.agent.set_cluster_name("edge-1");
     world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
     world
 }
@@ -31,10 +31,10 @@ fn explain(world: &World, bundle: Option<&str>) -> Vec<String> {
 #[test]
 fn before_anything_is_known_it_says_why() {
     let agent = Agent::new("1.2.3");
-    let outside = Outside {
-        lease_trouble: "no answer about the lease".into(),
-        ledger_trouble: String::new(),
-        hub_trouble: "refused".into(),
+    let outside = RuntimeErrors {
+        lease_error: "no answer about the lease".into(),
+        ledger_error: String::new(),
+        hub_error: "refused".into(),
     };
     let status = agent.status(&outside, World::new().clock());
     assert_eq!(status.idle_because, "no answer about the lease");
@@ -46,7 +46,7 @@ fn before_anything_is_known_it_says_why() {
 #[test]
 fn a_status_tells_of_hub_ledger_and_bundles() {
     let mut world = world();
-    let status = world.agent.status(&Outside::default(), world.clock());
+    let status = world.agent.status(&RuntimeErrors::default(), world.clock());
     assert!(status.hub.is_attached && status.idle_because.is_empty() && status.ledger_trouble.is_none());
     assert_eq!((status.cluster.as_str(), status.generation), ("edge-1", 1));
     let web = &status.bundles[0];
@@ -56,7 +56,7 @@ fn a_status_tells_of_hub_ledger_and_bundles() {
     world.stores_fail = true;
     world.destroy("a");
     world.pass(60_000);
-    let outside = Outside { hub_trouble: "connection refused".into(), ..Outside::default() };
+    let outside = RuntimeErrors { hub_error: "connection refused".into(), ..RuntimeErrors::default() };
     let status = world.agent.status(&outside, world.clock());
     assert_eq!(status.hub.since_unix_millis, Some(left));
     assert_eq!((status.hub.is_attached, status.hub.trouble.as_str()), (false, "connection refused"));
@@ -139,7 +139,7 @@ fn a_short_name_is_enough_where_one_bundle_has_it() {
 fn what_the_hub_forgot_is_shown_as_unassigned() {
     let mut world = world();
     world.forget("main/web");
-    let status = world.agent.status(&Outside::default(), world.clock());
+    let status = world.agent.status(&RuntimeErrors::default(), world.clock());
     assert_eq!(status.bundles[0].sync, "Unassigned");
     assert_eq!(status.bundles[0].objects, 2);
 }

@@ -27,14 +27,14 @@ impl World {
                 let kinds: Vec<String> = kinds.keys().map(|kind| kind.kind.to_string()).collect();
                 format!("watch {}", kinds.join(" "))
             }
-            Effect::EndSession { why } => format!("end session: {why}"),
-            Effect::Halt { why } => format!("halt: {why}"),
-            Effect::Obeyed { id, result } => match result {
+            Effect::EndSession { reason: why } => format!("end session: {why}"),
+            Effect::Halt { reason: why } => format!("halt: {why}"),
+            Effect::SuspensionResponse { id, result } => match result {
                 Ok(suspended) => format!("obeyed {id}: {} suspended", suspended.len()),
                 Err(why) => format!("refused {id}: {why}"),
             },
             // Timers and what people are told are looked at where they matter.
-            Effect::Wake { .. } | Effect::Tell(_) | Effect::Publish { .. } => return,
+            Effect::Wake { .. } | Effect::RecordEvent(_) | Effect::Publish { .. } => return,
         };
         self.log.push(text);
     }
@@ -57,7 +57,7 @@ impl World {
                 format!("send Report {} {} {}", report.bundle, report.sync, report.health)
             }
             ToHub::Renew(_) => "send Renew".into(),
-            ToHub::Answer(answer) => format!("send Answer {}", answer.id),
+            ToHub::LiveDiffResponse(answer) => format!("send Answer {}", answer.id),
         }
     }
 }

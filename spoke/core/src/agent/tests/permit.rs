@@ -30,7 +30,7 @@ fn what_turns_up_later_does_not_go_by_a_permit_that_was_used() {
     world.pass(5_000);
     assert_eq!(world.deletes(), ["delete ConfigMap shop/b"]);
     world.unlisted.clear();
-    world.pass(proto_model::limits::SEARCH_AGAIN_MILLIS);
+    world.pass(proto_model::limits::SEARCH_RETRY_MILLIS);
     assert!(world.deletes().is_empty());
     let words = world.words("main/web");
     assert!(words.contains("1 more objects would be deleted, and the assignment lets 0 more go"), "{words}");

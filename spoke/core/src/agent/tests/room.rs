@@ -5,7 +5,7 @@ use proto_model::variant::Settings;
 use serde_json::Value as Json;
 
 use super::fake::{World, config, permit};
-use crate::agent::{Event, Outside};
+use crate::agent::{Event, RuntimeErrors};
 
 /// One bundle is kept; a change that adds two has room for the first of them alone.
 fn full() -> World {
@@ -33,14 +33,14 @@ fn packs(world: &World) -> usize {
 fn what_has_no_room_is_refused_and_the_next_change_takes_its_place() {
     let mut world = full();
     assert_eq!(world.log(), ["store bundle/main/also bundle/main/big ledger", "send Nack 2: no room"]);
-    let told = world.agent.status(&Outside::default(), world.clock());
+    let told = world.agent.status(&RuntimeErrors::default(), world.clock());
     assert_eq!((told.generation, told.ledger_trouble.unwrap().message.as_str()), (1, "no room"));
     assert_eq!(packs(&world), 2, "half of it was written");
     // Git went back.
     world.resend(&[], permit(0));
     assert_eq!(world.log()[..3], ["store -bundle/main/also -bundle/main/big", "store ledger", "send Ack 3"]);
     assert_eq!(packs(&world), 1);
-    assert!(world.agent.status(&Outside::default(), world.clock()).ledger_trouble.is_none());
+    assert!(world.agent.status(&RuntimeErrors::default(), world.clock()).ledger_trouble.is_none());
     assert_eq!(world.things.len(), 1);
 }
 

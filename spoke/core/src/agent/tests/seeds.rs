@@ -101,7 +101,7 @@ pub(super) fn heal(world: &mut World, wanted: &[Vec<Json>]) {
         BUNDLES.iter().zip(wanted).map(|(name, objects)| (*name, objects.as_slice())).collect();
     world.resend(&bundles, everything());
     for _ in 0..4 {
-        world.pass(limits::CONTEST_MILLIS);
+        world.pass(limits::CONFLICT_WINDOW_MILLIS);
     }
 }
 

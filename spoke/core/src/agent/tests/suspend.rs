@@ -9,7 +9,7 @@ use serde_json::json;
 use super::fake::{World, config, failure, manifest, permit};
 use super::seeds::{BUNDLES, Dice, content, disturb, everything, heal};
 use crate::agent::Event;
-use crate::ledger::suspension::{CLUSTER, Order};
+use crate::ledger::suspension::{CLUSTER, SuspensionRequest};
 use crate::ledger::{Ledger, ROOT_KEY};
 use crate::port::Reason;
 
@@ -25,12 +25,15 @@ fn web() -> World {
 
 fn suspend(world: &mut World, bundle: Option<&str>, span_millis: u64) {
     let (reason, by) = ("night".to_owned(), "an operator".to_owned());
-    let order = Order::Suspend { bundle: bundle.map(Into::into), span_millis, reason, by };
-    world.step(Event::Order { id: 7, order });
+    let order = SuspensionRequest::Suspend { bundle: bundle.map(Into::into), duration_millis: span_millis, reason, by };
+    world.step(Event::SuspensionRequest { id: 7, request: order });
 }
 
 fn resume(world: &mut World, bundle: Option<&str>) {
-    world.step(Event::Order { id: 8, order: Order::Resume { bundle: bundle.map(Into::into) } });
+    world.step(Event::SuspensionRequest {
+        id: 8,
+        request: SuspensionRequest::Resume { bundle: bundle.map(Into::into) },
+    });
 }
 
 /// What was written to objects since the last time.
@@ -195,14 +198,14 @@ fn no_clock_makes_it_longer() {
 fn what_makes_no_sense_is_refused() {
     let mut world = web();
     let refused = |world: &mut World, order| {
-        world.step(Event::Order { id: 1, order });
+        world.step(Event::SuspensionRequest { id: 1, request: order });
         let log = world.log();
         assert_eq!(log.len(), 1, "{log:?}");
         log[0].strip_prefix("refused 1: ").unwrap().to_owned()
     };
-    let order = |bundle: &str, span_millis, reason: &str| Order::Suspend {
+    let order = |bundle: &str, span_millis, reason: &str| SuspensionRequest::Suspend {
         bundle: Some(bundle.into()),
-        span_millis,
+        duration_millis: span_millis,
         reason: reason.into(),
         by: String::new(),
     };
@@ -210,7 +213,7 @@ fn what_makes_no_sense_is_refused() {
     assert_eq!(unknown, "there is no bundle main/nothing in this cluster; it has main/db, main/web");
     assert!(refused(&mut world, order("web", 31 * 24 * HOUR, "")).contains("at most 30 days"));
     assert!(refused(&mut world, order("web", HOUR, "a\nb")).contains("one line"));
-    let resume = refused(&mut world, Order::Resume { bundle: Some("web".into()) });
+    let resume = refused(&mut world, SuspensionRequest::Resume { bundle: Some("web".into()) });
     assert_eq!(resume, "main/web is not suspended; local suspensions: none");
 }
 
@@ -288,7 +291,7 @@ fn whatever_happens_a_suspended_bundle_is_not_touched() {
 fn from_hub(all: &[(&str, u64, u64)]) -> ToSpoke {
     let one = |(scope, id, left_millis): &(&str, u64, u64)| {
         let (reason, by) = ("an audit".to_owned(), "ada".to_owned());
-        ((*scope).to_owned(), Told { id: *id, left_millis: *left_millis, reason, by })
+        ((*scope).to_owned(), Told { id: *id, remaining_millis: *left_millis, reason, by })
     };
     ToSpoke::Suspensions(all.iter().map(one).collect())
 }

@@ -6,21 +6,23 @@ use serde_json::json;
 
 use super::fake::{World, config, failure, manifest, permit};
 use crate::agent::Event;
-use crate::ledger::suspension::Order;
-use crate::port::{About, Failure, Reason};
+use crate::ledger::suspension::SuspensionRequest;
+use crate::port::{EventSubject, Failure, Reason};
 
 fn web() -> World {
     let mut world = World::new();
-    world.agent.introduce("edge-1");
+    world.agent.set_cluster_name("edge-1");
     world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
     world
 }
 
 fn told(world: &mut World) -> Vec<String> {
-    let say = |note: crate::port::Note| {
-        let about = match &note.about {
-            About::Object { identity, uid, .. } => format!("{identity} {}", if uid.is_empty() { "?" } else { "uid" }),
-            About::Status => "status".to_owned(),
+    let say = |note: crate::port::KubeEvent| {
+        let about = match &note.subject {
+            EventSubject::Object { identity, uid, .. } => {
+                format!("{identity} {}", if uid.is_empty() { "?" } else { "uid" })
+            }
+            EventSubject::Status => "status".to_owned(),
         };
         let warning = if note.is_warning { "!" } else { "" };
         let times = if note.count == 1 { String::new() } else { format!(" x{}", note.count) };
@@ -40,7 +42,7 @@ fn what_changes_is_told_once() {
     world.pass(3_600_000);
     assert!(told(&mut world).is_empty(), "a restart is no news");
     world.assign_with("main/web", Settings::default(), &[config("a", "2")], permit(5));
-    world.pass(limits::NOTE_GATHER_MILLIS);
+    world.pass(limits::EVENT_BATCH_MILLIS);
     assert_eq!(
         told(&mut world),
         ["Applied on status: main/web: all 1 objects are applied", "Deleted on status: main/web: deleted 1 object"]
@@ -121,7 +123,7 @@ fn a_storm_is_bounded_and_what_was_left_out_is_counted() {
     for n in 0..50 {
         world.destroy(&format!("m{n}"));
     }
-    assert!(told(&mut world).len() <= limits::BUNDLE_NOTES_PER_MINUTE_MAX as usize);
+    assert!(told(&mut world).len() <= limits::BUNDLE_EVENTS_PER_MINUTE_MAX as usize);
     world.pass(120_000);
     world.meddle("m0");
     let after = told(&mut world);
@@ -170,8 +172,9 @@ fn the_config_map_is_written_on_change_alone_and_not_too_often() {
     }
     world.pass(limits::STATUS_MILLIS_MIN);
     assert!((2..=4).contains(&world.published.len()), "{}", world.published.len());
-    let order = Order::Suspend { bundle: None, span_millis: 60_000, reason: "night".into(), by: "me".into() };
-    world.step(Event::Order { id: 1, order });
+    let order =
+        SuspensionRequest::Suspend { bundle: None, duration_millis: 60_000, reason: "night".into(), by: "me".into() };
+    world.step(Event::SuspensionRequest { id: 1, request: order });
     world.pass(limits::STATUS_MILLIS_MIN);
     let last = world.published.last().unwrap();
     assert!(last["cluster"].contains("suspended    the whole cluster until 2023-11-"), "{last:?}");

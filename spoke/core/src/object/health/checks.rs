@@ -1,7 +1,7 @@
 //! Compiles and evaluates a bundle's custom health checks.
 
-use proto_model::health_check::{BadExpression, Expression};
-use proto_model::report::cut;
+use proto_model::health_check::{Expression, InvalidExpression};
+use proto_model::report::truncate_message;
 use proto_model::{GroupKind, HealthCheck};
 use serde_json::Value as Json;
 
@@ -11,15 +11,15 @@ use crate::port::Depth;
 /// A bundle's compiled checks. The first that selects an object applies.
 #[derive(Debug, Default)]
 pub struct Checks {
-    written: Vec<HealthCheck>,
+    definitions: Vec<HealthCheck>,
     all: Vec<Check>,
 }
 
 #[derive(Debug)]
 pub(super) struct Check {
-    written: HealthCheck,
-    healthy: Result<Expression, BadExpression>,
-    degraded: Option<Result<Expression, BadExpression>>,
+    definition: HealthCheck,
+    healthy: Result<Expression, InvalidExpression>,
+    degraded: Option<Result<Expression, InvalidExpression>>,
 }
 
 impl Checks {
@@ -28,50 +28,52 @@ impl Checks {
     #[must_use]
     pub fn of(definitions: &[HealthCheck]) -> Self {
         let compile = |check: &HealthCheck| Check {
-            written: check.clone(),
+            definition: check.clone(),
             healthy: Expression::compile(&check.healthy),
             degraded: check.degraded.as_deref().map(Expression::compile),
         };
-        Self { written: definitions.to_vec(), all: definitions.iter().map(compile).collect() }
+        Self { definitions: definitions.to_vec(), all: definitions.iter().map(compile).collect() }
     }
 
     #[must_use]
-    pub fn written(&self) -> &[HealthCheck] {
-        &self.written
+    pub fn definitions(&self) -> &[HealthCheck] {
+        &self.definitions
     }
 
     /// How much of each object to watch. Custom checks need whole objects.
     #[must_use]
     pub fn depth(&self, kind: &GroupKind) -> Depth {
-        if self.concern(kind) { Depth::Whole } else { super::depth(kind) }
+        if self.applies_to_kind(kind) { Depth::Whole } else { super::depth(kind) }
     }
 
     /// Whether any check applies to this kind.
     #[must_use]
-    pub fn concern(&self, kind: &GroupKind) -> bool {
-        self.written.iter().any(|check| check.concerns(kind))
+    pub fn applies_to_kind(&self, kind: &GroupKind) -> bool {
+        self.definitions.iter().any(|check| check.applies_to_kind(kind))
     }
 
     /// The first check that selects an object.
-    pub(super) fn of_object(&self, kind: &GroupKind, object: &Json) -> Option<&Check> {
-        self.all.iter().find(|check| check.written.selects(kind, object))
+    pub(super) fn for_object(&self, kind: &GroupKind, object: &Json) -> Option<&Check> {
+        self.all.iter().find(|check| check.definition.selects(kind, object))
     }
 }
 
 impl Check {
     /// Evaluates the check. An error counts as Progressing and becomes the message.
     pub(super) fn assess(&self, object: &Json) -> Assessment {
-        let title = &self.written.title;
-        let evaluate = |field: &str, expression: &Result<Expression, BadExpression>| match expression {
-            Ok(expression) => expression.holds(object).map_err(|error| format!("{title}: `{field}`: {error}")),
+        let title = &self.definition.title;
+        let evaluate = |field: &str, expression: &Result<Expression, InvalidExpression>| match expression {
+            Ok(expression) => expression.evaluate(object).map_err(|error| format!("{title}: `{field}`: {error}")),
             Err(error) => Err(format!("{title}: `{field}` {error}; upgrade the spoke")),
         };
         let degraded = self.degraded.as_ref().map_or(Ok(false), |expression| evaluate("degraded", expression));
         match (degraded, evaluate("healthy", &self.healthy)) {
-            (Ok(true), _) => Assessment::degraded(cut(&format!("{title}: `degraded` is true"))),
+            (Ok(true), _) => Assessment::degraded(truncate_message(&format!("{title}: `degraded` is true"))),
             (Ok(false), Ok(true)) => Assessment::healthy(),
-            (Ok(false), Ok(false)) => Assessment::progressing(cut(&format!("{title}: `healthy` is not true yet"))),
-            (Err(message), _) | (Ok(false), Err(message)) => Assessment::progressing(cut(&message)),
+            (Ok(false), Ok(false)) => {
+                Assessment::progressing(truncate_message(&format!("{title}: `healthy` is not true yet")))
+            }
+            (Err(message), _) | (Ok(false), Err(message)) => Assessment::progressing(truncate_message(&message)),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reads `status.conditions`.
 
-use proto_model::report::cut;
+use proto_model::report::truncate_message;
 use serde_json::Value as Json;
 
 use super::{Assessment, text};
@@ -15,7 +15,7 @@ pub(super) struct Condition<'a> {
     /// `lastTransitionTime`. Kubernetes writes it in UTC, so it sorts as text.
     pub(super) changed_at: &'a str,
     /// Whether it has an `observedGeneration`.
-    pub(super) is_dated: bool,
+    pub(super) has_generation: bool,
     /// False only if its `observedGeneration` is older than the object's generation.
     pub(super) is_current: bool,
 }
@@ -26,7 +26,7 @@ impl Condition<'_> {
     }
 
     /// Formats the condition for a health message.
-    pub(super) fn say(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let mut message = format!("condition {} is {}", self.name, self.status);
         for part in [self.reason.trim(), self.message.trim()] {
             if !part.is_empty() {
@@ -34,7 +34,7 @@ impl Condition<'_> {
                 message.push_str(part);
             }
         }
-        cut(&message)
+        truncate_message(&message)
     }
 }
 
@@ -79,7 +79,7 @@ impl<'a> Conditions<'a> {
     pub(super) fn must_be_true(&self, name: &str) -> Assessment {
         match self.get(name) {
             None => Assessment::progressing(format!("has no condition {name} yet")),
-            Some(condition) if condition.status != "True" => Assessment::progressing(condition.say()),
+            Some(condition) if condition.status != "True" => Assessment::progressing(condition.describe()),
             Some(condition) if !condition.is_current => {
                 Assessment::progressing(format!("condition {name} refers to an older generation"))
             }
@@ -90,7 +90,7 @@ impl<'a> Conditions<'a> {
     /// Degraded if the condition is False.
     pub(super) fn degraded_unless(&self, name: &str) -> Assessment {
         match self.get(name).filter(|condition| condition.status == "False") {
-            Some(condition) => Assessment::degraded(condition.say()),
+            Some(condition) => Assessment::degraded(condition.describe()),
             None => Assessment::healthy(),
         }
     }
@@ -108,7 +108,7 @@ fn read<'a>(object: &'a Json, conditions: Option<&'a Json>) -> Vec<Condition<'a>
             message: text(item, "/message"),
             severity: text(item, "/severity"),
             changed_at: text(item, "/lastTransitionTime"),
-            is_dated: observed.is_some(),
+            has_generation: observed.is_some(),
             is_current: observed.zip(generation).is_none_or(|(observed, generation)| observed >= generation),
         }
     };

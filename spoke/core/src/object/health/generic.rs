@@ -4,7 +4,7 @@
 
 mod vocabulary;
 
-use proto_model::report::cut;
+use proto_model::report::truncate_message;
 use serde_json::Value as Json;
 
 use super::conditions::{Condition, Conditions};
@@ -23,11 +23,11 @@ pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
         return Assessment { lacks_status: true, ..Assessment::healthy() };
     }
     if let Some(failure) = conditions.when_true("Stalled").or_else(|| conditions.when_true("Failed")) {
-        return Assessment::degraded(failure.say());
+        return Assessment::degraded(failure.describe());
     }
     let summary = SUMMARY_CONDITIONS.into_iter().find(|name| conditions.get(name).is_some());
     let mut findings = Vec::new();
-    findings.extend(conditions.when_true("Reconciling").map(|condition| Assessment::progressing(condition.say())));
+    findings.extend(conditions.when_true("Reconciling").map(|condition| Assessment::progressing(condition.describe())));
     findings.extend(summary.map(|name| conditions.must_be_true(name)).filter(|found| !found.message.is_empty()));
     if !is_paused(object) {
         let status = &object["status"];
@@ -72,7 +72,7 @@ fn object_condition(condition: &Condition<'_>) -> Option<Assessment> {
         "False" if condition.reason == "ProgressDeadlineExceeded" => true,
         _ => return None,
     };
-    Some(finding(is_failure, condition.say()))
+    Some(finding(is_failure, condition.describe()))
 }
 
 /// A condition about one step or component, such as `PodsHealthy`.
@@ -82,7 +82,7 @@ fn component_condition(condition: &Condition<'_>) -> Option<Assessment> {
         return None;
     }
     let is_failure = Phrase::new(condition.reason).is_failure();
-    (is_failure || name.is_goal()).then(|| finding(is_failure, condition.say()))
+    (is_failure || name.is_goal()).then(|| finding(is_failure, condition.describe()))
 }
 
 /// Reads `name: Failed`, or one level down as in `health: {status: Failed}`.
@@ -112,7 +112,7 @@ fn component_field(status: &Json) -> Option<Assessment> {
 fn flags(status: &Json) -> Option<Assessment> {
     let failure = text(status, "/failureMessage");
     if !failure.is_empty() {
-        return Some(Assessment::degraded(cut(&format!("failed: {failure}"))));
+        return Some(Assessment::degraded(truncate_message(&format!("failed: {failure}"))));
     }
     let name = ["ready", "healthy"].into_iter().find(|name| status[name] == false)?;
     let mut states = STATE_FIELDS.into_iter().filter_map(|name| status.get(name)?.as_str());
@@ -132,8 +132,8 @@ fn per_controller(object: &Json) -> Option<Assessment> {
 
 fn with_message(fact: &str, status: &Json) -> String {
     match MESSAGE_FIELDS.into_iter().map(|pointer| text(status, pointer).trim()).find(|message| !message.is_empty()) {
-        Some(message) => cut(&format!("{fact}: {message}")),
-        None => cut(fact),
+        Some(message) => truncate_message(&format!("{fact}: {message}")),
+        None => truncate_message(fact),
     }
 }
 

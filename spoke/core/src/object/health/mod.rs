@@ -32,28 +32,52 @@ pub struct Assessment {
     pub lacks_status: bool,
     /// The storage class of a claim that waits for its first consumer. The claim never binds if that class does not
     /// exist.
-    pub class: Option<Box<str>>,
+    pub storage_class: Option<Box<str>>,
 }
 
 impl Assessment {
     #[must_use]
     pub fn healthy() -> Self {
-        Self { health: Health::Healthy, message: String::new(), finished: None, lacks_status: false, class: None }
+        Self {
+            health: Health::Healthy,
+            message: String::new(),
+            finished: None,
+            lacks_status: false,
+            storage_class: None,
+        }
     }
 
     #[must_use]
     pub fn unknown(message: impl Into<String>) -> Self {
-        Self { health: Health::Unknown, message: message.into(), finished: None, lacks_status: false, class: None }
+        Self {
+            health: Health::Unknown,
+            message: message.into(),
+            finished: None,
+            lacks_status: false,
+            storage_class: None,
+        }
     }
 
     #[must_use]
     pub fn progressing(message: impl Into<String>) -> Self {
-        Self { health: Health::Progressing, message: message.into(), finished: None, lacks_status: false, class: None }
+        Self {
+            health: Health::Progressing,
+            message: message.into(),
+            finished: None,
+            lacks_status: false,
+            storage_class: None,
+        }
     }
 
     #[must_use]
     pub fn degraded(message: impl Into<String>) -> Self {
-        Self { health: Health::Degraded, message: message.into(), finished: None, lacks_status: false, class: None }
+        Self {
+            health: Health::Degraded,
+            message: message.into(),
+            finished: None,
+            lacks_status: false,
+            storage_class: None,
+        }
     }
 }
 
@@ -78,7 +102,7 @@ pub fn depth(kind: &GroupKind) -> Depth {
             _,
         )
         | ("batch", "CronJob") => Depth::Metadata,
-        _ if matches!(library::known(kind), Some(library::Known::Silent)) => Depth::Metadata,
+        _ if matches!(library::lookup(kind), Some(library::KindHealth::NoStatus)) => Depth::Metadata,
         _ => Depth::Whole,
     }
 }
@@ -86,7 +110,7 @@ pub fn depth(kind: &GroupKind) -> Depth {
 /// Whether objects of a kind are known to get a status from their controller.
 #[must_use]
 pub fn gets_status(kind: &GroupKind) -> bool {
-    matches!(library::known(kind), Some(library::Known::By(_)))
+    matches!(library::lookup(kind), Some(library::KindHealth::Rule(_)))
 }
 
 /// Whether an API group is built into Kubernetes, so that no CRD can add a missing kind to it.
@@ -124,13 +148,13 @@ pub fn assess(kind: &GroupKind, object: &Json, checks: &Checks) -> Assessment {
         let finished = outcome(kind, object);
         return Assessment { finished, ..Assessment::progressing("is being deleted") };
     }
-    let check = checks.of_object(kind, object);
+    let check = checks.for_object(kind, object);
     if depth(kind) == Depth::Metadata && check.is_none() {
         return Assessment::healthy();
     }
     let conditions = Conditions::of(object);
     if check.is_none()
-        && let Some(library::Known::By(rule)) = library::known(kind)
+        && let Some(library::KindHealth::Rule(rule)) = library::lookup(kind)
     {
         return rule.assess(object, &conditions);
     }
@@ -156,7 +180,7 @@ pub fn assess(kind: &GroupKind, object: &Json, checks: &Checks) -> Assessment {
         ("", "PersistentVolumeClaim") => volume_claim(object),
         ("", "PersistentVolume") => volume(object),
         ("", "Service") => service(object),
-        ("apiextensions.k8s.io", "CustomResourceDefinition") => definition(&conditions),
+        ("apiextensions.k8s.io", "CustomResourceDefinition") => crd(&conditions),
         ("apiregistration.k8s.io", "APIService") => conditions.must_be_true("Available"),
         ("policy", "PodDisruptionBudget") => disruption_budget(object, &conditions),
         ("autoscaling", "HorizontalPodAutoscaler") => autoscaler(object, &conditions),
@@ -239,7 +263,7 @@ fn volume_claim(object: &Json) -> Assessment {
             let class = annotation("volume.beta.kubernetes.io/storage-class");
             match class.unwrap_or_else(|| text(object, "/spec/storageClassName")) {
                 "" => Assessment::progressing("phase Pending: no PersistentVolume matches and no storage class is set"),
-                class => Assessment { class: Some(class.into()), ..Assessment::healthy() },
+                class => Assessment { storage_class: Some(class.into()), ..Assessment::healthy() },
             }
         }
         "" => Assessment::progressing("has no phase yet"),
@@ -265,14 +289,14 @@ fn service(object: &Json) -> Assessment {
     Assessment::healthy()
 }
 
-fn definition(conditions: &Conditions<'_>) -> Assessment {
+fn crd(conditions: &Conditions<'_>) -> Assessment {
     if let Some(failure) = conditions.get("NamesAccepted").filter(|item| item.status == "False") {
-        return Assessment::degraded(failure.say());
+        return Assessment::degraded(failure.describe());
     }
     let established =
         conditions.get("Established").filter(|item| item.status == "False" && item.reason != "Installing");
     if let Some(failure) = established {
-        return Assessment::degraded(failure.say());
+        return Assessment::degraded(failure.describe());
     }
     conditions.must_be_true("Established")
 }
@@ -280,7 +304,7 @@ fn definition(conditions: &Conditions<'_>) -> Assessment {
 /// A budget is Healthy once its controller has computed a status. Too few ready pods is the workload's problem.
 fn disruption_budget(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     if let Some(failed) = conditions.get("DisruptionAllowed").filter(|item| item.reason == "SyncFailed") {
-        return Assessment::degraded(failed.say());
+        return Assessment::degraded(failed.describe());
     }
     match number(object, "/status/desiredHealthy") {
         None => Assessment::progressing("has not been observed by its controller yet"),

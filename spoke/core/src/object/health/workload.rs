@@ -6,7 +6,7 @@ use super::conditions::Conditions;
 use super::{Assessment, number, text};
 
 // Waiting reasons of a container that will not start without intervention.
-const HOPELESS: [&str; 6] = [
+const FATAL_WAITING_REASONS: [&str; 6] = [
     "CrashLoopBackOff",
     "ImagePullBackOff",
     "ErrImagePull",
@@ -32,7 +32,7 @@ fn not_observed() -> Assessment {
 }
 
 /// Reports the first count that is below `desired`.
-fn short_of(desired: i64, counts: &[(&str, i64)]) -> Option<Assessment> {
+fn first_shortfall(desired: i64, counts: &[(&str, i64)]) -> Option<Assessment> {
     counts
         .iter()
         .find(|(_, actual)| *actual < desired)
@@ -51,16 +51,16 @@ pub(super) fn deployment(object: &Json, conditions: &Conditions<'_>) -> Assessme
     if let Some(condition) = conditions.get("Progressing")
         && condition.reason == "ProgressDeadlineExceeded"
     {
-        return Assessment::degraded(condition.say());
+        return Assessment::degraded(condition.describe());
     }
     let updated = count(object, "/status/updatedReplicas");
-    let shortfall = short_of(desired, &[("updated", updated)]);
+    let shortfall = first_shortfall(desired, &[("updated", updated)]);
     let shortfall = shortfall.or_else(|| {
         let old = count(object, "/status/replicas") - updated;
         (old > 0).then(|| Assessment::progressing(format!("{old} old replicas pending termination")))
     });
     let shortfall = shortfall.or_else(|| {
-        short_of(
+        first_shortfall(
             desired,
             &[
                 ("available", count(object, "/status/availableReplicas")),
@@ -70,27 +70,27 @@ pub(super) fn deployment(object: &Json, conditions: &Conditions<'_>) -> Assessme
     });
     match shortfall {
         None if desired == 0 => Assessment::healthy(),
-        None => deployment_word(object, conditions),
+        None => deployment_conditions(object, conditions),
         // ReplicaFailure explains the shortfall, for example a quota or a webhook.
         Some(shortfall) => conditions
             .when_true("ReplicaFailure")
-            .map_or(shortfall, |condition| Assessment::progressing(condition.say())),
+            .map_or(shortfall, |condition| Assessment::progressing(condition.describe())),
     }
 }
 
 /// Assesses the conditions of a Deployment that has all of its replicas.
-fn deployment_word(object: &Json, conditions: &Conditions<'_>) -> Assessment {
+fn deployment_conditions(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     // Without a deadline, the controller never reports completion.
     let has_deadline = number(object, "/spec/progressDeadlineSeconds").is_some_and(|secs| secs < i64::from(i32::MAX));
     let progress = conditions.get("Progressing").filter(|condition| {
         has_deadline && !(condition.status == "True" && condition.reason == "NewReplicaSetAvailable")
     });
     let available = conditions.get("Available").filter(|condition| condition.status != "True");
-    progress.or(available).map_or_else(Assessment::healthy, |condition| Assessment::progressing(condition.say()))
+    progress.or(available).map_or_else(Assessment::healthy, |condition| Assessment::progressing(condition.describe()))
 }
 
 /// Reports replicas in excess of `desired`.
-fn going(desired: i64, actual: i64) -> Option<Assessment> {
+fn surplus(desired: i64, actual: i64) -> Option<Assessment> {
     (actual > desired).then(|| Assessment::progressing(format!("{} replicas pending termination", actual - desired)))
 }
 
@@ -99,13 +99,13 @@ pub(super) fn replica_set(object: &Json, conditions: &Conditions<'_>) -> Assessm
         return not_observed();
     }
     if let Some(condition) = conditions.when_true("ReplicaFailure") {
-        return Assessment::progressing(condition.say());
+        return Assessment::progressing(condition.describe());
     }
     let counts =
         [("available", count(object, "/status/availableReplicas")), ("ready", count(object, "/status/readyReplicas"))];
     let desired = replicas(object);
-    short_of(desired, &counts)
-        .or_else(|| going(desired, count(object, "/status/replicas")))
+    first_shortfall(desired, &counts)
+        .or_else(|| surplus(desired, count(object, "/status/replicas")))
         .unwrap_or_else(Assessment::healthy)
 }
 
@@ -114,8 +114,8 @@ pub(super) fn stateful_set(object: &Json) -> Assessment {
         return not_observed();
     }
     let desired = replicas(object);
-    let shortfall = short_of(desired, &[("ready", count(object, "/status/readyReplicas"))]);
-    if let Some(shortfall) = shortfall.or_else(|| going(desired, count(object, "/status/replicas"))) {
+    let shortfall = first_shortfall(desired, &[("ready", count(object, "/status/readyReplicas"))]);
+    if let Some(shortfall) = shortfall.or_else(|| surplus(desired, count(object, "/status/replicas"))) {
         return shortfall;
     }
     if text(object, "/spec/updateStrategy/type") == "OnDelete" {
@@ -128,7 +128,7 @@ pub(super) fn stateful_set(object: &Json) -> Assessment {
     }
     let to_update = (desired - partition).max(0);
     let updated = count(object, "/status/updatedReplicas");
-    short_of(to_update, &[("updated", updated)]).unwrap_or_else(Assessment::healthy)
+    first_shortfall(to_update, &[("updated", updated)]).unwrap_or_else(Assessment::healthy)
 }
 
 pub(super) fn daemon_set(object: &Json) -> Assessment {
@@ -150,7 +150,7 @@ pub(super) fn job(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     if let Some(condition) = conditions.when_true("Failed") {
         // Without a TTL only a person deletes a failed Job, and that is a request to run it again.
         let has_ttl = object.pointer("/spec/ttlSecondsAfterFinished").is_some_and(|ttl| !ttl.is_null());
-        return Assessment { finished: has_ttl.then_some(false), ..Assessment::degraded(condition.say()) };
+        return Assessment { finished: has_ttl.then_some(false), ..Assessment::degraded(condition.describe()) };
     }
     if object.pointer("/spec/suspend").and_then(Json::as_bool).unwrap_or(false) {
         return Assessment::healthy();
@@ -175,13 +175,13 @@ pub(super) fn pod(object: &Json, conditions: &Conditions<'_>) -> Assessment {
         .flatten();
     for container in containers {
         let reason = text(container, "/state/waiting/reason");
-        if HOPELESS.contains(&reason) {
+        if FATAL_WAITING_REASONS.contains(&reason) {
             let name = text(container, "/name");
             return Assessment::degraded(format!("container {name} is waiting: {reason}"));
         }
     }
     match conditions.get("PodScheduled").filter(|condition| condition.status == "False") {
-        Some(condition) => Assessment::progressing(condition.say()),
+        Some(condition) => Assessment::progressing(condition.describe()),
         None => conditions.must_be_true("Ready"),
     }
 }
@@ -194,6 +194,9 @@ pub(super) fn hook_pod(object: &Json, conditions: &Conditions<'_>) -> Assessment
         // Like a failed Job, it runs again when it is deleted.
         "Failed" => found,
         _ if found.message.is_empty() => Assessment::progressing("hook has not finished"),
-        _ => Assessment::progressing(proto_model::report::cut(&format!("hook has not finished: {}", found.message))),
+        _ => Assessment::progressing(proto_model::report::truncate_message(&format!(
+            "hook has not finished: {}",
+            found.message
+        ))),
     }
 }

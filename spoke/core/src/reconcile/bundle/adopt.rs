@@ -11,8 +11,8 @@ use proto_model::{Identity, hook};
 use serde_json::Value as Json;
 
 use super::BundleReconciler;
-use crate::ledger::inventory::Former;
-use crate::object::diff::Sight;
+use crate::ledger::inventory::PreviousOwner;
+use crate::object::diff::LiveState;
 use crate::object::owner::{self, Ownership};
 use crate::object::{foreign_owner, order};
 use crate::port::{Live, Op, Outcome, Reason};
@@ -28,13 +28,13 @@ impl BundleReconciler<'_> {
         }
         match (ownership, live.object.as_deref()) {
             (Ownership::OtherBundle(other), _) if self.owners().releases(other, self.name, identity) => {
-                self.take_over(identity, live, Former::Bundle(other.clone()));
+                self.take_over(identity, live, PreviousOwner::Bundle(other.clone()));
             }
             (Ownership::Unmarked, _) if self.object(identity).is_some_and(|object| object.policy().create_only) => {
                 self.update_object(identity, |object| (object.is_preexisting, object.retry) = (true, None));
             }
             (Ownership::Unmarked, Some(body)) if self.adopt_policy(live) != Some(Adopt::Never) && !live.deleting => {
-                let mut foreign_owners = foreign_owner::claims(body);
+                let mut foreign_owners = foreign_owner::foreign_owners(body);
                 if let Some((namespace, release)) = self.helm_release() {
                     foreign_owners.retain(|owner| !owner.is_of_helm_release(namespace, release));
                 }
@@ -43,7 +43,7 @@ impl BundleReconciler<'_> {
                     Adoption { live: Box::new(live.clone()), foreign_owners: foreign_owners.into() },
                 );
             }
-            _ => self.reject_foreign(identity, owner::objection(ownership, identity).unwrap_or_default()),
+            _ => self.reject_foreign(identity, owner::conflict_message(ownership, identity).unwrap_or_default()),
         }
     }
 
@@ -56,9 +56,9 @@ impl BundleReconciler<'_> {
     /// Whether an object belongs to the Helm release that the bundle takes over. Helm does not annotate hooks and CRDs with the release.
     pub(super) fn is_of_helm_release(&self, live: &Live) -> bool {
         self.helm_release().zip(live.object.as_deref()).is_some_and(|((namespace, release), body)| {
-            foreign_owner::claims(body).iter().any(|owner| owner.is_of_helm_release(namespace, release))
+            foreign_owner::foreign_owners(body).iter().any(|owner| owner.is_of_helm_release(namespace, release))
                 || proto_model::object::annotation(body, hook::HELM_HOOK).is_some()
-                || order::is_definition(&live.identity.kind)
+                || order::is_crd(&live.identity.kind)
         })
     }
 
@@ -79,9 +79,9 @@ impl BundleReconciler<'_> {
             let op = Op::List { kind: tool.kind, namespace: tool.namespace, name: tool.name, labels: tool.labels };
             (Action::ListForeignOwner { owner: tool.owner, adoption }, op)
         } else if self.adopt_policy(&adoption.live) == Some(Adopt::Always) {
-            return self.take_over(identity, &adoption.live, Former::People);
+            return self.take_over(identity, &adoption.live, PreviousOwner::People);
         } else if self.needs_autoscaler_check(identity, &adoption.live) {
-            self.update_object(identity, |object| object.observed = Sight::Foreign);
+            self.update_object(identity, |object| object.observed = LiveState::Foreign);
             return self.find_autoscaler(identity, AfterAutoscalerCheck::Adopt(adoption));
         } else {
             // Ignored fields and autoscaled replicas do not count as differences.
@@ -92,7 +92,7 @@ impl BundleReconciler<'_> {
             )
         };
         // The object stays foreign if the request fails.
-        self.update_object(identity, |object| object.observed = Sight::Foreign);
+        self.update_object(identity, |object| object.observed = LiveState::Foreign);
         self.send(identity, action, op);
     }
 
@@ -135,7 +135,7 @@ impl BundleReconciler<'_> {
         let (Some(current), Some(desired)) = (&live.object, &result.object) else { return };
         let pointers = differences(current, desired);
         if pointers.is_empty() {
-            return self.take_over(identity, live, Former::People);
+            return self.take_over(identity, live, PreviousOwner::People);
         }
         let message = format!(
             "{NOT_OWNED}: {identity} differs at {}; make it match the manifest, delete it, or set `adopt: always`",
@@ -153,11 +153,11 @@ impl BundleReconciler<'_> {
     }
 
     /// Adds the object to the inventory, which is written before the first apply.
-    fn take_over(&mut self, identity: &Identity, live: &Live, previous_owner: Former) {
+    fn take_over(&mut self, identity: &Identity, live: &Live, previous_owner: PreviousOwner) {
         let Some(object) = self.observe(identity, live) else { return };
         (object.needs_get, object.retry, object.is_durable) = (false, None, false);
         object.tracked.uid = Some(live.uid.clone());
-        object.tracked.former = Some(previous_owner);
+        object.tracked.previous_owner = Some(previous_owner);
         object.tracked.applied = None;
         self.mark_unsaved();
         self.watches.invalidate();
@@ -194,12 +194,15 @@ impl BundleReconciler<'_> {
     }
 
     pub(super) fn yield_to_bundle(&mut self, identity: &Identity, other: String) {
-        self.reject_foreign(identity, owner::objection(&Ownership::OtherBundle(other), identity).unwrap_or_default());
+        self.reject_foreign(
+            identity,
+            owner::conflict_message(&Ownership::OtherBundle(other), identity).unwrap_or_default(),
+        );
     }
 
     /// Reports that the object has another owner, and checks again after a delay.
     fn reject_foreign(&mut self, identity: &Identity, message: String) {
-        self.update_object(identity, |object| object.observed = Sight::Foreign);
+        self.update_object(identity, |object| object.observed = LiveState::Foreign);
         self.block(identity, Operation::Get, message, true);
     }
 }

@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::BundleReconciler;
 use super::preflight::with_recreate_hint;
-use crate::object::diff::{Sight, Verdict, Why};
+use crate::object::diff::{ApplyReason, LiveState, SyncAction};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
 use crate::reconcile::bundle_state::Bundle;
 use crate::reconcile::request::{Action, AppliedState, DryRunPurpose, Request, UpdateMode, into_failure};
@@ -46,7 +46,7 @@ impl BundleReconciler<'_> {
         }
     }
 
-    pub(super) fn apply(&mut self, identity: &Identity, reason: Why) -> bool {
+    pub(super) fn apply(&mut self, identity: &Identity, reason: ApplyReason) -> bool {
         if !self.admit() {
             return false;
         }
@@ -61,12 +61,12 @@ impl BundleReconciler<'_> {
     }
 
     /// Returns `false` if the inventory must be written or the object must be read before the apply.
-    fn prepare_apply(&mut self, identity: &Identity, reason: Why) -> bool {
+    fn prepare_apply(&mut self, identity: &Identity, reason: ApplyReason) -> bool {
         let Some(bundle) = self.bundles.get_mut(self.name) else { return false };
         let Some(object) = bundle.objects.get_mut(identity).filter(|object| object.target.is_some()) else {
             return false;
         };
-        if reason == Why::Content && object.has_outdated_content() {
+        if reason == ApplyReason::Content && object.has_outdated_content() {
             clear_applied_digests(bundle, identity);
             bundle.has_started_writing = true;
             bundle.mark_unsaved(self.now);
@@ -86,7 +86,7 @@ impl BundleReconciler<'_> {
         object.is_durable
     }
 
-    pub(super) fn send_apply(&mut self, identity: &Identity, manifest: Json, reason: Why) {
+    pub(super) fn send_apply(&mut self, identity: &Identity, manifest: Json, reason: ApplyReason) {
         if !self.has_desired_state() {
             return;
         }
@@ -97,11 +97,11 @@ impl BundleReconciler<'_> {
             digest: object.desired_digest,
             version: target.version.clone(),
             order: target.order,
-            policy: target.wishes,
+            policy: target.policy,
         };
         object.drift.on_apply_sent(&object.observed, reason, self.now);
         (object.apply_sent, object.read_since_apply) = (true, false);
-        if reason == Why::Content {
+        if reason == ApplyReason::Content {
             bundle.has_started_writing = true;
         } else {
             // An autoscaler may have been added or removed since the last check.
@@ -122,7 +122,7 @@ impl BundleReconciler<'_> {
         let Some(object) = self.bundles.object_mut(self.name, identity) else { return };
         let Some(reason) = object.drift.take_correction().filter(|_| object.retry.is_none()) else { return };
         let message = match (reason, object.changed_by.take()) {
-            (Why::Missing, _) => "was missing and has been recreated".to_owned(),
+            (ApplyReason::Missing, _) => "was missing and has been recreated".to_owned(),
             (_, Some(manager)) => {
                 format!("had drifted (last modified by field manager {manager}) and has been restored")
             }
@@ -147,8 +147,8 @@ impl BundleReconciler<'_> {
             self.watches.invalidate();
         }
         let tracked = &mut object.tracked;
-        (tracked.version, tracked.order, tracked.wishes) = (applied.version, applied.order, applied.policy);
-        (tracked.uid, tracked.applied, tracked.former) = (Some(live.uid.clone()), Some(applied.digest), None);
+        (tracked.version, tracked.order, tracked.policy) = (applied.version, applied.order, applied.policy);
+        (tracked.uid, tracked.applied, tracked.previous_owner) = (Some(live.uid.clone()), Some(applied.digest), None);
         if object.drift.on_applied(managed) {
             tracked.managed = managed;
         }
@@ -156,8 +156,8 @@ impl BundleReconciler<'_> {
         object.is_durable &= previous.uid.is_none() || is_same_uid;
         (object.was_deleted, object.apply_sent) = (false, false);
         object.rejection = Default::default();
-        if object.observed == Sight::Foreign {
-            object.observed = Sight::Unknown;
+        if object.observed == LiveState::Foreign {
+            object.observed = LiveState::Unknown;
         }
         object.observe(live, self.name, &bundle.checks);
         object.record_completion();
@@ -175,7 +175,7 @@ impl BundleReconciler<'_> {
         if became_healthy {
             self.discovery.on_became_healthy(self.bundles, self.queue, identity, self.now);
         }
-        if previous.former.is_some() {
+        if previous.previous_owner.is_some() {
             ownership::on_transferred(self.bundles, self.queue, self.name, identity);
         }
     }
@@ -197,7 +197,7 @@ impl BundleReconciler<'_> {
             && object.exists()
             && (object.tracked.applied != Some(object.desired_digest) || !object.exists_with_tracked_uid());
         let may_recreate =
-            may_be_immutable && !object.recreate && object.policy().replacing(&identity.kind) != Replace::Never;
+            may_be_immutable && !object.recreate && object.policy().replace_policy(&identity.kind) != Replace::Never;
         failure.message = with_recreate_hint(&identity.kind, &failure);
         if may_recreate && self.dry_run_recreate(identity, DryRunPurpose::Recreate(failure.message.clone())) {
             return;
@@ -206,7 +206,7 @@ impl BundleReconciler<'_> {
         self.update_object(identity, |object| {
             object.drift.on_apply_failed();
             // Someone else may create a missing object before the retry.
-            object.needs_get |= failure.reason == Reason::Conflict || object.observed == Sight::Absent;
+            object.needs_get |= failure.reason == Reason::Conflict || object.observed == LiveState::Absent;
         });
     }
 }
@@ -221,7 +221,7 @@ fn clear_applied_digests(bundle: &mut Bundle, first: &Identity) {
         let is_batched = object.target.is_some()
             && object.is_durable
             && object.tracked.finished.is_none()
-            && object.next_action() == Verdict::Apply(Why::Content);
+            && object.next_action() == SyncAction::Apply(ApplyReason::Content);
         if object.has_outdated_content() && (identity == first || is_batched) {
             object.tracked.applied = None;
             object.is_durable = false;

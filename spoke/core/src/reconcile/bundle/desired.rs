@@ -6,9 +6,9 @@ use serde_json::Value as Json;
 
 use super::{BundleReconciler, hooks};
 use crate::ledger::inventory::Tracked;
-use crate::object::diff::Sight;
+use crate::object::diff::LiveState;
 use crate::object::health::{Assessment, Checks};
-use crate::object::target::{self, Mentioned, Wanted};
+use crate::object::target::{self, DesiredObjects, UnboundObjects};
 use crate::port::Live;
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan};
 use crate::reconcile::object_state::ObjectState;
@@ -25,7 +25,7 @@ impl BundleReconciler<'_> {
         ownership::invalidate_transfers(self.bundles, self.queue, self.now);
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         let (settings, scopes) = (&content.variant().settings, self.discovery.scopes());
-        if bundle.checks.written() != settings.health {
+        if bundle.checks.definitions() != settings.health {
             replace_health_checks(bundle, &settings.health);
             self.watches.invalidate();
         }
@@ -36,14 +36,14 @@ impl BundleReconciler<'_> {
         let result = target::bind_all(content, &assignment.variables, scopes).and_then(|mut manifests| {
             hooks::choose_run(bundle, content, &manifests, self.now);
             bundle.hooks.run.iter().for_each(|run| run.annotate(&mut manifests));
-            let mut objects = target::wanted(&manifests, settings.namespace.as_deref(), scopes)?;
+            let mut objects = target::desired_objects(&manifests, settings.namespace.as_deref(), scopes)?;
             objects.apply_settings(settings, &manifests);
             bundle.hooks.run.iter().for_each(|run| run.schedule(&mut objects, &manifests));
             Ok((objects, manifests))
         });
         let (objects, manifests) = match result {
             Ok(planned) => planned,
-            Err(problems) => return bundle.plan = Plan::Failed(problems, Mentioned::of(content)),
+            Err(problems) => return bundle.plan = Plan::Failed(problems, UnboundObjects::of(content)),
         };
         // New inputs get a new preflight.
         let inputs = Digest::of_parts([&content.digest().0[..], &assignment.variables.digest().0[..]]);
@@ -56,7 +56,7 @@ impl BundleReconciler<'_> {
         self.set_desired_state(objects, manifests);
     }
 
-    pub(super) fn set_desired_state(&mut self, objects: Wanted, manifests: Vec<Json>) {
+    pub(super) fn set_desired_state(&mut self, objects: DesiredObjects, manifests: Vec<Json>) {
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         let mut order: Vec<Identity> = objects.targets.keys().cloned().collect();
         order.sort_by_key(|identity| objects.targets.get(identity).map(|target| target.stage));
@@ -78,7 +78,7 @@ impl BundleReconciler<'_> {
             unknown_kinds: objects.unknown,
             unscoped_objects: objects.unplaced,
             namespace: objects.namespace,
-            own_namespaces: objects.brings,
+            own_namespaces: objects.own_namespaces,
             crds: objects.defines,
             autoscaled: objects.scales,
             manifests: Some(manifests),
@@ -92,7 +92,7 @@ impl BundleReconciler<'_> {
         let Some(object) = self.bundles.object_mut(self.name, identity) else { return };
         let Some(target) = &object.target else { return };
         // A create-only object is not updated when its content or its ignore rules change.
-        let is_updated = !target.wishes.create_only;
+        let is_updated = !target.policy.create_only;
         let content = if is_updated { target.content } else { Digest::default() };
         // The rules are included so that a field is applied again when it is no longer ignored.
         let rules = self.env.store.settings(self.name).into_iter().flat_map(|settings| &settings.ignore);
@@ -118,8 +118,8 @@ impl BundleReconciler<'_> {
 fn replace_health_checks(bundle: &mut Bundle, checks: &[HealthCheck]) {
     let previous = std::mem::replace(&mut bundle.checks, Checks::of(checks));
     for (identity, object) in &mut bundle.objects {
-        if let Sight::Live(live) = &mut object.observed
-            && (previous.concern(&identity.kind) || bundle.checks.concern(&identity.kind))
+        if let LiveState::Live(live) = &mut object.observed
+            && (previous.applies_to_kind(&identity.kind) || bundle.checks.applies_to_kind(&identity.kind))
         {
             live.assessment = Assessment::progressing("has not been evaluated since its health checks changed");
             object.needs_get = true;

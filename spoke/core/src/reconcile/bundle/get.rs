@@ -1,16 +1,16 @@
 //! Updates an object's ownership, health and existence from GET responses.
 
-use proto_model::{Identity, Wishes};
+use proto_model::{Identity, ObjectPolicy};
 
 use super::BundleReconciler;
-use crate::object::diff::{Sight, Verdict};
+use crate::object::diff::{LiveState, SyncAction};
 use crate::object::owner::Ownership;
 use crate::port::{Failure, Live, Op, Outcome, Reason};
 use crate::reconcile::object_state::ObjectState;
 use crate::reconcile::request::{Action, into_failure};
 use crate::reconcile::{dependencies, ownership, permit, report};
 use crate::retry_state::{Operation, RetryState};
-use crate::status::event::About;
+use crate::status::event::EventSubject;
 use crate::status::recorder::EventReason;
 
 impl BundleReconciler<'_> {
@@ -36,8 +36,8 @@ impl BundleReconciler<'_> {
         let is_ours = ownership == Ownership::Ours || self.still_owns(identity, &live, &ownership);
         let object = self.object_mut(identity)?;
         object.is_preexisting = false;
-        if object.observed == Sight::Absent {
-            object.observed = Sight::Unknown;
+        if object.observed == LiveState::Absent {
+            object.observed = LiveState::Unknown;
         }
         if is_ours {
             self.on_own_object(identity, &live);
@@ -52,7 +52,7 @@ impl BundleReconciler<'_> {
         if object.tracked.uid.is_some() && !object.has_uid(&live.uid) {
             // Someone replaced our object, so nothing recorded about ours applies.
             object.forget_instance();
-            (object.tracked.former, object.observed, object.is_durable) = (None, Sight::Unknown, false);
+            (object.tracked.previous_owner, object.observed, object.is_durable) = (None, LiveState::Unknown, false);
             self.mark_unsaved();
         }
         self.on_unowned_object(identity, &live, &ownership);
@@ -84,7 +84,7 @@ impl BundleReconciler<'_> {
         // A recovered object has no recorded policy, so its own annotations apply.
         if let Some(body) = live.object.as_ref().filter(|_| object.target.is_none() && object.tracked.applied.is_none())
         {
-            object.tracked.wishes = Wishes::read_live(body);
+            object.tracked.policy = ObjectPolicy::read_live(body);
         }
         let (is_contested, has_completed) = (object.is_contested(), object.record_completion());
         if is_new_uid || has_completed {
@@ -104,7 +104,7 @@ impl BundleReconciler<'_> {
         if let Some(message) = object.conflict_message() {
             report::record_object_event(&mut self.env, name, identity, object, EventReason::CONTESTED, message);
             self.env.record_event(
-                About::Status,
+                EventSubject::Status,
                 name,
                 EventReason::CONTESTED,
                 &format!("{name}: {identity} {message}"),
@@ -126,13 +126,13 @@ impl BundleReconciler<'_> {
         }
         let Some(object) = self.bundles.object_mut(self.name, identity) else { return };
         object.assume_completion_if_expired(self.watches.run(&identity.kind));
-        (object.observed, object.absent_at, object.read_since_apply) = (Sight::Absent, self.now, true);
+        (object.observed, object.absent_at, object.read_since_apply) = (LiveState::Absent, self.now, true);
         (object.needs_get, object.is_preexisting, object.apply_sent) = (false, false, false);
         // Cleared now rather than after the creation, whose response may be lost.
         object.recreate = false;
         object.retry.take_if(|retry| retry.operation != Operation::Apply);
         if object.target.is_some() {
-            if object.next_action() != Verdict::Settled && object.forget_deleted_uid() {
+            if object.next_action() != SyncAction::InSync && object.forget_deleted_uid() {
                 self.mark_unsaved();
             }
         } else if !self.ledger.lost.contains_key(self.name) {

@@ -19,7 +19,7 @@ use super::prune::check_permit;
 use super::steps::{self, StepInputs};
 use crate::ledger::inventory::Hooks;
 use crate::ledger::pack::Content;
-use crate::object::diff::Sight;
+use crate::object::diff::LiveState;
 use crate::object::hook_run::{self, HookRun, Phase, Role};
 use crate::object::target::{self, Target};
 use crate::reconcile::bundle_state::{Bundle, Plan};
@@ -52,7 +52,7 @@ impl BundleReconciler<'_> {
         let owners = self.owners();
         let is_replaced = self.env.store.contents().keys().any(|other| owners.replaces(other, self.name));
         let transfers = bundle.objects.keys().any(|identity| owners.new_owner(self.name, identity).is_some());
-        let is_ours = |object: &ObjectState| object.tracked.uid.is_some() && object.tracked.former.is_none();
+        let is_ours = |object: &ObjectState| object.tracked.uid.is_some() && object.tracked.previous_owner.is_none();
         let is_undeployed = !bundle.is_running_delete_hooks() && !bundle.objects.values().any(is_ours);
         if (permit.orphan || is_replaced || transfers || is_undeployed)
             && let Some(bundle) = self.bundles.get_mut(self.name)
@@ -130,10 +130,10 @@ impl BundleReconciler<'_> {
         let mut manifests = bundle.hooks.on_delete.clone();
         run.annotate(&mut manifests);
         // They were valid when the bundle was last planned.
-        let mut objects = target::wanted(&manifests, None, &target::scopes_of(&manifests)).unwrap_or_default();
+        let mut objects = target::desired_objects(&manifests, None, &target::scopes_of(&manifests)).unwrap_or_default();
         run.schedule(&mut objects, &manifests);
         // A failed hook stays, so that an operator can retry or skip it.
-        objects.targets.values_mut().for_each(|target| target.wishes.delete_failed = false);
+        objects.targets.values_mut().for_each(|target| target.policy.delete_failed = false);
         bundle.has_started_writing = true;
         self.set_desired_state(objects, manifests);
     }
@@ -176,14 +176,14 @@ fn set_run(bundle: &mut Bundle, run: HookRun, now: u64) {
 /// uninstall do not count.
 fn was_deployed_before(bundle: &Bundle) -> bool {
     let counts = |target: &Target| {
-        target.role == Role::Ordinary && target.wishes.prune != Prune::Keep && !target.wishes.create_only
+        target.role == Role::Ordinary && target.policy.prune != Prune::Keep && !target.policy.create_only
     };
     let existed = |(identity, object): (&Identity, &ObjectState)| {
         !assign::is_protected(&identity.kind)
             && object.target.as_ref().is_some_and(counts)
-            && (object.tracked.former.is_some()
+            && (object.tracked.previous_owner.is_some()
                 || bundle.is_first_attempt && object.exists()
-                || object.observed == Sight::Foreign)
+                || object.observed == LiveState::Foreign)
     };
     !bundle.has_started_writing && !bundle.installed && bundle.targets().any(existed)
 }

@@ -19,8 +19,8 @@ impl BundleReconciler<'_> {
     pub(super) fn remove_owner_marks(&mut self, live: &Live) {
         let identity = &live.identity;
         let Some(body) = live.object.as_ref().filter(|_| self.may_act()) else { return };
-        if live.hands_off {
-            return self.block(identity, Operation::Delete, prune::HANDS_OFF.into(), false);
+        if live.reconcile_disabled {
+            return self.block(identity, Operation::Delete, prune::RECONCILE_DISABLED.into(), false);
         }
         let Some(object) = self.object(identity).filter(|object| object.target.is_none()) else { return };
         let is_replaced = object.tracked.uid.is_some() && !object.has_uid(&live.uid);
@@ -30,7 +30,7 @@ impl BundleReconciler<'_> {
         let patch = json!({"metadata": {
             "labels": {OWNER_LABEL: null},
             "annotations": {OWNER_ANNOTATION: null},
-            "managedFields": managed_fields::released(body, &self.field_manager(), identity.kind.is_shared()),
+            "managedFields": managed_fields::after_release(body, &self.field_manager(), identity.kind.is_shared()),
         }});
         self.send(identity, Action::RemoveOwnerMarks, patch_op(identity, live, patch));
     }
@@ -76,8 +76,8 @@ impl BundleReconciler<'_> {
         // For a create-only object the marks complete the takeover.
         let Some(target) = object.target.as_ref().filter(|_| object.needs_only_owner_marks()) else { return };
         let tracked = &mut object.tracked;
-        (tracked.version, tracked.order, tracked.wishes) = (target.version.clone(), target.order, target.wishes);
-        (tracked.former, tracked.applied, tracked.managed) =
+        (tracked.version, tracked.order, tracked.policy) = (target.version.clone(), target.order, target.policy);
+        (tracked.previous_owner, tracked.applied, tracked.managed) =
             (None, Some(object.desired_digest), live.managed.get(&manager).copied());
         object.retry = None;
         self.observe(identity, &live);

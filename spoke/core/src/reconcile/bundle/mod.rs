@@ -31,7 +31,7 @@ use super::watches::Watches;
 use super::{dependencies, permit};
 use crate::backend::Env;
 use crate::ledger::Ledger;
-use crate::object::diff::Verdict;
+use crate::object::diff::SyncAction;
 use crate::port::{Failure, Live, Op, Outcome};
 use crate::retry_state::{Operation, RetryState};
 use crate::suspension;
@@ -199,7 +199,7 @@ impl<'a> BundleReconciler<'a> {
         let problem = blocking.map(|(origin, longest)| suspension::problem(origin, longest));
         bundle.problems = problem.iter().chain(bundle.plan_problems()).cloned().collect();
         let steps = steps::read_only(bundle, self.now, self.requests.step_budget(), |object| {
-            object.next_action() == Verdict::Look
+            object.next_action() == SyncAction::Get
         });
         self.execute(steps);
         self.release_manifests();

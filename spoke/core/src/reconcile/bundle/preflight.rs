@@ -10,7 +10,7 @@ use proto_model::{Digest, GroupKind, Identity, assign, limits};
 use serde_json::Value as Json;
 
 use super::BundleReconciler;
-use crate::object::diff::{Sight, Verdict, Why};
+use crate::object::diff::{ApplyReason, LiveState, SyncAction};
 use crate::object::order;
 use crate::port::{Failure, Op, Outcome, Reason};
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Step, Timer};
@@ -41,7 +41,9 @@ pub(super) fn steps(
         let progress = match unconfirmed_prerequisite(desired, objects, identity) {
             None => progress(object, now),
             // The prerequisite is still to be created, so a dry-run would fail.
-            Some(needed) if matches!(needed.observed, Sight::Absent | Sight::Foreign) || needed.retry.is_some() => {
+            Some(needed)
+                if matches!(needed.observed, LiveState::Absent | LiveState::Foreign) || needed.retry.is_some() =>
+            {
                 Progress::Passed
             }
             Some(_) if object.is_applied() => Progress::Passed,
@@ -69,7 +71,7 @@ pub(super) fn is_due(object: &ObjectState, now: u64) -> bool {
 fn progress(object: &ObjectState, now: u64) -> Progress {
     let action = object.next_action();
     // A recreated object whose UID was never recorded must be read first, because other objects may depend on it.
-    let is_known = object.tracked.uid.is_some() || action != Verdict::Look;
+    let is_known = object.tracked.uid.is_some() || action != SyncAction::Get;
     if object.is_applied() && is_known
         || object.needs_only_owner_marks()
         || object.is_reconcile_disabled() && !object.needs_get
@@ -82,18 +84,20 @@ fn progress(object: &ObjectState, now: u64) -> Progress {
     let when_due = |progress| object.retry_pending_at(now).map_or(progress, Progress::RetryAt);
     match (action, &object.retry) {
         // A missing permission fails the bundle with nothing changed.
-        (Verdict::Look, Some(retry)) if retry.reason == Some(Reason::Forbidden) => when_due(Progress::NeedsGet),
+        (SyncAction::Get, Some(retry)) if retry.reason == Some(Reason::Forbidden) => when_due(Progress::NeedsGet),
         // These failures are reported for the object and do not block the others.
-        (Verdict::Look, Some(retry)) if retry.is_final || retry.reason == Some(Reason::NoSuchKind) => Progress::Passed,
-        (Verdict::Look, _) => when_due(Progress::NeedsGet),
-        (Verdict::Apply(Why::Content), _) if object.passed_preflight => Progress::Passed,
+        (SyncAction::Get, Some(retry)) if retry.is_final || retry.reason == Some(Reason::NoSuchKind) => {
+            Progress::Passed
+        }
+        (SyncAction::Get, _) => when_due(Progress::NeedsGet),
+        (SyncAction::Apply(ApplyReason::Content), _) if object.passed_preflight => Progress::Passed,
         // The dry-run of an update starts with a GET.
-        (Verdict::Apply(Why::Content), Some(retry))
+        (SyncAction::Apply(ApplyReason::Content), Some(retry))
             if matches!(retry.operation, Operation::Preflight | Operation::Get) =>
         {
             when_due(Progress::NeedsDryRun)
         }
-        (Verdict::Apply(Why::Content), _) => Progress::NeedsDryRun,
+        (SyncAction::Apply(ApplyReason::Content), _) => Progress::NeedsDryRun,
         _ => Progress::Passed,
     }
 }
@@ -170,8 +174,9 @@ impl BundleReconciler<'_> {
     fn on_preflight_failed(&mut self, identity: &Identity, is_update: bool, mut failure: Failure) {
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         let Some(object) = bundle.objects.get(identity) else { return };
-        let may_recreate =
-            is_update && object.tracked.uid.is_some() && object.policy().replacing(&identity.kind) != Replace::Never;
+        let may_recreate = is_update
+            && object.tracked.uid.is_some()
+            && object.policy().replace_policy(&identity.kind) != Replace::Never;
         let attempts = object.retry.as_ref().map_or(0, |retry| retry.attempts) + 1;
         match failure.reason {
             Reason::Invalid if may_recreate => drop(self.dry_run_recreate(identity, DryRunPurpose::PreflightRecreate)),
@@ -217,7 +222,7 @@ fn pass(object: &mut ObjectState) {
 /// Whether a rejection may be caused by another object that the bundle changes first.
 fn may_be_resolved_by_bundle(bundle: &Bundle, identity: &Identity) -> bool {
     let is_pending_prerequisite = |(other, object): (&Identity, &ObjectState)| {
-        !object.is_applied() && other != identity && order::leans_on(identity, other)
+        !object.is_applied() && other != identity && order::may_depend_on(identity, other)
     };
     // An object that is pruned first may hold the port or host name that this one needs.
     let frees_resource =

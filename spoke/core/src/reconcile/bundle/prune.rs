@@ -11,11 +11,11 @@ use proto_model::assign::Entry;
 use proto_model::{Identity, ObjectProblem, Permit};
 
 use super::BundleReconciler;
-use crate::ledger::inventory::Former;
+use crate::ledger::inventory::PreviousOwner;
 use crate::object::contents::Contents;
-use crate::object::diff::Sight;
+use crate::object::diff::LiveState;
 use crate::object::order::Stage;
-use crate::object::prune::{self, Others, Request, Verdict, Warrant};
+use crate::object::prune::{self, Justification, OtherBundles, PruneRequest, PruneVerdict};
 use crate::port::{Live, Op, Outcome};
 use crate::reconcile::bundle_state::{Bundle, Plan, Step};
 use crate::reconcile::object_state::ObjectState;
@@ -138,11 +138,12 @@ impl BundleReconciler<'_> {
             return;
         };
         match verdict {
-            Verdict::Survey | Verdict::Delete { .. } if !self.may_act() => {}
-            Verdict::Survey => self.list_contents(live),
-            Verdict::Delete { uid, resource_version } => {
+            PruneVerdict::ScanContents | PruneVerdict::Delete { .. } if !self.may_act() => {}
+            PruneVerdict::ScanContents => self.list_contents(live),
+            PruneVerdict::Delete { uid, resource_version } => {
                 // `replace: orphan` keeps the object's dependents for its successor.
-                let orphan = object.needs_recreate() && object.policy().replacing(&identity.kind) == Replace::Orphan;
+                let orphan =
+                    object.needs_recreate() && object.policy().replace_policy(&identity.kind) == Replace::Orphan;
                 let op = Op::Delete {
                     identity: identity.clone(),
                     version: object.tracked.version.clone(),
@@ -152,9 +153,9 @@ impl BundleReconciler<'_> {
                 };
                 self.send(identity, Action::Delete, op);
             }
-            Verdict::Gone | Verdict::Release => {
+            PruneVerdict::Gone | PruneVerdict::Release => {
                 let lost_marks = live.owners.is_empty() && !live.deleting && object.has_uid(&live.uid);
-                if object.needs_recreate() && (object.tracked.former.is_some() || lost_marks) {
+                if object.needs_recreate() && (object.tracked.previous_owner.is_some() || lost_marks) {
                     // Only a marked object may be deleted, and the apply that would mark it is the one that is rejected.
                     self.add_owner_marks(live);
                 } else if object.target.is_none() {
@@ -169,34 +170,34 @@ impl BundleReconciler<'_> {
                     );
                 }
             }
-            Verdict::Keep => self.remove_owner_marks(live),
-            Verdict::Wait(message) => self.block(identity, Operation::Delete, message, false),
-            Verdict::Refuse(message) => self.block(identity, Operation::Delete, message, true),
+            PruneVerdict::Keep => self.remove_owner_marks(live),
+            PruneVerdict::Wait(message) => self.block(identity, Operation::Delete, message, false),
+            PruneVerdict::Refuse(message) => self.block(identity, Operation::Delete, message, true),
         }
     }
 
-    fn verdict(&self, identity: &Identity, live: &Live, contents: Option<&Contents>) -> Option<Verdict> {
+    fn verdict(&self, identity: &Identity, live: &Live, contents: Option<&Contents>) -> Option<PruneVerdict> {
         let (bundle, object, owners) = (self.bundles.get(self.name)?, self.object(identity)?, self.owners());
         let justification = match self.ledger.entries.get(self.name)? {
-            _ if self.has_desired_state() && object.needs_recreate() => Warrant::Recreate,
-            _ if self.has_desired_state() && object.needs_cleanup() => Warrant::Finished,
+            _ if self.has_desired_state() && object.needs_recreate() => Justification::Recreate,
+            _ if self.has_desired_state() && object.needs_cleanup() => Justification::FinishedHook,
             // A change may have arrived during the GET.
             _ if !bundle.may_prune => return None,
             Entry::Run(assignment) => {
-                Warrant::Complete { is_named: object.target.is_some(), permit: &assignment.permit }
+                Justification::Complete { is_in_variant: object.target.is_some(), permit: &assignment.permit }
             }
-            Entry::Remove(permit) => Warrant::Tombstone { permit },
+            Entry::Remove(permit) => Justification::Tombstone { permit },
         };
         let (needed_by, is_claimed) = owners.needed_by(self.name, identity, live).unzip();
         let new_owner = if object.target.is_none() { owners.new_owner(self.name, identity) } else { None };
-        Some(prune::judge(&Request {
+        Some(prune::decide(&PruneRequest {
             owner: owners.owner(self.name),
             identity,
             tracked: Some(&object.tracked),
             live: Some(live),
-            warrant: justification,
-            wishes: *object.policy(),
-            others: Others { needed_by, is_claimed: is_claimed.unwrap_or(false), heir: new_owner },
+            justification,
+            policy: *object.policy(),
+            others: OtherBundles { needed_by, is_claimed: is_claimed.unwrap_or(false), new_owner },
             contents,
         }))
     }
@@ -255,9 +256,10 @@ pub(super) fn check_permit(
 fn wait_while_disabled(object: &mut ObjectState, is_confirmed: bool, now: u64) -> bool {
     let must_wait = is_confirmed && object.is_reconcile_disabled() && !object.needs_get;
     if must_wait {
-        object.retry = Some(RetryState::blocked(None, Operation::Delete, prune::HANDS_OFF.into(), false, "", now));
+        object.retry =
+            Some(RetryState::blocked(None, Operation::Delete, prune::RECONCILE_DISABLED.into(), false, "", now));
     } else {
-        object.retry.take_if(|retry| retry.message == prune::HANDS_OFF);
+        object.retry.take_if(|retry| retry.message == prune::RECONCILE_DISABLED);
     }
     must_wait
 }
@@ -268,8 +270,8 @@ fn wait_for_transfer(object: &mut ObjectState, identity: &Identity, new_owner: &
         return;
     }
     // An object that this bundle never applied may not be its to transfer, and then the new owner may never touch it.
-    let is_unproven = object.tracked.uid.is_none() || object.tracked.former == Some(Former::People);
-    object.needs_get = object.retry.is_some() || object.observed == Sight::Foreign || is_unproven;
+    let is_unproven = object.tracked.uid.is_none() || object.tracked.previous_owner == Some(PreviousOwner::People);
+    object.needs_get = object.retry.is_some() || object.observed == LiveState::Foreign || is_unproven;
     // The same text as in `object::prune`, so that the report does not alternate between the two.
     let message = format!("is moving to bundle {new_owner}, which has not adopted it yet");
     object.retry = Some(RetryState {

@@ -43,7 +43,7 @@ impl BundleReconciler<'_> {
             return;
         };
         match outcome {
-            Outcome::Listed(slices) if slices.iter().any(|slice| order::is_answered(slice)) => {
+            Outcome::Listed(slices) if slices.iter().any(|slice| order::has_ready_endpoint(slice)) => {
                 self.check_endpoints(identity, index + 1);
             }
             Outcome::Listed(_) => {

@@ -4,7 +4,7 @@ use proto_model::variant::Drift;
 use proto_model::{Identity, limits};
 
 use super::preflight;
-use crate::object::diff::{Sight, Verdict, Why};
+use crate::object::diff::{ApplyReason, LiveState, SyncAction};
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan, Step, Timer};
 use crate::reconcile::object_state::ObjectState;
 
@@ -44,7 +44,7 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
         }
         let Some(target) = &object.target else { continue };
         if let Some(previous) = stage.replace(target.stage).filter(|previous| *previous != target.stage) {
-            may_apply &= all_finished && (all_healthy || !target.stage.is_after_border(&previous));
+            may_apply &= all_finished && (all_healthy || !target.stage.requires_healthy(&previous));
         }
         // An operator who disables reconciliation of an object accepts that later stages proceed without it.
         let is_applied = object.is_applied() || object.is_reconcile_disabled() || object.is_idle_hook();
@@ -104,29 +104,29 @@ fn next_step(
     if (object.recreate || object.needs_cleanup())
         && object.live().is_some()
         && !object.needs_get
-        && action != Verdict::Going
+        && action != SyncAction::AwaitDeletion
     {
         return Some(Step::Delete(identity.clone()));
     }
     let reason = match action {
         // Poll a terminating object, in case the watch does not report its deletion.
-        Verdict::Going if object.retry.is_some() => return Some(Step::Get(identity.clone())),
-        Verdict::Look if may_apply || object.tracked.uid.is_some() => return Some(Step::Get(identity.clone())),
-        Verdict::Apply(Why::Content) if may_apply => Why::Content,
-        Verdict::Apply(reason @ (Why::Drifted | Why::Missing)) if drift != Drift::Report => reason,
+        SyncAction::AwaitDeletion if object.retry.is_some() => return Some(Step::Get(identity.clone())),
+        SyncAction::Get if may_apply || object.tracked.uid.is_some() => return Some(Step::Get(identity.clone())),
+        SyncAction::Apply(ApplyReason::Content) if may_apply => ApplyReason::Content,
+        SyncAction::Apply(reason @ (ApplyReason::Drifted | ApplyReason::Missing)) if drift != Drift::Report => reason,
         _ => return None,
     };
     // Someone else may have created the object since it was found missing.
-    if object.observed == Sight::Absent && now.saturating_sub(object.absent_at) >= limits::ABSENT_MILLIS {
+    if object.observed == LiveState::Absent && now.saturating_sub(object.absent_at) >= limits::ABSENT_MILLIS {
         return Some(Step::Get(identity.clone()));
     }
     let calls_services = object.target.as_ref().is_some_and(|target| !target.calls.is_empty());
     match reason {
-        Why::Content if object.is_stale_hook() => Some(Step::Delete(identity.clone())),
-        Why::Content if calls_services && !object.endpoints_ready && !object.exists() => {
+        ApplyReason::Content if object.is_stale_hook() => Some(Step::Delete(identity.clone())),
+        ApplyReason::Content if calls_services && !object.endpoints_ready && !object.exists() => {
             Some(Step::CheckEndpoints(identity.clone()))
         }
-        Why::Content => Some(Step::Apply(identity.clone(), reason)),
+        ApplyReason::Content => Some(Step::Apply(identity.clone(), reason)),
         // The GET identifies the competing field manager.
         _ if object.is_contested() && object.conflict_message().is_none() => Some(Step::Get(identity.clone())),
         _ => {
@@ -148,7 +148,7 @@ pub(super) fn read_only(
 ) -> Vec<Step> {
     let mut steps = Vec::new();
     for (identity, object) in &bundle.objects {
-        let is_ours = object.is_durable && object.tracked.uid.is_some() && object.observed != Sight::Foreign;
+        let is_ours = object.is_durable && object.tracked.uid.is_some() && object.observed != LiveState::Foreign;
         if !is_ours || object.is_in_flight || !needs_get(object) {
             continue;
         }

@@ -8,9 +8,9 @@ use serde_json::{Value as Json, json};
 
 use super::BundleReconciler;
 use super::marks::patch_op;
-use crate::ledger::inventory::Former;
-use crate::object::diff::Why;
-use crate::object::managed_fields::{self, Entry, Own};
+use crate::ledger::inventory::PreviousOwner;
+use crate::object::diff::ApplyReason;
+use crate::object::managed_fields::{self, Entry, TakeoverScope};
 use crate::object::owner::Ownership;
 use crate::object::{leftover_fields, lost_fields};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
@@ -24,7 +24,7 @@ impl BundleReconciler<'_> {
     pub(super) fn begin_update(&mut self, identity: &Identity, mode: UpdateMode) {
         let Some(object) = self.object(identity) else { return };
         let Some(target) = &object.target else { return };
-        if mode != UpdateMode::Apply(Why::Missing) && self.depends_on_live_object(identity, object) {
+        if mode != UpdateMode::Apply(ApplyReason::Missing) && self.depends_on_live_object(identity, object) {
             let op = Op::Get { identity: identity.clone(), version: target.version.clone() };
             return self.send(identity, Action::GetForUpdate(mode), op);
         }
@@ -38,7 +38,7 @@ impl BundleReconciler<'_> {
     fn depends_on_live_object(&self, identity: &Identity, object: &ObjectState) -> bool {
         let settings = self.env.store.settings(self.name);
         object.tracked.uid.is_some()
-            && (object.tracked.former.is_some()
+            && (object.tracked.previous_owner.is_some()
                 || object.drift.has_conflict()
                 || settings.is_some_and(|settings| settings.ignore.iter().any(|rule| rule.may_select(identity)))
                 || self.bundles.has_autoscaler_for(identity)
@@ -46,7 +46,9 @@ impl BundleReconciler<'_> {
                 || object.drops_replicas()
                 || object.target.as_ref().is_some_and(|target| !target.ignored.is_empty())
                 || object.is_strict() && object.manual_fields().next().is_some()
-                || object.live().is_some_and(|live| live.joint || live.scaled && object.is_autoscaled != Some(false)))
+                || object
+                    .live()
+                    .is_some_and(|live| live.has_shared_fields || live.scaled && object.is_autoscaled != Some(false)))
     }
 
     pub(super) fn on_get_for_update(&mut self, identity: &Identity, mode: UpdateMode, outcome: Outcome) {
@@ -76,15 +78,21 @@ impl BundleReconciler<'_> {
     /// Decides which fields of an adopted object to take over. Fields that Git never had stay with their managers, unless the policy
     /// is `adopt: always`.
     pub(super) fn resolve_field_owners(&mut self, identity: &Identity, mode: UpdateMode, live: Live) {
-        let is_adopted = self.object(identity).is_some_and(|object| object.tracked.former == Some(Former::People));
+        let is_adopted =
+            self.object(identity).is_some_and(|object| object.tracked.previous_owner == Some(PreviousOwner::People));
         let takes_all = self.adopt_policy(&live).is_none_or(|policy| policy == Adopt::Always);
         let is_partial = is_adopted && !takes_all && mode != UpdateMode::Preflight;
         let Some(manifest) = is_partial.then(|| self.manifest(identity)).flatten() else {
             return self.patch_managed_fields(identity, mode, &live, None);
         };
-        let is_manual = |entry: Entry<'_>| managed_fields::is_of_people(entry.manager());
-        if !live.object.as_ref().is_some_and(|body| managed_fields::have_items(body, is_manual)) {
-            return self.patch_managed_fields(identity, mode, &live, Some(&Own { manifest, fresh: Json::Null }));
+        let is_manual = |entry: Entry<'_>| managed_fields::is_deployment_tool(entry.manager());
+        if !live.object.as_ref().is_some_and(|body| managed_fields::own_list_items(body, is_manual)) {
+            return self.patch_managed_fields(
+                identity,
+                mode,
+                &live,
+                Some(&TakeoverScope { manifest, defaulted: Json::Null }),
+            );
         }
         // Live values that a newly created object would also have are server defaults, not someone's choice.
         let as_new = manifest::as_new_object(self.name, identity, manifest.clone());
@@ -111,11 +119,17 @@ impl BundleReconciler<'_> {
             // If the dry-run is rejected, no value counts as a default and the fields keep their managers.
             _ => Json::Null,
         };
-        self.patch_managed_fields(identity, mode, live, Some(&Own { manifest, fresh: defaulted }));
+        self.patch_managed_fields(identity, mode, live, Some(&TakeoverScope { manifest, defaulted }));
     }
 
     /// Moves fields to our manager, so that the apply removes those that the manifest lacks. `scope` limits which fields move.
-    fn patch_managed_fields(&mut self, identity: &Identity, mode: UpdateMode, live: &Live, scope: Option<&Own>) {
+    fn patch_managed_fields(
+        &mut self,
+        identity: &Identity,
+        mode: UpdateMode,
+        live: &Live,
+        scope: Option<&TakeoverScope>,
+    ) {
         // From the patch until the apply, `transfers_in_flight` blocks ledger commits.
         if mode != UpdateMode::Preflight
             && (self.abort_cancelled_transfer(identity, live) || self.defer_transfer(identity))
@@ -123,17 +137,17 @@ impl BundleReconciler<'_> {
             return;
         }
         let manager = self.field_manager();
-        let previous_owner = self.object(identity).and_then(|object| object.tracked.former.clone());
+        let previous_owner = self.object(identity).and_then(|object| object.tracked.previous_owner.clone());
         let moved = match (previous_owner, &live.object, mode) {
             (Some(previous_owner), Some(body), UpdateMode::Apply(_)) => {
                 let is_of_release = self.is_of_helm_release(live);
                 let is_previous_manager = |entry: Entry<'_>| match &previous_owner {
-                    Former::Bundle(bundle) => entry.is_of(&names::field_manager(bundle)),
+                    PreviousOwner::Bundle(bundle) => entry.is_applied_by(&names::field_manager(bundle)),
                     // As with `helm upgrade`, fields that were added by hand stay.
-                    Former::People if is_of_release && entry.manager().starts_with("kubectl") => false,
-                    Former::People => managed_fields::is_of_people(entry.manager()),
+                    PreviousOwner::People if is_of_release && entry.manager().starts_with("kubectl") => false,
+                    PreviousOwner::People => managed_fields::is_deployment_tool(entry.manager()),
                 };
-                managed_fields::taken_over(
+                managed_fields::after_takeover(
                     body,
                     &manager,
                     &api_version(identity, &live.version),
@@ -142,9 +156,9 @@ impl BundleReconciler<'_> {
                 )
             }
             // A field that was removed from Git is removed even if someone has also applied it by hand.
-            (None, Some(body), UpdateMode::Apply(Why::Content)) => {
-                self.manifest(identity).and_then(|manifest| managed_fields::dropped(body, &manager, &manifest))
-            }
+            (None, Some(body), UpdateMode::Apply(ApplyReason::Content)) => self
+                .manifest(identity)
+                .and_then(|manifest| managed_fields::after_dropping_co_owners(body, &manager, &manifest)),
             _ => None,
         };
         match moved.or_else(|| self.claim_unwanted_fields(identity, mode, live)) {
@@ -164,7 +178,7 @@ impl BundleReconciler<'_> {
         if let Some(message) = object.rejection.message.take() {
             paths.extend(leftover_fields::find(&message, &self.manifest(identity)?, body));
         }
-        let claimed = managed_fields::claimed(body, &self.field_manager(), &paths)?;
+        let claimed = managed_fields::after_claiming(body, &self.field_manager(), &paths)?;
         self.object_mut(identity)?.has_claimed_fields = true;
         Some(claimed)
     }
@@ -186,7 +200,7 @@ impl BundleReconciler<'_> {
         let manager = self.field_manager();
         let Some(object) = self.bundles.object_mut(self.name, identity) else { return };
         // Newer content may have arrived since the GET, and then the inventory must be written first.
-        if !object.is_durable || reason == Why::Content && object.has_outdated_content() {
+        if !object.is_durable || reason == ApplyReason::Content && object.has_outdated_content() {
             return;
         }
         if object.needs_only_owner_marks() {
@@ -196,7 +210,7 @@ impl BundleReconciler<'_> {
         let owns_all_fields = || {
             drift::fields_owned(live, &manager).is_some_and(|owned| lost_fields::lacking(owned, &manifest).is_empty())
         };
-        if reason != Why::Drifted {
+        if reason != ApplyReason::Drifted {
             self.send_apply(identity, manifest, reason);
         } else if !has_claimed_fields && owns_all_fields() {
             // Only ignored fields changed their manager, so the live state becomes the new baseline.

@@ -61,7 +61,7 @@ fn body_part(object: &Object, base: Option<&Object>) -> BodyPart {
 }
 
 /// A ledger that contains `main/web` with these objects.
-fn holding(objects: &[&Object]) -> (Ledger, Contents) {
+fn ledger_with(objects: &[&Object]) -> (Ledger, Contents) {
     let (ledger, contents) = (Ledger::default(), Contents::new());
     let variant = variant(objects);
     let mut inbox = open(delta(&ledger, &[("main/web", entry(&variant))]), &ledger, &contents);
@@ -77,7 +77,7 @@ fn holding(objects: &[&Object]) -> (Ledger, Contents) {
 fn decompresses_parts_against_stored_bases() {
     let (one, two) = (object("a", 500), object("a", 600));
     let kept = object("b", 10);
-    let (ledger, contents) = holding(&[&one, &kept]);
+    let (ledger, contents) = ledger_with(&[&one, &kept]);
     let (old, new) = (variant(&[&one, &kept]), variant(&[&two, &kept]));
     let mut inbox = open(delta(&ledger, &[("main/web", entry(&new))]), &ledger, &contents);
     inbox.take_variant(&variant_part(&new, Some(&old)), &contents).unwrap();
@@ -104,7 +104,7 @@ fn bodies_may_come_before_their_variant() {
 #[test]
 fn requests_a_part_in_full_after_one_base_mismatch() {
     let (one, two, other) = (object("a", 500), object("a", 600), object("c", 700));
-    let (ledger, contents) = holding(&[&one]);
+    let (ledger, contents) = ledger_with(&[&one]);
     let new = variant(&[&two]);
     let mut inbox = open(delta(&ledger, &[("main/web", entry(&new))]), &ledger, &contents);
     inbox.take_variant(&variant_part(&new, None), &contents).unwrap();
@@ -136,7 +136,7 @@ fn unknown_rules_and_settings_report_spoke_too_old() {
 #[test]
 fn rejects_a_wrong_base_or_resulting_root() {
     let one = object("a", 1);
-    let (ledger, contents) = holding(&[&one]);
+    let (ledger, contents) = ledger_with(&[&one]);
     let mut other_base = delta(&ledger, &[]);
     other_base.base = Digest::of(b"x");
     assert!(Inbox::open(other_base, &ledger, &contents).unwrap_err().contains("is based on root"));

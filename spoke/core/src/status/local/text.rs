@@ -44,21 +44,21 @@ pub fn count(status: &Status) -> String {
     let total = status.bundles.len() as u64 + status.bundles_more;
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for bundle in &status.bundles {
-        *counts.entry(word(bundle)).or_default() += 1;
+        *counts.entry(status_label(bundle)).or_default() += 1;
     }
-    let healthy = counts.remove(WELL).unwrap_or(0);
-    let mut parts = vec![format!("{healthy} {WELL}")];
+    let healthy = counts.remove(HEALTHY_LABEL).unwrap_or(0);
+    let mut parts = vec![format!("{healthy} {HEALTHY_LABEL}")];
     parts.extend(counts.into_iter().map(|(label, count)| format!("{count} {label}")));
     let bundles = if total == 1 { "bundle" } else { "bundles" };
     format!("{total} {bundles}: {}", parts.join(", "))
 }
 
-const WELL: &str = "Applied and Healthy";
+const HEALTHY_LABEL: &str = "Applied and Healthy";
 
 /// A bundle's overall status: its health once it is Applied, and otherwise its sync status.
-fn word(bundle: &Bundle) -> &str {
+fn status_label(bundle: &Bundle) -> &str {
     match (bundle.sync.as_str(), bundle.health.as_str()) {
-        ("Applied", "Healthy") => WELL,
+        ("Applied", "Healthy") => HEALTHY_LABEL,
         ("Applied", health) => health,
         (sync, _) => sync,
     }

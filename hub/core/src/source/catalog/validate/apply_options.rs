@@ -12,7 +12,7 @@ const IDENTITY: [&[&str]; 4] = [&["apiVersion"], &["kind"], &["metadata", "name"
 pub(super) fn check(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
     findings.at_most("spec.ignore", item.spec.ignore.len(), limits::IGNORES_PER_BUNDLE_MAX);
     for (index, ignore) in item.spec.ignore.iter().enumerate() {
-        ignored(ignore, &format!("spec.ignore.{index}"), findings);
+        check_ignore(ignore, &format!("spec.ignore.{index}"), findings);
     }
     if let Some(text) = &item.spec.service_account
         && let Err(message) = service_account(text, item.spec.namespace.as_deref())
@@ -28,10 +28,10 @@ pub(super) fn check(item: &Declared<BundleSpec>, findings: &mut Findings<'_, Bun
             findings.defect(field, "takeOverHelmRelease needs `namespace`; set it to the namespace of the release");
         }
     }
-    replaces(item, findings);
+    check_replaces(item, findings);
 }
 
-fn ignored(ignore: &Ignore, path: &str, findings: &mut Findings<'_, BundleSpec>) {
+fn check_ignore(ignore: &Ignore, path: &str, findings: &mut Findings<'_, BundleSpec>) {
     let target = &ignore.target;
     for (field, text) in [("kind", &target.kind), ("namespace", &target.namespace), ("name", &target.name)] {
         if text.as_deref() == Some("") {
@@ -50,14 +50,14 @@ fn ignored(ignore: &Ignore, path: &str, findings: &mut Findings<'_, BundleSpec>)
     }
     findings.at_most(&index, ignore.fields.len(), limits::IGNORED_FIELDS_MAX);
     for (number, pointer) in ignore.fields.iter().enumerate() {
-        if let Err(reason) = field(pointer) {
+        if let Err(reason) = check_pointer(pointer) {
             findings.defect(&format!("{index}.{number}"), reason);
         }
     }
 }
 
 /// Validates the JSON pointer of an ignored field.
-fn field(pointer: &str) -> Result<(), String> {
+fn check_pointer(pointer: &str) -> Result<(), String> {
     const MAX: usize = limits::IGNORED_FIELD_BYTES_MAX;
     if pointer.len() > MAX {
         return Err(format!("the JSON pointer is longer than {MAX} bytes"));
@@ -90,7 +90,7 @@ fn field(pointer: &str) -> Result<(), String> {
     }
 }
 
-fn replaces(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
+fn check_replaces(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
     findings.at_most("spec.replaces", item.spec.replaces.len(), limits::REPLACES_PER_BUNDLE_MAX);
     for (index, old) in item.spec.replaces.iter().enumerate() {
         if let Err(error) = name::check_full_bundle(&full_name("x", old)) {
@@ -101,7 +101,7 @@ fn replaces(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>
 
 #[cfg(test)]
 mod tests {
-    use super::field;
+    use super::check_pointer;
 
     #[test]
     fn validates_ignored_field_pointers() {
@@ -114,7 +114,7 @@ mod tests {
             "/status",
             "/kinds",
         ] {
-            assert_eq!(field(good), Ok(()), "{good}");
+            assert_eq!(check_pointer(good), Ok(()), "{good}");
         }
         for (bad, expected) in [
             ("", "whole object"),
@@ -133,7 +133,7 @@ mod tests {
             ("/*", "ignore /apiVersion,"),
             ("/*/namespace", "ignore /metadata/namespace,"),
         ] {
-            assert!(field(bad).is_err_and(|why| why.contains(expected)), "{bad}: {:?}", field(bad));
+            assert!(check_pointer(bad).is_err_and(|why| why.contains(expected)), "{bad}: {:?}", check_pointer(bad));
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each function returns the reason that the object is not Healthy, or `None` if it finds none.
 
-use proto_model::report::cut;
+use proto_model::report::truncate_message;
 use serde_json::Value as Json;
 
 use super::super::conditions::Conditions;
@@ -13,7 +13,7 @@ fn count(object: &Json, pointer: &str) -> i64 {
 }
 
 /// Reports the first count that is below `desired`.
-fn short_of(desired: i64, noun: &str, counts: &[(&str, i64)]) -> Option<Assessment> {
+fn first_shortfall(desired: i64, noun: &str, counts: &[(&str, i64)]) -> Option<Assessment> {
     let (state, actual) = counts.iter().find(|(_, actual)| *actual < desired)?;
     Some(Assessment::progressing(format!("{actual} of {desired} {noun} {state}")))
 }
@@ -24,16 +24,19 @@ pub(super) fn rollout(object: &Json, conditions: &Conditions<'_>) -> Option<Asse
         return Some(lag);
     }
     if let Some(condition) = conditions.when_true("InvalidSpec") {
-        return Some(Assessment::degraded(condition.say()));
+        return Some(Assessment::degraded(condition.describe()));
     }
     let stopped = conditions.get("Progressing").filter(|condition| {
         ["RolloutAborted", "ProgressDeadlineExceeded"].contains(&condition.reason) && condition.status != "True"
     });
     if let Some(condition) = stopped {
-        return Some(Assessment::degraded(condition.say()));
+        return Some(Assessment::degraded(condition.describe()));
     }
     if text(object, "/status/phase") == "Degraded" {
-        return Some(Assessment::degraded(cut(&format!("phase is Degraded: {}", text(object, "/status/message")))));
+        return Some(Assessment::degraded(truncate_message(&format!(
+            "phase is Degraded: {}",
+            text(object, "/status/message")
+        ))));
     }
     let is_paused = object.pointer("/spec/paused").and_then(Json::as_bool).unwrap_or(false)
         || object.pointer("/status/pauseConditions").and_then(Json::as_array).is_some_and(|all| !all.is_empty());
@@ -70,10 +73,14 @@ fn rollout_count(object: &Json) -> Option<Assessment> {
     let updated = count(object, "/status/updatedReplicas");
     let old = count(object, "/status/replicas") - updated;
     let is_canary = object.pointer("/spec/strategy/canary").is_some();
-    short_of(desired, "replicas", &[("updated", updated), ("available", count(object, "/status/availableReplicas"))])
-        .or_else(|| {
-            (is_canary && old > 0).then(|| Assessment::progressing(format!("{old} old replicas pending termination")))
-        })
+    first_shortfall(
+        desired,
+        "replicas",
+        &[("updated", updated), ("available", count(object, "/status/availableReplicas"))],
+    )
+    .or_else(|| {
+        (is_canary && old > 0).then(|| Assessment::progressing(format!("{old} old replicas pending termination")))
+    })
 }
 
 /// Reports a rollout whose newest pods have not been promoted yet.
@@ -109,13 +116,13 @@ pub(super) fn application(object: &Json, conditions: &Conditions<'_>) -> Option<
     }
     // Its conditions have no status; their presence means True.
     if let Some(error) = conditions.iter().find(|condition| condition.name.ends_with("Error")) {
-        return Some(Assessment::degraded(cut(&format!("condition {}: {}", error.name, error.message()))));
+        return Some(Assessment::degraded(truncate_message(&format!("condition {}: {}", error.name, error.message()))));
     }
     let message = text(object, "/status/health/message");
     let description = match (health, message) {
         ("", _) => "has no health status yet".to_owned(),
         (health, "") => format!("health is {health}"),
-        (health, message) => cut(&format!("health is {health}: {message}")),
+        (health, message) => truncate_message(&format!("health is {health}: {message}")),
     };
     Some(if health == "Degraded" { Assessment::degraded(description) } else { Assessment::progressing(description) })
 }
@@ -128,7 +135,7 @@ pub(super) fn machines(object: &Json, _: &Conditions<'_>) -> Option<Assessment> 
     for pointer in ["/status/failureMessage", "/status/failureReason"] {
         let failure = text(object, pointer);
         if !failure.is_empty() {
-            return Some(Assessment::degraded(cut(&format!("failed: {failure}"))));
+            return Some(Assessment::degraded(truncate_message(&format!("failed: {failure}"))));
         }
     }
     let desired = number(object, "/spec/replicas").unwrap_or(1);
@@ -136,12 +143,12 @@ pub(super) fn machines(object: &Json, _: &Conditions<'_>) -> Option<Assessment> 
     // The field was renamed in v1beta2. Before that, a MachineSet did not have it.
     let updated =
         number(object, "/status/upToDateReplicas").or(number(object, "/status/updatedReplicas")).unwrap_or(actual);
-    short_of(desired, "machines", &[("created", actual), ("up to date", updated)])
+    first_shortfall(desired, "machines", &[("created", actual), ("up to date", updated)])
         .or_else(|| {
             (actual > desired)
                 .then(|| Assessment::progressing(format!("{} machines pending deletion", actual - desired)))
         })
-        .or_else(|| short_of(desired, "machines", &[("ready", count(object, "/status/readyReplicas"))]))
+        .or_else(|| first_shortfall(desired, "machines", &[("ready", count(object, "/status/readyReplicas"))]))
 }
 
 /// A Cluster API MachineHealthCheck.
@@ -156,7 +163,7 @@ pub(super) fn machine_health_check(object: &Json, _: &Conditions<'_>) -> Option<
 }
 
 /// A ClusterExternalSecret or ClusterPushSecret. The last of its conditions applies.
-pub(super) fn spread_secret(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
+pub(super) fn cluster_secret(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
     let names = ["Ready", "PartiallyReady", "NotReady"];
     let Some(last) = conditions.iter().filter(|condition| names.contains(&condition.name)).last() else {
         return Some(Assessment::progressing("has no condition Ready yet"));
@@ -165,13 +172,13 @@ pub(super) fn spread_secret(object: &Json, conditions: &Conditions<'_>) -> Optio
         return None;
     }
     if last.status == "Unknown" {
-        return Some(Assessment::progressing(last.say()));
+        return Some(Assessment::progressing(last.describe()));
     }
     let failed = object.pointer("/status/failedNamespaces/0").map(|item| {
         let (namespace, reason) = (text(item, "/namespace"), text(item, "/reason"));
         format!("; namespace {namespace}: {reason}")
     });
-    Some(Assessment::degraded(cut(&format!("{}{}", last.say(), failed.unwrap_or_default()))))
+    Some(Assessment::degraded(truncate_message(&format!("{}{}", last.describe(), failed.unwrap_or_default()))))
 }
 
 /// Errors from Istio's configuration analysis.
@@ -181,13 +188,13 @@ pub(super) fn istio(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
     let description = ["/type/code", "/code", "/type/name", "/message", "/documentationUrl"];
     let description: Vec<&str> =
         description.iter().map(|pointer| text(error, pointer)).filter(|part| !part.is_empty()).collect();
-    Some(Assessment::degraded(cut(&format!("validation error: {}", description.join(": ")))))
+    Some(Assessment::degraded(truncate_message(&format!("validation error: {}", description.join(": ")))))
 }
 
 /// A CloudNativePG Pooler.
 pub(super) fn pooler(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
     let desired = number(object, "/spec/instances").unwrap_or(1);
-    short_of(desired, "instances", &[("created", count(object, "/status/instances"))])
+    first_shortfall(desired, "instances", &[("created", count(object, "/status/instances"))])
 }
 
 /// A CloudNativePG Database, Publication or Subscription. The operator writes the observed generation only on success.
@@ -200,8 +207,10 @@ pub(super) fn applied(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
     };
     match object.pointer("/status/applied").and_then(Json::as_bool) {
         Some(true) => lag,
-        Some(false) if is_observed => Some(Assessment::degraded(cut(&format!("applied is false{message}")))),
-        Some(false) => Some(Assessment::progressing(cut(&format!("applied is false{message}")))),
+        Some(false) if is_observed => {
+            Some(Assessment::degraded(truncate_message(&format!("applied is false{message}"))))
+        }
+        Some(false) => Some(Assessment::progressing(truncate_message(&format!("applied is false{message}")))),
         None => Some(Assessment::progressing("has not been applied to its database yet")),
     }
 }
@@ -211,7 +220,7 @@ pub(super) fn pod_set(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
     let desired = object.pointer("/spec/pods").and_then(Json::as_array).map_or(0, Vec::len);
     let desired = i64::try_from(desired).unwrap_or(i64::MAX);
     let counts = [("current", count(object, "/status/currentPods")), ("ready", count(object, "/status/readyPods"))];
-    generation_lag(object).or_else(|| short_of(desired, "pods", &counts))
+    generation_lag(object).or_else(|| first_shortfall(desired, "pods", &counts))
 }
 
 /// An OLM Subscription. An installed operator keeps working without its catalog or install plan.
@@ -230,10 +239,10 @@ pub(super) fn olm_subscription(object: &Json, conditions: &Conditions<'_>) -> Op
     let blocked =
         conditions.when_true("CatalogSourcesUnhealthy").or_else(|| conditions.when_true("InstallPlanMissing"));
     Some(match (blocked, pending) {
-        (Some(condition), _) => Assessment::degraded(condition.say()),
-        (None, Some(condition)) => Assessment::progressing(condition.say()),
+        (Some(condition), _) => Assessment::degraded(condition.describe()),
+        (None, Some(condition)) => Assessment::progressing(condition.describe()),
         (None, None) if state.is_empty() => Assessment::progressing("has no state yet"),
-        (None, None) => Assessment::progressing(cut(&format!("state is {state}"))),
+        (None, None) => Assessment::progressing(truncate_message(&format!("state is {state}"))),
     })
 }
 
@@ -251,7 +260,7 @@ pub(super) fn elasticsearch(object: &Json, _: &Conditions<'_>) -> Option<Assessm
         "Ready" => None,
         "" => Some(Assessment::progressing("has no phase yet")),
         phase @ ("Invalid" | "Stalled") => Some(Assessment::degraded(format!("phase is {phase}"))),
-        phase => Some(Assessment::progressing(cut(&format!("phase is {phase}")))),
+        phase => Some(Assessment::progressing(truncate_message(&format!("phase is {phase}")))),
     })
 }
 
@@ -259,6 +268,6 @@ pub(super) fn elasticsearch(object: &Json, _: &Conditions<'_>) -> Option<Assessm
 pub(super) fn volume_snapshot(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
     (object["status"]["readyToUse"] != true).then(|| match text(object, "/status/error/message") {
         "" => Assessment::progressing("is not ready to use yet"),
-        error => Assessment::degraded(cut(&format!("snapshot failed: {error}"))),
+        error => Assessment::degraded(truncate_message(&format!("snapshot failed: {error}"))),
     })
 }

@@ -1,8 +1,8 @@
 //! Generates the Markdown tables of the health reference from the rules.
 
-use super::rule::{Bad, Good, Phase, Rest, Rule, WhenFalse};
+use super::rule::{FailureCondition, PauseSignal, Phase, RequiredCondition, Rule, WhenFalse};
 use super::table::{LIBRARY, Row};
-use super::{Known, table};
+use super::{KindHealth, table};
 
 /// Rows for built-in kinds: the kinds, and when they are Healthy, Degraded and paused.
 const BUILT_IN: &[[&str; 4]] = &[
@@ -59,7 +59,7 @@ const BUILT_IN: &[[&str; 4]] = &[
 ];
 
 /// Describes a kind's custom function: when it is Healthy, Degraded and paused.
-fn by_hand(kind: &str) -> [&'static str; 3] {
+fn describe_custom(kind: &str) -> [&'static str; 3] {
     match kind {
         "Rollout" => [
             "all replicas are updated and available, a canary has no old replicas, and the newest revision \
@@ -123,11 +123,12 @@ pub(super) fn kinds(row: &Row) -> String {
 }
 
 fn cells(row: &Row) -> [String; 4] {
-    let Known::By(rule) = row.known else {
+    let KindHealth::Rule(rule) = row.health else {
         return [kinds(row), "immediately (it has no status)".into(), String::new(), String::new()];
     };
-    let custom = rule.by_hand.map(|_| by_hand(row.kinds.first().copied().unwrap_or_default())).unwrap_or_default();
-    [kinds(row), joined(healthy(rule), custom[0]), joined(degraded(rule), custom[1]), joined(rest(rule), custom[2])]
+    let custom =
+        rule.custom.map(|_| describe_custom(row.kinds.first().copied().unwrap_or_default())).unwrap_or_default();
+    [kinds(row), joined(healthy(rule), custom[0]), joined(degraded(rule), custom[1]), joined(paused(rule), custom[2])]
 }
 
 fn joined(mut parts: Vec<String>, custom: &str) -> String {
@@ -138,9 +139,10 @@ fn joined(mut parts: Vec<String>, custom: &str) -> String {
 fn healthy(rule: &Rule) -> Vec<String> {
     let mut clauses = Vec::new();
     if let Some(phase) = &rule.phase {
-        clauses.push(words_of(phase, phase.healthy));
+        clauses.push(describe_phase(phase, phase.healthy));
     }
-    let (mandatory, optional): (Vec<&Good>, Vec<&Good>) = rule.good.iter().partition(|condition| condition.is_needed);
+    let (mandatory, optional): (Vec<&RequiredCondition>, Vec<&RequiredCondition>) =
+        rule.required.iter().partition(|condition| condition.must_exist);
     clauses.extend(mandatory.iter().map(|condition| format!("condition {} is True", condition.name)));
     if !optional.is_empty() {
         let names: Vec<&str> = optional.iter().map(|condition| condition.name).collect();
@@ -150,7 +152,7 @@ fn healthy(rule: &Rule) -> Vec<String> {
             if optional.len() == 1 { "is" } else { "are" }
         ));
     }
-    let progressing: Vec<&str> = rule.busy.iter().chain(rule.finishing).copied().collect();
+    let progressing: Vec<&str> = rule.progressing.iter().chain(rule.finishing).copied().collect();
     if !progressing.is_empty() {
         let none = if progressing.len() == 1 {
             format!("{} is not", progressing[0])
@@ -160,63 +162,63 @@ fn healthy(rule: &Rule) -> Vec<String> {
         clauses.push(format!("{none} True"));
     }
     if let Some(parts) = &rule.parts {
-        let names: Vec<&str> = parts.good.iter().map(|condition| condition.name).collect();
-        if parts.is_needed {
-            clauses.push(format!("it has {}", one(parts.called)));
+        let names: Vec<&str> = parts.required.iter().map(|condition| condition.name).collect();
+        if parts.must_exist {
+            clauses.push(format!("it has {}", with_article(parts.noun)));
         }
-        clauses.push(format!("for each {}, {}, if present, are True", parts.called, names.join(", ")));
+        clauses.push(format!("for each {}, {}, if present, are True", parts.noun, names.join(", ")));
     }
-    if rule.may_stay_silent {
+    if rule.status_is_optional {
         clauses.push(if clauses.is_empty() { "immediately".into() } else { "immediately if it has no status".into() });
     }
     clauses
 }
 
 /// Prefixes a noun with its indefinite article.
-fn one(noun: &str) -> String {
+fn with_article(noun: &str) -> String {
     format!("{} {noun}", if noun.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" })
 }
 
 fn degraded(rule: &Rule) -> Vec<String> {
-    let mut clauses: Vec<String> = rule.bad.iter().map(bad).collect();
-    clauses.extend(rule.phase.as_ref().map(|phase| words_of(phase, phase.degraded)));
-    clauses.extend(rule.good.iter().filter_map(|condition| when_false(condition, "")));
+    let mut clauses: Vec<String> = rule.failures.iter().map(describe_failure).collect();
+    clauses.extend(rule.phase.as_ref().map(|phase| describe_phase(phase, phase.degraded)));
+    clauses.extend(rule.required.iter().filter_map(|condition| when_false(condition, "")));
     if let Some(parts) = &rule.parts {
-        let prefix = format!("for {}, ", one(parts.called));
-        clauses.extend(parts.bad.iter().map(|failure| format!("{prefix}{}", bad(failure))));
-        clauses.extend(parts.good.iter().filter_map(|condition| when_false(condition, &prefix)));
+        let prefix = format!("for {}, ", with_article(parts.noun));
+        clauses.extend(parts.failures.iter().map(|failure| format!("{prefix}{}", describe_failure(failure))));
+        clauses.extend(parts.required.iter().filter_map(|condition| when_false(condition, &prefix)));
     }
     clauses
 }
 
-fn bad(bad: &Bad) -> String {
+fn describe_failure(bad: &FailureCondition) -> String {
     let unless =
         if bad.unless.is_empty() { String::new() } else { format!(" (except with reason {})", bad.unless.join(", ")) };
     format!("{} is True{unless}", bad.name)
 }
 
-fn when_false(condition: &Good, prefix: &str) -> Option<String> {
+fn when_false(condition: &RequiredCondition, prefix: &str) -> Option<String> {
     let reasons = condition.unless.join(", ");
     Some(match (condition.when_false, condition.unless.is_empty()) {
         (WhenFalse::Degraded, true) => format!("{prefix}{} is False", condition.name),
         (WhenFalse::Degraded, false) => format!("{prefix}{} is False (except with reason {reasons})", condition.name),
         (WhenFalse::Progressing, true) => return None,
         (WhenFalse::Progressing, false) => format!("{prefix}{} is False with reason {reasons}", condition.name),
-        (WhenFalse::AsSevere, _) => format!("{prefix}{} is False with severity Error", condition.name),
+        (WhenFalse::BySeverity, _) => format!("{prefix}{} is False with severity Error", condition.name),
     })
 }
 
-fn words_of(phase: &Phase, values: &[&str]) -> String {
-    format!("`{}` is {}", phase.called(), values.join(", "))
+fn describe_phase(phase: &Phase, values: &[&str]) -> String {
+    format!("`{}` is {}", phase.field_name(), values.join(", "))
 }
 
-fn rest(rule: &Rule) -> Vec<String> {
-    let describe = |rest: &Rest| match rest {
-        Rest::Flag(pointer) => format!("`{}`", pointer.trim_start_matches('/').replace('/', ".")),
-        Rest::Is(pointer, value) => format!("`{}: {value}`", pointer.trim_start_matches('/').replace('/', ".")),
-        Rest::Annotation(name, "") => format!("annotation `{name}`"),
-        Rest::Annotation(name, value) => format!("annotation `{name}: {value}`"),
-        Rest::Condition(name) => format!("condition {name} is True"),
+fn paused(rule: &Rule) -> Vec<String> {
+    let describe = |rest: &PauseSignal| match rest {
+        PauseSignal::Flag(pointer) => format!("`{}`", pointer.trim_start_matches('/').replace('/', ".")),
+        PauseSignal::Is(pointer, value) => format!("`{}: {value}`", pointer.trim_start_matches('/').replace('/', ".")),
+        PauseSignal::Annotation(name, "") => format!("annotation `{name}`"),
+        PauseSignal::Annotation(name, value) => format!("annotation `{name}: {value}`"),
+        PauseSignal::Condition(name) => format!("condition {name} is True"),
     };
-    rule.rest.iter().map(describe).collect()
+    rule.paused.iter().map(describe).collect()
 }

@@ -19,18 +19,18 @@ pub(super) use rule::Rule;
 
 /// How the library assesses a kind.
 #[derive(Clone, Copy)]
-pub(super) enum Known {
+pub(super) enum KindHealth {
     /// No controller writes a status, so the object is Healthy as soon as it exists.
-    Silent,
-    By(&'static Rule),
+    NoStatus,
+    Rule(&'static Rule),
 }
 
 /// Looks up a kind; `None` if the library has no entry for it.
-pub(super) fn known(kind: &GroupKind) -> Option<Known> {
+pub(super) fn lookup(kind: &GroupKind) -> Option<KindHealth> {
     let rows = table::LIBRARY.iter().flat_map(|family| family.rows);
     let mut rows = rows.filter(|row| row.group == kind.group);
     let row = rows.find(|row| row.kinds.contains(&kind.kind.as_str()) || row.kinds == table::ANY)?;
-    Some(row.known)
+    Some(row.health)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Declarative rules for reading health from an object's status.
 
 use proto_model::object;
-use proto_model::report::cut;
+use proto_model::report::truncate_message;
 use serde_json::Value as Json;
 
 use super::super::conditions::{Condition, Conditions};
@@ -12,20 +12,20 @@ use super::super::{Assessment, generation_lag, text, worst};
 /// Healthy.
 pub(in crate::object::health) struct Rule {
     /// If any of these matches, the object is intentionally paused and counts as Healthy.
-    pub(super) rest: &'static [Rest],
+    pub(super) paused: &'static [PauseSignal],
     /// Some installations never write a status, so do not wait for one.
-    pub(super) may_stay_silent: bool,
+    pub(super) status_is_optional: bool,
     /// Degraded while one of these conditions is True.
-    pub(super) bad: &'static [Bad],
+    pub(super) failures: &'static [FailureCondition],
     /// Progressing while one of these conditions is True.
-    pub(super) busy: &'static [&'static str],
+    pub(super) progressing: &'static [&'static str],
     pub(super) phase: Option<Phase>,
     /// All of these conditions must be True.
-    pub(super) good: &'static [Good],
+    pub(super) required: &'static [RequiredCondition],
     /// Conditions that add detail to the message when a required one is not True.
-    pub(super) more: &'static [&'static str],
+    pub(super) details: &'static [&'static str],
     /// A custom function, which must check the observed generation itself.
-    pub(super) by_hand: Option<fn(&Json, &Conditions<'_>) -> Option<Assessment>>,
+    pub(super) custom: Option<fn(&Json, &Conditions<'_>) -> Option<Assessment>>,
     /// Nested statuses with their own conditions.
     pub(super) parts: Option<Parts>,
     /// Progressing while one of these conditions is True, even though all required ones are True.
@@ -33,7 +33,7 @@ pub(in crate::object::health) struct Rule {
 }
 
 /// A sign that an object is intentionally suspended, paused or disabled.
-pub(super) enum Rest {
+pub(super) enum PauseSignal {
     /// A field is true.
     Flag(&'static str),
     /// A field has this value.
@@ -45,21 +45,21 @@ pub(super) enum Rest {
 }
 
 /// A condition that means Degraded when it is True.
-pub(super) struct Bad {
+pub(super) struct FailureCondition {
     pub(super) name: &'static str,
     /// Reasons for which it is not a failure.
     pub(super) unless: &'static [&'static str],
 }
 
 /// A condition that must be True.
-pub(super) struct Good {
+pub(super) struct RequiredCondition {
     pub(super) name: &'static str,
     /// The health when it is False. Any other status except True means Progressing.
     pub(super) when_false: WhenFalse,
     /// Reasons that swap the meaning of False between Degraded and Progressing.
     pub(super) unless: &'static [&'static str],
     /// If false, the condition may be absent.
-    pub(super) is_needed: bool,
+    pub(super) must_exist: bool,
 }
 
 /// The health of an object whose required condition is False.
@@ -68,19 +68,19 @@ pub(super) enum WhenFalse {
     Degraded,
     Progressing,
     /// Degraded if the condition has severity Error, otherwise Progressing.
-    AsSevere,
+    BySeverity,
 }
 
 /// A status field with a fixed set of values, such as `phase`.
 pub(super) struct Phase {
     /// JSON pointer to the field.
-    pub(super) at: &'static str,
+    pub(super) pointer: &'static str,
     /// Values that are consistent with Healthy. Values in neither list mean Progressing.
     pub(super) healthy: &'static [&'static str],
     /// Values that mean Degraded.
     pub(super) degraded: &'static [&'static str],
     /// JSON pointers to explanatory messages. The first that is not empty is shown.
-    pub(super) why: &'static [&'static str],
+    pub(super) messages: &'static [&'static str],
 }
 
 /// A list in the status whose items have their own conditions.
@@ -88,53 +88,53 @@ pub(super) struct Parts {
     /// JSON pointer to the list.
     pub(super) list: &'static str,
     /// The noun for an item in messages, such as `listener`.
-    pub(super) called: &'static str,
+    pub(super) noun: &'static str,
     /// JSON pointers to the parts of an item's name.
     pub(super) name: &'static [&'static str],
-    pub(super) bad: &'static [Bad],
-    pub(super) good: &'static [Good],
+    pub(super) failures: &'static [FailureCondition],
+    pub(super) required: &'static [RequiredCondition],
     /// Whether at least one item must refer to the current generation.
-    pub(super) is_needed: bool,
+    pub(super) must_exist: bool,
 }
 
 impl Rule {
     /// A rule without any tests.
     pub(super) const NONE: Self = Self {
-        rest: &[],
-        may_stay_silent: false,
-        bad: &[],
-        busy: &[],
+        paused: &[],
+        status_is_optional: false,
+        failures: &[],
+        progressing: &[],
         phase: None,
-        good: &[],
-        more: &[],
-        by_hand: None,
+        required: &[],
+        details: &[],
+        custom: None,
         parts: None,
         finishing: &[],
     };
 
     /// Assesses an object that is not being deleted.
     pub(in crate::object::health) fn assess(&self, object: &Json, conditions: &Conditions<'_>) -> Assessment {
-        if self.rest.iter().any(|pause| pause.holds(object, conditions)) {
+        if self.paused.iter().any(|pause| pause.matches(object, conditions)) {
             return Assessment::healthy();
         }
         if !conditions.has_status {
-            return Assessment { lacks_status: !self.may_stay_silent, ..Assessment::healthy() };
+            return Assessment { lacks_status: !self.status_is_optional, ..Assessment::healthy() };
         }
         self.lag(object, conditions)
-            .or_else(|| trouble(self.bad, conditions))
-            .or_else(|| busy(self.busy, conditions))
-            .or_else(|| self.objection(object, conditions))
-            .or_else(|| busy(self.finishing, conditions))
+            .or_else(|| first_failure(self.failures, conditions))
+            .or_else(|| first_in_progress(self.progressing, conditions))
+            .or_else(|| self.worst_finding(object, conditions))
+            .or_else(|| first_in_progress(self.finishing, conditions))
             .unwrap_or_else(Assessment::healthy)
     }
 
     /// The reason that the object is not Healthy, preferring Degraded over Progressing.
-    fn objection(&self, object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
+    fn worst_finding(&self, object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
         let findings = [
-            self.phase.as_ref().and_then(|phase| phase.objection(object)),
-            shortcoming(self.good, conditions).map(|found| self.with_more(found, conditions)),
-            self.by_hand.and_then(|assess| assess(object, conditions)),
-            self.parts.as_ref().and_then(|parts| parts.objection(object)),
+            self.phase.as_ref().and_then(|phase| phase.finding(object)),
+            first_unmet(self.required, conditions).map(|found| self.with_details(found, conditions)),
+            self.custom.and_then(|assess| assess(object, conditions)),
+            self.parts.as_ref().and_then(|parts| parts.finding(object)),
         ];
         worst(findings.into_iter().flatten())
     }
@@ -142,27 +142,28 @@ impl Rule {
     /// Some controllers update `status.observedGeneration` only after a success, so the deciding condition's own
     /// `observedGeneration` takes precedence.
     fn lag(&self, object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
-        if self.by_hand.is_some() {
+        if self.custom.is_some() {
             return None;
         }
-        let deciding = self.good.iter().find_map(|required| conditions.get(required.name));
-        let is_up_to_date = deciding.is_some_and(|condition| condition.is_dated && condition.is_current);
+        let deciding = self.required.iter().find_map(|required| conditions.get(required.name));
+        let is_up_to_date = deciding.is_some_and(|condition| condition.has_generation && condition.is_current);
         if is_up_to_date { None } else { generation_lag(object) }
     }
 
-    fn with_more(&self, found: Assessment, conditions: &Conditions<'_>) -> Assessment {
-        let detail = self.more.iter().find_map(|name| conditions.get(name).filter(|detail| detail.status == "False"));
+    fn with_details(&self, found: Assessment, conditions: &Conditions<'_>) -> Assessment {
+        let detail =
+            self.details.iter().find_map(|name| conditions.get(name).filter(|detail| detail.status == "False"));
         match detail {
             Some(detail) if !detail.reason.is_empty() => {
-                Assessment { message: cut(&format!("{}; {}", found.message, detail.say())), ..found }
+                Assessment { message: truncate_message(&format!("{}; {}", found.message, detail.describe())), ..found }
             }
             _ => found,
         }
     }
 }
 
-impl Rest {
-    fn holds(&self, object: &Json, conditions: &Conditions<'_>) -> bool {
+impl PauseSignal {
+    fn matches(&self, object: &Json, conditions: &Conditions<'_>) -> bool {
         match self {
             Self::Flag(pointer) => object.pointer(pointer).and_then(Json::as_bool).unwrap_or(false),
             Self::Is(pointer, value) => text(object, pointer) == *value,
@@ -175,68 +176,68 @@ impl Rest {
 }
 
 /// Reports the first failure condition that is True.
-fn trouble(failure: &[Bad], conditions: &Conditions<'_>) -> Option<Assessment> {
+fn first_failure(failure: &[FailureCondition], conditions: &Conditions<'_>) -> Option<Assessment> {
     failure.iter().find_map(|failure| {
         let found = conditions.when_true(failure.name).filter(|condition| condition.is_current)?;
-        (!failure.unless.contains(&found.reason)).then(|| Assessment::degraded(found.say()))
+        (!failure.unless.contains(&found.reason)).then(|| Assessment::degraded(found.describe()))
     })
 }
 
 /// Reports the first of these conditions that is True for the current generation.
-fn busy(names: &[&str], conditions: &Conditions<'_>) -> Option<Assessment> {
+fn first_in_progress(names: &[&str], conditions: &Conditions<'_>) -> Option<Assessment> {
     let mut found = names.iter().filter_map(|name| conditions.when_true(name));
-    found.find(|condition| condition.is_current).map(|condition| Assessment::progressing(condition.say()))
+    found.find(|condition| condition.is_current).map(|condition| Assessment::progressing(condition.describe()))
 }
 
 /// Reports the first required condition that is not True, preferring one that means Degraded.
-fn shortcoming(required: &[Good], conditions: &Conditions<'_>) -> Option<Assessment> {
-    worst(required.iter().filter_map(|required| required.objection(conditions)))
+fn first_unmet(required: &[RequiredCondition], conditions: &Conditions<'_>) -> Option<Assessment> {
+    worst(required.iter().filter_map(|required| required.finding(conditions)))
 }
 
-impl Good {
-    fn objection(&self, conditions: &Conditions<'_>) -> Option<Assessment> {
+impl RequiredCondition {
+    fn finding(&self, conditions: &Conditions<'_>) -> Option<Assessment> {
         let name = self.name;
         match conditions.get(name) {
-            None if self.is_needed => Some(Assessment::progressing(format!("has no condition {name} yet"))),
+            None if self.must_exist => Some(Assessment::progressing(format!("has no condition {name} yet"))),
             None => None,
             Some(condition) if !condition.is_current => {
                 Some(Assessment::progressing(format!("condition {name} refers to an older generation")))
             }
             Some(condition) if condition.status == "True" => None,
-            Some(condition) if condition.status == "False" && self.is_trouble(condition) => {
-                Some(Assessment::degraded(condition.say()))
+            Some(condition) if condition.status == "False" && self.is_degraded(condition) => {
+                Some(Assessment::degraded(condition.describe()))
             }
-            Some(condition) => Some(Assessment::progressing(condition.say())),
+            Some(condition) => Some(Assessment::progressing(condition.describe())),
         }
     }
 
-    fn is_trouble(&self, condition: &Condition<'_>) -> bool {
+    fn is_degraded(&self, condition: &Condition<'_>) -> bool {
         let is_exception = self.unless.contains(&condition.reason);
         match self.when_false {
             WhenFalse::Degraded => !is_exception,
             WhenFalse::Progressing => is_exception,
-            WhenFalse::AsSevere => condition.severity == "Error",
+            WhenFalse::BySeverity => condition.severity == "Error",
         }
     }
 }
 
 impl Phase {
     /// The field's name: the last segment of its pointer.
-    pub(super) fn called(&self) -> &'static str {
-        self.at.rsplit('/').next().unwrap_or(self.at)
+    pub(super) fn field_name(&self) -> &'static str {
+        self.pointer.rsplit('/').next().unwrap_or(self.pointer)
     }
 
-    fn objection(&self, object: &Json) -> Option<Assessment> {
-        let (field, phase) = (self.called(), text(object, self.at));
+    fn finding(&self, object: &Json) -> Option<Assessment> {
+        let (field, phase) = (self.field_name(), text(object, self.pointer));
         if phase.is_empty() {
             return Some(Assessment::progressing(format!("has no {field} yet")));
         }
         if self.healthy.contains(&phase) {
             return None;
         }
-        let reason = self.why.iter().map(|pointer| text(object, pointer)).find(|reason| !reason.is_empty());
+        let reason = self.messages.iter().map(|pointer| text(object, pointer)).find(|reason| !reason.is_empty());
         let message = match reason {
-            Some(reason) => cut(&format!("{field} is {phase}: {reason}")),
+            Some(reason) => truncate_message(&format!("{field} is {phase}: {reason}")),
             None => format!("{field} is {phase}"),
         };
         let is_degraded = self.degraded.contains(&phase);
@@ -245,7 +246,7 @@ impl Phase {
 }
 
 impl Parts {
-    fn objection(&self, object: &Json) -> Option<Assessment> {
+    fn finding(&self, object: &Json) -> Option<Assessment> {
         let items = object.pointer(self.list).and_then(Json::as_array).map(Vec::as_slice).unwrap_or_default();
         let parts: Vec<(&Json, Conditions<'_>)> = items
             .iter()
@@ -253,12 +254,12 @@ impl Parts {
             // Outdated items belong to references that were removed from the spec.
             .filter(|(_, conditions)| conditions.is_any_current())
             .collect();
-        if self.is_needed && parts.is_empty() {
-            return Some(Assessment::progressing(format!("no {} has reported a status yet", self.called)));
+        if self.must_exist && parts.is_empty() {
+            return Some(Assessment::progressing(format!("no {} has reported a status yet", self.noun)));
         }
         worst(parts.iter().filter_map(|(item, conditions)| {
-            let found = trouble(self.bad, conditions).or_else(|| shortcoming(self.good, conditions))?;
-            let message = cut(&format!("{} {}: {}", self.called, self.name_of(item), found.message));
+            let found = first_failure(self.failures, conditions).or_else(|| first_unmet(self.required, conditions))?;
+            let message = truncate_message(&format!("{} {}: {}", self.noun, self.name_of(item), found.message));
             Some(Assessment { message, ..found })
         }))
     }

@@ -7,8 +7,8 @@ mod openshift;
 mod platform;
 mod storage;
 
-use super::Known;
-use super::rule::{Bad, Good, Rule, WhenFalse};
+use super::KindHealth;
+use super::rule::{FailureCondition, RequiredCondition, Rule, WhenFalse};
 use data::{CLOUD_NATIVE_PG, STRIMZI};
 use delivery::{ARGO, CERT_MANAGER, FLAGGER, FLUX};
 use network::{GATEWAY, ISTIO, KNATIVE};
@@ -27,52 +27,52 @@ pub(super) struct Family {
 pub(super) struct Row {
     pub(super) group: &'static str,
     pub(super) kinds: &'static [&'static str],
-    pub(super) known: Known,
+    pub(super) health: KindHealth,
 }
 
 /// Every kind of a group.
 pub(super) const ANY: &[&str] = &["*"];
 
-const fn by(group: &'static str, kinds: &'static [&'static str], rule: &'static Rule) -> Row {
-    Row { group, kinds, known: Known::By(rule) }
+const fn with_rule(group: &'static str, kinds: &'static [&'static str], rule: &'static Rule) -> Row {
+    Row { group, kinds, health: KindHealth::Rule(rule) }
 }
 
-const fn silent(group: &'static str, kinds: &'static [&'static str]) -> Row {
-    Row { group, kinds, known: Known::Silent }
+const fn without_status(group: &'static str, kinds: &'static [&'static str]) -> Row {
+    Row { group, kinds, health: KindHealth::NoStatus }
 }
 
-const fn bad(name: &'static str) -> Bad {
-    Bad { name, unless: &[] }
+const fn degraded_if(name: &'static str) -> FailureCondition {
+    FailureCondition { name, unless: &[] }
 }
 
 /// A condition that must exist and be True. False means Degraded.
-const fn good(name: &'static str) -> Good {
-    Good { name, when_false: WhenFalse::Degraded, unless: &[], is_needed: true }
+const fn must_be_true(name: &'static str) -> RequiredCondition {
+    RequiredCondition { name, when_false: WhenFalse::Degraded, unless: &[], must_exist: true }
 }
 
-impl Good {
+impl RequiredCondition {
     /// These reasons swap the meaning of False between Degraded and Progressing.
     const fn unless(self, reasons: &'static [&'static str]) -> Self {
         Self { unless: reasons, ..self }
     }
 
-    const fn if_there(self) -> Self {
-        Self { is_needed: false, ..self }
+    const fn if_present(self) -> Self {
+        Self { must_exist: false, ..self }
     }
 
     /// False means Progressing instead of Degraded.
-    const fn mild(self) -> Self {
+    const fn or_progressing(self) -> Self {
         Self { when_false: WhenFalse::Progressing, ..self }
     }
 
     /// False means Degraded only with severity Error.
     const fn by_severity(self) -> Self {
-        Self { when_false: WhenFalse::AsSevere, ..self }
+        Self { when_false: WhenFalse::BySeverity, ..self }
     }
 }
 
 /// The common convention: Ready is True when healthy, False on failure and Unknown in between.
-const READY: Rule = Rule { good: &[good("Ready")], ..Rule::NONE };
+const READY: Rule = Rule { required: &[must_be_true("Ready")], ..Rule::NONE };
 
 pub(super) const LIBRARY: &[Family] = &[
     Family { name: "cert-manager", rows: CERT_MANAGER },

@@ -15,7 +15,7 @@ use crate::port::Depth;
 
 struct Case {
     /// The expected health.
-    wanted: String,
+    expected: String,
     name: String,
     object: Json,
 }
@@ -43,7 +43,7 @@ fn read(path: &Path) -> Vec<Case> {
                 panic!("{}: a document must begin with `# Health: description`, not {heading:?}", path.display());
             };
             let object = serde_saphyr::from_str(document).unwrap_or_else(|error| panic!("{heading}: {error}"));
-            Case { wanted: expected_health.into(), name: name.into(), object }
+            Case { expected: expected_health.into(), name: name.into(), object }
         })
         .collect()
 }
@@ -68,8 +68,8 @@ fn sample_objects_have_the_expected_health() {
             let identity = object::identity(&case.object).unwrap();
             let assessment = assess(&identity.kind, &case.object, &Checks::default());
             let line = format!("{}: {}\n  {identity}: {}\n", assessment.health, case.name, assessment.message);
-            if assessment.health.to_string() != case.wanted {
-                mismatches.push_str(&format!("expected {} for {line}", case.wanted));
+            if assessment.health.to_string() != case.expected {
+                mismatches.push_str(&format!("expected {} for {line}", case.expected));
             }
             assert_eq!(assessment.health == Health::Healthy, assessment.message.is_empty(), "{line}");
             found.push_str(&line);
@@ -85,7 +85,7 @@ fn every_rule_has_an_object_that_is_healthy_and_one_that_is_not() {
     let all: Vec<(GroupKind, String)> = cases()
         .into_iter()
         .flat_map(|(_, cases)| cases)
-        .map(|case| (object::identity(&case.object).unwrap().kind, case.wanted))
+        .map(|case| (object::identity(&case.object).unwrap().kind, case.expected))
         .collect();
     let mut missing = String::new();
     for row in table::LIBRARY.iter().flat_map(|family| family.rows) {
@@ -95,7 +95,7 @@ fn every_rule_has_an_object_that_is_healthy_and_one_that_is_not() {
         let has = |healthy: bool| {
             all.iter().any(|(kind, expected_health)| is_in_row(kind) && (expected_health == "Healthy") == healthy)
         };
-        let has_no_status = matches!(row.known, Known::Silent);
+        let has_no_status = matches!(row.health, KindHealth::NoStatus);
         if !has(true) || !(has_no_status || has(false)) {
             missing.push_str(&format!("{}\n", markdown::kinds(row)));
         }

@@ -1,19 +1,22 @@
 //! Rules for CloudNativePG and Strimzi.
 
 use super::super::custom;
-use super::super::rule::{Bad, Phase, Rest, Rule};
-use super::{ANY, Row, by, good, silent};
+use super::super::rule::{FailureCondition, PauseSignal, Phase, Rule};
+use super::{ANY, Row, must_be_true, with_rule, without_status};
 
-const APPLIED: Rule = Rule { by_hand: Some(custom::applied), ..Rule::NONE };
+const APPLIED: Rule = Rule { custom: Some(custom::applied), ..Rule::NONE };
 
 pub(super) const CLOUD_NATIVE_PG: &[Row] = &[
-    by(
+    with_rule(
         "postgresql.cnpg.io",
         &["Cluster"],
         &Rule {
-            rest: &[Rest::Annotation("cnpg.io/reconciliationLoop", "disabled"), Rest::Condition("cnpg.io/hibernation")],
+            paused: &[
+                PauseSignal::Annotation("cnpg.io/reconciliationLoop", "disabled"),
+                PauseSignal::Condition("cnpg.io/hibernation"),
+            ],
             phase: Some(Phase {
-                at: "/status/phase",
+                pointer: "/status/phase",
                 healthy: &["Cluster in healthy state"],
                 degraded: &[
                     "Failing over",
@@ -26,68 +29,79 @@ pub(super) const CLOUD_NATIVE_PG: &[Row] = &[
                     "Cluster is unrecoverable and needs manual intervention",
                     "Cluster is in an unrecoverable state, needs manual intervention",
                 ],
-                why: &["/status/phaseReason"],
+                messages: &["/status/phaseReason"],
             }),
-            good: &[good("Ready").mild().if_there(), good("cnpg.io/hibernation").mild().if_there()],
+            required: &[
+                must_be_true("Ready").or_progressing().if_present(),
+                must_be_true("cnpg.io/hibernation").or_progressing().if_present(),
+            ],
             ..Rule::NONE
         },
     ),
-    by(
+    with_rule(
         "postgresql.cnpg.io",
         &["Backup"],
         &Rule {
             phase: Some(Phase {
-                at: "/status/phase",
+                pointer: "/status/phase",
                 healthy: &["completed"],
                 degraded: &["failed", "walArchivingFailing"],
-                why: &["/status/error"],
+                messages: &["/status/error"],
             }),
             ..Rule::NONE
         },
     ),
-    silent("postgresql.cnpg.io", &["ScheduledBackup", "ImageCatalog", "ClusterImageCatalog"]),
-    by("postgresql.cnpg.io", &["Pooler"], &Rule { by_hand: Some(custom::pooler), ..Rule::NONE }),
-    by("postgresql.cnpg.io", &["Database", "Publication", "Subscription"], &APPLIED),
-    silent("barmancloud.cnpg.io", &["ObjectStore"]),
+    without_status("postgresql.cnpg.io", &["ScheduledBackup", "ImageCatalog", "ClusterImageCatalog"]),
+    with_rule("postgresql.cnpg.io", &["Pooler"], &Rule { custom: Some(custom::pooler), ..Rule::NONE }),
+    with_rule("postgresql.cnpg.io", &["Database", "Publication", "Subscription"], &APPLIED),
+    without_status("barmancloud.cnpg.io", &["ObjectStore"]),
 ];
 
-const STRIMZI_REST: &[Rest] =
-    &[Rest::Annotation("strimzi.io/pause-reconciliation", "true"), Rest::Condition("ReconciliationPaused")];
-const STRIMZI_BAD: &[Bad] = &[Bad { name: "NotReady", unless: &["Creating"] }];
+const STRIMZI_PAUSED: &[PauseSignal] = &[
+    PauseSignal::Annotation("strimzi.io/pause-reconciliation", "true"),
+    PauseSignal::Condition("ReconciliationPaused"),
+];
+const STRIMZI_FAILURES: &[FailureCondition] = &[FailureCondition { name: "NotReady", unless: &["Creating"] }];
 
 pub(super) const STRIMZI: &[Row] = &[
-    by(
+    with_rule(
         "kafka.strimzi.io",
         &["KafkaNodePool"],
         &Rule {
-            rest: STRIMZI_REST,
-            bad: STRIMZI_BAD,
-            busy: &["NotReady"],
-            good: &[good("Ready").if_there()],
+            paused: STRIMZI_PAUSED,
+            failures: STRIMZI_FAILURES,
+            progressing: &["NotReady"],
+            required: &[must_be_true("Ready").if_present()],
             ..Rule::NONE
         },
     ),
     // A proposal waits for manual approval, and a stopped rebalance was stopped on purpose.
-    by(
+    with_rule(
         "kafka.strimzi.io",
         &["KafkaRebalance"],
         &Rule {
-            rest: &[
-                Rest::Annotation("strimzi.io/pause-reconciliation", "true"),
-                Rest::Condition("ReconciliationPaused"),
-                Rest::Condition("ProposalReady"),
-                Rest::Condition("Stopped"),
+            paused: &[
+                PauseSignal::Annotation("strimzi.io/pause-reconciliation", "true"),
+                PauseSignal::Condition("ReconciliationPaused"),
+                PauseSignal::Condition("ProposalReady"),
+                PauseSignal::Condition("Stopped"),
             ],
-            bad: STRIMZI_BAD,
-            busy: &["NotReady"],
-            good: &[good("Ready")],
+            failures: STRIMZI_FAILURES,
+            progressing: &["NotReady"],
+            required: &[must_be_true("Ready")],
             ..Rule::NONE
         },
     ),
-    by(
+    with_rule(
         "kafka.strimzi.io",
         ANY,
-        &Rule { rest: STRIMZI_REST, bad: STRIMZI_BAD, busy: &["NotReady"], good: &[good("Ready")], ..Rule::NONE },
+        &Rule {
+            paused: STRIMZI_PAUSED,
+            failures: STRIMZI_FAILURES,
+            progressing: &["NotReady"],
+            required: &[must_be_true("Ready")],
+            ..Rule::NONE
+        },
     ),
-    by("core.strimzi.io", &["StrimziPodSet"], &Rule { by_hand: Some(custom::pod_set), ..Rule::NONE }),
+    with_rule("core.strimzi.io", &["StrimziPodSet"], &Rule { custom: Some(custom::pod_set), ..Rule::NONE }),
 ];

@@ -1,163 +1,167 @@
 //! Rules for cert-manager, Argo, Flux and Flagger.
 
 use super::super::custom;
-use super::super::rule::{Good, Phase, Rest, Rule};
-use super::{READY, Row, bad, by, good, silent};
+use super::super::rule::{PauseSignal, Phase, RequiredCondition, Rule};
+use super::{READY, Row, degraded_if, must_be_true, with_rule, without_status};
 
 pub(super) const CERT_MANAGER: &[Row] = &[
-    by(
+    with_rule(
         "cert-manager.io",
         &["Certificate"],
-        &Rule { busy: &["Issuing"], good: &[good("Ready")], more: &["Issuing"], ..Rule::NONE },
+        &Rule { progressing: &["Issuing"], required: &[must_be_true("Ready")], details: &["Issuing"], ..Rule::NONE },
     ),
-    by(
+    with_rule(
         "cert-manager.io",
         &["CertificateRequest"],
         &Rule {
-            bad: &[bad("Denied"), bad("InvalidRequest")],
-            good: &[good("Ready").unless(&["Pending"])],
+            failures: &[degraded_if("Denied"), degraded_if("InvalidRequest")],
+            required: &[must_be_true("Ready").unless(&["Pending"])],
             ..Rule::NONE
         },
     ),
-    by("cert-manager.io", &["Issuer", "ClusterIssuer"], &READY),
-    by(
+    with_rule("cert-manager.io", &["Issuer", "ClusterIssuer"], &READY),
+    with_rule(
         "acme.cert-manager.io",
         &["Order", "Challenge"],
         &Rule {
             phase: Some(Phase {
-                at: "/status/state",
+                pointer: "/status/state",
                 healthy: &["valid"],
                 degraded: &["invalid", "expired", "errored"],
-                why: &["/status/reason"],
+                messages: &["/status/reason"],
             }),
             ..Rule::NONE
         },
     ),
-    by("trust.cert-manager.io", &["Bundle"], &Rule { good: &[good("Synced")], ..Rule::NONE }),
+    with_rule("trust.cert-manager.io", &["Bundle"], &Rule { required: &[must_be_true("Synced")], ..Rule::NONE }),
 ];
 
 /// Argo Rollouts resources that run to completion.
 const RUN: Rule = Rule {
     phase: Some(Phase {
-        at: "/status/phase",
+        pointer: "/status/phase",
         healthy: &["Successful"],
         degraded: &["Failed", "Error", "Inconclusive"],
-        why: &["/status/message"],
+        messages: &["/status/message"],
     }),
     ..Rule::NONE
 };
 
 pub(super) const ARGO: &[Row] = &[
-    by("argoproj.io", &["Rollout"], &Rule { by_hand: Some(custom::rollout), ..Rule::NONE }),
-    by("argoproj.io", &["AnalysisRun", "Experiment"], &RUN),
-    silent("argoproj.io", &["AnalysisTemplate", "ClusterAnalysisTemplate"]),
-    by("argoproj.io", &["Application"], &Rule { by_hand: Some(custom::application), ..Rule::NONE }),
-    by(
+    with_rule("argoproj.io", &["Rollout"], &Rule { custom: Some(custom::rollout), ..Rule::NONE }),
+    with_rule("argoproj.io", &["AnalysisRun", "Experiment"], &RUN),
+    without_status("argoproj.io", &["AnalysisTemplate", "ClusterAnalysisTemplate"]),
+    with_rule("argoproj.io", &["Application"], &Rule { custom: Some(custom::application), ..Rule::NONE }),
+    with_rule(
         "argoproj.io",
         &["ApplicationSet"],
         &Rule {
-            bad: &[bad("ErrorOccurred")],
-            busy: &["RolloutProgressing"],
-            good: &[good("ResourcesUpToDate")],
+            failures: &[degraded_if("ErrorOccurred")],
+            progressing: &["RolloutProgressing"],
+            required: &[must_be_true("ResourcesUpToDate")],
             ..Rule::NONE
         },
     ),
-    silent("argoproj.io", &["AppProject"]),
-    by(
+    without_status("argoproj.io", &["AppProject"]),
+    with_rule(
         "argoproj.io",
         &["Workflow"],
         &Rule {
-            rest: &[Rest::Flag("/spec/suspend")],
+            paused: &[PauseSignal::Flag("/spec/suspend")],
             phase: Some(Phase {
-                at: "/status/phase",
+                pointer: "/status/phase",
                 healthy: &["Succeeded"],
                 degraded: &["Failed", "Error"],
-                why: &["/status/message"],
+                messages: &["/status/message"],
             }),
             ..Rule::NONE
         },
     ),
-    by(
+    with_rule(
         "argoproj.io",
         &["CronWorkflow"],
         &Rule {
-            rest: &[Rest::Flag("/spec/suspend")],
-            may_stay_silent: true,
-            bad: &[bad("SpecError"), bad("SubmissionError")],
+            paused: &[PauseSignal::Flag("/spec/suspend")],
+            status_is_optional: true,
+            failures: &[degraded_if("SpecError"), degraded_if("SubmissionError")],
             ..Rule::NONE
         },
     ),
-    silent("argoproj.io", &["WorkflowTemplate", "ClusterWorkflowTemplate"]),
+    without_status("argoproj.io", &["WorkflowTemplate", "ClusterWorkflowTemplate"]),
 ];
 
-const FLUX_READY: &[Good] = &[good("Ready").unless(&["Progressing", "ProgressingWithRetry", "DependencyNotReady"])];
+const FLUX_READY: &[RequiredCondition] =
+    &[must_be_true("Ready").unless(&["Progressing", "ProgressingWithRetry", "DependencyNotReady"])];
 
 const FLUX_RULE: Rule = Rule {
-    rest: &[Rest::Flag("/spec/suspend"), Rest::Annotation("fluxcd.controlplane.io/reconcile", "disabled")],
-    bad: &[bad("Stalled")],
-    good: FLUX_READY,
+    paused: &[
+        PauseSignal::Flag("/spec/suspend"),
+        PauseSignal::Annotation("fluxcd.controlplane.io/reconcile", "disabled"),
+    ],
+    failures: &[degraded_if("Stalled")],
+    required: FLUX_READY,
     finishing: &["Reconciling"],
     ..Rule::NONE
 };
 
 pub(super) const FLUX: &[Row] = &[
-    by("kustomize.toolkit.fluxcd.io", &["Kustomization"], &FLUX_RULE),
-    by("helm.toolkit.fluxcd.io", &["HelmRelease"], &FLUX_RULE),
+    with_rule("kustomize.toolkit.fluxcd.io", &["Kustomization"], &FLUX_RULE),
+    with_rule("helm.toolkit.fluxcd.io", &["HelmRelease"], &FLUX_RULE),
     // A HelmRepository of type `oci` is only a reference and never gets a status.
-    by(
+    with_rule(
         "source.toolkit.fluxcd.io",
         &["HelmRepository"],
         &Rule {
-            rest: &[Rest::Flag("/spec/suspend"), Rest::Is("/spec/type", "oci")],
-            bad: &[bad("Stalled")],
-            good: FLUX_READY,
+            paused: &[PauseSignal::Flag("/spec/suspend"), PauseSignal::Is("/spec/type", "oci")],
+            failures: &[degraded_if("Stalled")],
+            required: FLUX_READY,
             finishing: &["Reconciling"],
             ..Rule::NONE
         },
     ),
-    by(
+    with_rule(
         "source.toolkit.fluxcd.io",
         &["GitRepository", "OCIRepository", "HelmChart", "Bucket", "ExternalArtifact"],
         &FLUX_RULE,
     ),
     // For these kinds DependencyNotReady indicates a dangling reference, so it counts as Degraded.
-    by(
+    with_rule(
         "image.toolkit.fluxcd.io",
         &["ImageRepository", "ImagePolicy", "ImageUpdateAutomation"],
         &Rule {
-            rest: &[Rest::Flag("/spec/suspend")],
-            bad: &[bad("Stalled")],
-            good: &[good("Ready").unless(&["Progressing", "ProgressingWithRetry"])],
+            paused: &[PauseSignal::Flag("/spec/suspend")],
+            failures: &[degraded_if("Stalled")],
+            required: &[must_be_true("Ready").unless(&["Progressing", "ProgressingWithRetry"])],
             finishing: &["Reconciling"],
             ..Rule::NONE
         },
     ),
-    by("notification.toolkit.fluxcd.io", &["Receiver"], &FLUX_RULE),
+    with_rule("notification.toolkit.fluxcd.io", &["Receiver"], &FLUX_RULE),
     // Only old versions of these have a status.
-    by(
+    with_rule(
         "notification.toolkit.fluxcd.io",
         &["Alert", "Provider"],
         &Rule {
-            rest: &[Rest::Flag("/spec/suspend")],
-            may_stay_silent: true,
-            bad: &[bad("Stalled")],
-            good: &[good("Ready").if_there()],
+            paused: &[PauseSignal::Flag("/spec/suspend")],
+            status_is_optional: true,
+            failures: &[degraded_if("Stalled")],
+            required: &[must_be_true("Ready").if_present()],
             ..Rule::NONE
         },
     ),
-    by("fluxcd.controlplane.io", &["FluxInstance", "ResourceSet", "ResourceSetInputProvider"], &FLUX_RULE),
+    with_rule("fluxcd.controlplane.io", &["FluxInstance", "ResourceSet", "ResourceSetInputProvider"], &FLUX_RULE),
 ];
 
-pub(super) const FLAGGER: &[Row] = &[by(
+pub(super) const FLAGGER: &[Row] = &[with_rule(
     "flagger.app",
     &["Canary"],
     &Rule {
-        rest: &[Rest::Flag("/spec/suspend")],
+        paused: &[PauseSignal::Flag("/spec/suspend")],
         phase: Some(Phase {
-            at: "/status/phase",
+            pointer: "/status/phase",
             healthy: &["Initialized", "Succeeded"],
             degraded: &["Failed"],
-            why: &["/status/conditions/0/message"],
+            messages: &["/status/conditions/0/message"],
         }),
         ..Rule::NONE
     },

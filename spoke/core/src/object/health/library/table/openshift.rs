@@ -2,52 +2,60 @@
 
 use super::super::custom;
 use super::super::rule::{Parts, Phase, Rule};
-use super::{Row, bad, by, good};
+use super::{Row, degraded_if, must_be_true, with_rule};
 
 const INSTALL: Phase = Phase {
-    at: "/status/phase",
+    pointer: "/status/phase",
     healthy: &["Succeeded", "Complete"],
     degraded: &["Failed"],
-    why: &["/status/message"],
+    messages: &["/status/message"],
 };
 
 pub(super) const OLM: &[Row] = &[
-    by(
+    with_rule(
         "operators.coreos.com",
         &["Subscription"],
         &Rule {
-            bad: &[bad("ResolutionFailed"), bad("InstallPlanFailed"), bad("BundleUnpackFailed")],
-            by_hand: Some(custom::olm_subscription),
+            failures: &[
+                degraded_if("ResolutionFailed"),
+                degraded_if("InstallPlanFailed"),
+                degraded_if("BundleUnpackFailed"),
+            ],
+            custom: Some(custom::olm_subscription),
             ..Rule::NONE
         },
     ),
-    by("operators.coreos.com", &["ClusterServiceVersion", "InstallPlan"], &Rule { phase: Some(INSTALL), ..Rule::NONE }),
-    by(
+    with_rule(
+        "operators.coreos.com",
+        &["ClusterServiceVersion", "InstallPlan"],
+        &Rule { phase: Some(INSTALL), ..Rule::NONE },
+    ),
+    with_rule(
         "operators.coreos.com",
         &["CatalogSource"],
         &Rule {
             phase: Some(Phase {
-                at: "/status/connectionState/lastObservedState",
+                pointer: "/status/connectionState/lastObservedState",
                 healthy: &["READY", "IDLE"],
                 degraded: &["TRANSIENT_FAILURE"],
-                why: &["/status/message"],
+                messages: &["/status/message"],
             }),
             ..Rule::NONE
         },
     ),
 ];
 
-pub(super) const ROUTES: &[Row] = &[by(
+pub(super) const ROUTES: &[Row] = &[with_rule(
     "route.openshift.io",
     &["Route"],
     &Rule {
         parts: Some(Parts {
             list: "/status/ingress",
-            called: "router",
+            noun: "router",
             name: &["/routerName"],
-            bad: &[],
-            good: &[good("Admitted")],
-            is_needed: true,
+            failures: &[],
+            required: &[must_be_true("Admitted")],
+            must_exist: true,
         }),
         ..Rule::NONE
     },

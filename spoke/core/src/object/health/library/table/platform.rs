@@ -1,161 +1,180 @@
 //! Rules for Cluster API, the Prometheus operator, KEDA, External Secrets and Sealed Secrets.
 
 use super::super::custom;
-use super::super::rule::{Phase, Rest, Rule};
-use super::{ANY, READY, Row, bad, by, good, silent};
+use super::super::rule::{PauseSignal, Phase, Rule};
+use super::{ANY, READY, Row, degraded_if, must_be_true, with_rule, without_status};
 
 /// Cluster API objects are paused by a field or an annotation, and report it in a condition.
-const PAUSED: &[Rest] =
-    &[Rest::Flag("/spec/paused"), Rest::Annotation("cluster.x-k8s.io/paused", ""), Rest::Condition("Paused")];
+const PAUSED: &[PauseSignal] = &[
+    PauseSignal::Flag("/spec/paused"),
+    PauseSignal::Annotation("cluster.x-k8s.io/paused", ""),
+    PauseSignal::Condition("Paused"),
+];
 
 pub(super) const CLUSTER_API: &[Row] = &[
-    by(
+    with_rule(
         "cluster.x-k8s.io",
         &["Cluster"],
         &Rule {
-            rest: PAUSED,
+            paused: PAUSED,
             // Ready up to v1beta1, Available since v1beta2.
-            good: &[
-                good("Ready").by_severity().if_there(),
-                good("Available").mild().if_there(),
-                good("TopologyReconciled").mild().if_there(),
+            required: &[
+                must_be_true("Ready").by_severity().if_present(),
+                must_be_true("Available").or_progressing().if_present(),
+                must_be_true("TopologyReconciled").or_progressing().if_present(),
             ],
             phase: Some(Phase {
-                at: "/status/phase",
+                pointer: "/status/phase",
                 healthy: &["Provisioned"],
                 degraded: &["Failed", "Unknown"],
-                why: &["/status/failureMessage", "/status/failureReason"],
+                messages: &["/status/failureMessage", "/status/failureReason"],
             }),
             finishing: &["RollingOut", "Updating"],
             ..Rule::NONE
         },
     ),
-    by(
+    with_rule(
         "cluster.x-k8s.io",
         &["Machine"],
         &Rule {
-            rest: PAUSED,
+            paused: PAUSED,
             phase: Some(Phase {
-                at: "/status/phase",
+                pointer: "/status/phase",
                 healthy: &["Running"],
                 degraded: &["Failed"],
-                why: &["/status/failureMessage", "/status/failureReason"],
+                messages: &["/status/failureMessage", "/status/failureReason"],
             }),
-            good: &[good("Ready").by_severity().if_there(), good("Available").mild().if_there()],
+            required: &[
+                must_be_true("Ready").by_severity().if_present(),
+                must_be_true("Available").or_progressing().if_present(),
+            ],
             ..Rule::NONE
         },
     ),
-    by(
+    with_rule(
         "cluster.x-k8s.io",
         &["MachineDeployment"],
         &Rule {
-            rest: PAUSED,
+            paused: PAUSED,
             phase: Some(Phase {
-                at: "/status/phase",
+                pointer: "/status/phase",
                 healthy: &["Running"],
                 degraded: &["Failed"],
-                why: &["/status/failureMessage", "/status/failureReason"],
+                messages: &["/status/failureMessage", "/status/failureReason"],
             }),
-            by_hand: Some(custom::machines),
+            custom: Some(custom::machines),
             ..Rule::NONE
         },
     ),
-    by("cluster.x-k8s.io", &["MachineSet"], &Rule { rest: PAUSED, by_hand: Some(custom::machines), ..Rule::NONE }),
-    by(
+    with_rule(
+        "cluster.x-k8s.io",
+        &["MachineSet"],
+        &Rule { paused: PAUSED, custom: Some(custom::machines), ..Rule::NONE },
+    ),
+    with_rule(
         "cluster.x-k8s.io",
         &["MachinePool"],
         &Rule {
-            rest: PAUSED,
+            paused: PAUSED,
             phase: Some(Phase {
-                at: "/status/phase",
+                pointer: "/status/phase",
                 healthy: &["Running", "Scaling"],
                 degraded: &["Failed", "Unknown"],
-                why: &["/status/failureMessage", "/status/failureReason"],
+                messages: &["/status/failureMessage", "/status/failureReason"],
             }),
             ..Rule::NONE
         },
     ),
-    by(
+    with_rule(
         "cluster.x-k8s.io",
         &["MachineHealthCheck"],
-        &Rule { rest: PAUSED, by_hand: Some(custom::machine_health_check), ..Rule::NONE },
+        &Rule { paused: PAUSED, custom: Some(custom::machine_health_check), ..Rule::NONE },
     ),
-    by(
+    with_rule(
         "cluster.x-k8s.io",
         &["ClusterClass"],
-        &Rule { good: &[good("VariablesReady").if_there(), good("VariablesReconciled").if_there()], ..Rule::NONE },
+        &Rule {
+            required: &[must_be_true("VariablesReady").if_present(), must_be_true("VariablesReconciled").if_present()],
+            ..Rule::NONE
+        },
     ),
-    by(
+    with_rule(
         "controlplane.cluster.x-k8s.io",
         &["KubeadmControlPlane"],
         &Rule {
-            rest: PAUSED,
-            good: &[good("Ready").by_severity().if_there(), good("Available").mild().if_there()],
-            by_hand: Some(custom::machines),
+            paused: PAUSED,
+            required: &[
+                must_be_true("Ready").by_severity().if_present(),
+                must_be_true("Available").or_progressing().if_present(),
+            ],
+            custom: Some(custom::machines),
             finishing: &["RollingOut"],
             ..Rule::NONE
         },
     ),
-    by(
+    with_rule(
         "bootstrap.cluster.x-k8s.io",
         &["KubeadmConfig"],
-        &Rule { rest: PAUSED, good: &[good("Ready").by_severity()], ..Rule::NONE },
+        &Rule { paused: PAUSED, required: &[must_be_true("Ready").by_severity()], ..Rule::NONE },
     ),
-    by(
+    with_rule(
         "addons.cluster.x-k8s.io",
         &["ClusterResourceSet"],
-        &Rule { rest: PAUSED, good: &[good("ResourcesApplied").if_there()], ..Rule::NONE },
+        &Rule { paused: PAUSED, required: &[must_be_true("ResourcesApplied").if_present()], ..Rule::NONE },
     ),
-    silent("controlplane.cluster.x-k8s.io", &["KubeadmControlPlaneTemplate"]),
-    silent("bootstrap.cluster.x-k8s.io", &["KubeadmConfigTemplate"]),
+    without_status("controlplane.cluster.x-k8s.io", &["KubeadmControlPlaneTemplate"]),
+    without_status("bootstrap.cluster.x-k8s.io", &["KubeadmConfigTemplate"]),
 ];
 
 pub(super) const PROMETHEUS: &[Row] = &[
-    by(
+    with_rule(
         "monitoring.coreos.com",
         &["Prometheus", "PrometheusAgent", "Alertmanager", "ThanosRuler"],
         &Rule {
-            rest: &[Rest::Flag("/spec/paused")],
-            good: &[good("Reconciled").if_there(), good("Available").unless(&["SomePodsNotReady"])],
+            paused: &[PauseSignal::Flag("/spec/paused")],
+            required: &[
+                must_be_true("Reconciled").if_present(),
+                must_be_true("Available").unless(&["SomePodsNotReady"]),
+            ],
             ..Rule::NONE
         },
     ),
-    silent(
+    without_status(
         "monitoring.coreos.com",
         &["ServiceMonitor", "PodMonitor", "PrometheusRule", "Probe", "ScrapeConfig", "AlertmanagerConfig"],
     ),
 ];
 
-const SCALER_PAUSED: &[Rest] = &[
-    Rest::Annotation("autoscaling.keda.sh/paused", "true"),
-    Rest::Annotation("autoscaling.keda.sh/paused-replicas", ""),
-    Rest::Condition("Paused"),
+const SCALER_PAUSED: &[PauseSignal] = &[
+    PauseSignal::Annotation("autoscaling.keda.sh/paused", "true"),
+    PauseSignal::Annotation("autoscaling.keda.sh/paused-replicas", ""),
+    PauseSignal::Condition("Paused"),
 ];
 
 pub(super) const KEDA: &[Row] = &[
-    by(
+    with_rule(
         "keda.sh",
         &["ScaledObject", "ScaledJob"],
         &Rule {
-            rest: SCALER_PAUSED,
-            bad: &[bad("Fallback")],
-            good: &[good("Ready").unless(&["HPAMetricsUnavailable"])],
+            paused: SCALER_PAUSED,
+            failures: &[degraded_if("Fallback")],
+            required: &[must_be_true("Ready").unless(&["HPAMetricsUnavailable"])],
             ..Rule::NONE
         },
     ),
-    silent("keda.sh", &["TriggerAuthentication", "ClusterTriggerAuthentication"]),
-    by("http.keda.sh", &["HTTPScaledObject"], &READY),
+    without_status("keda.sh", &["TriggerAuthentication", "ClusterTriggerAuthentication"]),
+    with_rule("http.keda.sh", &["HTTPScaledObject"], &READY),
 ];
 
 pub(super) const EXTERNAL_SECRETS: &[Row] = &[
-    by("external-secrets.io", &["ExternalSecret", "SecretStore", "ClusterSecretStore", "PushSecret"], &READY),
-    by(
+    with_rule("external-secrets.io", &["ExternalSecret", "SecretStore", "ClusterSecretStore", "PushSecret"], &READY),
+    with_rule(
         "external-secrets.io",
         &["ClusterExternalSecret", "ClusterPushSecret"],
-        &Rule { by_hand: Some(custom::spread_secret), ..Rule::NONE },
+        &Rule { custom: Some(custom::cluster_secret), ..Rule::NONE },
     ),
-    silent("generators.external-secrets.io", ANY),
+    without_status("generators.external-secrets.io", ANY),
 ];
 
 pub(super) const SEALED_SECRETS: &[Row] =
-    &[by("bitnami.com", &["SealedSecret"], &Rule { good: &[good("Synced")], ..Rule::NONE })];
+    &[with_rule("bitnami.com", &["SealedSecret"], &Rule { required: &[must_be_true("Synced")], ..Rule::NONE })];
