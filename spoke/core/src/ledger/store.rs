@@ -50,7 +50,7 @@ impl WriteKind {
 }
 
 pub(crate) enum WriteResult {
-    Committed(Commit),
+    Committed(Box<Commit>),
     /// The change did not fit and was deferred. The previous ledger stays in effect.
     Rejected {
         session: u64,
@@ -357,7 +357,7 @@ impl LedgerStore {
             self.durable_session_token = session_token;
         }
         Some(match self.pending.take_if(|_| write.kind == WriteKind::Change) {
-            Some(change) => WriteResult::Committed(self.commit(change)),
+            Some(change) => WriteResult::Committed(Box::new(self.commit(change))),
             None => WriteResult::Written(write.kind),
         })
     }

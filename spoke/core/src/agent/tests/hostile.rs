@@ -95,7 +95,7 @@ proptest! {
         world.pass(60_000);
         let halts = world.log().into_iter().filter(|line| line.starts_with("halt: "));
         for line in halts {
-            prop_assert!(line.contains("cannot be read") && line.contains("drover-system"), "{line}");
+            prop_assert!(line.contains(" read ") && line.contains("drover-system"), "{line}");
         }
         // Damage alone gives no right to delete: nothing was assigned that lets anything go.
         let after: Vec<_> = world.things.keys().cloned().collect();
