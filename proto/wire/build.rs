@@ -5,11 +5,13 @@ use std::{env, error, fs};
 
 use prost::Message as _;
 
-const FILES: [&str; 4] = [
+const FILES: [&str; 6] = [
     "drover/sync/v1/sync.proto",
     "drover/enroll/v1/enroll.proto",
     "drover/control/v1/control.proto",
     "drover/peer/v1/peer.proto",
+    "drover/status/v1/status.proto",
+    "drover/status/v1/types.proto",
 ];
 
 fn main() -> Result<(), Box<dyn error::Error>> {

@@ -19,6 +19,7 @@ use proto_wire::control::control_server::ControlServer;
 use proto_wire::enroll::enroll_server::EnrollServer;
 use proto_wire::peer::admission_server::AdmissionServer;
 use proto_wire::peer::peer_server::PeerServer;
+use proto_wire::status::status_service_server::StatusServiceServer;
 use proto_wire::sync::sync_server::SyncServer;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -27,6 +28,7 @@ use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tracing::{info, warn};
 
+use crate::api::status::{FleetQueries, HistoryQueries, ObjectQueries, RolloutQueries, StatusService};
 use crate::api::{self, ControlService, EnrollService, LiveDiffs, PeerService, SyncService, WebhookServer, auth};
 use crate::args::Run;
 use crate::identity::{Authority, Identity, hosts};
@@ -316,6 +318,19 @@ impl Hub {
         let Self { replicas, bodies, leader, .. } = self.clone();
         let Services { sources, body_sync, status_sync, .. } = services.clone();
         let peer = PeerService::new(replicas, bodies, leader, body_sync, status_sync, diffs, sources.triggers());
+        // Current state.
+        let fleet = FleetQueries::new();
+
+        // Rollouts.
+        let rollouts = RolloutQueries::new();
+
+        // Past state.
+        let history = HistoryQueries::new();
+
+        // Asked from spokes.
+        let objects = ObjectQueries::new();
+
+        let status = StatusService { fleet, rollouts, history, objects };
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(proto_wire::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
@@ -324,6 +339,7 @@ impl Hub {
         let (reporter, health) = tonic_health::server::health_reporter();
         tokio::spawn(async move {
             reporter.set_serving::<ControlServer<ControlService>>().await;
+            reporter.set_serving::<StatusServiceServer<StatusService>>().await;
             reporter.set_serving::<SyncServer<SyncService>>().await;
             reporter.set_serving::<EnrollServer<EnrollService>>().await;
         });
@@ -340,6 +356,7 @@ impl Hub {
                 EnrollServer::from_arc(enroll.clone()).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX),
             )
             .add_service(ControlServer::new(control).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
+            .add_service(StatusServiceServer::new(status).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
             // Authorize in an interceptor, before a possibly large message is read.
             .add_service(InterceptedService::new(peer, auth::only_replicas))
             .add_service(AdmissionServer::from_arc(enroll).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX))

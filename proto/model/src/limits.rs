@@ -11,8 +11,10 @@ mod rendering;
 pub use rendering::*;
 
 mod spoke;
+mod status;
 
 pub use spoke::*;
+pub use status::*;
 
 mod replica;
 

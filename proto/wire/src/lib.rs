@@ -12,6 +12,7 @@ pub mod to_spoke;
 
 pub use chunk::{Encoded, Messages};
 pub use convert::WireError;
+pub use prost_types::Timestamp;
 
 /// The version of the sync protocol, sent in `Hello`.
 pub const PROTOCOL: u32 = 1;
@@ -24,6 +25,19 @@ pub const LEADERLESS: &str = "drover-leaderless";
 
 /// The descriptors of every service, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// Converts milliseconds since the Unix epoch. 0 means unknown.
+#[must_use]
+pub fn timestamp(unix_millis: u64) -> Option<Timestamp> {
+    let (seconds, nanos) = ((unix_millis / 1_000).cast_signed(), (unix_millis % 1_000) as i32 * 1_000_000);
+    (unix_millis > 0).then_some(Timestamp { seconds, nanos })
+}
+
+/// Converts to milliseconds since the Unix epoch. Earlier times become 0.
+#[must_use]
+pub fn unix_millis(time: &Timestamp) -> u64 {
+    u64::try_from(time.seconds.saturating_mul(1_000).saturating_add(i64::from(time.nanos) / 1_000_000)).unwrap_or(0)
+}
 
 macro_rules! generated {
     ($(#[$doc:meta])* $name:ident, $package:literal) => {
@@ -58,6 +72,11 @@ generated!(
     /// The operator API.
     control,
     "drover.control.v1"
+);
+generated!(
+    /// Aggregated status for operators and dashboards.
+    status,
+    "drover.status.v1"
 );
 generated!(
     /// The internal API between hub replicas.

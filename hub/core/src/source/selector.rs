@@ -1,5 +1,7 @@
 //! Kubernetes label selectors, and a bitmap index that evaluates them over all clusters.
 
+mod text;
+
 use std::collections::BTreeMap;
 
 use proto_model::health_check::{LabelRule, LabelTest};

@@ -5,6 +5,8 @@ mod control;
 mod enroll;
 pub(crate) mod metrics;
 mod peer;
+mod read;
+pub(crate) mod status;
 mod sync;
 mod webhooks;
 

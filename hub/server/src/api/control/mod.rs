@@ -9,21 +9,18 @@ mod views;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_raft::Leader;
 use proto_model::limits;
-use proto_wire::LEADERLESS;
 use proto_wire::control::control_server::Control;
 use proto_wire::control::{
     BackupPart, BackupRequest, DiffRequest, DiffResponse, ExecuteRequest, ExecuteResponse, ExplainRequest,
     ExplainResponse, GetRequest, GetResponse, StatusRequest, StatusResponse,
 };
 use tokio::sync::{Semaphore, mpsc};
-use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
 use super::auth::{self, Action};
+use super::read::{read, respond};
 use crate::backup::BackupWriter;
 use crate::identity::Identity;
 use crate::leader::LeaderHandle;
@@ -116,27 +113,9 @@ impl ControlService {
         min_applied_index: u64,
         compute: impl FnOnce(&Views, &FleetState) -> Result<T, Status> + Send + 'static,
     ) -> Result<Response<T>, Status> {
-        // A client without an index of its own must still see everything that the leader has applied.
-        let (min_applied_index, is_stale) = match min_applied_index {
-            0 => self.replicas.leader_index().await.map_or((0, true), |index| (index, false)),
-            seen => (seen, *self.replicas.leader().borrow() == Leader::Unknown),
-        };
-        let state = self.log.state_at(min_applied_index).await?;
         let views = Arc::clone(&self.views);
-        // Views may read bodies from disk, for example to list held deletions.
-        let response = spawn_blocking(move || compute(&views, &state)).await;
-        let response = response.map_err(|_| Status::internal("internal error; see the hub's log"))??;
-        Ok(respond(response, is_stale))
+        read(&self.replicas, min_applied_index, move |state| compute(&views, state)).await
     }
-}
-
-/// Flags a response that may be stale, so that the client tries the other replicas first.
-fn respond<T>(message: T, is_stale: bool) -> Response<T> {
-    let mut response = Response::new(message);
-    if is_stale {
-        response.metadata_mut().insert(LEADERLESS, MetadataValue::from_static("true"));
-    }
-    response
 }
 
 #[tonic::async_trait]

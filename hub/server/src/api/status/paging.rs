@@ -1,0 +1,88 @@
+//! Page sizes and page tokens.
+//!
+//! A token holds the sort key of the last item, so it works on any replica, and a digest of the query that it continues.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use prost::Message;
+use proto_model::{Digest, limits};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tonic::Status;
+
+/// One requested page of a list that is sorted by `K`.
+pub(super) struct Page<K> {
+    size: usize,
+    query: String,
+    /// The key of the last item of the previous page.
+    pub(super) after: Option<K>,
+}
+
+impl<K: Serialize + DeserializeOwned> Page<K> {
+    /// `query` is the request with its page size and token cleared.
+    pub(super) fn new(page_size: i32, page_token: &str, query: &impl Message) -> Result<Self, Status> {
+        let size = match usize::try_from(page_size) {
+            Ok(0) => limits::PAGE_ITEMS_DEFAULT,
+            Ok(size) => size.min(limits::PAGE_ITEMS_MAX),
+            Err(_) => {
+                return Err(Status::invalid_argument(format!("page_size is {page_size}; it must not be negative")));
+            }
+        };
+        let query = Digest::of(&query.encode_to_vec()).short();
+        let after = (!page_token.is_empty()).then(|| decode(page_token, &query)).transpose()?;
+        Ok(Self { size, query, after })
+    }
+
+    /// Takes one page from the items that follow [`Self::after`], and returns it with the token of the next page.
+    pub(super) fn fill<T: Message>(&self, items: impl IntoIterator<Item = (K, T)>) -> (Vec<T>, String) {
+        let (mut page, mut bytes, mut last) = (Vec::new(), 0, None);
+        for (key, item) in items {
+            bytes += item.encoded_len();
+            if page.len() == self.size || (bytes > limits::PAGE_BYTES_MAX && !page.is_empty()) {
+                return (page, URL_SAFE_NO_PAD.encode(serde_json::to_vec(&(&self.query, last)).unwrap_or_default()));
+            }
+            page.push(item);
+            last = Some(key);
+        }
+        (page, String::new())
+    }
+}
+
+fn decode<K: DeserializeOwned>(token: &str, query: &str) -> Result<K, Status> {
+    let invalid = |cause| Status::invalid_argument(format!("page_token {cause}; omit it to start at the first page"));
+    let bytes = URL_SAFE_NO_PAD.decode(token).ok();
+    let decoded = bytes.and_then(|bytes| serde_json::from_slice::<(String, K)>(&bytes).ok());
+    let (token_query, key) = decoded.ok_or_else(|| invalid("is not a token that this call returned"))?;
+    if token_query == query { Ok(key) } else { Err(invalid("belongs to a request with other parameters")) }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests {
+    use super::*;
+
+    fn page(size: i32, token: &str, query: &str, item_bytes: usize) -> Result<(usize, String), Status> {
+        let page = Page::<u32>::new(size, token, &query.to_owned())?;
+        let keys = (0..2_500).filter(|key| Some(*key) > page.after);
+        let (items, next) = page.fill(keys.map(|key| (key, "x".repeat(item_bytes))));
+        Ok((items.len(), next))
+    }
+
+    #[test]
+    fn pages_cover_every_item_once_within_the_limits() {
+        assert_eq!(page(0, "", "q", 1).unwrap().0, limits::PAGE_ITEMS_DEFAULT);
+        assert_eq!(page(0, "", "q", limits::PAGE_BYTES_MAX / 3).unwrap().0, 2);
+        let (first, token) = page(i32::MAX, "", "q", 1).unwrap();
+        let (second, token) = page(1_000, &token, "q", 1).unwrap();
+        assert_eq!((first, second, page(500, &token, "q", 1).unwrap()), (1_000, 1_000, (500, String::new())));
+    }
+
+    #[test]
+    fn rejects_invalid_sizes_and_tokens() {
+        let token = page(1, "", "q", 1).unwrap().1;
+        for (size, token, cause) in [(-1, "", "negative"), (0, "??", "not a token"), (0, &*token, "other parameters")] {
+            let error = page(size, token, "other", 1).unwrap_err();
+            assert!(error.code() == tonic::Code::InvalidArgument && error.message().contains(cause), "{error}");
+        }
+    }
+}
