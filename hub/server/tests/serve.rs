@@ -333,7 +333,7 @@ async fn declarations_over_the_total_limit_are_defects() {
     let reported: Vec<&str> = status.sources[0].defects.iter().map(|defect| &*defect.file).collect();
     // The fleet's own declarations are small and are read first, so only the last file exceeds the limit.
     assert_eq!(reported, [&**paths.last().unwrap()], "{:?}", status.sources[0].defects);
-    assert!(status.sources[0].defects[0].message.contains("together"), "{:?}", status.sources[0].defects);
+    assert!(status.sources[0].defects[0].message.contains("in total"), "{:?}", status.sources[0].defects);
 }
 
 /// Uses a shallow history; one that is too long or too large is treated the same way.

@@ -165,7 +165,7 @@ async fn writes_status_config_map_and_events() {
         found["data"]["bundles"].as_str()?.contains("main/web   Applied   Healthy").then_some(found["data"].clone())
     })
     .await;
-    assert!(data["cluster"].as_str().unwrap().contains("hub          0123, attached since"), "{data}");
+    assert!(data["cluster"].as_str().unwrap().contains("hub          0123, connected since"), "{data}");
     edit_config_map(&cluster).await;
     eventually("an Event names the field manager", async || {
         cluster.with_state(|state, _| {

@@ -17,12 +17,12 @@ fn health(args: &[&str], stdin: &str) -> Output {
 fn prints_verdicts_to_stdout_and_exits_zero() {
     let output = health(&["-f", "-"], CLAIM);
     let table = "OBJECT                      HEALTH    REASON\n\
-                 PersistentVolumeClaim data  Degraded  phase Lost: its volume is gone\n";
+                 PersistentVolumeClaim data  Degraded  phase Lost: its PersistentVolume no longer exists\n";
     assert_eq!((output.status.code(), String::from_utf8(output.stdout).unwrap().as_str()), (Some(0), table));
     let output = health(&["-f", "-", "-o", "json"], CLAIM);
     let found: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let expected = serde_json::json!([{
-        "object": "PersistentVolumeClaim data", "health": "Degraded", "reason": "phase Lost: its volume is gone",
+        "object": "PersistentVolumeClaim data", "health": "Degraded", "reason": "phase Lost: its PersistentVolume no longer exists",
     }]);
     assert_eq!((output.status.code(), found), (Some(0), expected));
 }

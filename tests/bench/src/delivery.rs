@@ -178,7 +178,7 @@ impl Run {
         let idle_at = self.0.wait_idle()?;
         let after = self.0.read()?;
 
-        let seen = log::of_commit(&self.0.hub, "saw a new head", &head)?;
+        let seen = log::of_commit(&self.0.hub, "fetched a new commit", &head)?;
         let since = |later: SystemTime| later.duration_since(seen).unwrap_or_default();
         figures.seen.push(seen.duration_since(made).unwrap_or_default());
         figures.prepared.push(since(log::rendered(&self.0.hub, &head)?));
@@ -210,7 +210,7 @@ impl Run {
         let all = self.0.shape.spokes as u64;
         self.0.wait_until("all acked", |now| now.get("acks_total") - base >= all)?;
         let last = SystemTime::now();
-        let seen = log::of_commit(&self.0.hub, "saw a new head", &head)?;
+        let seen = log::of_commit(&self.0.hub, "fetched a new commit", &head)?;
         figures.last_ack_without_applies.push(last.duration_since(seen).unwrap_or_default());
         self.0.broadcast("unblock")?;
         self.0.wait_idle().map(drop)

@@ -86,7 +86,7 @@ fn fetched(hub: &Replicas) -> usize {
 
 /// The number of leader elections so far.
 fn elected(hub: &Replicas) -> usize {
-    hub.logs().matches("this replica leads\n").count()
+    hub.logs().matches("became leader\n").count()
 }
 
 /// Runs publishes one after another.

@@ -72,7 +72,7 @@ impl StandaloneHub {
         let read = self.wait_for_log(|| log::rendered(&self.hub, head))?;
         self.wait_for_log(|| log::after(&self.hub, "publishing", read))?;
         let idle_at = self.wait_idle()?;
-        let seen = log::of_commit(&self.hub, "saw a new head", head)?;
+        let seen = log::of_commit(&self.hub, "fetched a new commit", head)?;
         Ok(CommitTiming {
             read: read.duration_since(seen).unwrap_or_default(),
             until_idle: idle_at.duration_since(seen).unwrap_or_default(),

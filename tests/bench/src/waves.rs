@@ -60,8 +60,10 @@ fn time_rollout(fleet: &Connected, value: &str, needs_approval: bool) -> Result<
         fleet.hub.fleet.drover(&["rollout", "approve", "main/web"])?;
         now
     } else {
-        fleet.wait_until("the hub sees the commit", |_| log::of_commit(&fleet.hub, "saw a new head", &head).is_ok())?;
-        log::of_commit(&fleet.hub, "saw a new head", &head)?
+        fleet.wait_until("the hub sees the commit", |_| {
+            log::of_commit(&fleet.hub, "fetched a new commit", &head).is_ok()
+        })?;
+        log::of_commit(&fleet.hub, "fetched a new commit", &head)?
     };
     let ended = fleet.wait_idle()?;
     if needs_approval {

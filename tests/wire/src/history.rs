@@ -28,10 +28,10 @@ impl History {
         let mut history = Self::default();
         for line in log.lines() {
             let value_of = |name| field(line, name).with_context(|| format!("no {name} in {line:?}"));
-            if line.contains("holds what the hub assigned") {
+            if line.contains("accepted assignments from the hub") {
                 history.assignments.push((value_of("generation")?.parse()?, value_of("root")?.to_owned()));
             }
-            if line.contains("deletes an object") {
+            if line.contains("deleting object") {
                 let (_, rest) = line.split_once("object=").with_context(|| format!("no object in {line:?}"))?;
                 history.deleted.push(rest.split(" uid=").next().unwrap_or_default().trim_matches('"').to_owned());
             }
@@ -69,9 +69,9 @@ mod tests {
 
     #[test]
     fn detects_each_invariant_violation() {
-        let held = |generation, root| format!("holds what the hub assigned generation={generation} root={root}");
+        let held = |generation, root| format!("accepted assignments from the hub generation={generation} root={root}");
         let (one, two, other) = (held(1, "aa"), held(2, "bb"), held(2, "cc"));
-        let deletion = "deletes an object object=ConfigMap shop/web uid=\"u-1\"";
+        let deletion = "deleting object object=ConfigMap shop/web uid=\"u-1\"";
         let check = |lines: &[&str], expected: &[&str]| History::read(&log(lines)).unwrap().check(expected);
         assert!(check(&[&one, &two, &two, deletion], &["shop/web"]).is_ok());
         assert!(check(&[&two, &one], &[]).unwrap_err().to_string().contains("came after"));

@@ -175,7 +175,7 @@ impl Replicas {
             history.check(deletes).with_context(|| format!("the history of {cluster}"))?;
         }
         let logs = self.logs();
-        for phrase in ["refused a delta", "quarantined", "a defect of", "panicked"] {
+        for phrase in ["rejected a delta", "quarantined", "a bug in drover-hub", "panicked"] {
             let line = logs.lines().find(|line| line.contains(phrase));
             ensure!(line.is_none(), "unexpected log line: {}", line.unwrap_or_default());
         }

@@ -56,7 +56,7 @@ pub async fn prune_first_deletes_before_applying(world: &World) {
     driver.until_summary(APPLIED_HEALTHY).await;
     driver.assign(Settings::default(), &[config(world, "b", "1")]);
     // The spoke reports finalizers but never removes them.
-    driver.until_summary("waits for finalizer example.com/hold").await;
+    driver.until_summary("is waiting for finalizer example.com/hold").await;
     driver.advance_clock(limits::RETRY_MILLIS_MAX * 2);
     driver.run_for(300).await;
     assert_eq!(world.get(&world.config_map_id("b")).await, None, "the new object must wait for the deletion");
@@ -120,16 +120,16 @@ pub async fn reconcile_disabled_stops_updates_and_deletion(world: &World) {
     let a = world.config_map_id("a");
     let off = json!({"metadata": {"annotations": {"drover.dev/reconcile": "disabled"}}, "data": {"key": "by hand"}});
     world.edit(&a, off).await;
-    driver.until_summary("is left alone").await;
+    driver.until_summary("is not reconciled").await;
     driver.assign(Settings::default(), &[config(world, "a", "2"), config(world, "b", "2")]);
     driver.until_summary("Waiting").await;
     until_corrected(&mut driver, world, &world.config_map_id("b"), "/data/key", "2").await;
     assert_eq!(world.object(&a).await["data"]["key"], "by hand");
     // The object is not pruned either.
     driver.assign(Settings::default(), &[config(world, "b", "2")]);
-    driver.until_summary("is left alone").await;
+    driver.until_summary("is not reconciled").await;
     driver.assign(Settings::default(), &[config(world, "a", "2"), config(world, "b", "2")]);
-    driver.until_summary("is left alone").await;
+    driver.until_summary("is not reconciled").await;
     world.edit(&a, json!({"metadata": {"annotations": {"drover.dev/reconcile": null}}})).await;
     until_corrected(&mut driver, world, &a, "/data/key", "2").await;
     driver.until_summary(APPLIED_HEALTHY).await;
@@ -218,7 +218,7 @@ pub async fn webhook_waits_for_its_service_endpoint(world: &World) {
             "rules": [{"apiGroups": ["nothing.k8s.io"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["nothings"]}]}],
     });
     driver.assign(Settings::default(), &[config(world, "a", "1"), webhook]);
-    driver.until_summary(&format!("waits for an endpoint of Service {}/hook", world.namespace)).await;
+    driver.until_summary(&format!("is waiting for an endpoint of its webhook Service {}/hook", world.namespace)).await;
     let identity = Identity {
         namespace: String::new(),
         ..world.identity("admissionregistration.k8s.io", "ValidatingWebhookConfiguration", &name)

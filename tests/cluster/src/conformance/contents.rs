@@ -95,7 +95,7 @@ pub async fn unlistable_kinds_count_as_contents(world: &World) {
     let found = contents(&*restricted, &own_namespace(world), &[]).await;
     assert!(!found.is_empty());
     assert!(found.foreign.is_empty() && !found.unlisted.is_empty(), "{found:?}");
-    assert!(found.describe().contains("can't be listed"), "{}", found.describe());
+    assert!(found.describe().contains("cannot list"), "{}", found.describe());
     world.allow_listing();
 }
 

@@ -159,7 +159,7 @@ pub async fn a_webhook_waits_only_for_a_limited_time(world: &World) {
     });
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[configuration]);
-    driver.until_summary("waits for an endpoint").await;
+    driver.until_summary("is waiting for an endpoint").await;
     driver.advance_clock(limits::CUSTOM_WEBHOOK_WAIT_MILLIS);
     driver.until_summary(APPLIED_HEALTHY).await;
 }

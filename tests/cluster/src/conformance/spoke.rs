@@ -36,7 +36,7 @@ pub async fn failed_preflight_changes_nothing(world: &World) {
     driver.until_summary(APPLIED_HEALTHY).await;
     driver.assign(Settings::default(), &[config(world, "a", "2"), config(world, "new", "1"), fixed("2")]);
     let summary = driver.until_summary("Failed").await;
-    assert!(summary.contains("fixed refused beforehand, in a dry-run"), "{summary}");
+    assert!(summary.contains("fixed was rejected in the preflight dry-run"), "{summary}");
     driver.advance_clock(limits::RETRY_MILLIS_MAX * 2);
     driver.run_for(500).await;
     assert_eq!(world.object(&world.config_map_id("a")).await["data"]["key"], "1");
@@ -79,7 +79,7 @@ pub async fn a_namespace_with_foreign_objects_stays(world: &World) {
     world.create(&theirs).await;
 
     driver.remove();
-    let summary = driver.until_summary("holds objects that are not in the inventory").await;
+    let summary = driver.until_summary("contains objects that Drover does not manage").await;
     assert!(summary.contains(&inside("theirs").to_string()), "{summary}");
     driver.advance_clock(limits::RETRY_MILLIS_MAX * 2);
     driver.run_for(500).await;
@@ -117,7 +117,7 @@ pub async fn a_custom_resource_waits_for_its_status(world: &World) {
     // A second resource, whose controller never writes a status.
     let silent = without_owner(world.widget(&group, "silent", json!({"size": 1})));
     driver.assign(Settings::default(), &[without_owner(definition), widget, silent]);
-    driver.until_summary("silent waits for its controller to write a status").await;
+    driver.until_summary("silent is waiting for its controller to write a status").await;
     driver.advance_clock(limits::STATUS_WAIT_MILLIS);
     driver.until_summary(APPLIED_HEALTHY).await;
 }
@@ -145,7 +145,7 @@ pub async fn health_check_evaluates_controller_status(world: &World) {
     driver.until_summary("Applied Progressing Widget").await;
     let identity = world.identity(&group, "Widget", "w");
     for (phase, summary) in [
-        ("Starting", "HealthCheck main/c: `healthy` does not hold yet"),
+        ("Starting", "HealthCheck main/c: `healthy` is not true yet"),
         ("Lost", "Applied Degraded Widget"),
         ("Running", APPLIED_HEALTHY),
     ] {
@@ -159,7 +159,7 @@ pub async fn health_check_evaluates_controller_status(world: &World) {
     driver.until_summary(APPLIED_HEALTHY).await;
     let data = check("ConfigMap", "v1", "object.data.theirs == 'done'", None);
     driver.assign(with(vec![phases, data]), &objects);
-    driver.until_summary("HealthCheck main/c: `healthy`: there is no field \"theirs\"").await;
+    driver.until_summary("HealthCheck main/c: `healthy`: field \"theirs\" does not exist").await;
     world.edit(&world.config_map_id("a"), json!({"data": {"theirs": "done"}})).await;
     driver.until_summary(APPLIED_HEALTHY).await;
 }
@@ -224,7 +224,7 @@ pub async fn competing_field_manager_is_named(world: &World) {
         until_corrected(&mut driver, world, &identity, "/data/key", "ours").await;
     }
     world.edit(&identity, json!({"data": {"key": "theirs"}})).await;
-    driver.until_summary("field manager kubectl-patch keeps taking back what drover/main/web sets at /data/key;").await;
+    driver.until_summary("field manager kubectl-patch keeps reverting /data/key set by drover/main/web;").await;
     assert_eq!(world.object(&identity).await["data"]["key"], "theirs");
     // A conflict over one field does not stop the correction of other fields.
     world.edit(&identity, json!({"data": {"other": "theirs"}})).await;
@@ -252,7 +252,7 @@ pub async fn drift_correction_records_an_event(world: &World) {
     .await;
     assert_eq!(
         message,
-        "was changed (field manager kubectl-patch wrote last), and was put back as assigned (bundle main/web)"
+        "had drifted (last modified by field manager kubectl-patch) and has been restored (bundle main/web)"
     );
     if let Some(described) = world.described(&identity).await {
         assert!(described.contains("DriftCorrected"), "{described}");

@@ -51,7 +51,7 @@ fn denied_dry_run_is_ignored_but_denied_object_blocks_the_bundle() -> Result<()>
     // The denial quotes the object's name, `dry-run`, which must not be mistaken for a denial of dry runs.
     site.write("shop/all.yaml", &(config_map("beside", "2") + &config_map("dry-run", "bad")))?;
     site.fleet.repo.commit("an object is denied")?;
-    site.wait_explained("main/shop", &["refused beforehand", "picky.example.com", "has a bad value"])?;
+    site.wait_explained("main/shop", &["rejected in the preflight", "picky.example.com", "has a bad value"])?;
     site.wait_sync("main/shop", "Failed")?;
     ensure!(
         site.object("configmap", "beside", "shop")?["data"]["key"] == "1",

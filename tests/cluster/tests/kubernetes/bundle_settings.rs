@@ -92,7 +92,10 @@ fn transfer_waits_for_pinned_new_owner(site: &Site) -> Result<()> {
 fn rollback_of_new_owner_keeps_transferred_object(site: &Site) -> Result<()> {
     let before = live(site, "giver")?;
     site.fleet.drover(&["rollback", "heir", "--reason", "meant"])?;
-    site.wait_explained("main/heir", &["would go: ConfigMap giver/config", "may have come from another bundle"])?;
+    site.wait_explained(
+        "main/heir",
+        &["would delete: ConfigMap giver/config", "may have been taken over from another bundle"],
+    )?;
     site.fleet.repo.git(&["mv", "heir/all.yaml", "giver/all.yaml"])?;
     // Change the bundle, because content that was rolled back is not rolled out again.
     site.write("heir/own.yaml", &config_map("heir", "3"))?;
@@ -112,7 +115,7 @@ fn transfer_waits_for_new_owner_with_defect(site: &Site) -> Result<()> {
     site.write("spoilt/bad.yaml", "no: manifest\n")?;
     site.fleet.repo.git(&["mv", "giver/all.yaml", "spoilt/all.yaml"])?;
     site.fleet.repo.commit("move an object to a bundle that fails to render")?;
-    site.wait_explained("main/giver", &["would go: ConfigMap giver/config", "bundle main/spoilt may name it"])?;
+    site.wait_explained("main/giver", &["would delete: ConfigMap giver/config", "bundle main/spoilt may name it"])?;
     site.remove("spoilt/bad.yaml")?;
     site.settle("fix the defect")?;
     let after = live(site, "giver")?;
@@ -174,7 +177,7 @@ fn prune_annotations_keep_objects_or_require_approval(site: &Site) -> Result<()>
     site.settle("add objects with prune annotations")?;
     site.remove("prune/more.yaml")?;
     let commit = site.fleet.repo.commit("remove the annotated objects")?;
-    site.wait_explained("main/prune", &["would go: ConfigMap prune/confirm"])?;
+    site.wait_explained("main/prune", &["would delete: ConfigMap prune/confirm"])?;
     site.object("configmap", "confirm", "prune")?;
     site.fleet.drover(&["rollout", "approve", "main/prune", "--deletions", "--reason", "meant"])?;
     site.wait_object("the confirmed object is deleted", ("configmap", "confirm", "prune"), |found| found.is_none())?;

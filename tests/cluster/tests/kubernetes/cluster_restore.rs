@@ -82,7 +82,7 @@ fn reinstalled_cluster_gets_no_writes_until_approved() -> Result<()> {
     site.kubectl(&["create", "configmap", "config", "-n", "web", "--from-literal=key=theirs"])?;
     let audit_offset = site.cluster.audit()?.len();
     site.start_spoke()?;
-    site.wait_spoke_status("NOT REACHED")?;
+    site.wait_spoke_status("UNREACHABLE")?;
     ensure!(written(&site, audit_offset)?.is_empty(), "{:#?}", written(&site, audit_offset)?);
     ensure!(site.object("configmap", "config", "web")?["data"]["key"] == "theirs");
     Ok(())

@@ -395,7 +395,7 @@ fn recovers_from_server_crash_during_apply(site: &mut Site) -> Result<()> {
             .any(|item| item.namespace == "killed" && item.code == 201 && item.resource == "configmaps"))
     })?;
     site.cluster.stop_apiserver();
-    site.wait_spoke_status("the API server does not answer")?;
+    site.wait_spoke_status("cannot reach the API server")?;
     site.cluster.start_apiserver()?;
     let settled = site.fleet.wait_settled(&commit);
     settled.with_context(|| site.fleet.spoke_log(site.name()))?;

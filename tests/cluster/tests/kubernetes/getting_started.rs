@@ -104,7 +104,7 @@ fn getting_started_guide_works() -> Result<()> {
     page.next().context("the files")?;
     ensure_all(&page.next()?, &["1 bundle, 1 cluster: 0 defects, 0 notes", "text: Hello, world"])?;
     page.next().context("the first commit")?;
-    ensure_all(&page.next()?, &["made hub", "first administrator", "context.json"])?;
+    ensure_all(&page.next()?, &["created hub", "admin context", "context.json"])?;
     page.next().context("the hub")?;
     page.wait_status("the hub has read the source", |status| status["sources"][0]["commit"].is_string())?;
     page.next().context("the spoke")?;

@@ -81,7 +81,7 @@ fn a_push_to_gitea_reaches_clusters_by_its_webhook() -> Result<()> {
     server.credentials(&[("token", "wrong")])?;
     let commit = server.push("four")?;
     let status = server.fleet.wait("the invalid token is reported", |status| {
-        status["sources"][0]["error"].as_str().is_some_and(|error| error.contains("refuses access"))
+        status["sources"][0]["error"].as_str().is_some_and(|error| error.contains("denied access"))
     })?;
     ensure!(status["sources"][0]["commit"] != commit.as_str(), "{status:#}");
     server.credentials(&[("token", &token)])?;
@@ -121,7 +121,7 @@ fn client_certificate_is_required_and_used() -> Result<()> {
     server.fleet.start_hub()?;
     server.fleet.wait("the missing client certificate is reported", |status| {
         let error = status["sources"][0]["error"].as_str().unwrap_or_default();
-        error.contains("refuses access") || error.contains("certificate")
+        error.contains("denied access") || error.contains("certificate")
     })?;
     // Adding the certificate takes effect without a restart.
     let (certificate, key) = nginx.client();

@@ -63,7 +63,7 @@ fn spoke_catches_up_after_months_offline_without_reapplying() -> Result<()> {
     site.settle("before the hub stops")?;
 
     site.fleet.kill_hub();
-    site.wait_spoke_status("NOT REACHED")?;
+    site.wait_spoke_status("UNREACHABLE")?;
     check_drift_correction(&site)?;
     site.fleet.kill_spoke("offline");
     let old = age_certificate(&site)?;

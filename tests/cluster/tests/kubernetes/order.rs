@@ -142,7 +142,7 @@ fn stages_are_applied_in_order(site: &Site) -> Result<()> {
     uncordon(site)?;
 
     // The webhook's Service has no endpoint yet.
-    site.wait_explained("main/staged", &["waits for an endpoint of Service staged/hook"])?;
+    site.wait_explained("main/staged", &["is waiting for an endpoint of its webhook Service staged/hook"])?;
     ensure!(
         requests_since(site, audit_offset, is_created)? == APPLY_ORDER[..8],
         "{:?}",
@@ -170,7 +170,7 @@ fn deletes_in_reverse_and_waits_for_finalizer(site: &Site) -> Result<()> {
         fleet::bundle(status, site.name(), "main/staged").is_some_and(|item| item["hold"]["kind"] == "guard")
     })?;
     site.fleet.drover(&["rollout", "approve", "main/staged", "--deletions", "--reason", "meant"])?;
-    site.wait_explained("main/staged", &["waits for finalizer example.com/waits"])?;
+    site.wait_explained("main/staged", &["is waiting for finalizer example.com/waits"])?;
 
     // Another bundle is applied in the meantime, but nothing more of this one is deleted.
     site.bundle("beside", "  namespace: beside\n")?;

@@ -143,14 +143,14 @@ fn private_charts_are_pinned_and_followed() -> Result<()> {
     );
     declare("credentials: charts")?;
     let stderr = registry.lock_error(fleet.repo.dir(), false)?;
-    ensure!(stderr.contains("needs credentials charts") && stderr.contains("--credentials-dir"), "{stderr}");
+    ensure!(stderr.contains("credentials charts are required") && stderr.contains("--credentials-dir"), "{stderr}");
     declare("credentials: absent")?;
     let stderr = registry.lock_error(fleet.repo.dir(), true)?;
     ensure!(stderr.contains("/absent") && stderr.contains("no such folder"), "{stderr}");
     registry.credentials("wrong", "of-no-use")?;
     declare("credentials: wrong")?;
     let stderr = registry.lock_error(fleet.repo.dir(), true)?;
-    ensure!(stderr.contains("refuses credentials wrong (") && stderr.contains("user and token"), "{stderr}");
+    ensure!(stderr.contains("rejected credentials wrong (") && stderr.contains("user and token"), "{stderr}");
 
     declare("credentials: charts")?;
     ensure_success(&registry.lock(fleet.repo.dir(), true)?)?;
@@ -174,7 +174,7 @@ fn private_charts_are_pinned_and_followed() -> Result<()> {
     })?;
     for defect in status["sources"][0]["defects"].as_array().context("no defects")? {
         let message = defect["message"].as_str().unwrap_or_default();
-        ensure!(message.contains("refuses credentials charts ("), "{defect}");
+        ensure!(message.contains("rejected credentials charts ("), "{defect}");
         ensure!(defect["file"] == "drover.lock", "{defect}");
     }
     registry.credentials("charts", registry.gitea.token())?;

@@ -77,7 +77,7 @@ fn last_owner_deletes_shared_object_unless_it_has_foreign_contents(site: &Site) 
     // The CRD is deleted before the Namespace, so it is checked first.
     let theirs = [("widget", "Widget.example.com default/theirs"), ("configmap", "ConfigMap shared/theirs")];
     for ((kind, named), (object, uid)) in theirs.into_iter().zip(BOTH.into_iter().rev().zip(uids.iter().rev())) {
-        site.wait_explained("main/two", &["holds objects that are not in the inventory", named])?;
+        site.wait_explained("main/two", &["contains objects that Drover does not manage", named])?;
         let metadata = site.object(object.0, object.1, "")?["metadata"].clone();
         ensure!(metadata["uid"] == *uid && metadata["deletionTimestamp"].is_null(), "{metadata}");
         let namespace = if kind == "widget" { "default" } else { "shared" };
@@ -122,7 +122,7 @@ fn apply_unrelated_change(site: &Site, value: &str) -> Result<()> {
 }
 
 fn failed_hook_runs_once_per_version(site: &mut Site) -> Result<()> {
-    let cleaned = ["Job.batch hooked/migrate: failed, and was cleaned away"];
+    let cleaned = ["Job.batch hooked/migrate: failed and was deleted"];
     site.bundle("hooked", "  namespace: hooked\n")?;
     site.write("hooked/own.yaml", &config_map("own", "1"))?;
     site.write("hooked/hook.yaml", &hook(1, false, ", drover.dev/hook-delete: failed"))?;

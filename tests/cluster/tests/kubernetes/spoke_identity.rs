@@ -82,7 +82,7 @@ fn standby_spoke_takes_over_the_lease() -> Result<()> {
     let dir = copy_spoke_dir(&site, "second")?;
     let kubeconfig = site.cluster.kubeconfig();
     let second = start(&site, &dir, &kubeconfig)?;
-    let output_text = wait_status(&dir, "NOTHING IS DONE HERE", fleet::WAIT)?;
+    let output_text = wait_status(&dir, "NOT RECONCILING", fleet::WAIT)?;
     ensure!(output_text.contains("lease"), "{output_text}");
     site.wait_spoke_status("1 bundle: 1 Applied and Healthy")?;
 
@@ -96,7 +96,7 @@ fn standby_spoke_takes_over_the_lease() -> Result<()> {
     site.fleet.kill_spoke("two");
     site.fleet.env(lease_setting());
     site.start_spoke()?;
-    site.wait_spoke_status("NOTHING IS DONE HERE")?;
+    site.wait_spoke_status("NOT RECONCILING")?;
     drop(second);
     let killed = Instant::now();
     let lease_duration = Duration::from_secs(u64::from(lease_secs()));

@@ -54,8 +54,8 @@ fn lint_and_plan_report_permission_violations_of_a_team_source() -> Result<()> {
         let found = drover(&team, &[subcommand, &as_team[..]].concat())?;
         let (out, output) = (String::from_utf8_lossy(&found.stdout), String::from_utf8_lossy(&found.stderr));
         ensure!(found.status.code() == Some(1), "{out}{output}");
-        ensure!(out.contains("drover.yaml:4") && out.contains("namespace kube-system is none"), "{out}");
-        ensure!(output.contains("read as source team, within its `may`"), "{output}");
+        ensure!(out.contains("drover.yaml:4") && out.contains("namespace kube-system is not allowed"), "{out}");
+        ensure!(output.contains("read as source team, restricted by its `may`"), "{output}");
     }
     let unknown = drover(&team, &["lint", "--root", &root, "--as", "tean"])?;
     let output = String::from_utf8_lossy(&unknown.stderr);
@@ -87,7 +87,7 @@ fn plan_uses_last_valid_version_of_a_defective_declaration() -> Result<()> {
     // Rendering for that cluster explains why the cluster is unknown.
     let render = drover(&repo, &["render", "app", "--cluster", "a"])?;
     let output = String::from_utf8_lossy(&render.stderr);
-    ensure!(!render.status.success() && output.contains("some declarations are defective"), "{output}");
+    ensure!(!render.status.success() && output.contains("that have defects"), "{output}");
     let defective = APP.replace("path: app", "pathh: app");
     repo.write("drover.yaml", &format!("{cluster}---\n{defective}"))?;
     let render = drover(&repo, &["render", "app", "--cluster", "a"])?;
@@ -110,7 +110,7 @@ fn lock_keeps_pins_of_unreadable_bundles() -> Result<()> {
     repo.write("drover.yaml", &APP.replace("path: app, ", "pathh: app, ").replace("targets", chart))?;
     let locked = drover(&repo, &["lock"])?;
     let output = String::from_utf8_lossy(&locked.stderr).into_owned() + &String::from_utf8_lossy(&locked.stdout);
-    ensure!(locked.status.success() && output.contains("some declarations are defective"), "{output}");
+    ensure!(locked.status.success() && output.contains("that have defects"), "{output}");
     ensure!(!output.contains("removed"), "{output}");
     ensure!(std::fs::read_to_string(repo.dir().join("drover.lock"))?.contains("1.2.3"), "the pin was removed");
     // A valid bundle that names no chart loses its pin.
@@ -133,7 +133,7 @@ fn simulate_predicts_a_rollout() -> Result<()> {
     };
     let baseline = simulate(&[])?;
     let output = String::from_utf8_lossy(&baseline.stderr).into_owned();
-    ensure!(baseline.status.success() && output.contains("60 of 60 clusters have what they should"), "{output}");
+    ensure!(baseline.status.success() && output.contains("60 of 60 clusters updated"), "{output}");
     let stopped = simulate(&["--fail", "edge-berlin-01"])?;
     let events = String::from_utf8_lossy(&stopped.stdout).into_owned();
     ensure!(stopped.status.code() == Some(1) && events.contains("edge-berlin-01 failed"), "{events}");
@@ -157,7 +157,7 @@ fn simulate_predicts_a_rollout() -> Result<()> {
     };
     let mut fleet = vec![("edge-berlin-01", true), ("edge-berlin-02", true), ("edge-berlin-03", false)];
     let (succeeded, output) = with_fleet(&fleet)?;
-    ensure!(succeeded && output.contains("2 of 3 clusters have what they should"), "{output}");
+    ensure!(succeeded && output.contains("2 of 3 clusters updated"), "{output}");
     // This cluster has no `shop` variable, which only a simulation with the real fleet reveals.
     fleet.push(("edge-new", true));
     let (succeeded, output) = with_fleet(&fleet)?;

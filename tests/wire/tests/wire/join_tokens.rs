@@ -91,7 +91,7 @@ async fn spoke_does_not_send_its_token_to_the_wrong_hub() -> Result<()> {
     };
     let spoke = start(token.encode())?;
     poll_until("the spoke refuses the wrong hub", async || {
-        Ok(std::fs::read_to_string(&log)?.contains("no stream to the hub"))
+        Ok(std::fs::read_to_string(&log)?.contains("cannot connect to the hub"))
     })
     .await?;
     let text = std::fs::read_to_string(&log)?;

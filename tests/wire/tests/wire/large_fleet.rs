@@ -215,7 +215,7 @@ impl LargeFleet {
             waves(&stopped).iter().map(|wave| (wave["title"].as_str().unwrap_or_default(), wave)).collect();
         ensure!(stopped["impaired"] == false && stopped["failed_wave"] == "canary", "{stopped:#}");
         ensure!(["half", "rest"].iter().all(|name| by_title[name]["began"].is_null()), "{stopped:#}");
-        ensure!(by_title["canary"]["troubles"][0]["message"] == "its spoke is not heard", "{stopped:#}");
+        ensure!(by_title["canary"]["troubles"][0]["message"] == "the spoke is not connected", "{stopped:#}");
         Ok(())
     }
 }

@@ -126,7 +126,7 @@ fn restore_from_old_backup_changes_nothing_until_resumed() -> Result<()> {
         ensure!(sent_nothing(&item), "{item}");
     }
     let text = fleet.drover(&["status"])?;
-    ensure!(text.starts_with("hub: it came back") && text.contains("drover hub resume"), "{text}");
+    ensure!(text.starts_with("hub: recovered from") && text.contains("drover hub resume"), "{text}");
 
     fleet.drover(&["hub", "resume", "--reason", "looked at it"])?;
     // The undeclared bundle needs approval to be deleted; everything else converges to Git.
@@ -166,7 +166,7 @@ fn restore_from_current_backup_sends_nothing() -> Result<()> {
         fleet::bundle(status, "c", "main/web").is_some_and(|item| item["sync"] == "Applied")
     })?;
     let again = fleet.drover(&["hub", "resume"]).unwrap_err().to_string();
-    ensure!(again.contains("nothing is held"), "{again}");
+    ensure!(again.contains("nothing to resume"), "{again}");
     Ok(())
 }
 
@@ -195,7 +195,7 @@ fn backup_requires_admin_and_is_audited() -> Result<()> {
     restore.args(["hub", "restore", "--advertise", "127.0.0.1:1", "--dir"]).arg(fleet.dir().join("half")).arg(&file);
     restore.env("DROVER_CONTEXT", fleet.dir().join("half.json"));
     let refused = String::from_utf8_lossy(&process::output(restore)?.stderr).into_owned();
-    ensure!(refused.contains("no whole backup"), "{refused}");
+    ensure!(refused.contains("incomplete or corrupt backup"), "{refused}");
     Ok(())
 }
 

@@ -114,7 +114,10 @@ fn renders_chart_once_helm_is_installed() -> Result<()> {
         status["sources"][0]["defects"].as_array().is_some_and(|items| !items.is_empty())
     })?;
     let defects = &status["sources"][0]["defects"];
-    ensure!(defects[0]["message"].as_str().is_some_and(|message| message.starts_with("needs helm: ")), "{defects}");
+    ensure!(
+        defects[0]["message"].as_str().is_some_and(|message| message.starts_with("rendering needs helm: ")),
+        "{defects}"
+    );
     std::os::unix::fs::symlink(tools::program(Program::Helm)?, &helm)?;
     let is_deployed = |status: &Json| bundle(status, "a", "main/chart").is_some() && is_settled(status, &commit);
     let settled = fleet.wait("the chart is deployed", is_deployed)?;

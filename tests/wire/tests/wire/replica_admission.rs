@@ -55,7 +55,7 @@ fn rejects_second_init() -> Result<()> {
     again.args(["init", "--advertise", "127.0.0.1:1", "--dir"]).arg(&dir);
     let refused = process::output(again)?;
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
-    ensure!(!refused.status.success() && stderr.contains("already holds a hub"), "{stderr}");
+    ensure!(!refused.status.success() && stderr.contains("already contains a hub"), "{stderr}");
     ensure!(std::fs::read(dir.join("hub.json"))? == before, "the hub's identity changed");
     Ok(())
 }

@@ -30,7 +30,7 @@ fn check_exit_and_rejoin(fault: FaultConfig) -> Result<()> {
     deploy(&hub, "a disk fails")?;
     fleet::wait_for("the replica with the faulty disk exits", || Ok(!hub.is_running(leader)?))?;
     let logs = hub.logs();
-    ensure!(logs.contains("the log has stopped") && logs.contains("os error"), "the cause is not logged: {logs}");
+    ensure!(logs.contains("the Raft log stopped") && logs.contains("os error"), "the cause is not logged: {logs}");
     hub.fault_injector()?.set(leader, FaultConfig::default())?;
     hub.kill(leader);
     hub.start_replica(leader)?;
@@ -55,7 +55,7 @@ fn slow_disk_does_not_stop_a_replica() -> Result<()> {
         hub.fault_injector()?.set(number, FaultConfig { sync_millis: 150, ..FaultConfig::default() })?;
         deploy(&hub, &format!("{number} is slow"))?;
     }
-    ensure!(!hub.logs().contains("the log has stopped"), "a slow disk was treated as failed");
+    ensure!(!hub.logs().contains("the Raft log stopped"), "a slow disk was treated as failed");
     Ok(())
 }
 
@@ -93,7 +93,7 @@ fn clock_skew_keeps_windows_closed() -> Result<()> {
     hub.fault_injector()?.set(skewed, FaultConfig { clock_millis: -120_000, ..FaultConfig::default() })?;
     hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
     let second = hub.fleet.repo.commit("two")?;
-    let expected = "the clocks of the hub's replicas differ, and until they agree all windows count as closed";
+    let expected = "the clocks of the hub replicas disagree, so all maintenance windows count as closed";
     fleet::wait_for("b to wait for the clocks", || Ok(hub.fleet.drover(&["explain", "b"])?.contains(expected)))?;
     ensure!(
         hub.logs().contains("maintenance windows count as closed until they agree"),

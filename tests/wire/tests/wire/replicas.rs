@@ -129,12 +129,12 @@ fn replica_token_is_single_use() -> Result<()> {
     let token = hub.fleet.drover(&["hub", "add"])?;
     hub.join_with(2, token.trim())?;
     let again = hub.join_with(3, token.trim()).unwrap_err().to_string();
-    ensure!(again.contains("was used"), "{again}");
+    ensure!(again.contains("already been used"), "{again}");
     let other_hub = Replicas::start(1, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
     let other = other_hub.fleet.drover(&["hub", "add"])?;
     ensure!(other != token, "different hubs must issue different tokens");
     let refused = hub.join_with(4, &token.trim()[..40]).unwrap_err().to_string();
-    ensure!(refused.contains("no replica token"), "{refused}");
+    ensure!(refused.contains("invalid replica token"), "{refused}");
     Ok(())
 }
 

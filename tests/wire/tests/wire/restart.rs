@@ -40,7 +40,7 @@ fn bundles(status: &Json) -> Vec<Json> {
 /// unavailable, so that its status reflects only the log.
 fn interrupt_publish(hub: &mut Hub, before: &str, value: &str, delay: Duration) -> Result<()> {
     let head = change_all(hub, value)?;
-    let read = |line: &str| line.contains("read a head") && line.contains(&head);
+    let read = |line: &str| line.contains("prepared a commit") && line.contains(&head);
     wait_for("the hub reads the commit", || Ok(hub.fleet.hub_log().lines().any(read)))?;
     std::thread::sleep(delay);
     hub.fleet.kill_hub();

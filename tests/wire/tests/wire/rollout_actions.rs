@@ -130,7 +130,7 @@ fn operator_actions_control_a_rollout_from_canary_to_rollback() -> Result<()> {
     operate(&hub, &["rollout", "approve"])?;
     operate(&hub, &["rollout", "expedite"])?;
     wait(&hub, "web", "done", 2)?;
-    ensure!(hub.fleet.drover(&["explain", "c", "web"])?.contains("somebody left it out of this rollout"));
+    ensure!(hub.fleet.drover(&["explain", "c", "web"])?.contains("an operator skipped this cluster"));
     operate(&hub, &["rollout", "retry", "--cluster", "c"])?;
     wait(&hub, "web", "done", 3)?;
 

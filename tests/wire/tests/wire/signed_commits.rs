@@ -61,7 +61,7 @@ fn source(fleet: &Fleet, name: &str) -> Result<Json> {
 
 /// Waits until the source reports why it rejected a head, and checks that the previous commit is still deployed.
 fn wait_rejected(fleet: &Fleet, name: &str, good: &str, head: &str, reason: &str) -> Result<()> {
-    let expected = format!("commit {head} is not accepted: ");
+    let expected = format!("signature verification failed for commit {head}: ");
     let status = fleet.wait(&format!("{name}: {expected}"), |_| {
         source(fleet, name).is_ok_and(|item| item["error"].as_str().is_some_and(|error| error.contains(&expected)))
     })?;
@@ -100,7 +100,7 @@ fn root_source_with_verification_accepts_only_signed_heads() -> Result<()> {
     let unsigned = fleet.repo.commit("not signed")?;
     wait_rejected(&fleet, "main", &first, &unsigned, "it is not signed")?;
     let untrusted = commit_signed(&fleet.repo, &keys.key("eve"), "untrusted key")?;
-    wait_rejected(&fleet, "main", &first, &untrusted, "which is none of the source's")?;
+    wait_rejected(&fleet, "main", &first, &untrusted, "signed with unknown key")?;
     // A signed head vouches for its ancestors.
     let good = commit_signed(&fleet.repo, &keys.key("ada"), "two")?;
     wait_accepted(&fleet, "main", &good)
@@ -131,7 +131,7 @@ fn additional_source_with_verification_accepts_only_signed_heads() -> Result<()>
     wait_rejected(&fleet, "team", &first, &unsigned, "it is not signed")?;
     commit_signed(&team, &keys.key("ada"), "two")?;
     let changed = tamper_with_head(&team)?;
-    wait_rejected(&fleet, "team", &first, &changed, "its signature is not good")?;
+    wait_rejected(&fleet, "team", &first, &changed, "its signature is invalid")?;
     let good = commit_signed(&team, &keys.key("ada"), "three")?;
     wait_accepted(&fleet, "team", &good)
 }

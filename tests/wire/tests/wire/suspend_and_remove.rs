@@ -136,7 +136,7 @@ fn hub_cannot_resume_a_local_suspension() -> Result<()> {
         "{web_status}"
     );
     let message = command_message(&hub, &["resume", "a"])?;
-    ensure!(message.contains("Suspended at the cluster, which this does not end: main/web"), "{message}");
+    ensure!(message.contains("Still suspended locally in the cluster: main/web"), "{message}");
     hub.fleet.wait("one suspension remains", |status| {
         let web_status = web(status);
         web_status["suspended"] == true && web_status["suspensions"].as_array().is_some_and(|items| items.len() == 1)
@@ -156,7 +156,7 @@ fn removed_cluster_keeps_its_objects_without_owner_labels() -> Result<()> {
     hub.fleet.wait("the spoke disconnects", |status| status["clusters"][0]["connected"] == false)?;
     let message = command_message(&hub, &["cluster", "remove", "a"])?;
     ensure!(
-        message.contains("the marks are taken off the objects of its 1 bundle") && message.contains("--now"),
+        message.contains("annotations are removed from the objects of its 1 bundle") && message.contains("--now"),
         "{message}"
     );
     hub.restart()?;
@@ -201,7 +201,7 @@ fn remove_now_forgets_an_offline_cluster() -> Result<()> {
     hub.fleet.wait("the spoke disconnects", |status| status["clusters"][0]["connected"] == false)?;
     command_message(&hub, &["cluster", "remove", "a"])?;
     let message = command_message(&hub, &["cluster", "remove", "a", "--now"])?;
-    ensure!(message.contains("its objects keep their marks") && !is_known(&hub)?, "{message}");
+    ensure!(message.contains("its objects keep their owner labels") && !is_known(&hub)?, "{message}");
     let remaining = object(&hub, false)?.context("the object was deleted")?;
     ensure!(remaining["metadata"]["labels"][OWNER_LABEL].is_string(), "{remaining}");
     Ok(())

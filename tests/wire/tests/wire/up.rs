@@ -90,7 +90,7 @@ fn suggested_approve_command_releases_the_example_rollout() -> Result<()> {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/edge-waves");
     let mut up = workspace.up_from(&example, &[])?;
     let needs_approval =
-        |event: &Json| event["message"].as_str().is_some_and(|message| message.contains("waits for somebody's word"));
+        |event: &Json| event["message"].as_str().is_some_and(|message| message.contains("is waiting for approval"));
     let hold = up.wait("the canaries to wait for approval", needs_approval)?;
     let message = hold["message"].as_str().unwrap_or_default();
     let command =
