@@ -1,9 +1,9 @@
 //! The parts of the spoke that a backend may use. The only backend is the Kubernetes [`Reconciler`](crate::reconcile::Reconciler).
 
 use crate::context::Context;
-use crate::ledger::store::LedgerStore;
+use crate::ledger_store::LedgerStore;
 use crate::lifecycle::Lifecycle;
-use crate::status::event::EventSubject;
+use crate::port::event::EventSubject;
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
 

@@ -13,9 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::delta::{ToHub, ToSpoke};
 
-use crate::ledger::suspension::SuspensionRequest;
+use crate::ledger::suspension::{Suspended, SuspensionRequest};
 use crate::port::{Depth, Failure, Kind, KubeEvent, Marked, Observation, Op, Outcome, Write};
-use crate::status::local::Suspended;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {

@@ -6,7 +6,6 @@
 
 pub mod inventory;
 pub mod pack;
-pub(crate) mod store;
 pub mod suspension;
 
 use std::collections::BTreeMap;

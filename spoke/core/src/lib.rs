@@ -7,6 +7,7 @@ mod backend;
 mod context;
 mod effect;
 pub mod ledger;
+pub(crate) mod ledger_store;
 mod lifecycle;
 pub mod object;
 pub mod port;

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto_model::hook::Event;
 use proto_model::variant::ServiceAccount;
 use proto_model::{Digest, Identity, ObjectPolicy};
 use serde::{Deserialize, Serialize};
 
 use crate::ledger::UnreadableRecord;
-use crate::object::hook_run::HookRun;
 
 const VERSION: u32 = 1;
 /// Adds `hooks`. Only bundles with hooks are written in it, so an older spoke can read all others.
@@ -195,6 +195,30 @@ impl Inventory {
             objects: objects.collect(),
         })
     }
+}
+
+/// The progress of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Phase {
+    /// Post hooks are not due yet.
+    Pre,
+    /// Between pre-delete and post-delete hooks, while the bundle's objects are deleted.
+    Deleting,
+    /// The last phase.
+    Post,
+}
+
+/// One execution of a bundle's hooks. It is stored in the inventory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HookRun {
+    /// Identifies the content that the hooks run for.
+    pub content: String,
+    /// `None` if a spoke without hook runs deployed the content. Its hooks are left unchanged until the content
+    /// changes.
+    pub event: Option<Event>,
+    pub phase: Phase,
 }
 
 #[cfg(test)]

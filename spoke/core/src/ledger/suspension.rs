@@ -88,6 +88,23 @@ pub(crate) fn check(duration_millis: u64, reason: &str, by: &str) -> Result<(), 
     Ok(())
 }
 
+/// An active suspension.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Suspended {
+    /// The suspended bundle; null for the whole cluster.
+    pub bundle: Option<String>,
+    /// End time, in Unix milliseconds.
+    pub until_unix_millis: u64,
+    /// The reason that the user gave.
+    pub reason: String,
+    /// The user who requested it.
+    pub by: String,
+    /// Whether it was created at the hub. If so, only the hub can end it early.
+    #[serde(default)]
+    pub at_hub: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ use proto_model::annotations::Prune;
 
 use crate::ledger::inventory::Tracked;
 use crate::object::health::{self, Assessment, Checks};
-use crate::port::{FieldPath, Live, OWNER_LABEL};
+use crate::object::live::{FieldPath, Live, OWNER_LABEL};
 
 /// The last observed state of a live object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,20 +57,17 @@ impl LiveSummary {
     #[must_use]
     pub fn of(live: &Live, manager: &str, before: &LiveState, checks: &Checks) -> Self {
         let resource_version = live.resource_version.parse().unwrap_or(0);
-        let assessment = match (&live.object, before) {
-            (Some(object), _) => health::assess(&live.identity.kind, object, checks),
-            (None, _) if checks.depth(&live.identity.kind) == crate::port::Depth::Metadata => {
-                if live.deleting {
-                    Assessment::progressing("is being deleted")
-                } else {
-                    Assessment::healthy()
+        let assessment =
+            match (&live.object, before) {
+                (Some(object), _) => health::assess(&live.identity.kind, object, checks),
+                (None, _) if checks.depth(&live.identity.kind) == crate::object::live::Depth::Metadata => {
+                    if live.deleting { Assessment::progressing("is being deleted") } else { Assessment::healthy() }
                 }
-            }
-            (None, LiveState::Live(seen)) if seen.uid == live.uid && seen.resource_version == resource_version => {
-                seen.assessment.clone()
-            }
-            (None, _) => Assessment::unknown("status has not been read yet"),
-        };
+                (None, LiveState::Live(seen)) if seen.uid == live.uid && seen.resource_version == resource_version => {
+                    seen.assessment.clone()
+                }
+                (None, _) => Assessment::unknown("status has not been read yet"),
+            };
         Self {
             uid: live.uid.clone(),
             resource_version,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use proto_model::{GroupKind, object};
 use serde_json::Value as Json;
 
-use crate::port::Kind;
+use crate::object::live::Kind;
 
 /// Another tool's claim on an object. It is active as long as an object matches `kind`, `namespace`, `name` and
 /// `labels`.
@@ -29,6 +29,10 @@ impl ForeignOwner {
         let has_label = |key: &str, value: &str| self.labels.get(key).is_some_and(|actual| actual == value);
         self.namespace == namespace && has_label("owner", "helm") && has_label("name", release)
     }
+}
+
+fn qualified(namespace: &str, name: &str) -> String {
+    if namespace.is_empty() { name.to_owned() } else { format!("{namespace}/{name}") }
 }
 
 /// The claims of other tools on a live object.
@@ -59,14 +63,8 @@ pub(crate) fn foreign_owners(live: &Json) -> Vec<ForeignOwner> {
     if let Some(app) = tracked.or(labelled) {
         // An application outside Argo CD's own namespace is written as `namespace_name`.
         let (owner_namespace, app) = app.split_once('_').unwrap_or(("", app));
-        let display_name = if owner_namespace.is_empty() { app.to_owned() } else { format!("{owner_namespace}/{app}") };
-        add(
-            format!("Argo CD application {display_name}"),
-            kind("argoproj.io/v1alpha1", "Application"),
-            owner_namespace,
-            app,
-            &[],
-        );
+        let owner = format!("Argo CD application {}", qualified(owner_namespace, app));
+        add(owner, kind("argoproj.io/v1alpha1", "Application"), owner_namespace, app, &[]);
     }
     for (group, flux, version) in [("kustomize", "Kustomization", "v1"), ("helm", "HelmRelease", "v2")] {
         let group = format!("{group}.toolkit.fluxcd.io");
@@ -93,15 +91,8 @@ pub(crate) fn foreign_owners(live: &Json) -> Vec<ForeignOwner> {
     let owner = annotation("objectset.rio.cattle.io/owner-gvk").and_then(|owner| owner.split_once(", Kind="));
     if let (Some((api, owner_kind)), Some(name)) = (owner, annotation("objectset.rio.cattle.io/owner-name")) {
         let owner_namespace = annotation("objectset.rio.cattle.io/owner-namespace").unwrap_or_default();
-        let display_name =
-            if owner_namespace.is_empty() { name.to_owned() } else { format!("{owner_namespace}/{name}") };
-        add(
-            format!("{owner_kind} {display_name}"),
-            kind(api.trim_start_matches('/'), owner_kind),
-            owner_namespace,
-            name,
-            &[],
-        );
+        let owner = format!("{owner_kind} {}", qualified(owner_namespace, name));
+        add(owner, kind(api.trim_start_matches('/'), owner_kind), owner_namespace, name, &[]);
     }
     found
 }

@@ -7,35 +7,11 @@
 use proto_model::annotations::{HOOK_ORDER_OFFSET, Prune, Replace};
 use proto_model::hook::{CONTENT, Event, HELM_WEIGHT, Hook, RUN};
 use proto_model::{Digest, GroupKind, Identity, ObjectPolicy, assign, object};
-use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+pub use crate::ledger::inventory::{HookRun, Phase};
 use crate::object::order::{SYNC_WAVE_ANNOTATION, Stage};
 use crate::object::target::{DesiredObjects, Target};
-
-/// One execution of a bundle's hooks. It is stored in the inventory.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct HookRun {
-    /// Identifies the content that the hooks run for.
-    pub content: String,
-    /// `None` if a spoke without hook runs deployed the content. Its hooks are left unchanged until the content
-    /// changes.
-    pub event: Option<Event>,
-    pub phase: Phase,
-}
-
-/// The progress of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum Phase {
-    /// Post hooks are not due yet.
-    Pre,
-    /// Between pre-delete and post-delete hooks, while the bundle's objects are deleted.
-    Deleting,
-    /// The last phase.
-    Post,
-}
 
 /// An object's role in the current run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,8 +7,8 @@
 
 use serde_json::Value as Json;
 
+use crate::object::live::{Failure, FieldPath, Reason};
 use crate::object::managed_fields::{Entry, entries, is_owned_by_bundle, item_index, value_at};
-use crate::port::{Failure, FieldPath, Reason};
 
 /// Validation errors that a leftover field can cause.
 const CONFLICTS: [&str; 6] = [

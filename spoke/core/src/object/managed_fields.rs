@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value as Json};
 
-use crate::port::FieldPath;
+use crate::object::live::FieldPath;
 
 /// One manager's entry.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -5,8 +5,8 @@
 use proto_model::{annotations, limits};
 use serde_json::Value as Json;
 
+use crate::object::live::FieldPath;
 use crate::object::managed_fields::{entries_of, is_owned_by_bundle, value_at};
-use crate::port::FieldPath;
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 

@@ -8,6 +8,7 @@ pub mod health;
 pub mod hook_run;
 pub(crate) mod ignore;
 pub(crate) mod leftover_fields;
+pub mod live;
 pub(crate) mod lost_fields;
 pub(crate) mod managed_fields;
 pub(crate) mod manual_fields;

@@ -9,7 +9,7 @@ use proto_model::protocol_text::{NOT_OWNED, OWNED_BY_BUNDLE};
 use proto_model::{Digest, Identity};
 use serde_json::Value as Json;
 
-use crate::port::{Live, OWNER_ANNOTATION, OWNER_LABEL, OwnerMark};
+use crate::object::live::{Live, OWNER_ANNOTATION, OWNER_LABEL, OwnerMark};
 
 /// A hub and bundle that may own an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

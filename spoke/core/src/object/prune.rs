@@ -18,8 +18,8 @@ use proto_model::{GroupKind, Identity, ObjectPolicy, Permit, assign};
 
 use crate::ledger::inventory::Tracked;
 use crate::object::contents::Contents;
+use crate::object::live::Live;
 use crate::object::owner::{self, Owner, Ownership};
-use crate::port::Live;
 
 /// The justification for a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,8 +88,9 @@ pub enum PruneVerdict {
 /// Decides one deletion. Messages are worded to follow the object's name.
 #[must_use]
 pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
+    let refuse = |message: &str| PruneVerdict::Refuse(message.into());
     let Some(tracked) = request.tracked else {
-        return PruneVerdict::Refuse("is not in the bundle's inventory, so it is not deleted".into());
+        return refuse("is not in the bundle's inventory, so it is not deleted");
     };
     let Some(live) = request.live else {
         return PruneVerdict::Gone;
@@ -115,21 +116,17 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
     let is_recreated = matches!(request.justification, Justification::Recreate | Justification::FinishedHook);
     match safest_policy(&request.policy, live) {
         Prune::Keep if is_recreated => {
-            return PruneVerdict::Refuse(
-                "must be recreated, but is annotated to be kept; revert the change or delete it manually".into(),
-            );
+            return refuse("must be recreated, but is annotated to be kept; revert the change or delete it manually");
         }
         Prune::Keep => return PruneVerdict::Keep,
         Prune::Confirm if !is_confirmed(&request.justification) => {
-            return PruneVerdict::Refuse(
-                "needs approval to be deleted; run `drover rollout approve BUNDLE --deletions`".into(),
-            );
+            return refuse("needs approval to be deleted; run `drover rollout approve BUNDLE --deletions`");
         }
         _ => {}
     }
     match request.justification {
         Justification::Complete { is_in_variant: true, .. } => {
-            return PruneVerdict::Refuse("is still part of the bundle, so it is not deleted".into());
+            return refuse("is still part of the bundle, so it is not deleted");
         }
         Justification::Complete { permit, .. } | Justification::Tombstone { permit } => {
             if permit.orphan {
@@ -139,9 +136,7 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
                 return PruneVerdict::Refuse(refusal);
             }
             if permit.deletions == 0 {
-                return PruneVerdict::Refuse(
-                    "is not deleted because the assignment's permit allows no deletions".into(),
-                );
+                return refuse("is not deleted because the assignment's permit allows no deletions");
             }
         }
         Justification::Recreate if request.policy.replace_policy(kind) == Replace::Never => {
@@ -221,7 +216,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::port::OwnerMark;
+    use crate::object::live::OwnerMark;
 
     const OWNER: Owner<'_> = Owner { hub_id: "h", bundle: "main/web" };
 

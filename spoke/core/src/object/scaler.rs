@@ -3,7 +3,7 @@
 use proto_model::{GroupKind, Identity};
 use serde_json::Value as Json;
 
-use crate::port::Kind;
+use crate::object::live::Kind;
 
 /// The autoscaler kinds, at the versions used to list them.
 pub(crate) fn kinds() -> [Kind; 2] {

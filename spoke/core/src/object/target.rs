@@ -10,9 +10,9 @@ use serde_json::Value as Json;
 
 use crate::ledger::pack::Content;
 use crate::object::hook_run::Role;
+use crate::object::live::Kind;
 use crate::object::order::{self, Stage};
 use crate::object::{scaler, secret};
-use crate::port::Kind;
 
 /// The known scopes of kinds: `true` if namespaced.
 pub type Scopes = BTreeMap<Kind, bool>;
@@ -130,6 +130,33 @@ impl UnboundObjects {
     }
 }
 
+impl Target {
+    fn new(
+        index: usize,
+        manifest: &Json,
+        identity: &Identity,
+        version: String,
+        order: i32,
+        policy: ObjectPolicy,
+    ) -> Self {
+        Self {
+            index,
+            endpoint_wait_millis: order::endpoint_wait_millis(manifest),
+            role: Role::Ordinary,
+            ignored: Vec::new(),
+            is_strict: false,
+            sets_replicas: !manifest["spec"]["replicas"].is_null(),
+            policy,
+            calls: order::called_services(&identity.kind, manifest),
+            version,
+            stage: Stage::of(&identity.kind, order),
+            order,
+            content: Digest::of_json(manifest),
+            expires: manifest.pointer("/spec/ttlSecondsAfterFinished").is_some_and(|ttl| !ttl.is_null()),
+        }
+    }
+}
+
 /// Builds the desired state from bound manifests. Fails with one problem per invalid or duplicate object.
 pub fn desired_objects(
     bound: &[Json],
@@ -176,21 +203,7 @@ pub fn desired_objects(
             }
         };
         desired.scales.extend(scaler::target(&identity, manifest));
-        let target = Target {
-            index,
-            endpoint_wait_millis: order::endpoint_wait_millis(manifest),
-            role: Role::Ordinary,
-            ignored: Vec::new(),
-            is_strict: false,
-            sets_replicas: !manifest["spec"]["replicas"].is_null(),
-            policy,
-            calls: order::called_services(&identity.kind, manifest),
-            version: kind.version,
-            stage: Stage::of(&identity.kind, order),
-            order,
-            content: Digest::of_json(manifest),
-            expires: manifest.pointer("/spec/ttlSecondsAfterFinished").is_some_and(|ttl| !ttl.is_null()),
-        };
+        let target = Target::new(index, manifest, &identity, kind.version, order, policy);
         if desired.targets.insert(identity.clone(), target).is_some() {
             problem(
                 Some(identity),

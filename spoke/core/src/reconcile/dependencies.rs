@@ -12,7 +12,7 @@ use proto_model::variant::{Dependency, Until};
 use super::bundle_state::{Bundle, Bundles};
 use super::queue::WorkQueue;
 use crate::ledger::Ledger;
-use crate::ledger::store::{Commit, LedgerStore};
+use crate::ledger_store::{Commit, LedgerStore};
 
 /// One problem for each dependency that is not met.
 pub(super) fn unmet(bundles: &Bundles, ledger: &Ledger, dependencies: &[Dependency]) -> Vec<ObjectProblem> {

@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::bundle_state::{Bundles, Plan};
 use super::ownership::Owners;
-use crate::ledger::store::LedgerStore;
+use crate::ledger_store::LedgerStore;
 use crate::object::ignore::{self, REPLICAS};
 use crate::object::owner;
 use crate::object::target::{self, Scopes};

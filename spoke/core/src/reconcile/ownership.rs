@@ -12,7 +12,7 @@ use super::bundle_state::{Bundle, Bundles, Plan};
 use super::object_state::{ObjectState, Override};
 use super::queue::WorkQueue;
 use super::scheduler::RequestScheduler;
-use crate::ledger::store::LedgerStore;
+use crate::ledger_store::LedgerStore;
 use crate::object::diff::LiveState;
 use crate::object::order;
 use crate::object::owner::{self, Owner, Ownership};

@@ -14,7 +14,7 @@ use proto_model::{Digest, Fence, Identity, Report, limits, live_diff, report, su
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::ledger::Ledger;
-use crate::ledger::store::{Commit, LedgerStore};
+use crate::ledger_store::{Commit, LedgerStore};
 use crate::lifecycle::Lifecycle;
 use crate::status::ReportState;
 use inbox::Inbox;

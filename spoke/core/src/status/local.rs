@@ -9,6 +9,8 @@ pub mod text;
 pub use proto_model::time;
 use serde::{Deserialize, Serialize};
 
+pub use crate::ledger::suspension::Suspended;
+
 /// The protocol version, which both sides send.
 pub const VERSION: u32 = 1;
 
@@ -115,23 +117,6 @@ pub struct HubLink {
     pub since_unix_millis: Option<u64>,
     /// The reason that the spoke is not connected, if known.
     pub trouble: String,
-}
-
-/// An active suspension.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Suspended {
-    /// The suspended bundle; null for the whole cluster.
-    pub bundle: Option<String>,
-    /// End time, in Unix milliseconds.
-    pub until_unix_millis: u64,
-    /// The reason that the user gave.
-    pub reason: String,
-    /// The user who requested it.
-    pub by: String,
-    /// Whether it was created at the hub. If so, only the hub can end it early.
-    #[serde(default)]
-    pub at_hub: bool,
 }
 
 /// A failed operation and its retry schedule.

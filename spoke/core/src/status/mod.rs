@@ -2,7 +2,6 @@
 //!
 //! Reconciliation never blocks on writing Events or the ConfigMap.
 
-pub mod event;
 pub mod local;
 pub(crate) mod overview;
 pub(crate) mod publisher;

@@ -5,7 +5,7 @@ use proto_model::limits;
 use super::local::{HubLink, RetryStatus, Status};
 use super::publisher::StatusPublisher;
 use crate::ledger::Ledger;
-use crate::ledger::store::LedgerStore;
+use crate::ledger_store::LedgerStore;
 use crate::lifecycle::Lifecycle;
 use crate::retry_state::RetryState;
 

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use proto_model::{Digest, limits};
 
-use super::event::{EventSubject, KubeEvent};
 use crate::context::Context;
 use crate::effect::{Effect, Now};
 use crate::lifecycle::Lifecycle;
+use crate::port::event::{EventSubject, KubeEvent};
 
 const WINDOW_MILLIS: u64 = 60_000;
 /// Key of the rate limit that all bundles share.

@@ -6,7 +6,7 @@ use proto_model::{GroupKind, HealthCheck};
 use serde_json::Value as Json;
 
 use super::Assessment;
-use crate::port::Depth;
+use crate::object::live::Depth;
 
 /// A bundle's compiled checks. The first that selects an object applies.
 #[derive(Debug, Default)]

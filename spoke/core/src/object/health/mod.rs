@@ -15,7 +15,7 @@ mod workload;
 use proto_model::{GroupKind, Health, object};
 use serde_json::Value as Json;
 
-use crate::port::Depth;
+use crate::object::live::Depth;
 pub use checks::Checks;
 use conditions::Conditions;
 

@@ -5,12 +5,12 @@ use proto_model::{Identity, ObjectPolicy};
 use super::BundleReconciler;
 use crate::object::diff::{LiveState, SyncAction};
 use crate::object::owner::Ownership;
+use crate::port::event::EventSubject;
 use crate::port::{Failure, Live, Op, Outcome, Reason};
 use crate::reconcile::object_state::ObjectState;
 use crate::reconcile::request::{Action, into_failure};
 use crate::reconcile::{dependencies, ownership, permit, report};
 use crate::retry_state::{Operation, RetryState};
-use crate::status::event::EventSubject;
 use crate::status::recorder::EventReason;
 
 impl BundleReconciler<'_> {

@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 
 use super::super::{Assessment, Checks, assess, depth, gets_status};
 use super::*;
-use crate::port::Depth;
+use crate::object::live::Depth;
 
 struct Case {
     /// The expected health.

@@ -14,10 +14,10 @@ use proto_model::delta::Delta;
 use proto_model::variant::Settings;
 use proto_model::{Fence, limits};
 
-use super::inventory::Inventory;
-use super::pack::Content;
-use super::suspension::{Origin, Suspensions};
-use super::{Ledger, ROOT_KEY, UnreadableRecord};
+use super::ledger::inventory::Inventory;
+use super::ledger::pack::Content;
+use super::ledger::suspension::{Origin, Suspensions};
+use super::ledger::{Ledger, ROOT_KEY, UnreadableRecord};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::lifecycle::Lifecycle;
@@ -127,7 +127,7 @@ impl LedgerStore {
     ) -> Result<BTreeMap<String, Inventory>, UnreadableRecord> {
         let mut ledger = records.get(ROOT_KEY).map(|bytes| Ledger::decode(bytes)).transpose()?.unwrap_or_default();
         let read_pack = |(name, entry): (&String, _)| {
-            let variant = super::variant(entry)?;
+            let variant = super::ledger::variant(entry)?;
             let content = Content::decode(records.get(&Content::key(name, &variant))?, name).ok()?;
             (content.digest() == variant).then(|| (name.clone(), content))
         };
