@@ -115,7 +115,10 @@ fn transfer_waits_for_new_owner_with_defect(site: &Site) -> Result<()> {
     site.write("spoilt/bad.yaml", "no: manifest\n")?;
     site.fleet.repo.git(&["mv", "giver/all.yaml", "spoilt/all.yaml"])?;
     site.fleet.repo.commit("move an object to a bundle that fails to render")?;
-    site.wait_explained("main/giver", &["would delete: ConfigMap giver/config", "bundle main/spoilt may name it"])?;
+    site.wait_explained(
+        "main/giver",
+        &["would delete: ConfigMap giver/config", "bundle main/spoilt is not rendered yet and may now declare it"],
+    )?;
     site.remove("spoilt/bad.yaml")?;
     site.settle("fix the defect")?;
     let after = live(site, "giver")?;

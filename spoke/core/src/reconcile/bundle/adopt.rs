@@ -101,18 +101,16 @@ impl BundleReconciler<'_> {
             _ if !self.confirm_desired(identity) => return,
             Outcome::Listed(found) if found.is_empty() => return self.continue_adoption(identity, adoption),
             Outcome::Listed(_) => {
+                // Keep this short: reports truncate long messages, and the remedy comes last.
                 let hint = if owner.starts_with("Helm release") { ", or set `takeOverHelmRelease`" } else { "" };
-                format!(
-                    "belongs to {owner}, which still exists; to adopt it, remove that owner without deleting its objects{hint}"
-                )
+                format!("belongs to {owner}, which still exists; remove it but keep its objects{hint}")
             }
             Outcome::Failed(failure) if failure.reason == Reason::NoSuchKind => {
                 if self.adopt_policy(&adoption.live) == Some(Adopt::Always) {
                     return self.continue_adoption(identity, adoption);
                 }
                 format!(
-                    "is tracked by {owner}, which may run in another cluster; remove it there without deleting its objects, then \
-                     set `adopt: always`"
+                    "is tracked by {owner}, which may run in another cluster; remove it but keep its objects, then set `adopt: always`"
                 )
             }
             other => {
