@@ -58,7 +58,8 @@ fn read_help(name: &str, subcommand: &[&str], found: &mut BTreeSet<String>) -> R
     let mut command = Command::new(program(name)?);
     command.args(subcommand).arg("-h").env_clear().env("COLUMNS", "10000");
     let prefix = [&[name], subcommand].concat().join(" ");
-    let help = run(command)?;
+    // clap wraps long descriptions, even inside `[env: NAME]`. Continuation lines are indented the deepest.
+    let help = run(command)?.replace("\n       ", " ");
     let (mut section, mut flag) = ("", "");
     for line in help.lines() {
         let indent = line.len() - line.trim_start().len();
@@ -77,8 +78,8 @@ fn read_help(name: &str, subcommand: &[&str], found: &mut BTreeSet<String>) -> R
             }
         }
         let between = |start, end| Some(line.split_once(start)?.1.split_once(end)?.0);
-        found.extend(between("[env: ", ['=', ']']).map(|variable| format!("{prefix} ${variable}")));
-        let values = between("[possible values: ", [']', ']']).into_iter().flat_map(|values| values.split(", "));
+        found.extend(between("[env:", ['=', ']']).map(|variable| format!("{prefix} ${}", variable.trim())));
+        let values = between("values: ", [']', ']']).into_iter().flat_map(|values| values.split(',').map(str::trim));
         found.extend(values.map(|value| format!("{prefix} {flag}={value}")));
     }
     Ok(())

@@ -78,7 +78,7 @@ fn hub_suspension_survives_restarts() -> Result<()> {
     hub.fleet.start_spoke("a")?;
     // Until the spoke has received and stored the suspension, it would recreate the object.
     let is_unconfirmed = |web_status: &Json| {
-        web_status["suspensions"][0]["message"].as_str().is_none_or(|item| item.contains("not said"))
+        web_status["suspensions"][0]["message"].as_str().is_none_or(|item| item.contains("not yet confirmed"))
     };
     hub.fleet.wait("the spoke confirms the suspension", |status| {
         web(status)["suspended"] == true && !is_unconfirmed(&web(status))
