@@ -1,6 +1,6 @@
 //! Live objects and API failures, as the spoke sees them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::annotations::{self, Prune};

@@ -168,17 +168,22 @@ pub async fn status_is_published_and_events_reference_their_objects(world: &Worl
             subject: about,
             is_warning: true,
             reason: "Contested",
-            message: "by somebody".into(),
+            message: "by another manager".into(),
             count: 3,
             first_unix_millis: 1_700_000_000_000,
             last_unix_millis: 1_700_000_060_000,
         };
         other.record_event(note).await.unwrap();
         let events = world.events(namespace).await;
-        let is_match =
-            |event: &&serde_json::Value| event["involvedObject"]["uid"] == *uid && event["reason"] == "Contested";
+        // Other cases in the shared cluster record Events about the status ConfigMap too.
+        let is_match = |event: &&serde_json::Value| {
+            event["involvedObject"]["uid"] == *uid && event["message"] == "by another manager"
+        };
         let event = events.iter().find(is_match).unwrap_or_else(|| panic!("{namespace}: {events:?}"));
-        assert_eq!((&event["type"], &event["count"]), (&"Warning".into(), &3.into()));
+        assert_eq!(
+            (&event["type"], &event["reason"], &event["count"]),
+            (&"Warning".into(), &"Contested".into(), &3.into())
+        );
         assert_eq!(event["lastTimestamp"], "2023-11-14T22:14:20Z");
         // `kubectl describe` never shows Events for a ClusterRole.
         let described = if namespace == SYSTEM_NAMESPACE { world.described(&identity).await } else { None };

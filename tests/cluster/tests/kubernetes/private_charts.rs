@@ -167,7 +167,7 @@ fn private_charts_are_pinned_and_followed() -> Result<()> {
     let status = fleet.wait("the credentials error is reported", |status| {
         let defects = status["sources"][0]["defects"].as_array().cloned().unwrap_or_default();
         let of = |name: &str| {
-            let begins = format!("chart {name} 1.2.3 of ");
+            let begins = format!("chart {name} 1.2.3 from ");
             defects.iter().any(|item| item["message"].as_str().is_some_and(|message| message.starts_with(&begins)))
         };
         of("web") && of("api")

@@ -87,7 +87,7 @@ fn plan_uses_last_valid_version_of_a_defective_declaration() -> Result<()> {
     // Rendering for that cluster explains why the cluster is unknown.
     let render = drover(&repo, &["render", "app", "--cluster", "a"])?;
     let output = String::from_utf8_lossy(&render.stderr);
-    ensure!(!render.status.success() && output.contains("that have defects"), "{output}");
+    ensure!(!render.status.success() && output.contains("that has defects"), "{output}");
     let defective = APP.replace("path: app", "pathh: app");
     repo.write("drover.yaml", &format!("{cluster}---\n{defective}"))?;
     let render = drover(&repo, &["render", "app", "--cluster", "a"])?;
