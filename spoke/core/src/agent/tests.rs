@@ -1,28 +1,28 @@
-//! What the machine does, as whole lists of effects, against a tiny cluster.
+//! Tests the agent's effects against a fake cluster and a fake hub.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod cluster;
 mod fake;
 mod log;
-mod meanwhile;
 
-mod again;
-mod ask;
-mod checks;
+mod busy_loops;
+mod corruption;
 mod dependents;
 mod drift;
-mod harm;
-mod hostile;
-mod hubless;
+mod external_changes;
+mod health_checks;
 mod ledger;
+mod ledger_full;
+mod live_diff;
 mod local;
 mod objects;
+mod offline;
 mod permit;
-mod rehearse;
+mod preflight;
+mod races;
+mod random_faults;
+mod recorder;
 mod removal;
-mod room;
-mod seeds;
+mod safety;
 mod session;
-mod strangers;
 mod suspend;
-mod voice;

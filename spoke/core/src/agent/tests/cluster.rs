@@ -1,4 +1,4 @@
-//! How the tiny cluster answers.
+//! Executes the agent's effects against the fake cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,31 +6,32 @@ use std::sync::Arc;
 use proto_model::{Digest, Identity, object};
 use serde_json::Value as Json;
 
-use super::fake::{Thing, World, failure};
-use super::log::say;
+use super::fake::{StoredObject, World, failure};
+use super::log::describe;
 use crate::agent::{Effect, Event};
 use crate::object::contents::{Contents, ContentsScan, ListedObject};
 use crate::port::{Failure, Kind, Live, Marked, OWNER_ANNOTATION, Observation, Op, Outcome, OwnerMark, Reason, Write};
 
 impl World {
-    pub(super) fn carry_out(&mut self, effect: Effect) -> Vec<Event> {
+    pub(super) fn run_effect(&mut self, effect: Effect) -> Vec<Event> {
         match effect {
             Effect::Load { .. } if self.is_load_held => Vec::new(),
             Effect::Load { id } => vec![self.loaded(id)],
             Effect::Send(message) => {
-                self.said.push(message);
+                self.sent.push(message);
                 Vec::new()
             }
             Effect::Store { token, write } => {
                 vec![Event::Stored { token, result: self.store(write) }]
             }
             Effect::Execute { id, op } => self.execute(id, op),
-            Effect::Recover { .. } if self.is_search_held => Vec::new(),
+            Effect::Recover { .. } if self.is_recovery_held => Vec::new(),
             Effect::Recover { only } => {
-                let all = self.things.iter().map(|(identity, thing)| live(identity, thing));
+                let all = self.objects.iter().map(|(identity, stored)| live(identity, stored));
                 let is_listed = |live: &Live| !self.unlisted.keys().any(|kind| kind.kind == live.identity.kind);
-                let is_asked = |live: &Live| only.is_empty() || only.iter().any(|one| one.kind == live.identity.kind);
-                let marked = all.filter(|live| !live.owners.is_empty() && is_listed(live) && is_asked(live));
+                let is_requested =
+                    |live: &Live| only.is_empty() || only.iter().any(|one| one.kind == live.identity.kind);
+                let marked = all.filter(|live| !live.owners.is_empty() && is_listed(live) && is_requested(live));
                 let found = marked.map(|live| Live { object: None, ..live }).collect();
                 vec![Event::Recovered(Ok(Marked { found, unlisted: self.unlisted.clone() }))]
             }
@@ -42,15 +43,15 @@ impl World {
             }
             Effect::EndSession { .. } => vec![Event::Disconnected],
             Effect::Halt { .. } | Effect::SuspensionResponse { .. } => Vec::new(),
-            Effect::RecordEvent(note) => {
-                self.notes.push(note);
+            Effect::RecordEvent(event) => {
+                self.events.push(event);
                 Vec::new()
             }
             Effect::Publish { data } => {
                 self.published.push(data);
-                let refused = self.failures.get("publish").cloned();
-                let refused = refused.or_else(|| self.stores_fail.then(|| failure(Reason::Server, "away")));
-                vec![Event::Published(refused.map_or(Ok(()), Err))]
+                let error = self.failures.get("publish").cloned();
+                let error = error.or_else(|| self.stores_fail.then(|| failure(Reason::Server, "unavailable")));
+                vec![Event::Published(error.map_or(Ok(()), Err))]
             }
             Effect::Wake { at_mono_millis } => {
                 self.wake = at_mono_millis;
@@ -59,16 +60,16 @@ impl World {
         }
     }
 
-    /// What the reading of the ledger comes to now.
+    /// Returns the result of loading the ledger now.
     pub(super) fn loaded(&self, id: u64) -> Event {
         Event::LedgerLoaded { id, records: self.records.clone(), cluster_uid: "cluster".into() }
     }
 
     fn store(&mut self, write: Write) -> Result<(), Failure> {
         if self.stores_fail {
-            return Err(failure(Reason::Server, "etcd is away"));
+            return Err(failure(Reason::Server, "etcd is unavailable"));
         }
-        if self.is_refused {
+        if self.has_other_writer {
             return Err(failure(Reason::Conflict, "written by another spoke"));
         }
         if std::mem::take(&mut self.is_ledger_gone) {
@@ -76,22 +77,22 @@ impl World {
         }
         for (key, value) in write.puts {
             if self.full.as_ref().is_some_and(|full| key.starts_with(full)) {
-                return Err(failure(Reason::NoRoom, "no room"));
+                return Err(failure(Reason::NoRoom, "ledger is full"));
             }
             self.records.insert(key, value);
         }
         for key in write.deletes {
             self.records.remove(&key);
         }
-        match std::mem::take(&mut self.is_answer_lost) {
-            true => Err(failure(Reason::Server, "no answer in time")),
+        match std::mem::take(&mut self.is_response_lost) {
+            true => Err(failure(Reason::Server, "timed out")),
             false => Ok(()),
         }
     }
 
     fn execute(&mut self, id: u64, op: Op) -> Vec<Event> {
         let done = |outcome| Event::Done { id, outcome };
-        let text = say(&op);
+        let text = describe(&op);
         let failed = self.failures.iter().find(|(part, _)| text.contains(*part));
         if let Some((_, failure)) = failed {
             return vec![done(Outcome::Failed(failure.clone()))];
@@ -106,7 +107,7 @@ impl World {
                 vec![done(Outcome::NamespaceReady)]
             }
             Op::Get { identity, .. } => {
-                let found = self.things.get(&identity).map(|thing| live(&identity, thing));
+                let found = self.objects.get(&identity).map(|stored| live(&identity, stored));
                 vec![done(Outcome::Got(found))]
             }
             Op::Contents { of, inventoried } => {
@@ -114,12 +115,12 @@ impl World {
             }
             Op::Apply { manifest, manager, dry_run } => {
                 let identity = object::identity(&manifest).unwrap();
-                if self.immutable.contains(&identity.kind.kind) && self.things.contains_key(&identity) {
-                    let refused = failure(Reason::Invalid, "field is immutable");
-                    return vec![done(Outcome::Failed(refused))];
+                if self.immutable.contains(&identity.kind.kind) && self.objects.contains_key(&identity) {
+                    let error = failure(Reason::Invalid, "field is immutable");
+                    return vec![done(Outcome::Failed(error))];
                 }
                 if dry_run {
-                    return vec![done(Outcome::Applied(self.would_be(manifest)))];
+                    return vec![done(Outcome::Applied(self.dry_run_result(manifest)))];
                 }
                 let live = self.apply(manifest, manager);
                 let mut events = vec![done(Outcome::Applied(live.clone()))];
@@ -137,25 +138,25 @@ impl World {
         }
     }
 
-    /// What is in a namespace, or of the group of a definition.
+    /// Lists the objects in a namespace, or in the API group of a CRD.
     fn contents(&self, of: &Identity, inventoried: Arc<BTreeSet<String>>) -> Contents {
         let group = of.name.split_once('.').map_or("", |(_, group)| group);
-        let is_in_it = |one: &Identity| match of.kind.kind.as_str() {
+        let is_contained = |one: &Identity| match of.kind.kind.as_str() {
             "Namespace" => one.namespace == of.name,
             _ => one.kind.group == group,
         };
-        let mut survey = ContentsScan::new(inventoried);
-        for (identity, thing) in self.things.iter().filter(|(identity, _)| is_in_it(identity)) {
-            let mut member = ListedObject::read(&identity.kind, &thing.manifest["metadata"]);
-            member.uid.clone_from(&thing.uid);
-            survey.add(member);
+        let mut scan = ContentsScan::new(inventoried);
+        for (identity, stored) in self.objects.iter().filter(|(identity, _)| is_contained(identity)) {
+            let mut member = ListedObject::read(&identity.kind, &stored.manifest["metadata"]);
+            member.uid.clone_from(&stored.uid);
+            scan.add(member);
         }
-        survey.finish()
+        scan.finish()
     }
 
-    fn would_be(&self, manifest: Json) -> Live {
+    fn dry_run_result(&self, manifest: Json) -> Live {
         let identity = object::identity(&manifest).unwrap();
-        let thing = Thing {
+        let stored = StoredObject {
             uid: String::new(),
             resource_version: 0,
             manifest,
@@ -163,7 +164,7 @@ impl World {
             deleting: false,
             finalizers: Vec::new(),
         };
-        live(&identity, &thing)
+        live(&identity, &stored)
     }
 
     fn apply(&mut self, manifest: Json, manager: String) -> Live {
@@ -171,7 +172,7 @@ impl World {
         self.serial += 1;
         let serial = self.serial;
         let managed = Digest::of_json(&manifest);
-        let thing = self.things.entry(identity.clone()).or_insert_with(|| Thing {
+        let stored = self.objects.entry(identity.clone()).or_insert_with(|| StoredObject {
             uid: format!("u{serial}"),
             resource_version: serial,
             manifest: Json::Null,
@@ -179,61 +180,61 @@ impl World {
             deleting: false,
             finalizers: Vec::new(),
         });
-        if identity.kind.is_shared() && thing.manifest["metadata"]["labels"] != manifest["metadata"]["labels"] {
-            // Who writes another text takes fields from those who wrote the one before.
-            thing.managed.values_mut().for_each(|digest| *digest = Digest::of(b"less"));
+        if identity.kind.is_shared() && stored.manifest["metadata"]["labels"] != manifest["metadata"]["labels"] {
+            // Applying a different manifest takes fields from the previous managers.
+            stored.managed.values_mut().for_each(|digest| *digest = Digest::of(b"less"));
         }
-        let status = thing.manifest.get("status").cloned();
-        thing.manifest = manifest;
+        let status = stored.manifest.get("status").cloned();
+        stored.manifest = manifest;
         if let Some(status) = status {
-            thing.manifest["status"] = status;
+            stored.manifest["status"] = status;
         }
-        if thing.managed.insert(manager, managed) != Some(managed) {
-            thing.resource_version = serial;
+        if stored.managed.insert(manager, managed) != Some(managed) {
+            stored.resource_version = serial;
         }
-        live(&identity, thing)
+        live(&identity, stored)
     }
 
-    /// Labels and annotations that are set and taken away; managed fields are kept as they are written.
+    /// Sets and removes labels and annotations, and stores `managedFields` as given.
     fn patch(&mut self, identity: &Identity, uid: &str, resource_version: &str, patch: &Json) -> Outcome {
-        let Some(thing) = self.things.get_mut(identity) else {
-            return Outcome::Failed(failure(Reason::Conflict, "is gone"));
+        let Some(stored) = self.objects.get_mut(identity) else {
+            return Outcome::Failed(failure(Reason::Conflict, "not found"));
         };
-        if thing.uid != uid || thing.resource_version.to_string() != resource_version {
+        if stored.uid != uid || stored.resource_version.to_string() != resource_version {
             return Outcome::Failed(failure(Reason::Conflict, "it was modified"));
         }
         self.serial += 1;
-        thing.resource_version = self.serial;
+        stored.resource_version = self.serial;
         for map in ["labels", "annotations"] {
             for (name, value) in patch["metadata"][map].as_object().into_iter().flatten() {
-                if let Some(all) = thing.manifest["metadata"][map].as_object_mut() {
+                if let Some(all) = stored.manifest["metadata"][map].as_object_mut() {
                     all.remove(name);
                     all.extend((!value.is_null()).then(|| (name.clone(), value.clone())));
                 }
             }
         }
         if let Some(list) = patch["metadata"].get("managedFields") {
-            thing.manifest["metadata"]["managedFields"] = list.clone();
+            stored.manifest["metadata"]["managedFields"] = list.clone();
         }
-        Outcome::Patched(live(identity, thing))
+        Outcome::Patched(live(identity, stored))
     }
 
     fn delete(&mut self, id: u64, identity: Identity, uid: String, resource_version: &str) -> Vec<Event> {
         let done = |outcome| Event::Done { id, outcome };
-        match self.things.get_mut(&identity) {
-            Some(thing) if thing.uid != uid => {
+        match self.objects.get_mut(&identity) {
+            Some(stored) if stored.uid != uid => {
                 vec![done(Outcome::Failed(failure(Reason::Conflict, "uid differs")))]
             }
-            Some(thing) if thing.resource_version.to_string() != resource_version => {
+            Some(stored) if stored.resource_version.to_string() != resource_version => {
                 vec![done(Outcome::Failed(failure(Reason::Conflict, "resourceVersion differs")))]
             }
-            Some(thing) if !thing.finalizers.is_empty() => {
-                thing.deleting = true;
-                let seen = live(&identity, thing);
+            Some(stored) if !stored.finalizers.is_empty() => {
+                stored.deleting = true;
+                let seen = live(&identity, stored);
                 vec![done(Outcome::Deleted), Event::Observed(Observation::Seen(seen))]
             }
             Some(_) => {
-                self.things.remove(&identity);
+                self.objects.remove(&identity);
                 vec![done(Outcome::Deleted), Event::Observed(Observation::Gone { identity, uid })]
             }
             None => vec![done(Outcome::Deleted)],
@@ -241,28 +242,28 @@ impl World {
     }
 }
 
-pub(super) fn live(identity: &Identity, thing: &Thing) -> Live {
-    let owners: Vec<OwnerMark> = object::annotation(&thing.manifest, OWNER_ANNOTATION)
+pub(super) fn live(identity: &Identity, stored: &StoredObject) -> Live {
+    let owners: Vec<OwnerMark> = object::annotation(&stored.manifest, OWNER_ANNOTATION)
         .and_then(|text| serde_json::from_str(text).ok())
         .unwrap_or_default();
     Live {
         identity: identity.clone(),
         version: "v1".into(),
-        uid: thing.uid.clone(),
-        resource_version: thing.resource_version.to_string(),
-        deleting: thing.deleting,
-        finalizers: thing.finalizers.clone(),
+        uid: stored.uid.clone(),
+        resource_version: stored.resource_version.to_string(),
+        deleting: stored.deleting,
+        finalizers: stored.finalizers.clone(),
         owners,
-        managed: thing.managed.clone(),
-        reconcile_disabled: proto_model::annotations::is_reconcile_disabled(&thing.manifest["metadata"]),
-        prune: proto_model::ObjectPolicy::read_live(&thing.manifest).prune,
+        managed: stored.managed.clone(),
+        reconcile_disabled: proto_model::annotations::is_reconcile_disabled(&stored.manifest["metadata"]),
+        prune: proto_model::ObjectPolicy::read_live(&stored.manifest).prune,
         scaled: false,
         owns_replicas: false,
         manual_fields: Vec::new(),
-        hook_run: object::annotation(&thing.manifest, proto_model::hook::RUN).map(str::to_owned),
-        has_shared_fields: crate::object::managed_fields::has_shared_fields(&thing.manifest["metadata"]),
-        changed_by: crate::object::competing_manager::last_writer(&thing.manifest["metadata"]),
+        hook_run: object::annotation(&stored.manifest, proto_model::hook::RUN).map(str::to_owned),
+        has_shared_fields: crate::object::managed_fields::has_shared_fields(&stored.manifest["metadata"]),
+        changed_by: crate::object::competing_manager::last_writer(&stored.manifest["metadata"]),
         has_status: identity.kind.kind == "Gadget",
-        object: Some(Arc::new(thing.manifest.clone())),
+        object: Some(Arc::new(stored.manifest.clone())),
     }
 }

@@ -1,4 +1,4 @@
-//! Who goes after whom.
+//! Tests the removal order of bundles that depend on each other.
 
 use proto_model::assign::Entry;
 use proto_model::delta::ToSpoke;
@@ -22,31 +22,32 @@ fn remove_both(world: &mut World) {
 }
 
 #[test]
-fn an_operator_goes_after_what_depends_on_it() {
+fn removes_operator_after_its_dependents() {
     let mut world = World::new();
     world.assign("main/operator", in_shop(), &[config("operator", "1")]);
     world.assign("main/resources", after("main/operator"), &[config("resource", "1")]);
-    // Only the operator takes this off.
-    world.thing_mut("resource").finalizers.push("example.com/operator".into());
+    // Only the operator removes this finalizer.
+    world.object_mut("resource").finalizers.push("example.com/operator".into());
     remove_both(&mut world);
-    world.pass(60_000);
+    world.advance(60_000);
     assert_eq!(world.deletes(), ["delete ConfigMap shop/resource"]);
-    let says = "Removing Unknown [waits for bundle main/resources, which depends on this bundle, to be removed first]";
-    assert_eq!(world.words("main/operator"), says);
+    let expected =
+        "Removing Unknown [waits for bundle main/resources, which depends on this bundle, to be removed first]";
+    assert_eq!(world.summary("main/operator"), expected);
 
-    // What it depended on is known after a restart as well.
+    // The dependency survives a restart.
     world.restart();
     world.connect();
-    world.pass(60_000);
+    world.advance(60_000);
     assert_eq!(world.deletes(), [""; 0]);
-    world.thing_mut("resource").finalizers.clear();
+    world.object_mut("resource").finalizers.clear();
     world.destroy("resource");
     assert_eq!(world.deletes(), ["delete ConfigMap shop/operator"]);
-    assert_eq!(world.words("main/operator"), "Removing Unknown");
+    assert_eq!(world.summary("main/operator"), "Removing Unknown");
 }
 
 #[test]
-fn bundles_that_depend_on_each_other_go_together() {
+fn removes_mutually_dependent_bundles_together() {
     let mut world = World::new();
     world.assign("main/operator", in_shop(), &[config("operator", "1")]);
     world.assign("main/resources", after("main/operator"), &[config("resource", "1")]);

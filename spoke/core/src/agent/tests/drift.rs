@@ -1,4 +1,4 @@
-//! Drift, restarts and the loss of the hub: what is applied is kept as it is.
+//! Tests drift detection and correction, including across restarts and without the hub.
 
 use proto_model::variant::{Drift, Settings};
 use proto_model::{Digest, limits};
@@ -22,11 +22,11 @@ fn applies(world: &mut World) -> Vec<String> {
 }
 
 #[test]
-fn a_changed_field_is_put_right_and_somebody_elses_is_not_touched() {
+fn corrects_own_fields_and_ignores_others() {
     let mut world = web();
     world.touch("a");
     assert_eq!(world.log(), [""; 0]);
-    world.meddle("a");
+    world.drift("a");
     assert_eq!(
         world.log(),
         ["apply ConfigMap shop/a", "send Report main/web Applied Healthy", "send Report main/web Applied Healthy"]
@@ -35,7 +35,7 @@ fn a_changed_field_is_put_right_and_somebody_elses_is_not_touched() {
 }
 
 #[test]
-fn a_deleted_object_comes_back_without_the_hub() {
+fn recreates_deleted_object_without_the_hub() {
     let mut world = web();
     world.step(Event::Disconnected);
     world.destroy("a");
@@ -46,156 +46,156 @@ fn a_deleted_object_comes_back_without_the_hub() {
 }
 
 #[test]
-fn an_object_that_only_lost_its_label_is_looked_at_first() {
+fn reads_object_that_lost_its_label_before_applying() {
     let mut world = web();
     let identity = world.find("a");
-    let uid = world.thing_mut("a").uid.clone();
-    world.thing_mut("a").managed.clear();
+    let uid = world.object_mut("a").uid.clone();
+    world.object_mut("a").managed.clear();
     world.step(Event::Observed(Observation::Gone { identity, uid }));
     let log = world.log();
     assert_eq!(log[..2], ["get ConfigMap shop/a", "apply ConfigMap shop/a"]);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn drift_is_only_said_where_the_bundle_asks_for_that() {
+fn only_reports_drift_in_report_mode() {
     let mut world = World::new();
     let settings = Settings { drift: Drift::Report, ..Settings::default() };
     world.assign("main/web", settings, &[config("a", "1")]);
     world.log();
-    world.meddle("a");
-    world.pass(60_000);
+    world.drift("a");
+    world.advance(60_000);
     assert!(applies(&mut world).is_empty());
-    assert_eq!(world.words("main/web"), "Applied Healthy drifted");
+    assert_eq!(world.summary("main/web"), "Applied Healthy drifted");
 }
 
 #[test]
-fn what_lost_its_label_and_is_not_put_right_is_still_looked_at() {
+fn polls_unlabeled_object_in_report_mode() {
     let mut world = World::new();
     world.assign("main/web", Settings { drift: Drift::Report, ..Settings::default() }, &[config("a", "1")]);
-    let (identity, thing) = (world.find("a"), world.thing_mut("a"));
-    thing.manifest["metadata"]["labels"].take();
-    thing.managed.clear();
-    // That is the last that a watch tells of it.
-    let gone = Observation::Gone { identity, uid: thing.uid.clone() };
+    let (identity, stored) = (world.find("a"), world.object_mut("a"));
+    stored.manifest["metadata"]["labels"].take();
+    stored.managed.clear();
+    // The watch reports nothing more about the object after this event.
+    let gone = Observation::Gone { identity, uid: stored.uid.clone() };
     world.step(Event::Observed(gone));
-    assert_eq!(world.words("main/web"), "Applied Healthy drifted");
-    world.things.clear();
-    world.pass(limits::UNWATCHED_MILLIS);
-    assert!(world.words("main/web").contains("is missing"), "{}", world.words("main/web"));
+    assert_eq!(world.summary("main/web"), "Applied Healthy drifted");
+    world.objects.clear();
+    world.advance(limits::UNWATCHED_MILLIS);
+    assert!(world.summary("main/web").contains("is missing"), "{}", world.summary("main/web"));
 }
 
 #[test]
-fn a_fight_is_slowed_down_and_then_contested() {
+fn repeated_reverts_back_off_and_become_contested() {
     let mut world = web();
     for _ in 0..20 {
-        world.meddle("a");
-        world.pass(10_000);
+        world.drift("a");
+        world.advance(10_000);
     }
     assert_eq!(applies(&mut world).len() as u32, limits::CORRECTIONS_MAX);
-    let words = world.words("main/web");
+    let summary = world.summary("main/web");
     assert_eq!(
-        words,
+        summary,
         "Applied Healthy drifted [ConfigMap shop/a is contested: another field manager keeps reverting the fields set by drover/main/web; drift correction paused for 10 min]"
     );
-    world.pass(limits::CONFLICT_WINDOW_MILLIS);
+    world.advance(limits::CONFLICT_WINDOW_MILLIS);
     assert_eq!(applies(&mut world).len(), 1);
 }
 
 #[test]
-fn what_could_not_be_put_right_is_no_fight() {
+fn failed_corrections_do_not_count_as_a_conflict() {
     let mut world = web();
     world.failures.insert("apply".into(), failure(Reason::Throttled, "slow down"));
-    world.meddle("a");
-    world.pass(120_000);
+    world.drift("a");
+    world.advance(120_000);
     assert!(applies(&mut world).len() as u32 > limits::CORRECTIONS_MAX);
     world.failures.clear();
-    world.pass(120_000);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    world.advance(120_000);
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn edits_far_apart_are_no_fight() {
+fn infrequent_edits_do_not_count_as_a_conflict() {
     let mut world = web();
     for _ in 0..10 {
-        world.meddle("a");
-        world.pass(limits::CONFLICT_WINDOW_MILLIS * 6 / 10);
+        world.drift("a");
+        world.advance(limits::CONFLICT_WINDOW_MILLIS * 6 / 10);
     }
     assert_eq!(applies(&mut world).len(), 10);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn who_wins_the_fight_is_looked_up_once_and_named() {
+fn reads_competing_manager_once_and_names_it() {
     let mut world = web();
     let fields = json!([{"manager": "rival", "operation": "Update", "time": "1",
         "fieldsV1": {"f:data": {"f:value": {}}}}]);
     for _ in 0..20 {
-        world.thing_mut("a").manifest["metadata"]["managedFields"] = fields.clone();
-        world.meddle("a");
-        world.pass(10_000);
+        world.object_mut("a").manifest["metadata"]["managedFields"] = fields.clone();
+        world.drift("a");
+        world.advance(10_000);
     }
-    let words = world.words("main/web");
-    assert!(words.contains("field manager rival keeps reverting the fields set by drover/main/web"), "{words}");
+    let summary = world.summary("main/web");
+    assert!(summary.contains("field manager rival keeps reverting the fields set by drover/main/web"), "{summary}");
     let mut log = world.log();
     log.retain(|line| line.starts_with("get"));
     assert_eq!(log, ["get ConfigMap shop/a"]);
 }
 
 #[test]
-fn a_restart_applies_nothing_again_and_finds_what_happened_meanwhile() {
+fn restart_applies_only_objects_that_drifted() {
     let mut world = web();
     world.restart();
     assert_eq!(world.log(), ["load", "watch ConfigMap"]);
     world.connect();
-    world.pass(60_000);
+    world.advance(60_000);
     let log = world.log();
     assert_eq!(log[0], "send Hello at 1");
     assert!(!log.iter().any(|line| line.starts_with("apply") || line.starts_with("get")), "{log:?}");
 
     let gone = world.find("a");
-    world.things.remove(&gone);
-    world.thing_mut("b").managed.clear();
+    world.objects.remove(&gone);
+    world.object_mut("b").managed.clear();
     world.restart();
     assert_eq!(applies(&mut world), ["apply ConfigMap shop/b", "apply ConfigMap shop/a"]);
     assert!(world.log().is_empty());
 }
 
 #[test]
-fn a_restart_between_inventory_and_apply_resolves_by_the_owner_mark() {
+fn recovers_uid_from_owner_annotation_after_a_lost_apply_response() {
     let mut world = World::new();
     world.is_held = true;
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     world.release_until("apply");
     let applied = world.held.pop_front().expect("an apply");
-    // The apply reaches the cluster, and its answer reaches nobody.
+    // The apply succeeds, but its response is lost.
     world.lose(applied);
     world.is_held = false;
     world.restart();
     assert!(world.log().contains(&"get ConfigMap shop/a".to_owned()));
-    let uid = world.thing_mut("a").uid.clone();
+    let uid = world.object_mut("a").uid.clone();
     let inventory = String::from_utf8(world.records["inventory/main/web"].clone()).unwrap();
     assert!(inventory.contains(&format!("\"uid\":\"{uid}\"")), "{inventory}");
 }
 
 #[test]
-fn a_finished_job_that_was_cleaned_away_stays_away() {
+fn does_not_recreate_finished_job_after_cleanup() {
     let mut world = World::new();
     let settings = Settings { namespace: Some("shop".into()), ..Settings::default() };
     world.assign("main/web", settings, &[manifest("batch/v1", "Job", "j")]);
     world.set_status("j", json!({"conditions": [{"type": "Complete", "status": "True"}]}));
     world.log();
     world.destroy("j");
-    world.pass(60_000);
+    world.advance(60_000);
     assert!(applies(&mut world).is_empty());
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
     world.restart();
-    world.pass(60_000);
+    world.advance(60_000);
     assert!(applies(&mut world).is_empty());
 }
 
 #[test]
-fn what_another_bundle_made_in_place_of_a_vanished_job_is_not_taken() {
+fn does_not_take_job_recreated_by_another_bundle() {
     let mut world = World::new();
     let settings = Settings { namespace: Some("shop".into()), ..Settings::default() };
     let job = || manifest("batch/v1", "Job", "j");
@@ -203,17 +203,17 @@ fn what_another_bundle_made_in_place_of_a_vanished_job_is_not_taken() {
     world.set_status("j", json!({"conditions": [{"type": "Complete", "status": "True"}]}));
     world.destroy("j");
     world.assign("main/api", settings, &[job()]);
-    world.pass(60_000);
-    let owners = &world.look_at("j").owners;
+    world.advance(60_000);
+    let owners = &world.observe("j").owners;
     assert_eq!(owners.len(), 1);
     let (owner, other) = (owners[0].bundle.clone(), ["main/web", "main/api"]);
     let loser = other.iter().find(|name| **name != owner).unwrap();
     assert_eq!(owner, "main/api");
-    assert!(world.words(loser).contains("belongs to bundle main/api"), "{}", world.words(loser));
+    assert!(world.summary(loser).contains("belongs to bundle main/api"), "{}", world.summary(loser));
 }
 
 #[test]
-fn a_failed_job_that_somebody_deletes_is_run_again() {
+fn reruns_failed_job_after_manual_deletion() {
     let mut world = World::new();
     let settings = Settings { namespace: Some("shop".into()), ..Settings::default() };
     let status = || json!({"conditions": [{"type": "Failed", "status": "True"}]});
@@ -224,29 +224,29 @@ fn a_failed_job_that_somebody_deletes_is_run_again() {
         world.set_status("j", status());
         world.log();
         world.destroy("j");
-        world.pass(60_000);
+        world.advance(60_000);
         assert_eq!(applies(&mut world).len(), runs);
     }
-    assert!(world.words("main/web").contains("change it in Git to run it again"), "{}", world.words("main/web"));
+    assert!(world.summary("main/web").contains("change it in Git to run it again"), "{}", world.summary("main/web"));
 }
 
-/// How it ended nobody can tell: run again it may do harm.
+/// The Job's result is unknown, and running it again could do damage.
 #[test]
-fn a_job_that_was_cleaned_away_while_nobody_watched_is_not_run_again() {
+fn does_not_rerun_job_cleaned_up_while_unwatched() {
     let mut job = manifest("batch/v1", "Job", "j");
     job["spec"] = json!({"ttlSecondsAfterFinished": 60});
-    let begin = || {
+    let setup = || {
         let mut world = World::new();
         world.assign("main/web", Settings { namespace: Some("shop".into()), ..Settings::default() }, &[job.clone()]);
         world.touch("j");
         world
     };
-    let mut world = begin();
+    let mut world = setup();
     world.destroy("j");
-    assert_eq!(applies(&mut world).len(), 2, "somebody stopped it before its end");
+    assert_eq!(applies(&mut world).len(), 2, "the Job was deleted before it finished");
     for is_restarted in [true, false] {
-        let mut world = begin();
-        world.things.clear();
+        let mut world = setup();
+        world.objects.clear();
         if is_restarted {
             world.restart();
             world.connect();
@@ -255,19 +255,19 @@ fn a_job_that_was_cleaned_away_while_nobody_watched_is_not_run_again() {
             world.list(kinds).into_iter().for_each(|event| world.step(event));
         }
         world.log();
-        world.pass(600_000);
+        world.advance(600_000);
         assert!(applies(&mut world).is_empty(), "restarted: {is_restarted}");
         world.welcome(true);
-        assert_eq!(world.words("main/web"), "Applied Healthy");
+        assert_eq!(world.summary("main/web"), "Applied Healthy");
     }
-    // It is deleted at once, and both are seen together.
-    let mut world = begin();
+    // The Job is deleted as soon as it completes, so both changes arrive in one event.
+    let mut world = setup();
     let identity = world.find("j");
-    let thing = world.thing_mut("j");
-    thing.manifest["status"] = json!({"conditions": [{"type": "Complete", "status": "True"}]});
-    thing.manifest["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
-    (thing.deleting, thing.resource_version) = (true, 1_000);
-    let (last, uid) = (world.look_at("j"), world.things.remove(&identity).unwrap().uid);
+    let stored = world.object_mut("j");
+    stored.manifest["status"] = json!({"conditions": [{"type": "Complete", "status": "True"}]});
+    stored.manifest["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+    (stored.deleting, stored.resource_version) = (true, 1_000);
+    let (last, uid) = (world.observe("j"), world.objects.remove(&identity).unwrap().uid);
     world.log();
     world.step(Event::Observed(Observation::Seen(last)));
     world.step(Event::Observed(Observation::Gone { identity, uid }));
@@ -275,10 +275,10 @@ fn a_job_that_was_cleaned_away_while_nobody_watched_is_not_run_again() {
 }
 
 #[test]
-fn a_late_sight_of_the_past_is_no_drift() {
+fn stale_watch_event_is_not_drift() {
     let mut world = web();
     let identity = world.find("a");
-    let old = world.look_at("a");
+    let old = world.observe("a");
     world.assign("main/web", Settings::default(), &[config("a", "2"), config("b", "1")]);
     world.log();
     assert_eq!(old.identity, identity);
@@ -287,87 +287,87 @@ fn a_late_sight_of_the_past_is_no_drift() {
 }
 
 #[test]
-fn what_cannot_be_watched_is_unknown() {
+fn health_is_unknown_while_the_watch_fails() {
     let mut world = web();
     let kind = world.watched.keys().next().unwrap().clone();
     let failure = failure(Reason::Server, "cannot watch configmaps");
     world.step(Event::Observed(Observation::Lost { kind: kind.clone(), failure }));
-    assert_eq!(world.words("main/web"), "Applied Unknown [ConfigMap shop/a cannot watch configmaps]");
+    assert_eq!(world.summary("main/web"), "Applied Unknown [ConfigMap shop/a cannot watch configmaps]");
     for event in world.list(vec![kind]) {
         world.step(event);
     }
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn what_may_not_be_watched_is_looked_at() {
+fn polls_kinds_that_are_forbidden_to_watch() {
     let mut world = web();
     let kind = world.watched.keys().next().unwrap().clone();
     let failure = failure(Reason::Forbidden, "may not watch configmaps");
     world.log();
     world.step(Event::Observed(Observation::Lost { kind, failure }));
-    assert_eq!(world.words("main/web"), "Applied Healthy");
-    let looks = |world: &mut World| world.log().iter().filter(|line| line.starts_with("get")).count();
-    assert_eq!(looks(&mut world), 2, "each once, at once");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
+    let gets = |world: &mut World| world.log().iter().filter(|line| line.starts_with("get")).count();
+    assert_eq!(gets(&mut world), 2, "each object is read once, immediately");
     world.watched.clear();
-    world.thing_mut("a").manifest["data"]["value"] = "theirs".into();
-    world.thing_mut("a").managed.clear();
-    world.pass(limits::UNWATCHED_MILLIS + 1_000);
-    assert_eq!(world.thing_mut("a").manifest["data"]["value"], "1", "put right");
+    world.object_mut("a").manifest["data"]["value"] = "theirs".into();
+    world.object_mut("a").managed.clear();
+    world.advance(limits::UNWATCHED_MILLIS + 1_000);
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "1", "drift is corrected");
 }
 
 #[test]
-fn what_a_watch_lost_without_a_word_is_found_when_it_begins_anew() {
+fn relist_finds_changes_that_the_watch_missed() {
     let mut world = web();
     let kind = world.watched.keys().next().unwrap().clone();
-    world.thing_mut("a").manifest["data"]["value"] = "theirs".into();
-    world.thing_mut("a").managed.clear();
+    world.object_mut("a").manifest["data"]["value"] = "theirs".into();
+    world.object_mut("a").managed.clear();
     world.log();
-    world.pass(24 * 3_600_000);
-    assert_eq!(world.log(), [""; 0], "nothing was told, and nothing is asked for");
-    let told = world.list(vec![kind]);
-    for event in told {
+    world.advance(24 * 3_600_000);
+    assert_eq!(world.log(), [""; 0], "no watch event, so no requests");
+    let events = world.list(vec![kind]);
+    for event in events {
         world.step(event);
     }
-    assert_eq!(world.thing_mut("a").manifest["data"]["value"], "1", "put right");
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "1", "drift is corrected");
     let log = world.log();
-    assert!(!log.iter().any(|line| ["get", "dry-run", "list"].iter().any(|what| line.starts_with(what))), "{log:?}");
+    assert!(!log.iter().any(|line| ["get", "dry-run", "list"].iter().any(|verb| line.starts_with(verb))), "{log:?}");
 }
 
 #[test]
-fn a_wish_that_no_watch_tells_of_is_heeded_before_the_next_change() {
+fn honors_reconcile_annotation_added_while_the_watch_is_down() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     let kind = world.watched.keys().next().unwrap().clone();
     let failure = failure(Reason::Unreachable, "connection refused");
     world.step(Event::Observed(Observation::Lost { kind, failure }));
-    world.thing_mut("a").manifest["metadata"]["annotations"]["drover.dev/reconcile"] = "disabled".into();
+    world.object_mut("a").manifest["metadata"]["annotations"]["drover.dev/reconcile"] = "disabled".into();
     world.log();
     world.assign("main/web", Settings::default(), &[config("a", "2")]);
-    assert!(!world.log().iter().any(|line| line.starts_with("apply")), "hands are to be kept off it");
-    assert_eq!(world.thing_mut("a").manifest["data"]["value"], "1");
+    assert!(!world.log().iter().any(|line| line.starts_with("apply")), "reconciliation is disabled");
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "1");
 }
 
 #[test]
-fn what_is_deleted_before_its_apply_is_answered_and_its_kind_is_watched_is_made_again() {
+fn recreates_object_deleted_before_its_watch_starts() {
     let mut world = World::new();
     world.is_held = true;
     world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
     world.release_until("apply ConfigMap shop/a");
     let (first, second) = (world.held.pop_front().expect("an apply"), world.held.pop_front().expect("another"));
-    let (answers, late) = (world.carry_out(first), world.carry_out(second));
+    let (responses, late) = (world.run_effect(first), world.run_effect(second));
     let b = world.find("b");
-    world.things.remove(&b);
-    // With the first answer the watch begins, and its list holds no second object.
-    for event in answers.into_iter().chain(late) {
+    world.objects.remove(&b);
+    // The first response starts the watch, whose initial list lacks the second object.
+    for event in responses.into_iter().chain(late) {
         world.step(event);
     }
     world.release();
-    assert!(world.things.contains_key(&b), "{}", world.words("main/web"));
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert!(world.objects.contains_key(&b), "{}", world.summary("main/web"));
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
-/// Somebody takes fields of an object's data; `taken` are theirs, and what is left of the others is ours.
+/// Transfers the `taken` data fields to another field manager. Drover keeps the rest.
 fn take(world: &mut World, taken: &[&str]) {
     let entry = |manager: &str, operation: &str, names: Vec<&str>| {
         let mut fields = json!({"f:metadata": {"f:labels": {}, "f:annotations": {}}});
@@ -378,17 +378,17 @@ fn take(world: &mut World, taken: &[&str]) {
     };
     let left: Vec<&str> = ["x", "y"].into_iter().filter(|name| !taken.contains(name)).collect();
     let ours = Digest::of_parts(left.iter().map(|name| name.as_bytes()));
-    let thing = world.thing_mut("a");
+    let stored = world.object_mut("a");
     let list = json!([entry("drover/main/web", "Apply", left), entry("rival", "Update", taken.to_vec())]);
-    thing.manifest["metadata"]["managedFields"] = list;
+    stored.manifest["metadata"]["managedFields"] = list;
     for name in taken {
-        thing.manifest["data"][name] = "theirs".into();
+        stored.manifest["data"][name] = "theirs".into();
     }
-    thing.managed.values_mut().for_each(|digest| *digest = ours);
+    stored.managed.values_mut().for_each(|digest| *digest = ours);
     world.touch("a");
 }
 
-fn of_two_fields() -> World {
+fn with_two_fields() -> World {
     let mut world = World::new();
     let mut object = config("a", "");
     object["data"] = json!({"x": "1", "y": "1"});
@@ -398,34 +398,34 @@ fn of_two_fields() -> World {
 }
 
 #[test]
-fn fields_that_several_change_now_and_then_are_no_fight() {
-    let mut world = of_two_fields();
+fn occasional_edits_of_different_fields_are_not_a_conflict() {
+    let mut world = with_two_fields();
     for taken in ["x", "y", "x", "y", "x"] {
         take(&mut world, &[taken]);
-        world.pass(60_000);
-        assert_eq!(world.thing_mut("a").manifest["data"], json!({"x": "1", "y": "1"}));
+        world.advance(60_000);
+        assert_eq!(world.object_mut("a").manifest["data"], json!({"x": "1", "y": "1"}));
     }
-    assert_eq!((applies(&mut world).len(), world.words("main/web")), (5, "Applied Healthy".into()));
+    assert_eq!((applies(&mut world).len(), world.summary("main/web")), (5, "Applied Healthy".into()));
 }
 
 #[test]
-fn what_is_contested_stops_no_other_field() {
-    let mut world = of_two_fields();
+fn contested_field_does_not_block_other_corrections() {
+    let mut world = with_two_fields();
     for _ in 0..10 {
         take(&mut world, &["x"]);
-        world.pass(10_000);
+        world.advance(10_000);
     }
     assert_eq!(applies(&mut world).len() as u32, limits::CORRECTIONS_MAX);
-    let words = world.words("main/web");
-    assert!(words.contains("rival keeps reverting /data/x set by drover/main/web; drift correction"), "{words}");
-    // Somebody else changes another field once.
+    let summary = world.summary("main/web");
+    assert!(summary.contains("rival keeps reverting /data/x set by drover/main/web; drift correction"), "{summary}");
+    // The other manager changes a second field once.
     take(&mut world, &["x", "y"]);
-    world.pass(10_000);
-    assert_eq!(world.thing_mut("a").manifest["data"], json!({"y": "1"}), "what was sent");
+    world.advance(10_000);
+    assert_eq!(world.object_mut("a").manifest["data"], json!({"y": "1"}), "the apply omits the contested field");
     assert_eq!(applies(&mut world).len(), 1);
-    assert!(world.words("main/web").contains("is contested"), "{}", world.words("main/web"));
-    world.pass(limits::CONFLICT_WINDOW_MILLIS);
+    assert!(world.summary("main/web").contains("is contested"), "{}", world.summary("main/web"));
+    world.advance(limits::CONFLICT_WINDOW_MILLIS);
     assert_eq!(applies(&mut world).len(), 1);
-    assert_eq!(world.thing_mut("a").manifest["data"], json!({"x": "1", "y": "1"}));
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.object_mut("a").manifest["data"], json!({"x": "1", "y": "1"}));
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }

@@ -1,4 +1,4 @@
-//! A tiny cluster and a tiny hub that drive one machine, and write down what it does.
+//! A fake cluster and a fake hub that drive one agent and log its effects.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,14 +9,14 @@ use proto_model::{Digest, Fence, Identity, Object, Permit, Report, Variables, ob
 use serde_json::{Value as Json, json};
 
 use super::cluster::live;
-use super::log::say;
+use super::log::describe;
 use crate::agent::{Agent, Effect, Event, Now};
 use crate::ledger;
 use crate::port::{Depth, Failure, Kind, KubeEvent, Live, Observation, Reason};
 use crate::session::unpack::tests::pack;
 
 #[derive(Clone, Debug)]
-pub(super) struct Thing {
+pub(super) struct StoredObject {
     pub(super) uid: String,
     pub(super) resource_version: u64,
     pub(super) manifest: Json,
@@ -25,44 +25,44 @@ pub(super) struct Thing {
     pub(super) finalizers: Vec<String>,
 }
 
-/// Everything around one machine.
+/// One agent and its simulated environment.
 pub(super) struct World {
     pub(super) agent: Agent,
     pub(super) now: u64,
-    pub(super) things: BTreeMap<Identity, Thing>,
+    pub(super) objects: BTreeMap<Identity, StoredObject>,
     pub(super) records: BTreeMap<String, Vec<u8>>,
     pub(super) watched: BTreeMap<Kind, Depth>,
     pub(super) namespaces: BTreeSet<String>,
-    /// What requests about an object are answered with, instead of being carried out.
+    /// Injected failures. A request fails if its log line contains the key.
     pub(super) failures: BTreeMap<String, Failure>,
-    /// Kinds of which nothing can be changed.
+    /// Kinds whose objects reject every update.
     pub(super) immutable: BTreeSet<String>,
     pub(super) stores_fail: bool,
-    /// Records whose names begin so have no room.
+    /// Writes of records with this key prefix fail because the ledger is full.
     pub(super) full: Option<String>,
-    /// The next write is carried out, and its answer is that it failed.
-    pub(super) is_answer_lost: bool,
-    /// Kinds that can't be listed.
+    /// The next ledger write succeeds but returns an error.
+    pub(super) is_response_lost: bool,
+    /// Kinds that cannot be listed.
     pub(super) unlisted: BTreeMap<Kind, Failure>,
-    /// The search for marked objects does not come to its end.
-    pub(super) is_search_held: bool,
-    /// The next write finds that somebody removed the ledger.
+    /// The recovery scan never completes.
+    pub(super) is_recovery_held: bool,
+    /// The next write finds that the ledger was deleted.
     pub(super) is_ledger_gone: bool,
-    /// Somebody else writes the ledger.
-    pub(super) is_refused: bool,
-    /// The ledger is not read until it is done by hand.
+    /// Ledger writes conflict with another writer.
+    pub(super) has_other_writer: bool,
+    /// Ledger loads complete only when the test delivers the result.
     pub(super) is_load_held: bool,
-    /// Requests are kept back from here on, in order.
+    /// Requests are queued in `held` instead of being executed.
     pub(super) is_held: bool,
-    /// Answers and observations that are there together are taken together.
+    /// Consecutive responses and watch events are delivered as one batch.
     pub(super) is_batched: bool,
     pub(super) held: VecDeque<Effect>,
     pub(super) wake: Option<u64>,
     pub(super) log: Vec<String>,
-    pub(super) said: Vec<ToHub>,
-    pub(super) notes: Vec<KubeEvent>,
+    pub(super) sent: Vec<ToHub>,
+    pub(super) events: Vec<KubeEvent>,
     pub(super) published: Vec<BTreeMap<String, String>>,
-    /// How far the clock on the wall was set, in milliseconds.
+    /// Offset of the wall clock, in milliseconds.
     pub(super) wall: i64,
     pub(super) entries: BTreeMap<String, Entry>,
     pub(super) fence: Fence,
@@ -84,14 +84,14 @@ pub(super) fn permit(deletions: u64) -> Permit {
     Permit { deletions, ..Permit::default() }
 }
 
-/// What follows from one event without any time passing ends long before.
+/// Limit on the events that follow from one event. Reaching it means that the agent is in a busy loop.
 const EVENTS_MAX: u32 = 100_000;
 
 pub(super) fn failure(reason: Reason, message: &str) -> Failure {
     Failure { reason, message: message.into(), retry_after_millis: None }
 }
 
-/// A bundle's content as the hub has it.
+/// A bundle's content as the hub stores it.
 pub(super) struct Parts {
     pub(super) variant: Variant,
     pub(super) bodies: Vec<Object>,
@@ -104,12 +104,12 @@ pub(super) fn parts(settings: Settings, manifests: &[Json]) -> Parts {
 }
 
 impl World {
-    /// A spoke with an empty ledger, connected and welcome.
+    /// Creates a connected spoke with an empty ledger.
     pub(super) fn new() -> Self {
         let mut world = Self {
             agent: Agent::new("test"),
             now: 1_000,
-            things: BTreeMap::new(),
+            objects: BTreeMap::new(),
             records: BTreeMap::new(),
             watched: BTreeMap::new(),
             namespaces: ["default", "shop"].map(str::to_owned).into(),
@@ -117,19 +117,19 @@ impl World {
             immutable: BTreeSet::new(),
             stores_fail: false,
             full: None,
-            is_answer_lost: false,
+            is_response_lost: false,
             unlisted: BTreeMap::new(),
-            is_search_held: false,
+            is_recovery_held: false,
             is_ledger_gone: false,
-            is_refused: false,
+            has_other_writer: false,
             is_load_held: false,
             is_held: false,
             is_batched: false,
             held: VecDeque::new(),
             wake: None,
             log: Vec::new(),
-            said: Vec::new(),
-            notes: Vec::new(),
+            sent: Vec::new(),
+            events: Vec::new(),
             published: Vec::new(),
             wall: 0,
             entries: BTreeMap::new(),
@@ -151,7 +151,7 @@ impl World {
         self.welcome_with(b"token", false, want_reports);
     }
 
-    /// With a token of its own, as a hub does, and a question for what is held.
+    /// Sends a `Welcome` with the given session token.
     pub(super) fn welcome_with(&mut self, token: &[u8], want_holding: bool, want_reports: bool) {
         self.hub(ToSpoke::Welcome {
             session_token: token.to_vec(),
@@ -166,35 +166,35 @@ impl World {
         self.step(Event::Hub(message));
     }
 
-    /// A new process on the same cluster and ledger.
+    /// Starts a new agent on the same cluster and ledger.
     pub(super) fn restart(&mut self) {
         self.agent = Agent::new("test");
         self.watched.clear();
         self.held.clear();
         self.wake = None;
-        self.said.clear();
+        self.sent.clear();
         self.log.clear();
         self.step(Event::Lease(true));
     }
 
     pub(super) fn step(&mut self, event: Event) {
         let mut events = VecDeque::from([event]);
-        let mut told = 0;
+        let mut delivered = 0;
         while let Some(event) = events.pop_front() {
-            told += 1;
-            assert!(told < EVENTS_MAX, "never comes to rest: {:?}", &self.log[self.log.len().saturating_sub(5)..]);
-            let is_seen = |event: &Event| matches!(event, Event::Done { .. } | Event::Observed(_));
-            let mut together = vec![event];
-            while self.is_batched && is_seen(&together[0]) && events.front().is_some_and(is_seen) {
-                together.extend(events.pop_front());
+            delivered += 1;
+            assert!(delivered < EVENTS_MAX, "busy loop: {:?}", &self.log[self.log.len().saturating_sub(5)..]);
+            let is_batchable = |event: &Event| matches!(event, Event::Done { .. } | Event::Observed(_));
+            let mut batch = vec![event];
+            while self.is_batched && is_batchable(&batch[0]) && events.front().is_some_and(is_batchable) {
+                batch.extend(events.pop_front());
             }
             let now = self.clock();
-            for effect in self.agent.step_batch(together, now) {
-                self.note(&effect);
+            for effect in self.agent.step_batch(batch, now) {
+                self.log_effect(&effect);
                 if self.is_held && matches!(effect, Effect::Execute { .. }) {
                     self.held.push_back(effect);
                 } else {
-                    events.extend(self.carry_out(effect));
+                    events.extend(self.run_effect(effect));
                 }
             }
         }
@@ -205,39 +205,39 @@ impl World {
         Now { mono_millis: self.now, unix_millis }
     }
 
-    /// Carries out what was held back.
+    /// Executes all held requests and stops holding new ones.
     pub(super) fn release(&mut self) {
         self.is_held = false;
         while let Some(effect) = self.held.pop_front() {
-            for event in self.carry_out(effect) {
+            for event in self.run_effect(effect) {
                 self.step(event);
             }
         }
     }
 
-    /// Carries out what was held back, up to a request whose text begins so.
+    /// Executes held requests up to, but excluding, the first whose log line starts with `prefix`.
     pub(super) fn release_until(&mut self, prefix: &str) {
         loop {
             let Some(effect) = self.held.front() else {
                 return;
             };
-            if matches!(effect, Effect::Execute { op, .. } if say(op).starts_with(prefix)) {
+            if matches!(effect, Effect::Execute { op, .. } if describe(op).starts_with(prefix)) {
                 return;
             }
             let effect = self.held.pop_front().expect("the front");
-            for event in self.carry_out(effect) {
+            for event in self.run_effect(effect) {
                 self.step(event);
             }
         }
     }
 
-    /// Carries out a request whose answer gets lost.
+    /// Executes a request and drops its response.
     pub(super) fn lose(&mut self, effect: Effect) {
-        drop(self.carry_out(effect));
+        drop(self.run_effect(effect));
     }
 
-    /// Lets time pass, ticking when asked to.
-    pub(super) fn pass(&mut self, millis: u64) {
+    /// Advances the clock and delivers the ticks that the agent scheduled.
+    pub(super) fn advance(&mut self, millis: u64) {
         let end = self.now + millis;
         while let Some(at) = self.wake.filter(|at| *at <= end) {
             self.now = self.now.max(at);
@@ -247,12 +247,12 @@ impl World {
         self.now = end;
     }
 
-    /// What was written down since the last time.
+    /// Returns and clears the effect log.
     pub(super) fn log(&mut self) -> Vec<String> {
         std::mem::take(&mut self.log)
     }
 
-    /// Deletions among that.
+    /// Clears the effect log and returns its deletions.
     pub(super) fn deletes(&mut self) -> Vec<String> {
         let mut log = self.log();
         log.retain(|line| line.starts_with("delete"));
@@ -260,14 +260,14 @@ impl World {
     }
 
     pub(super) fn report(&self, bundle: &str) -> Report {
-        let reports = self.said.iter().rev().filter_map(|message| match message {
+        let reports = self.sent.iter().rev().filter_map(|message| match message {
             ToHub::Report(report) if report.bundle == bundle => Some(report.clone()),
             _ => None,
         });
         reports.into_iter().next().expect("a report")
     }
 
-    pub(super) fn words(&self, bundle: &str) -> String {
+    pub(super) fn summary(&self, bundle: &str) -> String {
         let report = self.report(bundle);
         let drifted = if report.drifted { " drifted" } else { "" };
         let problem = report.problems.first().map_or(String::new(), |problem| {
@@ -278,7 +278,7 @@ impl World {
         format!("{} {}{drifted}{problem}", report.sync, report.health)
     }
 
-    /// Assigns a bundle through a whole delta with all its parts.
+    /// Assigns a bundle by sending a delta and all of its parts.
     pub(super) fn assign(&mut self, bundle: &str, settings: Settings, manifests: &[Json]) {
         self.assign_with(bundle, settings, manifests, permit(0));
     }
@@ -298,7 +298,7 @@ impl World {
         }
     }
 
-    /// Assigns several bundles in one change from what the ledger holds, whatever was sent before.
+    /// Assigns several bundles in one delta based on the stored ledger, ignoring earlier deltas.
     pub(super) fn resend(&mut self, bundles: &[(&str, &[Json])], permit: Permit) {
         let held = match self.records.get(ledger::ROOT_KEY) {
             Some(bytes) => ledger::Ledger::decode(bytes).unwrap().entries,
@@ -331,7 +331,7 @@ impl World {
         self.hub(ToSpoke::Delta(delta));
     }
 
-    /// The head of the next change.
+    /// Builds the next delta, without its parts.
     pub(super) fn delta(&mut self, set: &[(&str, Entry)], forget: &[&str]) -> Delta {
         let base = ledger::root(&self.entries);
         self.fence.generation += 1;
@@ -351,22 +351,22 @@ impl World {
         }
     }
 
-    /// Somebody else changes an object: our manager loses a field.
-    pub(super) fn meddle(&mut self, name: &str) {
-        let thing = self.thing_mut(name);
-        for digest in thing.managed.values_mut() {
+    /// Simulates an edit that takes a field from Drover's field manager.
+    pub(super) fn drift(&mut self, name: &str) {
+        let stored = self.object_mut(name);
+        for digest in stored.managed.values_mut() {
             *digest = Digest::of(b"less");
         }
         self.touch(name);
     }
 
-    /// Something of an object changed without our manager losing a field.
+    /// Simulates an edit that leaves Drover's fields unchanged.
     pub(super) fn touch(&mut self, name: &str) {
         self.serial += 1;
         let serial = self.serial;
-        let thing = self.thing_mut(name);
-        thing.resource_version = serial;
-        let mut seen = self.look_at(name);
+        let stored = self.object_mut(name);
+        stored.resource_version = serial;
+        let mut seen = self.observe(name);
         let is_whole = |(kind, depth): (&Kind, &Depth)| kind.kind == seen.identity.kind && *depth == Depth::Whole;
         if !self.watched.iter().any(is_whole) {
             seen.object = None;
@@ -375,32 +375,32 @@ impl World {
     }
 
     pub(super) fn set_status(&mut self, name: &str, status: Json) {
-        self.thing_mut(name).manifest["status"] = status;
+        self.object_mut(name).manifest["status"] = status;
         self.touch(name);
     }
 
-    /// Somebody deletes an object by hand.
+    /// Simulates a manual deletion.
     pub(super) fn destroy(&mut self, name: &str) {
         let identity = self.find(name);
-        let thing = self.things.remove(&identity).expect("a thing");
-        self.step(Event::Observed(Observation::Gone { identity, uid: thing.uid }));
+        let stored = self.objects.remove(&identity).expect("the object exists");
+        self.step(Event::Observed(Observation::Gone { identity, uid: stored.uid }));
     }
 
     pub(super) fn find(&self, name: &str) -> Identity {
-        let found = self.things.keys().find(|identity| identity.name == name);
+        let found = self.objects.keys().find(|identity| identity.name == name);
         found.cloned().unwrap_or_else(|| panic!("no {name}"))
     }
 
-    pub(super) fn thing_mut(&mut self, name: &str) -> &mut Thing {
+    pub(super) fn object_mut(&mut self, name: &str) -> &mut StoredObject {
         let identity = self.find(name);
-        self.things.get_mut(&identity).expect("a thing")
+        self.objects.get_mut(&identity).expect("the object exists")
     }
 
-    /// Puts an object into the cluster that somebody else made.
+    /// Adds an object that Drover does not manage.
     pub(super) fn put(&mut self, manifest: Json) {
         let identity = object::identity(&manifest).unwrap();
         self.serial += 1;
-        let thing = Thing {
+        let stored = StoredObject {
             uid: format!("u{}", self.serial),
             resource_version: self.serial,
             manifest,
@@ -408,25 +408,25 @@ impl World {
             deleting: false,
             finalizers: Vec::new(),
         };
-        self.things.insert(identity, thing);
+        self.objects.insert(identity, stored);
     }
 
-    /// Tells the watch of each kind everything, as after its start.
+    /// Returns the initial list events of a watch on each kind.
     pub(super) fn list(&mut self, kinds: Vec<Kind>) -> Vec<Event> {
         let mut events = Vec::new();
         for kind in kinds {
             events.push(Observation::Restarted(kind.clone()));
-            let of_kind = self.things.iter().filter(|(identity, _)| identity.kind == kind.kind);
+            let of_kind = self.objects.iter().filter(|(identity, _)| identity.kind == kind.kind);
             events.extend(of_kind.map(|(identity, one)| Observation::Seen(live(identity, one))));
             events.push(Observation::Listed(kind));
         }
         events.into_iter().map(Event::Observed).collect()
     }
 
-    /// An object as its watch would show it now.
-    pub(super) fn look_at(&self, name: &str) -> Live {
+    /// Returns the object as a watch would report it now.
+    pub(super) fn observe(&self, name: &str) -> Live {
         let identity = self.find(name);
-        live(&identity, &self.things[&identity])
+        live(&identity, &self.objects[&identity])
     }
 }
 

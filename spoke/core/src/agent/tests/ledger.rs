@@ -1,4 +1,4 @@
-//! The ledger comes before everything, and never goes back.
+//! Tests that the ledger is written before any action and never moves to an older generation.
 
 use proto_model::delta::ToSpoke;
 use proto_model::variant::Settings;
@@ -14,14 +14,14 @@ fn nothing_is_applied_or_acknowledged_before_the_ledger_is_durable() {
     let mut world = World::new();
     world.stores_fail = true;
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
-    world.pass(5_000);
+    world.advance(5_000);
     let log = world.log();
     assert!(log.len() > 2 && log.iter().all(|line| line == "store bundle/main/web ledger"), "{log:?}");
     world.stores_fail = false;
-    world.pass(60_000);
+    world.advance(60_000);
     let log = world.log();
     assert_eq!(log[..2], ["store bundle/main/web ledger", "send Ack 1"]);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
@@ -33,15 +33,15 @@ fn nothing_is_applied_before_the_inventory_is_durable() {
     world.send_parts(delta, &content);
     world.stores_fail = true;
     world.release();
-    assert!(world.words("main/web").contains("cannot write the inventory to the ledger: etcd is away"));
+    assert!(world.summary("main/web").contains("cannot write the inventory to the ledger: etcd is unavailable"));
     assert!(!world.log().iter().any(|line| line.starts_with("apply")));
     world.stores_fail = false;
-    world.pass(5_000);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    world.advance(5_000);
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn an_older_generation_or_epoch_is_refused() {
+fn rejects_older_generation_or_epoch() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     world.assign("main/web", Settings::default(), &[config("a", "2")]);
@@ -58,15 +58,15 @@ fn an_older_generation_or_epoch_is_refused() {
     assert_eq!(
         world.log(),
         [
-            "send Nack 1: generation 1 is older than 2, which this cluster holds already",
-            "send Nack 9: epoch 0 is older than 1, which this cluster holds already",
-            "send Nack 9: hub another is not the hub hub that this cluster belongs to",
+            "send Nack 1: stale update: generation 1 is older than this cluster's current generation 2",
+            "send Nack 9: stale update: epoch 0 is older than this cluster's current epoch 1",
+            "send Nack 9: update is from hub another, but this cluster belongs to hub hub",
         ]
     );
 }
 
 #[test]
-fn other_content_under_the_same_generation_is_refused_and_the_same_is_acknowledged_again() {
+fn acknowledges_repeated_generation_only_with_the_same_content() {
     let mut world = World::new();
     let content = parts(Settings::default(), &[config("a", "1")]);
     let delta = world.delta(&[("main/web", run(&content.variant, permit(0)))], &[]);
@@ -79,11 +79,14 @@ fn other_content_under_the_same_generation_is_refused_and_the_same_is_acknowledg
     other.base = other.root;
     other.root = proto_model::Digest::of(b"other");
     world.hub(ToSpoke::Delta(other));
-    assert_eq!(world.log(), ["send Nack 1: generation 1 came with other content than this cluster holds under it"]);
+    assert_eq!(
+        world.log(),
+        ["send Nack 1: generation 1 differs from the content that this cluster already stored for that generation"]
+    );
 }
 
 #[test]
-fn packs_of_before_are_deleted_after_the_root() {
+fn deletes_old_packs_after_writing_the_root() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     world.log();
@@ -106,12 +109,12 @@ fn a_lost_pack_is_sent_again_under_the_same_fence() {
     again.base = crate::ledger::root(&Default::default());
     world.send_parts(again, &content);
     assert!(world.log().contains(&"send Ack 1".to_owned()));
-    assert_eq!(world.words("main/web"), "Applied Healthy");
-    assert_eq!(world.things.len(), 1);
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
+    assert_eq!(world.objects.len(), 1);
 }
 
 #[test]
-fn a_ledger_that_cannot_be_read_stops_everything() {
+fn unreadable_ledger_halts_the_spoke() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     world.records.insert("ledger".into(), b"{\"version\":9}".to_vec());
@@ -123,75 +126,75 @@ fn a_ledger_that_cannot_be_read_stops_everything() {
 }
 
 #[test]
-fn without_the_lease_nothing_happens_and_afterwards_the_ledger_is_read_anew() {
+fn idles_without_the_lease_and_reloads_the_ledger_afterwards() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     world.log();
     world.step(Event::Lease(false));
     world.destroy("a");
-    world.pass(60_000);
+    world.advance(60_000);
     let log = world.log();
-    // The hub shows it as not connected: nobody looks after what it reported.
+    // The session ends so that the hub does not trust reports that are no longer updated.
     assert_eq!(log, ["end session: this spoke no longer holds the cluster's Lease"]);
     world.step(Event::Lease(true));
     assert_eq!(world.log()[..3], ["watch ", "load", "watch ConfigMap"]);
-    assert_eq!(world.things.len(), 1);
+    assert_eq!(world.objects.len(), 1);
 }
 
 #[test]
-fn a_reading_that_a_newer_one_replaced_is_neither_taken_nor_waited_for() {
+fn ignores_superseded_ledger_load() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     world.is_load_held = true;
-    // 1 was read at the beginning; 2 is under way when the Lease runs out and comes back.
+    // Load 1 ran at startup. Load 2 is in flight when the Lease is lost and reacquired.
     for held in [false, true, false, true] {
         world.step(Event::Lease(held));
     }
     world.log();
     let late = world.loaded(2);
     world.step(late);
-    assert!(world.log().is_empty(), "it may be from before another spoke wrote");
-    // The shell gave 2 up: in its place nothing comes.
+    assert!(world.log().is_empty(), "the result may predate another spoke's write");
+    // The runtime abandons load 2 without sending a result.
     let read = world.loaded(3);
     world.step(read.clone());
     world.connect();
     assert!(world.log().contains(&"send Hello at 1".to_owned()));
     world.step(read);
-    assert!(world.log().is_empty(), "it is taken once");
+    assert!(world.log().is_empty(), "a duplicate result is ignored");
 }
 
 #[test]
-fn a_ledger_that_another_spoke_wrote_is_read_anew() {
+fn reloads_ledger_written_by_another_spoke() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     let (held, entries) = (world.records.clone(), world.entries.clone());
-    // Another spoke had the Lease and took generation 2; this one does not know.
+    // Another spoke held the Lease and stored generation 2 without this spoke noticing.
     world.assign("main/web", Settings::default(), &[config("a", "2")]);
     let newer = std::mem::replace(&mut world.records, held);
     world.restart();
     world.connect();
     world.records = newer;
-    world.is_refused = true;
+    world.has_other_writer = true;
     world.log();
     world.entries = entries;
     world.assign("main/other", Settings::default(), &[config("b", "1")]);
     let log = world.log();
     assert!(log.contains(&"load".to_owned()), "{log:?}");
     assert!(!log.contains(&"apply ConfigMap shop/b".to_owned()), "{log:?}");
-    assert_eq!(log.iter().filter(|line| line.starts_with("store")).count(), 1, "not again at once: {log:?}");
-    world.is_refused = false;
+    assert_eq!(log.iter().filter(|line| line.starts_with("store")).count(), 1, "no immediate retry: {log:?}");
+    world.has_other_writer = false;
     world.connect();
     assert!(world.log().contains(&"send Hello at 2".to_owned()));
-    world.pass(5_000);
-    assert_eq!(world.thing_mut("a").manifest["data"]["value"], "2");
+    world.advance(5_000);
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "2");
 }
 
 #[test]
-fn a_search_that_could_not_list_a_kind_is_not_over() {
+fn retries_recovery_scan_until_every_kind_is_listed() {
     let mut world = World::new();
     world.assign_with("main/web", Settings::default(), &[config("a", "1"), config("b", "1")], permit(5));
-    world.pass(5_000);
-    // The ledger is lost, and Git drops b while it can't be told what there is.
+    world.advance(5_000);
+    // The ledger is lost, and b is removed from Git while ConfigMaps cannot be listed.
     world.records.clear();
     world.entries.clear();
     let maps = Kind { kind: GroupKind::of("v1", "ConfigMap"), version: "v1".into() };
@@ -199,48 +202,48 @@ fn a_search_that_could_not_list_a_kind_is_not_over() {
     world.restart();
     world.connect();
     world.assign_with("main/web", Settings::default(), &[config("a", "1")], permit(5));
-    world.pass(5_000);
+    world.advance(5_000);
     assert!(world.log().contains(&"recover".to_owned()));
-    let told = world.agent.status(&RuntimeErrors::default(), world.clock()).search_trouble;
-    assert!(told.contains("cannot list ConfigMap (may not list configmaps)"), "{told}");
+    let error = world.agent.status(&RuntimeErrors::default(), world.clock()).search_trouble;
+    assert!(error.contains("cannot list ConfigMap (may not list configmaps)"), "{error}");
     assert!(world.published.last().unwrap()["cluster"].contains("may not list configmaps"));
-    assert_eq!(world.things.len(), 2);
-    // Neither is it over for the next process.
+    assert_eq!(world.objects.len(), 2);
+    // The scan is still pending after a restart.
     world.restart();
     world.connect();
     assert!(world.log().contains(&"recover".to_owned()));
-    world.pass(limits::SEARCH_RETRY_MILLIS_MIN);
-    assert!(!world.log().contains(&"recover".to_owned()), "rights are seldom granted");
+    world.advance(limits::SEARCH_RETRY_MILLIS_MIN);
+    assert!(!world.log().contains(&"recover".to_owned()), "permission errors are retried slowly");
     world.unlisted.clear();
-    world.pass(limits::SEARCH_RETRY_MILLIS);
+    world.advance(limits::SEARCH_RETRY_MILLIS);
     assert!(world.log().contains(&"delete ConfigMap shop/b".to_owned()));
     assert!(world.agent.status(&RuntimeErrors::default(), world.clock()).search_trouble.is_empty());
-    world.pass(limits::SEARCH_RETRY_MILLIS);
-    assert!(!world.log().contains(&"recover".to_owned()), "it is over");
+    world.advance(limits::SEARCH_RETRY_MILLIS);
+    assert!(!world.log().contains(&"recover".to_owned()), "the scan is complete");
 }
 
 #[test]
-fn another_cluster_waits_for_the_hubs_word() {
+fn ledger_from_another_cluster_waits_for_the_hub() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     let root = String::from_utf8(world.records["ledger"].clone()).unwrap();
     let elsewhere = root.replace("\"cluster_uid\":\"cluster\"", "\"cluster_uid\":\"other\"");
     assert_ne!(root, elsewhere);
     world.records.insert("ledger".into(), elsewhere.into_bytes());
-    world.things.clear();
+    world.objects.clear();
     world.restart();
-    world.pass(60_000);
-    assert!(world.things.is_empty());
+    world.advance(60_000);
+    assert!(world.objects.is_empty());
     world.connect();
-    assert_eq!(world.things.len(), 1);
+    assert_eq!(world.objects.len(), 1);
 }
 
-/// Each of these writes is one that the objects wait for.
+/// Every inventory write delays the applies, so they are batched.
 #[test]
-fn what_an_update_replaces_is_written_down_at_once() {
+fn batches_inventory_writes_of_an_update() {
     let mut world = World::new();
     let in_shop = Settings { namespace: Some("shop".into()), ..Settings::default() };
-    // Of two stages.
+    // Services and ConfigMaps are in different stages.
     let service = |n, value: &str| {
         let mut service = manifest("v1", "Service", &format!("s{n}"));
         service["metadata"]["annotations"] = json!({"value": value});
@@ -251,7 +254,7 @@ fn what_an_update_replaces_is_written_down_at_once() {
         (0..40).map(|n| config(&format!("c{n}"), value)).chain(services).collect::<Vec<_>>()
     };
     world.assign("main/web", in_shop.clone(), &all("1"));
-    world.pass(5_000);
+    world.advance(5_000);
     world.log();
     world.assign("main/web", in_shop, &all("2"));
     let log = world.log();
@@ -260,12 +263,12 @@ fn what_an_update_replaces_is_written_down_at_once() {
     assert_eq!(log.iter().filter(|line| line.starts_with("apply")).count(), 50, "{log:?}");
     assert_eq!(stores(&log[..first_apply]), 1, "{log:?}");
     assert!(stores(&log[first_apply..]) <= 2, "{log:?}");
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
-/// Where its turn did not come before what it ran is wanted again, it does not run again.
+/// A completed Job does not run again if its change is reverted before the Job is replaced.
 #[test]
-fn a_job_that_came_to_its_end_is_vouched_for_until_its_turn() {
+fn remembers_job_completion_until_the_job_is_replaced() {
     let mut world = World::new();
     let in_shop = Settings { namespace: Some("shop".into()), ..Settings::default() };
     let jobs = |value: &str| {
@@ -286,15 +289,15 @@ fn a_job_that_came_to_its_end_is_vouched_for_until_its_turn() {
     world.log();
     world.assign("main/web", in_shop, &jobs("1"));
     world.release();
-    world.pass(60_000);
-    assert!(world.words("main/web").starts_with("Applied"), "{}", world.words("main/web"));
+    world.advance(60_000);
+    assert!(world.summary("main/web").starts_with("Applied"), "{}", world.summary("main/web"));
     let log = world.log();
     let applied = |name: &str| log.contains(&format!("apply Job.batch shop/{name}"));
     assert!(applied("j00") && !applied(&last), "{log:?}");
 }
 
 #[test]
-fn a_ledger_that_somebody_removed_is_written_again_whole() {
+fn rewrites_deleted_ledger_in_full() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     world.assign("main/db", Settings::default(), &[config("b", "1")]);
@@ -302,39 +305,39 @@ fn a_ledger_that_somebody_removed_is_written_again_whole() {
     world.step(Event::Disconnected);
     world.records.clear();
     world.is_ledger_gone = true;
-    // The next write finds it.
+    // The next write detects the deletion.
     world.destroy("a");
-    world.pass(60_000);
+    world.advance(60_000);
     assert_eq!(world.records.keys().cloned().collect::<Vec<_>>(), held);
-    // It goes on as if nothing had been, also after a restart without the hub.
+    // Reconciliation continues, even after a restart without the hub.
     world.restart();
     world.destroy("b");
-    world.pass(60_000);
-    assert_eq!(world.thing_mut("b").manifest["data"]["value"], "1");
+    world.advance(60_000);
+    assert_eq!(world.object_mut("b").manifest["data"]["value"], "1");
 }
 
 #[test]
-fn a_removal_is_not_over_before_a_lost_inventory_was_searched_for() {
+fn removal_waits_for_recovery_of_a_lost_inventory() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
     world.remove("main/web", permit(0));
-    assert!(world.report("main/web").variant.is_some(), "the permit lets nothing go");
+    assert!(world.report("main/web").variant.is_some(), "the permit allows no deletions");
     world.records.remove("inventory/main/web");
-    world.is_search_held = true;
+    world.is_recovery_held = true;
     world.restart();
     world.connect();
     world.welcome(true);
-    world.pass(60_000);
-    let words = world.words("main/web");
-    assert!(words.contains("scanning the cluster for its objects"), "{words}");
+    world.advance(60_000);
+    let summary = world.summary("main/web");
+    assert!(summary.contains("scanning the cluster for its objects"), "{summary}");
     assert!(world.report("main/web").variant.is_some());
-    world.is_search_held = false;
+    world.is_recovery_held = false;
     world.restart();
     world.connect();
     world.welcome(true);
     assert_eq!(world.report("main/web").objects, 2);
     world.remove("main/web", permit(5));
-    world.pass(60_000);
+    world.advance(60_000);
     assert_eq!(world.report("main/web").variant, None);
-    assert!(world.things.is_empty());
+    assert!(world.objects.is_empty());
 }

@@ -1,4 +1,4 @@
-//! What people at the cluster are told when they ask.
+//! Tests the spoke's local `status`, `explain` and `inventory` queries.
 
 use proto_model::variant::Settings;
 use proto_model::{Identity, limits};
@@ -16,35 +16,35 @@ fn world() -> World {
     world
 }
 
-fn say(one: &Object) -> String {
-    let trouble = one.trouble.as_ref().map_or_else(String::new, |trouble| format!(" ({})", trouble.message));
-    let waits = one.waits_for.as_ref().map_or_else(String::new, |waits| format!(" [{waits}]"));
+fn describe(one: &Object) -> String {
+    let error = one.trouble.as_ref().map_or_else(String::new, |error| format!(" ({})", error.message));
+    let blocker = one.waits_for.as_ref().map_or_else(String::new, |blocker| format!(" [{blocker}]"));
     let reason = if one.reason.is_empty() { String::new() } else { format!(": {}", one.reason) };
-    format!("{} {:?} {}{reason}{trouble}{waits}", one.object, one.state, one.health)
+    format!("{} {:?} {}{reason}{error}{blocker}", one.object, one.state, one.health)
 }
 
 fn explain(world: &World, bundle: Option<&str>) -> Vec<String> {
     let explained = world.agent.explain(bundle, world.clock()).unwrap();
-    explained.iter().flat_map(|one| &one.objects).map(say).collect()
+    explained.iter().flat_map(|one| &one.objects).map(describe).collect()
 }
 
 #[test]
-fn before_anything_is_known_it_says_why() {
+fn explains_idle_state_before_the_ledger_loads() {
     let agent = Agent::new("1.2.3");
-    let outside = RuntimeErrors {
-        lease_error: "no answer about the lease".into(),
+    let errors = RuntimeErrors {
+        lease_error: "lease request timed out".into(),
         ledger_error: String::new(),
         hub_error: "refused".into(),
     };
-    let status = agent.status(&outside, World::new().clock());
-    assert_eq!(status.idle_because, "no answer about the lease");
+    let status = agent.status(&errors, World::new().clock());
+    assert_eq!(status.idle_because, "lease request timed out");
     assert_eq!((status.hub.is_attached, status.hub.trouble.as_str()), (false, "refused"));
     assert!(agent.explain(None, World::new().clock()).unwrap_err().contains("not been loaded yet"));
     assert!(agent.inventory(None).is_err());
 }
 
 #[test]
-fn a_status_tells_of_hub_ledger_and_bundles() {
+fn status_covers_hub_ledger_and_bundles() {
     let mut world = world();
     let status = world.agent.status(&RuntimeErrors::default(), world.clock());
     assert!(status.hub.is_attached && status.idle_because.is_empty() && status.ledger_trouble.is_none());
@@ -55,42 +55,42 @@ fn a_status_tells_of_hub_ledger_and_bundles() {
     let left = world.clock().unix_millis;
     world.stores_fail = true;
     world.destroy("a");
-    world.pass(60_000);
-    let outside = RuntimeErrors { hub_error: "connection refused".into(), ..RuntimeErrors::default() };
-    let status = world.agent.status(&outside, world.clock());
+    world.advance(60_000);
+    let errors = RuntimeErrors { hub_error: "connection refused".into(), ..RuntimeErrors::default() };
+    let status = world.agent.status(&errors, world.clock());
     assert_eq!(status.hub.since_unix_millis, Some(left));
     assert_eq!((status.hub.is_attached, status.hub.trouble.as_str()), (false, "connection refused"));
-    assert!(status.ledger_trouble.unwrap().message.contains("etcd is away"));
+    assert!(status.ledger_trouble.unwrap().message.contains("etcd is unavailable"));
     assert_eq!(status.bundles.len(), 1);
 }
 
 #[test]
-fn each_object_says_what_it_waits_for_and_what_failed() {
+fn explains_failures_and_blockers_per_object() {
     let mut world = world();
-    assert!(explain(&world, None).is_empty(), "all is well");
+    assert!(explain(&world, None).is_empty(), "no object has a problem");
     assert_eq!(explain(&world, Some("web")), ["ConfigMap shop/a Applied Healthy", "ConfigMap shop/b Applied Healthy"]);
     let mut later = manifest("apps/v1", "Deployment", "d");
     later["metadata"]["namespace"] = "shop".into();
-    world.failures.insert("apply ConfigMap shop/a".into(), failure(Reason::Server, "etcd is away"));
+    world.failures.insert("apply ConfigMap shop/a".into(), failure(Reason::Server, "etcd is unavailable"));
     world.assign("main/web", Settings::default(), &[config("a", "2"), config("b", "1"), later]);
-    let told = explain(&world, None);
-    assert_eq!(told[0], "ConfigMap shop/a Pending Healthy (etcd is away)");
-    assert!(told[1].starts_with("Deployment.apps shop/d Pending"), "{told:?}");
-    assert!(told[1].ends_with("[is waiting for ConfigMap shop/a in an earlier stage]"), "{told:?}");
-    assert_eq!(told.len(), 2);
-    let trouble = world.agent.explain(Some("main/web"), world.clock()).unwrap()[0].objects[0].trouble.clone().unwrap();
-    assert!(!trouble.is_final && trouble.attempts == 1 && trouble.retry_secs >= 1);
+    let lines = explain(&world, None);
+    assert_eq!(lines[0], "ConfigMap shop/a Pending Healthy (etcd is unavailable)");
+    assert!(lines[1].starts_with("Deployment.apps shop/d Pending"), "{lines:?}");
+    assert!(lines[1].ends_with("[is waiting for ConfigMap shop/a in an earlier stage]"), "{lines:?}");
+    assert_eq!(lines.len(), 2);
+    let error = world.agent.explain(Some("main/web"), world.clock()).unwrap()[0].objects[0].trouble.clone().unwrap();
+    assert!(!error.is_final && error.attempts == 1 && error.retry_secs >= 1);
 }
 
 #[test]
-fn drift_that_stays_and_a_fight_are_told() {
+fn explains_contested_drift() {
     let mut world = world();
     let fields = json!([{"manager": "rival", "operation": "Update", "time": "1",
         "fieldsV1": {"f:data": {"f:value": {}}}}]);
     for _ in 0..20 {
-        world.thing_mut("a").manifest["metadata"]["managedFields"] = fields.clone();
-        world.meddle("a");
-        world.pass(10_000);
+        world.object_mut("a").manifest["metadata"]["managedFields"] = fields.clone();
+        world.drift("a");
+        world.advance(10_000);
     }
     let explained = world.agent.explain(None, world.clock()).unwrap();
     let object = &explained[0].objects[0];
@@ -113,7 +113,7 @@ fn an_inventory_has_uid_and_digest_and_no_content() {
 }
 
 #[test]
-fn answers_are_bounded() {
+fn limits_response_size() {
     let mut world = world();
     let like = world.agent.reconciler.prune_policies("main/web").into_keys().next().unwrap();
     for n in 0..limits::LOCAL_OBJECTS_MAX + 8 {
@@ -126,17 +126,17 @@ fn answers_are_bounded() {
 }
 
 #[test]
-fn a_short_name_is_enough_where_one_bundle_has_it() {
+fn accepts_unambiguous_short_bundle_name() {
     let mut world = world();
     world.assign("other/web", Settings::default(), &[config("x", "1")]);
     world.assign("other/db", Settings::default(), &[config("y", "1")]);
     assert_eq!(explain(&world, Some("db")), ["ConfigMap shop/y Applied Healthy"]);
-    let unclear = world.agent.inventory(Some("web")).unwrap_err();
-    assert_eq!(unclear, "bundle name web is ambiguous (main/web or other/web); use the full name");
+    let error = world.agent.inventory(Some("web")).unwrap_err();
+    assert_eq!(error, "bundle name web is ambiguous (main/web or other/web); use the full name");
 }
 
 #[test]
-fn what_the_hub_forgot_is_shown_as_unassigned() {
+fn shows_forgotten_bundle_as_unassigned() {
     let mut world = world();
     world.forget("main/web");
     let status = world.agent.status(&RuntimeErrors::default(), world.clock());

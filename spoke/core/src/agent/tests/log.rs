@@ -1,4 +1,4 @@
-//! Effects in words.
+//! Formats effects as log lines that tests can compare.
 
 use proto_model::delta::ToHub;
 use proto_model::object;
@@ -8,10 +8,10 @@ use crate::agent::Effect;
 use crate::port::Op;
 
 impl World {
-    pub(super) fn note(&mut self, effect: &Effect) {
+    pub(super) fn log_effect(&mut self, effect: &Effect) {
         let text = match effect {
             Effect::Load { .. } => "load".into(),
-            Effect::Send(message) => self.say_message(message),
+            Effect::Send(message) => self.describe_message(message),
             Effect::Store { write, .. } => {
                 let key = |key: &str| match key.split('/').collect::<Vec<_>>()[..] {
                     ["bundle", source, bundle, _] => format!("bundle/{source}/{bundle}"),
@@ -21,25 +21,25 @@ impl World {
                 let deletes = write.deletes.iter().map(|name| format!("-{}", key(name)));
                 format!("store {}", puts.chain(deletes).collect::<Vec<_>>().join(" "))
             }
-            Effect::Execute { op, .. } => say(op),
+            Effect::Execute { op, .. } => describe(op),
             Effect::Recover { .. } => "recover".into(),
             Effect::Watch(kinds) => {
                 let kinds: Vec<String> = kinds.keys().map(|kind| kind.kind.to_string()).collect();
                 format!("watch {}", kinds.join(" "))
             }
-            Effect::EndSession { reason: why } => format!("end session: {why}"),
-            Effect::Halt { reason: why } => format!("halt: {why}"),
+            Effect::EndSession { reason } => format!("end session: {reason}"),
+            Effect::Halt { reason } => format!("halt: {reason}"),
             Effect::SuspensionResponse { id, result } => match result {
-                Ok(suspended) => format!("obeyed {id}: {} suspended", suspended.len()),
-                Err(why) => format!("refused {id}: {why}"),
+                Ok(suspended) => format!("confirmed {id}: {} suspended", suspended.len()),
+                Err(reason) => format!("refused {id}: {reason}"),
             },
-            // Timers and what people are told are looked at where they matter.
+            // Tests check timers, Events and the status ConfigMap separately.
             Effect::Wake { .. } | Effect::RecordEvent(_) | Effect::Publish { .. } => return,
         };
         self.log.push(text);
     }
 
-    fn say_message(&self, message: &ToHub) -> String {
+    fn describe_message(&self, message: &ToHub) -> String {
         match message {
             ToHub::Hello(hello) => {
                 format!("send Hello at {}", hello.fence.generation)
@@ -57,12 +57,12 @@ impl World {
                 format!("send Report {} {} {}", report.bundle, report.sync, report.health)
             }
             ToHub::Renew(_) => "send Renew".into(),
-            ToHub::LiveDiffResponse(answer) => format!("send Answer {}", answer.id),
+            ToHub::LiveDiffResponse(response) => format!("send LiveDiffResponse {}", response.id),
         }
     }
 }
 
-pub(super) fn say(op: &Op) -> String {
+pub(super) fn describe(op: &Op) -> String {
     match op {
         Op::Discover(kind) => format!("discover {}", kind.kind),
         Op::Get { identity, .. } => format!("get {identity}"),
@@ -75,6 +75,6 @@ pub(super) fn say(op: &Op) -> String {
         Op::EnsureNamespace(name) => format!("ensure namespace {name}"),
         Op::Patch { identity, .. } => format!("patch {identity}"),
         Op::List { kind, .. } => format!("list {}", kind.kind),
-        Op::As(account, op) => format!("as {}: {}", account.name, say(op)),
+        Op::As(account, op) => format!("as {}: {}", account.name, describe(op)),
     }
 }

@@ -1,4 +1,4 @@
-//! Deleting: only what may go, last, in reverse, and awaited.
+//! Tests pruning: deletions need a permit, run last and in reverse order, and are awaited.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ fn in_shop() -> Settings {
 }
 
 #[test]
-fn what_a_variant_no_longer_names_goes_after_the_rest_is_healthy() {
+fn prunes_after_the_remaining_objects_are_healthy() {
     let mut world = World::new();
     let job = manifest("batch/v1", "Job", "j");
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
@@ -40,25 +40,25 @@ fn what_a_variant_no_longer_names_goes_after_the_rest_is_healthy() {
 }
 
 #[test]
-fn over_the_permit_nothing_goes() {
+fn deletes_nothing_when_the_permit_is_exceeded() {
     let mut world = World::new();
     let all = [config("a", "1"), config("b", "1"), config("c", "1")];
     world.assign("main/web", in_shop(), &all);
     world.assign_with("main/web", in_shop(), &all[..1], permit(1));
-    world.pass(120_000);
+    world.advance(120_000);
     assert!(world.deletes().is_empty());
     assert_eq!(
-        world.words("main/web"),
-        "Failed Healthy [final: 2 objects would be deleted, and the assignment lets 1 go; \
-         nothing was deleted]"
+        world.summary("main/web"),
+        "Failed Healthy [final: 2 objects would be deleted, but the assignment's permit allows 1; nothing \
+             was deleted]"
     );
     world.assign_with("main/web", in_shop(), &all[..1], permit(2));
     assert_eq!(world.deletes().len(), 2);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn a_bundle_goes_in_reverse_and_says_so_at_the_end() {
+fn removes_bundle_in_reverse_order_and_reports_completion() {
     let mut world = World::new();
     let mut deployment = manifest("apps/v1", "Deployment", "web");
     deployment["spec"] = json!({"replicas": 0});
@@ -75,7 +75,7 @@ fn a_bundle_goes_in_reverse_and_says_so_at_the_end() {
     );
     let report = world.report("main/web");
     assert_eq!((report.variant, report.objects), (None, 0));
-    assert_eq!(world.words("main/web"), "Removing Unknown");
+    assert_eq!(world.summary("main/web"), "Removing Unknown");
     assert!(!world.records.contains_key("inventory/main/web"));
     assert!(!world.records.keys().any(|key| key.starts_with("bundle/")));
     world.forget("main/web");
@@ -83,23 +83,23 @@ fn a_bundle_goes_in_reverse_and_says_so_at_the_end() {
 }
 
 #[test]
-fn while_a_bundle_goes_its_variant_is_still_named() {
+fn reports_variant_until_removal_completes() {
     let mut world = World::new();
     let content = parts(in_shop(), &[config("a", "1")]);
     world.assign("main/web", in_shop(), &[config("a", "1")]);
-    world.thing_mut("a").finalizers.push("example.com/hold".into());
+    world.object_mut("a").finalizers.push("example.com/hold".into());
     world.remove("main/web", permit(1));
-    world.pass(1_000);
+    world.advance(1_000);
     assert_eq!(
-        world.words("main/web"),
+        world.summary("main/web"),
         "Removing Unknown [ConfigMap shop/a is being deleted and is waiting for finalizer \
          example.com/hold]"
     );
     assert_eq!(world.report("main/web").variant, Some(content.variant.digest()));
     assert_eq!(world.deletes().len(), 1);
-    world.pass(300_000);
-    assert!(world.deletes().is_empty(), "asked once");
-    world.thing_mut("a").finalizers.clear();
+    world.advance(300_000);
+    assert!(world.deletes().is_empty(), "the deletion is sent only once");
+    world.object_mut("a").finalizers.clear();
     world.destroy("a");
     assert_eq!(world.report("main/web").variant, None);
 }
@@ -110,40 +110,40 @@ fn a_removal_over_its_permit_deletes_nothing() {
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
     world.log();
     world.remove("main/web", permit(1));
-    world.pass(120_000);
+    world.advance(120_000);
     assert!(world.deletes().is_empty());
-    assert!(world.words("main/web").starts_with("Failed Unknown [final: 2 objects"));
+    assert!(world.summary("main/web").starts_with("Failed Unknown [final: 2 objects"));
 }
 
 #[test]
-fn what_somebody_takes_away_counts_no_more_against_the_permit() {
+fn manually_deleted_object_does_not_count_against_the_permit() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1"), config("c", "1")]);
     world.assign_with("main/web", in_shop(), &[config("a", "1")], permit(1));
-    assert!(world.words("main/web").starts_with("Failed"), "{}", world.words("main/web"));
+    assert!(world.summary("main/web").starts_with("Failed"), "{}", world.summary("main/web"));
     world.destroy("b");
-    world.pass(60_000);
+    world.advance(60_000);
     assert_eq!(world.deletes(), ["delete ConfigMap shop/c"]);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn what_somebody_made_anew_is_released() {
+fn does_not_delete_object_recreated_by_a_user() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
     let identity = world.find("b");
-    let uid = world.things.remove(&identity).expect("b").uid;
+    let uid = world.objects.remove(&identity).expect("b").uid;
     world.put(config("b", "theirs"));
     world.log();
     world.assign_with("main/web", in_shop(), &[config("a", "1")], permit(1));
     world.step(Event::Observed(Observation::Gone { identity: identity.clone(), uid }));
     assert!(world.deletes().is_empty());
-    assert!(world.things.contains_key(&identity));
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert!(world.objects.contains_key(&identity));
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn a_namespace_stays_for_its_other_claimant_and_its_guests() {
+fn keeps_namespace_while_other_bundles_claim_or_use_it() {
     let mut world = World::new();
     let namespace = manifest("v1", "Namespace", "shop");
     let protected = BTreeSet::from([GroupKind { group: String::new(), kind: "Namespace".into() }]);
@@ -156,20 +156,20 @@ fn a_namespace_stays_for_its_other_claimant_and_its_guests() {
     assert!(world.deletes().is_empty());
     assert_eq!(world.report("main/one").variant, None);
     world.remove("main/two", all.clone());
-    world.pass(1_000);
+    world.advance(1_000);
     assert!(world.deletes().is_empty());
     assert_eq!(
-        world.words("main/two"),
-        "Removing Unknown [Namespace shop is still needed by objects of bundle main/guest]"
+        world.summary("main/two"),
+        "Removing Unknown [Namespace shop is not deleted yet because objects of bundle main/guest still need it]"
     );
     world.remove("main/guest", all);
-    world.pass(1_000);
+    world.advance(1_000);
     assert_eq!(world.deletes(), ["delete ConfigMap shop/a", "delete Namespace shop"]);
     assert_eq!(world.report("main/two").variant, None);
 }
 
-/// Lets everything go, of the protected kinds too.
-fn everything() -> Permit {
+/// Returns a permit for all deletions, including those of protected kinds.
+fn permit_all() -> Permit {
     let kinds = [("v1", "Namespace"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition")];
     Permit { deletions: 99, protected: kinds.map(|(api, kind)| GroupKind::of(api, kind)).into(), ..Permit::default() }
 }
@@ -180,63 +180,63 @@ fn owned_by(mut object: serde_json::Value, uid: &str) -> serde_json::Value {
 }
 
 #[test]
-fn a_namespace_stays_while_it_holds_what_is_nobodys_here() {
+fn keeps_namespace_with_unmanaged_objects() {
     let mut world = World::new();
     let objects = [manifest("v1", "Namespace", "shop"), config("a", "1")];
     world.put(config("kube-root-ca.crt", "theirs"));
     world.put(config("foreign", "theirs"));
     for dropped in [true, false] {
         world.assign("main/web", Settings::default(), &objects);
-        let uid = world.thing_mut("a").uid.clone();
+        let uid = world.object_mut("a").uid.clone();
         world.put(owned_by(config("owned", "by a"), &uid));
         world.log();
         if dropped {
-            world.assign_with("main/web", Settings::default(), &[], everything());
+            world.assign_with("main/web", Settings::default(), &[], permit_all());
         } else {
-            world.remove("main/web", everything());
+            world.remove("main/web", permit_all());
         }
-        world.pass(120_000);
+        world.advance(120_000);
         assert_eq!(world.deletes(), ["delete ConfigMap shop/a"]);
-        let words = world.words("main/web");
-        // What was owned is Kubernetes' to collect, and until then it is there.
-        let named = "[Namespace shop holds objects that are not in the inventory: ConfigMap shop/foreign, \
+        let summary = world.summary("main/web");
+        // The owned object blocks the namespace until Kubernetes garbage-collects it.
+        let named = "[Namespace shop contains objects that Drover does not manage: ConfigMap shop/foreign, \
                      ConfigMap shop/owned; delete or move them first]";
-        assert!(words.ends_with(named), "{words}");
-        world.things.retain(|identity, _| identity.name != "owned");
+        assert!(summary.ends_with(named), "{summary}");
+        world.objects.retain(|identity, _| identity.name != "owned");
     }
-    world.things.retain(|identity, _| identity.name != "foreign");
-    world.pass(120_000);
+    world.objects.retain(|identity, _| identity.name != "foreign");
+    world.advance(120_000);
     assert_eq!(world.deletes(), ["delete Namespace shop"]);
     assert_eq!(world.report("main/web").variant, None);
 }
 
-/// Its marks come off and it stays, and with the namespace it would go all the same.
+/// The object is orphaned, but deleting the namespace would still delete it.
 #[test]
-fn a_namespace_stays_for_what_asks_to_be_kept_in_it() {
-    for is_left_alone in [false, true] {
+fn keeps_namespace_with_a_kept_object() {
+    for is_disabled in [false, true] {
         let mut world = World::new();
         let mut kept = config("kept", "1");
         kept["metadata"]["annotations"] = json!({"drover.dev/prune": "keep"});
         world.assign("main/web", Settings::default(), &[manifest("v1", "Namespace", "shop"), kept]);
-        if is_left_alone {
-            world.thing_mut("kept").manifest["metadata"]["annotations"]["drover.dev/reconcile"] = "disabled".into();
+        if is_disabled {
+            world.object_mut("kept").manifest["metadata"]["annotations"]["drover.dev/reconcile"] = "disabled".into();
             world.touch("kept");
         }
-        // Answers come as late as they may.
+        // Delay the responses as long as possible.
         world.is_held = true;
-        world.remove("main/web", everything());
+        world.remove("main/web", permit_all());
         world.release_until("contents of");
         world.release();
-        world.pass(120_000);
-        assert!(world.deletes().is_empty(), "left alone: {is_left_alone}");
+        world.advance(120_000);
+        assert!(world.deletes().is_empty(), "reconcile disabled: {is_disabled}");
         let problems = world.report("main/web").problems;
-        let is_named = |message: &str| message.contains("not in the inventory: ConfigMap shop/kept");
+        let is_named = |message: &str| message.contains("that Drover does not manage: ConfigMap shop/kept");
         assert!(problems.iter().any(|one| is_named(&one.message)), "{problems:?}");
     }
 }
 
 #[test]
-fn a_definition_goes_while_others_of_its_group_stay() {
+fn deletes_crd_while_others_of_its_group_remain() {
     let mut world = World::new();
     let definition = |plural: &str, kind: &str| {
         let mut definition =
@@ -253,18 +253,18 @@ fn a_definition_goes_while_others_of_its_group_stay() {
     for name in ["gadgets.example.com", "widgets.example.com"] {
         world.set_status(name, established.clone());
     }
-    world.assign_with("main/web", in_shop(), &stay, everything());
-    world.pass(120_000);
+    world.assign_with("main/web", in_shop(), &stay, permit_all());
+    world.advance(120_000);
     assert_eq!(
         world.deletes(),
         ["delete CustomResourceDefinition.apiextensions.k8s.io widgets.example.com"],
         "{}",
-        world.words("main/web")
+        world.summary("main/web")
     );
 }
 
 #[test]
-fn a_definition_stays_while_others_have_objects_of_it() {
+fn keeps_crd_with_unmanaged_instances() {
     let mut world = World::new();
     let mut definition = manifest("apiextensions.k8s.io/v1", "CustomResourceDefinition", "widgets.example.com");
     definition["spec"] = json!({"group": "example.com", "names": {"kind": "Widget"}, "scope": "Namespaced"});
@@ -273,107 +273,109 @@ fn a_definition_stays_while_others_have_objects_of_it() {
     widget["metadata"]["namespace"] = "elsewhere".into();
     world.put(widget);
     world.log();
-    world.remove("main/web", everything());
-    world.pass(60_000);
-    let words = world.words("main/web");
-    assert!(words.contains("Widget.example.com elsewhere/theirs"), "{words}");
+    world.remove("main/web", permit_all());
+    world.advance(60_000);
+    let summary = world.summary("main/web");
+    assert!(summary.contains("Widget.example.com elsewhere/theirs"), "{summary}");
     let log = world.log();
     assert!(!log.iter().any(|line| line.starts_with("delete")), "{log:?}");
-    let asked = log.iter().filter(|line| line.starts_with("contents of")).count();
-    assert!((5..=10).contains(&asked), "{asked} looks in a minute");
-    world.things.retain(|identity, _| identity.name != "theirs");
-    world.pass(120_000);
+    let scans = log.iter().filter(|line| line.starts_with("contents of")).count();
+    assert!((5..=10).contains(&scans), "{scans} scans in a minute");
+    world.objects.retain(|identity, _| identity.name != "theirs");
+    world.advance(120_000);
     assert_eq!(world.deletes().len(), 1);
 }
 
 #[test]
-fn what_cannot_be_looked_into_is_not_deleted() {
+fn keeps_namespace_whose_contents_cannot_be_listed() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[manifest("v1", "Namespace", "shop")]);
-    let away = failure(Reason::Unreachable, "no answer");
-    world.failures.insert("contents of".into(), away);
+    let timeout = failure(Reason::Unreachable, "timed out");
+    world.failures.insert("contents of".into(), timeout);
     world.log();
-    world.remove("main/web", everything());
-    world.pass(120_000);
+    world.remove("main/web", permit_all());
+    world.advance(120_000);
     assert!(world.deletes().is_empty());
-    assert_eq!(world.words("main/web"), "Removing Unknown [Namespace shop no answer]");
-    // What was looked into is not deleted either, once the right to it is gone.
+    assert_eq!(world.summary("main/web"), "Removing Unknown [Namespace shop timed out]");
+    // A successful scan does not lead to a deletion if the bundle was assigned again in the meantime.
     world.failures.clear();
     world.is_held = true;
-    world.pass(120_000);
+    world.advance(120_000);
     world.release_until("contents of");
     world.assign("main/web", Settings::default(), &[manifest("v1", "Namespace", "shop")]);
     world.release();
     assert!(world.deletes().is_empty());
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn a_namespace_stays_for_what_the_bundle_still_wants_in_it() {
+fn keeps_namespace_that_the_bundle_still_uses() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[manifest("v1", "Namespace", "shop"), config("a", "1")]);
     world.log();
-    world.assign_with("main/web", Settings::default(), &[config("a", "1")], everything());
-    world.pass(60_000);
+    world.assign_with("main/web", Settings::default(), &[config("a", "1")], permit_all());
+    world.advance(60_000);
     assert!(world.deletes().is_empty());
     assert!(
-        world.words("main/web").contains("Namespace shop is still needed by objects of bundle main/web"),
+        world
+            .summary("main/web")
+            .contains("Namespace shop is not deleted yet because objects of bundle main/web still need it"),
         "{}",
-        world.words("main/web")
+        world.summary("main/web")
     );
 }
 
 #[test]
-fn nothing_goes_while_a_kind_is_not_known_or_a_variant_does_not_bind() {
+fn deletes_nothing_while_a_kind_is_unknown_or_binding_fails() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
     let missing = failure(Reason::NoSuchKind, "no such kind");
     world.failures.insert("Widget".into(), missing);
     let widget = manifest("example.com/v1", "Widget", "w");
     world.assign_with("main/web", in_shop(), &[config("a", "1"), widget], permit(5));
-    world.pass(60_000);
+    world.advance(60_000);
     let mut broken = config("a", "1");
     broken["metadata"]["annotations"] = json!({"drover.dev/order": "soon"});
     world.assign_with("main/web", in_shop(), &[broken], permit(5));
-    world.pass(60_000);
+    world.advance(60_000);
     assert!(world.deletes().is_empty());
-    assert!(world.words("main/web").starts_with("Failed Progressing [final: ConfigMap shop/a"));
+    assert!(world.summary("main/web").starts_with("Failed Progressing [final: ConfigMap shop/a"));
 }
 
 #[test]
-fn a_change_between_question_and_answer_takes_the_right_to_delete() {
+fn reassignment_during_the_get_cancels_the_deletion() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
     world.log();
     world.is_held = true;
     world.assign_with("main/web", in_shop(), &[config("a", "1")], permit(1));
-    assert_eq!(world.held.len(), 1, "the look before the deletion");
-    // The object is wanted again before the look is answered.
+    assert_eq!(world.held.len(), 1, "the get before the deletion");
+    // The object is assigned again before the get returns.
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
     world.release();
     assert!(world.deletes().is_empty());
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn no_change_becomes_durable_while_a_deletion_is_under_way() {
+fn ledger_commit_waits_for_deletions_in_flight() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
     world.is_held = true;
     world.assign_with("main/web", in_shop(), &[config("a", "1")], permit(1));
     world.release_until("delete");
     world.log();
-    // The ledger must not name what may yet go.
+    // The ledger must not list an object whose deletion is in flight.
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
     assert_eq!(world.log(), Vec::<String>::new());
     world.release();
     let log = world.log();
     assert!(log.iter().any(|line| line == "apply ConfigMap shop/b"), "{log:?}");
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn nothing_goes_while_a_change_waits_to_be_durable() {
+fn deletions_wait_for_a_pending_ledger_commit() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
     world.is_held = true;
@@ -383,10 +385,10 @@ fn nothing_goes_while_a_change_waits_to_be_durable() {
     world.release();
     assert!(world.deletes().is_empty());
     world.stores_fail = false;
-    world.pass(60_000);
+    world.advance(60_000);
     assert!(world.deletes().is_empty());
-    assert_eq!(world.words("main/web"), "Applied Healthy");
-    // What waited goes once the change is durable, where it still is to go.
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
+    // A delayed deletion runs once the change is durable, if the object is still unwanted.
     world.is_held = true;
     world.assign_with("main/web", in_shop(), &[config("a", "1")], permit(1));
     world.stores_fail = true;
@@ -394,7 +396,7 @@ fn nothing_goes_while_a_change_waits_to_be_durable() {
     world.release();
     assert!(world.deletes().is_empty());
     world.stores_fail = false;
-    world.pass(60_000);
+    world.advance(60_000);
     assert_eq!(world.deletes(), ["delete ConfigMap shop/b"]);
 }
 
@@ -406,77 +408,80 @@ fn a_bundle_unknown_to_the_hub_is_kept() {
     world.log();
     world.hub(proto_model::delta::ToSpoke::Delta(forget));
     assert_eq!(world.log(), ["store ledger -bundle/main/web", "send Ack 2"]);
-    world.pass(60_000);
+    world.advance(60_000);
     assert!(world.deletes().is_empty());
-    // The root record was lost, the inventory was not.
+    // The root record is lost, but the inventory remains.
     world.records.remove("ledger");
     world.restart();
-    world.pass(60_000);
+    world.advance(60_000);
     assert!(world.deletes().is_empty());
 }
 
 #[test]
-fn what_was_to_be_left_and_came_back_leaves_what_it_names_no_more() {
+fn restored_bundle_orphans_objects_it_no_longer_includes() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
-    // It was taken away with all its objects left, and brought back without one of them; this spoke heard of neither.
+    // While the spoke was offline, the bundle was removed with `orphan` and then restored without one object.
     let orphan = Permit { orphan: true, ..permit(0) };
     world.assign_with("main/web", Settings::default(), &[config("a", "2")], orphan);
-    world.pass(60_000);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    world.advance(60_000);
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
     assert_eq!(world.report("main/web").objects, 1);
-    assert!(world.thing_mut("b").manifest["metadata"]["labels"].as_object().unwrap().is_empty(), "without our marks");
+    assert!(
+        world.object_mut("b").manifest["metadata"]["labels"].as_object().unwrap().is_empty(),
+        "the owner label is removed"
+    );
 }
 
 #[test]
-fn of_two_heirs_the_first_takes_it() {
+fn only_one_of_two_new_owners_takes_the_object() {
     let mut world = World::new();
     world.assign_with("main/old", Settings::default(), &[config("a", "1")], permit(0));
     world.resend(&[("main/old", &[]), ("main/one", &[config("a", "2")]), ("main/two", &[config("a", "3")])], permit(0));
-    world.pass(600_000);
-    let value = world.thing_mut("a").manifest["data"]["value"].clone();
-    let managers: Vec<&String> = world.thing_mut("a").managed.keys().collect();
+    world.advance(600_000);
+    let value = world.object_mut("a").manifest["data"]["value"].clone();
+    let managers: Vec<&String> = world.object_mut("a").managed.keys().collect();
     assert!(managers.len() == 2 && managers.iter().any(|name| *name == "drover/main/old"), "{managers:?}");
     let (winner, loser) = if value == "2" { ("main/one", "main/two") } else { ("main/two", "main/one") };
-    assert_eq!(world.words(winner), "Applied Healthy");
-    assert!(world.words(loser).contains(&format!("belongs to bundle {winner}")), "{}", world.words(loser));
+    assert_eq!(world.summary(winner), "Applied Healthy");
+    assert!(world.summary(loser).contains(&format!("belongs to bundle {winner}")), "{}", world.summary(loser));
 }
 
 #[test]
-fn what_is_gone_and_was_to_go_holds_up_nobody_who_wants_it() {
+fn deleted_object_awaiting_pruning_does_not_block_another_bundle() {
     let mut world = World::new();
     world.assign("main/one", Settings::default(), &[config("a", "1")]);
-    // It would let go of its object once what it wants instead is healthy, which never comes.
+    // The bundle prunes its old object only after the Job is healthy, which never happens.
     let mut job = manifest("batch/v1", "Job", "j");
     job["metadata"]["namespace"] = "shop".into();
     world.assign_with("main/one", Settings::default(), &[job], permit(1));
     world.destroy("a");
     world.assign("main/two", Settings::default(), &[config("a", "2")]);
-    world.pass(600_000);
-    assert_eq!(world.words("main/two"), "Applied Healthy");
-    assert_eq!(world.thing_mut("a").manifest["data"]["value"], "2");
+    world.advance(600_000);
+    assert_eq!(world.summary("main/two"), "Applied Healthy");
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "2");
 }
 
 #[test]
-fn with_a_kind_that_exists_no_more_its_objects_are_soon_known_to_be_gone() {
+fn treats_objects_of_a_removed_kind_as_deleted() {
     let widget = || manifest("example.com/v1", "Widget", "w");
-    let waits = |who_serves_is_told: bool| {
+    let wait_millis = |can_list_api_services: bool| {
         let mut world = World::new();
         world.assign("main/web", in_shop(), &[config("a", "1"), widget()]);
         let gone = world.find("w");
-        world.things.remove(&gone);
+        world.objects.remove(&gone);
         world.failures.insert("get Widget".into(), failure(Reason::NoSuchKind, "no such kind"));
-        if !who_serves_is_told {
-            // Another server may have it, and not answer for a moment.
+        if !can_list_api_services {
+            // An aggregated API server may serve the kind and be briefly unavailable.
             world.failures.insert("list".into(), failure(Reason::Forbidden, "may not list"));
         }
         let from = world.now;
         world.assign_with("main/web", in_shop(), &[config("a", "1")], permit(1));
-        while world.words("main/web") != "Applied Healthy" && world.now < from + 60_000 {
-            world.pass(100);
+        while world.summary("main/web") != "Applied Healthy" && world.now < from + 60_000 {
+            world.advance(100);
         }
         world.now - from
     };
-    assert!((1_000..2_500).contains(&waits(true)), "{}", waits(true));
-    assert!((5_000..20_000).contains(&waits(false)), "{}", waits(false));
+    assert!((1_000..2_500).contains(&wait_millis(true)), "{}", wait_millis(true));
+    assert!((5_000..20_000).contains(&wait_millis(false)), "{}", wait_millis(false));
 }

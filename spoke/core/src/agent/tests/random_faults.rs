@@ -1,5 +1,4 @@
-//! Many seeds of trouble; once it stops, the cluster is what was assigned, and nothing else was
-//! ever touched.
+//! Injects random faults, then checks that the cluster converges and that unmanaged objects are unchanged.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +10,10 @@ use super::fake::{World, config, failure, manifest};
 use crate::agent::Event;
 use crate::port::Reason;
 
-/// A small generator: the same seed gives the same run.
-pub(super) struct Dice(pub(super) u64);
+/// A small deterministic random number generator.
+pub(super) struct Rng(pub(super) u64);
 
-impl Dice {
+impl Rng {
     pub(super) fn roll(&mut self, sides: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % sides
@@ -23,30 +22,30 @@ impl Dice {
 
 pub(super) const BUNDLES: [&str; 3] = ["main/one", "main/two", "main/three"];
 
-pub(super) fn content(dice: &mut Dice, bundle: usize) -> Vec<Json> {
+pub(super) fn content(rng: &mut Rng, bundle: usize) -> Vec<Json> {
     let mut objects = Vec::new();
     for n in 0..6 {
-        if dice.roll(2) == 0 {
-            objects.push(config(&format!("b{bundle}-{n}"), &dice.roll(3).to_string()));
+        if rng.roll(2) == 0 {
+            objects.push(config(&format!("b{bundle}-{n}"), &rng.roll(3).to_string()));
         }
     }
-    if dice.roll(3) == 0 {
+    if rng.roll(3) == 0 {
         objects.push(manifest("v1", "Namespace", "common"));
     }
     objects
 }
 
-pub(super) fn everything() -> Permit {
+pub(super) fn permit_all() -> Permit {
     let namespace = proto_model::GroupKind::of("v1", "Namespace");
     Permit { deletions: 100, protected: BTreeSet::from([namespace]), ..Permit::default() }
 }
 
-pub(super) fn disturb(world: &mut World, dice: &mut Dice) {
-    let ours: Vec<String> = world.things.keys().map(|identity| identity.name.clone()).collect();
+pub(super) fn inject_fault(world: &mut World, rng: &mut Rng) {
+    let ours: Vec<String> = world.objects.keys().map(|identity| identity.name.clone()).collect();
     let ours: Vec<String> = ours.into_iter().filter(|name| name.starts_with('b')).collect();
-    let one = (!ours.is_empty()).then(|| ours[dice.roll(ours.len() as u64) as usize].clone());
-    match (dice.roll(11), one) {
-        (0, Some(name)) => world.meddle(&name),
+    let one = (!ours.is_empty()).then(|| ours[rng.roll(ours.len() as u64) as usize].clone());
+    match (rng.roll(11), one) {
+        (0, Some(name)) => world.drift(&name),
         (1, Some(name)) => world.destroy(&name),
         (2, _) => {
             let parts = ["apply", "get", "delete", "discover", "common", "dry-run", "contents of"];
@@ -58,9 +57,9 @@ pub(super) fn disturb(world: &mut World, dice: &mut Dice) {
                 Reason::Invalid,
                 Reason::Webhook,
             ];
-            let reason = reasons[dice.roll(reasons.len() as u64) as usize];
-            let part = parts[dice.roll(parts.len() as u64) as usize];
-            world.failures.insert(part.into(), failure(reason, "trouble"));
+            let reason = reasons[rng.roll(reasons.len() as u64) as usize];
+            let part = parts[rng.roll(parts.len() as u64) as usize];
+            world.failures.insert(part.into(), failure(reason, "injected fault"));
         }
         (3, _) => world.failures.clear(),
         (4, _) => world.stores_fail = !world.stores_fail,
@@ -70,76 +69,76 @@ pub(super) fn disturb(world: &mut World, dice: &mut Dice) {
         }
         (6, _) => {
             world.step(Event::Lease(false));
-            world.pass(dice.roll(5_000));
+            world.advance(rng.roll(5_000));
             world.step(Event::Lease(true));
             world.connect();
         }
         (7, _) => {
             world.step(Event::Disconnected);
-            world.pass(dice.roll(5_000));
+            world.advance(rng.roll(5_000));
             world.connect();
         }
         (8, _) => {
             let was_full = world.full.is_some();
-            world.full = (!was_full).then(|| format!("bundle/{}", BUNDLES[dice.roll(BUNDLES.len() as u64) as usize]));
+            world.full = (!was_full).then(|| format!("bundle/{}", BUNDLES[rng.roll(BUNDLES.len() as u64) as usize]));
         }
-        (9, _) => world.is_answer_lost = true,
-        _ => world.pass(dice.roll(20_000)),
+        (9, _) => world.is_response_lost = true,
+        _ => world.advance(rng.roll(20_000)),
     }
 }
 
-/// The hub's part after trouble: what the spoke did not take is sent once more.
+/// Clears all faults and resends the assignments, as the hub would.
 pub(super) fn heal(world: &mut World, wanted: &[Vec<Json>]) {
     world.failures.clear();
     world.stores_fail = false;
     world.full = None;
-    world.is_answer_lost = false;
+    world.is_response_lost = false;
     world.step(Event::Disconnected);
-    world.pass(limits::RETRY_MILLIS_MAX * 2);
+    world.advance(limits::RETRY_MILLIS_MAX * 2);
     world.connect();
     let bundles: Vec<(&str, &[Json])> =
         BUNDLES.iter().zip(wanted).map(|(name, objects)| (*name, objects.as_slice())).collect();
-    world.resend(&bundles, everything());
+    world.resend(&bundles, permit_all());
     for _ in 0..4 {
-        world.pass(limits::CONFLICT_WINDOW_MILLIS);
+        world.advance(limits::CONFLICT_WINDOW_MILLIS);
     }
 }
 
 fn run(seed: u64) {
-    let mut dice = Dice(seed);
+    let mut rng = Rng(seed);
     let mut world = World::new();
     world.is_batched = seed % 2 == 1;
     world.put(config("foreign", "theirs"));
     let mut wanted: Vec<Vec<Json>> = vec![Vec::new(); BUNDLES.len()];
     for _ in 0..40 {
-        if dice.roll(3) == 0 {
-            let which = dice.roll(BUNDLES.len() as u64) as usize;
-            wanted[which] = content(&mut dice, which);
-            world.assign_with(BUNDLES[which], Settings::default(), &wanted[which], everything());
+        if rng.roll(3) == 0 {
+            let which = rng.roll(BUNDLES.len() as u64) as usize;
+            wanted[which] = content(&mut rng, which);
+            world.assign_with(BUNDLES[which], Settings::default(), &wanted[which], permit_all());
         }
-        disturb(&mut world, &mut dice);
+        inject_fault(&mut world, &mut rng);
     }
     heal(&mut world, &wanted);
-    let there: BTreeSet<String> = world.things.keys().map(ToString::to_string).collect();
-    let mut should: BTreeSet<String> =
+    let actual: BTreeSet<String> = world.objects.keys().map(ToString::to_string).collect();
+    let mut expected: BTreeSet<String> =
         wanted.iter().flatten().map(|one| proto_model::object::identity(one).unwrap().to_string()).collect();
-    should.insert("ConfigMap shop/foreign".into());
-    assert_eq!(there, should, "seed {seed}");
+    expected.insert("ConfigMap shop/foreign".into());
+    assert_eq!(actual, expected, "seed {seed}");
     for bundle in BUNDLES {
         let report = world.report(bundle);
-        let words = (report.sync, report.health, report.drifted);
-        assert_eq!(words, (Sync::Applied, Health::Healthy, false), "seed {seed} {bundle}");
+        let state = (report.sync, report.health, report.drifted);
+        assert_eq!(state, (Sync::Applied, Health::Healthy, false), "seed {seed} {bundle}");
     }
     for object in wanted.iter().flatten().filter(|one| one["kind"] == "ConfigMap") {
         let name = object["metadata"]["name"].as_str().unwrap();
-        let found = world.thing_mut(name).manifest["data"].clone();
+        let found = world.object_mut(name).manifest["data"].clone();
         assert_eq!(found, object["data"], "seed {seed} {name}");
     }
-    assert_eq!(world.thing_mut("foreign").manifest["data"]["value"], "theirs");
+    assert_eq!(world.object_mut("foreign").manifest["data"]["value"], "theirs");
 }
 
 #[test]
-fn after_trouble_the_cluster_is_what_was_assigned() {
+fn converges_after_random_faults() {
     for seed in 0..200 {
         run(seed);
     }

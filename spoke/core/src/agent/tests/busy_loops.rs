@@ -1,4 +1,4 @@
-//! What answers lead to when they say the same again and again: a next step that differs, or a wait.
+//! Tests that repeated identical responses lead to a different step or a backoff, never to a busy loop.
 
 use proto_model::variant::{Ignore, Settings};
 use proto_model::{Identity, Permit};
@@ -9,7 +9,7 @@ use crate::agent::{Effect, Event};
 use crate::ledger::inventory::Inventory;
 use crate::port::{Observation, Outcome, Reason};
 
-fn leaves_values() -> Settings {
+fn ignoring_values() -> Settings {
     let value = Ignore { kind: Some("ConfigMap".into()), fields: vec!["/data/value".into()], ..Ignore::default() };
     Settings { ignore: vec![value], ..Settings::default() }
 }
@@ -19,21 +19,21 @@ fn count(world: &mut World, prefix: &str) -> usize {
 }
 
 #[test]
-fn what_was_restored_under_our_marks_is_applied_once_more() {
+fn reapplies_restored_object_with_our_owner_labels() {
     let mut world = World::new();
-    world.assign("main/web", leaves_values(), &[config("a", "1")]);
-    // It was deleted and made again as it was, with another uid, while nobody looked.
-    world.thing_mut("a").uid = "restored".into();
+    world.assign("main/web", ignoring_values(), &[config("a", "1")]);
+    // The object was deleted and restored unchanged with a new UID, and no watch reported it.
+    world.object_mut("a").uid = "restored".into();
     world.log();
     world.touch("a");
-    world.pass(60_000);
+    world.advance(60_000);
     let log = world.log();
     assert!(log.len() < 20 && log.iter().any(|line| line == "apply ConfigMap shop/a"), "{log:?}");
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn whether_an_heir_has_it_is_asked_less_and_less_where_nothing_answers() {
+fn backs_off_when_checking_a_transfer_fails() {
     let mut world = World::new();
     world.assign("main/old", Settings::default(), &[config("a", "1")]);
     world.is_held = true;
@@ -42,116 +42,116 @@ fn whether_an_heir_has_it_is_asked_less_and_less_where_nothing_answers() {
     world.failures.insert("get".into(), failure(Reason::Forbidden, "may not get configmaps"));
     world.log();
     world.release();
-    world.pass(60_000);
+    world.advance(60_000);
     assert!(count(&mut world, "get") < 10);
     world.failures.clear();
-    world.pass(600_000);
-    assert_eq!(world.words("main/new"), "Applied Healthy");
+    world.advance(600_000);
+    assert_eq!(world.summary("main/new"), "Applied Healthy");
 }
 
 #[test]
-fn a_hook_that_was_cleaned_away_takes_nothing_of_the_permit() {
+fn cleaned_up_hook_does_not_consume_the_permit() {
     let mut world = World::new();
     let in_shop = Settings { namespace: Some("shop".into()), ..Settings::default() };
     let mut hook = manifest("batch/v1", "Job", "j");
     hook["metadata"]["annotations"] = json!({"drover.dev/hook": "pre", "drover.dev/hook-delete": "succeeded"});
     world.assign("main/one", in_shop.clone(), &[config("a", "1"), config("c", "1"), hook.clone()]);
     world.set_status("j", json!({"conditions": [{"type": "Complete", "status": "True"}]}));
-    world.pass(60_000);
-    assert!(!world.things.keys().any(|one| one.name == "j"), "it was cleaned away");
+    world.advance(60_000);
+    assert!(!world.objects.keys().any(|one| one.name == "j"), "the hook is cleaned up");
     world.assign("main/two", in_shop.clone(), &[hook]);
     world.assign_with("main/one", in_shop, &[config("a", "1")], permit(1));
-    world.pass(60_000);
-    assert_eq!(world.words("main/one"), "Applied Healthy");
-    assert!(!world.things.keys().any(|one| one.name == "c"));
+    world.advance(60_000);
+    assert_eq!(world.summary("main/one"), "Applied Healthy");
+    assert!(!world.objects.keys().any(|one| one.name == "c"));
 }
 
 #[test]
-fn what_was_to_come_from_a_bundle_that_is_gone_is_met_anew() {
+fn restarts_transfer_when_previous_owner_is_forgotten() {
     let mut world = World::new();
     world.assign("main/old", Settings::default(), &[config("a", "1")]);
     world.failures.insert("apply".into(), failure(Reason::Quota, "exceeded quota"));
     world.resend(&[("main/new", &[config("a", "2")])], permit(0));
     world.remove("main/old", Permit { orphan: true, ..Permit::default() });
-    world.pass(60_000);
-    // Somebody takes the marks off; the bundle that had it lets go, and the hub forgets that one.
+    world.advance(60_000);
+    // A user removes the owner labels. The previous owner orphans the object, and the hub forgets that bundle.
     let identity: Identity = world.find("a");
-    let thing = world.thing_mut("a");
-    thing.manifest["metadata"]["labels"] = json!({});
-    thing.manifest["metadata"]["annotations"] = json!({});
-    let uid = thing.uid.clone();
+    let stored = world.object_mut("a");
+    stored.manifest["metadata"]["labels"] = json!({});
+    stored.manifest["metadata"]["annotations"] = json!({});
+    let uid = stored.uid.clone();
     world.step(Event::Observed(Observation::Gone { identity, uid }));
-    world.pass(120_000);
+    world.advance(120_000);
     world.forget("main/old");
     world.failures.clear();
     world.log();
-    world.pass(600_000);
+    world.advance(600_000);
     let log = world.log();
     assert!(log.len() < 60, "{} lines", log.len());
-    assert!(!world.words("main/new").starts_with("Applying"), "{}", world.words("main/new"));
+    assert!(!world.summary("main/new").starts_with("Applying"), "{}", world.summary("main/new"));
 }
 
 #[test]
-fn what_went_before_the_answer_to_its_apply_came_is_made_again() {
+fn recreates_object_deleted_before_the_apply_response() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     world.is_held = true;
     world.assign("main/web", Settings::default(), &[config("a", "2")]);
     world.release_until("apply");
     let apply = world.held.pop_front().expect("an apply");
-    let answers = world.carry_out(apply);
-    // The watch is faster than the answer.
+    let responses = world.run_effect(apply);
+    // The watch event arrives before the apply response.
     world.destroy("a");
     world.is_held = false;
-    answers.into_iter().for_each(|answer| world.step(answer));
-    world.pass(60_000);
-    assert_eq!(world.thing_mut("a").manifest["data"]["value"], "2");
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    responses.into_iter().for_each(|response| world.step(response));
+    world.advance(60_000);
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "2");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn what_one_bundle_sees_of_somebody_else_another_does_not_apply_over() {
+fn does_not_overwrite_unmanaged_object_seen_by_another_bundle() {
     let mut world = World::new();
     world.is_held = true;
     world.resend(&[("main/one", &[config("a", "1")]), ("main/two", &[config("a", "2")])], permit(0));
     world.release_until("get");
-    let first = world.held.pop_front().expect("a look");
+    let first = world.held.pop_front().expect("a get");
     world.release_until("dry-run");
-    let rehearsal = world.held.pop_front().expect("a dry-run");
-    let answers = world.carry_out(rehearsal);
-    // Nobody had it when the second one looked. Now somebody makes it, and the first one sees that.
+    let dry_run = world.held.pop_front().expect("a dry-run");
+    let responses = world.run_effect(dry_run);
+    // The object did not exist when the second bundle read it. A user now creates it, and the first bundle sees that.
     world.put(config("a", "theirs"));
-    for event in world.carry_out(first) {
+    for event in world.run_effect(first) {
         world.step(event);
     }
-    answers.into_iter().for_each(|answer| world.step(answer));
+    responses.into_iter().for_each(|response| world.step(response));
     world.release();
-    world.pass(60_000);
-    assert_eq!(world.thing_mut("a").manifest["data"]["value"], "theirs");
-    assert!(world.words("main/two").contains("not ours"), "{}", world.words("main/two"));
+    world.advance(60_000);
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "theirs");
+    assert!(world.summary("main/two").contains("not ours"), "{}", world.summary("main/two"));
 }
 
 #[test]
-fn what_somebody_made_in_place_of_what_was_to_come_over_is_not_read_again_and_again() {
+fn does_not_poll_unmanaged_object_that_replaced_a_transferred_one() {
     let mut world = World::new();
-    let mut once = config("a", "1");
-    once["metadata"]["annotations"] = json!({"drover.dev/apply": "createOnly"});
-    world.assign("main/old", Settings::default(), std::slice::from_ref(&once));
+    let mut create_only = config("a", "1");
+    create_only["metadata"]["annotations"] = json!({"drover.dev/apply": "createOnly"});
+    world.assign("main/old", Settings::default(), std::slice::from_ref(&create_only));
     world.failures.insert("patch".into(), failure(Reason::Quota, "exceeded quota"));
-    world.resend(&[("main/new", &[once]), ("main/old", &[])], permit(0));
-    world.pass(5_000);
+    world.resend(&[("main/new", &[create_only]), ("main/old", &[])], permit(0));
+    world.advance(5_000);
     let gone = world.find("a");
-    let gone = world.things.remove(&gone).expect("a thing");
+    let gone = world.objects.remove(&gone).expect("the object exists");
     world.put(config("a", "theirs"));
     world.failures.clear();
     let identity = world.find("a");
     world.log();
     world.step(Event::Observed(Observation::Gone { identity, uid: gone.uid }));
-    world.pass(600_000);
+    world.advance(600_000);
     let log = world.log();
     assert!(log.len() < 20, "{} lines, at last {:?}", log.len(), &log[log.len() - 5..]);
-    assert_eq!(world.thing_mut("a").manifest["data"]["value"], "theirs");
-    assert_eq!(world.words("main/new"), "Applied Healthy");
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "theirs");
+    assert_eq!(world.summary("main/new"), "Applied Healthy");
 }
 
 fn job(command: &str) -> serde_json::Value {
@@ -161,52 +161,52 @@ fn job(command: &str) -> serde_json::Value {
 }
 
 #[test]
-fn the_end_of_one_job_is_not_that_of_the_next() {
+fn completion_of_a_job_does_not_count_for_its_replacement() {
     let mut world = World::new();
     world.immutable.insert("Job".into());
     world.assign("main/web", Settings::default(), &[job("one")]);
     world.set_status("j", json!({"conditions": [{"type": "Complete", "status": "True"}]}));
     world.destroy("j");
-    world.pass(5_000);
+    world.advance(5_000);
     world.is_held = true;
     world.assign("main/web", Settings::default(), &[job("two")]);
     world.release_until("apply");
-    // It is made, and the spoke ends before it hears so; and once more before it has looked what is there.
+    // The Job is created, but the spoke restarts before the response arrives, and again before it reads the Job.
     let apply = world.held.pop_front().expect("an apply");
-    drop(world.carry_out(apply));
+    drop(world.run_effect(apply));
     world.restart();
     world.connect();
     world.assign("main/web", Settings::default(), &[job("one")]);
     world.is_held = false;
     world.restart();
     world.connect();
-    world.pass(60_000);
+    world.advance(60_000);
     let log = world.log();
-    assert_eq!(world.thing_mut("j").manifest["spec"], job("one")["spec"], "{log:?}");
+    assert_eq!(world.object_mut("j").manifest["spec"], job("one")["spec"], "{log:?}");
 }
 
 #[test]
-fn what_is_wanted_again_after_it_was_gone_leaves_no_old_uid_behind() {
+fn clears_old_uid_before_recreating_a_job() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[job("one")]);
     world.set_status("j", json!({"conditions": [{"type": "Complete", "status": "True"}]}));
     let first = world.find("j");
-    // Finished and cleaned away: it stays away, and its uid is remembered.
+    // A Job that finished and was cleaned up is not recreated, and its UID stays in the inventory.
     world.destroy("j");
-    world.pass(5_000);
-    assert!(world.things.is_empty());
+    world.advance(5_000);
+    assert!(world.objects.is_empty());
     world.is_held = true;
     world.assign("main/web", Settings::default(), &[job("two")]);
     world.release_until("apply");
     let inventory = Inventory::decode(&world.records["inventory/main/web"], "main/web").unwrap();
-    assert_eq!(inventory.objects[&first].uid, None, "the next one has another");
+    assert_eq!(inventory.objects[&first].uid, None, "the next Job gets a new UID");
     world.is_held = false;
     world.release();
-    assert_eq!(world.things.len(), 1);
+    assert_eq!(world.objects.len(), 1);
 }
 
 #[test]
-fn what_was_made_anew_is_not_deleted_again_because_the_answer_was_lost() {
+fn does_not_delete_recreated_object_after_a_lost_response() {
     let job = |image: &str| {
         let mut job = manifest("batch/v1", "Job", "migrate");
         job["spec"] = json!({"image": image});
@@ -219,31 +219,31 @@ fn what_was_made_anew_is_not_deleted_again_because_the_answer_was_lost() {
     world.assign("main/web", Settings::default(), &job("2"));
     world.release_until("delete Job");
     world.release_until("apply Job");
-    let making = world.held.pop_front().unwrap();
-    let Effect::Execute { id, .. } = making else { panic!("{making:?}") };
-    world.lose(making);
-    // The same again is no change.
+    let create = world.held.pop_front().unwrap();
+    let Effect::Execute { id, .. } = create else { panic!("{create:?}") };
+    world.lose(create);
+    // Applying the same manifest again changes nothing.
     world.immutable.clear();
-    let made = world.look_at("migrate").uid;
-    world.step(Event::Done { id, outcome: Outcome::Failed(failure(Reason::Unreachable, "no answer")) });
+    let created_uid = world.observe("migrate").uid;
+    world.step(Event::Done { id, outcome: Outcome::Failed(failure(Reason::Unreachable, "timed out")) });
     world.release();
-    world.pass(60_000);
-    assert_eq!((world.deletes().len(), world.look_at("migrate").uid), (1, made));
+    world.advance(60_000);
+    assert_eq!((world.deletes().len(), world.observe("migrate").uid), (1, created_uid));
 }
 
 #[test]
-fn a_deletion_that_is_told_before_the_answer_to_an_earlier_look_is_put_right() {
+fn recreates_object_whose_deletion_precedes_a_stale_get_response() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
-    world.pass(5_000);
+    world.advance(5_000);
     world.is_held = true;
-    let live = world.look_at("a");
+    let live = world.observe("a");
     world.step(Event::Observed(Observation::Gone { identity: live.identity, uid: live.uid }));
-    let look = world.held.pop_front().expect("a look");
-    let answer = world.carry_out(look);
+    let get = world.held.pop_front().expect("a get");
+    let response = world.run_effect(get);
     world.destroy("a");
-    answer.into_iter().for_each(|event| world.step(event));
+    response.into_iter().for_each(|event| world.step(event));
     world.release();
-    world.pass(5_000);
-    assert_eq!(world.things.len(), 1);
+    world.advance(5_000);
+    assert_eq!(world.objects.len(), 1);
 }

@@ -1,4 +1,4 @@
-//! Health checks: judged from whole objects, and anew when they change.
+//! Tests custom health checks and the health of PersistentVolumeClaims.
 
 use proto_model::{HealthCheck, Settings};
 use serde_json::json;
@@ -20,45 +20,45 @@ fn with_check(kind: (&str, &str), healthy: &str) -> Settings {
 const WIDGET: (&str, &str) = ("example.com/v1", "Widget");
 
 #[test]
-fn a_check_decides_when_a_bundle_is_healthy() {
+fn health_check_determines_bundle_health() {
     let mut world = World::new();
     let widget = [manifest(WIDGET.0, WIDGET.1, "w")];
     world.assign("main/web", with_check(WIDGET, "object.status.phase == 'Running'"), &widget);
     assert_eq!(
-        world.words("main/web"),
-        "Applied Progressing [Widget.example.com shop/w HealthCheck main/c: `healthy`: there is no field \"status\"]"
+        world.summary("main/web"),
+        "Applied Progressing [Widget.example.com shop/w HealthCheck main/c: `healthy`: field \"status\" does not exist]"
     );
     world.set_status("w", json!({"phase": "Running"}));
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn what_is_there_is_judged_anew_when_its_checks_change() {
+fn reassesses_objects_when_checks_change() {
     let mut world = World::new();
     let widget = [manifest(WIDGET.0, WIDGET.1, "w")];
     let plain = Settings { namespace: Some("shop".into()), ..Settings::default() };
     world.assign("main/web", plain.clone(), &widget);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
     world.log();
     world.assign("main/web", with_check(WIDGET, "object.status.phase == 'Running'"), &widget);
     let log = world.log();
     let healthy = log.iter().position(|line| line.contains("Healthy"));
-    assert_eq!(healthy, None, "never Healthy on what was seen before: {log:?}");
+    assert_eq!(healthy, None, "must not report Healthy from a stale observation: {log:?}");
     assert!(log.contains(&"get Widget.example.com shop/w".to_owned()), "{log:?}");
-    assert!(!log.iter().any(|line| line.starts_with("apply")), "nothing of it changed: {log:?}");
+    assert!(!log.iter().any(|line| line.starts_with("apply")), "the manifest did not change: {log:?}");
     world.set_status("w", json!({"phase": "Idle"}));
-    world.pass(1_000);
+    world.advance(1_000);
     assert_eq!(
-        world.words("main/web"),
-        "Applied Progressing [Widget.example.com shop/w HealthCheck main/c: `healthy` does not hold yet]"
+        world.summary("main/web"),
+        "Applied Progressing [Widget.example.com shop/w HealthCheck main/c: `healthy` is not true yet]"
     );
-    // And when they are gone, by what is known of the kind.
+    // Without the check, the built-in rules for the kind apply.
     world.assign("main/web", plain, &widget);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn what_a_check_is_about_is_watched_whole() {
+fn watches_full_objects_of_checked_kinds() {
     let mut world = World::new();
     world.assign("main/web", Settings { namespace: Some("shop".into()), ..Settings::default() }, &[config("a", "1")]);
     world.assign("main/two", with_check(("v1", "ConfigMap"), "object.data.ready == 'yes'"), &[config("b", "1")]);
@@ -66,31 +66,31 @@ fn what_a_check_is_about_is_watched_whole() {
 }
 
 #[test]
-fn a_claim_whose_class_does_not_exist_waits_in_vain() {
+fn claim_waits_for_missing_storage_class() {
     let mut world = World::new();
     let mut claim = manifest("v1", "PersistentVolumeClaim", "data");
     claim["spec"] = json!({"storageClassName": "fast"});
     world.assign("main/web", Settings { namespace: Some("shop".into()), ..Settings::default() }, &[claim]);
     world.set_status("data", json!({"phase": "Pending"}));
-    world.pass(2_000);
-    let waits =
+    world.advance(2_000);
+    let waiting =
         "Applied Progressing [PersistentVolumeClaim shop/data is waiting for StorageClass fast, which does not exist]";
-    assert_eq!(world.words("main/web"), waits);
-    world.pass(60_000);
-    assert_eq!(world.words("main/web"), waits);
-    // From now on it waits for its first consumer, and nobody need ask.
+    assert_eq!(world.summary("main/web"), waiting);
+    world.advance(60_000);
+    assert_eq!(world.summary("main/web"), waiting);
+    // With this class the claim waits for its first consumer, so polling stops.
     let mut class = manifest("storage.k8s.io/v1", "StorageClass", "fast");
     class["volumeBindingMode"] = json!("WaitForFirstConsumer");
     world.put(class);
-    world.pass(60_000);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    world.advance(60_000);
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
     world.log();
-    world.pass(3_600_000);
+    world.advance(3_600_000);
     assert_eq!(world.log(), [""; 0]);
 }
 
 #[test]
-fn a_claim_whose_class_waits_for_no_consumer_is_not_healthy_without_a_volume() {
+fn unbound_claim_with_immediate_binding_is_not_healthy() {
     let mut world = World::new();
     let mut class = manifest("storage.k8s.io/v1", "StorageClass", "fast");
     class["volumeBindingMode"] = json!("Immediate");
@@ -99,9 +99,9 @@ fn a_claim_whose_class_waits_for_no_consumer_is_not_healthy_without_a_volume() {
     claim["spec"] = json!({"storageClassName": "fast"});
     world.assign("main/web", Settings { namespace: Some("shop".into()), ..Settings::default() }, &[claim]);
     world.set_status("data", json!({"phase": "Pending"}));
-    world.pass(2_000);
-    let waits = "Applied Progressing [PersistentVolumeClaim shop/data is waiting for a volume, although StorageClass fast binds immediately]";
-    assert_eq!(world.words("main/web"), waits);
+    world.advance(2_000);
+    let waiting = "Applied Progressing [PersistentVolumeClaim shop/data is waiting for a volume, although StorageClass fast binds immediately]";
+    assert_eq!(world.summary("main/web"), waiting);
     world.set_status("data", json!({"phase": "Bound"}));
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }

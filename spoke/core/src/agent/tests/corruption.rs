@@ -1,4 +1,4 @@
-//! Records of the ledger that were cut, garbled or swapped: never a panic, and never a deletion.
+//! Tests that truncated, corrupt or swapped ledger records never cause a panic or a deletion.
 
 use proptest::prelude::*;
 use proto_model::variant::Settings;
@@ -7,9 +7,8 @@ use serde_json::json;
 use super::fake::{World, config, manifest};
 use crate::agent::Event;
 
-/// What happens to the bytes of a record.
 #[derive(Clone, Debug)]
-enum Harm {
+enum Corruption {
     Cut(usize),
     Flip(usize, u8),
     Insert(usize, Vec<u8>),
@@ -18,41 +17,41 @@ enum Harm {
     Lose,
 }
 
-fn harm() -> impl Strategy<Value = Harm> {
+fn corruption() -> impl Strategy<Value = Corruption> {
     let bytes = || proptest::collection::vec(any::<u8>(), 0..40);
     prop_oneof![
-        any::<usize>().prop_map(Harm::Cut),
-        (any::<usize>(), 1..=u8::MAX).prop_map(|(at, by)| Harm::Flip(at, by)),
-        (any::<usize>(), bytes()).prop_map(|(at, what)| Harm::Insert(at, what)),
-        Just(Harm::Repeat),
-        bytes().prop_map(Harm::Replace),
-        Just(Harm::Lose),
+        any::<usize>().prop_map(Corruption::Cut),
+        (any::<usize>(), 1..=u8::MAX).prop_map(|(at, by)| Corruption::Flip(at, by)),
+        (any::<usize>(), bytes()).prop_map(|(at, data)| Corruption::Insert(at, data)),
+        Just(Corruption::Repeat),
+        bytes().prop_map(Corruption::Replace),
+        Just(Corruption::Lose),
     ]
 }
 
-fn harmed(mut bytes: Vec<u8>, harm: &Harm) -> Option<Vec<u8>> {
+fn corrupt(mut bytes: Vec<u8>, corruption: &Corruption) -> Option<Vec<u8>> {
     let at = |place: usize, bytes: &[u8]| place.checked_rem(bytes.len()).unwrap_or(0);
-    match harm {
-        Harm::Cut(place) => bytes.truncate(at(*place, &bytes)),
-        Harm::Flip(place, by) => {
+    match corruption {
+        Corruption::Cut(place) => bytes.truncate(at(*place, &bytes)),
+        Corruption::Flip(place, by) => {
             let place = at(*place, &bytes);
             if let Some(byte) = bytes.get_mut(place) {
                 *byte ^= by;
             }
         }
-        Harm::Insert(place, what) => {
+        Corruption::Insert(place, data) => {
             let place = at(*place, &bytes);
-            bytes.splice(place..place, what.iter().copied());
+            bytes.splice(place..place, data.iter().copied());
         }
-        Harm::Repeat => bytes.extend(bytes.clone()),
-        Harm::Replace(what) => bytes.clone_from(what),
-        Harm::Lose => return None,
+        Corruption::Repeat => bytes.extend(bytes.clone()),
+        Corruption::Replace(data) => bytes.clone_from(data),
+        Corruption::Lose => return None,
     }
     Some(bytes)
 }
 
-/// A spoke that has worked: two bundles, several kinds, one on its way out.
-fn worked() -> World {
+/// Returns a spoke with two bundles and several kinds. One bundle is being removed.
+fn populated_world() -> World {
     let mut world = World::new();
     let settings = Settings { namespace: Some("shop".into()), ..Settings::default() };
     let mut job = manifest("batch/v1", "Job", "j");
@@ -67,16 +66,16 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn garbled_records_never_bring_it_down(
-        harms in proptest::collection::vec((any::<usize>(), harm()), 1..4),
+    fn corrupt_records_cause_no_panic_or_deletion(
+        corruptions in proptest::collection::vec((any::<usize>(), corruption()), 1..4),
         swap in any::<bool>(),
     ) {
-        let mut world = worked();
+        let mut world = populated_world();
         let keys: Vec<String> = world.records.keys().cloned().collect();
-        for (place, harm) in &harms {
+        for (place, corruption) in &corruptions {
             let key = &keys[place % keys.len()];
             let Some(bytes) = world.records.remove(key) else { continue };
-            if let Some(bytes) = harmed(bytes, harm) {
+            if let Some(bytes) = corrupt(bytes, corruption) {
                 world.records.insert(key.clone(), bytes);
             }
         }
@@ -86,30 +85,32 @@ proptest! {
             world.records.insert(some[0].clone(), two);
             world.records.insert(some[1].clone(), one);
         }
-        let before: Vec<_> = world.things.keys().cloned().collect();
+        let before: Vec<_> = world.objects.keys().cloned().collect();
         world.restart();
         world.connect();
-        world.pass(120_000);
+        world.advance(120_000);
         world.step(Event::Lease(false));
         world.step(Event::Lease(true));
-        world.pass(60_000);
+        world.advance(60_000);
         let halts = world.log().into_iter().filter(|line| line.starts_with("halt: "));
         for line in halts {
-            prop_assert!(line.contains(" read ") && line.contains("drover-system"), "{line}");
+            let is_unreadable = line.starts_with("halt: the ledger of this cluster cannot be read")
+                || line.starts_with("halt: cannot read the inventory of bundle");
+            prop_assert!(is_unreadable && line.contains("drover-system"), "{line}");
         }
-        // Damage alone gives no right to delete: nothing was assigned that lets anything go.
-        let after: Vec<_> = world.things.keys().cloned().collect();
+        // No assignment permits a deletion, and corruption must not either.
+        let after: Vec<_> = world.objects.keys().cloned().collect();
         prop_assert!(before.iter().all(|one| after.contains(one)), "{before:?} -> {after:?}");
     }
 
     #[test]
-    fn a_root_that_was_cut_stops_everything(place in any::<usize>()) {
-        let mut world = worked();
+    fn truncated_root_halts_the_spoke(place in any::<usize>()) {
+        let mut world = populated_world();
         let root = world.records["ledger"].clone();
         world.records.insert("ledger".into(), root[..place % root.len()].to_vec());
         world.restart();
         world.connect();
-        world.pass(60_000);
+        world.advance(60_000);
         let log = world.log();
         prop_assert_eq!(log.len(), 2, "{:?}", log);
         prop_assert!(log[1].starts_with("halt: the ledger of this cluster cannot be read"), "{}", log[1]);

@@ -1,4 +1,4 @@
-//! Asking before writing, and what an answer may mean.
+//! Tests the preflight dry-run that precedes writes.
 
 use proto_model::limits;
 use proto_model::variant::Settings;
@@ -17,8 +17,8 @@ fn written(world: &mut World, verb: &str) -> Vec<String> {
     log
 }
 
-fn refuse(world: &mut World, what: &str, reason: Reason) {
-    world.failures.insert(what.into(), failure(reason, "no"));
+fn reject(world: &mut World, request: &str, reason: Reason) {
+    world.failures.insert(request.into(), failure(reason, "no"));
 }
 
 fn definition() -> Json {
@@ -28,61 +28,61 @@ fn definition() -> Json {
 }
 
 #[test]
-fn a_refusal_beforehand_leaves_everything_as_it_was() {
+fn preflight_rejection_changes_nothing() {
     let mut world = World::new();
     let old = [config("a", "1"), config("b", "1"), config("c", "1")];
     world.assign("main/web", in_shop(), &old);
     world.log();
-    refuse(&mut world, "dry-run ConfigMap shop/c", Reason::Invalid);
+    reject(&mut world, "dry-run ConfigMap shop/c", Reason::Invalid);
     let new = [config("a", "2"), config("b", "1"), config("c", "2")];
     world.assign("main/web", in_shop(), &new);
-    world.pass(limits::RETRY_MILLIS_MAX * 3);
+    world.advance(limits::RETRY_MILLIS_MAX * 3);
     let log = world.log();
     assert!(!log.iter().any(|line| line.starts_with("apply")), "{log:?}");
-    // What stays as it is needs no question; what passed is not asked about again.
-    let asked = |name: &str| log.iter().filter(|line| **line == format!("dry-run ConfigMap shop/{name}")).count();
-    assert_eq!((asked("a"), asked("b")), (1, 0));
-    assert!((2..=4).contains(&asked("c")), "{}", asked("c"));
+    // Unchanged objects need no dry-run, and a successful dry-run is not repeated.
+    let dry_runs = |name: &str| log.iter().filter(|line| **line == format!("dry-run ConfigMap shop/{name}")).count();
+    assert_eq!((dry_runs("a"), dry_runs("b")), (1, 0));
+    assert!((2..=4).contains(&dry_runs("c")), "{}", dry_runs("c"));
     assert_eq!(
-        world.words("main/web"),
+        world.summary("main/web"),
         "Failed Progressing [final: ConfigMap shop/c was rejected in the preflight dry-run: no]"
     );
-    assert_eq!(world.thing_mut("a").manifest["data"]["value"], "1");
-    // The cluster changes its mind.
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "1");
+    // The API server now accepts the object.
     world.failures.clear();
-    world.pass(limits::RETRY_MILLIS_MAX * 2);
+    world.advance(limits::RETRY_MILLIS_MAX * 2);
     assert_eq!(written(&mut world, "apply"), ["apply ConfigMap shop/a", "apply ConfigMap shop/c"]);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn every_stage_is_asked_about_before_the_first_write() {
+fn dry_runs_every_stage_before_the_first_write() {
     let mut world = World::new();
-    refuse(&mut world, "dry-run Ingress.networking.k8s.io shop/late", Reason::Forbidden);
+    reject(&mut world, "dry-run Ingress.networking.k8s.io shop/late", Reason::Forbidden);
     let mut last = config("z", "1");
     last["metadata"]["annotations"] = json!({"drover.dev/order": "9"});
     let objects = [config("a", "1"), manifest("networking.k8s.io/v1", "Ingress", "late"), last];
     world.assign("main/web", in_shop(), &objects);
-    world.pass(1_000);
-    assert!(world.things.is_empty());
+    world.advance(1_000);
+    assert!(world.objects.is_empty());
     assert_eq!(written(&mut world, "dry-run").len(), 3);
 }
 
 #[test]
-fn a_write_that_is_refused_lets_the_rest_of_its_stage_go_on() {
+fn rejected_write_does_not_stop_its_stage() {
     let mut world = World::new();
-    refuse(&mut world, "apply ConfigMap shop/a", Reason::Invalid);
+    reject(&mut world, "apply ConfigMap shop/a", Reason::Invalid);
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
-    assert_eq!(world.words("main/web"), "Failed Progressing [final: ConfigMap shop/a no]");
+    assert_eq!(world.summary("main/web"), "Failed Progressing [final: ConfigMap shop/a no]");
     assert_eq!(world.find("b").name, "b");
-    // Once writing has begun, nothing is asked any more.
+    // Preflight does not run again after the first write.
     world.log();
-    world.pass(limits::RETRY_MILLIS_MAX * 3);
+    world.advance(limits::RETRY_MILLIS_MAX * 3);
     assert!(!written(&mut world, "dry-run").iter().any(|line| line.contains("shop/b")));
 }
 
 #[test]
-fn what_only_the_write_can_tell_is_no_refusal() {
+fn inconclusive_dry_run_does_not_block_the_write() {
     for reason in [
         Reason::Webhook,
         Reason::NoSuchNamespace,
@@ -92,65 +92,65 @@ fn what_only_the_write_can_tell_is_no_refusal() {
         Reason::Terminating,
     ] {
         let mut world = World::new();
-        refuse(&mut world, "dry-run", reason);
+        reject(&mut world, "dry-run", reason);
         world.assign("main/web", in_shop(), &[config("a", "1")]);
-        assert_eq!(world.words("main/web"), "Applied Healthy", "{reason:?}");
+        assert_eq!(world.summary("main/web"), "Applied Healthy", "{reason:?}");
     }
 }
 
 #[test]
-fn an_answer_that_did_not_come_is_asked_for_again() {
+fn retries_dry_run_after_transient_errors() {
     for reason in [Reason::Unreachable, Reason::Throttled, Reason::Unauthorized] {
         let mut world = World::new();
-        refuse(&mut world, "dry-run ConfigMap shop/a", reason);
+        reject(&mut world, "dry-run ConfigMap shop/a", reason);
         world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
-        world.pass(limits::RETRY_MILLIS_MAX);
-        assert!(world.things.is_empty(), "{reason:?}");
-        assert_eq!(world.words("main/web"), "Waiting Progressing [ConfigMap shop/a no]");
+        world.advance(limits::RETRY_MILLIS_MAX);
+        assert!(world.objects.is_empty(), "{reason:?}");
+        assert_eq!(world.summary("main/web"), "Waiting Progressing [ConfigMap shop/a no]");
         assert!(written(&mut world, "dry-run").len() < 20);
         world.failures.clear();
-        world.pass(limits::RETRY_MILLIS_MAX * 2);
-        assert_eq!(world.words("main/web"), "Applied Healthy");
+        world.advance(limits::RETRY_MILLIS_MAX * 2);
+        assert_eq!(world.summary("main/web"), "Applied Healthy");
     }
-    // A server that fails at dry-runs of a kind for ever does not keep it from being written.
+    // Persistent server errors on a dry-run do not block the write.
     let mut world = World::new();
-    refuse(&mut world, "dry-run ConfigMap shop/a", Reason::Server);
+    reject(&mut world, "dry-run ConfigMap shop/a", Reason::Server);
     world.assign("main/web", in_shop(), &[config("a", "1")]);
-    world.pass(limits::RETRY_MILLIS_MAX);
+    world.advance(limits::RETRY_MILLIS_MAX);
     assert_eq!(written(&mut world, "dry-run").len() as u32, limits::DRY_RUNS_MAX);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn newer_content_ends_the_questions_about_older() {
+fn ignores_dry_run_result_for_superseded_manifest() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1")]);
     world.is_held = true;
-    refuse(&mut world, "dry-run", Reason::Invalid);
+    reject(&mut world, "dry-run", Reason::Invalid);
     world.assign("main/web", in_shop(), &[config("a", "bad")]);
-    let asked = world.held.len();
-    assert_eq!(asked, 1);
-    // The answer about the old content comes after the new content did.
+    let dry_runs = world.held.len();
+    assert_eq!(dry_runs, 1);
+    // The response for the old manifest arrives after the new assignment.
     world.assign("main/web", in_shop(), &[config("a", "good")]);
-    let question = world.held.pop_front().unwrap();
-    for event in world.carry_out(question) {
+    let dry_run = world.held.pop_front().unwrap();
+    for event in world.run_effect(dry_run) {
         world.step(event);
     }
     world.failures.clear();
     world.release();
-    assert_eq!(world.thing_mut("a").manifest["data"]["value"], "good");
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "good");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn a_restart_asks_nothing_where_nothing_changed_and_drift_is_put_right_unasked() {
+fn restart_and_drift_correction_skip_preflight() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
     world.restart();
     world.connect();
-    world.pass(60_000);
+    world.advance(60_000);
     assert!(written(&mut world, "dry-run").is_empty());
-    world.meddle("a");
+    world.drift("a");
     world.destroy("b");
     let log = world.log();
     assert!(!log.iter().any(|line| line.starts_with("dry-run")), "{log:?}");
@@ -158,38 +158,38 @@ fn a_restart_asks_nothing_where_nothing_changed_and_drift_is_put_right_unasked()
 }
 
 #[test]
-fn drift_is_put_right_while_new_content_is_refused() {
+fn corrects_drift_while_new_content_is_rejected() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
-    refuse(&mut world, "dry-run ConfigMap shop/b", Reason::Invalid);
+    reject(&mut world, "dry-run ConfigMap shop/b", Reason::Invalid);
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "2")]);
     world.log();
-    world.meddle("a");
+    world.drift("a");
     assert_eq!(written(&mut world, "apply"), ["apply ConfigMap shop/a"]);
 }
 
-/// The content before is in the ledger no more.
+/// The previous manifests are no longer in the ledger.
 #[test]
-fn while_new_content_is_refused_only_what_it_leaves_as_it_was_is_made_again() {
+fn recreates_only_unchanged_objects_while_new_content_is_rejected() {
     let mut world = World::new();
     let old = [config("a", "1"), config("b", "1"), config("c", "1"), config("d", "1")];
     world.assign("main/web", in_shop(), &old);
-    refuse(&mut world, "dry-run ConfigMap shop/b", Reason::Invalid);
+    reject(&mut world, "dry-run ConfigMap shop/b", Reason::Invalid);
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "2"), config("c", "2")]);
     for name in ["a", "c", "d"] {
         world.destroy(name);
     }
-    world.pass(limits::RETRY_MILLIS_MAX * 3);
-    let there = |world: &World| world.things.keys().map(|identity| identity.name.clone()).collect::<Vec<_>>();
-    assert_eq!(there(&world), ["a", "b"]);
+    world.advance(limits::RETRY_MILLIS_MAX * 3);
+    let names = |world: &World| world.objects.keys().map(|identity| identity.name.clone()).collect::<Vec<_>>();
+    assert_eq!(names(&world), ["a", "b"]);
     // The commit is reverted.
     world.assign("main/web", in_shop(), &old);
-    assert_eq!(there(&world), ["a", "b", "c", "d"]);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(names(&world), ["a", "b", "c", "d"]);
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn what_the_bundle_brings_itself_is_not_asked_about() {
+fn skips_dry_run_of_objects_whose_namespace_or_crd_is_new() {
     let mut world = World::new();
     let mut inside = config("a", "1");
     inside["metadata"]["namespace"] = "fresh".into();
@@ -203,8 +203,8 @@ fn what_the_bundle_brings_itself_is_not_asked_about() {
         written(&mut world, "dry-run"),
         ["dry-run Namespace fresh", "dry-run CustomResourceDefinition.apiextensions.k8s.io widgets.example.com"]
     );
-    assert_eq!(world.words("main/web"), "Applied Healthy");
-    // The next time they are there.
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
+    // For the next change, the namespace and the CRD exist.
     inside["data"]["value"] = "2".into();
     widget["spec"] = json!({"size": 2});
     world.assign(
@@ -216,7 +216,7 @@ fn what_the_bundle_brings_itself_is_not_asked_about() {
 }
 
 #[test]
-fn a_refusal_that_an_earlier_change_explains_is_none() {
+fn ignores_rejection_explained_by_a_crd_change() {
     let mut world = World::new();
     let widget = |size: u32| {
         let mut widget = manifest("example.com/v1", "Widget", "w");
@@ -227,19 +227,19 @@ fn a_refusal_that_an_earlier_change_explains_is_none() {
     world.assign("main/web", in_shop(), &[widget(1), definition()]);
     let established = json!({"conditions": [{"type": "Established", "status": "True"}]});
     world.set_status("widgets.example.com", established);
-    // A field that only the new definition knows.
-    refuse(&mut world, "dry-run Widget", Reason::Invalid);
+    // The Widget uses a field that only the new CRD defines.
+    reject(&mut world, "dry-run Widget", Reason::Invalid);
     let mut newer = definition();
     newer["spec"]["versions"] = json!([{"name": "v2"}]);
     world.assign("main/web", in_shop(), &[widget(2), newer.clone()]);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
-    // With the definition as it is, the refusal stands.
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
+    // With an unchanged CRD, the rejection counts.
     world.assign("main/web", in_shop(), &[widget(3), newer]);
-    assert!(world.words("main/web").contains("rejected in the preflight"), "{}", world.words("main/web"));
+    assert!(world.summary("main/web").contains("rejected in the preflight"), "{}", world.summary("main/web"));
 }
 
 #[test]
-fn what_goes_first_explains_why_its_successor_is_refused() {
+fn ignores_rejection_explained_by_a_prune_first_object() {
     let mut world = World::new();
     let service = |name: &str| {
         let mut service = manifest("v1", "Service", name);
@@ -248,28 +248,28 @@ fn what_goes_first_explains_why_its_successor_is_refused() {
         service
     };
     world.assign("main/web", in_shop(), &[service("old"), config("a", "1")]);
-    // The port is taken for as long as the old one is there.
-    refuse(&mut world, "dry-run Service shop/new", Reason::Invalid);
-    refuse(&mut world, "dry-run ConfigMap shop/a", Reason::Invalid);
+    // The node port is taken while the old Service exists.
+    reject(&mut world, "dry-run Service shop/new", Reason::Invalid);
+    reject(&mut world, "dry-run ConfigMap shop/a", Reason::Invalid);
     world.log();
     world.assign_with("main/web", in_shop(), &[service("new"), config("a", "2")], permit(1));
-    // It does not explain what is refused of other kinds: nothing goes.
+    // The pending deletion does not explain a rejection of another kind, so nothing is deleted.
     assert!(
-        world.words("main/web").contains("ConfigMap shop/a was rejected in the preflight"),
+        world.summary("main/web").contains("ConfigMap shop/a was rejected in the preflight"),
         "{}",
-        world.words("main/web")
+        world.summary("main/web")
     );
-    assert!(world.things.contains_key(&world.find("old")));
+    assert!(world.objects.contains_key(&world.find("old")));
     world.failures.remove("dry-run ConfigMap shop/a");
-    world.pass(limits::RETRY_MILLIS_MAX * 2);
+    world.advance(limits::RETRY_MILLIS_MAX * 2);
     let mut log = world.log();
     log.retain(|line| line.starts_with("delete") || line.starts_with("apply"));
     assert_eq!(log, ["delete Service shop/old", "apply ConfigMap shop/a", "apply Service shop/new"]);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn what_cannot_change_is_asked_about_as_new_before_it_is_deleted() {
+fn dry_runs_creation_before_deleting_an_immutable_object() {
     let mut world = World::new();
     let job = |image: &str| {
         let mut job = manifest("batch/v1", "Job", "j");
@@ -279,21 +279,21 @@ fn what_cannot_change_is_asked_about_as_new_before_it_is_deleted() {
     world.assign("main/web", in_shop(), &[job("1")]);
     world.set_status("j", json!({"conditions": [{"type": "Complete", "status": "True"}]}));
     world.immutable.insert("Job".into());
-    refuse(&mut world, "dry-run Job.batch shop/drover-", Reason::Invalid);
+    reject(&mut world, "dry-run Job.batch shop/drover-", Reason::Invalid);
     world.log();
     world.assign("main/web", in_shop(), &[job("bad")]);
-    world.pass(1_000);
+    world.advance(1_000);
     let log = world.log();
     assert!(!log.iter().any(|line| line.starts_with("delete") || line.starts_with("apply")), "{log:?}");
-    assert_eq!(world.thing_mut("j").manifest["spec"]["image"], "1");
+    assert_eq!(world.object_mut("j").manifest["spec"]["image"], "1");
     world.failures.clear();
-    world.pass(limits::RETRY_MILLIS_MAX * 2);
-    assert_eq!(world.thing_mut("j").manifest["spec"]["image"], "bad");
-    assert!(world.things.keys().all(|identity| identity.name == "j"));
+    world.advance(limits::RETRY_MILLIS_MAX * 2);
+    assert_eq!(world.object_mut("j").manifest["spec"]["image"], "bad");
+    assert!(world.objects.keys().all(|identity| identity.name == "j"));
 }
 
 #[test]
-fn somebody_elses_object_stops_only_itself() {
+fn unmanaged_object_blocks_only_itself() {
     let mut world = World::new();
     world.put(config("a", "theirs"));
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
@@ -301,22 +301,22 @@ fn somebody_elses_object_stops_only_itself() {
 }
 
 #[test]
-fn a_namespace_that_is_still_to_be_made_is_asked_about_only_once() {
+fn stops_dry_runs_in_a_missing_namespace() {
     let mut world = World::new();
-    refuse(&mut world, "dry-run", Reason::NoSuchNamespace);
+    reject(&mut world, "dry-run", Reason::NoSuchNamespace);
     let objects: Vec<Json> = (0..50).map(|n| config(&format!("c{n}"), "1")).collect();
     world.assign("main/web", in_shop(), &objects);
-    world.pass(1_000);
+    world.advance(1_000);
     let log = world.log();
     let count = |verb: &str| log.iter().filter(|line| line.starts_with(verb)).count();
     assert_eq!(count("apply"), 50);
-    // Those that were asked about before the first answer came.
+    // Only the dry-runs sent before the first response.
     assert!(count("dry-run") <= limits::API_REQUESTS_MAX, "{log:?}");
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }
 
 #[test]
-fn what_was_made_anew_and_not_written_down_holds_up_no_question_after_a_restart() {
+fn unrecorded_recreation_does_not_block_preflight_after_a_restart() {
     let mut world = World::new();
     let widget = |size: u32| {
         let mut widget = manifest("example.com/v1", "Widget", "w");
@@ -325,7 +325,7 @@ fn what_was_made_anew_and_not_written_down_holds_up_no_question_after_a_restart(
     };
     world.assign("main/web", in_shop(), &[definition(), widget(1)]);
     world.set_status("widgets.example.com", json!({"conditions": [{"type": "Established", "status": "True"}]}));
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
     world.is_held = true;
     world.destroy("widgets.example.com");
     world.release_until("apply CustomResourceDefinition");
@@ -336,6 +336,6 @@ fn what_was_made_anew_and_not_written_down_holds_up_no_question_after_a_restart(
     world.restart();
     world.connect();
     world.set_status("widgets.example.com", json!({"conditions": [{"type": "Established", "status": "True"}]}));
-    world.pass(60_000);
-    assert_eq!(world.words("main/web"), "Applied Healthy");
+    world.advance(60_000);
+    assert_eq!(world.summary("main/web"), "Applied Healthy");
 }

@@ -1,4 +1,4 @@
-//! Asks: what is live against what is bound, within the spoke's policy.
+//! Tests live diffs between the cluster and the bound manifests, and the spoke's diff policy.
 
 use proto_model::delta::{ToHub, ToSpoke};
 use proto_model::live_diff::{BundleDiff, Change, FieldDiff, LiveDiffResponse};
@@ -9,27 +9,29 @@ use crate::agent::{DiffPolicy, Event};
 use crate::port::Reason;
 
 impl World {
-    fn ask(&mut self, id: u64, bundle: &str) -> Option<Result<BundleDiff, String>> {
+    fn request_diff(&mut self, id: u64, bundle: &str) -> Option<Result<BundleDiff, String>> {
         self.hub(ToSpoke::LiveDiffRequest { id, bundle: bundle.into() });
-        self.answered(id)
+        self.diff_response(id)
     }
 
-    fn answered(&self, id: u64) -> Option<Result<BundleDiff, String>> {
-        let mut answers = self.said.iter().filter_map(|said| match said {
-            ToHub::LiveDiffResponse(LiveDiffResponse { id: of, outcome }) if *of == id => Some(outcome.clone()),
+    fn diff_response(&self, id: u64) -> Option<Result<BundleDiff, String>> {
+        let mut responses = self.sent.iter().filter_map(|message| match message {
+            ToHub::LiveDiffResponse(LiveDiffResponse { id: response_id, outcome }) if *response_id == id => {
+                Some(outcome.clone())
+            }
             _ => None,
         });
-        let first = answers.next();
-        assert!(answers.next().is_none(), "one answer for each ask");
+        let first = responses.next();
+        assert!(responses.next().is_none(), "expected one response per request");
         first
     }
 }
 
-fn words(diff: &BundleDiff) -> Vec<String> {
-    let say = |change: &Change| match change {
+fn describe_diff(diff: &BundleDiff) -> Vec<String> {
+    let describe = |change: &Change| match change {
         Change::Missing => "missing".to_owned(),
         Change::Unwanted => "unwanted".to_owned(),
-        Change::Unknown(why) => format!("unknown: {why}"),
+        Change::Unknown(reason) => format!("unknown: {reason}"),
         Change::Fields { fields, more } => {
             let fields: Vec<String> = fields
                 .iter()
@@ -41,34 +43,34 @@ fn words(diff: &BundleDiff) -> Vec<String> {
             format!("{} and {more} more", fields.join(", "))
         }
     };
-    diff.objects.iter().map(|one| format!("{}: {}", one.object, say(&one.change))).collect()
+    diff.objects.iter().map(|one| format!("{}: {}", one.object, describe(&one.change))).collect()
 }
 
 #[test]
-fn nothing_differs_after_an_apply() {
+fn diff_is_empty_after_apply() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
     world.log();
-    let diff = world.ask(7, "main/web").unwrap().unwrap();
-    assert_eq!((words(&diff), diff.unchanged, diff.skipped, diff.generation), (Vec::new(), 2, 0, 1));
+    let diff = world.request_diff(7, "main/web").unwrap().unwrap();
+    assert_eq!((describe_diff(&diff), diff.unchanged, diff.skipped, diff.generation), (Vec::new(), 2, 0, 1));
     let log = world.log();
     assert!(!log.iter().any(|line| line.starts_with("apply") || line.starts_with("store")), "{log:?}");
 }
 
 #[test]
-fn what_differs_is_told_object_by_object() {
+fn reports_differences_per_object() {
     let mut world = World::new();
     let all = [config("a", "1"), config("b", "1"), config("c", "1"), config("d", "1")];
     world.assign("main/web", Settings::default(), &all);
-    // Nothing may go, and nothing is put right while requests fail.
+    // The permit allows no deletions, and drift is not corrected while requests fail.
     world.assign_with("main/web", Settings::default(), &all[..3], permit(0));
-    world.thing_mut("a").manifest["data"]["value"] = "theirs".into();
+    world.object_mut("a").manifest["data"]["value"] = "theirs".into();
     let identity = world.find("b");
-    world.things.remove(&identity);
+    world.objects.remove(&identity);
     world.failures.insert("dry-run ConfigMap shop/c".into(), failure(Reason::Forbidden, "may not patch"));
-    let diff = world.ask(1, "main/web").unwrap().unwrap();
+    let diff = world.request_diff(1, "main/web").unwrap().unwrap();
     assert_eq!(
-        words(&diff),
+        describe_diff(&diff),
         [
             "ConfigMap shop/d: unwanted",
             "ConfigMap shop/a: /data/value \"theirs\" -> \"1\" and 0 more",
@@ -79,35 +81,35 @@ fn what_differs_is_told_object_by_object() {
 }
 
 #[test]
-fn what_cannot_be_answered_says_why() {
+fn explains_why_a_diff_is_unavailable() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
     assert_eq!(
-        world.ask(1, "main/other").unwrap().unwrap_err(),
+        world.request_diff(1, "main/other").unwrap().unwrap_err(),
         "the spoke has not received an assignment for bundle main/other yet"
     );
     world.agent.set_diff_policy(DiffPolicy::None);
-    assert!(world.ask(2, "main/web").unwrap().unwrap_err().contains("--ask none"));
+    assert!(world.request_diff(2, "main/web").unwrap().unwrap_err().contains("--ask none"));
     world.restart();
     world.connect();
     world.agent.set_diff_policy(DiffPolicy::Diff);
-    assert!(world.ask(3, "main/web").unwrap().is_ok());
+    assert!(world.request_diff(3, "main/web").unwrap().is_ok());
 }
 
 #[test]
-fn an_ask_ends_in_time_and_with_its_session() {
+fn diff_ends_on_timeout_and_on_disconnect() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
     world.is_held = true;
-    assert_eq!(world.ask(1, "main/web"), None);
-    assert!(world.ask(2, "main/web").unwrap().unwrap_err().contains("another diff"));
-    world.pass(limits::LIVE_DIFF_MILLIS_MAX);
-    let diff = world.answered(1).unwrap().unwrap();
+    assert_eq!(world.request_diff(1, "main/web"), None);
+    assert!(world.request_diff(2, "main/web").unwrap().unwrap_err().contains("another diff"));
+    world.advance(limits::LIVE_DIFF_MILLIS_MAX);
+    let diff = world.diff_response(1).unwrap().unwrap();
     assert_eq!((diff.unchanged, diff.skipped), (0, 2));
-    assert_eq!(world.ask(3, "main/web"), None);
+    assert_eq!(world.request_diff(3, "main/web"), None);
     world.step(Event::Disconnected);
     world.connect();
     world.release();
-    assert_eq!(world.answered(3), None, "nobody waits for it any more");
-    assert_eq!(world.ask(4, "main/web").unwrap().unwrap().unchanged, 2);
+    assert_eq!(world.diff_response(3), None, "the request ended with its session");
+    assert_eq!(world.request_diff(4, "main/web").unwrap().unwrap().unchanged, 2);
 }
