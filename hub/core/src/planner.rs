@@ -76,11 +76,8 @@ pub fn plan<'a>(
     let moves = groups.into_iter().map(|group| {
         let members: Vec<&BundlePlan<'_>> = group.into_iter().filter_map(|at| plans.get(at)).collect();
         let clusters = next_batch(&members);
-        let moves = members
-            .iter()
-            .map(|plan| plan.moves(fleet.level, hub, &clusters))
-            .filter(|moves| changes_state(fleet, moves));
-        moves.collect::<Vec<_>>()
+        let moves = members.iter().map(|plan| plan.moves(fleet.level, hub, &clusters));
+        moves.filter(|moves| changes_state(fleet, moves)).collect::<Vec<_>>()
     });
     waiting.extend(plans.iter().filter(|plan| plan.depends_on_other_goals()).map(|plan| plan.name.to_owned()));
     let groups = moves.filter(|group| !group.is_empty()).collect();
@@ -165,7 +162,14 @@ fn schedule_moves(
     plans: &mut [BundlePlan<'_>],
 ) -> BTreeMap<String, u64> {
     loop {
-        let again = evaluate_rollouts(fleet, guard_context, observed, plans);
+        let mut again = BTreeMap::new();
+        for plan in &mut *plans {
+            let Some((evaluation, in_window)) = rollout_gate::evaluate_plan(observed, plan) else { continue };
+            again.extend(evaluation.again_at_millis.map(|at| (plan.name.to_owned(), at)));
+            plan.fallback = fallback::plan_fallback(fleet, guard_context, observed.0, plan, &evaluation.start);
+            (plan.start, plan.steps) = (Some(evaluation.start), evaluation.steps);
+            (plan.limits, plan.in_window) = (evaluation.limits, in_window);
+        }
         handover::align_transfers(plans);
         // A cluster that cannot move must not use up a slot, so evaluate again without it.
         let mut changed = false;
@@ -176,24 +180,6 @@ fn schedule_moves(
             return again;
         }
     }
-}
-
-/// Evaluates each bundle's rollout, and returns when to evaluate it again.
-fn evaluate_rollouts(
-    fleet: &Fleet,
-    guard_context: (&impl Facts, &Guard),
-    observed: (&PlannerInputs, &ClusterIndex),
-    plans: &mut [BundlePlan<'_>],
-) -> BTreeMap<String, u64> {
-    let mut again = BTreeMap::new();
-    for plan in plans {
-        let Some((evaluation, in_window)) = rollout_gate::evaluate_plan(observed, plan) else { continue };
-        again.extend(evaluation.again_at_millis.map(|at| (plan.name.to_owned(), at)));
-        plan.fallback = fallback::plan_fallback(fleet, guard_context, observed.0, plan, &evaluation.start);
-        (plan.start, plan.steps) = (Some(evaluation.start), evaluation.steps);
-        (plan.limits, plan.in_window) = (evaluation.limits, in_window);
-    }
-    again
 }
 
 /// The clusters in which a group of bundles moves in the next entry.

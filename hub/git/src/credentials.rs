@@ -50,20 +50,14 @@ pub fn access(dir: &Path, name: &str) -> Result<Access, FetchError> {
     // Validates the folder in the same way as for Git.
     folder.load()?;
     let (login, client) = (folder.login()?, folder.client()?);
-    let authorities = folder.read_any(CA, false)?.map(|(_, bytes)| bytes.to_vec());
-    if login.is_none() && client.is_none() && authorities.is_none() {
+    let ca_certificates = folder.read_any(CA, false)?.map(|(_, bytes)| bytes.to_vec());
+    if login.is_none() && client.is_none() && ca_certificates.is_none() {
         let reason = "contains none of token, username and password, bearerToken, ca.pem, client.pem: chart repositories \
              accept only these";
         return Err(invalid_credentials(&path, reason));
     }
-    let client = client.map(|(_, certificate, key)| (certificate.to_vec(), key));
-    Ok(Access {
-        name: name.to_owned(),
-        location: path.display().to_string(),
-        login,
-        ca_certificates: authorities,
-        client_identity: client,
-    })
+    let client_identity = client.map(|(_, certificate, key)| (certificate.to_vec(), key));
+    Ok(Access { name: name.to_owned(), location: path.display().to_string(), login, ca_certificates, client_identity })
 }
 
 type Secret = Zeroizing<Vec<u8>>;
@@ -180,7 +174,7 @@ impl Folder<'_> {
             if found.is_some() {
                 return Err(invalid_credentials(
                     self.0,
-                    &format!("has more than one of {}: keep one", names.join(", ")),
+                    format!("has more than one of {}: keep one", names.join(", ")),
                 ));
             }
             found = Some((path, bytes));
@@ -194,18 +188,16 @@ fn read(path: &Path, private: bool) -> Result<Option<Secret>, FetchError> {
     let found = match fs::metadata(path) {
         Ok(found) => found,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(invalid_credentials(path, &error.to_string())),
+        Err(error) => return Err(invalid_credentials(path, error)),
     };
     if private && found.permissions().mode() & 0o007 != 0 {
         return Err(invalid_credentials(path, "the file is world-readable: run `chmod o-rwx` on it"));
     }
     if found.len() > limits::CREDENTIAL_BYTES_MAX as u64 {
         let max = limits::CREDENTIAL_BYTES_MAX;
-        return Err(invalid_credentials(path, &format!("the file is too large for a credential (limit {max} bytes)")));
+        return Err(invalid_credentials(path, format!("the file is too large for a credential (limit {max} bytes)")));
     }
-    fs::read(path)
-        .map(|bytes| Some(Zeroizing::new(bytes)))
-        .map_err(|error| invalid_credentials(path, &error.to_string()))
+    fs::read(path).map(|bytes| Some(Zeroizing::new(bytes))).map_err(|error| invalid_credentials(path, error))
 }
 
 /// Returns the first line, checked for use in an HTTP header.
@@ -225,10 +217,8 @@ fn ssh_key(path: &Path, bytes: &[u8]) -> Result<Secret, FetchError> {
     let text = Zeroizing::new(text.replace('\r', ""));
     let text = text.trim();
     if !text.starts_with("-----BEGIN ") || !text.contains("PRIVATE KEY-----") {
-        return Err(invalid_credentials(
-            path,
-            "no private key found: the file must begin with -----BEGIN … PRIVATE KEY-----",
-        ));
+        let reason = "no private key found: the file must begin with -----BEGIN … PRIVATE KEY-----";
+        return Err(invalid_credentials(path, reason));
     }
     let encrypted = match ssh_key::PrivateKey::from_openssh(text) {
         Ok(key) => key.is_encrypted(),
@@ -250,8 +240,8 @@ fn authorities(path: &Path, bytes: &[u8]) -> Result<Vec<Certificate>, FetchError
     Ok(found)
 }
 
-pub(crate) fn invalid_credentials(path: &Path, reason: &str) -> FetchError {
-    FetchError::Credentials { path: path.to_owned(), reason: reason.to_owned() }
+pub(crate) fn invalid_credentials(path: &Path, reason: impl ToString) -> FetchError {
+    FetchError::Credentials { path: path.to_owned(), reason: reason.to_string() }
 }
 
 #[cfg(test)]

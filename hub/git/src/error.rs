@@ -175,6 +175,14 @@ pub(crate) fn explain(error: &gix::Error) -> String {
     parts.join(": ")
 }
 
+/// Maximum length of a child process's stderr in an error.
+pub(crate) const STDERR_CHARS_MAX: usize = 300;
+
+/// Truncates untrusted text and replaces its control characters with spaces.
+pub(crate) fn printable(text: &str, chars_max: usize) -> String {
+    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(chars_max).collect()
+}
+
 /// Maximum number of causes in a message.
 const CAUSES_MAX: usize = 4;
 

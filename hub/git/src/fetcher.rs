@@ -14,15 +14,13 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::child::{CHILD_ARG, RESPONSE, WARNING};
-use crate::error::FetchError;
+use crate::error::{FetchError, STDERR_CHARS_MAX, printable};
 use crate::local;
 use crate::source::{Fetched, Limits, Location, Reference, Request, Signers, Source};
 use crate::ssh;
 
 /// Child output beyond this size is discarded.
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;
-/// Maximum length of the child's stderr in an error.
-const STDERR_CHARS_MAX: usize = 300;
 /// Environment variables that the child inherits, to find programs and certificates.
 const INHERITED_ENV: [&str; 3] = ["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR"];
 /// Also inherited for HTTPS sources.
@@ -228,8 +226,7 @@ async fn exchange(child: &mut Child, request: &Request, location: &Location) -> 
             Location::Local(_) | Location::Http { .. } => response,
         };
     }
-    let stderr_text: String =
-        stderr_text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(STDERR_CHARS_MAX).collect();
+    let stderr_text = printable(stderr_text.trim(), STDERR_CHARS_MAX);
     Err(failed(source, &format!("it exited without a response ({status}): {stderr_text}")))
 }
 

@@ -9,7 +9,7 @@ use gix::traverse::commit::simple::CommitTimeOrder;
 use proto_model::limits;
 use tokio::task::spawn_blocking;
 
-use crate::error::{ReadError, explain};
+use crate::error::{ReadError, explain, printable};
 use crate::mirror;
 
 /// Maximum length of a commit's author and subject.
@@ -129,5 +129,5 @@ pub(crate) fn corrupt(commit: &str, error: &gix::Error) -> ReadError {
 }
 
 fn shortened(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(TEXT_CHARS_MAX).collect()
+    printable(text, TEXT_CHARS_MAX)
 }

@@ -170,7 +170,7 @@ impl FetchJob<'_> {
         let (fresh, old) = (self.source.dir.join(FRESH), self.source.dir.join(OLD));
         let result = self.fill_replacement(git, &fresh, target, depth).and_then(|()| {
             let swap = fs::rename(git, &old).and_then(|()| fs::rename(&fresh, git));
-            swap.map_err(|error| unusable(git, &error.to_string()))
+            swap.map_err(|error| unusable(git, error))
         });
         recover_replacement(&self.source.dir)?;
         result
@@ -183,7 +183,7 @@ impl FetchJob<'_> {
         // Clusters run the accepted commit, so it must stay readable even if the server no longer has it.
         let Some(accepted) = self.accepted().filter(|id| old.has_object(id)) else { return Ok(()) };
         copy::commit(&old, &self.open(fresh)?, accepted, ACCEPTED)
-            .map_err(|error| unusable(git, &format!("cannot copy commit {accepted}: {}", explain(&error))))
+            .map_err(|error| unusable(git, format!("cannot copy commit {accepted}: {}", explain(&error))))
     }
 
     /// Fetches enough history to tell whether the head descends from the accepted commit.
@@ -205,7 +205,7 @@ impl FetchJob<'_> {
 
     /// Returns the fetched head, after checking that it is complete.
     fn head(&self, git: &Path) -> Result<ObjectId, FetchError> {
-        let repository = open_at(git).map_err(|error| unusable(git, &explain(&error)))?;
+        let repository = open_at(git).map_err(|error| unusable(git, explain(&error)))?;
         head_commit(&repository).ok_or_else(|| FetchError::Failed {
             url: self.remote.location.url(),
             reason: "the ref does not point to a complete commit".to_owned(),
@@ -218,7 +218,7 @@ impl FetchJob<'_> {
         for depth in SEARCH_DEPTHS.into_iter().map(NonZeroU32::new).chain([None]) {
             // Reopened because the shallow boundary has changed.
             let repository = self.open(git)?;
-            let found = ancestry(&repository, accepted, commit).map_err(|error| unusable(git, &explain(&error)))?;
+            let found = ancestry(&repository, accepted, commit).map_err(|error| unusable(git, explain(&error)))?;
             match depth.filter(|_| found == Ancestry::Unknown && repository.is_shallow().unwrap_or(true)) {
                 Some(depth) => self.receive_or_rebuild(git, &repository, target, Shallow::DepthAtRemote(depth))?,
                 None => return Ok(found != Ancestry::Unknown),
@@ -246,11 +246,11 @@ impl FetchJob<'_> {
     /// Opens a mirror for fetching.
     fn open(&self, git: &Path) -> Result<gix::Repository, FetchError> {
         let options = trusted().open_path_as_is(true).config_overrides(self.remote.settings());
-        gix::open_opts(git, options).map_err(|error| unusable(git, &explain(&error)))
+        gix::open_opts(git, options).map_err(|error| unusable(git, explain(&error)))
     }
 
     fn open_or_create(&self, git: &Path) -> Result<gix::Repository, FetchError> {
-        let io_error = |error: io::Error| unusable(git, &error.to_string());
+        let io_error = |error: io::Error| unusable(git, error);
         if git.exists() {
             remove_leftovers(git).map_err(io_error)?;
             if let Ok(repository) = self.open(git) {
@@ -262,14 +262,14 @@ impl FetchJob<'_> {
         fs::create_dir_all(git).map_err(io_error)?;
         let options = gix::open::Options::isolated();
         gix::ThreadSafeRepository::init_opts(git, gix::create::Kind::Bare, gix::create::Options::default(), options)
-            .map_err(|error| unusable(git, &explain(&error)))?;
+            .map_err(|error| unusable(git, explain(&error)))?;
         self.open(git)
     }
 }
 
 /// Verifies the signature of the fetched commit or tag.
 fn verify(git: &Path, target: &Target, keys: &Keys) -> Result<(), FetchError> {
-    let repository = open_at(git).map_err(|error| unusable(git, &explain(&error)))?;
+    let repository = open_at(git).map_err(|error| unusable(git, explain(&error)))?;
     let id = head_object(&repository).ok_or_else(|| unusable(git, "its head points to no object"))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
     verify::verify_head(&repository, id, &target.spec, keys, i64::try_from(now).unwrap_or(i64::MAX))
@@ -298,7 +298,7 @@ fn pair(source: &Source, commit: &str) -> String {
 fn recover_replacement(dir: &Path) -> Result<PathBuf, FetchError> {
     let (git, old) = (dir.join(NAME), dir.join(OLD));
     if !git.exists() && old.exists() {
-        fs::rename(&old, &git).map_err(|error| unusable(&git, &error.to_string()))?;
+        fs::rename(&old, &git).map_err(|error| unusable(&git, error))?;
     }
     remove(&old)?;
     remove(&dir.join(FRESH))?;
@@ -307,7 +307,7 @@ fn recover_replacement(dir: &Path) -> Result<PathBuf, FetchError> {
 
 fn remove(path: &Path) -> Result<(), FetchError> {
     match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable(path, &error.to_string())),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable(path, error)),
         _ => Ok(()),
     }
 }
@@ -357,6 +357,6 @@ fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
-fn unusable(dir: &Path, reason: &str) -> FetchError {
-    FetchError::Mirror { dir: dir.to_owned(), reason: reason.to_owned() }
+fn unusable(dir: &Path, reason: impl ToString) -> FetchError {
+    FetchError::Mirror { dir: dir.to_owned(), reason: reason.to_string() }
 }

@@ -137,7 +137,7 @@ impl<'a> Blobs<'a> {
             file.bytes = Some(Arc::clone(known));
             return Ok(None);
         }
-        let defect = |message| Defect { file: path.to_owned(), line: 0, message, bundle: None, note: false };
+        let defect = |message| Defect::new(path, 0, message);
         if let Err(reason) = check_size(self.size(id)?, limits::FILE_BYTES_MAX) {
             return Ok(Some(defect(format!("the file {reason}: split it"))));
         }

@@ -10,10 +10,7 @@ use rustix::fs::{MemfdFlags, Mode, fchmod, memfd_create};
 use rustix::thread::gettid;
 
 use crate::credentials::{Credentials, invalid_credentials};
-use crate::error::FetchError;
-
-/// Maximum length of ssh's stderr in an error.
-const STDERR_CHARS_MAX: usize = 300;
+use crate::error::{FetchError, STDERR_CHARS_MAX, printable};
 
 /// Holds the key and known hosts in memfds, so that they never appear on disk, in arguments or in the environment.
 pub(crate) struct Ssh {
@@ -37,10 +34,10 @@ impl Ssh {
                 "SSH requires the server's host key: run `ssh-keyscan {host}`, confirm the key with the \
                      server's administrator, and add it as known_hosts"
             );
-            return Err(invalid_credentials(path, &reason));
+            return Err(invalid_credentials(path, reason));
         };
         let known_hosts = [known_hosts.as_slice(), b"\n"].concat();
-        let memfd = |name, bytes| in_memory(name, bytes).map_err(|error| invalid_credentials(path, &error.to_string()));
+        let memfd = |name, bytes| in_memory(name, bytes).map_err(|error| invalid_credentials(path, error));
         Ok(Self { key: memfd("key", key)?, known_hosts: memfd("known_hosts", &known_hosts)? })
     }
 
@@ -138,7 +135,7 @@ pub(crate) fn refine(error: FetchError, credentials: Option<&Path>, stderr: &str
 
 fn printable_details(stderr: &str, reason: &str) -> String {
     let text = if stderr.trim().is_empty() { reason } else { stderr.trim() };
-    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(STDERR_CHARS_MAX).collect()
+    printable(text, STDERR_CHARS_MAX)
 }
 
 #[cfg(test)]

@@ -35,18 +35,18 @@ impl Keys {
         let mut keys = Self::default();
         match signers {
             Signers::File(path) => {
-                let file = fs::File::open(path).map_err(|error| invalid_credentials(path, &error.to_string()))?;
+                let file = fs::File::open(path).map_err(|error| invalid_credentials(path, error))?;
                 let max = limits::SIGNERS_BYTES_MAX;
                 let mut text = String::new();
                 let read = file.take(max as u64 + 1).read_to_string(&mut text);
-                read.map_err(|error| invalid_credentials(path, &error.to_string()))?;
+                read.map_err(|error| invalid_credentials(path, error))?;
                 if text.len() > max {
                     return Err(invalid_credentials(
                         path,
-                        &format!("the file is larger than {max} bytes: keep only the signers' public keys in it"),
+                        format!("the file is larger than {max} bytes: keep only the signers' public keys in it"),
                     ));
                 }
-                keys.add(&text).map_err(|reason| invalid_credentials(path, &reason))?;
+                keys.add(&text).map_err(|reason| invalid_credentials(path, reason))?;
                 if keys.is_empty() {
                     return Err(invalid_credentials(path, "the file contains no public key"));
                 }

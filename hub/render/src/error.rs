@@ -26,7 +26,12 @@ impl RenderError {
 }
 
 pub(crate) fn at_file(file: &str, message: impl Into<String>) -> Defect {
-    Defect { file: file.to_owned(), line: 0, message: message.into(), bundle: None, note: false }
+    Defect::new(file, 0, message)
+}
+
+/// Fails if there are any defects.
+pub(crate) fn ok_if_empty(defects: Vec<Defect>) -> Result<(), Vec<Defect>> {
+    if defects.is_empty() { Ok(()) } else { Err(defects) }
 }
 
 /// Truncates the defects and marks them as holding the input's bundle.

@@ -53,11 +53,8 @@ impl<'a> Call<'a> {
 
 impl Api {
     pub(crate) fn new(client: Client) -> Self {
-        Self {
-            client,
-            permits: Arc::new(Semaphore::new(limits::API_REQUESTS_MAX + limits::API_REQUESTS_SPARE)),
-            user: None,
-        }
+        let permits = Arc::new(Semaphore::new(limits::API_REQUESTS_MAX + limits::API_REQUESTS_SPARE));
+        Self { client, permits, user: None }
     }
 
     /// A client with a separate concurrency limit, for requests that must not queue behind others.
@@ -82,20 +79,17 @@ impl Api {
     /// Sends a request and parses the response. Time spent queueing counts towards the timeout.
     pub(crate) async fn call(&self, call: Call<'_>) -> Result<Json, Error> {
         let request = request(&call, self.user.as_ref())?;
-        let timeout = Duration::from_secs(limits::API_REQUEST_SECS_MAX);
+        let secs = limits::API_REQUEST_SECS_MAX;
         let mut has_permit = false;
         let exchange = async {
             let _permit = self.permits.acquire().await.map_err(|closed| unreachable(&closed))?;
             has_permit = true;
             self.send(request).await
         };
-        match tokio::time::timeout(timeout, exchange).await {
+        match tokio::time::timeout(Duration::from_secs(secs), exchange).await {
             Ok(exchange) => exchange,
-            Err(_) if has_permit => Err(unreachable(&format_args!("no response within {} s", timeout.as_secs()))),
-            Err(_) => Err(unreachable(&format_args!(
-                "queued for {} s behind requests that got no response",
-                timeout.as_secs()
-            ))),
+            Err(_) if has_permit => Err(unreachable(&format_args!("no response within {secs} s"))),
+            Err(_) => Err(unreachable(&format_args!("queued for {secs} s behind requests that got no response"))),
         }
     }
 
@@ -152,6 +146,17 @@ fn escape_for_yaml(json: String) -> String {
         }
     }
     out
+}
+
+/// The path of the page after `page` in the list at `base`; `None` if `page` is the last.
+pub(crate) fn next_page(base: &str, page: &Json) -> Option<String> {
+    let token = page["metadata"]["continue"].as_str().filter(|token| !token.is_empty())?;
+    Some(format!("{base}&continue={}", escaped(token)))
+}
+
+/// The items of a JSON array; empty for any other value.
+pub(crate) fn list(value: &Json) -> std::slice::Iter<'_, Json> {
+    value.as_array().map(Vec::as_slice).unwrap_or_default().iter()
 }
 
 /// Percent-encodes a path segment or query value.

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use proto_model::{GroupKind, Identity, limits};
 use serde_json::Value as Json;
-use spoke_core::object::contents::{Contents, ContentsScan, ListedObject};
+use spoke_core::object::contents::{ContentsScan, ListedObject};
 use spoke_core::port::{Failure, Kind, Outcome, Reason};
 
-use crate::api::{Api, Call, METADATA_LIST, escaped};
+use crate::api::{Api, Call, METADATA_LIST, escaped, list, next_page};
 use crate::cluster::Inner;
 use crate::discovery::Resource;
 use crate::failure::{Subject, new_failure};
@@ -23,53 +23,40 @@ impl Inner {
         of: &Identity,
         inventoried: Arc<BTreeSet<String>>,
     ) -> Result<Outcome, Failure> {
-        let timeout = Duration::from_secs(limits::CONTENTS_SECS_MAX);
-        let survey = async {
+        let secs = limits::CONTENTS_SECS_MAX;
+        let mut scan = ContentsScan::new(inventoried);
+        let work = async {
             if of.kind.is("", "Namespace") {
-                self.survey_namespace(api, &of.name, inventoried).await
+                self.scan_namespace(api, &mut scan, &of.name).await
             } else {
-                self.survey_crd(api, of, inventoried).await
+                self.scan_crd(api, &mut scan, of).await
             }
         };
-        match tokio::time::timeout(timeout, survey).await {
-            Ok(contents) => contents.map(Outcome::Contents),
-            Err(_) => Err(new_failure(
-                Reason::Unreachable,
-                format!("listing the contents of {of} took longer than {} s", timeout.as_secs()),
-            )),
-        }
+        let timed_out =
+            |_| new_failure(Reason::Unreachable, format!("listing the contents of {of} took longer than {secs} s"));
+        tokio::time::timeout(Duration::from_secs(secs), work).await.map_err(timed_out)??;
+        Ok(Outcome::Contents(scan.finish()))
     }
 
-    async fn survey_namespace(
-        &self,
-        api: &Api,
-        namespace: &str,
-        inventoried: Arc<BTreeSet<String>>,
-    ) -> Result<Contents, Failure> {
-        let mut survey = ContentsScan::new(inventoried);
+    async fn scan_namespace(&self, api: &Api, scan: &mut ContentsScan, namespace: &str) -> Result<(), Failure> {
         let (kinds, unavailable) = self.discovery.namespaced_kinds(&self.api).await?;
         for any in unavailable {
-            survey.cannot_list(any.kind, "its aggregated API server is unavailable; see `kubectl get apiservices`");
+            scan.cannot_list(any.kind, "its aggregated API server is unavailable; see `kubectl get apiservices`");
         }
         for listed in kinds {
             if listed.can_list {
-                self.survey_kind(api, &mut survey, &listed.resource, namespace).await?;
+                self.scan_kind(api, scan, &listed.resource, namespace).await?;
             } else {
-                survey.cannot_list(listed.resource.kind.kind, "it does not support the list verb");
+                scan.cannot_list(listed.resource.kind.kind, "it does not support the list verb");
             }
-            if survey.is_decided() {
+            if scan.is_decided() {
                 break;
             }
         }
-        Ok(survey.finish())
+        Ok(())
     }
 
-    async fn survey_crd(
-        &self,
-        api: &Api,
-        of: &Identity,
-        inventoried: Arc<BTreeSet<String>>,
-    ) -> Result<Contents, Failure> {
+    async fn scan_crd(&self, api: &Api, scan: &mut ContentsScan, of: &Identity) -> Result<(), Failure> {
         let subject = Subject {
             verb: "get",
             resource: "customresourcedefinitions.apiextensions.k8s.io".into(),
@@ -79,40 +66,34 @@ impl Inner {
         let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{}", escaped(&of.name));
         let definition = match api.call(Call::get(path)).await {
             Ok(definition) => definition,
-            Err(error) if error.is_missing_object(&subject) => return Ok(Contents::default()),
+            Err(error) if error.is_missing_object(&subject) => return Ok(()),
             Err(error) => return Err(error.failure(&subject)),
         };
-        let mut survey = ContentsScan::new(inventoried);
         // A CRD that was never established has no objects.
         if !is_established(&definition) {
-            return Ok(survey.finish());
+            return Ok(());
         }
         match served_resource(&definition) {
-            Some(resource) => self.survey_kind(api, &mut survey, &resource, "").await?,
+            Some(resource) => self.scan_kind(api, scan, &resource, "").await?,
             None => {
                 let text = |pointer| definition.pointer(pointer).and_then(Json::as_str).unwrap_or_default().to_owned();
                 let kind = GroupKind { group: text("/spec/group"), kind: text("/spec/names/kind") };
-                survey.cannot_list(kind, "none of its versions is served");
+                scan.cannot_list(kind, "none of its versions is served");
             }
         }
-        Ok(survey.finish())
+        Ok(())
     }
 
     /// Lists one kind until a foreign object is found. A rejected list marks the kind as unknown; an unreachable or
     /// throttling server fails the whole check.
-    async fn survey_kind(
+    async fn scan_kind(
         &self,
         api: &Api,
-        survey: &mut ContentsScan,
+        scan: &mut ContentsScan,
         resource: &Resource,
         namespace: &str,
     ) -> Result<(), Failure> {
-        let subject = Subject {
-            verb: "list",
-            resource: resource.qualified_name(),
-            namespace: namespace.into(),
-            ..Subject::default()
-        };
+        let subject = resource.collection("list", namespace);
         let kind = &resource.kind.kind;
         let base = format!("{}?limit={}", resource.path(namespace, ""), limits::API_PAGE_OBJECTS);
         let mut path = base.clone();
@@ -128,24 +109,19 @@ impl Inner {
                     if is_transient {
                         return Err(failure);
                     }
-                    survey.cannot_list(kind.clone(), failure.message);
+                    scan.cannot_list(kind.clone(), failure.message);
                     return Ok(());
                 }
             };
-            let items = page["items"].as_array().into_iter().flatten();
-            items.for_each(|item| survey.add(ListedObject::read(kind, &item["metadata"])));
-            let token = page["metadata"]["continue"].as_str().filter(|token| !token.is_empty());
-            match token.filter(|_| !survey.is_decided()) {
-                Some(token) => path = format!("{base}&continue={}", escaped(token)),
-                None => return Ok(()),
-            }
+            list(&page["items"]).for_each(|item| scan.add(ListedObject::read(kind, &item["metadata"])));
+            let Some(next) = next_page(&base, &page).filter(|_| !scan.is_decided()) else { return Ok(()) };
+            path = next;
         }
     }
 }
 
 fn is_established(definition: &Json) -> bool {
-    let conditions = definition["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.into_iter().any(|one| one["type"] == "Established" && one["status"] == "True")
+    list(&definition["status"]["conditions"]).any(|one| one["type"] == "Established" && one["status"] == "True")
 }
 
 /// The resource that a CRD defines, at a served version.

@@ -8,7 +8,7 @@ use proto_model::{GroupKind, limits};
 use serde_json::Value as Json;
 use spoke_core::port::{Failure, Kind, Reason};
 
-use crate::api::{Api, Call, DISCOVERY, escaped};
+use crate::api::{Api, Call, DISCOVERY, escaped, list};
 use crate::failure::{Subject, new_failure};
 
 /// The REST resource of a kind.
@@ -35,6 +35,11 @@ impl Resource {
             "" => self.plural.clone(),
             group => format!("{}.{group}", self.plural),
         }
+    }
+
+    /// Describes a request for all objects of this resource. An empty `namespace` covers all namespaces.
+    pub(crate) fn collection(&self, verb: &'static str, namespace: &str) -> Subject {
+        Subject { verb, resource: self.qualified_name(), namespace: namespace.into(), name: String::new() }
     }
 
     pub(crate) fn api_version(&self) -> String {
@@ -100,7 +105,8 @@ impl Discovery {
         {
             return Ok(resource.clone());
         }
-        let resources = fetch(api, &kind.kind.group, &kind.version).await?;
+        let (group, version) = &key;
+        let resources = resources(&fetch(api, group, version).await?, group, version);
         let found = resources.get(&kind.kind.kind).cloned();
         let mut entries = self.entries.lock();
         if entries.len() >= limits::DISCOVERY_ENTRIES_MAX {
@@ -135,7 +141,7 @@ impl Discovery {
             response => response.map_err(|error| error.failure(&subject))?,
         };
         let preferred = group["preferredVersion"]["version"].as_str();
-        let all = group["versions"].as_array().into_iter().flatten().filter_map(|v| v["version"].as_str());
+        let all = list(&group["versions"]).filter_map(|v| v["version"].as_str());
         let mut seen = BTreeSet::new();
         for version in preferred.into_iter().chain(all) {
             if !seen.insert(version) {
@@ -179,10 +185,7 @@ impl Discovery {
     /// Resolves an [`ANY_KIND`] placeholder to the listable kinds of its group and version.
     pub(crate) async fn expand_placeholder(&self, api: &Api, any: &Kind) -> Result<Vec<Kind>, Failure> {
         let Kind { kind: GroupKind { group, .. }, version } = any;
-        let response = match api.call(Call::get(group_path(group, version))).await {
-            Err(error) if error.is_code(404) => return Ok(Vec::new()),
-            response => response.map_err(|error| error.failure(&discovery_subject(group)))?,
-        };
+        let response = fetch(api, group, version).await?;
         let named = list(&response["resources"]).filter(|resource| supports(resource, &["list"]));
         let named = named.filter_map(|resource| resource["kind"].as_str());
         Ok(named
@@ -237,13 +240,8 @@ fn unavailable_groups(response: &Json) -> impl Iterator<Item = Kind> {
     })
 }
 
-fn list(value: &Json) -> std::slice::Iter<'_, Json> {
-    value.as_array().map(Vec::as_slice).unwrap_or_default().iter()
-}
-
 fn supports(resource: &Json, verbs: &[&str]) -> bool {
-    let all = resource["verbs"].as_array().into_iter().flatten();
-    all.into_iter().any(|verb| verbs.iter().any(|wanted| verb == wanted))
+    list(&resource["verbs"]).any(|verb| verbs.iter().any(|wanted| verb == wanted))
 }
 
 fn deletable(response: &Json, kinds: &mut BTreeMap<GroupKind, NamespacedKind>) {
@@ -275,17 +273,17 @@ fn listable(response: &Json, kinds: &mut BTreeMap<GroupKind, String>) {
     }
 }
 
-async fn fetch(api: &Api, group: &str, version: &str) -> Result<BTreeMap<String, Resource>, Failure> {
-    let response = match api.call(Call::get(group_path(group, version))).await {
-        Err(error) if error.is_code(404) => return Ok(BTreeMap::new()),
-        response => response.map_err(|error| error.failure(&discovery_subject(group)))?,
-    };
-    Ok(resources(&response, group, version))
+/// Fetches the resource list of one group version; null if it does not exist.
+async fn fetch(api: &Api, group: &str, version: &str) -> Result<Json, Failure> {
+    match api.call(Call::get(group_path(group, version))).await {
+        Err(error) if error.is_code(404) => Ok(Json::Null),
+        response => response.map_err(|error| error.failure(&discovery_subject(group))),
+    }
 }
 
 /// Parses the resource list of one group version.
 fn resources(response: &Json, group: &str, version: &str) -> BTreeMap<String, Resource> {
-    let all = || response["resources"].as_array().into_iter().flatten();
+    let all = || list(&response["resources"]);
     let statuses: BTreeSet<&str> =
         all().filter_map(|resource| resource["name"].as_str()?.strip_suffix("/status")).collect();
     all()

@@ -4,6 +4,7 @@ use proto_model::limits;
 use serde_json::Value as Json;
 use spoke_core::port::{Failure, Reason};
 
+use crate::api::list;
 use crate::redact;
 
 /// The verb and target of a request, for error messages.
@@ -45,7 +46,7 @@ impl Refusal {
     }
 
     fn causes(&self) -> impl Iterator<Item = &Json> {
-        self.status["details"]["causes"].as_array().into_iter().flatten()
+        list(&self.status["details"]["causes"])
     }
 
     /// Whether this is a 404 for the object itself, rather than for its kind or namespace.
@@ -186,11 +187,8 @@ fn redacted_message(subject: &Subject, refusal: &Refusal) -> String {
 }
 
 pub(crate) fn unreachable(cause: &dyn std::fmt::Display) -> Error {
-    Error::Failed(Failure {
-        reason: Reason::Unreachable,
-        message: format!("cannot reach the API server: {cause}"),
-        retry_after_millis: None,
-    })
+    let message = format!("cannot reach the API server: {cause}");
+    Error::Failed(Failure { reason: Reason::Unreachable, message, retry_after_millis: None })
 }
 
 /// A failure detected by the spoke, not reported by the server.

@@ -9,7 +9,7 @@ use proto_model::{GroupKind, Identity, limits, object};
 use serde_json::{Value as Json, json};
 use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, Reason};
 
-use crate::api::{APPLY, Api, Call, JSON, MERGE, METADATA_LIST, escaped};
+use crate::api::{APPLY, Api, Call, JSON, MERGE, METADATA_LIST, escaped, list, next_page};
 use crate::cluster::Inner;
 use crate::discovery::{ANY_KIND, Resource};
 use crate::failure::{Error, Subject, new_failure};
@@ -72,8 +72,7 @@ impl Inner {
     }
 
     async fn get(&self, api: &Api, identity: &Identity, version: &str) -> Result<Outcome, Failure> {
-        let kind = Kind { kind: identity.kind.clone(), version: version.into() };
-        let result = match self.discovery.find(&self.api, &kind).await {
+        let result = match self.discovery.find(&self.api, &kind_of(identity, version)).await {
             Ok(resource) => self.get_of(api, identity, &resource).await,
             Err(failure) => Err(failure),
         };
@@ -105,8 +104,7 @@ impl Inner {
             .map_err(|reason| new_failure(Reason::Invalid, format!("the manifest {reason}")))?;
         let api_version = manifest["apiVersion"].as_str().unwrap_or_default();
         let version = api_version.rsplit_once('/').map_or(api_version, |(_, version)| version);
-        let kind = Kind { kind: identity.kind.clone(), version: version.into() };
-        let resource = self.discovery.find(&self.api, &kind).await?;
+        let resource = self.discovery.find(&self.api, &kind_of(&identity, version)).await?;
         let subject = subject("patch", &resource, &identity)?;
         let mut path = resource.path(&subject.namespace, &subject.name);
         path.push_str(&format!("?fieldManager={}&force=true", escaped(manager)));
@@ -132,8 +130,7 @@ impl Inner {
         preconditions: &Json,
         orphan: bool,
     ) -> Result<Outcome, Failure> {
-        let kind = Kind { kind: identity.kind.clone(), version: version.into() };
-        let resource = match self.discovery.find_served(&self.api, &kind).await {
+        let resource = match self.discovery.find_served(&self.api, &kind_of(identity, version)).await {
             Ok(resource) => resource,
             // If the kind does not exist, neither does the object.
             Err(failure) if failure.reason == Reason::NoSuchKind => return Ok(Outcome::Deleted),
@@ -157,11 +154,9 @@ impl Inner {
     }
 
     async fn patch(&self, api: &Api, identity: &Identity, version: &str, patch: &Json) -> Result<Outcome, Failure> {
-        let kind = Kind { kind: identity.kind.clone(), version: version.into() };
-        let resource = self.discovery.find(&self.api, &kind).await?;
+        let resource = self.discovery.find(&self.api, &kind_of(identity, version)).await?;
         let subject = subject("patch", &resource, identity)?;
-        let mut path = resource.path(&subject.namespace, &subject.name);
-        path.push_str(&format!("?fieldManager={MANAGER}"));
+        let path = format!("{}?fieldManager={MANAGER}", resource.path(&subject.namespace, &subject.name));
         let patched = api.call(Call::with(Method::PATCH, path, MERGE, patch)).await;
         let patched = patched.map_err(|error| match error.is_missing_object(&subject) {
             // Deleted since it was read. A conflict makes the agent read it again.
@@ -180,12 +175,7 @@ impl Inner {
         labels: &BTreeMap<String, String>,
     ) -> Result<Outcome, Failure> {
         let resource = self.discovery.find(&self.api, kind).await?;
-        let subject = Subject {
-            verb: "list",
-            resource: resource.qualified_name(),
-            namespace: namespace.into(),
-            ..Subject::default()
-        };
+        let subject = resource.collection("list", namespace);
         let mut base = format!("{}?limit={}", resource.path(namespace, ""), limits::LIST_OBJECTS_MAX);
         if !name.is_empty() {
             base.push_str(&format!("&fieldSelector={}", escaped(&format!("metadata.name={name}"))));
@@ -205,10 +195,8 @@ impl Inner {
                 item["kind"] = resource.kind.kind.kind.as_str().into();
                 all.push(Arc::new(item));
             }
-            match page["metadata"]["continue"].as_str().filter(|token| !token.is_empty()) {
-                Some(token) => path = format!("{base}&continue={}", escaped(token)),
-                None => break,
-            }
+            let Some(next) = next_page(&base, &page) else { break };
+            path = next;
         }
         Ok(Outcome::Listed(all))
     }
@@ -240,10 +228,8 @@ impl Inner {
                 Err(error) => return Err(error.failure(&subject("create"))),
             }
         }
-        Err(new_failure(
-            Reason::Conflict,
-            format!("namespace {name:?} is being created and deleted concurrently by another client"),
-        ))
+        let message = format!("namespace {name:?} is being created and deleted concurrently by another client");
+        Err(new_failure(Reason::Conflict, message))
     }
 
     /// Lists the metadata of all objects with the owner label, for one kind or for an [`ANY_KIND`] placeholder.
@@ -260,24 +246,17 @@ impl Inner {
 
     async fn owned_of(&self, kind: &Kind) -> Result<Vec<Live>, Failure> {
         let resource = self.discovery.find(&self.api, kind).await?;
-        let subject = Subject { verb: "list", resource: resource.qualified_name(), ..Subject::default() };
-        let base = format!(
-            "{}?labelSelector={}&limit={}",
-            resource.path("", ""),
-            escaped(OWNER_LABEL),
-            limits::API_PAGE_OBJECTS
-        );
+        let subject = resource.collection("list", "");
+        let (label, limit) = (escaped(OWNER_LABEL), limits::API_PAGE_OBJECTS);
+        let base = format!("{}?labelSelector={label}&limit={limit}", resource.path("", ""));
         let mut all = Vec::new();
         let mut path = base.clone();
         loop {
             let call = Call { accept: METADATA_LIST, ..Call::get(path.as_str()) };
             let page = self.api.call(call).await.map_err(|error| self.failed(error, &subject, &resource))?;
-            let items = page["items"].as_array().into_iter().flatten();
-            all.extend(items.map(|item| Live::read(kind, &item["metadata"], None)));
-            match page["metadata"]["continue"].as_str().filter(|token| !token.is_empty()) {
-                Some(token) => path = format!("{base}&continue={}", escaped(token)),
-                None => return Ok(all),
-            }
+            all.extend(list(&page["items"]).map(|item| Live::read(kind, &item["metadata"], None)));
+            let Some(next) = next_page(&base, &page) else { return Ok(all) };
+            path = next;
         }
     }
 
@@ -296,6 +275,10 @@ fn full_object(resource: &Resource, object: Json) -> Live {
     Live::read(&resource.kind, &object["metadata"], Some(object.clone())).with_status(resource.status)
 }
 
+fn kind_of(identity: &Identity, version: &str) -> Kind {
+    Kind { kind: identity.kind.clone(), version: version.into() }
+}
+
 fn is_crd(kind: &GroupKind) -> bool {
     kind.is("apiextensions.k8s.io", "CustomResourceDefinition")
 }
@@ -305,12 +288,8 @@ fn subject(verb: &'static str, resource: &Resource, identity: &Identity) -> Resu
         let message = format!("{identity}: metadata.namespace: Required value: the kind is namespaced");
         return Err(new_failure(Reason::Invalid, message));
     }
-    Ok(Subject {
-        verb,
-        resource: resource.qualified_name(),
-        namespace: if resource.namespaced { identity.namespace.clone() } else { String::new() },
-        name: identity.name.clone(),
-    })
+    let namespace = if resource.namespaced { &identity.namespace } else { "" };
+    Ok(Subject { name: identity.name.clone(), ..resource.collection(verb, namespace) })
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use spoke_core::ledger::ROOT_KEY;
 use spoke_core::port::{Failure, Reason, SYSTEM_NAMESPACE, Write};
 
-use crate::api::{APPLY, Call, JSON, escaped};
+use crate::api::{APPLY, Call, JSON, escaped, next_page};
 use crate::cluster::{Inner, delete_options};
 use crate::failure::{Subject, new_failure};
 use crate::ledger::{
@@ -130,10 +130,8 @@ impl Secrets {
             if let Some(items) = page["items"].as_array_mut() {
                 secrets.append(items);
             }
-            match page["metadata"]["continue"].as_str().filter(|token| !token.is_empty()) {
-                Some(token) => path = format!("{base}&continue={}", escaped(token)),
-                None => break,
-            }
+            let Some(next) = next_page(&base, &page) else { break };
+            path = next;
         }
         let files = self.volume.read(files(&secrets)).await;
         let unpacked = unpack(&secrets, &files).map_err(|reason| new_failure(Reason::Server, reason))?;

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use crate::cluster::Inner;
 use crate::discovery::Resource;
-use crate::failure::{self, Error, Subject, from_kube, new_failure};
+use crate::failure::{self, Error, from_kube, new_failure};
 
 /// Initial delay after a failed watch; doubles with each attempt.
 const RETRY_MILLIS_MIN: u64 = 250;
@@ -280,7 +280,7 @@ impl Watch {
                 Error::Failed(new_failure(Reason::Server, "the response has no resourceVersion"))
             }
         };
-        let subject = Subject { verb: "watch", resource: resource.qualified_name(), ..Subject::default() };
+        let subject = resource.collection("watch", "");
         self.inner.failed(error, &subject, resource)
     }
 }

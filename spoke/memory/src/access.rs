@@ -32,10 +32,7 @@ impl State {
             return Err(crate::fault::unreachable());
         }
         let resolved = self.resolve(kind)?;
-        Ok(self
-            .of_kind(&kind.kind)
-            .filter(|(_, stored)| stored.labelled)
-            .map(|(_, stored)| live(&resolved.kind, stored, false))
-            .collect())
+        let labelled = self.of_kind(&kind.kind).filter(|(_, stored)| stored.labelled);
+        Ok(labelled.map(|(_, stored)| live(&resolved.kind, stored, false)).collect())
     }
 }

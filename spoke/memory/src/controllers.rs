@@ -109,12 +109,8 @@ impl State {
 
     /// Deletes a finished Job once its `ttlSecondsAfterFinished` has passed.
     fn expire(&mut self, identity: &Identity, due: u64, now: u64) {
-        let finished = self
-            .objects
-            .get(identity)
-            .map(Stored::json)
-            .is_some_and(|object| status::condition(&object, "Complete") || status::condition(&object, "Failed"));
-        if !finished {
+        let is_finished = |job: Json| status::condition(&job, "Complete") || status::condition(&job, "Failed");
+        if !self.objects.get(identity).map(Stored::json).is_some_and(is_finished) {
             return;
         }
         if now < due {

@@ -13,53 +13,47 @@ pub(crate) fn set_defaults(kind: &str, object: &mut Json, revision: u64) {
         "Secret" => secret(object),
         "Service" => service(object, revision),
         "Deployment" => {
-            set(object, "/spec", "replicas", json!(1));
-            set(object, "/spec", "revisionHistoryLimit", json!(10));
-            set(object, "/spec", "progressDeadlineSeconds", json!(600));
-            set(object, "/spec", "strategy", json!({}));
-            set(object, "/spec/strategy", "type", json!("RollingUpdate"));
-            rolling(object, "/spec/strategy", &json!({"maxUnavailable": "25%", "maxSurge": "25%"}));
+            set(object, "/spec", "replicas", 1);
+            set(object, "/spec", "revisionHistoryLimit", 10);
+            set(object, "/spec", "progressDeadlineSeconds", 600);
+            rolling(object, "strategy", &json!({"maxUnavailable": "25%", "maxSurge": "25%"}));
             pod_template(object, "/spec/template", "Always");
         }
         "StatefulSet" => {
-            set(object, "/spec", "replicas", json!(1));
-            set(object, "/spec", "revisionHistoryLimit", json!(10));
-            set(object, "/spec", "podManagementPolicy", json!("OrderedReady"));
-            set(object, "/spec", "updateStrategy", json!({}));
-            set(object, "/spec/updateStrategy", "type", json!("RollingUpdate"));
-            rolling(object, "/spec/updateStrategy", &json!({"partition": 0}));
+            set(object, "/spec", "replicas", 1);
+            set(object, "/spec", "revisionHistoryLimit", 10);
+            set(object, "/spec", "podManagementPolicy", "OrderedReady");
+            rolling(object, "updateStrategy", &json!({"partition": 0}));
             pod_template(object, "/spec/template", "Always");
         }
         "DaemonSet" => {
-            set(object, "/spec", "revisionHistoryLimit", json!(10));
-            set(object, "/spec", "updateStrategy", json!({}));
-            set(object, "/spec/updateStrategy", "type", json!("RollingUpdate"));
-            rolling(object, "/spec/updateStrategy", &json!({"maxUnavailable": 1, "maxSurge": 0}));
+            set(object, "/spec", "revisionHistoryLimit", 10);
+            rolling(object, "updateStrategy", &json!({"maxUnavailable": 1, "maxSurge": 0}));
             pod_template(object, "/spec/template", "Always");
         }
         "ReplicaSet" => {
-            set(object, "/spec", "replicas", json!(1));
+            set(object, "/spec", "replicas", 1);
             pod_template(object, "/spec/template", "Always");
         }
         "Job" => job(object),
         "CronJob" => {
-            set(object, "/spec", "concurrencyPolicy", json!("Allow"));
-            set(object, "/spec", "suspend", json!(false));
-            set(object, "/spec", "successfulJobsHistoryLimit", json!(3));
-            set(object, "/spec", "failedJobsHistoryLimit", json!(1));
+            set(object, "/spec", "concurrencyPolicy", "Allow");
+            set(object, "/spec", "suspend", false);
+            set(object, "/spec", "successfulJobsHistoryLimit", 3);
+            set(object, "/spec", "failedJobsHistoryLimit", 1);
             pod_template(object, "/spec/jobTemplate/spec/template", "");
         }
         "Pod" => pod(object, "/spec", "Always"),
         "PersistentVolumeClaim" => {
-            set(object, "/spec", "volumeMode", json!("Filesystem"));
+            set(object, "/spec", "volumeMode", "Filesystem");
             set(object, "", "status", json!({"phase": "Pending"}));
         }
-        "HorizontalPodAutoscaler" => set(object, "/spec", "minReplicas", json!(1)),
+        "HorizontalPodAutoscaler" => set(object, "/spec", "minReplicas", 1),
         "NetworkPolicy" => set(object, "/spec", "policyTypes", json!(["Ingress"])),
         "RoleBinding" | "ClusterRoleBinding" => subjects(object),
         "StorageClass" => {
-            set(object, "", "reclaimPolicy", json!("Delete"));
-            set(object, "", "volumeBindingMode", json!("Immediate"));
+            set(object, "", "reclaimPolicy", "Delete");
+            set(object, "", "volumeBindingMode", "Immediate");
         }
         _ => {}
     }
@@ -70,15 +64,18 @@ fn map_at<'v>(object: &'v mut Json, pointer: &str) -> Option<&'v mut Map<String,
 }
 
 /// Sets a field of the map at `pointer` if the map exists and the field does not.
-fn set(object: &mut Json, pointer: &str, key: &str, value: Json) {
+fn set(object: &mut Json, pointer: &str, key: &str, value: impl Into<Json>) {
     if let Some(map) = map_at(object, pointer) {
-        map.entry(key).or_insert(value);
+        map.entry(key).or_insert(value.into());
     }
 }
 
-fn rolling(object: &mut Json, pointer: &str, values: &Json) {
-    let kind = object.pointer(pointer).and_then(|s| s.get("type")).and_then(Json::as_str);
-    if kind != Some("RollingUpdate") {
+/// Defaults the update strategy in `spec.<field>` to a rolling update with these `values`.
+fn rolling(object: &mut Json, field: &str, values: &Json) {
+    let pointer = &format!("/spec/{field}");
+    set(object, "/spec", field, json!({}));
+    set(object, pointer, "type", "RollingUpdate");
+    if object["spec"][field]["type"] != "RollingUpdate" {
         return;
     }
     set(object, pointer, "rollingUpdate", json!({}));
@@ -101,7 +98,7 @@ fn namespace(object: &mut Json) {
 
 /// Removes line breaks from `data`, and moves `stringData` into it.
 fn secret(object: &mut Json) {
-    set(object, "", "type", json!("Opaque"));
+    set(object, "", "type", "Opaque");
     let Some(map) = object.as_object_mut() else {
         return;
     };
@@ -124,17 +121,16 @@ fn secret(object: &mut Json) {
 
 fn service(object: &mut Json, revision: u64) {
     set(object, "", "status", json!({"loadBalancer": {}}));
-    set(object, "/spec", "type", json!("ClusterIP"));
-    set(object, "/spec", "sessionAffinity", json!("None"));
-    let kind = object.pointer("/spec/type").and_then(Json::as_str).unwrap_or_default().to_owned();
-    if kind != "ExternalName" {
+    set(object, "/spec", "type", "ClusterIP");
+    set(object, "/spec", "sessionAffinity", "None");
+    if object["spec"]["type"] != "ExternalName" {
         let address = format!("10.{}.{}.{}", 64 + (revision >> 16) % 64, (revision >> 8) % 256, revision % 256);
-        set(object, "/spec", "clusterIP", json!(address));
+        set(object, "/spec", "clusterIP", address);
         let address = object.pointer("/spec/clusterIP").cloned().unwrap_or_default();
         set(object, "/spec", "clusterIPs", json!([address]));
         set(object, "/spec", "ipFamilies", json!(["IPv4"]));
-        set(object, "/spec", "ipFamilyPolicy", json!("SingleStack"));
-        set(object, "/spec", "internalTrafficPolicy", json!("Cluster"));
+        set(object, "/spec", "ipFamilyPolicy", "SingleStack");
+        set(object, "/spec", "internalTrafficPolicy", "Cluster");
     }
     let ports = object.pointer_mut("/spec/ports").and_then(Json::as_array_mut);
     for port in ports.into_iter().flatten().filter_map(Json::as_object_mut) {
@@ -145,18 +141,14 @@ fn service(object: &mut Json, revision: u64) {
 }
 
 fn job(object: &mut Json) {
-    for (key, value) in [
-        ("parallelism", json!(1)),
-        ("completions", json!(1)),
-        ("backoffLimit", json!(6)),
-        ("completionMode", json!("NonIndexed")),
-        ("suspend", json!(false)),
-        ("manualSelector", json!(false)),
-        ("podReplacementPolicy", json!("TerminatingOrFailed")),
-    ] {
-        set(object, "/spec", key, value);
-    }
-    if object.pointer("/spec/manualSelector") == Some(&json!(false))
+    set(object, "/spec", "parallelism", 1);
+    set(object, "/spec", "completions", 1);
+    set(object, "/spec", "backoffLimit", 6);
+    set(object, "/spec", "completionMode", "NonIndexed");
+    set(object, "/spec", "suspend", false);
+    set(object, "/spec", "manualSelector", false);
+    set(object, "/spec", "podReplacementPolicy", "TerminatingOrFailed");
+    if object["spec"]["manualSelector"] == false
         && let (Some(uid), Some(name)) =
             (object.pointer("/metadata/uid").cloned(), object.pointer("/metadata/name").cloned())
     {
@@ -182,16 +174,12 @@ fn pod_template(object: &mut Json, pointer: &str, restart: &str) {
 
 fn pod(object: &mut Json, pointer: &str, restart: &str) {
     if !restart.is_empty() {
-        set(object, pointer, "restartPolicy", json!(restart));
+        set(object, pointer, "restartPolicy", restart);
     }
-    for (key, value) in [
-        ("dnsPolicy", json!("ClusterFirst")),
-        ("schedulerName", json!("default-scheduler")),
-        ("securityContext", json!({})),
-        ("terminationGracePeriodSeconds", json!(30)),
-    ] {
-        set(object, pointer, key, value);
-    }
+    set(object, pointer, "dnsPolicy", "ClusterFirst");
+    set(object, pointer, "schedulerName", "default-scheduler");
+    set(object, pointer, "securityContext", json!({}));
+    set(object, pointer, "terminationGracePeriodSeconds", 30);
     if let Some(name) = object.pointer(&format!("{pointer}/serviceAccountName")).cloned() {
         set(object, pointer, "serviceAccount", name);
     }
@@ -205,34 +193,34 @@ fn pod(object: &mut Json, pointer: &str, restart: &str) {
 
 fn container(container: &mut Json) {
     set(container, "", "resources", json!({}));
-    set(container, "", "terminationMessagePath", json!("/dev/termination-log"));
-    set(container, "", "terminationMessagePolicy", json!("File"));
-    let image = container.get("image").and_then(Json::as_str).unwrap_or_default();
+    set(container, "", "terminationMessagePath", "/dev/termination-log");
+    set(container, "", "terminationMessagePolicy", "File");
+    let image = container["image"].as_str().unwrap_or_default();
     let tag = image.rsplit_once('/').map_or(image, |(_, last)| last);
     let pull =
         if tag.contains('@') || (tag.contains(':') && !tag.ends_with(":latest")) { "IfNotPresent" } else { "Always" };
-    set(container, "", "imagePullPolicy", json!(pull));
+    set(container, "", "imagePullPolicy", pull);
     let ports = container.get_mut("ports").and_then(Json::as_array_mut);
     for port in ports.into_iter().flatten() {
-        set(port, "", "protocol", json!("TCP"));
+        set(port, "", "protocol", "TCP");
     }
     for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
         let at = format!("/{probe}");
         for (key, value) in
             [("timeoutSeconds", 1), ("periodSeconds", 10), ("successThreshold", 1), ("failureThreshold", 3)]
         {
-            set(container, &at, key, json!(value));
+            set(container, &at, key, value);
         }
-        set(container, &format!("{at}/httpGet"), "scheme", json!("HTTP"));
+        set(container, &format!("{at}/httpGet"), "scheme", "HTTP");
     }
 }
 
 fn subjects(object: &mut Json) {
     let subjects = object.get_mut("subjects").and_then(Json::as_array_mut);
     for subject in subjects.into_iter().flatten() {
-        if matches!(subject.get("kind").and_then(Json::as_str), Some("User" | "Group")) {
-            set(subject, "", "apiGroup", json!("rbac.authorization.k8s.io"));
+        if matches!(subject["kind"].as_str(), Some("User" | "Group")) {
+            set(subject, "", "apiGroup", "rbac.authorization.k8s.io");
         }
     }
-    set(object, "/roleRef", "apiGroup", json!("rbac.authorization.k8s.io"));
+    set(object, "/roleRef", "apiGroup", "rbac.authorization.k8s.io");
 }

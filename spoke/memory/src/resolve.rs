@@ -144,9 +144,5 @@ impl Resolved {
 }
 
 pub(crate) fn namespace_identity(name: &str) -> Identity {
-    Identity {
-        kind: GroupKind { group: String::new(), kind: "Namespace".into() },
-        namespace: String::new(),
-        name: name.into(),
-    }
+    Identity { kind: GroupKind::of("v1", "Namespace"), namespace: String::new(), name: name.into() }
 }

@@ -174,10 +174,8 @@ impl State {
     }
 
     fn discover(&mut self, kind: &Kind) -> Result<Outcome, Failure> {
-        self.check_faults(
-            Verb::Discover,
-            &Identity { kind: kind.kind.clone(), namespace: String::new(), name: String::new() },
-        )?;
+        let identity = Identity { kind: kind.kind.clone(), namespace: String::new(), name: String::new() };
+        self.check_faults(Verb::Discover, &identity)?;
         Ok(Outcome::Discovered { namespaced: self.resolve(kind)?.namespaced })
     }
 

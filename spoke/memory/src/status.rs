@@ -28,13 +28,8 @@ fn new_condition(kind: &str, status: bool, reason: &str, at: u64) -> Json {
 
 /// The status of an established CRD.
 pub(crate) fn established(definition: &Json, at: u64) -> Json {
-    let versions = definition["spec"]["versions"].as_array();
-    let stored: Vec<Json> = versions
-        .into_iter()
-        .flatten()
-        .filter(|version| version["storage"] == true)
-        .map(|version| version["name"].clone())
-        .collect();
+    let versions = definition["spec"]["versions"].as_array().into_iter().flatten();
+    let stored: Vec<&Json> = versions.filter(|one| one["storage"] == true).map(|one| &one["name"]).collect();
     json!({
         "acceptedNames": definition["spec"]["names"],
         "conditions": [

@@ -19,6 +19,9 @@ use crate::source::catalog::{Catalog, Declared, Defect, Guard, full_name};
 use crate::source::selector::Index;
 use crate::state::command::UnrenderedGap;
 
+/// The clusters that have each table of variables.
+type Tables = BTreeMap<Variables, RoaringBitmap>;
+
 /// The number of similar defects listed for one bundle. The rest are only counted.
 const LISTED_DEFECTS_MAX: usize = 5;
 
@@ -172,10 +175,7 @@ impl Renderings {
     /// The variant of an input whose chart generates values, and which therefore needs one more rendering for each cluster.
     #[must_use]
     pub fn template(&self, input: &RenderInput) -> Option<Digest> {
-        self.done
-            .get(&input.digest)
-            .filter(|cluster| !self.is_preview && cluster.meta.is_template())
-            .map(|cluster| cluster.variant)
+        self.done.get(&input.digest).filter(|done| !self.is_preview && done.meta.is_template()).map(|done| done.variant)
     }
 }
 
@@ -190,11 +190,8 @@ impl Goals {
         let index: Index = visible.map(|cluster| (cluster.number, &cluster.labels)).collect();
         // The last valid version of a declaration does not show which clusters the invalid one selects.
         let clusters = if catalog.held.is_empty() && catalog.boundaries.is_empty() {
-            let targets = self
-                .held
-                .keys()
-                .filter_map(|bundle_name| catalog.bundles.get(bundle_name))
-                .flat_map(|item| &item.spec.targets);
+            let targets =
+                self.held.keys().filter_map(|name| catalog.bundles.get(name)).flat_map(|item| &item.spec.targets);
             targets.fold(RoaringBitmap::new(), |all, target| all | index.select(&target.selector))
         } else {
             index.all().clone()
@@ -344,14 +341,9 @@ impl BundleGoalsBuilder<'_> {
     }
 
     /// Groups clusters by the values of the variables that the objects use.
-    fn tables(
-        &self,
-        meta: &VariantMeta,
-        clusters: &RoaringBitmap,
-        layers: &Layers<'_>,
-    ) -> BTreeMap<Variables, RoaringBitmap> {
+    fn tables(&self, meta: &VariantMeta, clusters: &RoaringBitmap, layers: &Layers<'_>) -> Tables {
         let used = meta.used();
-        let mut tables: BTreeMap<Variables, RoaringBitmap> = BTreeMap::new();
+        let mut tables: Tables = BTreeMap::new();
         if clusters.is_empty() {
             return tables;
         }
@@ -369,12 +361,7 @@ impl BundleGoalsBuilder<'_> {
     }
 
     /// Checks that each table has a valid value for every reference, and that object names stay unique.
-    fn check_variables(
-        &self,
-        meta: &VariantMeta,
-        tables: &BTreeMap<Variables, RoaringBitmap>,
-        found: &mut Vec<String>,
-    ) {
+    fn check_variables(&self, meta: &VariantMeta, tables: &Tables, found: &mut Vec<String>) {
         for (table, clusters) in tables {
             let cluster = clusters.min().and_then(|number| self.clusters.by_number.get(&number));
             let cluster = cluster.map_or("", |cluster| &cluster.name);
@@ -388,12 +375,7 @@ impl BundleGoalsBuilder<'_> {
     }
 
     /// Checks the objects against the source's permissions.
-    fn check_permissions(
-        &self,
-        meta: &VariantMeta,
-        tables: &BTreeMap<Variables, RoaringBitmap>,
-        found: &mut Vec<String>,
-    ) {
+    fn check_permissions(&self, meta: &VariantMeta, tables: &Tables, found: &mut Vec<String>) {
         let Some(may) = &self.inputs.catalog.may else { return };
         // If no name contains a variable, all tables give the same result.
         let tables = tables.keys().take(if meta.binds_identities() { usize::MAX } else { 1 });

@@ -4,6 +4,7 @@
 mod helm_charts;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use proto_model::{bind, limits};
 use serde_json::Value as Json;
@@ -47,16 +48,14 @@ pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &ListedVariables)
     };
     walk.folder(root, None);
     let Walk { mut reader, needs, .. } = walk;
-    let (asks, defects) = (std::mem::take(&mut reader.needed_files), std::mem::take(&mut reader.defects));
-    let (additions, remotes) = (std::mem::take(&mut reader.additions), std::mem::take(&mut reader.remotes));
     Closure {
+        needs,
+        needed_files: take(&mut reader.needed_files),
+        defects: take(&mut reader.defects),
+        additions: take(&mut reader.additions),
+        remotes: take(&mut reader.remotes),
         scanned_paths: reader.scanned_paths,
         files: reader.files(),
-        needs,
-        needed_files: asks,
-        defects,
-        additions,
-        remotes,
     }
 }
 
@@ -98,19 +97,19 @@ enum Accepts {
 
 impl Walk<'_> {
     fn folder(&mut self, folder: &str, from: Option<Location<'_>>) {
-        if let Some(location) = from.filter(|_| self.stack.iter().any(|item| item == folder)) {
+        let location = from.unwrap_or(Location { file: folder, folder, line: 0 });
+        if from.is_some() && self.stack.iter().any(|item| item == folder) {
             let cycle = self.stack.iter().map(|item| display_folder(item)).collect::<Vec<_>>().join(" → ");
             let message = format!("kustomization cycle: {cycle} → {}", display_folder(folder));
-            return self.reader.defect(location.file, location.line, &message);
+            return self.reject(location, &message);
         }
         // Each level uses stack space, both here and in Kustomize.
         if self.stack.len() >= limits::KUSTOMIZATION_DEPTH_MAX {
             let max = limits::KUSTOMIZATION_DEPTH_MAX;
             let message = format!("base {} is nested more than {max} deep; flatten the bases", display_folder(folder));
-            let (file, line) = from.map_or((folder, 0), |location| (location.file, location.line));
-            return self.reader.defect(file, line, &message);
+            return self.reject(location, &message);
         }
-        if let Some(location) = from
+        if from.is_some()
             && let Some(first) = self.inheriting.get(folder)
         {
             if *first != self.namespace {
@@ -118,7 +117,7 @@ impl Walk<'_> {
                     "the helmCharts of {} would get two namespaces; use one bundle for each",
                     display_folder(folder)
                 );
-                self.reader.defect(location.file, location.line, &message);
+                self.reject(location, &message);
             }
             self.inherit_namespace();
         }
@@ -136,8 +135,7 @@ impl Walk<'_> {
             [file] => file.clone(),
             [] => {
                 let message = format!("folder {} has no kustomization.yaml", display_folder(folder));
-                let (file, line) = from.map_or((folder, 0), |location| (location.file, location.line));
-                return self.reader.defect(file, line, &message);
+                return self.reject(location, &message);
             }
             [first, second, ..] => {
                 let message = format!(
@@ -166,6 +164,10 @@ impl Walk<'_> {
                 self.stack.pop();
             }
         }
+    }
+
+    fn reject(&mut self, location: Location<'_>, message: &str) {
+        self.reader.defect(location.file, location.line, message);
     }
 
     fn inherit_namespace(&mut self) -> Option<String> {
@@ -216,7 +218,7 @@ impl Walk<'_> {
     fn remote(&mut self, location: Location<'_>, url: &str, accepts: Accepts) {
         let RemoteBase { folder, path, .. } = match RemoteBase::parse(url) {
             Ok(base) => base,
-            Err(message) => return self.reader.defect(location.file, location.line, message),
+            Err(message) => return self.reject(location, message),
         };
         self.reader.remotes.bases.insert(url.to_owned());
         let digest = self.reader.lock().bases.get(url).map(|locked| locked.digest.clone());
@@ -224,14 +226,10 @@ impl Walk<'_> {
         let (Some(digest), Some(target)) = (digest, target) else {
             let message =
                 format!("{url} is remote and not pinned; run `drover lock`, and commit drover.lock and drover.vendor");
-            return self.reader.defect(location.file, location.line, &message);
+            return self.reject(location, &message);
         };
         if !self.reader.add_folder(&folder) {
-            return self.reader.defect(
-                location.file,
-                location.line,
-                "the remote bases have too many files; split the bundle",
-            );
+            return self.reject(location, "the remote bases have too many files; split the bundle");
         }
         self.entry(Location { folder: "", ..location }, &target, accepts);
         self.reader.additions.bases.insert(url.to_owned(), Base { folder, target, digest });
@@ -241,25 +239,20 @@ impl Walk<'_> {
     fn entry(&mut self, location: Location<'_>, path: &str, accepts: Accepts) {
         let target = join(location.folder, path);
         let found = target.as_deref().map_or(PathKind::Missing, |target| self.reader.kind_at(target));
-        let reject = |walk: &mut Self, message: &str| walk.reader.defect(location.file, location.line, message);
-        match (target, found) {
-            (Some(target), PathKind::File) if accepts != Accepts::Folder => self.reader.add_file(&target),
-            (Some(target), PathKind::Folder) if accepts != Accepts::File => self.folder(&target, Some(location)),
-            (_, PathKind::File) => reject(self, &format!("{path} is a file, but this field needs a folder")),
-            (_, PathKind::Folder) => reject(self, &format!("{path} is a folder, but this field needs a file")),
-            (_, PathKind::Link) => {
-                reject(self, &format!("{path} goes through a symbolic link, which Drover does not follow"));
+        let problem = match (target, found) {
+            (Some(target), PathKind::File) if accepts != Accepts::Folder => return self.reader.add_file(&target),
+            (Some(target), PathKind::Folder) if accepts != Accepts::File => {
+                return self.folder(&target, Some(location));
             }
-            (_, PathKind::Submodule) => {
-                reject(
-                    self,
-                    &format!("{path} is in a Git submodule, which Drover does not read; copy the files instead"),
-                );
-            }
-            (_, PathKind::Missing) if is_remote(path) => self.remote(location, path, accepts),
-            (None, PathKind::Missing) => reject(self, &format!("{path} is outside the source")),
-            (Some(_), PathKind::Missing) => reject(self, &format!("{path} does not exist")),
-        }
+            (_, PathKind::File) => "is a file, but this field needs a folder",
+            (_, PathKind::Folder) => "is a folder, but this field needs a file",
+            (_, PathKind::Link) => "goes through a symbolic link, which Drover does not follow",
+            (_, PathKind::Submodule) => "is in a Git submodule, which Drover does not read; copy the files instead",
+            (_, PathKind::Missing) if is_remote(path) => return self.remote(location, path, accepts),
+            (None, PathKind::Missing) => "is outside the source",
+            (Some(_), PathKind::Missing) => "does not exist",
+        };
+        self.reject(location, &format!("{path} {problem}"));
     }
 
     /// Kustomize accepts either a path or an inline document here.
@@ -288,12 +281,8 @@ impl Walk<'_> {
             let annotations = document.root.at(["metadata", "annotations"]);
             for name in ["config.kubernetes.io/function", "config.k8s.io/function"] {
                 if annotations.is_some_and(|all| all.get(name).is_some()) {
-                    let line = location.line.max(document.line);
-                    self.reader.defect(
-                        location.file,
-                        line,
-                        "the plugin would run a program or container, which Drover does not allow",
-                    );
+                    let message = "the plugin would run a program or container, which Drover does not allow";
+                    self.reader.defect(location.file, location.line.max(document.line), message);
                 }
             }
             for field in ["path", "paths", "files", "envs", "env"] {

@@ -209,10 +209,9 @@ impl Lock {
         let Some(first) = roots.next() else { return Ok(Self::default()) };
         let file: File = yaml::from_node(&first.root).map_err(|error| (error.line, error.message))?;
         if ![API_VERSION, API_VERSION_2].contains(&&*file.api_version) || file.kind != KIND {
-            return Err((
-                1,
-                format!("unsupported apiVersion or kind of the lock file; `drover lock` writes {API_VERSION} {KIND}"),
-            ));
+            let message =
+                format!("unsupported apiVersion or kind of the lock file; `drover lock` writes {API_VERSION} {KIND}");
+            return Err((1, message));
         }
         let read = |(index, entry): (usize, Entry)| {
             let line = first.root.line_at(["charts", &index.to_string()]);

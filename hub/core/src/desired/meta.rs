@@ -132,11 +132,11 @@ impl ObjectMeta {
         let labels = labels.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect();
         let api_version = manifest.get("apiVersion").and_then(Json::as_str).unwrap_or_default().to_owned();
         // Invalid annotations were already reported as defects of the rendering.
-        let wishes = ObjectPolicy::read_live(&manifest);
+        let policy = ObjectPolicy::read_live(&manifest);
         let is_delete_hook = Hook::of(&manifest).is_some_and(Hook::is_delete_only);
         let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
         let uses = bind::uses(&manifest, &settings.binds)?;
-        Ok(Self { digest, identity, api_version, labels, uses, policy: wishes, is_delete_hook, is_template })
+        Ok(Self { digest, identity, api_version, labels, uses, policy, is_delete_hook, is_template })
     }
 
     fn required_rules(&self) -> u32 {

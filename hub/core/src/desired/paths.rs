@@ -199,8 +199,7 @@ impl<'a> InputCollector<'a> {
     /// Records a defect, unless there are already more than can be shown.
     pub(super) fn defect(&mut self, file: &str, line: u32, message: &str) {
         if self.defects.len() < limits::DEFECTS_MAX {
-            let message = message.to_owned();
-            self.defects.push(Defect { file: file.to_owned(), line, message, bundle: None, note: false }.sanitized());
+            self.defects.push(Defect::new(file, line, message).sanitized());
         }
     }
 

@@ -54,10 +54,8 @@ impl DesiredBundle {
 #[must_use]
 pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap<String, String>>) -> Option<Command> {
     let is_new = |name: &String, labels: &BTreeMap<String, String>| {
-        fleet
-            .clusters
-            .get(name)
-            .is_none_or(|known| known.declared.as_ref() != Some(labels) || known.declaration_removed)
+        let known = fleet.clusters.get(name);
+        known.is_none_or(|known| known.declared.as_ref() != Some(labels) || known.declaration_removed)
     };
     let mut budget = EntryBudget::default();
     let declared: BTreeMap<_, _> = clusters

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
-use proto_model::{Settings, limits};
+use proto_model::{Settings, Variables, limits};
 use serde_json::{Map, Value as Json};
 
 use super::early_binding::{self, ListedVariables, NeededVariable};
@@ -71,27 +71,20 @@ impl OverrideInput {
 
 impl Recipe {
     pub fn files(&self) -> impl Iterator<Item = &InputFile> {
-        self.engine_inputs
-            .iter()
-            .flat_map(|engine_input| &engine_input.files)
-            .chain(self.overrides.iter().flat_map(|extra| &extra.files))
+        let own = self.engine_inputs.iter().flat_map(|input| &input.files);
+        own.chain(self.overrides.iter().flat_map(|extra| &extra.files))
     }
 
     /// Whether the bundle has no manifests, chart or kustomization.
     #[must_use]
     pub fn has_no_files(&self) -> bool {
-        self.engine_inputs
-            .iter()
-            .all(|engine_input| engine_input.files.is_empty() && engine_input.engine == Engine::Manifests)
+        self.engine_inputs.iter().all(|input| input.files.is_empty() && input.engine == Engine::Manifests)
     }
 
     /// The variables needed at render time.
     pub fn early_names(&self) -> impl Iterator<Item = &str> {
-        let needs = self
-            .engine_inputs
-            .iter()
-            .map(|engine_input| &engine_input.needs)
-            .chain(self.overrides.iter().map(|extra| &extra.needs));
+        let needs =
+            self.engine_inputs.iter().map(|input| &input.needs).chain(self.overrides.iter().map(|extra| &extra.needs));
         needs.flatten().map(|need| &*need.name)
     }
 }
@@ -178,7 +171,7 @@ impl RecipeBuilder<'_> {
             }
         }
         if !extra.values.is_empty()
-            && !build.recipe.engine_inputs.iter().any(|engine_input| matches!(engine_input.engine, Engine::Helm(_)))
+            && !build.recipe.engine_inputs.iter().any(|input| matches!(input.engine, Engine::Helm(_)))
         {
             build.defects.push(self.item.defect(&field, "the override sets Helm values, but the bundle has no chart"));
         }
@@ -194,12 +187,7 @@ impl RecipeBuilder<'_> {
     ) {
         for (index, folder) in override_spec.components.iter().enumerate() {
             let field = format!("{field}.components.{index}");
-            if !build
-                .recipe
-                .engine_inputs
-                .iter()
-                .any(|engine_input| matches!(engine_input.engine, Engine::Kustomize { .. }))
-            {
+            if !build.recipe.engine_inputs.iter().any(|input| matches!(input.engine, Engine::Kustomize { .. })) {
                 let message = "components need a kustomization; add a kustomization.yaml, or use patches";
                 return build.defects.push(self.item.defect(&field, message));
             }
@@ -466,14 +454,14 @@ fn file_needs(bytes: &[u8], listed: &ListedVariables) -> Result<BTreeSet<NeededV
     let documents = yaml::read(bytes).map_err(|error| (error.line, error.message))?;
     let mut needs = BTreeSet::new();
     for document in documents {
-        needs.extend(
-            early_binding::needs(&document.root.to_json(), listed).map_err(|message| (document.line, message))?,
-        );
+        let found = early_binding::needs(&document.root.to_json(), listed);
+        needs.extend(found.map_err(|message| (document.line, message))?);
     }
     Ok(needs)
 }
 
 /// The manifests below a bundle's path.
+#[derive(Default)]
 struct PlainManifests {
     files: Vec<InputFile>,
     defects: Vec<Defect>,
@@ -491,28 +479,19 @@ impl PlainManifests {
         let patch = |patch: &Json| join(path, patch.get("path")?.as_str()?);
         let all = item.spec.overrides.iter().flat_map(|one| &one.patches).chain(&item.spec.patches);
         let patches: BTreeSet<String> = all.filter_map(patch).collect();
-        let (files, defects, notes) = (Vec::new(), Vec::new(), Vec::new());
-        let mut found = Self { files, defects, notes };
+        let mut found = Self::default();
         for (file, entry) in below(builder.snapshot, path) {
             let Some(relative) = relative(file, path) else { continue };
-            let is_nested = is_in_nested_bundle(file, path, builder.boundaries);
-            if is_nested
-                || is_vendored(file)
-                || builder.snapshot.declares(file)
-                || exclude.is_match(relative)
-                || patches.contains(file)
-            {
+            let is_foreign = is_in_nested_bundle(file, path, builder.boundaries) || is_vendored(file);
+            if is_foreign || builder.snapshot.declares(file) || exclude.is_match(relative) || patches.contains(file) {
                 continue;
             }
-            let defect = |message: &str| {
-                let (file, line, bundle, message) = (file.clone(), 0, None, message.to_owned());
-                Defect { file, line, message, bundle, note: false }
-            };
+            let defect = |message| Defect::new(file, 0, message);
             match entry.mode {
                 Mode::Submodule => {
                     let message = "is a Git submodule, which Drover does not read; add it to the bundle's exclude";
                     let (file, line, message) = builder.snapshot.submodules.locate(file, message);
-                    found.defects.push(Defect { file, line, message, bundle: None, note: false });
+                    found.defects.push(Defect::new(&file, line, message));
                 }
                 Mode::InvalidName => found.defects.push(defect(INVALID_NAME)),
                 Mode::Symlink => {
@@ -568,13 +547,10 @@ pub(super) fn globset(globs: &[String]) -> Result<GlobSet, globset::Error> {
 }
 
 /// The bundle's defaults for the needed variables; `None` if one has no default.
-pub(super) fn defaults(
-    item: &Declared<BundleSpec>,
-    needs: &BTreeSet<NeededVariable>,
-) -> Option<proto_model::Variables> {
+pub(super) fn defaults(item: &Declared<BundleSpec>, needs: &BTreeSet<NeededVariable>) -> Option<Variables> {
     let value = |need: &NeededVariable| {
         let spec = item.spec.variables.get(&need.name)?;
         Some((need.name.clone(), spec.default.as_ref()?.0.clone()))
     };
-    needs.iter().map(value).collect::<Option<BTreeMap<_, _>>>().map(proto_model::Variables)
+    needs.iter().map(value).collect::<Option<BTreeMap<_, _>>>().map(Variables)
 }

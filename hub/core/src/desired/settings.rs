@@ -19,10 +19,8 @@ pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
         // Defaults and escapes apply even if no variable is listed, so one entry must carry the syntax.
         binds.entry(CLUSTER.into()).or_insert(Binds { identity: false, flux });
     }
-    let depends_on = spec
-        .depends_on
-        .iter()
-        .map(|dependency| Dependency { bundle: full_name(&item.source, &dependency.bundle), until: dependency.until });
+    let depends_on =
+        spec.depends_on.iter().map(|on| Dependency { bundle: full_name(&item.source, &on.bundle), until: on.until });
     let needs_rules_2 = flux || spec.drift == Drift::Strict || spec.take_over_helm_release.is_some();
     Settings {
         namespace: spec.namespace.clone(),

@@ -152,10 +152,12 @@ impl Layers<'_> {
     pub fn resolve_all(&self, name: &str, cluster: &ClusterFacts) -> Vec<Resolved> {
         if let Some(builtin) = builtin_value(name, cluster) {
             let origin = || "the cluster itself".to_owned();
-            return builtin
-                .map(|value| Resolved { value, origin: origin(), file: String::new(), line: 0 })
-                .into_iter()
-                .collect();
+            return Vec::from_iter(builtin.map(|value| Resolved {
+                value,
+                origin: origin(),
+                file: String::new(),
+                line: 0,
+            }));
         }
         let declared = self.common.clusters.get(&*cluster.name).and_then(|item| {
             let value = item.spec.variables.get(name)?.0.clone();

@@ -268,11 +268,8 @@ fn unsafe_fallbacks(
     if returning.is_empty() {
         return Vec::new();
     }
-    let all_removals = cache.for_clusters(
-        &moves.bundle,
-        &with_proven_goal(bundle, returning.iter().copied()),
-        returning.iter().copied(),
-    );
+    let proven = with_proven_goal(bundle, returning.iter().copied());
+    let all_removals = cache.for_clusters(&moves.bundle, &proven, returning.iter().copied());
     let is_fine = |cluster: &u32| {
         let permit = moves.permits.iter().find(|(one, ..)| one == cluster).map_or(0, |(_, permit, _)| permit.deletions);
         let removals = all_removals.get(cluster).filter(|removals| is_harmless(removals, [hub, &bundle.guard]));

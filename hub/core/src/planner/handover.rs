@@ -11,7 +11,7 @@ type OutgoingTransfer = (usize, u32);
 
 /// Delays each move whose new owners are neither in place nor moving with it.
 pub(super) fn delay_until_owners_move(plans: &mut [BundlePlan<'_>]) {
-    let by_name: BTreeMap<&str, usize> = plans.iter().enumerate().map(|(at, plan)| (plan.name, at)).collect();
+    let by_name = index_by_name(plans);
     let mut open = outgoing_transfers(plans);
     // Repeat, because a delayed move may be one that another move depends on.
     loop {
@@ -37,7 +37,7 @@ pub(super) fn delay_until_owners_move(plans: &mut [BundlePlan<'_>]) {
 /// never past a missing approval. A bundle without waves waits for the other's wave, and one without windows waits for
 /// the other's window. Both wait if either rollout is stopped.
 pub(super) fn align_transfers(plans: &mut [BundlePlan<'_>]) {
-    let by_name: BTreeMap<&str, usize> = plans.iter().enumerate().map(|(at, plan)| (plan.name, at)).collect();
+    let by_name = index_by_name(plans);
     let mut links: BTreeMap<u32, Vec<(usize, usize)>> = BTreeMap::new();
     for (at, plan) in plans.iter().enumerate() {
         for (cluster, removals) in plan.removals.iter().filter(|(_, removals)| !removals.pending_owners.is_empty()) {
@@ -92,15 +92,11 @@ pub(super) fn groups(plans: &mut [BundlePlan<'_>]) -> Vec<Vec<usize>> {
 }
 
 fn linked(plans: &[BundlePlan<'_>]) -> Vec<Vec<usize>> {
-    let by_name: BTreeMap<&str, usize> = plans.iter().enumerate().map(|(at, plan)| (plan.name, at)).collect();
+    let by_name = index_by_name(plans);
     let mut group_of: Vec<usize> = (0..plans.len()).collect();
     for (at, cluster) in outgoing_transfers(plans) {
-        let waits = plans
-            .get(at)
-            .and_then(|plan| plan.removals.get(&cluster))
-            .into_iter()
-            .flat_map(|removals| &removals.pending_owners);
-        for other in waits.filter_map(|to| by_name.get(to.as_str())) {
+        let Some(removals) = plans.get(at).and_then(|plan| plan.removals.get(&cluster)) else { continue };
+        for other in removals.pending_owners.iter().filter_map(|to| by_name.get(to.as_str())) {
             let (Some(one), Some(two)) = (group_of.get(at).copied(), group_of.get(*other).copied()) else { continue };
             if one != two {
                 group_of.iter_mut().filter(|group| **group == one.max(two)).for_each(|group| *group = one.min(two));
@@ -112,6 +108,10 @@ fn linked(plans: &[BundlePlan<'_>]) -> Vec<Vec<usize>> {
         groups.entry(group).or_default().push(at);
     }
     groups.into_values().collect()
+}
+
+fn index_by_name<'a>(plans: &[BundlePlan<'a>]) -> BTreeMap<&'a str, usize> {
+    plans.iter().enumerate().map(|(at, plan)| (plan.name, at)).collect()
 }
 
 /// The moves that could go now and give objects to a bundle that is not assigned them yet.

@@ -186,14 +186,8 @@ impl BundleIndex {
             return;
         }
         let groups = Arc::new(group_clusters(fleet, &clusters, policy, &deferred));
-        self.grouping = Grouping {
-            policy: Some(policy.clone()),
-            labels_version: labels,
-            clusters,
-            deferred,
-            waves: by_wave(&groups),
-            groups,
-        };
+        let (policy, waves) = (Some(policy.clone()), by_wave(&groups));
+        self.grouping = Grouping { policy, labels_version: labels, clusters, deferred, waves, groups };
     }
 
     /// Clusters whose spokes are too old for their goal.

@@ -148,11 +148,17 @@ impl<S> Declared<S> {
     /// A defect located at the field `path`.
     #[must_use]
     pub fn defect(&self, path: &str, message: impl Into<String>) -> Defect {
-        Defect { file: self.file.clone(), line: self.line_of(path), message: message.into(), bundle: None, note: false }
+        Defect::new(&self.file, self.line_of(path), message)
     }
 }
 
 impl Defect {
+    /// A defect that holds no bundle.
+    #[must_use]
+    pub fn new(file: &str, line: u32, message: impl Into<String>) -> Self {
+        Self { file: file.to_owned(), line, message: message.into(), bundle: None, note: false }
+    }
+
     /// Marks this defect as holding `bundle`.
     #[must_use]
     pub fn with_held_bundle(self, bundle: &str) -> Self {

@@ -99,13 +99,19 @@ impl Node {
         }
     }
 
+    /// The items of a list; empty for any other node.
+    #[must_use]
+    pub fn items(&self) -> &[Self] {
+        match &self.data {
+            Data::List(items) => items,
+            _ => &[],
+        }
+    }
+
     /// The items of the list under a key; empty if there is no such list.
     #[must_use]
     pub fn list(&self, key: &str) -> &[Self] {
-        match self.get(key).map(|node| &node.data) {
-            Some(Data::List(items)) => items,
-            _ => &[],
-        }
+        self.get(key).map_or(&[], Self::items)
     }
 
     /// The approximate size in bytes, with aliases expanded.
@@ -174,11 +180,7 @@ impl Node {
             Data::Number(number, _) => Json::Number(number.clone()),
             Data::Text(text) => Json::String(text.clone()),
             Data::List(items) => items.iter().map(Self::to_json).collect(),
-            Data::Map(entries) => entries
-                .iter()
-                .map(|(key, value)| (key.text.clone(), value.to_json()))
-                .collect::<serde_json::Map<_, _>>()
-                .into(),
+            Data::Map(entries) => entries.iter().map(|(key, value)| (key.text.clone(), value.to_json())).collect(),
         }
     }
 }

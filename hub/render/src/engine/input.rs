@@ -64,7 +64,7 @@ pub(crate) fn collect(
     let (mut files, mut defects) = (Files::new(), Vec::new());
     for (path, bytes) in within_limits(input, read, &mut defects) {
         if is_lfs_pointer(&bytes) && is_needed(path) {
-            defects.push(Defect { line: 1, ..at_file(path, LFS_POINTER_ERROR) });
+            defects.push(Defect::new(path, 1, LFS_POINTER_ERROR));
             continue;
         }
         files.insert(path.to_owned(), bytes);

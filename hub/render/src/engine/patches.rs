@@ -93,7 +93,7 @@ fn locate_failure(runner: Runner<'_>, input: &RenderInput, objects: &str, text: 
     match input.patches.get(good).filter(|_| bad - good == 1) {
         Some(patch) => {
             let message = format!("{} cannot be applied: {cause}", patch.name);
-            Defect { line: patch.line, ..at_file(&patch.file, message) }
+            Defect::new(&patch.file, patch.line, message)
         }
         None => at_file(&input.path, format!("the bundle's patches cannot be applied: {cause}")),
     }

@@ -60,6 +60,11 @@ pub(crate) fn run_error(tool: Tool, file: &str, failure: &Failure) -> RenderErro
     if failure.is_transient() { RenderError::transient(defect) } else { vec![defect].into() }
 }
 
+/// The number that directly follows `marker` in a program's error output.
+pub(crate) fn number_after(text: &str, marker: &str) -> Option<u32> {
+    text.split(marker).nth(1)?.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
+}
+
 pub(crate) fn write_error(file: &str, tool: Tool, error: &std::io::Error) -> RenderError {
     RenderError::transient(at_file(file, format!("cannot write the input file for {tool}: {error}")))
 }

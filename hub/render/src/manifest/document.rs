@@ -20,13 +20,7 @@ impl Manifest {
     /// A defect located at the field `path`, or at the manifest if it has no such field.
     #[must_use]
     pub fn defect<'a>(&self, path: impl IntoIterator<Item = &'a str>, message: impl Into<String>) -> Defect {
-        Defect {
-            file: self.file.clone(),
-            line: self.node.line_at(path),
-            message: message.into(),
-            bundle: None,
-            note: false,
-        }
+        Defect::new(&self.file, self.node.line_at(path), message)
     }
 
     /// The kind and name, for messages.
@@ -43,8 +37,7 @@ impl Manifest {
 
 /// Parses the manifests of one file, skipping empty documents. Any other document that is not a manifest is a defect.
 pub fn read(file: &str, bytes: &[u8]) -> Result<Vec<Manifest>, Vec<Defect>> {
-    let defect =
-        |line, message: String| vec![Defect { file: file.to_owned(), line, message, bundle: None, note: false }];
+    let defect = |line, message: String| vec![Defect::new(file, line, message)];
     if bytes.starts_with(b"version https://git-lfs.github.com/") {
         return Err(defect(
             1,

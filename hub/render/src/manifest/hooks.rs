@@ -206,10 +206,8 @@ fn argo_hook(node: &Node, hook: &str) -> HookMapping {
     let values: Vec<&str> = hook.split(',').map(str::trim).collect();
     let known = ["PreSync", "Sync", "PostSync", "Skip", "SyncFail", "PreDelete", "PostDelete"];
     if let Some(entry) = values.iter().find(|entry| !known.contains(entry)) {
-        return HookMapping::Invalid(
-            ARGO_HOOK,
-            format!("has unknown value {entry:?}; expected one of {}", known.join(", ")),
-        );
+        let message = format!("has unknown value {entry:?}; expected one of {}", known.join(", "));
+        return HookMapping::Invalid(ARGO_HOOK, message);
     }
     let has = |entry| values.contains(&entry);
     let phase = if has("PreSync") {

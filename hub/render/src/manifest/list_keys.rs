@@ -149,13 +149,13 @@ fn visit(manifest: &Node, path: &str, keys: &[&str], found: &mut Vec<DuplicateKe
     let mut nodes = vec![manifest];
     for step in path.split('.') {
         nodes = match step {
-            "*" => nodes.into_iter().flat_map(items).collect(),
+            "*" => nodes.into_iter().flat_map(Node::items).collect(),
             field => nodes.into_iter().filter_map(|node| node.get(field)).collect(),
         };
     }
     for list in nodes {
         let mut seen = BTreeMap::new();
-        for item in items(list) {
+        for item in list.items() {
             let Some(key) = key_of(item, keys) else {
                 continue;
             };
@@ -166,13 +166,6 @@ fn visit(manifest: &Node, path: &str, keys: &[&str], found: &mut Vec<DuplicateKe
                 seen.insert(key, item.line);
             }
         }
-    }
-}
-
-fn items(node: &Node) -> &[Node] {
-    match &node.data {
-        Data::List(items) => items,
-        _ => &[],
     }
 }
 

@@ -22,8 +22,7 @@ pub(crate) fn read_chart(
     file_of: impl Fn(u32) -> String,
     notes: &mut Vec<Defect>,
 ) -> Result<Vec<Manifest>, Vec<Defect>> {
-    let parsed =
-        yaml::read_lenient(output).map_err(|error| vec![Defect { line: error.line, ..at_file("", error.message) }]);
+    let parsed = yaml::read_lenient(output).map_err(|error| vec![Defect::new("", error.line, error.message)]);
     let manifests = parsed.and_then(|(documents, repeated)| {
         let mut manifests = document::from_documents("", documents)?;
         let mut note = |object: &Manifest, field: String| {

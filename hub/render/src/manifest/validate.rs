@@ -39,10 +39,8 @@ pub(crate) fn check(manifest: &Manifest, kind: &GroupKind, defects: &mut Vec<Def
         let message = format!("{} {}", manifest.display_name(), sops::REFUSAL);
         defects.push(manifest.defect(["sops"], message));
     } else if let Some(field) = sops::find(&manifest.node.to_json()) {
-        defects.push(
-            manifest
-                .defect(field.split('/').skip(1), format!("{}: {field} {}", manifest.display_name(), sops::REFUSAL)),
-        );
+        let message = format!("{}: {field} {}", manifest.display_name(), sops::REFUSAL);
+        defects.push(manifest.defect(field.split('/').skip(1), message));
     }
     for duplicate in list_keys::duplicates(kind, &manifest.node) {
         let list_keys::DuplicateKey { list, key, line, first } = duplicate;

@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use crate::object::managed_fields::value_at;
+use crate::object::managed_fields::{Entry, entries, entries_of, value_at};
 
 // Longest field manager name to display; the same as the API server's limit.
 const NAME_CHARS_MAX: usize = proto_model::limits::FIELD_MANAGER_BYTES_MAX;
@@ -10,34 +10,26 @@ const NAME_CHARS_MAX: usize = proto_model::limits::FIELD_MANAGER_BYTES_MAX;
 /// The most recent manager that owns a field which `desired` sets and `manager` no longer owns. If there is none,
 /// because the field was removed, falls back to the last writer. `object` is the whole live object.
 pub(crate) fn competing_manager(object: &Json, manager: &str, desired: &Json) -> Option<String> {
-    let entries = || object.pointer("/metadata/managedFields").and_then(Json::as_array).into_iter().flatten();
-    let text = |entry: &'_ Json, key: &str| entry.get(key).and_then(Json::as_str).unwrap_or_default().to_owned();
-    let is_ours = |entry: &Json| text(entry, "manager") == manager && text(entry, "operation") == "Apply";
-    let none = Json::Null;
-    let fields = |entry: &'_ Json| entry.get("fieldsV1").cloned().unwrap_or_default();
-    let ours = entries().find(|entry| is_ours(entry)).map_or(none, fields);
-    let others = || entries().filter(|entry| !is_ours(entry) && text(entry, "subresource").is_empty());
-    let competitors = others().filter(|entry| owns_lost_field(&fields(entry), &ours, desired));
-    let newest = competitors.max_by_key(|entry| text(entry, "time"));
-    let newest = newest.or_else(|| others().max_by_key(|entry| text(entry, "time")))?;
-    Some(display_name(&text(newest, "manager")))
+    let is_ours = |entry: &Entry<'_>| entry.manager() == manager && entry.text("operation") == "Apply";
+    let ours = entries(object).find(is_ours).and_then(Entry::fields).unwrap_or(&Json::Null);
+    let others = || entries(object).filter(|entry| !is_ours(entry) && entry.subresource().is_empty());
+    let competitors =
+        others().filter(|entry| entry.fields().is_some_and(|theirs| owns_lost_field(theirs, ours, desired)));
+    newest_manager(competitors).or_else(|| newest_manager(others()))
 }
 
 /// The last field manager to write to an object, excluding Drover's bundles and subresource writes.
 pub(crate) fn last_writer(metadata: &Json) -> Option<String> {
-    let entries = metadata.get("managedFields").and_then(Json::as_array).into_iter().flatten();
-    let text = |entry: &'_ Json, key: &str| entry.get(key).and_then(Json::as_str).unwrap_or_default().to_owned();
-    let others = entries.filter(|entry| {
-        let manager = text(entry, "manager");
-        !manager.is_empty() && !manager.starts_with("drover/") && text(entry, "subresource").is_empty()
-    });
-    others.max_by_key(|entry| text(entry, "time")).map(|entry| display_name(&text(entry, "manager")))
+    newest_manager(entries_of(metadata).filter(|entry| {
+        !entry.manager().is_empty() && !entry.manager().starts_with("drover/") && entry.subresource().is_empty()
+    }))
 }
 
-/// Makes a manager's name safe to display.
-fn display_name(name: &str) -> String {
+/// The manager of the most recent entry, made safe to display.
+fn newest_manager<'a>(entries: impl Iterator<Item = Entry<'a>>) -> Option<String> {
+    let name = entries.max_by_key(|entry| entry.text("time"))?.manager();
     let sanitize = |character: char| if character.is_control() { '?' } else { character };
-    name.chars().map(sanitize).take(NAME_CHARS_MAX).collect()
+    Some(name.chars().map(sanitize).take(NAME_CHARS_MAX).collect())
 }
 
 /// Whether `theirs` contains a field that `desired` sets and `ours` lacks.

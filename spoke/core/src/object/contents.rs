@@ -167,12 +167,8 @@ impl ContentsScan {
     pub fn finish(mut self) -> Contents {
         self.resolve_companions();
         loop {
-            let owned: Vec<String> = self
-                .unresolved
-                .values()
-                .filter(|object| self.is_owned(object))
-                .map(|object| object.uid.clone())
-                .collect();
+            let owned = self.unresolved.values().filter(|object| self.is_owned(object));
+            let owned: Vec<String> = owned.map(|object| object.uid.clone()).collect();
             if owned.is_empty() {
                 break;
             }

@@ -60,26 +60,16 @@ pub(crate) fn foreign_owners(live: &Json) -> Vec<ForeignOwner> {
         // An application outside Argo CD's own namespace is written as `namespace_name`.
         let (owner_namespace, app) = app.split_once('_').unwrap_or(("", app));
         let display_name = if owner_namespace.is_empty() { app.to_owned() } else { format!("{owner_namespace}/{app}") };
-        add(
-            format!("Argo CD application {display_name}"),
-            kind("argoproj.io/v1alpha1", "Application"),
-            owner_namespace,
-            app,
-            &[],
-        );
+        let description = format!("Argo CD application {display_name}");
+        add(description, kind("argoproj.io/v1alpha1", "Application"), owner_namespace, app, &[]);
     }
     for (group, flux, version) in [("kustomize", "Kustomization", "v1"), ("helm", "HelmRelease", "v2")] {
         let group = format!("{group}.toolkit.fluxcd.io");
         let (name_key, namespace_key) = (format!("{group}/name"), format!("{group}/namespace"));
         if let Some(name) = label(&name_key) {
             let owner_namespace = label(&namespace_key).unwrap_or_default();
-            add(
-                format!("Flux {flux} {owner_namespace}/{name}"),
-                kind(&format!("{group}/{version}"), flux),
-                owner_namespace,
-                name,
-                &[],
-            );
+            let description = format!("Flux {flux} {owner_namespace}/{name}");
+            add(description, kind(&format!("{group}/{version}"), flux), owner_namespace, name, &[]);
         }
     }
     if let Some(id) = annotation("objectset.rio.cattle.io/id") {
@@ -95,22 +85,15 @@ pub(crate) fn foreign_owners(live: &Json) -> Vec<ForeignOwner> {
         let owner_namespace = annotation("objectset.rio.cattle.io/owner-namespace").unwrap_or_default();
         let display_name =
             if owner_namespace.is_empty() { name.to_owned() } else { format!("{owner_namespace}/{name}") };
-        add(
-            format!("{owner_kind} {display_name}"),
-            kind(api.trim_start_matches('/'), owner_kind),
-            owner_namespace,
-            name,
-            &[],
-        );
+        let description = format!("{owner_kind} {display_name}");
+        add(description, kind(api.trim_start_matches('/'), owner_kind), owner_namespace, name, &[]);
     }
     found
 }
 
 /// Whether an Argo CD component manages any of the object's fields.
 fn is_managed_by_argo(live: &Json) -> bool {
-    let entries = live.pointer("/metadata/managedFields").and_then(Json::as_array);
-    let mut managers = entries.into_iter().flatten().filter_map(|entry| entry.get("manager").and_then(Json::as_str));
-    managers.any(|manager| manager.starts_with("argocd-"))
+    super::managed_fields::entries(live).any(|entry| entry.manager().starts_with("argocd-"))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! The API server lets clients rewrite this list. Drover uses that to take over a previous manager's fields, so that a
 //! later apply without them removes them, and to give up its own fields when it orphans an object.
 
-use serde_json::{Map, Value as Json};
+use serde_json::{Map, Value as Json, json};
 
 use crate::port::FieldPath;
 
@@ -24,18 +24,24 @@ impl<'a> Entry<'a> {
         self.0.get("fieldsV1")
     }
 
+    fn with_fields(self, fields: Json) -> Json {
+        let mut entry = self.0.clone();
+        entry["fieldsV1"] = fields;
+        entry
+    }
+
     pub(crate) fn is_applied_by(self, manager: &str) -> bool {
         self.manager() == manager && self.text("operation") == "Apply" && self.subresource().is_empty()
     }
 
-    fn text(self, key: &str) -> &'a str {
+    pub(crate) fn text(self, key: &str) -> &'a str {
         self.0.get(key).and_then(Json::as_str).unwrap_or_default()
     }
 }
 
 /// All entries of a live object.
 pub(crate) fn entries(object: &Json) -> impl Iterator<Item = Entry<'_>> {
-    object.pointer("/metadata/managedFields").and_then(Json::as_array).into_iter().flatten().map(Entry)
+    entries_of(&object["metadata"])
 }
 
 /// Limits a takeover to the fields that our manifest sets; other fields keep their managers.
@@ -58,7 +64,7 @@ pub(crate) fn after_takeover(
 ) -> Option<Json> {
     let is_moved =
         |entry: &Entry<'_>| !entry.is_applied_by(ours) && entry.subresource().is_empty() && is_previous(*entry);
-    let mut fields = Json::Object(Map::new());
+    let mut fields = json!({});
     let (mut list, mut is_changed) = (Vec::new(), false);
     for entry in entries(object) {
         let theirs = entry.fields().unwrap_or(&Json::Null);
@@ -75,10 +81,8 @@ pub(crate) fn after_takeover(
             }
             is_changed |= taken.as_object().is_none_or(|taken| !taken.is_empty());
             merge_fields(&mut fields, &taken);
-            if left.as_object().is_some_and(|left| !left.is_empty()) {
-                let mut rest = entry.0.clone();
-                rest["fieldsV1"] = left;
-                list.push(rest);
+            if !is_leaf(&left) {
+                list.push(entry.with_fields(left));
             }
         } else {
             list.push(entry.0.clone());
@@ -87,7 +91,7 @@ pub(crate) fn after_takeover(
     if !is_changed {
         return None;
     }
-    list.push(serde_json::json!({
+    list.push(json!({
         "manager": ours, "operation": "Apply", "apiVersion": api_version,
         "fieldsType": "FieldsV1", "fieldsV1": fields,
     }));
@@ -102,7 +106,7 @@ pub(crate) fn after_release(object: &Json, ours: &str, is_shared: bool) -> Json 
 
 /// Whether a deployment tool shares ownership of any field with a bundle.
 pub(crate) fn has_shared_fields(metadata: &Json) -> bool {
-    let entries = || metadata.get("managedFields").and_then(Json::as_array).into_iter().flatten().map(Entry);
+    let entries = || entries_of(metadata);
     let is_ours = |entry: &Entry<'_>| entry.manager().starts_with("drover/") && entry.is_applied_by(entry.manager());
     let theirs = entries().filter(|entry| entry.subresource().is_empty() && is_deployment_tool(entry.manager()));
     theirs
@@ -138,9 +142,7 @@ pub(crate) fn after_dropping_co_owners(object: &Json, ours: &str, manifest: &Jso
         let left = remaining_fields(theirs, own, Some(manifest));
         is_changed |= left != *theirs;
         if !is_leaf(&left) {
-            let mut rest = entry.0.clone();
-            rest["fieldsV1"] = left;
-            list.push(rest);
+            list.push(entry.with_fields(left));
         }
     }
     is_changed.then_some(list.into())
@@ -175,7 +177,7 @@ fn remaining_fields(theirs: &Json, ours: &Json, manifest: Option<&Json>) -> Json
 fn merge_fields(all: &mut Json, more: &Json) {
     let (Some(all), Some(more)) = (all.as_object_mut(), more.as_object()) else { return };
     for (step, children) in more {
-        merge_fields(all.entry(step.clone()).or_insert_with(|| Json::Object(Map::new())), children);
+        merge_fields(all.entry(step.clone()).or_insert_with(|| json!({})), children);
     }
 }
 
@@ -197,9 +199,9 @@ fn leave_lifecycle_fields(taken: &mut Json, left: &mut Json) {
         LIFECYCLE_FIELDS.iter().filter_map(|name| metadata.remove_entry(*name)).collect();
     if !lifecycle.is_empty() {
         if !left.is_object() {
-            *left = Json::Object(Map::new());
+            *left = json!({});
         }
-        merge_fields(left, &serde_json::json!({"f:metadata": lifecycle}));
+        merge_fields(left, &json!({"f:metadata": lifecycle}));
     }
 }
 
@@ -226,16 +228,14 @@ fn split_metadata(fields: &Json, manifest: &Json) -> (Json, Json) {
         };
         let own = value_at(manifest, step);
         let is_taken = |key: &str| {
-            let is_bookkeeping = || {
-                BOOKKEEPING_PREFIXES
-                    .iter()
-                    .any(|prefix| key.strip_prefix("f:").is_some_and(|key| key.starts_with(prefix)))
-            };
-            key == "." || own.is_some_and(|own| value_at(own, key).is_some()) || is_bookkeeping()
+            let has_prefix = |prefix: &&str| key.strip_prefix("f:").is_some_and(|key| key.starts_with(prefix));
+            key == "."
+                || own.is_some_and(|own| value_at(own, key).is_some())
+                || BOOKKEEPING_PREFIXES.iter().any(has_prefix)
         };
         for (key, leaf) in keys {
             let part = if is_taken(key) { &mut taken } else { &mut left };
-            part.entry(step.clone()).or_insert_with(|| Json::Object(Map::new()))[key] = leaf.clone();
+            part.entry(step.clone()).or_insert_with(|| json!({}))[key] = leaf.clone();
         }
     }
     (taken.into(), left.into())
@@ -263,21 +263,19 @@ fn split(fields: &Json, own: &TakeoverScope, live: &Json) -> (Json, Json) {
 fn split_below(fields: &Json, manifest: &Json, values: Option<(&Json, &Json)>, is_item: bool) -> (Json, Json) {
     let (mut taken, mut left) = (Map::new(), Map::new());
     for (step, children) in fields.as_object().into_iter().flatten() {
-        let is_leaf = children.as_object().is_none_or(Map::is_empty);
         let is_field = step.starts_with("f:");
         let values = values.and_then(|(live, fresh)| Some((value_at(live, step)?, value_at(fresh, step)?)));
         let is_default = || values.is_some_and(|(live, fresh)| live == fresh);
-        match value_at(manifest, step) {
-            _ if step == "." => drop(taken.insert(step.clone(), children.clone())),
-            None if is_item && is_leaf && is_field && is_default() => {
-                drop(taken.insert(step.clone(), children.clone()))
-            }
+        let value = value_at(manifest, step);
+        let is_taken_whole =
+            step == "." || is_leaf(children) && (value.is_some() || is_item && is_field && is_default());
+        match value {
+            _ if is_taken_whole => drop(taken.insert(step.clone(), children.clone())),
             None => drop(left.insert(step.clone(), children.clone())),
-            Some(_) if is_leaf => drop(taken.insert(step.clone(), children.clone())),
             Some(value) => {
                 let parts = split_below(children, value, values, !is_field);
                 for (all, part) in [(&mut taken, parts.0), (&mut left, parts.1)] {
-                    if part.as_object().is_some_and(|part| !part.is_empty()) {
+                    if !is_leaf(&part) {
                         all.insert(step.clone(), part);
                     }
                 }
@@ -365,13 +363,8 @@ pub(crate) fn after_claiming(object: &Json, ours: &str, paths: &[FieldPath]) -> 
         let fields = &mut rewritten["fieldsV1"];
         for path in paths {
             if entry.is_applied_by(ours) {
-                merge_fields(
-                    fields,
-                    &path
-                        .iter()
-                        .rev()
-                        .fold(serde_json::json!({}), |children, step| serde_json::json!({step: children})),
-                );
+                let nested = path.iter().rev().fold(json!({}), |children, step| json!({step: children}));
+                merge_fields(fields, &nested);
             } else {
                 disown(fields, path);
             }
@@ -394,8 +387,6 @@ fn disown(fields: &mut Json, path: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     const OURS: &str = "drover/main/web";

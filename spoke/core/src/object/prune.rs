@@ -49,6 +49,11 @@ pub struct OtherBundles<'a> {
     pub new_owner: Option<&'a str>,
 }
 
+/// The problem message for an object that waits to be transferred to `bundle`.
+pub(crate) fn awaiting_adoption(bundle: &str) -> String {
+    format!("is moving to bundle {bundle}, which has not adopted it yet")
+}
+
 /// An object that is a candidate for deletion.
 #[derive(Clone, Copy, Debug)]
 pub struct PruneRequest<'a> {
@@ -100,7 +105,7 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
     }
     let OtherBundles { needed_by, is_claimed, new_owner } = request.others;
     if let Some(bundle) = new_owner {
-        return PruneVerdict::Wait(format!("is moving to bundle {bundle}, which has not adopted it yet"));
+        return PruneVerdict::Wait(awaiting_adoption(bundle));
     }
     if let Some(bundle) = needed_by {
         if is_claimed {

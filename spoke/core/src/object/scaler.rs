@@ -3,6 +3,7 @@
 use proto_model::{GroupKind, Identity};
 use serde_json::Value as Json;
 
+use crate::object::managed_fields::entries_of;
 use crate::port::Kind;
 
 /// The autoscaler kinds, at the versions used to list them.
@@ -26,12 +27,10 @@ pub(crate) fn target(identity: &Identity, manifest: &Json) -> Option<Identity> {
 
 /// Whether an autoscaler, as opposed to `kubectl scale`, set a live object's replicas.
 pub(crate) fn is_autoscaled(metadata: &Json) -> bool {
-    let entries = metadata.get("managedFields").and_then(Json::as_array).into_iter().flatten();
-    entries.into_iter().any(|entry| {
-        let text = |key: &str| entry.get(key).and_then(Json::as_str).unwrap_or_default();
-        text("subresource") == "scale"
-            && !text("manager").starts_with("kubectl")
-            && entry.pointer("/fieldsV1/f:spec/f:replicas").is_some()
+    entries_of(metadata).any(|entry| {
+        entry.subresource() == "scale"
+            && !entry.manager().starts_with("kubectl")
+            && entry.fields().is_some_and(|fields| fields["f:spec"].get("f:replicas").is_some())
     })
 }
 

@@ -96,10 +96,8 @@ pub(super) fn read(document: &Document) -> ParsedDocument {
 
 fn header(root: &Node, kind: Option<&str>, parsed: &mut ParsedDocument) -> Result<(), Finding> {
     let Data::Map(entries) = &root.data else {
-        return Err(Finding::defect(
-            root.line,
-            "the document is not a declaration: expected a map with apiVersion, kind and metadata",
-        ));
+        let message = "the document is not a declaration: expected a map with apiVersion, kind and metadata";
+        return Err(Finding::defect(root.line, message));
     };
     let line_of = |path: &str| root.line_at(path.split('.'));
     match root.get("apiVersion").and_then(Node::text) {

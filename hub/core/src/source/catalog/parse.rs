@@ -67,11 +67,9 @@ pub fn parse_within(
         if !snapshot.declares(path) {
             // Removing the opt-in must not remove the declarations of the other files.
             if declared_in(builder.last, path) {
-                builder.reject_file(
-                    path,
-                    0,
-                    ".yml declarations are read only if the source's root has a drover.yml; rename the file to .yaml",
-                );
+                let message =
+                    ".yml declarations are read only if the source's root has a drover.yml; rename the file to .yaml";
+                builder.reject_file(path, 0, message);
             }
             continue;
         }
@@ -162,7 +160,7 @@ impl<'a> CatalogBuilder<'a> {
     }
 
     fn reject_file(&mut self, path: &'a str, line: u32, message: &str) {
-        let defect = Defect { file: path.into(), line, message: message.into(), bundle: None, note: false };
+        let defect = Defect::new(path, line, message);
         self.defects.insert(defect.clone());
         self.unreadable.insert(path, defect);
         self.add_boundary(path, None);
@@ -172,9 +170,8 @@ impl<'a> CatalogBuilder<'a> {
     fn reject_document(&mut self, path: &'a str, read: &ParsedDocument) {
         let finding = read.findings.iter().find(|finding| finding.is_defect());
         let line = finding.map_or(read.line, |finding| finding.line);
-        let message = finding.map_or("the declaration is invalid", |finding| &finding.message).to_owned();
-        let defect = Defect { file: path.into(), line, message, bundle: None, note: false };
-        self.unreadable.entry(path).or_insert(defect);
+        let message = finding.map_or("the declaration is invalid", |finding| &finding.message);
+        self.unreadable.entry(path).or_insert(Defect::new(path, line, message));
         self.add_boundary(path, read.path.as_deref());
     }
 
@@ -190,15 +187,10 @@ impl<'a> CatalogBuilder<'a> {
             (Some(Kind::Bundle), Some(name)) => Some(self.qualify(name)),
             _ => None,
         };
-        for Finding { line, message, severity: weight } in &read.findings {
-            let note = *weight == Severity::Note;
-            self.defects.insert(Defect {
-                file: file.into(),
-                line: *line,
-                message: message.clone(),
-                bundle: if note { None } else { bundle.clone() },
-                note,
-            });
+        for Finding { line, message, severity } in &read.findings {
+            let note = *severity == Severity::Note;
+            let bundle = if note { None } else { bundle.clone() };
+            self.defects.insert(Defect { bundle, note, ..Defect::new(file, *line, message) });
         }
     }
 
@@ -214,8 +206,7 @@ impl<'a> CatalogBuilder<'a> {
                 "{kind:?} {name} is already declared in {} line {}; rename one of them",
                 first.file, first.read.line
             );
-            let line = loser.read.line;
-            self.defects.insert(Defect { file: loser.file.into(), line, message, bundle: None, note: false });
+            self.defects.insert(Defect::new(loser.file, loser.read.line, message));
             if kind == Kind::Bundle {
                 self.add_boundary(loser.file, loser.read.path.as_deref());
             }
@@ -253,8 +244,7 @@ impl<'a> CatalogBuilder<'a> {
 
     fn reject(&mut self, kind: Kind, name: &str, candidate: &Candidate<'_>, message: &str) {
         let bundle = (kind == Kind::Bundle).then(|| self.qualify(name));
-        let (file, line, message) = (candidate.file.into(), candidate.read.line, message.to_owned());
-        self.defects.insert(Defect { file, line, message, bundle, note: false });
+        self.defects.insert(Defect { bundle, ..Defect::new(candidate.file, candidate.read.line, message) });
     }
 
     /// The limit for a kind, if it has been reached.
@@ -271,12 +261,12 @@ impl<'a> CatalogBuilder<'a> {
     }
 
     fn last_file(&self, kind: Kind, name: &str) -> Option<&'a str> {
-        let qualified_name = self.qualify(name);
+        let qualified = self.qualify(name);
         match kind {
             Kind::Cluster => self.last.clusters.get(name).map(|item| &*item.file),
             Kind::VariableSet => self.last.variable_sets.iter().find(|item| item.name == name).map(|item| &*item.file),
-            Kind::Bundle => self.last.bundles.get(&qualified_name).map(|item| &*item.file),
-            Kind::RolloutPolicy => self.last.policies.get(&qualified_name).map(|item| &*item.file),
+            Kind::Bundle => self.last.bundles.get(&qualified).map(|item| &*item.file),
+            Kind::RolloutPolicy => self.last.policies.get(&qualified).map(|item| &*item.file),
             Kind::HealthCheck => self.last.health_checks.iter().find(|item| item.name == name).map(|item| &*item.file),
             Kind::Source => self.last.sources.get(name).map(|item| &*item.file),
         }
@@ -285,13 +275,9 @@ impl<'a> CatalogBuilder<'a> {
     fn accept(&mut self, candidate: &Candidate<'_>, item: &Item) {
         match item {
             Item::Cluster(item) => {
-                let item = self.with_location(candidate, item);
-                self.catalog.clusters.insert(item.name.clone(), item);
+                self.catalog.clusters.insert(item.name.clone(), self.with_location(candidate, item));
             }
-            Item::VariableSet(item) => {
-                let item = self.with_location(candidate, item);
-                self.catalog.variable_sets.push(item);
-            }
+            Item::VariableSet(item) => self.catalog.variable_sets.push(self.with_location(candidate, item)),
             Item::Bundle(item) => {
                 let item = self.with_location(candidate, item);
                 self.catalog.bundles.insert(item.full_name(), item);
@@ -300,13 +286,9 @@ impl<'a> CatalogBuilder<'a> {
                 let item = self.with_location(candidate, item);
                 self.catalog.policies.insert(item.full_name(), item);
             }
-            Item::HealthCheck(item) => {
-                let item = self.with_location(candidate, item);
-                self.catalog.health_checks.push(item);
-            }
+            Item::HealthCheck(item) => self.catalog.health_checks.push(self.with_location(candidate, item)),
             Item::Source(item) => {
-                let item = self.with_location(candidate, item);
-                self.catalog.sources.insert(item.name.clone(), item);
+                self.catalog.sources.insert(item.name.clone(), self.with_location(candidate, item));
             }
         }
     }
@@ -318,10 +300,10 @@ impl<'a> CatalogBuilder<'a> {
         item
     }
 
-    /// Keeps the last valid version of a rejected declaration. `why` is given if the reason is not among the document's
-    /// findings.
+    /// Keeps the last valid version of a rejected declaration. `reason` is set if the cause is not among the
+    /// document's findings.
     fn keep_last_valid(&mut self, kind: Kind, name: &str, candidate: &Candidate<'_>, reason: Option<String>) {
-        let qualified_name = self.qualify(name);
+        let qualified = self.qualify(name);
         match kind {
             Kind::Cluster => {
                 let last = self.last.clusters.get(name).cloned();
@@ -331,14 +313,14 @@ impl<'a> CatalogBuilder<'a> {
                 let last = self.last.variable_sets.iter().find(|item| item.name == name);
                 self.catalog.variable_sets.extend(last.cloned());
             }
-            Kind::RolloutPolicy => self.keep_policy(&qualified_name),
+            Kind::RolloutPolicy => self.keep_policy(&qualified),
             Kind::Bundle => {
                 let found = candidate.read.findings.iter().find(|finding| finding.is_defect());
                 let found = found.filter(|_| reason.is_none());
                 let line = found.map_or(candidate.read.line, |finding| finding.line);
                 let reason = found.map(|finding| finding.message.clone()).or(reason);
                 let reason = reason.unwrap_or_else(|| "the declaration is invalid".into());
-                self.hold(qualified_name, format!("{}:{line}: {reason}", candidate.file));
+                self.hold(qualified, format!("{}:{line}: {reason}", candidate.file));
                 self.add_boundary(candidate.file, candidate.read.path.as_deref());
             }
             Kind::HealthCheck => {
@@ -352,17 +334,17 @@ impl<'a> CatalogBuilder<'a> {
         }
     }
 
-    fn keep_policy(&mut self, qualified_name: &str) {
-        if let Some(last) = self.last.policies.get(qualified_name) {
-            self.catalog.policies.insert(qualified_name.into(), last.clone());
+    fn keep_policy(&mut self, qualified: &str) {
+        if let Some(last) = self.last.policies.get(qualified) {
+            self.catalog.policies.insert(qualified.into(), last.clone());
         }
     }
 
-    fn hold(&mut self, qualified_name: String, reason: String) {
-        if let Some(last) = self.last.bundles.get(&qualified_name) {
-            self.catalog.bundles.insert(qualified_name.clone(), last.clone());
+    fn hold(&mut self, qualified: String, reason: String) {
+        if let Some(last) = self.last.bundles.get(&qualified) {
+            self.catalog.bundles.insert(qualified.clone(), last.clone());
         }
-        self.catalog.held.insert(qualified_name, sanitize(&reason, limits::DEFECT_BYTES_MAX));
+        self.catalog.held.insert(qualified, sanitize(&reason, limits::DEFECT_BYTES_MAX));
     }
 
     /// Drops kept declarations that the source is no longer permitted to have.
@@ -403,21 +385,20 @@ impl<'a> CatalogBuilder<'a> {
                 self.catalog.sources.insert(name.clone(), item.clone());
             }
         }
-        for (qualified_name, item) in &last.policies {
-            if files.contains_key(&*item.file) && !self.catalog.policies.contains_key(qualified_name) {
-                self.keep_policy(qualified_name);
+        for (qualified, item) in &last.policies {
+            if files.contains_key(&*item.file) && !self.catalog.policies.contains_key(qualified) {
+                self.keep_policy(qualified);
             }
         }
-        for (qualified_name, item) in &last.bundles {
-            let known =
-                self.catalog.bundles.contains_key(qualified_name) || self.catalog.held.contains_key(qualified_name);
+        for (qualified, item) in &last.bundles {
+            let known = self.catalog.bundles.contains_key(qualified) || self.catalog.held.contains_key(qualified);
             if let Some(reason) = files.get(&*item.file).filter(|_| !known) {
                 let location =
                     if reason.line == 0 { reason.file.clone() } else { format!("{}:{}", reason.file, reason.line) };
-                self.hold(qualified_name.clone(), format!("{location}: {}", reason.message));
+                self.hold(qualified.clone(), format!("{location}: {}", reason.message));
                 // Status finds the reason for a hold through the defect that names the bundle.
                 self.defects.remove(reason);
-                self.defects.insert(reason.clone().with_held_bundle(qualified_name));
+                self.defects.insert(reason.clone().with_held_bundle(qualified));
             }
         }
     }

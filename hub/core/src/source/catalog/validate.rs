@@ -105,10 +105,8 @@ impl<S> Findings<'_, S> {
         }
         self.at_most(&field_path("names"), check.names.len(), limits::HEALTH_CHECK_NAMES_MAX);
         if let Some(empty) = check.names.iter().position(String::is_empty) {
-            self.defect(
-                &field_path(&format!("names.{empty}")),
-                "`names` has an empty entry; omit `names` to select all objects",
-            );
+            let message = "`names` has an empty entry; omit `names` to select all objects";
+            self.defect(&field_path(&format!("names.{empty}")), message);
         }
         self.selector(&field_path("selector"), &check.selector);
         for (field, text) in [("healthy", Some(&check.healthy)), ("degraded", check.degraded.as_ref())] {
@@ -309,10 +307,8 @@ fn variables(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec
             if !spec.variables.contains_key(name) {
                 let known: Vec<&str> = spec.variables.keys().map(String::as_str).collect();
                 let message = crate::source::yaml::unknown("variable", name, &known);
-                findings.defect(
-                    &path,
-                    format!("the override sets a variable that is not in the bundle's variables: {message}"),
-                );
+                let message = format!("the override sets a variable that is not in the bundle's variables: {message}");
+                findings.defect(&path, message);
             }
         }
     }

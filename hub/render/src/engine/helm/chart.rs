@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_core::source::catalog::Defect;
-use hub_core::source::yaml::{self, Data, Node};
+use hub_core::source::yaml::{self, Node};
 use proto_model::limits;
 
 use super::archive::{ChartBudget, unpack};
@@ -111,11 +111,11 @@ impl Chart {
             |prefix: &str| prefix.is_empty() || path.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('/'));
         let locations = self.locations.iter().filter(|(prefix, _)| contains_path(prefix));
         let Some((prefix, location)) = locations.max_by_key(|(prefix, _)| prefix.len()) else {
-            return Defect { line, ..at_file(path, message) };
+            return Defect::new(path, line, message);
         };
         let inside = path[prefix.len()..].trim_start_matches('/');
         match location {
-            ChartLocation::Folder(folder) => Defect { line, ..at_file(&join(folder, inside), message) },
+            ChartLocation::Folder(folder) => Defect::new(&join(folder, inside), line, message),
             ChartLocation::Archive(file) if line == 0 => at_file(file, format!("{inside}: {message}")),
             ChartLocation::Archive(file) => at_file(file, format!("{inside}:{line}: {message}")),
         }
@@ -243,13 +243,12 @@ fn read_metadata(files: &Files, folder: &str) -> ChartMetadata {
 }
 
 fn dependencies(root: &Node) -> Vec<Dependency> {
-    let Some(Data::List(items)) = root.get("dependencies").map(|node| &node.data) else { return Vec::new() };
     let text = |node: &Node, field| node.get(field).and_then(Node::text).map(ToOwned::to_owned);
     let entry = |node: &Node| {
         let (alias, repository) = (text(node, "alias"), text(node, "repository").unwrap_or_default());
         Some(Dependency { name: text(node, "name")?, alias, repository, line: node.line })
     };
-    items.iter().filter_map(entry).collect()
+    root.list("dependencies").iter().filter_map(entry).collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Extracts the template, line and message from Helm's error output.
 
+use crate::engine::pipeline::number_after;
 use crate::redact::{one_line, redact};
 
 /// The template that failed, as Helm names it, and the line (0 if unknown). `None` if the error names no chart file.
@@ -23,12 +24,7 @@ fn file_and_line(word: &str) -> Option<(String, u32)> {
 
 /// The line number in a YAML parse error; 0 if there is none.
 pub(super) fn yaml_line(text: &str) -> u32 {
-    let after = text.split("yaml: line ").nth(1).unwrap_or_default();
-    after
-        .split(|character: char| !character.is_ascii_digit())
-        .next()
-        .and_then(|line| line.parse().ok())
-        .unwrap_or_default()
+    number_after(text, "yaml: line ").unwrap_or_default()
 }
 
 /// The redacted error on one line, without Helm's warnings and its `--debug` hint.

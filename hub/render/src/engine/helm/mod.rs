@@ -22,7 +22,7 @@ use crate::engine::early_binding::EarlyVariables;
 use crate::engine::input::{self, Files, Read, archive_path, below};
 use crate::engine::pipeline::{run_error, write_error};
 use crate::engine::providers;
-use crate::error::{RenderError, at_file};
+use crate::error::{RenderError, at_file, ok_if_empty};
 use crate::exec::{Failure, Runner, Tool, WorkDir};
 use crate::manifest::document::Manifest;
 use crate::manifest::output;
@@ -139,7 +139,7 @@ fn reject_ciphertext(helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Ve
     for field in helm.values.iter().filter_map(|values| sops::find(&Json::Object(values.clone()))) {
         defects.push(chart.defect("Chart.yaml", 0, format!("the inline value {field} {}", sops::REFUSAL)));
     }
-    if defects.is_empty() { Ok(()) } else { Err(defects) }
+    ok_if_empty(defects)
 }
 
 /// Rejects Git LFS pointers in every file that Helm loads, because a template can read any of them.
@@ -148,7 +148,7 @@ fn reject_lfs_pointers(chart: &Chart) -> Result<(), Vec<Defect>> {
     let pointers = chart.files.iter().filter(|(path, bytes)| input::is_lfs_pointer(bytes) && !ignored.is_ignored(path));
     let message = format!("{}, or list it in .helmignore", input::LFS_POINTER_ERROR);
     let defects: Vec<Defect> = pointers.map(|(path, _)| chart.defect(path, 1, message.clone())).collect();
-    if defects.is_empty() { Ok(()) } else { Err(defects) }
+    ok_if_empty(defects)
 }
 
 fn calls(bytes: &[u8], message: &[&'static str]) -> Vec<(u32, &'static str)> {
@@ -165,7 +165,7 @@ fn check_lookups(helm: &Helm, chart: &Chart, notes: &mut Vec<Defect>) -> Result<
         let defects: Vec<Defect> =
             found("the template calls lookup, but the bundle has `lookup: refuse`; set `lookup: empty` to allow it")
                 .collect();
-        return if defects.is_empty() { Ok(()) } else { Err(defects) };
+        return ok_if_empty(defects);
     }
     if !helm.is_lookup_explicit {
         let message = "lookup returns nothing, as with `helm template`; pass existing objects through values if needed";
@@ -207,12 +207,11 @@ fn write_inputs(
     let mut values_files: BTreeMap<String, Vec<u8>> = BTreeMap::new();
     for (number, path) in helm.values_files.iter().enumerate() {
         let Some(bytes) = files.get(path) else {
-            return Err(
-                vec![at_file(path, "the values file is not in the source; commit it, or correct its path")].into()
-            );
+            let message = "the values file is not in the source; commit it, or correct its path";
+            return Err(vec![at_file(path, message)].into());
         };
         let bound = if early.may_be_in(bytes) {
-            early.values_file(bytes).map_err(|(line, reason)| vec![Defect { line, ..at_file(path, reason) }])?
+            early.values_file(bytes).map_err(|(line, reason)| vec![Defect::new(path, line, reason)])?
         } else {
             bytes.to_vec()
         };

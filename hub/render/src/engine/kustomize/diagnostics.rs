@@ -1,5 +1,6 @@
 //! Extracts the cause from Kustomize's errors, which are long chains with the cause at the end.
 
+use crate::engine::pipeline::number_after;
 use crate::redact::{one_line, redact};
 
 /// Kustomize's error for a kustomization with `helmCharts`.
@@ -22,12 +23,7 @@ pub(super) fn names(text: &str) -> Vec<&str> {
 
 /// The line number in a YAML parse error; 0 if there is none.
 pub(super) fn yaml_line(text: &str) -> u32 {
-    let after = text.split("Kustomization: yaml: line ").nth(1).unwrap_or_default();
-    after
-        .split(|character: char| !character.is_ascii_digit())
-        .next()
-        .and_then(|line| line.parse().ok())
-        .unwrap_or_default()
+    number_after(text, "Kustomization: yaml: line ").unwrap_or_default()
 }
 
 /// The redacted error, reworded for the common cases.

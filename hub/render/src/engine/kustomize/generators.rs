@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use hub_core::desired::sops;
 use hub_core::source::catalog::Defect;
-use hub_core::source::yaml::{Data, Node};
+use hub_core::source::yaml::Node;
 
 use super::graph::Kustomization;
 use crate::engine::early_binding::EarlyVariables;
 use crate::engine::input::{Files, resolve};
-use crate::error::at_file;
+use crate::error::{at_file, ok_if_empty};
 
 const GENERATORS: [&str; 2] = ["configMapGenerator", "secretGenerator"];
 
@@ -19,12 +19,9 @@ const GENERATORS: [&str; 2] = ["configMapGenerator", "secretGenerator"];
 /// it, so that substituted text is never scanned again.
 pub(super) fn bind(parsed: &[Kustomization], files: &mut Files, early: &EarlyVariables<'_>) -> Result<(), Vec<Defect>> {
     let (mut bound, mut defects) = (Files::new(), Vec::new());
-    let named = parsed.iter().flat_map(|kustomization| {
-        kustomization.root_generators().flat_map(|generator| sources(kustomization, generator))
-    });
     // Records whether any generator reads the file as an env file, whose number of lines must not change.
     let mut read: BTreeMap<String, bool> = BTreeMap::new();
-    for (path, is_env) in named {
+    for (path, is_env) in all_sources(parsed) {
         *read.entry(path).or_default() |= is_env;
     }
     for (path, is_env) in read {
@@ -41,37 +38,28 @@ pub(super) fn bind(parsed: &[Kustomization], files: &mut Files, early: &EarlyVar
         }
     }
     files.extend(bound);
-    if defects.is_empty() { Ok(()) } else { Err(defects) }
+    ok_if_empty(defects)
 }
 
 /// Refuses encrypted files that generators read, which names them better than the check of the output.
 pub(super) fn reject_ciphertext(parsed: &[Kustomization], files: &Files) -> Result<(), Vec<Defect>> {
-    let named = parsed.iter().flat_map(|kustomization| {
-        kustomization.root_generators().flat_map(|generator| sources(kustomization, generator))
-    });
     let is_encrypted =
         |path: &String| files.get(path).is_some_and(|bytes| sops::in_text(&String::from_utf8_lossy(bytes)));
-    let paths = named.collect::<BTreeMap<_, _>>().into_keys();
-    let defects: Vec<Defect> = paths.filter(is_encrypted).map(|path| at_file(&path, sops::REFUSAL)).collect();
-    if defects.is_empty() { Ok(()) } else { Err(defects) }
+    let paths = all_sources(parsed).collect::<BTreeMap<_, _>>().into_keys();
+    ok_if_empty(paths.filter(is_encrypted).map(|path| at_file(&path, sops::REFUSAL)).collect())
 }
 
-impl Kustomization {
-    fn root_generators(&self) -> impl Iterator<Item = &Node> {
-        GENERATORS.iter().filter_map(|field| self.root.get(field)).flat_map(items)
-    }
-}
-
-fn items(node: &Node) -> &[Node] {
-    match &node.data {
-        Data::List(items) => items,
-        _ => &[],
-    }
+/// The files that all generators read, and whether each is an env file.
+fn all_sources(parsed: &[Kustomization]) -> impl Iterator<Item = (String, bool)> {
+    parsed.iter().flat_map(|kustomization| {
+        let generators = GENERATORS.iter().flat_map(|field| kustomization.root.list(field));
+        generators.flat_map(|generator| sources(kustomization, generator))
+    })
 }
 
 /// The files that a generator reads, and whether each is an env file.
 fn sources(kustomization: &Kustomization, generator: &Node) -> Vec<(String, bool)> {
-    let list = |field| generator.get(field).map(items).unwrap_or_default().iter().filter_map(Node::text);
+    let list = |field| generator.list(field).iter().filter_map(Node::text);
     let files = list("files").map(|text| (text.split_once('=').map_or(text, |(_, path)| path), false));
     let envs = list("envs").chain(generator.get("env").and_then(Node::text)).map(|path| (path, true));
     files.chain(envs).filter_map(|(path, is_env)| Some((resolve(&kustomization.folder, path)?, is_env))).collect()

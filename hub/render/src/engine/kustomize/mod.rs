@@ -29,9 +29,8 @@ pub(crate) fn objects(
 ) -> Result<Vec<Manifest>, RenderError> {
     let mut files = input::collect(input, read, |_| true)?;
     let Some(file) = graph::file_of(&files, root) else {
-        return Err(
-            vec![at_file(root, "the folder has no kustomization.yaml; add one, or choose another folder")].into()
-        );
+        let message = "the folder has no kustomization.yaml; add one, or choose another folder";
+        return Err(vec![at_file(root, message)].into());
     };
     runner.programs.require(Tool::Kustomize, &file)?;
     let all = graph::kustomizations(&files, root);
@@ -54,7 +53,7 @@ pub(crate) fn objects(
         let text = localize::original_paths(&work_dir.strip(text));
         let location = diagnostics::names(&text).into_iter().rev().find_map(|name| graph::find(&all, &files, name));
         let (file, line) = location.unwrap_or_else(|| (file.clone(), diagnostics::yaml_line(&text)));
-        vec![Defect { line, ..at_file(&file, diagnostics::message(&text)) }].into()
+        vec![Defect::new(&file, line, diagnostics::message(&text))].into()
     })?;
     Ok(output::read("kustomize", &stdout, |_| file.clone())?)
 }

@@ -36,48 +36,28 @@ pub struct Assessment {
 }
 
 impl Assessment {
+    fn new(health: Health, message: String) -> Self {
+        Self { health, message, finished: None, lacks_status: false, storage_class: None }
+    }
+
     #[must_use]
     pub fn healthy() -> Self {
-        Self {
-            health: Health::Healthy,
-            message: String::new(),
-            finished: None,
-            lacks_status: false,
-            storage_class: None,
-        }
+        Self::new(Health::Healthy, String::new())
     }
 
     #[must_use]
     pub fn unknown(message: impl Into<String>) -> Self {
-        Self {
-            health: Health::Unknown,
-            message: message.into(),
-            finished: None,
-            lacks_status: false,
-            storage_class: None,
-        }
+        Self::new(Health::Unknown, message.into())
     }
 
     #[must_use]
     pub fn progressing(message: impl Into<String>) -> Self {
-        Self {
-            health: Health::Progressing,
-            message: message.into(),
-            finished: None,
-            lacks_status: false,
-            storage_class: None,
-        }
+        Self::new(Health::Progressing, message.into())
     }
 
     #[must_use]
     pub fn degraded(message: impl Into<String>) -> Self {
-        Self {
-            health: Health::Degraded,
-            message: message.into(),
-            finished: None,
-            lacks_status: false,
-            storage_class: None,
-        }
+        Self::new(Health::Degraded, message.into())
     }
 }
 

@@ -38,10 +38,8 @@ impl BundleReconciler<'_> {
                 if let Some((namespace, release)) = self.helm_release() {
                     foreign_owners.retain(|owner| !owner.is_of_helm_release(namespace, release));
                 }
-                self.continue_adoption(
-                    identity,
-                    Adoption { live: Box::new(live.clone()), foreign_owners: foreign_owners.into() },
-                );
+                let adoption = Adoption { live: Box::new(live.clone()), foreign_owners: foreign_owners.into() };
+                self.continue_adoption(identity, adoption);
             }
             _ => self.reject_foreign(identity, owner::conflict_message(ownership, identity).unwrap_or_default()),
         }
@@ -194,10 +192,8 @@ impl BundleReconciler<'_> {
     }
 
     pub(super) fn yield_to_bundle(&mut self, identity: &Identity, other: String) {
-        self.reject_foreign(
-            identity,
-            owner::conflict_message(&Ownership::OtherBundle(other), identity).unwrap_or_default(),
-        );
+        let message = owner::conflict_message(&Ownership::OtherBundle(other), identity).unwrap_or_default();
+        self.reject_foreign(identity, message);
     }
 
     /// Reports that the object has another owner, and checks again after a delay.

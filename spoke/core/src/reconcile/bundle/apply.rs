@@ -35,13 +35,9 @@ impl BundleReconciler<'_> {
             desired.namespace_exists = true;
             self.discovery.retry_now(self.bundles, self.queue, Reason::NoSuchNamespace, self.now);
         } else {
-            let retry = RetryState::failed(
-                previous.as_ref(),
-                Operation::CreateNamespace,
-                &into_failure(outcome),
-                self.name,
-                self.now,
-            );
+            let failure = into_failure(outcome);
+            let retry =
+                RetryState::failed(previous.as_ref(), Operation::CreateNamespace, &failure, self.name, self.now);
             desired.namespace_retry = Some(retry);
         }
     }
@@ -107,11 +103,8 @@ impl BundleReconciler<'_> {
             // An autoscaler may have been added or removed since the last check.
             object.is_autoscaled = None;
         }
-        self.send(
-            identity,
-            Action::Apply(applied),
-            Op::Apply { manifest, manager: self.field_manager(), dry_run: false },
-        );
+        let op = Op::Apply { manifest, manager: self.field_manager(), dry_run: false };
+        self.send(identity, Action::Apply(applied), op);
     }
 
     pub(super) fn on_apply(&mut self, identity: &Identity, applied: AppliedState, outcome: Outcome) {

@@ -103,12 +103,8 @@ impl BundleReconciler<'_> {
         object.drift.record_conflict(&object.observed, live, &manager, &manifest, self.now);
         if let Some(message) = object.conflict_message() {
             report::record_object_event(&mut self.env, name, identity, object, EventReason::CONTESTED, message);
-            self.env.record_event(
-                EventSubject::Status,
-                name,
-                EventReason::CONTESTED,
-                &format!("{name}: {identity} {message}"),
-            );
+            let summary = format!("{name}: {identity} {message}");
+            self.env.record_event(EventSubject::Status, name, EventReason::CONTESTED, &summary);
         }
     }
 

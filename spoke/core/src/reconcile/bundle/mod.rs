@@ -153,14 +153,12 @@ impl<'a> BundleReconciler<'a> {
         let are_dependencies_met = problems.is_empty();
         let are_kinds_settled =
             self.discovery.discover(&mut self.env, self.bundles, self.requests, self.name, &mut problems);
+        let namespace = settings.namespace.as_ref();
         let inputs = StepInputs {
             now: self.now,
             drift: settings.drift,
             may_apply: are_kinds_settled && are_dependencies_met,
-            may_create_namespace: !settings
-                .namespace
-                .as_ref()
-                .is_some_and(|own| self.owners().provides_namespace(self.name, own)),
+            may_create_namespace: !namespace.is_some_and(|own| self.owners().provides_namespace(self.name, own)),
             budget: self.requests.step_budget() + limits::STEPS_AHEAD_MAX,
             is_removal: false,
         };

@@ -144,13 +144,8 @@ impl BundleReconciler<'_> {
                 // `replace: orphan` keeps the object's dependents for its successor.
                 let orphan =
                     object.needs_recreate() && object.policy().replace_policy(&identity.kind) == Replace::Orphan;
-                let op = Op::Delete {
-                    identity: identity.clone(),
-                    version: object.tracked.version.clone(),
-                    uid,
-                    resource_version,
-                    orphan,
-                };
+                let version = object.tracked.version.clone();
+                let op = Op::Delete { identity: identity.clone(), version, uid, resource_version, orphan };
                 self.send(identity, Action::Delete, op);
             }
             PruneVerdict::Gone | PruneVerdict::Release => {
@@ -162,12 +157,8 @@ impl BundleReconciler<'_> {
                     self.untrack(identity);
                 } else {
                     self.update_object(identity, |object| (object.needs_get, object.recreate) = (true, false));
-                    self.block(
-                        identity,
-                        Operation::Apply,
-                        "cannot be recreated: it no longer has this bundle's owner marks".into(),
-                        false,
-                    );
+                    let message = "cannot be recreated: it no longer has this bundle's owner marks";
+                    self.block(identity, Operation::Apply, message.into(), false);
                 }
             }
             PruneVerdict::Keep => self.remove_owner_marks(live),
@@ -272,8 +263,7 @@ fn wait_for_transfer(object: &mut ObjectState, identity: &Identity, new_owner: &
     // An object that this bundle never applied may not be its to transfer, and then the new owner may never touch it.
     let is_unproven = object.tracked.uid.is_none() || object.tracked.previous_owner == Some(PreviousOwner::People);
     object.needs_get = object.retry.is_some() || object.observed == LiveState::Foreign || is_unproven;
-    // The same text as in `object::prune`, so that the report does not alternate between the two.
-    let message = format!("is moving to bundle {new_owner}, which has not adopted it yet");
+    let message = prune::awaiting_adoption(new_owner);
     object.retry = Some(RetryState {
         is_final: false,
         ..RetryState::blocked(None, Operation::Delete, message, true, &identity.name, now)

@@ -70,11 +70,8 @@ impl BundleReconciler<'_> {
                 return;
             }
             self.update_object(&identity, |object| object.storage_class.due_at = None);
-            let class = Identity {
-                kind: GroupKind::of("storage.k8s.io/v1", "StorageClass"),
-                namespace: String::new(),
-                name: class,
-            };
+            let kind = GroupKind::of("storage.k8s.io/v1", "StorageClass");
+            let class = Identity { kind, namespace: String::new(), name: class };
             let request = Request::Object { bundle: self.name.to_owned(), identity, action: Action::GetStorageClass };
             self.requests.send(&mut self.env, self.bundles, request, Op::Get { identity: class, version: "v1".into() });
         }

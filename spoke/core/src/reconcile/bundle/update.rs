@@ -87,12 +87,8 @@ impl BundleReconciler<'_> {
         };
         let is_manual = |entry: Entry<'_>| managed_fields::is_deployment_tool(entry.manager());
         if !live.object.as_ref().is_some_and(|body| managed_fields::own_list_items(body, is_manual)) {
-            return self.patch_managed_fields(
-                identity,
-                mode,
-                &live,
-                Some(&TakeoverScope { manifest, defaulted: Json::Null }),
-            );
+            let scope = TakeoverScope { manifest, defaulted: Json::Null };
+            return self.patch_managed_fields(identity, mode, &live, Some(&scope));
         }
         // Live values that a newly created object would also have are server defaults, not someone's choice.
         let as_new = manifest::as_new_object(self.name, identity, manifest.clone());
@@ -141,19 +137,14 @@ impl BundleReconciler<'_> {
         let moved = match (previous_owner, &live.object, mode) {
             (Some(previous_owner), Some(body), UpdateMode::Apply(_)) => {
                 let is_of_release = self.is_of_helm_release(live);
-                let is_previous_manager = |entry: Entry<'_>| match &previous_owner {
+                let is_previous = |entry: Entry<'_>| match &previous_owner {
                     PreviousOwner::Bundle(bundle) => entry.is_applied_by(&names::field_manager(bundle)),
                     // As with `helm upgrade`, fields that were added by hand stay.
                     PreviousOwner::People if is_of_release && entry.manager().starts_with("kubectl") => false,
                     PreviousOwner::People => managed_fields::is_deployment_tool(entry.manager()),
                 };
-                managed_fields::after_takeover(
-                    body,
-                    &manager,
-                    &api_version(identity, &live.version),
-                    scope,
-                    is_previous_manager,
-                )
+                let version = api_version(identity, &live.version);
+                managed_fields::after_takeover(body, &manager, &version, scope, is_previous)
             }
             // A field that was removed from Git is removed even if someone has also applied it by hand.
             (None, Some(body), UpdateMode::Apply(ApplyReason::Content)) => self
@@ -222,11 +213,8 @@ impl BundleReconciler<'_> {
     }
 
     pub(super) fn fail_update(&mut self, identity: &Identity, mode: UpdateMode, failure: &Failure) {
-        self.fail(
-            identity,
-            if mode == UpdateMode::Preflight { Operation::Preflight } else { Operation::Apply },
-            failure,
-        );
+        let operation = if mode == UpdateMode::Preflight { Operation::Preflight } else { Operation::Apply };
+        self.fail(identity, operation, failure);
     }
 }
 
