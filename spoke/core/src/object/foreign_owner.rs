@@ -71,13 +71,8 @@ pub(crate) fn foreign_owners(live: &Json) -> Vec<ForeignOwner> {
         let (name_key, namespace_key) = (format!("{group}/name"), format!("{group}/namespace"));
         if let Some(name) = label(&name_key) {
             let owner_namespace = label(&namespace_key).unwrap_or_default();
-            add(
-                format!("Flux {flux} {owner_namespace}/{name}"),
-                kind(&format!("{group}/{version}"), flux),
-                owner_namespace,
-                name,
-                &[],
-            );
+            let description = format!("Flux {flux} {owner_namespace}/{name}");
+            add(description, kind(&format!("{group}/{version}"), flux), owner_namespace, name, &[]);
         }
     }
     if let Some(id) = annotation("objectset.rio.cattle.io/id") {
@@ -99,9 +94,7 @@ pub(crate) fn foreign_owners(live: &Json) -> Vec<ForeignOwner> {
 
 /// Whether an Argo CD component manages any of the object's fields.
 fn is_managed_by_argo(live: &Json) -> bool {
-    let entries = live.pointer("/metadata/managedFields").and_then(Json::as_array);
-    let mut managers = entries.into_iter().flatten().filter_map(|entry| entry.get("manager").and_then(Json::as_str));
-    managers.any(|manager| manager.starts_with("argocd-"))
+    super::managed_fields::entries(live).any(|entry| entry.manager().starts_with("argocd-"))
 }
 
 #[cfg(test)]
