@@ -29,7 +29,6 @@ macro_rules! generated {
     ($(#[$doc:meta])* $name:ident, $package:literal) => {
         $(#[$doc])*
         #[allow(
-            missing_docs,
             unreachable_pub,
             unused_qualifications,
             clippy::all,

@@ -1,7 +1,6 @@
 //! Tests a running spoke from inside its cluster: the admin socket, suspensions without a hub, Events and the status
 //! ConfigMap.
 #![allow(
-    missing_docs,
     unreachable_pub,
     dead_code,
     clippy::unwrap_used,

@@ -1,6 +1,5 @@
 //! Tests a spoke against a fake hub over real TLS: joining, streaming, certificate renewal and reconnecting.
 #![allow(
-    missing_docs,
     unreachable_pub,
     clippy::unwrap_used,
     clippy::expect_used,

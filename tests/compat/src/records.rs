@@ -22,7 +22,6 @@ const FILE: &str = "records.cbor.zst";
 
 /// The format of a record. Inventories and packs carry the name of their bundle.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "each is the format of that name")]
 pub enum Format {
     Ledger,
     Inventory(String),

@@ -5,7 +5,6 @@
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
-    missing_docs,
     reason = "every case is a test: it fails by panicking, and its name documents it"
 )]
 
