@@ -6,10 +6,12 @@
 //! - [`leader`] batches commands, reports and plans into log entries.
 //! - [`sync`] runs the hub's side of a spoke's stream.
 //! - [`status`] derives the views for operators, and [`simulate`] dry-runs a rollout.
+//! - [`history`] derives the long-term record of each log entry.
 //!
 //! The crate uses no async runtime, clock, file, network or randomness. Callers pass in the time.
 
 pub mod desired;
+pub mod history;
 pub mod leader;
 pub mod planner;
 pub mod simulate;

@@ -158,7 +158,7 @@ pub(super) fn cluster_leaving(name: &str, count: usize, deletes_objects: bool) -
     }
 }
 
-pub(super) fn cluster_left(name: &str) -> String {
+pub(crate) fn cluster_left(name: &str) -> String {
     format!("cluster {name} has left the fleet")
 }
 
@@ -197,7 +197,7 @@ pub(super) fn scope_name(cluster: &str, scope: &str) -> String {
     if scope == CLUSTER { cluster.to_owned() } else { format!("{scope} in {cluster}") }
 }
 
-pub(super) fn suspension_expired(cluster: &str, scope: &str) -> String {
+pub(crate) fn suspension_expired(cluster: &str, scope: &str) -> String {
     format!("the suspension of {} is over", scope_name(cluster, scope))
 }
 

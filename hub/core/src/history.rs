@@ -1,0 +1,186 @@
+//! The fleet's long-term history: commits, rollout events, operator actions and assignments.
+//!
+//! [`derive()`] computes the [`Record`] of one log entry, with the same result on every replica. A replica stores the
+//! records of one or more [`Span`]s of the log. Each span begins with a *baseline*: a record that holds all assignments
+//! instead of the changed ones.
+//!
+//! **Invariant:** the serde names in this module are a stored format, versioned by [`FORMAT`].
+
+mod assignments;
+mod events;
+mod rollouts;
+mod spans;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roaring::RoaringBitmap;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+pub use spans::{Missing, Segment, Span, Spans, Wanted};
+
+use crate::state::Fleet;
+use crate::state::command::{Bits, Command, Entry};
+
+pub const FORMAT: u8 = 1;
+
+/// The history of one log entry, or a baseline.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Record {
+    /// The revision of `Fleet` after the entry.
+    pub revision: u64,
+    pub at_unix_millis: u64,
+    /// Oldest first.
+    pub events: Vec<Event>,
+    /// The names of new clusters. A number keeps its name for a whole epoch, but a restored hub may reuse it.
+    pub clusters: BTreeMap<u32, String>,
+    /// By full bundle name.
+    pub assignments: BTreeMap<String, Vec<Assigned>>,
+}
+
+/// Clusters that were assigned the same commit of a bundle at the same time.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Assigned {
+    /// `None` if the bundle was removed from these clusters; empty if the commit is unknown.
+    pub commit: Option<String>,
+    /// 0 if the assignment is older than the history.
+    pub at_unix_millis: u64,
+    pub clusters: Bits,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EventKind {
+    #[default]
+    Commit,
+    Rollout,
+    /// A record of the audit log.
+    OperatorAction,
+}
+
+/// Fields that do not apply are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Event {
+    /// Its position in the record, which stays the same when earlier events are pruned.
+    pub number: u32,
+    pub at_unix_millis: u64,
+    pub kind: EventKind,
+    pub message: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub source: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub commit: String,
+    /// Only a commit can concern several bundles.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub bundles: Vec<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub cluster: String,
+    pub actor: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+}
+
+/// The record of an entry that turned `before` into `after`. `None` for most entries, such as reports.
+#[must_use]
+pub fn derive(before: &Fleet, entry: &Entry, after: &Fleet) -> Option<Record> {
+    let mut record = Record { revision: after.revision, at_unix_millis: after.at_unix_millis, ..Record::default() };
+    record.events = events::commits(before, entry, after);
+    record.events.extend(events::audit(before, entry, after));
+    for name in affected_bundles(before, entry, after) {
+        let (old, new) = (before.bundles.get(name).map(|one| &**one), after.bundles.get(name).map(|one| &**one));
+        record.events.extend(rollouts::events(after, name, old, new));
+        let changes = assignments::changes(after, name, old, new);
+        if !changes.is_empty() {
+            record.assignments.insert(name.to_owned(), changes);
+        }
+    }
+    for (event, number) in record.events.iter_mut().zip(0..) {
+        (event.number, event.at_unix_millis) = (number, after.at_unix_millis);
+    }
+    record.clusters.extend(after.names.range(before.next_number..).map(|(number, name)| (*number, name.clone())));
+    let is_empty = record.events.is_empty() && record.clusters.is_empty() && record.assignments.is_empty();
+    (!is_empty).then_some(record)
+}
+
+/// The bundles that an entry may have changed. Frequent commands name theirs, which saves comparing all of them.
+fn affected_bundles<'a>(before: &'a Fleet, entry: &'a Entry, after: &'a Fleet) -> BTreeSet<&'a str> {
+    let mut names = BTreeSet::new();
+    if before.bundles.ptr_eq(&after.bundles) {
+        return names;
+    }
+    for command in &entry.commands {
+        match command {
+            Command::Observe(reports) => names.extend(reports.bundles.iter().map(String::as_str)),
+            Command::Move(moves) => names.extend([moves.bundle.as_str()]),
+            Command::Pass(_) | Command::Attach { .. } => {}
+            _ => return before.bundles.keys().chain(after.bundles.keys()).map(String::as_str).collect(),
+        }
+    }
+    names
+}
+
+/// A baseline for a history that starts at this state: its assignments, and the events that `Fleet` still remembers.
+#[must_use]
+pub fn seed(fleet: &Fleet) -> Record {
+    let current = fleet.bundles.iter().map(|(name, bundle)| (name.clone(), assignments::current(fleet, name, bundle)));
+    Record {
+        revision: fleet.revision,
+        at_unix_millis: fleet.at_unix_millis,
+        events: events::remembered(fleet),
+        clusters: fleet.names.iter().map(|(number, name)| (*number, name.clone())).collect(),
+        assignments: current.filter(|(_, assigned)| !assigned.is_empty()).collect(),
+    }
+}
+
+/// Folds a baseline and the records after it, oldest first, into a baseline without events.
+#[must_use]
+pub fn compact(records: Vec<Record>) -> Record {
+    let (revision, at_unix_millis) = records.last().map_or((0, 0), |last| (last.revision, last.at_unix_millis));
+    let mut baseline = Record { revision, at_unix_millis, ..Record::default() };
+    let mut decided: BTreeMap<String, RoaringBitmap> = BTreeMap::new();
+    for record in records.into_iter().rev() {
+        baseline.clusters.extend(record.clusters);
+        for (bundle, groups) in record.assignments {
+            let decided = decided.entry(bundle.clone()).or_default();
+            for mut group in groups {
+                group.clusters.0 -= &*decided;
+                *decided |= &group.clusters.0;
+                if group.commit.is_some() && !group.clusters.is_empty() {
+                    baseline.assignments.entry(bundle.clone()).or_default().push(group);
+                }
+            }
+        }
+    }
+    baseline
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum DecodeError {
+    #[error("the history has format {0}, but this version reads only format {FORMAT}; upgrade this replica")]
+    Format(u8),
+    #[error("cannot decode a history record: {0}")]
+    Invalid(String),
+}
+
+/// Encodes a value for the disk or for another replica: a format byte followed by CBOR with field names.
+#[must_use]
+pub fn encode(value: &impl Serialize) -> Vec<u8> {
+    let mut out = vec![FORMAT];
+    // Serializing plain data to memory cannot fail, and a truncated value would not decode.
+    let _ = ciborium::into_writer(value, &mut out);
+    out
+}
+
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
+    match bytes.split_first() {
+        Some((&FORMAT, rest)) => ciborium::from_reader(rest).map_err(|error| DecodeError::Invalid(error.to_string())),
+        Some((&other, _)) => Err(DecodeError::Format(other)),
+        None => Err(DecodeError::Invalid("no data".into())),
+    }
+}
+
+fn source_of(bundle: &str) -> &str {
+    bundle.split('/').next().unwrap_or_default()
+}
