@@ -1,4 +1,6 @@
-//! Client for the hub's control API. Authenticates with the operator's certificate and fails over between replicas.
+//! Client for the hub's operator APIs. Authenticates with the operator's certificate and fails over between replicas.
+
+mod pages;
 
 use std::error::Error as _;
 use std::time::{Duration, Instant};
@@ -12,6 +14,7 @@ use proto_wire::control::{
     BackupPart, BackupRequest, Cluster, DiffRequest, DiffResponse, ExecuteRequest, ExecuteResponse, ExplainRequest,
     ExplainResponse, GetRequest, GetResponse, StatusRequest, StatusResponse,
 };
+use proto_wire::status::status_service_client::StatusServiceClient;
 use proto_wire::{LEADERLESS, SERVER_NAME};
 use tokio_stream::{Stream, StreamExt};
 use tonic::codec::Streaming;
@@ -21,6 +24,8 @@ use tonic::{Code, Response};
 use crate::context::Context;
 use crate::error::Error;
 use crate::output;
+
+pub use pages::Page;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -33,7 +38,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 pub struct Client {
     context: Context,
-    connection: Option<(String, ControlClient<Channel>)>,
+    connection: Option<(String, Channel)>,
     /// The highest applied index seen so far. It is sent with reads so that another replica never returns older state.
     seen_index: u64,
 }
@@ -135,25 +140,47 @@ impl Client {
         .await
     }
 
-    /// Tries each address in turn until one responds or `RETRY_TIMEOUT` passes. A response from a replica without a
-    /// leader may be stale, so it is used only if no other replica responds.
+    /// Calls `StatusService`. `request` may run more than once, on different replicas. A hub that is too old for the
+    /// call gives [`Error::Unsupported`].
+    pub async fn status_call<T>(
+        &mut self,
+        request: impl AsyncFn(StatusServiceClient<Channel>) -> tonic::Result<Response<T>>,
+    ) -> Result<T, Error> {
+        self.call_any_replica(|channel, _| request(StatusServiceClient::new(channel))).await
+    }
+
+    /// Calls `Control`.
     async fn call<T, F, A>(&mut self, request: F) -> Result<T, Error>
     where
         F: Fn(ControlClient<Channel>, u64) -> A,
+        A: Future<Output = Result<Response<T>, tonic::Status>>,
+    {
+        self.call_any_replica(|channel, seen_index| {
+            let client = ControlClient::new(channel).max_decoding_message_size(limits::CONTROL_RESPONSE_BYTES_MAX);
+            request(client, seen_index)
+        })
+        .await
+    }
+
+    /// Tries each address in turn until one responds or `RETRY_TIMEOUT` passes. A response from a replica without a
+    /// leader may be stale, so it is used only if no other replica responds.
+    async fn call_any_replica<T, F, A>(&mut self, request: F) -> Result<T, Error>
+    where
+        F: Fn(Channel, u64) -> A,
         A: Future<Output = Result<Response<T>, tonic::Status>>,
     {
         let started = Instant::now();
         loop {
             let (mut reasons, mut stale) = (Vec::new(), None);
             for address in self.addresses() {
-                let client = match self.connect(&address).await {
-                    Ok(client) => client,
+                let channel = match self.connect(&address).await {
+                    Ok(channel) => channel,
                     Err(reason) => {
                         reasons.push(format!("{address}: {reason}"));
                         continue;
                     }
                 };
-                match with_timeout(RESPONSE_TIMEOUT, request(client, self.seen_index)).await {
+                match with_timeout(RESPONSE_TIMEOUT, request(channel, self.seen_index)).await {
                     Ok(response) if response.metadata().contains_key(LEADERLESS) => {
                         self.connection = None;
                         stale.get_or_insert((address, response));
@@ -187,21 +214,20 @@ impl Client {
         last.iter().cloned().chain(others).collect()
     }
 
-    async fn connect(&mut self, address: &str) -> Result<ControlClient<Channel>, String> {
-        if let Some((connected, client)) = &self.connection
+    async fn connect(&mut self, address: &str) -> Result<Channel, String> {
+        if let Some((connected, channel)) = &self.connection
             && connected == address
         {
-            return Ok(client.clone());
+            return Ok(channel.clone());
         }
         let endpoint = self.endpoint(address).map_err(|error| error_chain(&error))?;
         // The endpoint's own timeout covers only TCP. A frozen host can accept the connection and never finish TLS.
         let channel = tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect()).await;
         let channel = channel
             .map_err(|_| format!("connection or TLS handshake timed out after {} s", CONNECT_TIMEOUT.as_secs()))?;
-        let client = ControlClient::new(channel.map_err(|error| error_chain(&error))?)
-            .max_decoding_message_size(limits::CONTROL_RESPONSE_BYTES_MAX);
-        self.connection = Some((address.to_owned(), client.clone()));
-        Ok(client)
+        let channel = channel.map_err(|error| error_chain(&error))?;
+        self.connection = Some((address.to_owned(), channel.clone()));
+        Ok(channel)
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, tonic::transport::Error> {

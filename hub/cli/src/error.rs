@@ -25,6 +25,9 @@ pub enum Error {
     /// The request was rejected, for example because a precondition failed.
     #[error("{0}")]
     Refused(String),
+    /// The hub is older than this program and does not have the call.
+    #[error("the hub does not support this command; upgrade the hub, or use the drover version that matches it")]
+    Unsupported,
     /// The spoke did not answer a live diff request.
     #[error("{0}")]
     SpokeUnavailable(String),
@@ -38,9 +41,7 @@ impl Error {
         match status.code() {
             Code::PermissionDenied | Code::Unauthenticated => Self::Forbidden(message),
             Code::NotFound => Self::NotFound(message),
-            Code::Unimplemented => Self::Refused(format!(
-                "{message}: the hub does not support this command; use the drover version that matches the hub"
-            )),
+            Code::Unimplemented => Self::Unsupported,
             code if message.is_empty() => {
                 Self::Refused(format!("the hub returned {code:?} without a message; check the hub's log"))
             }
@@ -52,7 +53,7 @@ impl Error {
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
-            Self::Refused(_) => 1,
+            Self::Refused(_) | Self::Unsupported => 1,
             Self::Unreachable { .. } => 3,
             Self::Forbidden(_) => 4,
             Self::NotFound(_) => 5,
