@@ -439,6 +439,8 @@ fn schemas_are_up_to_date() {
         ("sources", schemars::schema_for!(document::Sources)),
         ("tokens", schemars::schema_for!(record::Tokens)),
         ("audit", schemars::schema_for!(record::AuditLog)),
+        ("events", schemars::schema_for!(output::history::Events)),
+        ("assignments", schemars::schema_for!(output::history::Assignments)),
         ("explain", schemars::schema_for!(document::Explain)),
         ("diff", schemars::schema_for!(detail::Diff)),
         ("done", schemars::schema_for!(document::Done)),

@@ -35,11 +35,12 @@ use crate::identity::{Authority, Identity, hosts};
 use crate::leader::{LeaderHandle, LeaderLoop, MembershipManager};
 use crate::metrics::Metrics;
 use crate::rendering::RenderService;
-use crate::replicas::{BodySync, PeerConnections, Replicas, StatusSync, consistency};
+use crate::replicas::{BodySync, HistorySync, PeerConnections, Replicas, StatusSync, consistency};
 use crate::runtime::StopSignal;
 use crate::sources::{self, SourceService};
 use crate::spokes::SpokeServer;
 use crate::status::StatusStore;
+use crate::storage::history::History;
 use crate::storage::{BodyCache, DataDir, FleetMachine, LogReader, Raft, gc, write_durably};
 use crate::tls::{self, Acceptor, Certificate};
 
@@ -51,6 +52,7 @@ struct Hub {
     replicas: Replicas,
     bodies: Arc<BodyCache>,
     status: Arc<StatusStore>,
+    history: History,
     leader: LeaderHandle,
     metrics: Arc<Metrics>,
     stop: StopSignal,
@@ -175,7 +177,8 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         LeaderLoop::new(raft.clone(), replicas.clone(), Arc::clone(&bodies), Arc::clone(&status), Arc::clone(&metrics));
     let (stop, stopped) = watch::channel(false);
     let identity = Arc::new(identity);
-    let hub = Hub { identity, raft, replicas, bodies, status, leader, metrics, stop: stopped.clone() };
+    let history = History::new(dir.history(), identity.hub.hub_id.clone(), args.history_retention);
+    let hub = Hub { identity, raft, replicas, bodies, status, history, leader, metrics, stop: stopped.clone() };
     let services = hub.services(renderer(&args, &dir));
     let metrics_address = match args.metrics {
         Some(address) => {
@@ -194,6 +197,8 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes, tls::Limits::default(), metrics);
     let mut tasks = vec![tokio::spawn(renewal)];
     tasks.extend(hub.spawn_tasks(&services));
+    tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
+    tasks.push(tokio::spawn(hub.history_sync().run()));
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
@@ -288,6 +293,10 @@ impl Hub {
         Services { spokes, sources, body_sync, status_sync: StatusSync::new(status, replicas, stop) }
     }
 
+    fn history_sync(&self) -> HistorySync {
+        HistorySync::new(self.history.clone(), self.replicas.clone())
+    }
+
     fn webhooks(&self, services: &Services) -> WebhookServer {
         WebhookServer::new(services.sources.triggers(), self.replicas.clone(), self.metrics.clone(), self.stop.clone())
     }
@@ -317,7 +326,8 @@ impl Hub {
         let control = ControlService::new(identity, bodies, status, replicas, leader, diffs.clone(), stop);
         let Self { replicas, bodies, leader, .. } = self.clone();
         let Services { sources, body_sync, status_sync, .. } = services.clone();
-        let peer = PeerService::new(replicas, bodies, leader, body_sync, status_sync, diffs, sources.triggers());
+        let syncs = (body_sync, status_sync, self.history_sync());
+        let peer = PeerService::new(replicas, bodies, leader, syncs, diffs, sources.triggers());
         // Current state.
         let fleet = FleetQueries::new();
 
@@ -325,7 +335,7 @@ impl Hub {
         let rollouts = RolloutQueries::new();
 
         // Past state.
-        let history = HistoryQueries::new();
+        let history = HistoryQueries::new(self.history.clone(), self.replicas.clone());
 
         // Asked from spokes.
         let objects = ObjectQueries::new();

@@ -175,6 +175,9 @@ pub struct Run {
     /// The kustomize binary, used for kustomizations and patches [default: found in PATH].
     #[arg(long, value_name = "FILE")]
     pub kustomize: Option<PathBuf>,
+    /// How long to keep past events and assignments, such as `90d`. Use the same value on every replica.
+    #[arg(long, value_name = "DURATION", default_value = "400d", value_parser = retention)]
+    pub history_retention: Duration,
     /// Raft timeouts, chosen by the distance between replicas. Use the same value on every replica.
     #[arg(long, value_enum, default_value_t)]
     pub timeouts: Timeouts,
@@ -214,6 +217,10 @@ fn poll(text: &str) -> Result<Duration, String> {
     interval
         .map(|interval| Duration::from_secs(interval.secs))
         .ok_or_else(|| format!("expected a duration from {min}s to {max}s, such as `5m`"))
+}
+
+fn retention(text: &str) -> Result<Duration, String> {
+    proto_model::time::parse_duration(text).map(Duration::from_secs)
 }
 
 /// PEM files with a certificate chain, leaf first, and the leaf's key.

@@ -7,7 +7,7 @@ use clap::Subcommand;
 use proto_wire::control::get_request::What;
 use proto_wire::control::{BundleSummary, Cluster, GetAudit, GetBundles, GetClusters, GetSources, GetTokens, Source};
 
-use super::{records, short};
+use super::{events, records, short};
 use crate::client::Client;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{Output, document, ranking, record};
@@ -43,6 +43,10 @@ pub enum Resource {
         #[command(flatten)]
         output: Output,
     },
+    /// Show past commits, rollout events and operator actions, newest first
+    Events(events::EventsArguments),
+    /// Show the bundles and commits that were assigned to a cluster at a given time
+    Assignments(events::AssignmentsArguments),
 }
 
 pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
@@ -52,6 +56,8 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
         Resource::Sources { .. } => What::Sources(GetSources {}),
         Resource::Tokens { .. } => What::Tokens(GetTokens {}),
         Resource::Audit { .. } => What::Audit(GetAudit {}),
+        Resource::Events(arguments) => return events::events(client, arguments).await,
+        Resource::Assignments(arguments) => return events::assignments(client, arguments).await,
     };
     let response = client.get(request).await?;
     let applied_index = response.applied_index;
@@ -79,6 +85,7 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
             let log = record::AuditLog { applied_index, audit: response.audit.into_iter().map(Into::into).collect() };
             output.show(&log, |display| records::audit_table(&log.audit, display).text(display))?;
         }
+        Resource::Events(_) | Resource::Assignments(_) => {}
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,6 +1,7 @@
 //! Commands that inspect or suspend the clusters and bundles of a running fleet.
 
 pub mod diff;
+pub mod events;
 pub mod explain;
 pub mod get;
 pub mod records;

@@ -5,6 +5,7 @@
 
 pub mod detail;
 pub mod document;
+pub mod history;
 pub mod plan;
 pub mod ranking;
 pub mod record;

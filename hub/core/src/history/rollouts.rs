@@ -98,7 +98,8 @@ impl EventList<'_> {
         for cluster in failed {
             let number = self.fleet.clusters.get(&cluster.0).map(|known| known.number);
             if !old.zip(number).is_some_and(|(old, number)| old.failed.contains(number)) {
-                let event = self.event(rollout, &format!("failed in cluster {}: {}", cluster.0, cluster.reason()), None);
+                let event =
+                    self.event(rollout, &format!("failed in cluster {}: {}", cluster.0, cluster.reason()), None);
                 self.events.push(Event { cluster: cluster.0.clone(), ..event });
             }
         }

@@ -226,7 +226,8 @@ fn finds_only_missing_ranges_within_the_retention() {
     assert_eq!(missing(&[(1, 0, 2), (1, 50, 60)], 0), Some((5, 50, true)));
     assert_eq!(missing(&[(1, 10, 20), (1, 50, 60)], 15), Some((20, 50, false)));
     assert_eq!(missing(&[(1, 5, 20), (2, 200, 210)], 0), Some((20, 100, false)));
-    for (have, since) in [(&[(1, 50, 60)][..], 50), (&[(1, 5, 60)], 0), (&[(2, 200, 210)], 205), (&[], 0)] {
-        assert_eq!(missing(have, since), None, "{have:?}");
+    assert_eq!(missing(&[], 0), None);
+    for (have, since) in [((1, 50, 60), 50), ((1, 5, 60), 0), ((2, 200, 210), 205)] {
+        assert_eq!(missing(&[have], since), None, "{have:?}");
     }
 }

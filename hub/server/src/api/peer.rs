@@ -12,8 +12,8 @@ use proto_wire::peer::command_response::Outcome;
 use proto_wire::peer::peer_server::Peer;
 use proto_wire::peer::{
     AskRequest, AskResponse, Body, ChangeRequest, ChangeResponse, CommandRequest, CommandResponse, Digests, Done,
-    HookRequest, HookResponse, IndexRequest, IndexResponse, LogMessage, Memory, PutResponse, ReadyRequest,
-    ReadyResponse, RememberRequest, ReportRequest, ReportResponse,
+    HistoryRequest, HistoryResponse, HookRequest, HookResponse, IndexRequest, IndexResponse, LogMessage, Memory,
+    PutResponse, ReadyRequest, ReadyResponse, RememberRequest, ReportRequest, ReportResponse,
 };
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
@@ -22,7 +22,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{LiveDiffs, auth, webhooks};
 use crate::leader::{CommandError, LeaderHandle};
-use crate::replicas::{BodySync, Replicas, StatusSync, bodies, report_codec};
+use crate::replicas::{BodySync, HistorySync, Replicas, StatusSync, bodies, report_codec};
 use crate::sources::Triggers;
 use crate::storage::{BodyCache, LogReader};
 
@@ -32,6 +32,7 @@ pub(crate) struct PeerService {
     leader: LeaderHandle,
     body_sync: BodySync,
     status_sync: StatusSync,
+    history_sync: HistorySync,
     diffs: LiveDiffs,
     triggers: Arc<Triggers>,
     log: LogReader,
@@ -42,12 +43,11 @@ impl PeerService {
         replicas: Replicas,
         bodies: Arc<BodyCache>,
         leader: LeaderHandle,
-        body_sync: BodySync,
-        status_sync: StatusSync,
+        (body_sync, status_sync, history_sync): (BodySync, StatusSync, HistorySync),
         diffs: LiveDiffs,
         triggers: Arc<Triggers>,
     ) -> Self {
-        Self { log: replicas.log(), replicas, bodies, leader, body_sync, status_sync, diffs, triggers }
+        Self { log: replicas.log(), replicas, bodies, leader, body_sync, status_sync, history_sync, diffs, triggers }
     }
 
     /// Rejects calls that only the leader can serve. The caller then looks up the current leader.
@@ -166,6 +166,11 @@ impl Peer for PeerService {
         let (out, updates) = mpsc::channel(1);
         tokio::spawn(self.status_sync.clone().send(out));
         Ok(Response::new(ReceiverStream::new(updates)))
+    }
+
+    async fn history(&self, request: Request<HistoryRequest>) -> RpcResult<HistoryResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        self.history_sync.serve(request.into_inner()).await.map(Response::new)
     }
 
     async fn hook(&self, request: Request<HookRequest>) -> RpcResult<HookResponse> {

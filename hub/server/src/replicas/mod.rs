@@ -5,6 +5,7 @@
 pub(crate) mod bodies;
 mod connections;
 pub(crate) mod consistency;
+mod history_sync;
 mod join;
 pub(crate) mod report_codec;
 mod status_sync;
@@ -30,6 +31,7 @@ use consistency::DigestHistory;
 
 pub(crate) use bodies::{BodySync, ReplicaId};
 pub(crate) use connections::{PeerConnections, REMOVED};
+pub(crate) use history_sync::HistorySync;
 pub use join::{ReplicaToken, join};
 pub(crate) use status_sync::StatusSync;
 

@@ -72,6 +72,11 @@ impl DataDir {
         self.root.join("bodies")
     }
 
+    /// Past events and assignments.
+    pub fn history(&self) -> PathBuf {
+        self.root.join("history.redb")
+    }
+
     /// Git mirrors of the sources.
     pub fn sources(&self) -> PathBuf {
         self.root.join("sources")

@@ -1,4 +1,4 @@
-//! A replica's durable state: the data directory, the state machine behind the log, and the body store.
+//! A replica's durable state: the data directory, the state machine behind the log, the body store and the history.
 //!
 //! A body is an immutable blob (an object, variant, catalog or variable table) that the log references by digest.
 
@@ -6,6 +6,7 @@ mod body_cache;
 pub mod data_dir;
 pub mod defects;
 pub(crate) mod gc;
+pub(crate) mod history;
 pub mod state_machine;
 
 pub(crate) use body_cache::{BodyCache, EncodedPart};

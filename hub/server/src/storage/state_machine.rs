@@ -14,6 +14,7 @@ use tokio::task::spawn_blocking;
 use tonic::Status;
 
 use super::data_dir::DataDir;
+use super::history::Journal;
 
 pub type Raft = hub_raft::Raft<FleetMachine>;
 /// The state machine and the index of its last applied entry.
@@ -24,11 +25,13 @@ pub struct FleetMachine {
     fleet: Fleet,
     /// Fleet at the last revision at which replicas compare state digests.
     checkpoint: Option<Arc<Fleet>>,
+    /// An output only: it never affects the state.
+    journal: Journal,
 }
 
 impl FleetMachine {
     pub fn new(fleet: Fleet) -> Self {
-        Self { fleet, checkpoint: None }
+        Self { journal: Journal::new(&fleet), fleet, checkpoint: None }
     }
 
     pub fn into_fleet(self) -> Fleet {
@@ -80,15 +83,19 @@ impl Machine for FleetMachine {
             return Err(Stop(message));
         }
         let outcome = Outcome::of(self.fleet.apply(&entry));
-        if matches!(outcome, Outcome::Done(_))
-            && self.fleet.revision.is_multiple_of(limits::CONSISTENCY_CHECK_REVISIONS)
-        {
-            self.checkpoint = Some(Arc::new(self.fleet.clone()));
+        if matches!(outcome, Outcome::Done(_)) {
+            self.journal.record(&entry, &self.fleet);
+            if self.fleet.revision.is_multiple_of(limits::CONSISTENCY_CHECK_REVISIONS) {
+                self.checkpoint = Some(Arc::new(self.fleet.clone()));
+            }
         }
         serde_json::to_vec(&outcome).map_err(|error| Stop(error.to_string()))
     }
 
     fn snapshot(&self) -> Vec<u8> {
+        // A restart does not replay the entries in a snapshot, so their history should be on disk first. Snapshots are
+        // built in the background, and this wait is limited.
+        self.journal.flush();
         self.fleet.encode()
     }
 
@@ -120,6 +127,10 @@ impl FleetState {
     /// Fleet at the last revision at which replicas compare state digests.
     pub fn checkpoint(&self) -> Option<Arc<Fleet>> {
         self.machine.checkpoint.clone()
+    }
+
+    pub(crate) fn journal(&self) -> Journal {
+        self.machine.journal.clone()
     }
 }
 

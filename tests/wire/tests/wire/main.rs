@@ -9,6 +9,7 @@ mod failure_budget;
 mod fences;
 mod git;
 mod handshake;
+mod history;
 mod holds;
 mod join_tokens;
 mod large_fleet;

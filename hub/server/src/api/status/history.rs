@@ -1,24 +1,198 @@
 //! Serves queries about past events and assignments.
 
-use proto_wire::status as wire;
+use std::collections::BTreeSet;
+
+use hub_core::history::{Event, EventKind, Span, Spans};
+use hub_core::source::selector::Selector;
+use hub_core::state::Fleet;
+use proto_model::limits;
+use proto_model::time::utc;
+use proto_wire::{Timestamp, status as wire, timestamp};
+use tonic::Status;
 
 use super::Reply;
+use super::paging::Page;
+use crate::api::read::read;
+use crate::replicas::Replicas;
+use crate::runtime::unix_millis;
+use crate::storage::history::{EventFilter, EventKey, FoundEvent, History, Reader};
 
-pub(crate) struct HistoryQueries {}
+pub(crate) struct HistoryQueries {
+    history: History,
+    replicas: Replicas,
+}
 
 impl HistoryQueries {
-    pub(crate) fn new() -> Self {
-        Self {}
+    pub(crate) fn new(history: History, replicas: Replicas) -> Self {
+        Self { history, replicas }
     }
 
-    pub(super) async fn list_events(&self, _request: wire::ListEventsRequest) -> Reply<wire::ListEventsResponse> {
-        Err(tonic::Status::unimplemented("ListEvents"))
+    pub(super) async fn list_events(&self, request: wire::ListEventsRequest) -> Reply<wire::ListEventsResponse> {
+        self.query(move |fleet, reader| list_events(fleet, reader, &request)).await
     }
 
     pub(super) async fn list_assignments(
         &self,
-        _request: wire::ListAssignmentsRequest,
+        request: wire::ListAssignmentsRequest,
     ) -> Reply<wire::ListAssignmentsResponse> {
-        Err(tonic::Status::unimplemented("ListAssignments"))
+        self.query(move |fleet, reader| list_assignments(fleet, reader, &request)).await
     }
+
+    /// Answers from a history that includes every write that the leader has acknowledged.
+    async fn query<T: Send + 'static>(
+        &self,
+        answer: impl FnOnce(&Fleet, &Reader) -> Result<T, Status> + Send + 'static,
+    ) -> Reply<T> {
+        let history = self.history.clone();
+        read(&self.replicas, 0, move |state| {
+            let store = history.flushed(&state.journal())?;
+            answer(state.fleet(), &store.read()?)
+        })
+        .await
+    }
+}
+
+fn list_events(
+    fleet: &Fleet,
+    reader: &Reader,
+    request: &wire::ListEventsRequest,
+) -> Result<wire::ListEventsResponse, Status> {
+    let query = wire::ListEventsRequest { page_size: 0, page_token: String::new(), ..request.clone() };
+    let page = Page::<EventKey>::new(request.page_size, &request.page_token, &query)?;
+    let kinds = request.kinds.iter().map(|kind| parse_kind(*kind)).collect::<Result<Vec<_>, _>>()?;
+    let selector: Selector = request.selector.parse().map_err(Status::invalid_argument)?;
+    let start_unix_millis = parse_time("start_time", request.start_time.as_ref())?.unwrap_or(0);
+    let end_unix_millis = parse_time("end_time", request.end_time.as_ref())?.unwrap_or(u64::MAX);
+    if start_unix_millis > end_unix_millis {
+        let (start, end) = (utc(start_unix_millis), utc(end_unix_millis));
+        return Err(Status::invalid_argument(format!("the start time {start} is after the end time {end}")));
+    }
+    let bundles = resolve_bundles(fleet, reader, &request.bundles)?;
+    request.clusters.iter().try_for_each(|cluster| check_cluster(fleet, reader, cluster))?;
+    let clusters: BTreeSet<&String> = request.clusters.iter().collect();
+    let is_selected = |name: &str| fleet.clusters.get(name).is_some_and(|cluster| selector.matches(&cluster.labels()));
+    let matches = |event: &Event| {
+        (kinds.is_empty() || kinds.contains(&event.kind))
+            && (bundles.is_empty() || event.bundles.iter().any(|bundle| bundles.contains(bundle)))
+            && (clusters.is_empty() || clusters.contains(&event.cluster))
+            && (request.selector.trim().is_empty() || is_selected(&event.cluster))
+    };
+    let filter = EventFilter { start_unix_millis, end_unix_millis, before: page.after, matches: &matches };
+    // One more than a page tells whether another page follows.
+    let size = usize::try_from(request.page_size).ok().filter(|size| *size > 0);
+    let found = reader.events(&filter, size.unwrap_or(limits::PAGE_ITEMS_DEFAULT).min(limits::PAGE_ITEMS_MAX) + 1)?;
+    let (events, next_page_token) = page.fill(found.into_iter().map(|found| (found.key, to_wire(found))));
+    let history_start_time = reader.spans().all().last().and_then(|newest| timestamp(newest.start_unix_millis));
+    Ok(wire::ListEventsResponse { events, next_page_token, history_start_time })
+}
+
+fn list_assignments(
+    fleet: &Fleet,
+    reader: &Reader,
+    request: &wire::ListAssignmentsRequest,
+) -> Result<wire::ListAssignmentsResponse, Status> {
+    let query = wire::ListAssignmentsRequest { page_size: 0, page_token: String::new(), ..request.clone() };
+    let page = Page::<String>::new(request.page_size, &request.page_token, &query)?;
+    let time = parse_time("time", request.time.as_ref())?;
+    if let Some(time) = time.filter(|time| *time > unix_millis() + limits::HISTORY_FUTURE_SECS_MAX * 1_000) {
+        return Err(Status::out_of_range(format!("{} is in the future; omit the time to get the present", utc(time))));
+    }
+    check_cluster(fleet, reader, &request.cluster)?;
+    let bundles =
+        if request.bundles.is_empty() { reader.bundles()? } else { resolve_bundles(fleet, reader, &request.bundles)? };
+    let bundles = bundles.into_iter().filter(|bundle| Some(bundle) > page.after.as_ref());
+    let time = time.unwrap_or(u64::MAX);
+    let found = reader.assignments(span_at(reader.spans(), time)?, &request.cluster, bundles, time)?;
+    let (assignments, next_page_token) = page.fill(found.into_iter().map(|(bundle, assigned)| {
+        let (commit, assign_time) = (assigned.commit.unwrap_or_default(), timestamp(assigned.at_unix_millis));
+        (bundle.clone(), wire::Assignment { bundle, commit, assign_time })
+    }));
+    Ok(wire::ListAssignmentsResponse { assignments, next_page_token })
+}
+
+fn span_at(spans: &Spans, time: u64) -> Result<Span, Status> {
+    spans.at(time).ok_or_else(|| {
+        let next = spans.all().iter().find(|span| span.start_unix_millis > time);
+        // Rounded up, so that the time in the message is one that the history covers.
+        let next = next.map(|span| utc(span.start_unix_millis.next_multiple_of(1_000)));
+        Status::out_of_range(match (spans.started_by(time), next) {
+            (_, None) => "the history is empty; try again once the hub has read its source".to_owned(),
+            (None, Some(start)) => format!("the history starts at {start}; choose that time or a later one"),
+            (Some(earlier), Some(end)) => {
+                format!("the history has a gap from {} to {end}; choose another time", utc(earlier.end_unix_millis))
+            }
+        })
+    })
+}
+
+fn parse_kind(number: i32) -> Result<EventKind, Status> {
+    match wire::EventKind::try_from(number) {
+        Ok(wire::EventKind::Commit) => Ok(EventKind::Commit),
+        Ok(wire::EventKind::Rollout) => Ok(EventKind::Rollout),
+        Ok(wire::EventKind::OperatorAction) => Ok(EventKind::OperatorAction),
+        Ok(wire::EventKind::Unspecified) | Err(_) => Err(Status::invalid_argument(format!(
+            "kinds contains {number}; use EVENT_KIND_COMMIT, EVENT_KIND_ROLLOUT or EVENT_KIND_OPERATOR_ACTION"
+        ))),
+    }
+}
+
+fn parse_time(field: &str, time: Option<&Timestamp>) -> Result<Option<u64>, Status> {
+    if time.is_some_and(|time| !(0..1_000_000_000).contains(&time.nanos)) {
+        return Err(Status::invalid_argument(format!("{field}.nanos must be from 0 to 999,999,999")));
+    }
+    Ok(time.map(proto_wire::unix_millis))
+}
+
+/// Limits how much of a request an error repeats.
+fn quoted(name: &str) -> String {
+    format!("{:?}", name.chars().take(200).collect::<String>())
+}
+
+fn check_cluster(fleet: &Fleet, reader: &Reader, name: &str) -> Result<(), Status> {
+    if name.is_empty() {
+        return Err(Status::invalid_argument("the cluster name is empty"));
+    }
+    if fleet.clusters.contains_key(name) || reader.knows_cluster(name)? {
+        return Ok(());
+    }
+    Err(Status::not_found(format!(
+        "there is no cluster {} in the fleet or its history; `drover get clusters` lists the clusters",
+        quoted(name)
+    )))
+}
+
+/// The full names of bundles that exist or once existed.
+fn resolve_bundles(fleet: &Fleet, reader: &Reader, names: &[String]) -> Result<BTreeSet<String>, Status> {
+    if names.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let mut known = reader.bundles()?;
+    known.extend(fleet.bundles.keys().cloned());
+    let resolve = |name: &String| {
+        let is_named = |full: &&String| *full == name || full.split_once('/').is_some_and(|(_, short)| short == name);
+        let mut found = known.iter().filter(is_named);
+        match (found.next(), found.next()) {
+            (Some(full), None) => Ok(full.clone()),
+            (Some(one), Some(other)) => Err(Status::invalid_argument(format!(
+                "bundle {name} is ambiguous; give its full name, such as {one} or {other}"
+            ))),
+            (None, _) => Err(Status::not_found(format!(
+                "there is no bundle {} in the fleet or its history; `drover get bundles` lists the bundles",
+                quoted(name)
+            ))),
+        }
+    };
+    names.iter().collect::<BTreeSet<_>>().into_iter().map(resolve).collect()
+}
+
+fn to_wire(FoundEvent { id, event, .. }: FoundEvent) -> wire::Event {
+    let Event { at_unix_millis, kind, message, source, commit, bundles, cluster, actor, reason, .. } = event;
+    let kind = match kind {
+        EventKind::Commit => wire::EventKind::Commit,
+        EventKind::Rollout => wire::EventKind::Rollout,
+        EventKind::OperatorAction => wire::EventKind::OperatorAction,
+    };
+    let bundle = <[String; 1]>::try_from(bundles).map(|[only]| only).unwrap_or_default();
+    let (time, kind) = (timestamp(at_unix_millis), kind.into());
+    wire::Event { id, time, kind, message, source, commit, bundle, cluster, actor, reason }
 }

@@ -1,0 +1,111 @@
+//! JSON documents for `drover get events` and `drover get assignments`. The compatibility rules of [`super::document`]
+//! apply.
+
+use proto_wire::{Timestamp, status as wire, unix_millis};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::non_empty;
+use super::time::rfc3339;
+
+/// Output of `drover get events`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Events {
+    /// The history is complete from this time on; null if it is empty.
+    pub history_start: Option<String>,
+    /// Whether `--limit` left older events out.
+    pub has_more: bool,
+    /// Events, newest first.
+    pub events: Vec<Event>,
+}
+
+/// An entry of the fleet's history, and one line of `-o jsonl`. Fields that do not apply are null.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Event {
+    /// Unique, and the same on every replica.
+    pub id: String,
+    /// When it happened.
+    pub at: Option<String>,
+    /// One of: commit, rollout, operator (a record of the audit log).
+    pub kind: String,
+    /// Description of the event.
+    pub message: String,
+    /// Name of the Git source.
+    pub source: Option<String>,
+    /// Full commit id.
+    pub commit: Option<String>,
+    /// Full name of the bundle, if the event concerns exactly one.
+    pub bundle: Option<String>,
+    /// Name of the cluster.
+    pub cluster: Option<String>,
+    /// The name in the operator's certificate, or drover-hub.
+    pub actor: String,
+    /// The operator's `--reason`.
+    pub reason: Option<String>,
+    /// `at`, for the table.
+    #[serde(skip)]
+    pub unix_millis: u64,
+}
+
+/// Output of `drover get assignments`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Assignments {
+    /// Name of the cluster.
+    pub cluster: String,
+    /// The time given with `--at`; null for the present.
+    pub at: Option<String>,
+    /// Assignments, sorted by bundle.
+    pub assignments: Vec<Assignment>,
+}
+
+/// A bundle that was assigned to the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Assignment {
+    /// Full name of the bundle.
+    pub bundle: String,
+    /// The commit that introduced the assigned content; null if unknown.
+    pub commit: Option<String>,
+    /// When it was assigned; null if that was before the history began.
+    pub assigned: Option<String>,
+    /// `assigned`, for the table.
+    #[serde(skip)]
+    pub assigned_unix_millis: u64,
+}
+
+/// 0 for an absent time.
+#[must_use]
+pub fn millis(time: Option<Timestamp>) -> u64 {
+    time.as_ref().map_or(0, unix_millis)
+}
+
+impl From<wire::Event> for Event {
+    fn from(event: wire::Event) -> Self {
+        let kind = match event.kind() {
+            wire::EventKind::Commit => "commit",
+            wire::EventKind::Rollout => "rollout",
+            wire::EventKind::OperatorAction => "operator",
+            wire::EventKind::Unspecified => "unknown",
+        };
+        Self {
+            id: event.id,
+            at: rfc3339(millis(event.time)),
+            kind: kind.into(),
+            message: event.message,
+            source: non_empty(&event.source),
+            commit: non_empty(&event.commit),
+            bundle: non_empty(&event.bundle),
+            cluster: non_empty(&event.cluster),
+            actor: event.actor,
+            reason: non_empty(&event.reason),
+            unix_millis: millis(event.time),
+        }
+    }
+}
+
+impl From<wire::Assignment> for Assignment {
+    fn from(assignment: wire::Assignment) -> Self {
+        let assigned_unix_millis = millis(assignment.assign_time);
+        let (commit, assigned) = (non_empty(&assignment.commit), rfc3339(assigned_unix_millis));
+        Self { bundle: assignment.bundle, commit, assigned, assigned_unix_millis }
+    }
+}

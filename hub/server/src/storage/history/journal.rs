@@ -1,0 +1,101 @@
+//! Holds the history records of applied entries until they are on disk.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hub_core::history::{self, Record};
+use hub_core::state::Fleet;
+use hub_core::state::command::Entry;
+use parking_lot::{Condvar, Mutex};
+use proto_model::limits;
+use tokio::sync::Notify;
+
+/// Clones share one journal. Its lock is never held during I/O.
+#[derive(Clone)]
+pub(crate) struct Journal(Arc<Shared>);
+
+struct Shared {
+    state: Mutex<State>,
+    urged: Notify,
+    written: Condvar,
+}
+
+struct State {
+    pending: Batch,
+    /// The revision and the time of the last write.
+    written: Option<(u64, Instant)>,
+    /// The highest revision that a caller of [`Journal::flush`] has waited for.
+    awaited: u64,
+}
+
+/// The records of all entries between two states.
+#[derive(Clone)]
+pub(super) struct Batch {
+    /// The source of a baseline, if the stored history does not reach this state.
+    pub(super) from: Fleet,
+    pub(super) to: Fleet,
+    pub(super) records: Vec<Arc<Record>>,
+}
+
+impl Journal {
+    pub(crate) fn new(fleet: &Fleet) -> Self {
+        let pending = Batch { from: fleet.clone(), to: fleet.clone(), records: Vec::new() };
+        let state = Mutex::new(State { pending, written: None, awaited: 0 });
+        Self(Arc::new(Shared { state, urged: Notify::new(), written: Condvar::new() }))
+    }
+
+    /// Records an entry that was applied, with the resulting state.
+    pub(crate) fn record(&self, entry: &Entry, after: &Fleet) {
+        let pending = &mut self.0.state.lock().pending;
+        let before = std::mem::replace(&mut pending.to, after.clone());
+        let Some(record) = history::derive(&before, entry, after) else { return };
+        if pending.records.len() >= limits::HISTORY_PENDING_RECORDS_MAX {
+            // This leaves a gap in the stored spans, which another replica can fill.
+            pending.records.clear();
+            pending.from = before;
+        }
+        pending.records.push(Arc::new(record));
+    }
+
+    /// Waits, for a limited time, until all entries recorded so far are on disk. Returns whether they are.
+    pub(crate) fn flush(&self) -> bool {
+        let deadline = Instant::now() + Duration::from_secs(limits::HISTORY_FLUSH_SECS_MAX);
+        let mut state = self.0.state.lock();
+        let revision = state.pending.to.revision;
+        state.awaited = revision;
+        while state.written.is_none_or(|(written, _)| written < revision) {
+            self.0.urged.notify_one();
+            if self.0.written.wait_until(&mut state, deadline).timed_out() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Resolves when a caller waits for a write.
+    pub(super) async fn urged(&self) {
+        self.0.urged.notified().await;
+    }
+
+    /// The pending batch, if it is worth a write. It stays in the journal until [`Self::written`].
+    pub(super) fn due(&self) -> Option<Batch> {
+        let state = self.0.state.lock();
+        let is_due = state.written.is_none_or(|(revision, at)| {
+            let is_old = at.elapsed() >= Duration::from_secs(limits::HISTORY_IDLE_WRITE_SECS);
+            let is_wanted = is_old || state.awaited > revision || !state.pending.records.is_empty();
+            is_wanted && state.pending.to.revision > revision
+        });
+        is_due.then(|| state.pending.clone())
+    }
+
+    pub(super) fn written(&self, batch: Batch) {
+        let mut state = self.0.state.lock();
+        let revision = batch.to.revision;
+        state.pending.records.retain(|record| record.revision > revision);
+        if state.pending.from.revision < revision {
+            state.pending.from = batch.to;
+        }
+        state.written = Some((revision, Instant::now()));
+        self.0.written.notify_all();
+    }
+}

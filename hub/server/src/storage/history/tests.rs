@@ -1,0 +1,279 @@
+//! Tests of the history's file: restarts, gaps, retention and its format.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::collections::BTreeMap;
+
+use hub_core::desired::publish::{self, DesiredBundle};
+use hub_core::history::{Assigned, Event, EventKind, Record, Segment, Span, Wanted};
+use hub_core::state::Fleet;
+use hub_core::state::command::{Bits, BundleMoves, Command, Entry, OperatorAction, OperatorRequest, Pair};
+use proto_model::Digest;
+use redb::{Database, ReadableDatabase as _, ReadableTable as _};
+use tempfile::TempDir;
+
+use super::*;
+
+const WEB: &str = "main/web";
+
+/// A state machine whose entries are a second apart.
+struct Machine {
+    fleet: Fleet,
+    journal: Journal,
+}
+
+impl Machine {
+    fn new() -> Self {
+        let mut machine = Self::at(&Fleet::new("h"));
+        let (url, reference, path) = ("/r".into(), "main".into(), String::new());
+        machine.apply(vec![Command::Source { source: "main".into(), url, reference, path, verified: false }]);
+        machine.declare(&["a", "b"]);
+        machine
+    }
+
+    fn at(fleet: &Fleet) -> Self {
+        Self { fleet: fleet.clone(), journal: Journal::new(fleet) }
+    }
+
+    /// Returns the time of the entry.
+    fn apply(&mut self, commands: Vec<Command>) -> u64 {
+        let entry = Entry { parent: self.fleet.revision, at_unix_millis: self.fleet.at_unix_millis + 1_000, commands };
+        self.fleet.apply(&entry).unwrap();
+        self.journal.record(&entry, &self.fleet);
+        entry.at_unix_millis
+    }
+
+    fn declare(&mut self, clusters: &[&str]) {
+        let declared = clusters.iter().map(|name| ((*name).to_owned(), BTreeMap::new())).collect();
+        self.apply(publish::declare(&self.fleet, "main", &declared).into_iter().collect());
+    }
+
+    /// Publishes a commit and assigns it to one cluster.
+    fn deploy(&mut self, commit: &str, cluster: &str) -> u64 {
+        let pair = Pair { variant: Digest::of(commit.as_bytes()), variables: Digest::default() };
+        let goal = vec![(pair, self.fleet.names.keys().copied().collect())];
+        let bundles = [(WEB.to_owned(), DesiredBundle { goal, ..DesiredBundle::default() })].into();
+        let head = publish::Head { source: "main".into(), commit: commit.into(), bundles, ..publish::Head::default() };
+        let mut commands = publish::publish(&self.fleet, &head);
+        let clusters = Bits([self.fleet.clusters[cluster].number].into());
+        commands.push(Command::Move(BundleMoves { bundle: WEB.into(), clusters, ..BundleMoves::default() }));
+        self.apply(commands)
+    }
+
+    fn remove(&mut self, cluster: &str) -> u64 {
+        let action = OperatorAction::RemoveCluster(cluster.into());
+        let request = OperatorRequest { request: "r".into(), actor: "ada".into(), reason: String::new(), action };
+        self.apply(vec![Command::Operator(request)])
+    }
+
+    fn write(&self, store: &Store) {
+        let batch = self.journal.due().unwrap();
+        store.append(&batch).unwrap();
+        self.journal.written(batch);
+    }
+}
+
+fn open(dir: &TempDir, name: &str) -> Store {
+    Store::open(&dir.path().join(name), "h").unwrap()
+}
+
+fn page(store: &Store, before: Option<EventKey>, limit: usize) -> Vec<FoundEvent> {
+    let filter = EventFilter { start_unix_millis: 0, end_unix_millis: u64::MAX, before, matches: &|_| true };
+    store.read().unwrap().events(&filter, limit).unwrap()
+}
+
+fn events(store: &Store) -> Vec<FoundEvent> {
+    page(store, None, usize::MAX)
+}
+
+fn commits(store: &Store) -> Vec<String> {
+    events(store).into_iter().map(|found| found.event.commit).collect()
+}
+
+/// `COMMIT@TIME`, `none`, or `unknown` if the history does not cover the time.
+fn assigned(store: &Store, cluster: &str, time: u64) -> String {
+    let reader = store.read().unwrap();
+    let Some(span) = reader.spans().at(time) else { return "unknown".into() };
+    let found = reader.assignments(span, cluster, reader.bundles().unwrap().into_iter(), time).unwrap().pop();
+    found.map_or("none".into(), |(_, one)| format!("{}@{}", one.commit.unwrap(), one.at_unix_millis))
+}
+
+/// Returns the number of segments copied.
+fn fill(store: &Store, peer: &Store, since_unix_millis: u64) -> usize {
+    let wanted = || Wanted { have: store.read().unwrap().spans().clone(), since_unix_millis };
+    let segments = std::iter::from_fn(|| peer.read().unwrap().missing(&wanted()).unwrap());
+    segments.take(100).fold(0, |count, segment| {
+        store.insert(&segment).unwrap();
+        count + 1
+    })
+}
+
+#[test]
+fn survives_a_restart_and_ignores_the_replayed_log() {
+    let dir = TempDir::new().unwrap();
+    let run = |commits: &[&str]| {
+        let (mut machine, store) = (Machine::new(), open(&dir, "own"));
+        for commit in commits {
+            machine.deploy(commit, "a");
+        }
+        machine.write(&store);
+        (machine, store)
+    };
+    let before = events(&run(&["c1", "c2"]).1);
+    assert_eq!(events(&run(&["c1"]).1), before);
+    let (mut machine, store) = run(&["c1", "c2", "c3"]);
+    assert_eq!(events(&store)[1..], before);
+    assert_eq!(page(&store, Some(page(&store, None, 1)[0].key), 1), before[..1]);
+    let answers = [1_999, 2_999, 3_000, 4_500, u64::MAX].map(|time| assigned(&store, "a", time));
+    assert_eq!(answers, ["unknown", "none", "c1@3000", "c2@4000", "c3@5000"]);
+    machine.apply(vec![Command::Pass(1)]);
+    assert!(machine.journal.due().is_none(), "no write without a record");
+}
+
+#[test]
+fn follows_a_name_through_removal_and_a_number_through_a_restore() {
+    let dir = TempDir::new().unwrap();
+    let (mut machine, store) = (Machine::new(), open(&dir, "own"));
+    let first = machine.deploy("c1", "a");
+    let backup = machine.fleet.clone();
+    machine.declare(&["b"]);
+    let removed = machine.remove("a");
+    machine.declare(&["a", "b"]);
+    let second = machine.deploy("c2", "a");
+    machine.apply(vec![Command::Pass(1)]);
+    machine.write(&store);
+
+    let mut restored = Machine::at(&backup.recovered(60_000));
+    restored.declare(&["a", "b", "z"]);
+    assert_eq!(restored.fleet.clusters["z"].number, machine.fleet.clusters["a"].number);
+    let third = restored.deploy("c3", "z");
+    restored.write(&store);
+    let answers = |cluster| [first, removed, second, 30_000, third].map(|time| assigned(&store, cluster, time));
+    assert_eq!(answers("a"), ["c1@3000", "none", "c2@7000", "unknown", "c1@0"]);
+    assert_eq!(answers("z"), ["none", "none", "none", "unknown", "c3@62000"]);
+    assert_eq!(commits(&store), ["c3", "", "c2", "", "c1"], "each event once, and the recovery");
+}
+
+#[test]
+fn fills_gaps_from_a_peer() {
+    let dir = TempDir::new().unwrap();
+    let (mut machine, peer, lagging, late) = (Machine::new(), open(&dir, "1"), open(&dir, "2"), open(&dir, "3"));
+    machine.deploy("c0", "b");
+    lagging.append(&machine.journal.due().unwrap()).unwrap();
+    for number in 1..=limits::HISTORY_SYNC_RECORDS_MAX + 1 {
+        machine.deploy(&format!("c{number}"), "a");
+    }
+    let mut from_snapshot = Machine::at(&machine.fleet);
+    machine.deploy("last", "a");
+    machine.write(&peer);
+    from_snapshot.deploy("last", "a");
+    for store in [&lagging, &late] {
+        store.append(&from_snapshot.journal.due().unwrap()).unwrap();
+        assert_eq!(assigned(store, "a", 5_000), "unknown");
+        assert_eq!(fill(store, &peer, 0), 2);
+        assert_eq!(events(store), events(&peer));
+        assert_eq!(store.read().unwrap().spans(), peer.read().unwrap().spans());
+        assert_eq!([assigned(store, "a", 5_000), assigned(store, "b", u64::MAX)], ["c2@5000", "c0@3000"]);
+    }
+}
+
+#[test]
+fn pruning_keeps_the_baseline_and_nothing_brings_old_records_back() {
+    let dir = TempDir::new().unwrap();
+    let (mut machine, store, peer) = (Machine::new(), open(&dir, "own"), open(&dir, "peer"));
+    for (commit, cluster) in [("c1", "a"), ("c2", "b"), ("c3", "b"), ("c4", "b")] {
+        machine.deploy(commit, cluster);
+    }
+    let replay = machine.journal.due().unwrap();
+    peer.append(&replay).unwrap();
+    store.append(&replay).unwrap();
+    assert!(!store.prune(5_000).unwrap());
+    store.append(&replay).unwrap();
+    assert_eq!(fill(&store, &peer, 5_000), 0);
+    assert_eq!(commits(&store), ["c4", "c3"]);
+    assert_eq!([3_500, 4_999, 5_000].map(|time| assigned(&store, "b", time)), ["unknown", "c2@4000", "c3@5000"]);
+    assert_eq!(assigned(&store, "a", 5_000), "c1@3000");
+
+    // A seeded span replaces the one before it once it covers the whole retention period.
+    machine.deploy("c5", "b");
+    machine.deploy("c6", "b");
+    Machine::at(&machine.fleet).write(&store);
+    assert_eq!(commits(&store), ["c6", "c5", "c4", "c3"]);
+    store.prune(8_000).unwrap();
+    assert_eq!((commits(&store), store.read().unwrap().spans().all().len()), (vec!["c6".to_owned()], 1));
+}
+
+#[test]
+fn refuses_another_format_or_hub_and_keeps_the_file() {
+    let dir = TempDir::new().unwrap();
+    let path = dir.path().join("own");
+    drop(open(&dir, "own"));
+    assert!(matches!(Store::open(&path, "other"), Err(StoreError::OtherHub(_))));
+    let database = Database::open(&path).unwrap();
+    let write = database.begin_write().unwrap();
+    write.open_table(store::META).unwrap().insert("hub", [2_u8, 0].as_slice()).unwrap();
+    write.commit().unwrap();
+    drop(database);
+    for _ in 0..2 {
+        let error = Store::open(&path, "h").err().unwrap().to_string();
+        assert!(error.contains("has format 2") && error.contains("upgrade"), "{error}");
+    }
+}
+
+/// Every row of the file, with its value in hexadecimal.
+fn dump(database: &Database) -> String {
+    let (read, mut text) = (database.begin_read().unwrap(), String::new());
+    macro_rules! tables {
+        ($($table:expr),*) => {$(
+            for row in read.open_table($table).unwrap().iter().unwrap() {
+                let (key, value) = row.unwrap();
+                text += &format!("{} {:?} {}\n", $table, key.value(), hex::encode(value.value()));
+            }
+        )*};
+    }
+    tables!(store::META, store::RECORDS, store::EVENTS, store::ASSIGNMENTS, store::BUNDLES);
+    for row in read.open_table(store::CLUSTERS).unwrap().iter().unwrap() {
+        text += &format!("{} {:?}\n", store::CLUSTERS, row.unwrap().0.value());
+    }
+    text
+}
+
+/// The fixture pins format 1, on disk and between replicas. A change needs a new format that still reads this one.
+#[test]
+fn stored_bytes_match_the_fixture() {
+    let event = |kind, number| Event {
+        number,
+        at_unix_millis: 2_000,
+        kind,
+        message: "m".into(),
+        source: "main".into(),
+        commit: "c1".into(),
+        bundles: vec![WEB.into()],
+        cluster: "a".into(),
+        actor: "ada".into(),
+        reason: "r".into(),
+    };
+    let group = |commit: Option<&str>, cluster: u32| Assigned {
+        commit: commit.map(str::to_owned),
+        at_unix_millis: 2_000,
+        clusters: Bits([cluster].into()),
+    };
+    let record = Record {
+        revision: 8,
+        at_unix_millis: 2_000,
+        events: vec![event(EventKind::Commit, 0), event(EventKind::Rollout, 1), event(EventKind::OperatorAction, 2)],
+        clusters: [(3, "a".to_owned())].into(),
+        assignments: [(WEB.to_owned(), vec![group(None, 2), group(Some("c1"), 3)])].into(),
+    };
+    let span = Span { epoch: 1, first: 7, last: 9, start_unix_millis: 1_000, end_unix_millis: 3_000 };
+    let baseline = Record { revision: 7, at_unix_millis: 1_000, ..Record::default() };
+    let segment = Segment { span, baseline: Some(baseline), records: vec![record] };
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir, "own");
+    store.insert(&segment).unwrap();
+    let wanted = Wanted { have: store.read().unwrap().spans().clone(), since_unix_millis: 5 };
+    drop(store);
+    let mut actual = dump(&Database::open(dir.path().join("own")).unwrap());
+    actual += &format!("request {}\n", hex::encode(hub_core::history::encode(&wanted)));
+    actual += &format!("response {}\n", hex::encode(hub_core::history::encode(&Some(segment))));
+    assert!(actual == include_str!("format-1.txt"), "the bytes changed:\n{actual}END");
+}
