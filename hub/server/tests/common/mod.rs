@@ -87,6 +87,7 @@ impl World {
             helm: None,
             kustomize: None,
             kube_version: hub_render::KUBE_VERSION.into(),
+            history_retention: Duration::from_secs(86_400),
             print_ready: false,
         };
         let fetcher = Fetcher::new(env!("CARGO_BIN_EXE_drover-hub"), [CHILD_ARG]);

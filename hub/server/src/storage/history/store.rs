@@ -134,8 +134,9 @@ pub(crate) struct Store(Database);
 impl Store {
     /// Opens or creates the file. A file of another format or another hub keeps its content.
     pub(super) fn open(path: &Path, hub_id: &str) -> Result<Self> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
-        let store = Self(Builder::new().set_cache_size(limits::HISTORY_CACHE_BYTES).create_file(file)?);
+        // redb would create the file readable for everyone.
+        OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        let store = Self(Builder::new().set_cache_size(limits::HISTORY_CACHE_BYTES).create(path)?);
         let write = store.0.begin_write()?;
         {
             let mut meta = write.open_table(META)?;
