@@ -63,7 +63,19 @@ spec:
       - name: spoke
         image: registry.example.com/drover-spoke:EDIT
         command: [/usr/local/bin/drover-spoke]
-        args: [--dir, /var/lib/drover-spoke/state, --cluster, EDIT]
+        args: [--dir, /var/lib/drover-spoke/state, --cluster, EDIT, --metrics, ":9090"]
+        ports:
+        - {name: metrics, containerPort: 9090}
+        # Neither probe depends on the hub. A restart takes three minutes without an answer, so that a busy node causes none.
+        livenessProbe:
+          httpGet: {path: /healthz, port: metrics}
+          periodSeconds: 30
+          timeoutSeconds: 5
+          failureThreshold: 6
+        readinessProbe:
+          httpGet: {path: /readyz, port: metrics}
+          periodSeconds: 10
+          timeoutSeconds: 5
         env:
         # Needed only for the first join.
         - name: DROVER_TOKEN

@@ -23,7 +23,7 @@ Exit codes:
   5  The cluster, bundle or source was not found
   6  `plan --exit-code`: there are changes
   7  `plan --exit-code`: the deletion guard would block a change
-  8  `diff`: the spoke is disconnected, declined the request or timed out
+  8  `diff`, `get objects`: the spoke is disconnected, declined the request or timed out
 
 Environment:
   NO_COLOR         Disables colours

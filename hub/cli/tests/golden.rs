@@ -441,6 +441,7 @@ fn schemas_are_up_to_date() {
         ("audit", schemars::schema_for!(record::AuditLog)),
         ("explain", schemars::schema_for!(document::Explain)),
         ("diff", schemars::schema_for!(detail::Diff)),
+        ("objects", schemars::schema_for!(hub_cli::fleet::objects::Objects)),
         ("done", schemars::schema_for!(document::Done)),
         ("join-token", schemars::schema_for!(document::JoinToken)),
         ("lint", schemars::schema_for!(document::Lint)),

@@ -38,7 +38,7 @@ use crate::rendering::RenderService;
 use crate::replicas::{BodySync, PeerConnections, Replicas, StatusSync, consistency};
 use crate::runtime::StopSignal;
 use crate::sources::{self, SourceService};
-use crate::spokes::SpokeServer;
+use crate::spokes::{SpokeCaller, SpokeServer};
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, DataDir, FleetMachine, LogReader, Raft, gc, write_durably};
 use crate::tls::{self, Acceptor, Certificate};
@@ -310,14 +310,16 @@ impl Hub {
 
     /// All gRPC services, which share one port.
     fn routes(&self, services: &Services) -> anyhow::Result<Routes> {
-        let diffs = LiveDiffs::new(self.status.clone(), services.spokes.registry(), self.replicas.clone());
+        let spokes = SpokeCaller::new(self.status.clone(), services.spokes.registry(), self.replicas.clone());
         let Self { identity, replicas, leader, metrics, .. } = self.clone();
         let enroll = Arc::new(EnrollService::new(identity, replicas, leader, metrics));
         let Self { identity, replicas, bodies, status, leader, stop, .. } = self.clone();
-        let control = ControlService::new(identity, bodies, status, replicas, leader, diffs.clone(), stop);
+        let control =
+            ControlService::new(identity, bodies, status, replicas, leader, LiveDiffs::new(spokes.clone()), stop);
         let Self { replicas, bodies, leader, .. } = self.clone();
         let Services { sources, body_sync, status_sync, .. } = services.clone();
-        let peer = PeerService::new(replicas, bodies, leader, body_sync, status_sync, diffs, sources.triggers());
+        let peer =
+            PeerService::new(replicas, bodies, leader, body_sync, status_sync, spokes.clone(), sources.triggers());
         // Current state.
         let fleet = FleetQueries::new();
 
@@ -328,7 +330,7 @@ impl Hub {
         let history = HistoryQueries::new();
 
         // Asked from spokes.
-        let objects = ObjectQueries::new();
+        let objects = ObjectQueries::new(spokes);
 
         let status = StatusService { fleet, rollouts, history, objects };
         let reflection = tonic_reflection::server::Builder::configure()

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::annotations::Prune;
 use crate::assign::{Entry, Fence};
 use crate::live_diff::LiveDiffResponse;
+use crate::object_list::{ObjectListResponse, ObjectQuery};
 use crate::report::Report;
 use crate::suspend::Suspensions;
 use crate::{Digest, Identity, RuleVersions};
@@ -45,6 +46,8 @@ pub struct Hello {
     pub recount_version: u32,
     /// The newest [`APPLY_RULES`](crate::variant::APPLY_RULES) that it supports; 0 from a spoke that predates this field.
     pub apply_rules: u32,
+    /// The supported [`crate::object_list::VERSION`], or 0 if the spoke cannot list objects.
+    pub object_list_version: u32,
 }
 
 /// From the hub to a spoke.
@@ -82,6 +85,12 @@ pub enum ToSpoke {
     },
     /// All of the hub's suspensions for this cluster. Replaces the previous list.
     Suspensions(Suspensions),
+    /// Requests one page of a bundle's objects. The spoke replies with [`ToHub::ObjectListResponse`].
+    ObjectListRequest {
+        /// Echoed in the response.
+        id: u64,
+        query: ObjectQuery,
+    },
 }
 
 /// The header of an assignment change.
@@ -192,6 +201,7 @@ pub enum ToHub {
     /// A certificate signing request, PEM, for a renewal.
     Renew(Vec<u8>),
     LiveDiffResponse(LiveDiffResponse),
+    ObjectListResponse(ObjectListResponse),
 }
 
 /// A summary of one ledger entry.

@@ -19,6 +19,7 @@ pub mod limits;
 pub mod live_diff;
 pub mod name;
 pub mod object;
+pub mod object_list;
 pub mod printable;
 pub mod protocol_text;
 pub mod report;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use proto_model::delta::{Recount, ToHub};
 use proto_model::live_diff::LiveDiffResponse;
+use proto_model::object_list::ObjectListResponse;
 use proto_model::{Digest, Report, limits, report};
 
 use crate::chunk::{Assembler, Encoded};
@@ -35,6 +36,7 @@ pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, Wire
         ToHub::Report(report) => (Blob::Report, msg::Report::from(report).encode_to_vec().into()),
         ToHub::Renew(csr) => (Blob::Renew, Bytes::copy_from_slice(csr)),
         ToHub::LiveDiffResponse(answer) => (Blob::Answer, msg::Answer::from(answer).encode_to_vec().into()),
+        ToHub::ObjectListResponse(list) => (Blob::ObjectList, msg::ObjectList::from(list).encode_to_vec().into()),
     };
     at_most(blob.name(), bytes.len(), blob.bytes_max())?;
     Ok(Encoded::blob(blob.wrap(), bytes))
@@ -62,6 +64,7 @@ impl Reader {
             Kind::Report(chunk) => (Blob::Report, chunk),
             Kind::Renew(chunk) => (Blob::Renew, chunk),
             Kind::Answer(chunk) => (Blob::Answer, chunk),
+            Kind::ObjectList(chunk) => (Blob::ObjectList, chunk),
             single => {
                 self.assembler.expect_idle()?;
                 return read_single(single).map(Some);
@@ -80,6 +83,7 @@ enum Blob {
     Report,
     Renew,
     Answer,
+    ObjectList,
 }
 
 impl Blob {
@@ -91,6 +95,7 @@ impl Blob {
             Self::Report => "report",
             Self::Renew => "renew",
             Self::Answer => "answer",
+            Self::ObjectList => "object_list",
         }
     }
 
@@ -102,6 +107,7 @@ impl Blob {
             Self::Report => |chunk| msg::SpokeMessage { kind: Some(Kind::Report(chunk)) },
             Self::Renew => |chunk| msg::SpokeMessage { kind: Some(Kind::Renew(chunk)) },
             Self::Answer => |chunk| msg::SpokeMessage { kind: Some(Kind::Answer(chunk)) },
+            Self::ObjectList => |chunk| msg::SpokeMessage { kind: Some(Kind::ObjectList(chunk)) },
         }
     }
 
@@ -114,6 +120,7 @@ impl Blob {
             Self::Report => limits::SYNC_REPORT_BYTES_MAX,
             Self::Renew => limits::SYNC_CERTIFICATE_BYTES_MAX,
             Self::Answer => limits::SYNC_LIVE_DIFF_BYTES_MAX,
+            Self::ObjectList => limits::SYNC_OBJECT_LIST_BYTES_MAX,
         }
     }
 }
@@ -132,7 +139,13 @@ fn read_single(kind: Kind) -> Result<ToHub, WireError> {
             at_most("nack.message", nack.message.len(), limits::PROBLEM_BYTES_MAX)?;
             ToHub::Nack { generation: nack.generation, message: nack.message }
         }
-        Kind::Holding(_) | Kind::Recount(_) | Kind::Need(_) | Kind::Report(_) | Kind::Renew(_) | Kind::Answer(_) => {
+        Kind::Holding(_)
+        | Kind::Recount(_)
+        | Kind::Need(_)
+        | Kind::Report(_)
+        | Kind::Renew(_)
+        | Kind::Answer(_)
+        | Kind::ObjectList(_) => {
             return Err(WireError::UnknownField("spoke message"));
         }
     })
@@ -153,6 +166,9 @@ fn read_blob(blob: Blob, bytes: Bytes) -> Result<ToHub, WireError> {
         Blob::Report => ToHub::Report(Report::try_from(decode_strict::<msg::Report>(name, bytes)?)?),
         Blob::Answer => {
             ToHub::LiveDiffResponse(LiveDiffResponse::try_from(decode_strict::<msg::Answer>(name, bytes)?)?)
+        }
+        Blob::ObjectList => {
+            ToHub::ObjectListResponse(ObjectListResponse::try_from(decode_strict::<msg::ObjectList>(name, bytes)?)?)
         }
         Blob::Renew if bytes.is_empty() => return Err(WireError::Missing(name)),
         Blob::Renew => ToHub::Renew(bytes.into()),

@@ -7,7 +7,10 @@ use proto_model::limits;
 use proto_model::name::check_full_bundle;
 
 use crate::chunk::{Assembler, Encoded};
-use crate::convert::{WireError, at_most, decode_strict, read_suspensions, required, write_suspensions};
+use crate::convert::{
+    WireError, at_most, decode_strict, read_object_query, read_suspensions, required, write_object_query,
+    write_suspensions,
+};
 use crate::sync as msg;
 use crate::sync::hub_message::Kind;
 
@@ -28,6 +31,11 @@ pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, Wire
         ToSpoke::Refused(refusal) => return Ok(single(Kind::Refused((*refusal).into()))),
         ToSpoke::LiveDiffRequest { id, bundle } => {
             return Ok(single(Kind::Ask(msg::Ask { id: *id, bundle: bundle.clone() })));
+        }
+        ToSpoke::ObjectListRequest { id, query } => {
+            let message = msg::HubMessage { kind: Some(Kind::ObjectQuery(write_object_query(*id, query))) };
+            at_most("object_query", message.encoded_len(), limits::SYNC_MESSAGE_BYTES_MAX)?;
+            return Ok(Encoded::single(message));
         }
         ToSpoke::Delta(delta) => (msg::Delta::from(delta).encode_to_vec().into(), Blob::Delta),
         ToSpoke::Variant(part) => (msg::VariantPart::from(part).encode_to_vec().into(), Blob::Variant),
@@ -78,6 +86,10 @@ impl Reader {
                 self.assembler.expect_idle()?;
                 check_full_bundle(&ask.bundle)?;
                 return received(ToSpoke::LiveDiffRequest { id: ask.id, bundle: ask.bundle });
+            }
+            Kind::ObjectQuery(query) => {
+                self.assembler.expect_idle()?;
+                return received(ToSpoke::ObjectListRequest { id: query.id, query: read_object_query(query)? });
             }
             Kind::Welcome(welcome) => {
                 self.assembler.expect_idle()?;

@@ -164,6 +164,7 @@ fn hello() -> impl Strategy<Value = Hello> {
             suspended: features.2,
             recount_version: features.3,
             apply_rules: features.3 / 2,
+            object_list_version: features.0 / 2,
         })
 }
 

@@ -3,14 +3,15 @@
 //!
 //! Each spoke has three long-running tasks. The event loop (`runtime`) feeds events to the agent and executes its
 //! effects. The reconnect task (`hub`) joins, connects and renews certificates. The [`admin`] socket accepts requests
-//! from operators in the cluster. All decisions about the cluster are made in `spoke_core`, and reconciliation
-//! continues while the hub is unreachable.
+//! from operators in the cluster. An optional fourth task serves metrics and probes (`monitoring`). All decisions about
+//! the cluster are made in `spoke_core`, and reconciliation continues while the hub is unreachable.
 
 mod action_log;
 pub mod admin;
 mod backoff;
 mod hub;
 mod identity;
+mod monitoring;
 mod runtime;
 
 pub use identity::state_dir::DirError;

@@ -84,8 +84,12 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
             _ = interrupt.recv() => {}
         }
     };
-    let config =
-        Config { ask: args.ask.into(), lease_secs: args.lease_secs, ..Config::new(args.dir, args.cluster, token) };
+    let config = Config {
+        ask: args.ask.into(),
+        metrics: args.metrics.unwrap_or_default().0,
+        lease_secs: args.lease_secs,
+        ..Config::new(args.dir, args.cluster, token)
+    };
     Ok(spoke_agent::run(config, cluster, stop).await?)
 }
 

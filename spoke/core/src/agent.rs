@@ -32,6 +32,7 @@ pub use crate::status::overview::RuntimeErrors;
 use crate::status::overview::{self, resolve_bundle_name};
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
+use crate::status::statistics::Statistics;
 use crate::suspension::{self, SuspensionChange, SuspensionManager};
 
 #[derive(Default)]
@@ -108,6 +109,21 @@ impl Agent {
         status.hub.trouble = if status.hub.is_attached { String::new() } else { runtime.hub_error.clone() };
         status.ledger_trouble = overview::ledger_error(&self.lifecycle, &self.store, runtime, now.mono_millis);
         status
+    }
+
+    /// Bundles are counted only while this spoke reconciles them, because a standby's reports are out of date.
+    #[must_use]
+    pub fn statistics(&self) -> Statistics {
+        let mut statistics = Statistics {
+            is_connected: self.session.is_established(),
+            is_ledger_loaded: self.lifecycle.is_ready(),
+            generation: self.store.ledger().fence.generation,
+            ..Statistics::default()
+        };
+        if self.lifecycle.owns_ledger() {
+            self.reconciler.reports().for_each(|report| statistics.count(report));
+        }
+        statistics
     }
 
     /// Explains every object of one bundle or, without a name, the objects of all bundles that need attention.
@@ -192,6 +208,7 @@ impl Agent {
         self.session.send_reports(&mut self.cx, &self.store, |name| self.reconciler.report(name));
         let diff_request = self.session.take_diff_request(&self.store);
         self.with_backend(|backend, env| backend.poll_diff(env, diff_request));
+        self.session.send_object_list(&mut self.cx, &self.store, |query| self.reconciler.list_objects(query));
 
         let is_connected = self.session.is_established();
         if let Some((reason, message)) =
@@ -282,6 +299,7 @@ impl Agent {
             }
             ToSpoke::Suspensions(all) => self.on_hub_suspensions(all),
             ToSpoke::LiveDiffRequest { id, bundle } => self.session.on_diff_request(id, bundle),
+            ToSpoke::ObjectListRequest { id, query } => self.session.on_object_list_request(id, query),
             ToSpoke::Delta(_) | ToSpoke::Variant(_) | ToSpoke::Body(_) => {
                 self.session.on_change_message(&mut self.cx, &mut self.store, message);
             }

@@ -67,6 +67,7 @@ impl Spoke {
             rules: RULES,
             version: "test".into(),
             live_diff_version: live_diff::VERSION,
+            object_list_version: 0,
             suspend_version: suspend::VERSION,
             recount_version: 0,
             apply_rules: 0,

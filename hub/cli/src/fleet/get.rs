@@ -7,7 +7,7 @@ use clap::Subcommand;
 use proto_wire::control::get_request::What;
 use proto_wire::control::{BundleSummary, Cluster, GetAudit, GetBundles, GetClusters, GetSources, GetTokens, Source};
 
-use super::{records, short};
+use super::{objects, records, short};
 use crate::client::Client;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{Output, document, ranking, record};
@@ -28,6 +28,10 @@ pub enum Resource {
         #[command(flatten)]
         output: Output,
     },
+    /// List a bundle's objects in one cluster with their health, worst first
+    ///
+    /// The cluster's spoke answers from memory, and never sends object content. Exits 8 if the spoke does not answer.
+    Objects(objects::Arguments),
     /// List Git sources with their head commit and last fetch
     Sources {
         #[command(flatten)]
@@ -47,6 +51,7 @@ pub enum Resource {
 
 pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     let request = match resource {
+        Resource::Objects(arguments) => return objects::run(client, arguments).await,
         Resource::Clusters { .. } => What::Clusters(GetClusters {}),
         Resource::Bundles { .. } => What::Bundles(GetBundles {}),
         Resource::Sources { .. } => What::Sources(GetSources {}),
@@ -56,6 +61,8 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     let response = client.get(request).await?;
     let applied_index = response.applied_index;
     match resource {
+        // Handled above.
+        Resource::Objects(_) => {}
         Resource::Clusters { output } => {
             let clusters = response.clusters.iter().map(Into::into).collect();
             let table = |display| clusters_table(&response.clusters, display).text(display);

@@ -3,6 +3,7 @@
 pub mod diff;
 pub mod explain;
 pub mod get;
+pub mod objects;
 pub mod records;
 pub mod status;
 pub mod suspend;

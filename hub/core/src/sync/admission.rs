@@ -219,6 +219,7 @@ mod tests {
             rules: RULES,
             version: "1".into(),
             live_diff_version: 0,
+            object_list_version: 0,
             suspend_version: 0,
             suspended: false,
             recount_version: 0,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use proto_model::assign::{self, Entry};
 use proto_model::delta::{Delta, HeldEntry, Hello, Recount, Refusal, ToHub};
 use proto_model::live_diff::LiveDiffResponse;
+use proto_model::object_list::ObjectListResponse;
 use proto_model::{Digest, Fence, Report, Variables, limits, suspend};
 
 use crate::planner::facts::InMemoryFacts;
@@ -106,6 +107,8 @@ pub enum SessionEvent {
     Renew(Vec<u8>),
     /// The response to a live diff request.
     Answer(LiveDiffResponse),
+    /// The response to an object list request.
+    ObjectList(ObjectListResponse),
     /// A protocol violation; the stream must be closed.
     ProtocolError(&'static str),
 }
@@ -270,6 +273,7 @@ impl Session {
             ToHub::Report(report) => Some(SessionEvent::Report(report)),
             ToHub::Renew(csr) => Some(SessionEvent::Renew(csr)),
             ToHub::LiveDiffResponse(answer) => Some(SessionEvent::Answer(answer)),
+            ToHub::ObjectListResponse(list) => Some(SessionEvent::ObjectList(list)),
         }
     }
 

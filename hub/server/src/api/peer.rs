@@ -12,18 +12,20 @@ use proto_wire::peer::command_response::Outcome;
 use proto_wire::peer::peer_server::Peer;
 use proto_wire::peer::{
     AskRequest, AskResponse, Body, ChangeRequest, ChangeResponse, CommandRequest, CommandResponse, Digests, Done,
-    HookRequest, HookResponse, IndexRequest, IndexResponse, LogMessage, Memory, PutResponse, ReadyRequest,
-    ReadyResponse, RememberRequest, ReportRequest, ReportResponse,
+    HookRequest, HookResponse, IndexRequest, IndexResponse, LogMessage, Memory, ObjectsRequest, ObjectsResponse,
+    PutResponse, ReadyRequest, ReadyResponse, RememberRequest, ReportRequest, ReportResponse,
 };
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::status::ObjectQueries;
 use super::{LiveDiffs, auth, webhooks};
 use crate::leader::{CommandError, LeaderHandle};
 use crate::replicas::{BodySync, Replicas, StatusSync, bodies, report_codec};
 use crate::sources::Triggers;
+use crate::spokes::SpokeCaller;
 use crate::storage::{BodyCache, LogReader};
 
 pub(crate) struct PeerService {
@@ -33,6 +35,7 @@ pub(crate) struct PeerService {
     body_sync: BodySync,
     status_sync: StatusSync,
     diffs: LiveDiffs,
+    objects: ObjectQueries,
     triggers: Arc<Triggers>,
     log: LogReader,
 }
@@ -44,10 +47,11 @@ impl PeerService {
         leader: LeaderHandle,
         body_sync: BodySync,
         status_sync: StatusSync,
-        diffs: LiveDiffs,
+        spokes: SpokeCaller,
         triggers: Arc<Triggers>,
     ) -> Self {
-        Self { log: replicas.log(), replicas, bodies, leader, body_sync, status_sync, diffs, triggers }
+        let (diffs, objects) = (LiveDiffs::new(spokes.clone()), ObjectQueries::new(spokes));
+        Self { log: replicas.log(), replicas, bodies, leader, body_sync, status_sync, diffs, objects, triggers }
     }
 
     /// Rejects calls that only the leader can serve. The caller then looks up the current leader.
@@ -180,6 +184,11 @@ impl Peer for PeerService {
         let diff = diff.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let response = self.diffs.diff_local(&diff).await?;
         Ok(Response::new(AskResponse { response: response.encode_to_vec().into() }))
+    }
+
+    async fn objects(&self, request: Request<ObjectsRequest>) -> RpcResult<ObjectsResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        self.objects.list_forwarded(request.into_inner()).await
     }
 }
 

@@ -5,9 +5,10 @@
 //! message is computed from the latest state.
 
 mod admission;
-mod diff_requests;
+mod caller;
 mod outgoing;
 mod registry;
+mod request_queue;
 mod resync;
 mod stream;
 
@@ -30,6 +31,7 @@ use crate::runtime::StopSignal;
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, FleetState, LogReader};
 
+pub(crate) use caller::SpokeCaller;
 pub(crate) use outgoing::Outgoing;
 pub(crate) use registry::SpokeRegistry;
 

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use hub_core::state::SessionId;
 use parking_lot::Mutex;
 use proto_model::delta::Hello;
+use proto_model::live_diff::{self, BundleDiff};
+use proto_model::object_list::{self, ObjectPage, ObjectQuery};
 use tokio::sync::Notify;
 
-use super::diff_requests::DiffRequests;
+use super::request_queue::RequestQueue;
 use crate::runtime::unix_millis;
 use crate::status::StatusStore;
 
@@ -19,13 +21,14 @@ use crate::status::StatusStore;
 #[derive(Debug)]
 pub(crate) struct StreamHandle {
     session: SessionId,
-    /// Makes the stream reread Fleet and its diff requests.
+    /// Makes the stream reread Fleet and its request queues.
     pub(crate) changed: Notify,
     /// Ends the stream, because a newer one replaced it.
     pub(super) displaced: Notify,
-    pub(crate) diffs: DiffRequests,
-    /// The live diff version that the spoke supports.
-    pub(crate) diff_version: u32,
+    /// Live diffs, by bundle.
+    pub(super) diffs: RequestQueue<String, BundleDiff>,
+    /// A queue of its own, so that a slow diff does not delay it.
+    pub(super) object_lists: RequestQueue<ObjectQuery, ObjectPage>,
 }
 
 pub(crate) struct SpokeRegistry {
@@ -52,9 +55,13 @@ impl SpokeRegistry {
         if spoke.stream.as_ref().is_some_and(|open| open.session > session) {
             return None;
         }
-        let (changed, displaced, diffs) = (Notify::new(), Notify::new(), DiffRequests::default());
-        let stream =
-            Arc::new(StreamHandle { session, changed, displaced, diffs, diff_version: hello.live_diff_version });
+        let stream = Arc::new(StreamHandle {
+            session,
+            changed: Notify::new(),
+            displaced: Notify::new(),
+            diffs: RequestQueue::new(hello.live_diff_version >= live_diff::VERSION),
+            object_lists: RequestQueue::new(hello.object_list_version >= object_list::VERSION),
+        });
         if let Some(old) = spoke.stream.replace(Arc::clone(&stream)) {
             old.displaced.notify_one();
         }

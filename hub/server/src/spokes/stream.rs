@@ -62,6 +62,7 @@ pub(super) async fn serve(
             let end = connection.run(&mut inbound, &out).await;
             server.metrics.streams.dec();
             connection.stream.diffs.close();
+            connection.stream.object_lists.close();
             server.registry.detach(&cluster, &connection.stream);
             if !server.log.state().fleet().clusters.contains_key(&cluster) {
                 server.registry.forget(&cluster);
@@ -285,6 +286,8 @@ impl<'a> SpokeStream<'a> {
         let Some(item) = self.session.next(&*self.server.bodies) else {
             if let Some((id, bundle)) = self.stream.diffs.next(Instant::now()) {
                 self.sending = Some(sending(&encoded(&ToSpoke::LiveDiffRequest { id, bundle })?, false));
+            } else if let Some((id, query)) = self.stream.object_lists.next(Instant::now()) {
+                self.sending = Some(sending(&encoded(&ToSpoke::ObjectListRequest { id, query })?, false));
             }
             return Ok(());
         };
@@ -399,7 +402,8 @@ impl<'a> SpokeStream<'a> {
                 }
             }
             Some(SessionEvent::Renew(csr)) => self.renew(&csr)?,
-            Some(SessionEvent::Answer(answer)) => self.stream.diffs.respond(answer),
+            Some(SessionEvent::Answer(answer)) => self.stream.diffs.respond(answer.id, answer.outcome),
+            Some(SessionEvent::ObjectList(list)) => self.stream.object_lists.respond(list.id, list.outcome),
             Some(SessionEvent::ProtocolError(what)) => return Err(End::ProtocolError(what.into())),
         }
         Ok(())

@@ -254,6 +254,7 @@ impl Spoke {
             rules: RULES,
             version: "test".into(),
             live_diff_version: self.asks,
+            object_list_version: 0,
             suspend_version: 0,
             recount_version: 0,
             apply_rules: 0,

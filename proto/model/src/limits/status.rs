@@ -4,3 +4,21 @@ pub const PAGE_ITEMS_DEFAULT: usize = 100;
 pub const PAGE_ITEMS_MAX: usize = 1_000;
 /// The encoded items of one page. Leaves room below 1 MiB for the rest of the response.
 pub const PAGE_BYTES_MAX: usize = 768 * 1024;
+
+/// The encoded objects of one page from a spoke.
+pub const OBJECT_LIST_BYTES_MAX: usize = 192 * 1024;
+pub const SYNC_OBJECT_LIST_BYTES_MAX: usize = OBJECT_LIST_BYTES_MAX + 1024;
+/// The group, kind, namespace or name of a listed object. Twice what Kubernetes allows for most names.
+pub const OBJECT_LIST_NAME_BYTES_MAX: usize = 512;
+// A request holds a bundle name and a cursor.
+const _: () = assert!(4 * OBJECT_LIST_NAME_BYTES_MAX + 512 <= super::SYNC_MESSAGE_BYTES_MAX);
+const _: () = assert!(OBJECT_LIST_BYTES_MAX <= PAGE_BYTES_MAX);
+
+/// Open connections to a spoke's `--metrics` listener. One more closes the oldest.
+pub const SPOKE_HTTP_CONNECTIONS_MAX: usize = 8;
+/// The lifetime of one such connection.
+pub const SPOKE_HTTP_SECS_MAX: u64 = 10;
+/// The head of one request. hyper accepts no lower limit.
+pub const SPOKE_HTTP_REQUEST_BYTES_MAX: usize = 8 * 1024;
+/// How long a probe or scrape waits for the spoke's event loop.
+pub const SPOKE_PROBE_SECS_MAX: u64 = 4;

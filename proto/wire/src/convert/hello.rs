@@ -26,6 +26,7 @@ impl From<&Hello> for msg::Hello {
             suspends: hello.suspend_version,
             suspended: hello.suspended,
             recounts: hello.recount_version,
+            object_lists: hello.object_list_version,
             apply_rules: hello.apply_rules,
         }
     }
@@ -56,6 +57,7 @@ impl TryFrom<msg::Hello> for Hello {
             suspend_version: hello.suspends,
             suspended: hello.suspended,
             recount_version: hello.recounts,
+            object_list_version: hello.object_lists,
             apply_rules: hello.apply_rules,
         })
     }

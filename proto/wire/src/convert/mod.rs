@@ -7,6 +7,7 @@
 mod delta;
 mod hello;
 mod live_diff;
+mod object_list;
 mod recount;
 mod report;
 mod suspend;
@@ -20,6 +21,7 @@ use crate::chunk::ChunkError;
 use crate::sync as msg;
 
 pub(crate) use hello::{read_holding, write_holding};
+pub(crate) use object_list::{read_object_query, write_object_query};
 pub(crate) use suspend::{read_suspensions, write_suspensions};
 
 /// Why a message is invalid. Errors name fields and never include their content.

@@ -98,7 +98,7 @@ fn read_sync(number: i32) -> Result<Sync, WireError> {
     known.copied().ok_or(unknown("report.sync", number))
 }
 
-fn write_health(health: Health) -> msg::Health {
+pub(super) fn write_health(health: Health) -> msg::Health {
     match health {
         Health::Progressing => msg::Health::Progressing,
         Health::Healthy => msg::Health::Healthy,
@@ -107,7 +107,7 @@ fn write_health(health: Health) -> msg::Health {
     }
 }
 
-fn read_health(number: i32) -> Result<Health, WireError> {
+pub(super) fn read_health(number: i32) -> Result<Health, WireError> {
     let known = Health::ALL.iter().find(|value| i32::from(write_health(**value)) == number);
     known.copied().ok_or(unknown("report.health", number))
 }

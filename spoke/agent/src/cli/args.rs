@@ -1,5 +1,6 @@
 //! Command-line arguments of `drover-spoke`.
 
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
@@ -121,9 +122,13 @@ pub(crate) struct RunArgs {
     /// Kubeconfig context. Default: the current context
     #[arg(long, requires = "kubeconfig")]
     pub(crate) context: Option<String>,
-    /// Which live queries from the hub to answer; `drover diff` needs `diff`
+    /// Which live queries from the hub to answer; `drover diff` and `drover get objects` need `diff`
     #[arg(long, value_enum, default_value_t = AskMode::Diff)]
     pub(crate) ask: AskMode,
+    /// Serve /metrics, /healthz and /readyz over plain HTTP on IP:PORT, or on :PORT for all interfaces. Default:
+    /// disabled
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_listen_address)]
+    pub(crate) metrics: Option<ListenAddress>,
     /// Format of the log, which is written to stderr
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log: LogFormat,
@@ -136,12 +141,28 @@ pub(crate) struct RunArgs {
     pub(crate) lease_secs: u32,
 }
 
+/// The addresses to try for a listener, in order.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ListenAddress(pub(crate) Vec<SocketAddr>);
+
+/// `:PORT` prefers a dual-stack socket, so that one manifest works in IPv4 and IPv6 clusters.
+fn parse_listen_address(text: &str) -> Result<ListenAddress, &'static str> {
+    let addresses = match text.strip_prefix(':') {
+        Some(port) => port
+            .parse::<u16>()
+            .ok()
+            .map(|port| vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]),
+        None => text.parse().ok().map(|address| vec![address]),
+    };
+    addresses.map(ListenAddress).ok_or("expected IP:PORT or :PORT, such as 127.0.0.1:9090 or :9090")
+}
+
 /// Which live queries from the hub the spoke answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum AskMode {
     /// Reject all queries
     None,
-    /// Compare a bundle's live objects with the desired state; Secret values are never sent
+    /// List a bundle's objects and compare them with the desired state; Secret values are never sent
     Diff,
 }
 
@@ -233,6 +254,18 @@ mod tests {
         for given in ["@", "@/nonexistent", "nonsense"] {
             let args = run(&format!("--dir d --cluster c --token {given}"));
             assert!(args.token().is_err(), "{given}");
+        }
+    }
+
+    #[test]
+    fn metrics_are_off_unless_given_a_valid_address() {
+        assert!(run("--dir d --cluster c").metrics.is_none());
+        let addresses =
+            |text: &str| format!("{:?}", run(&format!("--dir d --cluster c --metrics {text}")).metrics.unwrap().0);
+        assert_eq!(addresses(":9090"), "[[::]:9090, 0.0.0.0:9090]");
+        assert_eq!(addresses("[::1]:9090"), "[[::1]:9090]");
+        for bad in ["9090", ":", ":65536", "localhost:9090"] {
+            assert!(parse(&format!("--dir d --cluster c --metrics {bad}")).is_err(), "{bad}");
         }
     }
 

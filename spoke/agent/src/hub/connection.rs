@@ -28,11 +28,12 @@ pub(crate) struct HubConnection {
     /// `None` while disconnected.
     outbox: Option<Arc<Outbox>>,
     last_error: String,
+    connections: u64,
 }
 
 impl HubConnection {
     pub(crate) fn new(events: mpsc::Receiver<HubEvent>, ready: watch::Sender<bool>) -> Self {
-        Self { events, ready, outbox: None, last_error: String::new() }
+        Self { events, ready, outbox: None, last_error: String::new(), connections: 0 }
     }
 
     /// Allows streams to be opened. The agent cannot send Hello before it has loaded its ledger.
@@ -50,6 +51,7 @@ impl HubConnection {
         match event {
             HubEvent::Connected(outbox) => {
                 self.outbox = Some(outbox);
+                self.connections += 1;
                 self.last_error = "waiting for the hub to accept the stream".into();
                 Some(Event::Connected)
             }
@@ -68,6 +70,11 @@ impl HubConnection {
     /// Why there is no session. Only meaningful while there is none.
     pub(crate) fn last_error(&self) -> &str {
         &self.last_error
+    }
+
+    /// The number of connections after the first.
+    pub(crate) fn reconnects(&self) -> u64 {
+        self.connections.saturating_sub(1)
     }
 
     /// Queues a message, or drops it while disconnected.

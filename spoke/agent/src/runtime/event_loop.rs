@@ -2,6 +2,8 @@
 //! effects to the components that execute them.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -9,7 +11,7 @@ use proto_model::limits;
 use proto_model::name::InvalidName;
 use spoke_core::agent::{Agent, Effect, Event, Now, RuntimeErrors};
 use spoke_core::ledger::suspension::SuspensionRequest;
-use spoke_core::port::marked;
+use spoke_core::port::{Outcome, marked};
 use spoke_core::status::local::{AdminRequest, AdminResponse};
 use tokio::task::JoinError;
 use tokio::time::sleep;
@@ -19,6 +21,7 @@ use crate::action_log;
 use crate::admin::server::{AdminServer, Call, Reply};
 use crate::hub::connection::HubConnection;
 use crate::identity::state_dir::DirError;
+use crate::monitoring::{self, Monitor, Snapshot};
 use crate::runtime::clock::Clock;
 use crate::runtime::executor::{Completion, Executor};
 use crate::runtime::lease::Lease;
@@ -33,6 +36,8 @@ pub enum RunError {
     Name(#[from] InvalidName),
     #[error(transparent)]
     Dir(#[from] DirError),
+    #[error("cannot listen on {address}; pass another address to --metrics")]
+    Metrics { address: SocketAddr, source: io::Error },
     /// The agent stopped permanently.
     #[error("{0}")]
     Halted(String),
@@ -50,6 +55,7 @@ pub(crate) struct EventLoop {
     lease: Lease,
     hub: HubConnection,
     admin: AdminServer,
+    monitor: Monitor,
     recorder: Recorder,
     watches: Arc<WatchQueue>,
 }
@@ -62,9 +68,10 @@ impl EventLoop {
         lease: Lease,
         hub: HubConnection,
         admin: AdminServer,
+        monitor: Monitor,
     ) -> Self {
         let (recorder, watches) = (Recorder::default(), Arc::default());
-        Self { agent, clock, wake_at: None, executor, lease, hub, admin, recorder, watches }
+        Self { agent, clock, wake_at: None, executor, lease, hub, admin, monitor, recorder, watches }
     }
 
     pub(crate) async fn run(mut self, stop: impl Future<Output = ()> + Send) -> Result<(), RunError> {
@@ -84,6 +91,7 @@ impl EventLoop {
                     self.step_if_some(event)?;
                 }
                 Some(call) = self.admin.next_call() => self.on_admin_call(call)?,
+                Some(probe) = self.monitor.next_probe() => drop(probe.send(self.snapshot())),
                 observations = self.watches.next(limits::OBSERVATIONS_PER_TURN_MAX) => {
                     self.step(observations.into_iter().map(Event::Observed))?;
                 }
@@ -98,6 +106,16 @@ impl EventLoop {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let unix_millis = u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX);
         Now { mono_millis: self.clock.millis(), unix_millis }
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        Snapshot {
+            agent: self.agent.statistics(),
+            has_lease: self.lease.held_as().is_some(),
+            is_standby: self.lease.is_standby(),
+            reconnects: self.hub.reconnects(),
+            api_requests: self.monitor.api_requests(),
+        }
     }
 
     fn poll_lease(&mut self) -> Result<(), RunError> {
@@ -135,6 +153,7 @@ impl EventLoop {
                 Ok(())
             }
             Ok(Completion::LeaseRenewal { sent_at, result }) => {
+                self.monitor.api_requests().count("lease", result.as_ref().err());
                 let change = self.lease.complete_renewal(sent_at, self.clock.millis(), &result);
                 self.step_if_some(change)
             }
@@ -215,11 +234,20 @@ impl EventLoop {
         match effect {
             Effect::Load { id } => executor.load_ledger(id),
             Effect::Store { token, write } => {
-                executor
-                    .spawn(|cluster| async move { Event::Stored { token, result: cluster.store(write).await }.into() });
+                let requests = self.monitor.api_requests();
+                executor.spawn(|cluster| async move {
+                    let result = cluster.store(write).await;
+                    requests.count("write_ledger", result.as_ref().err());
+                    Event::Stored { token, result }.into()
+                });
             }
             Effect::Execute { id, op } => {
-                executor.spawn(|cluster| async move { Event::Done { id, outcome: cluster.execute(op).await }.into() });
+                let (requests, verb) = (self.monitor.api_requests(), monitoring::verb(&op));
+                executor.spawn(|cluster| async move {
+                    let outcome = cluster.execute(op).await;
+                    requests.count(verb, if let Outcome::Failed(failure) = &outcome { Some(failure) } else { None });
+                    Event::Done { id, outcome }.into()
+                });
             }
             Effect::Recover { only } => {
                 executor.spawn(|cluster| async move { Event::Recovered(marked(&*cluster, only).await).into() });

@@ -12,11 +12,12 @@ pub(crate) struct Lease {
     schedule: Schedule,
     /// Why the Lease is not held, as last logged.
     wait_reason: String,
+    is_standby: bool,
 }
 
 impl Lease {
     pub(crate) fn new(holder: String, secs: u32) -> Self {
-        Self { holder, secs, schedule: Schedule::new(secs), wait_reason: String::new() }
+        Self { holder, secs, schedule: Schedule::new(secs), wait_reason: String::new(), is_standby: false }
     }
 
     pub(crate) fn wake_at(&self) -> Option<u64> {
@@ -26,6 +27,11 @@ impl Lease {
     /// Our holder identity, if we hold the Lease.
     pub(crate) fn held_as(&self) -> Option<&str> {
         self.schedule.is_held().then_some(&self.holder)
+    }
+
+    /// Whether another spoke held the Lease when the API server last answered.
+    pub(crate) fn is_standby(&self) -> bool {
+        self.is_standby
     }
 
     /// Why the Lease is not held; empty while it is.
@@ -52,6 +58,9 @@ impl Lease {
             Ok(true) => self.wait_reason.clear(),
             Ok(false) => self.log_wait("another spoke holds the cluster lease".into()),
             Err(failure) => self.log_wait(format!("cannot acquire or renew the cluster lease: {failure}")),
+        }
+        if let Ok(is_ours) = result {
+            self.is_standby = !is_ours;
         }
         let change = self.schedule.complete(sent_at, now, result.as_ref().ok().copied());
         if let Err(Failure { retry_after_millis: Some(millis), .. }) = result {
@@ -215,6 +224,19 @@ mod tests {
         assert_eq!(lease.complete(5_000, 5_000, Some(true)), Some(true));
         assert!(lease.start_if_due(15_000));
         assert_eq!(lease.complete(15_000, 15_000, Some(false)), Some(false));
+    }
+
+    #[test]
+    fn is_a_standby_only_behind_another_holder() {
+        let mut lease = Lease::new("a".into(), 30);
+        let failure =
+            Failure { reason: spoke_core::port::Reason::Forbidden, message: "no".into(), retry_after_millis: None };
+        for (result, is_standby) in
+            [(Err(failure.clone()), false), (Ok(false), true), (Err(failure), true), (Ok(true), false)]
+        {
+            lease.complete_renewal(0, 0, &result);
+            assert_eq!(lease.is_standby(), is_standby, "{result:?}");
+        }
     }
 
     #[test]

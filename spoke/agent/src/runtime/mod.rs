@@ -7,6 +7,7 @@ mod lease;
 mod recorder;
 mod watch_queue;
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ use crate::hub::connection::HubConnection;
 use crate::hub::reconnect::Reconnector;
 use crate::identity::state_dir::StateDir;
 use crate::identity::store::Identity;
+use crate::monitoring::{Monitor, Server};
 use clock::Clock;
 use event_loop::{EventLoop, RunError};
 use executor::Executor;
@@ -39,12 +41,14 @@ pub struct Config {
     pub lease_secs: u32,
     /// Which live queries from the hub are answered.
     pub ask: DiffPolicy,
+    /// Metrics and probes are served on the first of these addresses that can be bound. Empty disables them.
+    pub metrics: Vec<SocketAddr>,
 }
 
 impl Config {
     #[must_use]
     pub fn new(dir: PathBuf, cluster: String, token: Option<JoinToken>) -> Self {
-        Self { dir, cluster, token, lease_secs: limits::LEASE_SECS, ask: DiffPolicy::default() }
+        Self { dir, cluster, token, lease_secs: limits::LEASE_SECS, ask: DiffPolicy::default(), metrics: Vec::new() }
     }
 }
 
@@ -52,8 +56,8 @@ impl Config {
 /// reconnects indefinitely.
 ///
 /// # Errors
-/// The state directory is unusable, the spoke is not enrolled and has no token, the ledger is unusable, or a task
-/// panicked.
+/// The state directory is unusable, the spoke is not enrolled and has no token, the metrics address cannot be
+/// bound, the ledger is unusable, or a task panicked.
 pub async fn run(
     config: Config,
     cluster: Arc<dyn Cluster>,
@@ -63,6 +67,14 @@ pub async fn run(
     let identity = Identity::open(StateDir::open(&config.dir)?, &config.cluster, config.token.as_ref())?;
     let lease = Lease::new(identity.holder()?, config.lease_secs);
 
+    let (probe_sender, probes) = mpsc::channel(1);
+    let metrics_task = match config.metrics.last() {
+        Some(&address) => {
+            let server = Server::bind(&config.metrics).await.map_err(|source| RunError::Metrics { address, source })?;
+            Some(tokio::spawn(server.serve(probe_sender)))
+        }
+        None => None,
+    };
     let (call_sender, calls) = mpsc::channel(1);
     let admin_task = match AdminSocket::open(&config.dir) {
         Ok(socket) => Some(tokio::spawn(socket.serve(call_sender))),
@@ -82,11 +94,12 @@ pub async fn run(
     agent.set_diff_policy(config.ask);
     agent.set_cluster_name(config.cluster);
     let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));
-    let result =
-        Box::pin(EventLoop::new(agent, Clock::new(), Executor::new(cluster), lease, hub, admin).run(stop)).await;
+    let event_loop =
+        EventLoop::new(agent, Clock::new(), Executor::new(cluster), lease, hub, admin, Monitor::new(probes));
+    let result = Box::pin(event_loop.run(stop)).await;
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.
-    for task in admin_task.into_iter().chain([hub_task]) {
+    for task in admin_task.into_iter().chain(metrics_task).chain([hub_task]) {
         task.abort();
         let _ = task.await;
     }

@@ -27,6 +27,7 @@ use crate::port::{Live, Op, Outcome};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DiffPolicy {
     None,
+    /// Live diffs and object lists.
     #[default]
     Diff,
 }

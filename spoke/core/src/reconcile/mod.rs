@@ -14,6 +14,7 @@ mod inspect;
 mod inventories;
 mod live_diff;
 mod manifest;
+mod object_list;
 mod object_state;
 mod ownership;
 mod permit;
@@ -27,6 +28,7 @@ mod watches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::annotations::Prune;
+use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::{Identity, Report};
 
 use crate::backend::Env;
@@ -324,6 +326,10 @@ impl Reconciler {
 
     pub(crate) fn cancel_diff(&mut self) {
         self.live_diff.cancel();
+    }
+
+    pub(crate) fn list_objects(&self, query: &ObjectQuery) -> Result<ObjectPage, String> {
+        object_list::list(&self.bundles, &self.watches, self.live_diff.policy(), query)
     }
 }
 

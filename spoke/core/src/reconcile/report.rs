@@ -118,7 +118,7 @@ fn summarize(bundle: &Bundle, store: &LedgerStore, watches: &Watches) -> Summary
     summary
 }
 
-fn summarize_object<'a>(
+pub(super) fn summarize_object<'a>(
     identity: &'a Identity,
     object: &'a ObjectState,
     watch_failure: Option<&'a Failure>,

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use proto_model::annotations::Prune;
 use proto_model::assign::{Entry, RULES};
 use proto_model::delta::{self, Delta, Hello, Recount, ToHub, ToSpoke};
+use proto_model::object_list::{self, ObjectListResponse, ObjectPage, ObjectQuery};
 use proto_model::variant::{APPLY_RULES, OnRemoval};
 use proto_model::{Digest, Fence, Identity, Report, limits, live_diff, report, suspend};
 
@@ -49,6 +50,8 @@ struct Stream {
     request_missing_backoff: u64,
     /// The id and bundle of a live diff that has not started.
     diff_request: Option<(u64, String)>,
+    /// The id and query of an object list request that has not been answered.
+    object_list_request: Option<(u64, ObjectQuery)>,
 }
 
 #[derive(Debug)]
@@ -124,6 +127,7 @@ impl HubSession {
             suspended: !ledger.hub_suspensions.is_empty(),
             recount_version: delta::RECOUNT_VERSION,
             apply_rules: APPLY_RULES,
+            object_list_version: object_list::VERSION,
         };
         let sent_reports =
             reports.map(|report| (report.bundle.clone(), SentReport { digest: report.digest(), last: None }));
@@ -218,6 +222,24 @@ impl HubSession {
 
     pub(crate) fn take_diff_request(&mut self, store: &LedgerStore) -> Option<(u64, String)> {
         self.ready_stream(store)?.diff_request.take()
+    }
+
+    /// The hub sends one request at a time, so a new one replaces one that has not been answered.
+    pub(crate) fn on_object_list_request(&mut self, id: u64, query: ObjectQuery) {
+        if let Some(stream) = &mut self.stream {
+            stream.object_list_request = Some((id, query));
+        }
+    }
+
+    pub(crate) fn send_object_list(
+        &mut self,
+        cx: &mut Context,
+        store: &LedgerStore,
+        list: impl FnOnce(&ObjectQuery) -> Result<ObjectPage, String>,
+    ) {
+        if let Some((id, query)) = self.ready_stream(store).and_then(|stream| stream.object_list_request.take()) {
+            cx.emit(Effect::Send(ToHub::ObjectListResponse(ObjectListResponse { id, outcome: list(&query) })));
+        }
     }
 
     pub(crate) fn queue_reports(&mut self, bundles: impl IntoIterator<Item = String>) {

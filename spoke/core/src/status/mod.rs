@@ -8,6 +8,7 @@ pub(crate) mod overview;
 pub(crate) mod publisher;
 pub(crate) mod recorder;
 pub mod report;
+pub mod statistics;
 
 use proto_model::{Digest, Health, Report, Sync};
 

@@ -56,6 +56,7 @@ fn hello(fence: Fence, root: Digest) -> Hello {
         rules: RULES,
         version: "0".into(),
         live_diff_version: 0,
+        object_list_version: 0,
         suspend_version: 0,
         suspended: false,
         recount_version: 1,

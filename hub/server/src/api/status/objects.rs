@@ -1,17 +1,103 @@
-//! Serves queries about the objects of a deployment.
+//! Serves `ListObjects`: asks a cluster's spoke for one page of a deployment's objects.
 
-use proto_wire::status as wire;
+use prost::Message as _;
+use proto_model::object_list::{self, Cursor, ObjectHealth, ObjectQuery};
+use proto_model::{Health, limits};
+use proto_wire::{peer, status as wire};
+use tonic::{Code, Response, Status};
 
 use super::Reply;
+use super::paging::Page;
+use crate::spokes::SpokeCaller;
 
-pub(crate) struct ObjectQueries {}
+pub(crate) struct ObjectQueries {
+    spokes: SpokeCaller,
+}
 
 impl ObjectQueries {
-    pub(crate) fn new() -> Self {
-        Self {}
+    pub(crate) fn new(spokes: SpokeCaller) -> Self {
+        Self { spokes }
     }
 
-    pub(super) async fn list_objects(&self, _request: wire::ListObjectsRequest) -> Reply<wire::ListObjectsResponse> {
-        Err(tonic::Status::unimplemented("ListObjects"))
+    /// Forwards the request if the spoke is connected to another replica.
+    pub(super) async fn list_objects(&self, request: wire::ListObjectsRequest) -> Reply<wire::ListObjectsResponse> {
+        let response = match self.spokes.remote_replica(&request.cluster) {
+            Some(replica) => self.forward(replica, &request).await,
+            None => self.list_local(request).await,
+        };
+        response.map(Response::new)
+    }
+
+    /// Answers a request that another replica forwarded.
+    pub(crate) async fn list_forwarded(&self, forwarded: peer::ObjectsRequest) -> Reply<peer::ObjectsResponse> {
+        let request = wire::ListObjectsRequest::decode(forwarded.request);
+        let response = self.list_local(request.map_err(|error| Status::invalid_argument(error.to_string()))?).await?;
+        Ok(Response::new(peer::ObjectsResponse { response: response.encode_to_vec().into() }))
+    }
+
+    async fn forward(
+        &self,
+        replica: u64,
+        request: &wire::ListObjectsRequest,
+    ) -> Result<wire::ListObjectsResponse, Status> {
+        let forwarded = peer::ObjectsRequest { request: request.encode_to_vec().into() };
+        // No timeout here: the other replica limits how long it waits for the spoke.
+        let response = self.spokes.replicas().client(replica)?.objects(forwarded).await;
+        let response = response.map_err(|status| match status.code() {
+            Code::Unimplemented => Status::failed_precondition(format!(
+                "the spoke of {} is connected to replica {replica:016x}, which is too old to list objects; upgrade it",
+                request.cluster
+            )),
+            _ => status,
+        })?;
+        let response = wire::ListObjectsResponse::decode(response.into_inner().response);
+        response.map_err(|error| Status::internal(error.to_string()))
+    }
+
+    async fn list_local(&self, request: wire::ListObjectsRequest) -> Result<wire::ListObjectsResponse, Status> {
+        let wire::ListObjectsRequest { cluster, bundle, page_size, page_token } = request;
+        if cluster.is_empty() || bundle.is_empty() {
+            return Err(Status::invalid_argument("cluster and bundle are required; ListBundleDeployments lists them"));
+        }
+        let scope = wire::ListObjectsRequest { cluster, bundle, ..Default::default() };
+        let after = Page::<Cursor>::new(page_size, &page_token, &scope)?.after;
+        // The spoke would close its stream on such a cursor.
+        if after.as_ref().is_some_and(|(_, identity)| !object_list::is_listable(identity)) {
+            return Err(Status::invalid_argument(
+                "page_token is not a token that this call returned; omit it to start at the first page",
+            ));
+        }
+        let limit = if page_size == 0 { limits::PAGE_ITEMS_DEFAULT as u32 } else { page_size.unsigned_abs() };
+        let query = ObjectQuery { bundle: scope.bundle.clone(), after, limit };
+        let page = self.spokes.objects(&scope.cluster, query).await?;
+        let last = page.objects.last().filter(|_| page.has_more);
+        Ok(wire::ListObjectsResponse {
+            objects: page.objects.iter().map(object).collect(),
+            next_page_token: last.map(|last| token_after(last, &scope)).transpose()?.unwrap_or_default(),
+            total_size: i32::try_from(page.total).unwrap_or(i32::MAX),
+        })
+    }
+}
+
+/// The spoke decides where a page ends, so the token is that of a one-item page that has a successor.
+fn token_after(last: &ObjectHealth, scope: &wire::ListObjectsRequest) -> Result<String, Status> {
+    let cursor: Cursor = (last.health, last.object.clone());
+    Ok(Page::new(1, "", scope)?.fill([(cursor.clone(), ()), (cursor, ())]).1)
+}
+
+fn object(listed: &ObjectHealth) -> wire::Object {
+    let health = match listed.health {
+        Health::Healthy => wire::Health::Healthy,
+        Health::Progressing => wire::Health::Progressing,
+        Health::Degraded => wire::Health::Degraded,
+        Health::Unknown => wire::Health::Unknown,
+    };
+    wire::Object {
+        group: listed.object.kind.group.clone(),
+        kind: listed.object.kind.kind.clone(),
+        namespace: listed.object.namespace.clone(),
+        name: listed.object.name.clone(),
+        health: health.into(),
+        message: listed.message.clone(),
     }
 }

@@ -19,6 +19,7 @@ fn running(cluster: Memory, secs: &Arc<AtomicU64>) -> EventLoop {
         Lease::new("a".into(), limits::LEASE_SECS),
         HubConnection::new(mpsc::channel(1).1, watch::channel(false).0),
         AdminServer::new(mpsc::channel(1).1),
+        Monitor::new(mpsc::channel(1).1),
     );
     complete_renewal(&mut spoke, 0);
     spoke.step([Event::LedgerLoaded { id: 1, records: BTreeMap::new(), cluster_uid: "uid".into() }]).unwrap();
@@ -63,4 +64,19 @@ async fn lease_is_released_only_after_all_requests_have_finished() {
         spoke.shut_down().await;
         assert_eq!(cluster.lease("b".into(), limits::LEASE_SECS).await, Ok(!has_stuck_request));
     }
+}
+
+#[tokio::test]
+async fn is_ready_with_a_ledger_or_as_a_standby() {
+    let mut spoke = running(Memory::volatile("test"), &Arc::default());
+    let state = |spoke: &EventLoop| (spoke.snapshot().has_lease, spoke.snapshot().is_ready());
+    let lose_lease = |spoke: &mut EventLoop| {
+        spoke.on_completion(Ok(Completion::LeaseRenewal { sent_at: 0, result: Ok(false) })).unwrap();
+    };
+    assert_eq!(state(&spoke), (true, true), "the hub was never connected");
+    lose_lease(&mut spoke);
+    complete_renewal(&mut spoke, 0);
+    assert_eq!(state(&spoke), (true, false), "the ledger is being reloaded");
+    lose_lease(&mut spoke);
+    assert_eq!(state(&spoke), (false, true), "a standby needs no ledger");
 }

@@ -1,4 +1,4 @@
-//! Queues diff requests for one spoke. One is in flight at a time, and requests for the same bundle share a response.
+//! Queues one kind of on-demand request for one spoke. One is in flight at a time, and equal requests share a response.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,53 +6,63 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use proto_model::limits;
-use proto_model::live_diff::{BundleDiff, LiveDiffResponse};
 use tokio::sync::oneshot;
 
-/// The spoke's diff, or its reason for refusing.
-pub(super) type Outcome = Result<Arc<BundleDiff>, String>;
+/// The spoke's answer, or its reason for refusing.
+pub(super) type Outcome<A> = Result<Arc<A>, String>;
 
-#[derive(Debug, Default)]
-pub(crate) struct DiffRequests {
-    state: Mutex<State>,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    last_id: u64,
-    in_flight: Option<(u64, Instant, DiffRequest)>,
-    waiting: VecDeque<DiffRequest>,
+/// `Q` is the query and `A` its answer. All kinds of request have the limits of live diffs.
+#[derive(Debug)]
+pub(super) struct RequestQueue<Q, A> {
+    is_supported: bool,
+    state: Mutex<State<Q, A>>,
 }
 
 #[derive(Debug)]
-struct DiffRequest {
-    bundle: String,
-    waiters: Vec<oneshot::Sender<Outcome>>,
+struct State<Q, A> {
+    last_id: u64,
+    in_flight: Option<(u64, Instant, Request<Q, A>)>,
+    waiting: VecDeque<Request<Q, A>>,
 }
 
-impl DiffRequests {
+#[derive(Debug)]
+struct Request<Q, A> {
+    query: Q,
+    waiters: Vec<oneshot::Sender<Outcome<A>>>,
+}
+
+impl<Q: Clone + PartialEq, A> RequestQueue<Q, A> {
+    pub(super) fn new(is_supported: bool) -> Self {
+        Self { is_supported, state: Mutex::new(State { last_id: 0, in_flight: None, waiting: VecDeque::new() }) }
+    }
+
+    /// Whether the spoke announced this kind of request. If not, one would end its stream.
+    pub(super) fn is_supported(&self) -> bool {
+        self.is_supported
+    }
+
     /// Queues a request; the caller must then wake the stream. `None` if the queue is full.
-    pub(crate) fn request(&self, bundle: &str) -> Option<oneshot::Receiver<Outcome>> {
+    pub(super) fn request(&self, query: Q) -> Option<oneshot::Receiver<Outcome<A>>> {
         let (waiter, answer) = oneshot::channel();
         let mut state = self.state.lock();
-        state.waiting.retain(DiffRequest::is_wanted);
+        state.waiting.retain(Request::is_wanted);
         let in_flight =
-            state.in_flight.as_mut().map(|(_, _, request)| request).filter(|request| request.bundle == bundle);
+            state.in_flight.as_mut().map(|(_, _, request)| request).filter(|request| request.query == query);
         if let Some(request) = in_flight {
             return request.join(waiter).then_some(answer);
         }
-        if let Some(request) = state.waiting.iter_mut().find(|request| request.bundle == bundle) {
+        if let Some(request) = state.waiting.iter_mut().find(|request| request.query == query) {
             return request.join(waiter).then_some(answer);
         }
         if state.waiting.len() >= limits::LIVE_DIFFS_PER_CLUSTER_MAX {
             return None;
         }
-        state.waiting.push_back(DiffRequest { bundle: bundle.to_owned(), waiters: vec![waiter] });
+        state.waiting.push_back(Request { query, waiters: vec![waiter] });
         Some(answer)
     }
 
     /// The next request to send, unless one is in flight and has not timed out.
-    pub(crate) fn next(&self, now: Instant) -> Option<(u64, String)> {
+    pub(super) fn next(&self, now: Instant) -> Option<(u64, Q)> {
         let mut state = self.state.lock();
         let timeout = Duration::from_secs(limits::LIVE_DIFF_TIMEOUT_SECS);
         if state.in_flight.as_ref().is_some_and(|(_, since, _)| now.duration_since(*since) < timeout) {
@@ -66,17 +76,17 @@ impl DiffRequests {
             }
         };
         state.last_id += 1;
-        let (id, bundle) = (state.last_id, request.bundle.clone());
+        let (id, query) = (state.last_id, request.query.clone());
         state.in_flight = Some((id, now, request));
-        Some((id, bundle))
+        Some((id, query))
     }
 
     /// Delivers the spoke's response. One that does not match the request in flight is ignored.
-    pub(crate) fn respond(&self, answer: LiveDiffResponse) {
+    pub(super) fn respond(&self, id: u64, outcome: Result<A, String>) {
         let mut state = self.state.lock();
-        let Some((_, _, request)) = state.in_flight.take_if(|(id, _, _)| *id == answer.id) else { return };
+        let Some((_, _, request)) = state.in_flight.take_if(|(sent, _, _)| *sent == id) else { return };
         drop(state);
-        let outcome = answer.outcome.map(Arc::new);
+        let outcome = outcome.map(Arc::new);
         for waiter in request.waiters {
             // The caller may have given up.
             let _ = waiter.send(outcome.clone());
@@ -84,19 +94,19 @@ impl DiffRequests {
     }
 
     /// Fails all pending requests by dropping their senders.
-    pub(crate) fn close(&self) {
+    pub(super) fn close(&self) {
         let mut state = self.state.lock();
         state.in_flight = None;
         state.waiting.clear();
     }
 }
 
-impl DiffRequest {
+impl<Q, A> Request<Q, A> {
     fn is_wanted(&self) -> bool {
         self.waiters.iter().any(|waiter| !waiter.is_closed())
     }
 
-    fn join(&mut self, waiter: oneshot::Sender<Outcome>) -> bool {
+    fn join(&mut self, waiter: oneshot::Sender<Outcome<A>>) -> bool {
         self.waiters.retain(|waiter| !waiter.is_closed());
         let has_capacity = self.waiters.len() < limits::LIVE_DIFF_WAITERS_MAX;
         if has_capacity {
@@ -112,23 +122,23 @@ mod tests {
 
     use super::*;
 
-    fn answer(id: u64, same: u64) -> LiveDiffResponse {
-        LiveDiffResponse { id, outcome: Ok(BundleDiff { unchanged: same, ..BundleDiff::default() }) }
+    fn queue() -> RequestQueue<String, u64> {
+        RequestQueue::new(true)
     }
 
     #[test]
     fn sends_one_request_at_a_time_and_shares_responses() {
-        let (diffs, now) = (DiffRequests::default(), Instant::now());
-        let mut first = diffs.request("main/a").unwrap();
-        let mut second = diffs.request("main/b").unwrap();
+        let (diffs, now) = (queue(), Instant::now());
+        let mut first = diffs.request("main/a".into()).unwrap();
+        let mut second = diffs.request("main/b".into()).unwrap();
         assert_eq!(diffs.next(now), Some((1, "main/a".into())));
-        let mut third = diffs.request("main/a").unwrap();
+        let mut third = diffs.request("main/a".into()).unwrap();
         assert_eq!(diffs.next(now), None);
-        diffs.respond(answer(9, 9));
+        diffs.respond(9, Ok(9));
         assert!(first.try_recv().is_err(), "the response is for another request");
-        diffs.respond(answer(1, 3));
+        diffs.respond(1, Ok(3));
         for one in [&mut first, &mut third] {
-            assert_eq!(one.try_recv().unwrap().unwrap().unchanged, 3);
+            assert_eq!(*one.try_recv().unwrap().unwrap(), 3);
         }
         assert_eq!(diffs.next(now), Some((2, "main/b".into())));
         diffs.close();
@@ -137,10 +147,10 @@ mod tests {
 
     #[test]
     fn skips_timed_out_and_abandoned_requests() {
-        let (diffs, now) = (DiffRequests::default(), Instant::now());
-        let _slow = diffs.request("main/a").unwrap();
-        drop(diffs.request("main/b"));
-        let _last = diffs.request("main/c").unwrap();
+        let (diffs, now) = (queue(), Instant::now());
+        let _slow = diffs.request("main/a".into()).unwrap();
+        drop(diffs.request("main/b".into()));
+        let _last = diffs.request("main/c".into()).unwrap();
         assert_eq!(diffs.next(now), Some((1, "main/a".into())));
         let later = now + Duration::from_secs(limits::LIVE_DIFF_TIMEOUT_SECS);
         assert_eq!(diffs.next(later), Some((2, "main/c".into())));
@@ -148,13 +158,14 @@ mod tests {
 
     #[test]
     fn queue_is_bounded() {
-        let diffs = DiffRequests::default();
+        let diffs = queue();
         let kept: Vec<_> =
-            (0..limits::LIVE_DIFFS_PER_CLUSTER_MAX).map(|n| diffs.request(&format!("main/{n}")).unwrap()).collect();
-        assert!(diffs.request("main/one-more").is_none());
-        let joined: Vec<_> = (1..limits::LIVE_DIFF_WAITERS_MAX).map(|_| diffs.request("main/0").unwrap()).collect();
-        assert!(diffs.request("main/0").is_none());
+            (0..limits::LIVE_DIFFS_PER_CLUSTER_MAX).map(|n| diffs.request(format!("main/{n}")).unwrap()).collect();
+        assert!(diffs.request("main/one-more".into()).is_none());
+        let joined: Vec<_> =
+            (1..limits::LIVE_DIFF_WAITERS_MAX).map(|_| diffs.request("main/0".into()).unwrap()).collect();
+        assert!(diffs.request("main/0".into()).is_none());
         drop((kept, joined));
-        assert!(diffs.request("main/one-more").is_some());
+        assert!(diffs.request("main/one-more".into()).is_some());
     }
 }
