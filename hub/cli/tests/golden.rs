@@ -443,6 +443,7 @@ fn schemas_are_up_to_date() {
         ("assignments", schemars::schema_for!(output::history::Assignments)),
         ("explain", schemars::schema_for!(document::Explain)),
         ("diff", schemars::schema_for!(detail::Diff)),
+        ("objects", schemars::schema_for!(hub_cli::fleet::objects::Objects)),
         ("done", schemars::schema_for!(document::Done)),
         ("join-token", schemars::schema_for!(document::JoinToken)),
         ("lint", schemars::schema_for!(document::Lint)),

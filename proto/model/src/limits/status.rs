@@ -24,3 +24,21 @@ pub const HISTORY_SYNC_RETRY_SECS: u64 = 3;
 pub const HISTORY_CACHE_BYTES: usize = 8 * 1024 * 1024;
 /// How far a queried time may be ahead of the replica's clock.
 pub const HISTORY_FUTURE_SECS_MAX: u64 = 60;
+
+/// The encoded objects of one page from a spoke.
+pub const OBJECT_LIST_BYTES_MAX: usize = 192 * 1024;
+pub const SYNC_OBJECT_LIST_BYTES_MAX: usize = OBJECT_LIST_BYTES_MAX + 1024;
+/// The group, kind, namespace or name of a listed object. Twice what Kubernetes allows for most names.
+pub const OBJECT_LIST_NAME_BYTES_MAX: usize = 512;
+// A request holds a bundle name and a cursor.
+const _: () = assert!(4 * OBJECT_LIST_NAME_BYTES_MAX + 512 <= super::SYNC_MESSAGE_BYTES_MAX);
+const _: () = assert!(OBJECT_LIST_BYTES_MAX <= PAGE_BYTES_MAX);
+
+/// Open connections to a spoke's `--metrics` listener. One more closes the oldest.
+pub const SPOKE_HTTP_CONNECTIONS_MAX: usize = 8;
+/// The lifetime of one such connection.
+pub const SPOKE_HTTP_SECS_MAX: u64 = 10;
+/// The head of one request. hyper accepts no lower limit.
+pub const SPOKE_HTTP_REQUEST_BYTES_MAX: usize = 8 * 1024;
+/// How long a probe or scrape waits for the spoke's event loop.
+pub const SPOKE_PROBE_SECS_MAX: u64 = 4;
