@@ -1,6 +1,7 @@
 //! Status views for operators, derived from `Fleet` and a replica's unreplicated data. Nothing here is stored.
 
 mod hold;
+mod names;
 mod rollout;
 mod rollout_holds;
 mod summary;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use proto_model::{Digest, Health, Report, Sync};
 
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
+pub use names::{NameError, resolve_bundle, unknown_cluster};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollouts, state_name};
 pub use summary::{BundleSummary, bundles};
 pub use suspension::SuspensionView;

@@ -2,6 +2,7 @@
 
 mod fleet;
 mod history;
+mod names;
 mod objects;
 mod paging;
 mod rollouts;
