@@ -1,6 +1,7 @@
 //! Status views for operators, derived from `Fleet` and a replica's unreplicated data. Nothing here is stored.
 
 mod hold;
+pub mod index;
 mod names;
 mod rollout;
 mod rollout_holds;
@@ -74,6 +75,16 @@ pub struct Connection {
     pub nack: Option<String>,
     /// Whether the spoke is too old to honour suspensions set at the hub.
     pub ignores_suspensions: bool,
+}
+
+impl Connection {
+    /// Whether both are equal, apart from the counters and times that advance while a spoke is connected.
+    #[must_use]
+    pub fn has_same_state(&self, other: &Self) -> bool {
+        (self.connected, &self.version, &self.nack, self.ignores_suspensions)
+            == (other.connected, &other.version, &other.nack, other.ignores_suspensions)
+            && (self.connected || self.seen_unix_millis == other.seen_unix_millis)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -164,14 +175,17 @@ pub fn clusters(
                 incarnation: known.incarnation,
                 declared: known.declared.is_some() && !known.declaration_removed,
                 revoked: known.revoked,
-                hold: hold::of_cluster(known, connection.as_ref())
-                    .or_else(|| suspension::of_cluster(fleet, name, connection.as_ref())),
+                hold: cluster_hold(fleet, name, known, connection.as_ref()),
                 leaving: known.leaving.is_some(),
                 connection,
                 bundles,
             }
         })
         .collect()
+}
+
+fn cluster_hold(fleet: &Fleet, name: &str, cluster: &Cluster, connection: Option<&Connection>) -> Option<Hold> {
+    hold::of_cluster(cluster, connection).or_else(|| suspension::of_cluster(fleet, name, connection))
 }
 
 /// The defects at the heads of all sources, by bundle.

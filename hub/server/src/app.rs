@@ -39,7 +39,7 @@ use crate::replicas::{BodySync, PeerConnections, Replicas, StatusSync, consisten
 use crate::runtime::StopSignal;
 use crate::sources::{self, SourceService};
 use crate::spokes::SpokeServer;
-use crate::status::StatusStore;
+use crate::status::{FleetGauges, Indexer, StatusStore};
 use crate::storage::{BodyCache, DataDir, FleetMachine, LogReader, Raft, gc, write_durably};
 use crate::tls::{self, Acceptor, Certificate};
 
@@ -51,6 +51,7 @@ struct Hub {
     replicas: Replicas,
     bodies: Arc<BodyCache>,
     status: Arc<StatusStore>,
+    indexer: Arc<Indexer>,
     leader: LeaderHandle,
     metrics: Arc<Metrics>,
     stop: StopSignal,
@@ -168,14 +169,15 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let raft = Raft::open(&dir.raft(), fleet, peers.clone(), options).await?;
     sources::check_root(LogReader::new(&raft).state().fleet(), &args)?;
     let replicas = Replicas::new(raft.clone(), peers, addresses);
-    let metrics = Arc::new(Metrics::default());
     let bodies = Arc::new(BodyCache::new(Arc::new(store)));
     let status = Arc::new(StatusStore::new(Arc::clone(&bodies)));
+    let indexer = Arc::new(Indexer::new(replicas.log(), Arc::clone(&status)));
+    let metrics = Arc::new(Metrics::default().with_collector(FleetGauges::new(Arc::clone(&indexer))));
     let (leader_loop, leader) =
         LeaderLoop::new(raft.clone(), replicas.clone(), Arc::clone(&bodies), Arc::clone(&status), Arc::clone(&metrics));
     let (stop, stopped) = watch::channel(false);
     let identity = Arc::new(identity);
-    let hub = Hub { identity, raft, replicas, bodies, status, leader, metrics, stop: stopped.clone() };
+    let hub = Hub { identity, raft, replicas, bodies, status, indexer, leader, metrics, stop: stopped.clone() };
     let services = hub.services(renderer(&args, &dir));
     let metrics_address = match args.metrics {
         Some(address) => {
@@ -192,7 +194,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let (tls, renewal) = certificates(&hub.identity)?;
     let (routes, metrics) = (hub.routes(&services)?, Arc::clone(&hub.metrics));
     let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes, tls::Limits::default(), metrics);
-    let mut tasks = vec![tokio::spawn(renewal)];
+    let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services));
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
@@ -319,7 +321,7 @@ impl Hub {
         let Services { sources, body_sync, status_sync, .. } = services.clone();
         let peer = PeerService::new(replicas, bodies, leader, body_sync, status_sync, diffs, sources.triggers());
         // Current state.
-        let fleet = FleetQueries::new();
+        let fleet = FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone());
 
         // Rollouts.
         let rollouts = RolloutQueries::new();

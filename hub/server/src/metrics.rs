@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use hub_core::state::Fleet;
 use hub_core::state::rollout::State;
 use hub_core::status;
+use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -99,6 +100,12 @@ fn histogram(registry: &mut Registry, name: &str, help: &str) -> Histogram {
 }
 
 impl Metrics {
+    /// Adds metrics that are computed for each scrape.
+    pub(crate) fn with_collector(mut self, collector: impl Collector) -> Self {
+        self.registry.register_collector(Box::new(collector));
+        self
+    }
+
     /// Counts a webhook. Both labels have a small fixed set of values.
     pub fn hook(&self, provider: &'static str, outcome: &'static str) {
         self.hooks.get_or_create(&[("provider", provider), ("outcome", outcome)]).inc();

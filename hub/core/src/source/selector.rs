@@ -196,6 +196,11 @@ impl Index {
         found
     }
 
+    /// The values of a label, each with its clusters.
+    pub fn values(&self, key: &str) -> impl Iterator<Item = (&str, &RoaringBitmap)> {
+        self.labels.get(key).into_iter().flatten().map(|(value, clusters)| (value.as_str(), clusters))
+    }
+
     fn with_value(&self, key: &str, values: &[String]) -> RoaringBitmap {
         let Some(known) = self.labels.get(key) else {
             return RoaringBitmap::new();

@@ -2,7 +2,6 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 use std::sync::Arc;
 
 use proto_model::{Digest, time};
@@ -21,12 +20,15 @@ use crate::state::{Bundle, Fleet, stored_text};
 pub(super) struct RolloutHolds<'a> {
     fleet: &'a Fleet,
     inputs: PlannerInputs,
-    groups: RefCell<BTreeMap<String, Rc<GroupMembers>>>,
-    window_closed: RefCell<BTreeMap<String, Rc<RoaringBitmap>>>,
+    groups: RefCell<BTreeMap<String, Arc<GroupMembers>>>,
+    window_closed: RefCell<BTreeMap<String, Arc<RoaringBitmap>>>,
     awaited: RefCell<BTreeMap<String, BTreeSet<&'a str>>>,
     transfers: OnceCell<PendingTransfers<'a>>,
     queued: RefCell<Option<QueuedTransfers>>,
     awaited_queued_goals: RefCell<BTreeMap<String, Vec<(String, RoaringBitmap)>>>,
+    /// Whether to omit countdowns and the progress of other clusters. See [`Self::steady`].
+    is_steady: bool,
+    steady_rollouts: RefCell<BTreeMap<String, Arc<Rollout>>>,
 }
 
 impl<'a> RolloutHolds<'a> {
@@ -42,23 +44,57 @@ impl<'a> RolloutHolds<'a> {
             transfers: OnceCell::new(),
             queued: RefCell::default(),
             awaited_queued_goals: RefCell::default(),
+            is_steady: false,
+            steady_rollouts: RefCell::default(),
         }
+    }
+
+    /// For the index, whose rows must not change with the time or with each report of another cluster. These holds have
+    /// no countdown, do not name the running wave, and are never of kind `Slot`.
+    pub(super) fn steady(fleet: &'a Fleet, inputs: PlannerInputs, queued: Option<QueuedTransfers>) -> Self {
+        Self { is_steady: true, queued: RefCell::new(queued), ..Self::new(fleet, inputs) }
+    }
+
+    /// Supplies a bundle's wave groups and closed windows, so that they are not computed again.
+    pub(super) fn preload(&self, name: &str, groups: &Arc<GroupMembers>, window_closed: &Arc<RoaringBitmap>) {
+        self.groups.borrow_mut().insert(name.to_owned(), Arc::clone(groups));
+        self.window_closed.borrow_mut().insert(name.to_owned(), Arc::clone(window_closed));
+    }
+
+    /// The cache to pass to the next call of [`Self::steady`].
+    pub(super) fn into_queued_transfers(self) -> Option<QueuedTransfers> {
+        self.queued.into_inner()
+    }
+
+    fn rollout_of(&self, target: &ClusterBundle<'_>) -> Option<Arc<Rollout>> {
+        let rollout = target.bundle.rollout.as_ref()?;
+        if !self.is_steady {
+            return Some(with_readable_state(target.bundle, rollout));
+        }
+        let without_progress = || {
+            let mut rollout = Arc::unwrap_or_clone(with_readable_state(target.bundle, rollout));
+            rollout.unhealthy.clear();
+            rollout.moved.0.clear();
+            Arc::new(rollout)
+        };
+        let mut all = self.steady_rollouts.borrow_mut();
+        Some(Arc::clone(all.entry(target.name.to_owned()).or_insert_with(without_progress)))
     }
 
     pub(super) fn inputs(&self) -> &PlannerInputs {
         &self.inputs
     }
 
-    pub(super) fn groups(&self, name: &str, bundle: &Bundle, rollout: &Rollout) -> Rc<GroupMembers> {
+    pub(super) fn groups(&self, name: &str, bundle: &Bundle, rollout: &Rollout) -> Arc<GroupMembers> {
         let mut all = self.groups.borrow_mut();
         let known = all.entry(name.to_owned());
-        Rc::clone(known.or_insert_with(|| Rc::new(planner::wave_groups(self.fleet, bundle, &rollout.policy))))
+        Arc::clone(known.or_insert_with(|| Arc::new(planner::wave_groups(self.fleet, bundle, &rollout.policy))))
     }
 
-    fn window_closed(&self, name: &str, rollout: &Rollout, groups: &GroupMembers) -> Rc<RoaringBitmap> {
+    fn window_closed(&self, name: &str, rollout: &Rollout, groups: &GroupMembers) -> Arc<RoaringBitmap> {
         let mut all = self.window_closed.borrow_mut();
         let known = all.entry(name.to_owned());
-        Rc::clone(known.or_insert_with(|| Rc::new(self.inputs.window_closed(&rollout.policy, groups))))
+        Arc::clone(known.or_insert_with(|| Arc::new(self.inputs.window_closed(&rollout.policy, groups))))
     }
 
     /// The best available wall-clock time.
@@ -68,8 +104,10 @@ impl<'a> RolloutHolds<'a> {
 
     /// The hold that the bundle's rollout places on a cluster, if any.
     pub(super) fn hold(&self, target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
-        let rollout =
-            &*with_readable_state(target.bundle, target.bundle.rollout.as_ref().filter(|_| !view.is_at_goal)?);
+        if view.is_at_goal {
+            return None;
+        }
+        let rollout = &*self.rollout_of(target)?;
         if target.bundle.queued.is_some() && target.bundle.has_goal(target.record.number) {
             return Some(queued_goal_hold(target, rollout));
         }
@@ -104,6 +142,9 @@ impl<'a> RolloutHolds<'a> {
                 let gate = self.inputs.gate_of(own.and_then(|own| policy.waves.get(own.wave as usize)), cluster);
                 hold.until_unix_millis = if let Gate::Closed(opens) = gate { opens } else { None };
                 hold.message = self.window_message(gate);
+            }
+            WaitReason::Wave { group, awaits_approval: false, .. } if self.is_steady => {
+                hold.message = format!("waiting for {}", wave_label(policy, &group));
             }
             WaitReason::Wave { current: at, soaks_until_millis, .. } => {
                 hold.blocking_wave = at.map(|at| title(policy, &at));
@@ -218,6 +259,9 @@ impl<'a> RolloutHolds<'a> {
             (_, None) => "the clocks of the hub replicas disagree, so all maintenance windows count as closed; \
                      synchronize the clocks"
                 .into(),
+            (Gate::Closed(Some(opens)), _) if self.is_steady => {
+                format!("waiting for the maintenance window, which opens at {}", time::utc(opens))
+            }
             (Gate::Closed(Some(opens)), Some(minute)) => {
                 let left = (opens / 1_000).saturating_sub(minute * 60);
                 format!(
@@ -305,6 +349,10 @@ fn approval_hint(bundle: &str, rollout: &Rollout) -> String {
     }
 }
 
+pub(super) fn slot_message(slots: u64) -> String {
+    format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)")
+}
+
 fn describe_wait(bundle: &str, rollout: &Rollout, wait: &WaitReason, now_millis: u64) -> (HoldKind, String) {
     let policy = &rollout.policy;
     match wait {
@@ -322,9 +370,7 @@ fn describe_wait(bundle: &str, rollout: &Rollout, wait: &WaitReason, now_millis:
             };
             (HoldKind::Wave, format!("waiting for {}; {before} {progress}", wave_label(policy, group)))
         }
-        WaitReason::Slot { slots } => {
-            (HoldKind::Slot, format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)"))
-        }
+        WaitReason::Slot { slots } => (HoldKind::Slot, slot_message(*slots)),
         WaitReason::Approval { wave: number } => {
             let group = WaveGroup { wave: *number, group: String::new() };
             let name = wave_label(policy, &group);

@@ -3,6 +3,9 @@
 //! Nothing here survives a restart, and nothing here decides what runs where. Replicas exchange their status, so that
 //! any of them can answer for the whole fleet.
 
+mod change_log;
+mod gauges;
+mod indexer;
 mod planner_inputs;
 mod queries;
 mod remote;
@@ -22,8 +25,11 @@ use tokio::sync::watch;
 use crate::runtime::unix_millis;
 use crate::storage::BodyCache;
 
+use change_log::ChangeLog;
 use planner_inputs::LatestInputs;
 
+pub(crate) use gauges::FleetGauges;
+pub(crate) use indexer::{Indexer, SourceSummary};
 pub(crate) use remote::{ClusterSnapshot, RemoteStatus, StateDigest};
 
 /// The unreplicated status of this replica, and a copy of the other replicas' status.
@@ -34,6 +40,8 @@ pub(crate) struct StatusStore {
     changes: watch::Sender<u64>,
     remote: RemoteStatus,
     inputs: LatestInputs,
+    /// Shared with `remote`.
+    change_log: Arc<ChangeLog>,
 }
 
 /// Status of a cluster whose spoke is or was connected to this replica.
@@ -67,13 +75,14 @@ pub(crate) struct SourceState {
 
 impl StatusStore {
     pub(crate) fn new(bodies: Arc<BodyCache>) -> Self {
-        let (clusters, sources) = (Mutex::default(), Mutex::default());
+        let (clusters, sources, remote) = (Mutex::default(), Mutex::default(), RemoteStatus::default());
         Self {
             bodies,
             clusters,
             sources,
             changes: watch::channel(0).0,
-            remote: RemoteStatus::default(),
+            change_log: remote.change_log(),
+            remote,
             inputs: LatestInputs::default(),
         }
     }
@@ -136,6 +145,7 @@ impl StatusStore {
                 ignores_suspensions: hello.suspend_version < suspend::VERSION,
                 ..Connection::default()
             };
+            self.change_log.cluster(cluster);
         });
     }
 
@@ -151,6 +161,8 @@ impl StatusStore {
         if clusters.get(cluster).is_some_and(|entry| !entry.connection.connected) {
             clusters.remove(cluster);
         }
+        self.change_log.cluster(cluster);
+        self.notify();
     }
 
     /// The digest of a cluster's stored reports.
@@ -196,6 +208,7 @@ impl StatusStore {
             }
             entry.record_since(report, unix_millis());
             entry.reports.insert(report.bundle.clone(), Arc::new(report.clone()));
+            self.change_log.report(cluster, &report.bundle);
         });
         is_stored
     }
@@ -208,7 +221,13 @@ impl StatusStore {
     }
 
     pub(crate) fn update_connection(&self, cluster: &str, change: impl FnOnce(&mut Connection)) {
-        self.update(cluster, |entry| change(&mut entry.connection));
+        self.update(cluster, |entry| {
+            let before = entry.connection.clone();
+            change(&mut entry.connection);
+            if !entry.connection.has_same_state(&before) {
+                self.change_log.cluster(cluster);
+            }
+        });
     }
 
     pub(crate) fn add_sent_bytes(&self, cluster: &str, bytes: u64) {

@@ -8,7 +8,7 @@ use hub_core::status::Connection;
 use parking_lot::Mutex;
 use proto_model::{Digest, Report};
 
-use super::SourceState;
+use super::{ChangeLog, SourceState};
 use crate::runtime::unix_millis;
 
 /// One replica's status for one cluster.
@@ -32,7 +32,10 @@ pub(crate) struct StateDigest {
 
 /// Status by replica id.
 #[derive(Debug, Default)]
-pub(crate) struct RemoteStatus(Mutex<BTreeMap<u64, ReplicaStatus>>);
+pub(crate) struct RemoteStatus {
+    replicas: Mutex<BTreeMap<u64, ReplicaStatus>>,
+    change_log: Arc<ChangeLog>,
+}
 
 #[derive(Debug, Default)]
 struct ReplicaStatus {
@@ -50,6 +53,10 @@ struct ReplicaStatus {
 }
 
 impl RemoteStatus {
+    pub(super) fn change_log(&self) -> Arc<ChangeLog> {
+        Arc::clone(&self.change_log)
+    }
+
     /// Merges an incremental update.
     pub(crate) fn merge(
         &self,
@@ -58,47 +65,50 @@ impl RemoteStatus {
         sources: Option<BTreeMap<String, SourceState>>,
         applied_index: u64,
     ) {
-        let mut all = self.0.lock();
+        let mut all = self.replicas.lock();
         let status = all.entry(replica).or_default();
-        status.clusters.extend(clusters);
+        for (name, snapshot) in clusters {
+            self.change_log.snapshot(&name, status.clusters.get(&name), &snapshot);
+            status.clusters.insert(name, snapshot);
+        }
         status.sources = sources;
         status.applied_index = Some(applied_index);
     }
 
     pub(crate) fn set_digest(&self, replica: u64, digest: StateDigest) {
-        self.0.lock().entry(replica).or_default().digest = Some(digest);
+        self.replicas.lock().entry(replica).or_default().digest = Some(digest);
     }
 
     pub(crate) fn set_level(&self, replica: u64, level: u32) {
-        self.0.lock().entry(replica).or_default().level = level;
+        self.replicas.lock().entry(replica).or_default().level = level;
     }
 
     pub(crate) fn set_clock(&self, replica: u64, theirs_unix_millis: u64) {
         let skew_millis = theirs_unix_millis.abs_diff(unix_millis());
-        self.0.lock().entry(replica).or_default().skew_millis = skew_millis;
+        self.replicas.lock().entry(replica).or_default().skew_millis = skew_millis;
     }
 
     /// The largest clock difference to a reachable replica.
     pub(crate) fn max_clock_skew_millis(&self) -> u64 {
-        let all = self.0.lock();
+        let all = self.replicas.lock();
         let reachable = all.values().filter(|status| status.applied_index.is_some());
         reachable.map(|status| status.skew_millis).max().unwrap_or_default()
     }
 
     /// The highest feature level that a replica supports; `None` if it is unreachable.
     pub(crate) fn level(&self, replica: u64) -> Option<u32> {
-        let all = self.0.lock();
+        let all = self.replicas.lock();
         all.get(&replica).filter(|status| status.applied_index.is_some()).map(|status| status.level)
     }
 
     /// The latest state digest of each replica.
     pub(crate) fn digests(&self) -> Vec<StateDigest> {
-        self.0.lock().values().filter_map(|status| status.digest.clone()).collect()
+        self.replicas.lock().values().filter_map(|status| status.digest.clone()).collect()
     }
 
     /// A replica's applied index and number of connected spokes; `None` if it is unreachable.
     pub(crate) fn progress(&self, replica: u64) -> Option<(u64, u64)> {
-        let all = self.0.lock();
+        let all = self.replicas.lock();
         let status = all.get(&replica)?;
         let streams = status.clusters.values().filter(|one| one.connection.connected).count() as u64;
         Some((status.applied_index?, streams))
@@ -106,10 +116,11 @@ impl RemoteStatus {
 
     /// Marks a replica as unreachable and its spokes as disconnected.
     pub(crate) fn mark_unreachable(&self, replica: u64) {
-        if let Some(status) = self.0.lock().get_mut(&replica) {
+        if let Some(status) = self.replicas.lock().get_mut(&replica) {
             status.sources = None;
             status.applied_index = None;
-            for one in status.clusters.values_mut().filter(|one| one.connection.connected) {
+            for (name, one) in status.clusters.iter_mut().filter(|(_, one)| one.connection.connected) {
+                self.change_log.cluster(name);
                 one.connection.connected = false;
                 one.connection.seen_unix_millis = unix_millis();
             }
@@ -118,16 +129,18 @@ impl RemoteStatus {
 
     /// Drops a replica that was removed from the hub.
     pub(crate) fn forget(&self, replica: u64) {
-        self.0.lock().remove(&replica);
+        if let Some(status) = self.replicas.lock().remove(&replica) {
+            status.clusters.keys().for_each(|name| self.change_log.cluster(name));
+        }
     }
 
     pub(crate) fn forget_cluster(&self, cluster: &str) {
-        self.0.lock().values_mut().for_each(|status| drop(status.clusters.remove(cluster)));
+        self.replicas.lock().values_mut().for_each(|status| drop(status.clusters.remove(cluster)));
     }
 
     /// Calls `read` with the replica that has the cluster's latest session, and with its status there.
     pub(crate) fn with_cluster<T>(&self, cluster: &str, read: impl FnOnce(u64, &ClusterSnapshot) -> T) -> Option<T> {
-        let all = self.0.lock();
+        let all = self.replicas.lock();
         let found = all.iter().filter_map(|(id, status)| Some((*id, status.clusters.get(cluster)?)));
         let (id, newest) = found.max_by_key(|(_, one)| one.session)?;
         Some(read(id, newest))
@@ -135,12 +148,12 @@ impl RemoteStatus {
 
     /// A source's status, if another replica is the leader.
     pub(crate) fn source(&self, source: &str) -> Option<SourceState> {
-        self.0.lock().values().find_map(|status| status.sources.as_ref()?.get(source).cloned())
+        self.replicas.lock().values().find_map(|status| status.sources.as_ref()?.get(source).cloned())
     }
 
     /// The leader's source names, if another replica is the leader.
     pub(crate) fn source_names(&self) -> Option<Vec<String>> {
-        self.0.lock().values().find_map(|status| Some(status.sources.as_ref()?.keys().cloned().collect()))
+        self.replicas.lock().values().find_map(|status| Some(status.sources.as_ref()?.keys().cloned().collect()))
     }
 }
 

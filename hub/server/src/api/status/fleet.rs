@@ -1,36 +1,152 @@
-//! Serves queries about clusters, bundles and deployments.
+//! Serves queries about clusters, bundles and deployments from the status index.
 
+use std::sync::Arc;
+
+use hub_core::source::selector::check_label;
+use hub_core::status::index::{Group, GroupKey, Severity, StatusIndex, truncate};
+use proto_model::limits;
 use proto_wire::status as wire;
+use proto_wire::status::get_summary_request::GroupBy;
+use tonic::Status;
 
-use super::Reply;
+use super::fleet_wire::{self, count};
+use super::paging::Page;
+use super::watch::Watches;
+use super::{Reply, WatchStream};
+use crate::api::read::{read, respond};
+use crate::replicas::Replicas;
+use crate::runtime::StopSignal;
+use crate::status::Indexer;
 
-pub(crate) struct FleetQueries {}
+pub(crate) struct FleetQueries {
+    indexer: Arc<Indexer>,
+    replicas: Replicas,
+    watches: Watches,
+}
 
 impl FleetQueries {
-    pub(crate) fn new() -> Self {
-        Self {}
+    pub(crate) fn new(indexer: Arc<Indexer>, replicas: Replicas, stop: StopSignal) -> Self {
+        Self { watches: Watches::new(Arc::clone(&indexer), replicas.clone(), stop), indexer, replicas }
     }
 
-    pub(super) async fn get_summary(&self, _request: wire::GetSummaryRequest) -> Reply<wire::GetSummaryResponse> {
-        Err(tonic::Status::unimplemented("GetSummary"))
+    /// Answers from an index that has at least everything that the leader has applied.
+    async fn query<T: Send + 'static>(
+        &self,
+        answer: impl FnOnce(&StatusIndex) -> Result<T, Status> + Send + 'static,
+    ) -> Reply<T> {
+        let indexer = Arc::clone(&self.indexer);
+        read(&self.replicas, 0, move |_| indexer.read_current(answer)).await
     }
 
-    pub(super) async fn list_clusters(&self, _request: wire::ListClustersRequest) -> Reply<wire::ListClustersResponse> {
-        Err(tonic::Status::unimplemented("ListClusters"))
+    pub(super) async fn get_summary(&self, mut request: wire::GetSummaryRequest) -> Reply<wire::GetSummaryResponse> {
+        let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
+        let page = Page::<GroupKey>::new(size, &token, &request)?;
+        if let Some(GroupBy::ByLabel(key)) = &request.group_by {
+            let key = truncate(key.clone(), limits::STATUS_TEXT_BYTES_MAX);
+            check_label(&key, "").map_err(|cause| Status::invalid_argument(format!("by_label: {cause}")))?;
+        }
+        let indexer = Arc::clone(&self.indexer);
+        self.query(move |index| {
+            let selection = index.select(&fleet_wire::filter(index, request.filter)?);
+            let groups = match request.group_by {
+                Some(GroupBy::ByBundle(true)) => selection.by_bundle(),
+                Some(GroupBy::ByLabel(key)) => selection.by_label(&key),
+                Some(GroupBy::ByBundle(false)) | None => Vec::new(),
+            };
+            let (groups, next_page_token) = page.fill(following(&groups, &page).map(|group| {
+                let counts = Some(fleet_wire::counts(&selection.counts(group)));
+                (group.key.clone(), wire::Group { name: group.name().to_owned(), counts })
+            }));
+            let (errors, omitted) = selection.errors();
+            Ok(wire::GetSummaryResponse {
+                total: Some(fleet_wire::counts(&selection.total())),
+                groups,
+                next_page_token,
+                errors: errors.into_iter().map(fleet_wire::error).collect(),
+                errors_omitted: count(omitted as u64),
+                sources: indexer.sources(index.fleet()).into_iter().map(fleet_wire::source).collect(),
+                recovering: index.fleet().recovery.is_some(),
+            })
+        })
+        .await
     }
 
-    pub(super) async fn list_bundles(&self, _request: wire::ListBundlesRequest) -> Reply<wire::ListBundlesResponse> {
-        Err(tonic::Status::unimplemented("ListBundles"))
+    pub(super) async fn list_clusters(
+        &self,
+        mut request: wire::ListClustersRequest,
+    ) -> Reply<wire::ListClustersResponse> {
+        let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
+        let page = Page::<(Severity, String)>::new(size, &token, &request)?;
+        self.query(move |index| {
+            let selection = index.select(&fleet_wire::filter(index, request.filter)?);
+            let rows = selection.clusters(page.after.as_ref().map(|(severity, name)| (*severity, name.as_str())));
+            let (clusters, next_page_token) =
+                page.fill(rows.map(|row| ((row.severity, row.name.to_string()), fleet_wire::cluster(row))));
+            Ok(wire::ListClustersResponse {
+                clusters,
+                next_page_token,
+                total_size: total_size(selection.cluster_count()),
+            })
+        })
+        .await
+    }
+
+    pub(super) async fn list_bundles(&self, mut request: wire::ListBundlesRequest) -> Reply<wire::ListBundlesResponse> {
+        let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
+        let page = Page::<GroupKey>::new(size, &token, &request)?;
+        self.query(move |index| {
+            let selection = index.select(&fleet_wire::filter(index, request.filter)?);
+            let groups = selection.by_bundle();
+            let (bundles, next_page_token) = page.fill(following(&groups, &page).map(|group| {
+                let bundle = wire::Bundle {
+                    name: group.name().to_owned(),
+                    health: fleet_wire::health(group.key.0.health()).into(),
+                    counts: Some(fleet_wire::counts(&selection.counts(group))),
+                    defect: index.defect(group.name()).map(|defect| defect.message.clone()).unwrap_or_default(),
+                };
+                (group.key.clone(), bundle)
+            }));
+            Ok(wire::ListBundlesResponse { bundles, next_page_token, total_size: total_size(groups.len() as u64) })
+        })
+        .await
     }
 
     pub(super) async fn list_bundle_deployments(
         &self,
-        _request: wire::ListBundleDeploymentsRequest,
+        mut request: wire::ListBundleDeploymentsRequest,
     ) -> Reply<wire::ListBundleDeploymentsResponse> {
-        Err(tonic::Status::unimplemented("ListBundleDeployments"))
+        let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
+        let page = Page::<(Severity, String, String)>::new(size, &token, &request)?;
+        self.query(move |index| {
+            let selection = index.select(&fleet_wire::filter(index, request.filter)?);
+            let after =
+                page.after.as_ref().map(|(severity, cluster, bundle)| (*severity, cluster.as_str(), bundle.as_str()));
+            let (deployments, next_page_token) =
+                page.fill(selection.deployments(after).map(|(cluster, bundle, row)| {
+                    (
+                        (row.severity(), cluster.to_owned(), bundle.to_owned()),
+                        fleet_wire::deployment(cluster, bundle, row),
+                    )
+                }));
+            let total_size = total_size(selection.deployment_count());
+            Ok(wire::ListBundleDeploymentsResponse { deployments, next_page_token, total_size })
+        })
+        .await
     }
 
-    pub(super) async fn watch(&self, _request: wire::WatchRequest) -> Reply<super::WatchStream> {
-        Err(tonic::Status::unimplemented("Watch"))
+    pub(super) async fn watch(&self, request: wire::WatchRequest) -> Reply<WatchStream> {
+        let admitted = self.watches.admit(&request)?;
+        let checked = self.query(move |index| fleet_wire::filter(index, request.filter)).await?;
+        let is_stale = checked.metadata().contains_key(proto_wire::LEADERLESS);
+        Ok(respond(self.watches.start(admitted, checked.into_inner()), is_stale))
     }
+}
+
+/// The groups after the previous page.
+fn following<'a>(groups: &'a [Group], page: &'a Page<GroupKey>) -> impl Iterator<Item = &'a Group> {
+    groups.iter().skip_while(|group| Some(&group.key) <= page.after.as_ref())
+}
+
+fn total_size(matches: u64) -> i32 {
+    i32::try_from(matches).unwrap_or(i32::MAX)
 }

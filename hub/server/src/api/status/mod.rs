@@ -1,11 +1,13 @@
 //! Implements `StatusService`: authorizes each call and passes it to the component that answers it.
 
 mod fleet;
+mod fleet_wire;
 mod history;
 mod names;
 mod objects;
 mod paging;
 mod rollouts;
+mod watch;
 
 use proto_wire::status as wire;
 use tokio_stream::wrappers::ReceiverStream;

@@ -1,0 +1,125 @@
+//! The rows of the status index.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto_model::{Health, Sync};
+use serde::{Deserialize, Serialize};
+
+use crate::status::HoldKind;
+
+/// The order of lists, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Severity {
+    /// Failed or Degraded.
+    Degraded,
+    /// Offline, or not reported yet.
+    Unknown,
+    Progressing,
+    /// Healthy, but held, drifted or not up to date.
+    Behind,
+    Settled,
+}
+
+impl Severity {
+    pub const ALL: [Self; 5] = [Self::Degraded, Self::Unknown, Self::Progressing, Self::Behind, Self::Settled];
+
+    /// The health of a cluster or bundle whose worst deployment has this severity.
+    #[must_use]
+    pub fn health(self) -> Health {
+        match self {
+            Self::Degraded => Health::Degraded,
+            Self::Unknown => Health::Unknown,
+            Self::Progressing => Health::Progressing,
+            Self::Behind | Self::Settled => Health::Healthy,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ConnectionState {
+    Connected,
+    Offline,
+    NotJoined,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HoldRow {
+    pub kind: HoldKind,
+    pub message: String,
+    pub since_unix_millis: Option<u64>,
+    pub until_unix_millis: Option<u64>,
+}
+
+/// The first problem in a report.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Problem {
+    pub message: String,
+    /// The message without values that are specific to the cluster.
+    pub(super) folded: Arc<str>,
+}
+
+/// One bundle in one cluster. Rows with equal text share it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeploymentRow {
+    pub sync: Sync,
+    pub health: Health,
+    /// The commit that introduced the assigned release, if that release is still in the history.
+    pub commit: Option<Arc<str>>,
+    pub is_up_to_date: bool,
+    pub drifted: bool,
+    pub suspended: bool,
+    pub hold: Option<Arc<HoldRow>>,
+    pub problem: Option<Arc<Problem>>,
+    pub objects: u32,
+    /// 0 if unknown.
+    pub changed_unix_millis: u64,
+}
+
+impl DeploymentRow {
+    #[must_use]
+    pub fn is_unhealthy(&self) -> bool {
+        (self.sync, self.health) != (Sync::Applied, Health::Healthy)
+    }
+
+    #[must_use]
+    pub fn severity(&self) -> Severity {
+        match (self.sync, self.health) {
+            (Sync::Failed, _) | (_, Health::Degraded) => Severity::Degraded,
+            (_, Health::Unknown) => Severity::Unknown,
+            _ if self.is_unhealthy() => Severity::Progressing,
+            _ if !self.is_up_to_date || self.drifted || self.suspended || self.hold.is_some() => Severity::Behind,
+            _ => Severity::Settled,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterRow {
+    pub name: Arc<str>,
+    pub labels: BTreeMap<String, String>,
+    pub connection: ConnectionState,
+    pub severity: Severity,
+    pub hold: Option<Arc<HoldRow>>,
+    pub deployments: u32,
+    pub unhealthy_deployments: u32,
+    /// The bundle and problem of its worst deployment; empty if there is none.
+    pub message: String,
+    pub spoke_version: String,
+    /// 0 unless the cluster is offline and was seen before.
+    pub last_seen_unix_millis: u64,
+}
+
+/// Shortens a text to at most `bytes_max` bytes, and marks the cut with an ellipsis.
+#[must_use]
+pub fn truncate(mut text: String, bytes_max: usize) -> String {
+    if text.len() > bytes_max {
+        let mut end = bytes_max.saturating_sub('…'.len_utf8());
+        while !text.is_char_boundary(end) {
+            end -= 1;
+        }
+        text.truncate(end);
+        text.push('…');
+    }
+    text
+}

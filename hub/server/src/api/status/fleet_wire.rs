@@ -1,0 +1,179 @@
+//! Converts between the status index's types and protobuf messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hub_core::status::HoldKind;
+use hub_core::status::index::{
+    ClusterRow, ConnectionState, Counts, DeploymentRow, ErrorCount, Filter, HoldRow, Kind, StatusIndex, truncate,
+};
+use proto_model::{Health, Sync, limits};
+use proto_wire::status as wire;
+use proto_wire::timestamp;
+use tonic::Status;
+
+use super::names;
+use crate::status::SourceSummary;
+
+/// Defines the conversions between an enum and its protobuf form, whose variants have the same names.
+macro_rules! convert_enum {
+    ($to:ident, $from:ident, $own:ident, $wire:ident: $($variant:ident)+) => {
+        pub(super) fn $to(value: $own) -> wire::$wire {
+            match value { $($own::$variant => wire::$wire::$variant),+ }
+        }
+
+        fn $from(value: wire::$wire) -> Option<$own> {
+            match value { $(wire::$wire::$variant => Some($own::$variant),)+ wire::$wire::Unspecified => None }
+        }
+    };
+}
+
+convert_enum!(health, health_from, Health, Health: Healthy Progressing Degraded Unknown);
+convert_enum!(sync, sync_from, Sync, SyncState: Pending Applying Applied Waiting Failed Removing);
+convert_enum!(connection, connection_from, ConnectionState, Connection: Connected Offline NotJoined);
+convert_enum!(hold_kind, hold_kind_from, HoldKind, HoldKind:
+    Guard Dependency Offline DeclarationRemoved DuplicateIdentity SpokeTooOld Refused Revoked Owner Suspended Leaving
+    Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Impaired Pinned);
+
+pub(super) fn kind(kind: Kind) -> wire::ResourceKind {
+    match kind {
+        Kind::Cluster => wire::ResourceKind::Cluster,
+        Kind::Deployment => wire::ResourceKind::BundleDeployment,
+        Kind::Rollout => wire::ResourceKind::Rollout,
+    }
+}
+
+pub(super) fn kinds(values: &[i32]) -> Result<BTreeSet<Kind>, Status> {
+    let all = [Kind::Cluster, Kind::Deployment, Kind::Rollout];
+    enum_values("kinds", values, |value: wire::ResourceKind| all.into_iter().find(|one| kind(*one) == value))
+}
+
+fn enum_values<W: TryFrom<i32>, T: Ord>(
+    field: &str,
+    values: &[i32],
+    convert: impl Fn(W) -> Option<T>,
+) -> Result<BTreeSet<T>, Status> {
+    let invalid = |value: i32| {
+        Status::invalid_argument(format!(
+            "{field} has the unspecified or unknown value {value}; leave the list empty to select all"
+        ))
+    };
+    values.iter().map(|value| W::try_from(*value).ok().and_then(&convert).ok_or_else(|| invalid(*value))).collect()
+}
+
+/// Checks a filter and resolves its names.
+pub(super) fn filter(index: &StatusIndex, filter: Option<wire::Filter>) -> Result<Filter, Status> {
+    let filter = filter.unwrap_or_default();
+    let selector = names::selector(&filter.selector)?;
+    filter.clusters.iter().try_for_each(|name| names::cluster(index.fleet(), name).map(drop))?;
+    let bundles: BTreeSet<&String> = filter.bundles.iter().collect();
+    let bundles = bundles.into_iter().map(|name| index.resolve_bundle(name).map(str::to_owned));
+    Ok(Filter {
+        selector,
+        bundles: bundles.collect::<Result<_, _>>().map_err(names::to_status)?,
+        health: enum_values("filter.health", &filter.health, health_from)?,
+        sync: enum_values("filter.sync", &filter.sync, sync_from)?,
+        connection: enum_values("filter.connection", &filter.connection, connection_from)?,
+        holds: enum_values("filter.holds", &filter.holds, hold_kind_from)?,
+        unhealthy: filter.unhealthy,
+        clusters: filter.clusters.into_iter().collect(),
+    })
+}
+
+pub(super) fn count(number: u64) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
+pub(super) fn counts(counts: &Counts) -> wire::Counts {
+    fn of<K: Ord>(counts: &BTreeMap<K, u64>, key: K) -> u32 {
+        counts.get(&key).copied().map_or(0, count)
+    }
+    let holds =
+        counts.holds.iter().map(|(kind, n)| wire::HoldCount { kind: hold_kind(*kind).into(), deployments: count(*n) });
+    let commits = counts
+        .commits
+        .iter()
+        .map(|(commit, n)| wire::CommitCount { commit: commit.to_string(), deployments: count(*n) });
+    wire::Counts {
+        clusters: count(counts.clusters),
+        unhealthy_clusters: count(counts.unhealthy_clusters),
+        connection: Some(wire::ConnectionCounts {
+            connected: of(&counts.connection, ConnectionState::Connected),
+            offline: of(&counts.connection, ConnectionState::Offline),
+            not_joined: of(&counts.connection, ConnectionState::NotJoined),
+        }),
+        deployments: count(counts.deployments),
+        health: Some(wire::HealthCounts {
+            healthy: of(&counts.health, Health::Healthy),
+            progressing: of(&counts.health, Health::Progressing),
+            degraded: of(&counts.health, Health::Degraded),
+            unknown: of(&counts.health, Health::Unknown),
+        }),
+        sync: Some(wire::SyncCounts {
+            pending: of(&counts.sync, Sync::Pending),
+            applying: of(&counts.sync, Sync::Applying),
+            applied: of(&counts.sync, Sync::Applied),
+            waiting: of(&counts.sync, Sync::Waiting),
+            failed: of(&counts.sync, Sync::Failed),
+            removing: of(&counts.sync, Sync::Removing),
+        }),
+        drifted: count(counts.drifted),
+        up_to_date: count(counts.up_to_date),
+        holds: holds.collect(),
+        commits: commits.collect(),
+    }
+}
+
+pub(super) fn error(error: ErrorCount<'_>) -> wire::ErrorCount {
+    wire::ErrorCount {
+        bundle: error.bundle.to_owned(),
+        message: error.message.to_owned(),
+        clusters: count(error.clusters),
+        example_clusters: error.example_clusters.into_iter().map(str::to_owned).collect(),
+    }
+}
+
+pub(super) fn source(source: SourceSummary) -> wire::Source {
+    let error = truncate(source.error.unwrap_or_default(), limits::DEFECT_BYTES_MAX);
+    wire::Source { name: source.name, commit: source.commit, defects: count(source.defects), error }
+}
+
+fn hold(hold: &HoldRow) -> wire::Hold {
+    wire::Hold {
+        kind: hold_kind(hold.kind).into(),
+        message: hold.message.clone(),
+        start_time: hold.since_unix_millis.and_then(timestamp),
+        end_time: hold.until_unix_millis.and_then(timestamp),
+    }
+}
+
+pub(super) fn cluster(row: &ClusterRow) -> wire::Cluster {
+    wire::Cluster {
+        name: row.name.to_string(),
+        labels: row.labels.clone(),
+        connection: connection(row.connection).into(),
+        health: health(row.severity.health()).into(),
+        hold: row.hold.as_deref().map(hold),
+        deployments: row.deployments,
+        unhealthy_deployments: row.unhealthy_deployments,
+        message: row.message.clone(),
+        spoke_version: row.spoke_version.clone(),
+        last_seen_time: timestamp(row.last_seen_unix_millis),
+    }
+}
+
+pub(super) fn deployment(cluster: &str, bundle: &str, row: &DeploymentRow) -> wire::BundleDeployment {
+    wire::BundleDeployment {
+        cluster: cluster.to_owned(),
+        bundle: bundle.to_owned(),
+        sync: sync(row.sync).into(),
+        health: health(row.health).into(),
+        commit: row.commit.as_deref().unwrap_or_default().to_owned(),
+        up_to_date: row.is_up_to_date,
+        drifted: row.drifted,
+        suspended: row.suspended,
+        hold: row.hold.as_deref().map(hold),
+        problem: row.problem.as_ref().map(|problem| problem.message.clone()).unwrap_or_default(),
+        objects: row.objects,
+        change_time: timestamp(row.changed_unix_millis),
+    }
+}

@@ -1,0 +1,69 @@
+//! Collects the connections and reports that changed since the status index was last updated.
+
+use std::mem;
+
+use hub_core::status::index::ReplicaChanges;
+use parking_lot::Mutex;
+
+use super::ClusterSnapshot;
+
+/// Records nothing until the first [`Self::take`], because the index's first update reads everything.
+///
+/// Record a change while holding the lock on the changed data, so that the index cannot read the data too early.
+#[derive(Debug, Default)]
+pub(super) struct ChangeLog(Mutex<Option<ReplicaChanges>>);
+
+impl ChangeLog {
+    pub(super) fn take(&self) -> ReplicaChanges {
+        mem::take(self.0.lock().get_or_insert_default())
+    }
+
+    pub(super) fn cluster(&self, cluster: &str) {
+        if let Some(changes) = &mut *self.0.lock() {
+            changes.clusters.insert(cluster.to_owned());
+        }
+    }
+
+    pub(super) fn report(&self, cluster: &str, bundle: &str) {
+        if let Some(changes) = &mut *self.0.lock() {
+            changes.reports.insert((cluster.to_owned(), bundle.to_owned()));
+        }
+    }
+
+    /// Records the differences between two snapshots from another replica.
+    pub(super) fn snapshot(&self, cluster: &str, old: Option<&ClusterSnapshot>, new: &ClusterSnapshot) {
+        match old.filter(|old| old.session == new.session && old.connection.has_same_state(&new.connection)) {
+            Some(old) => {
+                let bundles = old.reports.keys().chain(new.reports.keys());
+                let changed = bundles.filter(|bundle| old.reports.get(*bundle) != new.reports.get(*bundle));
+                changed.for_each(|bundle| self.report(cluster, bundle));
+            }
+            None => self.cluster(cluster),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hub_core::status::Connection;
+
+    use super::*;
+    use crate::status::RemoteStatus;
+
+    #[test]
+    fn remote_updates_record_only_what_rows_show() {
+        let remote = RemoteStatus::default();
+        let changed = || remote.change_log().take().clusters.len();
+        let merge = |version: &str, acked_generation| {
+            let connection =
+                Connection { connected: true, version: version.into(), acked_generation, ..Connection::default() };
+            remote.merge(1, vec![("a".into(), ClusterSnapshot { connection, ..ClusterSnapshot::default() })], None, 1);
+            changed()
+        };
+        assert_eq!([merge("1", 1), merge("1", 2), merge("2", 2)], [0, 0, 1]);
+        remote.mark_unreachable(1);
+        assert_eq!(changed(), 1);
+        remote.forget(1);
+        assert_eq!(changed(), 1);
+    }
+}

@@ -1,0 +1,145 @@
+//! Tests the status index of a running hub: summaries, pages, watches and gauges.
+
+use anyhow::{Context as _, Result, ensure};
+use prost::Message as _;
+use proto_model::delta::ToHub;
+use proto_model::{Health, ObjectProblem, Report};
+use proto_wire::status::get_summary_request::GroupBy;
+use proto_wire::status::status_service_client::StatusServiceClient;
+use proto_wire::status::{self as wire, Filter, WatchRequest, WatchResponse};
+use tests_wire::hub::{Hub, config_map};
+use tests_wire::spoke::{Spoke, Stream};
+use tests_wire::webhook::metric;
+use tests_wire::{STEP_TIMEOUT, poll_until};
+use tonic::transport::Channel;
+use tonic::{Code, Streaming};
+
+type Client = StatusServiceClient<Channel>;
+
+fn declarations() -> String {
+    let clusters = [("eu-1", "eu"), ("eu-2", "eu"), ("us-1", "us")]
+        .map(|(name, region)| format!("Cluster\nmetadata: {{name: {name}, labels: {{region: {region}}}}}"));
+    let others = [
+        "Bundle\nmetadata: {name: web}\nspec: {path: web, namespace: shop, targets: [{selector: {}}]}".to_owned(),
+        "RolloutPolicy\nmetadata: {name: default}\nspec: {waves: [{}]}".to_owned(),
+    ];
+    clusters.iter().chain(&others).map(|item| format!("---\napiVersion: drover.dev/v1alpha1\nkind: {item}\n")).collect()
+}
+
+/// A hub on which `eu-1` and `us-1` are healthy, and `eu-2` has not joined.
+async fn start() -> Result<(Hub, Client, [(Spoke, Stream); 2])> {
+    let (declarations, object) = (declarations(), config_map("web", "one"));
+    let files = [("drover.yaml", declarations.as_str()), ("web/web.yaml", object.as_str())];
+    let hub = Hub::start_with_args(&files, &["--metrics", "127.0.0.1:0"])?;
+    let head = hub.head()?;
+    hub.fleet.wait("the first commit", |status| status["sources"][0]["commit"] == *head)?;
+    let spokes = [Spoke::attached(&hub, "eu-1").await?, Spoke::attached(&hub, "us-1").await?];
+    let client = StatusServiceClient::new(hub.channel(Some(&hub.admin()))?);
+    wait_for_unhealthy(&client, 1).await?;
+    Ok((hub, client, spokes))
+}
+
+async fn wait_for_unhealthy(client: &Client, count: u32) -> Result<()> {
+    poll_until("the number of unhealthy clusters", async || {
+        let summary = client.clone().get_summary(wire::GetSummaryRequest::default()).await?.into_inner();
+        Ok(summary.total.is_some_and(|total| total.unhealthy_clusters == count))
+    })
+    .await
+}
+
+async fn degrade((spoke, stream): &(Spoke, Stream)) {
+    let message = format!("cannot pull registry.{}.example.com/web", spoke.cluster);
+    let problems = vec![ObjectProblem { object: None, is_final: false, message }];
+    let report = Report { health: Health::Degraded, problems, ..spoke.reports["main/web"].clone() };
+    stream.send(&ToHub::Report(report)).await;
+}
+
+async fn next(watch: &mut Streaming<WatchResponse>) -> Result<WatchResponse> {
+    tokio::time::timeout(STEP_TIMEOUT, watch.message()).await??.context("the watch ended")
+}
+
+/// Returns the message that shows a cluster's deployment as degraded.
+async fn until_degraded(watch: &mut Streaming<WatchResponse>, cluster: &str) -> Result<WatchResponse> {
+    loop {
+        let message = next(watch).await?;
+        ensure!(!message.resync && message.encoded_len() <= 2_048, "{message:?}");
+        ensure!(message.deployments.iter().all(|one| one.cluster == cluster), "{message:?}");
+        if message.deployments.iter().any(|one| one.health() == wire::Health::Degraded) {
+            return Ok(message);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn summaries_pages_and_gauges_show_degraded_clusters() -> Result<()> {
+    let (hub, mut client, spokes) = start().await?;
+    for spoke in &spokes {
+        degrade(spoke).await;
+    }
+    wait_for_unhealthy(&client, 3).await?;
+    let request = wire::GetSummaryRequest { group_by: Some(GroupBy::ByLabel("region".into())), ..Default::default() };
+    let summary = client.get_summary(request).await?.into_inner();
+    let groups =
+        summary.groups.iter().map(|group| (group.name.as_str(), group.counts.as_ref().unwrap().unhealthy_clusters));
+    assert_eq!(groups.collect::<Vec<_>>(), [("eu", 2), ("us", 1)]);
+    let errors: Vec<_> = summary.errors.iter().map(|error| (error.clusters, error.message.as_str())).collect();
+    assert_eq!(errors, [(2, "cannot pull registry.<cluster>.example.com/web")]);
+    assert_eq!(summary.sources[0].commit, hub.head()?);
+
+    let filter = Some(Filter { bundles: vec!["web".into()], ..Filter::default() });
+    let mut request = wire::ListBundleDeploymentsRequest { filter, page_size: 2, page_token: String::new() };
+    let first = client.list_bundle_deployments(request.clone()).await?.into_inner();
+    request.page_token = first.next_page_token;
+    let second = client.list_bundle_deployments(request).await?.into_inner();
+    let order: Vec<_> = first.deployments.iter().chain(&second.deployments).map(|one| one.cluster.as_str()).collect();
+    assert_eq!((order, first.total_size, &*second.next_page_token), (vec!["eu-1", "us-1", "eu-2"], 3, ""));
+    let bundles = client.list_bundles(wire::ListBundlesRequest::default()).await?.into_inner().bundles;
+    assert_eq!((&*bundles[0].name, bundles[0].health()), ("main/web", wire::Health::Degraded));
+
+    for (filter, code, text) in [
+        (Filter { clusters: vec!["us1".into()], ..Filter::default() }, Code::NotFound, "did you mean \"us-1\""),
+        (Filter { bundles: vec!["wbe".into()], ..Filter::default() }, Code::NotFound, "did you mean \"main/web\""),
+        (Filter { selector: "region in eu".into(), ..Filter::default() }, Code::InvalidArgument, "label selector"),
+        (Filter { health: vec![99], ..Filter::default() }, Code::InvalidArgument, "filter.health"),
+    ] {
+        let request = wire::ListClustersRequest { filter: Some(filter), ..Default::default() };
+        let error = client.list_clusters(request).await.unwrap_err();
+        ensure!(error.code() == code && error.message().contains(text), "{error}");
+    }
+    for (series, value) in [
+        (r#"clusters{state="degraded"}"#, 2),
+        (r#"clusters{state="healthy"}"#, 0),
+        (r#"clusters{state="not_joined"}"#, 1),
+        (r#"bundle_deployments{bundle="main/web",health="degraded"}"#, 2),
+        (r#"bundle_holds{bundle="main/web",hold="offline"}"#, 1),
+        (r#"bundle_rollout{bundle="main/web",state="failed"}"#, 1),
+        (r#"source_error{source="main"}"#, 0),
+    ] {
+        assert_eq!(metric(&hub, &format!("drover_hub_{series}"))?, value, "{series}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_sends_changes_resumes_and_resyncs_after_a_restart() -> Result<()> {
+    let (mut hub, mut client, [eu, us]) = start().await?;
+    let mut watch = client.watch(WatchRequest::default()).await?.into_inner();
+    let snapshot = next(&mut watch).await?;
+    ensure!(snapshot.resync && snapshot.synced, "{snapshot:?}");
+    assert_eq!((snapshot.clusters.len(), snapshot.deployments.len(), snapshot.rollouts.len()), (3, 3, 1));
+    degrade(&eu).await;
+    let resume_token = until_degraded(&mut watch, "eu-1").await?.resume_token;
+    drop(watch);
+
+    degrade(&us).await;
+    wait_for_unhealthy(&client, 3).await?;
+    let request = WatchRequest { resume_token, ..WatchRequest::default() };
+    let mut watch = client.watch(request.clone()).await?.into_inner();
+    until_degraded(&mut watch, "us-1").await?;
+
+    hub.restart()?;
+    let mut client = StatusServiceClient::new(hub.channel(Some(&hub.admin()))?);
+    let mut watch = client.watch(request).await?.into_inner();
+    ensure!(next(&mut watch).await?.resync, "a token of another process must not be accepted");
+    Ok(())
+}
