@@ -3,6 +3,9 @@
 mod hold;
 mod rollout;
 mod rollout_holds;
+mod rollout_progress;
+mod rollout_stop;
+mod rollout_summary;
 mod summary;
 mod suspension;
 
@@ -13,6 +16,8 @@ use proto_model::{Digest, Health, Report, Sync};
 
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollouts, state_name};
+pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
+pub use rollout_summary::{RolloutState, RolloutSummary, rollout_summaries, rollout_summaries_where};
 pub use summary::{BundleSummary, bundles};
 pub use suspension::SuspensionView;
 

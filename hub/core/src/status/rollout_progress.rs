@@ -1,0 +1,124 @@
+//! How far a bundle is from what Git asks for, as sets of cluster numbers.
+
+use proto_model::{Health, Sync};
+use roaring::RoaringBitmap;
+
+use super::StatusSource;
+use super::rollout_stop::{active_rollout, with_more};
+use crate::state::rollout::Rollout;
+use crate::state::{Bundle, Fleet};
+
+/// The clusters whose reports say nothing about the present, or that Git no longer covers.
+pub(super) struct Availability {
+    /// Offline or not joined.
+    pub(super) disconnected: RoaringBitmap,
+    /// Not resynchronized since a hub recovery.
+    unsynced: RoaringBitmap,
+    /// No longer declared in Git. They keep their releases until an operator removes them.
+    undeclared: RoaringBitmap,
+}
+
+impl Availability {
+    pub(super) fn new(fleet: &Fleet, mut disconnected: RoaringBitmap) -> Self {
+        let (mut unsynced, mut undeclared) = (RoaringBitmap::new(), RoaringBitmap::new());
+        for cluster in fleet.clusters.values() {
+            if cluster.key.is_none() {
+                disconnected.insert(cluster.number);
+            } else if !fleet.is_resynced(cluster) {
+                unsynced.insert(cluster.number);
+            }
+            if cluster.is_undeclared() {
+                undeclared.insert(cluster.number);
+            }
+        }
+        Self { disconnected, unsynced, undeclared }
+    }
+}
+
+pub(super) struct Progress {
+    /// Clusters that should have the bundle, have it, or are removing it.
+    pub(super) all: RoaringBitmap,
+    /// Connected clusters that are Applied and Healthy on their assignment, whatever it is.
+    pub(super) settled: RoaringBitmap,
+    /// Settled clusters that are assigned what Git asks for.
+    pub(super) ready: RoaringBitmap,
+    /// Clusters that failed on what Git asks for and have not recovered.
+    pub(super) failed: RoaringBitmap,
+}
+
+impl Progress {
+    pub(super) fn of(bundle: &Bundle, availability: &Availability) -> Self {
+        let Availability { disconnected, unsynced, undeclared } = availability;
+        let (mut all, at_goal) = compare(bundle, bundle.wanted().0.iter());
+        all |= &bundle.removing.0;
+        if bundle.declared {
+            all -= undeclared;
+        }
+        let reported = bundle.settled() & &all;
+        let mut failed = &*bundle.with_sync(Sync::Failed) & (&at_goal | &bundle.removing.0);
+        failed |= &*bundle.with_health(Health::Degraded) & &at_goal;
+        failed -= disconnected;
+        if let Some(rollout) = active_rollout(bundle).filter(|rollout| !rollout.is_rollback) {
+            // The rollout gives the clusters that it updated until their deadline.
+            failed -= &rollout.moved.0;
+            let recorded = (&rollout.failed.0 - (&reported & &at_goal)) - (&rollout.skipped.0 & disconnected);
+            failed |= if bundle.queued.is_some() { recorded & &at_goal } else { recorded };
+        }
+        let settled = (reported - disconnected) - unsynced;
+        Self { ready: &settled & at_goal, failed: failed & &all, settled, all }
+    }
+}
+
+/// Returns the clusters that are in `goal` or have an assignment, and those that are assigned their pair in `goal`.
+/// `goal` is sorted, so this takes one pass and no lookups.
+pub(super) fn compare<'a>(
+    bundle: &Bundle,
+    goal: impl Iterator<Item = (&'a u32, &'a u32)>,
+) -> (RoaringBitmap, RoaringBitmap) {
+    let (mut all, mut equal) = (Vec::new(), Vec::new());
+    let mut assigned = bundle.assigned.iter().peekable();
+    for (cluster, pair) in goal {
+        while let Some((other, current)) = assigned.next_if(|(other, _)| *other <= cluster) {
+            if other != cluster {
+                all.push(*other);
+            } else if current == pair {
+                equal.push(*cluster);
+            }
+        }
+        all.push(*cluster);
+    }
+    all.extend(assigned.map(|(cluster, _)| *cluster));
+    (all.into_iter().collect(), equal.into_iter().collect())
+}
+
+/// Names the first of `clusters` with its state and error; `None` if there is none.
+pub(super) fn describe_clusters(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    (name, bundle): (&str, &Bundle),
+    clusters: &RoaringBitmap,
+) -> Option<String> {
+    let number = clusters.min()?;
+    let cluster = fleet.by_number(number).map_or("a removed cluster", |(cluster, _)| cluster);
+    let status = match replica.connection(cluster) {
+        Some(connection) if connection.connected => {
+            bundle.status_message(number, replica.report(cluster, name).as_deref())
+        }
+        _ => "offline".into(),
+    };
+    Some(with_more(format!("{cluster} is {status}"), clusters.len() - 1))
+}
+
+/// The time that the current wave still has to soak at fleet time `now_millis`; `None` if it is not soaking.
+pub(super) fn soak_remaining_secs(rollout: &Rollout, now_millis: u64) -> Option<u64> {
+    let wave = rollout.policy.waves.get(rollout.current.as_ref()?.wave as usize)?;
+    let has_updated = !rollout.members.0.is_disjoint(&rollout.moved.0);
+    let remaining = (rollout.soak_start + wave.soak.secs * 1_000).saturating_sub(now_millis);
+    (has_updated && !rollout.skips_gates() && rollout.in_flight() == 0 && remaining > 0)
+        .then(|| remaining.div_ceil(1_000))
+}
+
+/// `1 cluster` or `2 clusters`.
+pub(super) fn count_clusters(count: u64) -> String {
+    format!("{count} cluster{}", if count == 1 { "" } else { "s" })
+}

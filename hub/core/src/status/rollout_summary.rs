@@ -1,0 +1,216 @@
+//! The state of each bundle's current rollout and its cause, without computing waves.
+
+use proto_model::time;
+
+use super::rollout_progress::{Availability, Progress, count_clusters, describe_clusters, soak_remaining_secs};
+use super::rollout_stop::{active_rollout, attributed_to, stop};
+use super::{Defect, StatusSource, defects};
+use crate::planner::PlannerInputs;
+use crate::planner::rollout::wave_label;
+use crate::state::rollout::{Rollout, State, title};
+use crate::state::{Bundle, Fleet};
+
+/// The text of the defect that holds a bundle while a slow rendering runs. It is not an error.
+pub(super) const STILL_RENDERING: &str = "is still being rendered";
+
+/// Ordered worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RolloutState {
+    /// A wave exceeded its failure budget, or the rollout ended with failed clusters.
+    Failed,
+    RolledBack,
+    Aborted,
+    /// Blocked by the deletion guard or by an error in Git.
+    Blocked,
+    Paused,
+    AwaitingApproval,
+    /// All waves have ended, but some clusters are offline or were skipped.
+    Incomplete,
+    Running,
+    Succeeded,
+}
+
+impl RolloutState {
+    /// The value used in JSON output and metric labels.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::RolledBack => "rolled_back",
+            Self::Aborted => "aborted",
+            Self::Blocked => "blocked",
+            Self::Paused => "paused",
+            Self::AwaitingApproval => "awaiting_approval",
+            Self::Incomplete => "incomplete",
+            Self::Running => "running",
+            Self::Succeeded => "succeeded",
+        }
+    }
+}
+
+/// A bundle's current rollout. It does not change with the mere passing of time, except when a soak ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RolloutSummary {
+    pub bundle: String,
+    /// 0 for a bundle that updates all clusters at once.
+    pub number: u64,
+    pub commit: String,
+    pub state: RolloutState,
+    /// The cause of the state; empty for `Succeeded`.
+    pub message: String,
+    /// The wave that is running or has stopped the rollout; otherwise empty.
+    pub wave: String,
+    pub clusters: u64,
+    pub healthy_clusters: u64,
+    pub failed_clusters: u64,
+    /// 0 if unknown.
+    pub start_unix_millis: u64,
+    /// 0 if the rollout has not ended, or the time is unknown.
+    pub end_unix_millis: u64,
+}
+
+/// One summary per bundle, sorted by name.
+#[must_use]
+pub fn rollout_summaries(fleet: &Fleet, replica: &impl StatusSource) -> Vec<RolloutSummary> {
+    rollout_summaries_where(fleet, replica, |_, _| true)
+}
+
+/// Like [`rollout_summaries`], for some bundles. The cost is one pass over the clusters, and one for each such bundle.
+#[must_use]
+pub fn rollout_summaries_where(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    is_wanted: impl Fn(&str, &Bundle) -> bool,
+) -> Vec<RolloutSummary> {
+    let (inputs, defects) = (replica.planner_inputs(), defects(fleet, replica));
+    let availability = Availability::new(fleet, inputs.connectivity.disconnected.clone());
+    let wanted = fleet.bundles.iter().filter(|(name, bundle)| is_wanted(name, bundle));
+    wanted
+        .map(|(name, bundle)| {
+            let (progress, rollout) = (Progress::of(bundle, &availability), active_rollout(bundle));
+            Summarizer { fleet, replica, inputs: &inputs, availability: &availability, name, bundle, rollout, progress }
+                .summary(defects.get(name))
+        })
+        .collect()
+}
+
+struct Summarizer<'a, S> {
+    fleet: &'a Fleet,
+    replica: &'a S,
+    inputs: &'a PlannerInputs,
+    availability: &'a Availability,
+    name: &'a str,
+    bundle: &'a Bundle,
+    rollout: Option<&'a Rollout>,
+    progress: Progress,
+}
+
+impl<S: StatusSource> Summarizer<'_, S> {
+    fn summary(&self, defect: Option<&Defect>) -> RolloutSummary {
+        let (rollout, release) = (self.rollout, self.bundle.releases.back());
+        let (state, message) = self.trouble(defect).unwrap_or_else(|| self.activity());
+        let commit = rollout.map(|rollout| &rollout.commit).or(release.map(|release| &release.commit));
+        let wave = rollout.and_then(|rollout| match &rollout.state {
+            State::Failed(group) => Some(title(&rollout.policy, group)),
+            _ => rollout.current.as_ref().map(|group| title(&rollout.policy, group)),
+        });
+        // The release of a rollback is not the one that Git asks for.
+        let healthy = match rollout.filter(|rollout| rollout.is_rollback) {
+            Some(_) => self.progress.settled.iter().filter(|cluster| self.bundle.has_goal(*cluster)).count() as u64,
+            None => self.progress.ready.len(),
+        };
+        let start = match rollout {
+            Some(rollout) => rollout.entered.first().map(|(_, at)| *at),
+            None => release.map(|release| release.at_unix_millis),
+        };
+        RolloutSummary {
+            bundle: self.name.to_owned(),
+            number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),
+            commit: commit.cloned().unwrap_or_default(),
+            state,
+            message,
+            wave: wave.unwrap_or_default(),
+            clusters: self.progress.all.len(),
+            healthy_clusters: healthy,
+            failed_clusters: self.progress.failed.len(),
+            start_unix_millis: start.unwrap_or_default(),
+            end_unix_millis: rollout.map_or(0, |rollout| rollout.ended_unix_millis),
+        }
+    }
+
+    /// The states that need a fix or an operator.
+    fn trouble(&self, defect: Option<&Defect>) -> Option<(RolloutState, String)> {
+        let Self { fleet, replica, name, bundle, rollout, .. } = *self;
+        if let Some(stop) = stop(fleet, name, bundle) {
+            return Some((stop.state, stop.message));
+        }
+        if rollout.is_none_or(|rollout| rollout.state == State::Done)
+            && let Some(failure) = describe_clusters(fleet, replica, (name, bundle), &self.progress.failed)
+        {
+            return Some((RolloutState::Failed, failure));
+        }
+        if let Some(defect) = defect {
+            return Some(match defect.message.contains(STILL_RENDERING) {
+                true => (RolloutState::Running, format!("the bundle {STILL_RENDERING}")),
+                false => (RolloutState::Blocked, format!("error in Git: {}", defect.message)),
+            });
+        }
+        operator_wait(name, bundle)
+    }
+
+    /// The state of a rollout that needs no operator.
+    fn activity(&self) -> (RolloutState, String) {
+        let Self { fleet, replica, name, bundle, rollout, .. } = *self;
+        if let Some(message) = wave_activity(fleet, self.inputs, bundle) {
+            return (RolloutState::Running, message);
+        }
+        let remaining = &self.progress.all - &self.progress.ready;
+        let offline = &remaining & &self.availability.disconnected;
+        let skipped = rollout.map(|rollout| &(&remaining - &offline) & &rollout.skipped.0).unwrap_or_default();
+        let updating = (&remaining - &offline) - &skipped;
+        if let Some(message) = describe_clusters(fleet, replica, (name, bundle), &updating) {
+            return (RolloutState::Running, message);
+        }
+        let causes = [(offline.len(), "offline or not joined"), (skipped.len(), "skipped")];
+        let causes = causes.iter().filter(|(count, _)| *count > 0);
+        let causes: Vec<String> = causes.map(|(count, cause)| format!("{} {cause}", count_clusters(*count))).collect();
+        match causes.is_empty() {
+            true if self.progress.all.is_empty() => (RolloutState::Incomplete, "the bundle targets no cluster".into()),
+            true => (RolloutState::Succeeded, String::new()),
+            false => (RolloutState::Incomplete, causes.join(", ")),
+        }
+    }
+}
+
+/// The operator action that a bundle waits for, if any.
+fn operator_wait(name: &str, bundle: &Bundle) -> Option<(RolloutState, String)> {
+    let rollout = active_rollout(bundle);
+    if let Some(State::Paused(by)) = rollout.map(|rollout| &rollout.state) {
+        return Some((RolloutState::Paused, format!("paused {}", attributed_to(by))));
+    }
+    if !bundle.held.is_empty() {
+        let clusters = count_clusters(bundle.held.len() as u64);
+        let next = format!("review the deletions, then run `drover rollout approve {name} --deletions`");
+        return Some((RolloutState::Blocked, format!("the deletion guard holds {clusters}; {next}")));
+    }
+    let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
+    let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);
+    Some((RolloutState::AwaitingApproval, format!("{wave} is waiting for approval: `drover rollout approve {name}`")))
+}
+
+/// What a running rollout is doing; `None` if the bundle has none.
+fn wave_activity(fleet: &Fleet, inputs: &PlannerInputs, bundle: &Bundle) -> Option<String> {
+    let rollout = active_rollout(bundle).filter(|rollout| rollout.state == State::Running)?;
+    if inputs.connectivity.is_impaired {
+        return Some("on hold: many clusters disconnected together, and the hub may be the cause".into());
+    }
+    let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
+    let label = wave_label(&rollout.policy, group);
+    let wave = rollout.policy.waves.get(group.wave as usize);
+    let soak = soak_remaining_secs(rollout, inputs.now_millis.max(fleet.clock_millis)).and(wave);
+    let is_complete = || (&rollout.members.0 - &rollout.deferred.0).iter().all(|cluster| bundle.has_goal(cluster));
+    Some(match soak.filter(|_| is_complete()) {
+        Some(wave) => format!("{label} is soaking for {}", time::format_duration(wave.soak.secs)),
+        None => format!("{label} is running"),
+    })
+}
