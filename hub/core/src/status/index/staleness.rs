@@ -187,7 +187,8 @@ impl BundleTracker {
                 .is_none_or(|old| old.policy != rollout.policy || (has_take && old.deferred != rollout.deferred));
         if is_regrouped {
             let groups = Arc::new(planner::wave_groups(fleet, new, &rollout.policy));
-            changed |= changed_members(&mem::replace(&mut self.groups, Arc::clone(&groups)), &groups);
+            changed |= changed_members(&*self.groups, &*groups);
+            self.groups = groups;
             found.holds.extend((!changed.is_empty()).then_some(HoldKind::Owner));
         }
         if is_regrouped || found.has_new_calendar {
