@@ -135,9 +135,9 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
             let slots = tracker.slots_awaited_by(target.record.number).filter(|_| !view.is_at_goal)?;
             Some(hold(HoldKind::Slot, None, slot_message(slots)))
         };
-        // A defect is shown only if nothing else holds the cluster.
+        // The views show a defect or a pin only if the cluster does not wait for a slot.
         let hold = match view.hold {
-            Some(specific) if specific.kind != HoldKind::Defect => Some(specific),
+            Some(specific) if !matches!(specific.kind, HoldKind::Defect | HoldKind::Pinned) => Some(specific),
             other => slot().or(other),
         };
         let commit = view.variant.and_then(|variant| introducing_commit(target.bundle, &variant));

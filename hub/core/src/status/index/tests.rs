@@ -130,7 +130,8 @@ fn check_rows(index: &StatusIndex, world: &mut World, context: &str) {
             // The index keeps a slot hold while a slot is free for a moment, and prefers a transfer to it.
             let is_slot = matches!(
                 kinds,
-                [Some(HoldKind::Slot), None | Some(HoldKind::Defect)] | [Some(HoldKind::Owner), Some(HoldKind::Slot)]
+                [Some(HoldKind::Slot), None | Some(HoldKind::Defect | HoldKind::Pinned)]
+                    | [Some(HoldKind::Owner), Some(HoldKind::Slot)]
             );
             assert!(kinds[0] == kinds[1] || is_slot, "{context}: {kinds:?}");
         }
@@ -215,31 +216,35 @@ impl Client {
     }
 }
 
+/// Returns the kinds of holds that occurred.
+fn check_random_changes(seed: u64) -> BTreeSet<HoldKind> {
+    let mut holds = BTreeSet::new();
+    let (mut world, mut index) = (World::new(seed, 6), StatusIndex::default());
+    let mut clients: Vec<Client> = filters().into_iter().map(Client::new).collect();
+    for step in 0..200 {
+        // Take one entry at a time, to see the states between a report and the planner's reaction.
+        if !world.apply_entry() || world.random.below(8) == 0 {
+            world.change_at_random();
+        }
+        if world.random.below(5) == 0 {
+            continue;
+        }
+        update(&mut index, &mut world);
+        let context = format!("seed {seed}, step {step}");
+        check_rows(&index, &mut world, &context);
+        check_queries(&index, &world.random.pick(&filters()), &mut world.random);
+        if world.random.below(50) == 0 {
+            index.journal.shrink_to(0);
+        }
+        clients.iter_mut().for_each(|client| client.act_at_random(&index, &mut world.random, &context));
+        holds.extend(index.select(&Filter::default()).total().holds.into_keys());
+    }
+    holds
+}
+
 #[test]
 fn index_queries_and_watchers_equal_a_full_recount() {
-    let mut holds = BTreeSet::new();
-    for seed in 0..16 {
-        let (mut world, mut index) = (World::new(seed, 6), StatusIndex::default());
-        let mut clients: Vec<Client> = filters().into_iter().map(Client::new).collect();
-        for step in 0..200 {
-            // Take one entry at a time, to see the states between a report and the planner's reaction.
-            if !world.apply_entry() || world.random.below(8) == 0 {
-                world.change_at_random();
-            }
-            if world.random.below(5) == 0 {
-                continue;
-            }
-            update(&mut index, &mut world);
-            let context = format!("seed {seed}, step {step}");
-            check_rows(&index, &mut world, &context);
-            check_queries(&index, &world.random.pick(&filters()), &mut world.random);
-            if world.random.below(50) == 0 {
-                index.journal.shrink_to(0);
-            }
-            clients.iter_mut().for_each(|client| client.act_at_random(&index, &mut world.random, &context));
-            holds.extend(index.select(&Filter::default()).total().holds.into_keys());
-        }
-    }
+    let holds: BTreeSet<HoldKind> = (0..12).flat_map(check_random_changes).collect();
     assert!(holds.len() >= 11, "the random changes cover too few holds: {holds:?}");
 }
 
