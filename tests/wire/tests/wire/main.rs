@@ -30,6 +30,7 @@ mod signed_commits;
 mod slow_spoke;
 mod sources;
 mod spoke_monitoring;
+mod status_index;
 mod suspend_and_remove;
 mod up;
 mod waves;

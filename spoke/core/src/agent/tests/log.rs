@@ -58,6 +58,7 @@ impl World {
             }
             ToHub::Renew(_) => "send Renew".into(),
             ToHub::LiveDiffResponse(response) => format!("send LiveDiffResponse {}", response.id),
+            ToHub::ObjectListResponse(response) => format!("send ObjectListResponse {}", response.id),
         }
     }
 }
