@@ -9,7 +9,7 @@ use clap::{Parser, Subcommand};
 
 use crate::client::Client;
 use crate::context::{self, Context};
-use crate::{checkout, cluster, fleet, hub, rollout, source, up};
+use crate::{checkout, cluster, fleet, hub, rollout, source, up, wait};
 
 const AFTER_HELP: &str = "\
 Data goes to stdout; messages and errors go to stderr.
@@ -24,6 +24,7 @@ Exit codes:
   6  `plan --exit-code`: there are changes
   7  `plan --exit-code`: the deletion guard would block a change
   8  `diff`: the spoke is disconnected, declined the request or timed out
+  9  `wait`, `rollout watch`: --timeout passed before there was a result
 
 Environment:
   NO_COLOR         Disables colours
@@ -105,6 +106,12 @@ enum Command {
     /// Inspect and control rollouts
     #[command(subcommand)]
     Rollout(rollout::Action),
+    /// Wait until a commit is deployed and healthy
+    ///
+    /// Exits 0 only when every selected cluster runs the commit, or a later one, and is Applied and Healthy. Exits 1
+    /// with the cause after a defect, a failed cluster, an abort or a rollback, and 9 when --timeout passes. Keeps
+    /// waiting for approvals, soak times, maintenance windows and an unreachable hub.
+    Wait(wait::Arguments),
     /// Roll a bundle back to an earlier release and pin it there
     ///
     /// The rollback ignores soak times and maintenance windows. The bundle ignores new commits until you run `drover
@@ -141,6 +148,7 @@ impl Arguments {
             Command::Cluster(command) => block_on(cluster::run(client()?, command)),
             Command::Source(command) => block_on(source::run(client()?, command)),
             Command::Rollout(command) => block_on(rollout::run(client()?, command)),
+            Command::Wait(arguments) => block_on(wait::run(client()?, arguments)),
             Command::Rollback(arguments) => block_on(rollout::actions::rollback(client()?, arguments)),
             Command::History(arguments) => block_on(rollout::history::run(client()?, arguments)),
             Command::Hub(command) => block_on(hub::run(command, context)),

@@ -17,6 +17,7 @@ pub mod programs;
 pub mod rollout;
 pub mod source;
 pub mod up;
+pub mod wait;
 
 use std::process::ExitCode;
 

@@ -83,7 +83,20 @@ fn shows_rollout_progress_failures_and_next_steps() {
             ..running.clone()
         },
     ];
-    let all: Vec<rollout::Rollout> = std::iter::once(running).chain(others).collect();
+    let with_status = |status: &str, message: &str| rollout::Rollout {
+        state: "done".into(),
+        status: Some(status.into()),
+        message: Some(message.into()),
+        waves: vec![wave("canary", "done", 1, 1)],
+        has_queued: false,
+        ..running.clone()
+    };
+    let finer = [
+        with_status("incomplete", "51 clusters offline or not joined"),
+        with_status("blocked", "error in Git: storefront/web.yaml:3: invalid YAML"),
+        with_status("rolled_back", "rolled back: edge-07 was Degraded: Deployment.apps shop/web has 0 of 2 replicas"),
+    ];
+    let all: Vec<rollout::Rollout> = std::iter::once(running).chain(others).chain(finer).collect();
     let mut text = rollouts::list_table(&all).text(DISPLAY);
     all.iter().for_each(|rollout| text += &format!("--\n{}", rollouts::text(rollout, DISPLAY)));
     let past = |number, state: &str, said| rollout::PastRollout {

@@ -1,5 +1,9 @@
 //! Status views for operators, derived from `Fleet` and a replica's unreplicated data. Nothing here is stored.
 
+mod commit;
+mod commit_bundle;
+#[cfg(test)]
+mod commit_tests;
 mod hold;
 mod rollout;
 mod rollout_holds;
@@ -14,6 +18,7 @@ use std::sync::Arc;
 
 use proto_model::{Digest, Health, Report, Sync};
 
+pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};

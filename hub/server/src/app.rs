@@ -322,7 +322,7 @@ impl Hub {
         let fleet = FleetQueries::new();
 
         // Rollouts.
-        let rollouts = RolloutQueries::new();
+        let rollouts = RolloutQueries::new(self.replicas.clone(), self.status.clone(), self.bodies.clone());
 
         // Past state.
         let history = HistoryQueries::new();

@@ -1,6 +1,6 @@
-//! JSON documents for `drover rollout`, `history` and `simulate`. The compatibility rules of [`super::document`] apply.
+//! JSON documents for `drover rollout`, `wait`, `history` and `simulate`. The compatibility rules of [`super::document`] apply.
 
-use proto_wire::control;
+use proto_wire::{control, status};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -12,7 +12,7 @@ use super::time::rfc3339;
 pub struct Rollouts {
     /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
-    /// One rollout per bundle that has a rollout policy, sorted by bundle name.
+    /// One rollout per bundle, sorted by bundle name.
     pub rollouts: Vec<Rollout>,
 }
 
@@ -21,14 +21,20 @@ pub struct Rollouts {
 pub struct Rollout {
     /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// Increases by one with each rollout of the bundle.
+    /// Increases by one with each rollout of the bundle; 0 if the bundle updates all clusters at once.
     pub number: u64,
     /// SHA-256 of the release being rolled out, in hexadecimal.
     pub release: String,
     /// Full id of the commit that introduced the release; null if not recorded.
     pub commit: Option<String>,
-    /// One of: running, failed, paused, aborted, done.
+    /// How far the waves are. One of: running, failed, paused, aborted, done. "done" does not imply success; see
+    /// `status`.
     pub state: String,
+    /// One of, worst first: failed, rolled_back, aborted, blocked, paused, awaiting_approval, incomplete, running,
+    /// succeeded. Null if the hub is too old to report it.
+    pub status: Option<String>,
+    /// The cause of `status`; null if there is none.
+    pub message: Option<String>,
     /// Who paused or aborted the rollout, and why; otherwise null.
     #[serde(rename = "said")]
     pub stopped_by: Option<Attribution>,
@@ -142,7 +148,7 @@ pub struct History {
 /// Summary of a current or past rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct PastRollout {
-    /// Increases by one with each rollout of the bundle.
+    /// Increases by one with each rollout of the bundle; 0 if the bundle updates all clusters at once.
     pub number: u64,
     /// SHA-256 of the release, in hexadecimal.
     pub release: String,
@@ -156,6 +162,11 @@ pub struct PastRollout {
     /// Who paused or aborted the rollout, and why; otherwise null.
     #[serde(rename = "said")]
     pub stopped_by: Option<Attribution>,
+    /// Whether a rollback undid this rollout.
+    pub rolled_back: bool,
+    /// Who requested this rollback, or the one that undid this rollout, and why; null if it was automatic or is not
+    /// recorded.
+    pub rolled_back_by: Option<Attribution>,
     /// When the rollout finished or was replaced; null while it is in progress.
     pub ended: Option<String>,
     /// Number of clusters that it updated.
@@ -185,6 +196,28 @@ pub struct PastWave {
     pub approved: Option<Attribution>,
 }
 
+/// Output of `drover wait`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct CommitStatus {
+    /// Full commit id, or the requested prefix if the hub does not know the commit.
+    pub commit: String,
+    /// The source that has the commit; null if none has.
+    pub source: Option<String>,
+    /// One of: succeeded, failed, in_progress, unknown (the hub has not seen the commit). The last two mean that the
+    /// wait timed out.
+    pub state: String,
+    /// The cause of a failure, or what the commit is waiting for.
+    pub message: String,
+    /// Number of selected deployments. A deployment is one bundle in one cluster.
+    pub deployments: u32,
+    /// Number of those that run the commit or a later one, and are Applied and Healthy.
+    pub deployments_ready: u32,
+    /// Number of selected clusters that are offline or have not joined.
+    pub offline: u32,
+    /// The names of up to 20 of them.
+    pub offline_clusters: Vec<String>,
+}
+
 /// Output of `drover simulate`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Simulation {
@@ -209,6 +242,53 @@ pub struct Event {
     pub bundle: String,
     /// Description of the event.
     pub message: String,
+}
+
+/// The values of [`Rollout::status`], worst first.
+pub(crate) const STATUSES: [(status::RolloutState, &str); 9] = [
+    (status::RolloutState::Failed, "failed"),
+    (status::RolloutState::RolledBack, "rolled_back"),
+    (status::RolloutState::Aborted, "aborted"),
+    (status::RolloutState::Blocked, "blocked"),
+    (status::RolloutState::Paused, "paused"),
+    (status::RolloutState::AwaitingApproval, "awaiting_approval"),
+    (status::RolloutState::Incomplete, "incomplete"),
+    (status::RolloutState::Running, "running"),
+    (status::RolloutState::Succeeded, "succeeded"),
+];
+
+impl Rollout {
+    /// Adds the finer state from `StatusService`.
+    pub(crate) fn set_status(&mut self, summary: &status::Rollout) {
+        self.status = STATUSES.iter().find(|(state, _)| *state == summary.state()).map(|(_, name)| (*name).into());
+        self.message = non_empty(&summary.message);
+    }
+
+    /// The finer state if the hub reported one, and otherwise the state of the waves.
+    pub(crate) fn status_or_state(&self) -> &str {
+        self.status.as_deref().unwrap_or(&self.state)
+    }
+}
+
+impl From<status::GetCommitStatusResponse> for CommitStatus {
+    fn from(response: status::GetCommitStatusResponse) -> Self {
+        let state = match response.state() {
+            status::CommitState::Succeeded => "succeeded",
+            status::CommitState::Failed => "failed",
+            status::CommitState::InProgress => "in_progress",
+            status::CommitState::Unknown | status::CommitState::Unspecified => "unknown",
+        };
+        Self {
+            commit: response.commit,
+            source: non_empty(&response.source),
+            state: state.into(),
+            message: response.message,
+            deployments: response.deployments,
+            deployments_ready: response.deployments_ready,
+            offline: response.offline,
+            offline_clusters: response.offline_clusters,
+        }
+    }
 }
 
 impl From<control::Said> for Attribution {
@@ -254,6 +334,8 @@ impl From<control::Rollout> for Rollout {
             release: rollout.release,
             commit: non_empty(&rollout.commit),
             state: rollout.state,
+            status: None,
+            message: None,
             stopped_by: rollout.said.map(Into::into),
             failed_wave: non_empty(&rollout.failed_wave),
             is_rollback: rollout.back,
@@ -274,6 +356,11 @@ impl From<control::Rollout> for Rollout {
 impl From<control::PastRollout> for PastRollout {
     fn from(past: control::PastRollout) -> Self {
         let began_unix_millis = past.waves.first().map_or(0, |wave| wave.began_unix_millis);
+        // In a rollback that was not stopped, `said` names the operator who requested it.
+        let (stopped_by, rolled_back_by) = match (&*past.state, past.said.map(Attribution::from)) {
+            ("paused" | "aborted", by) => (by, None),
+            (_, by) => (None, by),
+        };
         let wave = |wave: control::PastWave| PastWave {
             title: wave.title,
             began: rfc3339(wave.began_unix_millis),
@@ -286,7 +373,9 @@ impl From<control::PastRollout> for PastRollout {
             commit: non_empty(&past.commit),
             is_rollback: past.back,
             state: past.state,
-            stopped_by: past.said.map(Into::into),
+            stopped_by,
+            rolled_back: false,
+            rolled_back_by,
             ended: rfc3339(past.ended_unix_millis),
             updated: past.moved,
             waves: past.waves.into_iter().map(wave).collect(),

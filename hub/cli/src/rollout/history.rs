@@ -3,12 +3,10 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use proto_wire::control::get_request::What;
-use proto_wire::control::{self, GetRollouts};
+use proto_wire::control;
 
-use super::show::{Arguments, HUB_OPERATOR};
+use super::show::{self, Arguments, HUB_OPERATOR};
 use crate::client::Client;
-use crate::error::Error;
 use crate::fleet::{qualify_bundle, short};
 use crate::output;
 use crate::output::rollout::{History, PastRollout};
@@ -16,11 +14,7 @@ use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let bundle = qualify_bundle(&arguments.bundle);
-    let current = client.get(What::Rollouts(GetRollouts { bundles: vec![bundle.clone()] })).await?.rollouts;
-    let Some(current) = current.into_iter().next() else {
-        let message = format!("{bundle} has no rollout; list rollouts with `drover rollout list`");
-        return Err(Error::NotFound(message).into());
-    };
+    let current = show::fetch(&mut client, &bundle).await?;
     let history = History { bundle, rollouts: rollouts(current) };
     arguments.output.show(&history, |display| text(&history.rollouts, display))?;
     Ok(ExitCode::SUCCESS)
@@ -28,7 +22,16 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
 
 /// The current rollout and the earlier ones, newest first.
 fn rollouts(current: control::Rollout) -> Vec<PastRollout> {
-    current.record.into_iter().chain(current.past.into_iter().rev()).map(Into::into).collect()
+    let mut rollouts: Vec<PastRollout> = Vec::new();
+    for mut past in current.record.into_iter().chain(current.past.into_iter().rev()).map(PastRollout::from) {
+        let next = rollouts.last().filter(|next| next.is_rollback && next.number == past.number + 1);
+        if let Some(rollback) = next.filter(|_| !past.is_rollback) {
+            past.rolled_back = true;
+            past.rolled_back_by.clone_from(&rollback.rolled_back_by);
+        }
+        rollouts.push(past);
+    }
+    rollouts
 }
 
 /// Formats one row per rollout. `-o wide` adds tables of the waves and the failed clusters.
@@ -41,7 +44,7 @@ pub fn text(rollouts: &[PastRollout], display: DisplayOptions) -> String {
     let mut waves = Table::new(&["ROLLOUT", "WAVE", "STARTED", "ENDED", "APPROVED"]);
     let mut failed = Table::new(&["ROLLOUT", "FAILED", "REASON"]);
     for past in rollouts {
-        let number = Cell::from(past.number.to_string());
+        let number = number(past);
         for wave in &past.waves {
             let approved = wave
                 .approved
@@ -75,28 +78,37 @@ pub fn table(rollouts: &[PastRollout], display: DisplayOptions) -> Table {
     let mut table = Table::new(&["ROLLOUT", "RELEASE", "COMMIT", "AGE", "STATE", "CLUSTERS", "FAILED", "REASON"]);
     for past in rollouts {
         let failed = past.failed.len() as u64 + past.failed_more;
-
-        let reason = match (&past.stopped_by, past.failed.first()) {
-            (Some(action), _) if action.who == HUB_OPERATOR => {
-                "blocked: this release failed or was aborted earlier".into()
-            }
-            (Some(action), _) => format!("{} by {}{}", past.state, action.who, reason_suffix(action.reason.as_deref())),
-            (None, Some(first)) => format!("{}: {}", first.cluster, first.message),
-            (None, None) if past.is_rollback => "rollback".into(),
-            (None, None) => String::new(),
-        };
         table.push(vec![
-            Cell::from(past.number.to_string()),
+            number(past),
             Cell::from(past.release.get(..12).unwrap_or(&past.release)),
             Cell::or_dash(past.commit.as_deref().map(short)),
             Cell::age(past.began_unix_millis, display),
-            Cell::from(&past.state),
+            Cell::from(if past.rolled_back { "rolled back" } else { past.state.as_str() }),
             Cell::from(past.updated.to_string()),
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
-            Cell::from(reason),
+            Cell::from(reason(past)),
         ]);
     }
     table
+}
+
+/// A bundle that updates all clusters at once has releases, but no numbered rollouts.
+fn number(past: &PastRollout) -> Cell {
+    Cell::or_dash((past.number > 0).then(|| past.number.to_string()).as_deref())
+}
+
+fn reason(past: &PastRollout) -> String {
+    if let Some(action) = &past.rolled_back_by {
+        let verb = if past.is_rollback { "rollback" } else { "rolled back" };
+        return format!("{verb} by {}{}", action.who, reason_suffix(action.reason.as_deref()));
+    }
+    match (&past.stopped_by, past.failed.first()) {
+        (Some(action), _) if action.who == HUB_OPERATOR => "blocked: this release failed or was aborted earlier".into(),
+        (Some(action), _) => format!("{} by {}{}", past.state, action.who, reason_suffix(action.reason.as_deref())),
+        (None, Some(first)) => format!("{}: {}", first.cluster, first.message),
+        (None, None) if past.is_rollback => "rollback".into(),
+        (None, None) => String::new(),
+    }
 }
 
 fn reason_suffix(reason: Option<&str>) -> String {

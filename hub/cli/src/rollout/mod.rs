@@ -3,7 +3,9 @@
 pub mod actions;
 pub mod approve;
 pub mod history;
+pub(crate) mod poll;
 pub mod show;
+pub mod watch;
 
 use std::process::ExitCode;
 
@@ -16,7 +18,7 @@ use crate::output::Output;
 
 #[derive(Subcommand)]
 pub enum Action {
-    /// List the current rollout of each bundle; failed, paused and aborted ones first
+    /// List the current rollout of each bundle; those that need attention first
     List {
         #[command(flatten)]
         output: Output,
@@ -25,10 +27,10 @@ pub enum Action {
     Describe(show::Arguments),
     /// Wait for a rollout to finish; exit 1 if it fails
     ///
-    /// Exits 1 if the rollout fails, is aborted or is rolled back automatically. Exits 0 when it is done, which
-    /// includes a rollback started with `drover rollback` and a rollout whose policy tolerated failed clusters. Keeps
-    /// waiting while the rollout is paused or needs approval.
-    Watch(show::Arguments),
+    /// Exits 0 when the rollout has ended and every connected cluster is healthy. Exits 1 after a defect, a failed
+    /// cluster, an abort or a rollback, and 9 when --timeout passes. Keeps waiting while the rollout is paused or needs
+    /// approval. Without --commit, it first waits for the hub's next fetch. In CI, use `drover wait`.
+    Watch(watch::Arguments),
     /// Pause a rollout; clusters that are already updating finish, and no others start
     Pause(actions::Arguments),
     /// Continue a paused or failed rollout
@@ -58,7 +60,7 @@ pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
     match action {
         Action::List { output } => show::list(client, output).await,
         Action::Describe(arguments) => show::describe(client, arguments).await,
-        Action::Watch(arguments) => show::watch(client, arguments).await,
+        Action::Watch(arguments) => watch::run(client, arguments).await,
         Action::Pause(arguments) => actions::order(client, arguments, Order::Pause).await,
         Action::Resume(arguments) => actions::order(client, arguments, Order::Resume).await,
         Action::Approve(arguments) => approve::run(client, arguments).await,

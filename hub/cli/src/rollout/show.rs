@@ -1,21 +1,21 @@
-//! `drover rollout list`, `describe` and `watch`: show the progress of rollouts.
+//! `drover rollout list` and `describe`: show the progress of rollouts.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::Result;
 use proto_model::time::format_duration;
-use proto_wire::control::GetRollouts;
 use proto_wire::control::get_request::What;
+use proto_wire::control::{self, GetRollouts};
+use proto_wire::status::ListRolloutsRequest;
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::{qualify_bundle, short};
-use crate::output::rollout::{Attribution, Rollout, Rollouts, Wave};
-use crate::output::screen::Screen;
+use crate::output::rollout::{Attribution, Rollout, Rollouts, STATUSES, Wave};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
-use crate::output::{self, Format, Output};
+use crate::output::{self, Output};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -25,63 +25,63 @@ pub struct Arguments {
     pub(super) output: Output,
 }
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The name under which the hub records its own actions.
 pub(super) const HUB_OPERATOR: &str = "drover-hub";
 
-/// Fetches a bundle's current rollout.
-pub(super) async fn rollout(client: &mut Client, bundle: &str) -> Result<Rollout> {
-    let bundles = vec![qualify_bundle(bundle)];
-    let found = client.get(What::Rollouts(GetRollouts { bundles: bundles.clone() })).await?.rollouts;
-    found.into_iter().next().map(Rollout::from).ok_or_else(|| {
-        let message = format!("{} has no rollout; list rollouts with `drover rollout list`", bundles.concat());
-        Error::NotFound(message).into()
-    })
+/// Fetches a bundle's current rollout, without its finer state.
+pub(super) async fn rollout(client: &mut Client, bundle: &str) -> Result<Rollout, Error> {
+    fetch(client, bundle).await.map(Rollout::from)
+}
+
+/// Fetches a bundle's current rollout and its history.
+pub(super) async fn fetch(client: &mut Client, bundle: &str) -> Result<control::Rollout, Error> {
+    let bundle = qualify_bundle(bundle);
+    let found = client.get(What::Rollouts(GetRollouts { bundles: vec![bundle.clone()] })).await?.rollouts;
+    let not_found = || Error::NotFound(format!("bundle {bundle:?} not found; list bundles with `drover rollout list`"));
+    found.into_iter().next().ok_or_else(not_found)
+}
+
+/// Fetches a bundle's current rollout with its finer state.
+pub(super) async fn rollout_with_status(client: &mut Client, bundle: &str) -> Result<Rollout, Error> {
+    let mut rollout = rollout(client, bundle).await?;
+    let bundles = vec![rollout.bundle.clone()];
+    add_statuses(client, bundles, std::slice::from_mut(&mut rollout)).await?;
+    Ok(rollout)
+}
+
+/// Leaves the rollouts unchanged if the hub is too old to report the finer state.
+async fn add_statuses(client: &mut Client, bundles: Vec<String>, rollouts: &mut [Rollout]) -> Result<(), Error> {
+    let request = ListRolloutsRequest { bundles, page_size: i32::MAX, ..ListRolloutsRequest::default() };
+    let pages = client.status_pages(async |mut service, page_token| {
+        service.list_rollouts(ListRolloutsRequest { page_token, ..request.clone() }).await
+    });
+    let pages = match pages.await {
+        Err(Error::Unsupported) => return Ok(()),
+        pages => pages?,
+    };
+    let summaries: BTreeMap<_, _> =
+        pages.iter().flat_map(|page| &page.rollouts).map(|one| (&one.bundle, one)).collect();
+    for rollout in rollouts {
+        if let Some(summary) = summaries.get(&rollout.bundle).copied() {
+            rollout.set_status(summary);
+        }
+    }
+    Ok(())
 }
 
 pub async fn list(mut client: Client, output: Output) -> Result<ExitCode> {
     let response = client.get(What::Rollouts(GetRollouts::default())).await?;
-    let rollouts: Vec<Rollout> = response.rollouts.into_iter().map(Into::into).collect();
+    let mut rollouts: Vec<Rollout> = response.rollouts.into_iter().map(Into::into).collect();
+    add_statuses(&mut client, Vec::new(), &mut rollouts).await?;
     let document = Rollouts { applied_index: response.applied_index, rollouts };
     output.show(&document, |display| list_table(&document.rollouts).text(display))?;
     Ok(ExitCode::SUCCESS)
 }
 
 pub async fn describe(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let rollout = rollout(&mut client, &arguments.bundle).await?;
+    let rollout = rollout_with_status(&mut client, &arguments.bundle).await?;
     arguments.output.show(&rollout, |display| text(&rollout, display))?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Polls a rollout and prints each change until [`final_exit_code`] returns a result.
-pub async fn watch(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let (mut screen, mut last) = (Screen::for_stdout(), None);
-    loop {
-        let current = rollout(&mut client, &arguments.bundle).await?;
-        if last.as_ref() != Some(&current) {
-            match arguments.output.format {
-                Format::Json => output::write_data(&(serde_json::to_string(&current)? + "\n"))?,
-                Format::Yaml => output::write_data(&format!("---\n{}", output::yaml(&current)?))?,
-                Format::Table | Format::Wide => screen.draw(&text(&current, DisplayOptions::for_stdout()))?,
-            }
-        }
-        if let Some(code) = final_exit_code(&current) {
-            return Ok(code);
-        }
-        last = Some(current);
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// The exit code for `watch`, or `None` to keep waiting. A finished rollback counts as a failure unless an operator
-/// requested it, which also pins the bundle.
-fn final_exit_code(rollout: &Rollout) -> Option<ExitCode> {
-    match &*rollout.state {
-        "done" if rollout.is_rollback && rollout.pinned.is_none() => Some(ExitCode::FAILURE),
-        "done" => Some(ExitCode::SUCCESS),
-        "aborted" | "failed" => Some(ExitCode::FAILURE),
-        _ => None,
-    }
 }
 
 /// The label for a wave state. JSON output keeps the API's value.
@@ -97,22 +97,19 @@ fn wave_state(state: &str) -> &str {
 
 fn tone(state: &str) -> Tone {
     match state {
-        "done" => Tone::Good,
-        "running" | "under way" | "soaks" | "approval" => Tone::Busy,
-        "failed" | "aborted" | "paused" | "stopped" => Tone::Bad,
+        "done" | "succeeded" => Tone::Good,
+        "running" | "under way" | "soaks" | "approval" | "awaiting_approval" | "incomplete" => Tone::Busy,
+        "failed" | "aborted" | "paused" | "stopped" | "rolled_back" | "blocked" => Tone::Bad,
         _ => Tone::Faint,
     }
 }
 
-/// Formats one row per rollout, stopped rollouts first.
+/// Formats one row per rollout, worst first.
 #[must_use]
 pub fn list_table(rollouts: &[Rollout]) -> Table {
-    let mut table = Table::new(&["BUNDLE", "STATE", "HEALTHY", "FAILED", "COMMIT", "WAVE"]);
-    let rank = |rollout: &&Rollout| match &*rollout.state {
-        "failed" => 0,
-        "paused" | "aborted" => 1,
-        "running" => 2,
-        _ => 3,
+    let mut table = Table::new(&["BUNDLE", "STATE", "HEALTHY", "FAILED", "COMMIT", "WAVE", "REASON"]);
+    let rank = |rollout: &&Rollout| {
+        STATUSES.iter().position(|(_, name)| *name == rollout.status_or_state()).unwrap_or(STATUSES.len())
     };
     let mut sorted: Vec<&Rollout> = rollouts.iter().collect();
     sorted.sort_by_key(rank);
@@ -121,11 +118,12 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
         let wave = rollout.waves.iter().find(|wave| !matches!(&*wave.state, "later" | "done"));
         table.push(vec![
             Cell::from(&rollout.bundle),
-            Cell::new(&rollout.state, tone(&rollout.state)),
+            Cell::new(rollout.status_or_state().replace('_', " "), tone(rollout.status_or_state())),
             Cell::from(format!("{}/{}", rollout.healthy, rollout.clusters)),
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
             Cell::or_dash(rollout.commit.as_deref().map(short)),
             Cell::or_dash(wave.map(|wave| &*wave.title)),
+            Cell::from(rollout.message.as_deref().unwrap_or_default()),
         ]);
     }
     table
@@ -134,7 +132,8 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
 /// Formats a rollout: summary, next steps, waves, and the clusters that are not healthy yet.
 #[must_use]
 pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
-    let state = tone(&rollout.state).paint(&rollout.state, display.has_colour);
+    let state = rollout.status_or_state();
+    let state = tone(state).paint(&state.replace('_', " "), display.has_colour);
     let commit = rollout.commit.as_deref().map(|commit| format!(" of commit {}", short(commit))).unwrap_or_default();
     let release = rollout.release.get(..12).unwrap_or(&rollout.release);
     let target = if rollout.is_rollback { "rollback to release" } else { "release" };
@@ -142,7 +141,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
         "{}  {state}  {target} {release}{commit}  {} of {} clusters updated and healthy\n",
         rollout.bundle, rollout.healthy, rollout.clusters
     );
-    for note in [stop_notes(rollout), condition_notes(rollout)].concat() {
+    for note in cause_note(rollout).into_iter().chain(stop_notes(rollout)).chain(condition_notes(rollout)) {
         output::push_line(&mut text, &note);
     }
     text.push('\n');
@@ -175,6 +174,23 @@ fn attribution(action: &Attribution) -> String {
     }
 }
 
+/// The hub's explanation of the finer state, unless another note or the table of waves gives it.
+fn cause_note(rollout: &Rollout) -> Option<String> {
+    let label = match rollout.status.as_deref()? {
+        "rolled_back" if rollout.pinned.is_none() => "Rolled back",
+        "failed" if rollout.failed_wave.is_none() => "Failed",
+        "blocked" if rollout.waves.iter().all(|wave| wave.held == 0) => "Blocked",
+        "aborted" if rollout.stopped_by.as_ref().is_some_and(|action| action.who == HUB_OPERATOR) => "Blocked",
+        "incomplete" => "Incomplete",
+        _ => return None,
+    };
+    let message = rollout.message.as_deref()?;
+    Some(match message.strip_prefix("rolled back") {
+        Some(rest) => format!("{label}{rest}."),
+        None => format!("{label}: {message}."),
+    })
+}
+
 /// Explains why the rollout has failed or stopped, and what the operator can do.
 fn stop_notes(rollout: &Rollout) -> Vec<String> {
     let (bundle, mut notes) = (&rollout.bundle, Vec::new());
@@ -199,6 +215,7 @@ fn stop_notes(rollout: &Rollout) -> Vec<String> {
             notes.push(format!("Paused {}. Continue with `drover rollout resume {bundle}`.", attribution(action)))
         }
         // The hub aborts a rollout itself only when its release has failed or was aborted before.
+        ("aborted", Some(action)) if action.who == HUB_OPERATOR && rollout.status.is_some() => {}
         ("aborted", Some(action)) if action.who == HUB_OPERATOR => notes.push(format!(
             "Blocked: Git still asks for a release that failed or was aborted earlier; see `drover history {bundle}`. \
              Push a fix, or deploy it again with `drover rollout retry {bundle}`."

@@ -1,10 +1,11 @@
 //! How far a bundle is from what Git asks for, as sets of cluster numbers.
 
-use proto_model::{Health, Sync};
+use proto_model::{Health, Sync, time};
 use roaring::RoaringBitmap;
 
 use super::StatusSource;
 use super::rollout_stop::{active_rollout, with_more};
+use crate::planner::rollout::wave_label;
 use crate::state::rollout::Rollout;
 use crate::state::{Bundle, Fleet};
 
@@ -109,13 +110,20 @@ pub(super) fn describe_clusters(
     Some(with_more(format!("{cluster} is {status}"), clusters.len() - 1))
 }
 
-/// The time that the current wave still has to soak at fleet time `now_millis`; `None` if it is not soaking.
-pub(super) fn soak_remaining_secs(rollout: &Rollout, now_millis: u64) -> Option<u64> {
-    let wave = rollout.policy.waves.get(rollout.current.as_ref()?.wave as usize)?;
+/// Names the soak of the current wave; `None` unless its updated clusters are soaking at fleet time `now_millis`.
+pub(super) fn describe_soak(rollout: &Rollout, now_millis: u64) -> Option<String> {
+    let group = rollout.current.as_ref()?;
+    let secs = rollout.policy.waves.get(group.wave as usize)?.soak.secs;
     let has_updated = !rollout.members.0.is_disjoint(&rollout.moved.0);
-    let remaining = (rollout.soak_start + wave.soak.secs * 1_000).saturating_sub(now_millis);
-    (has_updated && !rollout.skips_gates() && rollout.in_flight() == 0 && remaining > 0)
-        .then(|| remaining.div_ceil(1_000))
+    let is_soaking = has_updated && !rollout.skips_gates() && rollout.in_flight() == 0;
+    (is_soaking && secs > 0 && now_millis < rollout.soak_start + secs * 1_000)
+        .then(|| format!("{} is soaking for {}", wave_label(&rollout.policy, group), time::format_duration(secs)))
+}
+
+/// Whether every cluster that the current wave waits for is assigned its goal.
+pub(super) fn is_wave_assigned(bundle: &Bundle, rollout: &Rollout) -> bool {
+    let awaited = (&rollout.members.0 - &rollout.deferred.0) - &rollout.skipped.0;
+    (awaited - &rollout.moved.0).iter().all(|cluster| bundle.has_goal(cluster))
 }
 
 /// `1 cluster` or `2 clusters`.

@@ -1,8 +1,8 @@
 //! The state of each bundle's current rollout and its cause, without computing waves.
 
-use proto_model::time;
-
-use super::rollout_progress::{Availability, Progress, count_clusters, describe_clusters, soak_remaining_secs};
+use super::rollout_progress::{
+    Availability, Progress, count_clusters, describe_clusters, describe_soak, is_wave_assigned,
+};
 use super::rollout_stop::{active_rollout, attributed_to, stop};
 use super::{Defect, StatusSource, defects};
 use crate::planner::PlannerInputs;
@@ -183,7 +183,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
 }
 
 /// The operator action that a bundle waits for, if any.
-fn operator_wait(name: &str, bundle: &Bundle) -> Option<(RolloutState, String)> {
+pub(super) fn operator_wait(name: &str, bundle: &Bundle) -> Option<(RolloutState, String)> {
     let rollout = active_rollout(bundle);
     if let Some(State::Paused(by)) = rollout.map(|rollout| &rollout.state) {
         return Some((RolloutState::Paused, format!("paused {}", attributed_to(by))));
@@ -205,12 +205,7 @@ fn wave_activity(fleet: &Fleet, inputs: &PlannerInputs, bundle: &Bundle) -> Opti
         return Some("on hold: many clusters disconnected together, and the hub may be the cause".into());
     }
     let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
-    let label = wave_label(&rollout.policy, group);
-    let wave = rollout.policy.waves.get(group.wave as usize);
-    let soak = soak_remaining_secs(rollout, inputs.now_millis.max(fleet.clock_millis)).and(wave);
-    let is_complete = || (&rollout.members.0 - &rollout.deferred.0).iter().all(|cluster| bundle.has_goal(cluster));
-    Some(match soak.filter(|_| is_complete()) {
-        Some(wave) => format!("{label} is soaking for {}", time::format_duration(wave.soak.secs)),
-        None => format!("{label} is running"),
-    })
+    let soak = describe_soak(rollout, inputs.now_millis.max(fleet.clock_millis));
+    let soak = soak.filter(|_| is_wave_assigned(bundle, rollout));
+    Some(soak.unwrap_or_else(|| format!("{} is running", wave_label(&rollout.policy, group))))
 }

@@ -29,5 +29,6 @@ mod slow_spoke;
 mod sources;
 mod suspend_and_remove;
 mod up;
+mod wait;
 mod waves;
 mod webhooks;

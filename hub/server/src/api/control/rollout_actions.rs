@@ -27,6 +27,12 @@ pub(super) fn action(
     let known = known.ok_or_else(|| {
         Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`"))
     })?;
+    if known.rollout.is_none() && !matches!(wanted, Wanted::RollBack | Wanted::Unpin | Wanted::Unspecified) {
+        return Err(Status::failed_precondition(format!(
+            "{bundle} updated all its clusters at once, so it has no rollout to control; revert the commit, or give \
+             the bundle a policy with waves"
+        )));
+    }
     let cluster_named = || match cluster.is_empty() {
         true => Err(Status::invalid_argument("cluster is required")),
         false => Ok(cluster.clone()),

@@ -3,24 +3,115 @@
 use hub_core::planner::rollout::WaveState;
 use hub_core::source::catalog::spec::OnFailure;
 use hub_core::state::rollout::{Attribution, State, title};
-use hub_core::state::{FailedCluster, Fleet, RolloutRecord};
-use hub_core::status::{self, RolloutView, WaveView, final_state_name, state_name};
+use hub_core::state::{Bundle, FailedCluster, Fleet, Release, RolloutRecord};
+use hub_core::status::{self, RolloutState, RolloutSummary, RolloutView, WaveView, final_state_name, state_name};
 use proto_wire::control::{self, PastRollout, PastWave, Rollout, Wave};
 
 use crate::status::StatusStore;
 
-/// The rollouts of `bundles`, or of all bundles if it is empty.
+/// The title of the only wave of a bundle that updates all clusters at once.
+const SINGLE_WAVE: &str = "all clusters";
+
+/// The rollouts of `bundles`, or of all bundles if it is empty, sorted by name. Only named bundles get their history.
 pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, bundles: &[String]) -> Vec<Rollout> {
-    let convert = |one: RolloutView| {
-        let Some(bundle) = fleet.bundles.get(&one.bundle).filter(|_| !bundles.is_empty()) else {
-            return rollout(one);
-        };
-        let record = fleet.rollout_record(bundle, &one.rollout, one.rollout.ended_unix_millis);
-        let record = Some(past_rollout(&record, state_name(&record.state)));
-        let past = one.history.iter().map(|past| past_rollout(past, final_state_name(&past.state))).collect();
-        Rollout { past, record, ..rollout(one) }
+    let with_waves = status::rollouts(fleet, store, bundles).into_iter().map(|view| {
+        match fleet.bundles.get(&view.bundle).filter(|_| !bundles.is_empty()) {
+            Some(bundle) => with_history(fleet, bundle, rollout(view)),
+            None => rollout(view),
+        }
+    });
+    let is_at_once = |name: &str, bundle: &Bundle| {
+        bundle.rollout.is_none() && (bundles.is_empty() || bundles.iter().any(|one| one == name))
     };
-    status::rollouts(fleet, store, bundles).into_iter().map(convert).collect()
+    let at_once = status::rollout_summaries_where(fleet, store, is_at_once).into_iter().filter_map(|summary| {
+        let bundle = fleet.bundles.get(&summary.bundle)?;
+        let rollout = all_at_once(store, bundle, summary);
+        Some(if bundles.is_empty() { rollout } else { with_releases(bundle, rollout) })
+    });
+    let mut all: Vec<Rollout> = with_waves.chain(at_once).collect();
+    all.sort_by(|a, b| a.bundle.cmp(&b.bundle));
+    all
+}
+
+/// Adds the bundle's rollouts. `said` of a rollback names the operator who requested it.
+fn with_history(fleet: &Fleet, bundle: &Bundle, mut rollout: Rollout) -> Rollout {
+    let records = status::rollout_records(fleet, bundle);
+    for (at, record) in records.iter().enumerate() {
+        let before = at.checked_sub(1).and_then(|before| records.get(before));
+        let is_repeated = before.is_some_and(|before| before.is_rollback && before.release == record.release);
+        if is_repeated && record.is_rollback && record.moved == 0 && record.state == State::Done {
+            continue;
+        }
+        let is_current = at + 1 == records.len();
+        let state = if is_current { state_name(&record.state) } else { final_state_name(&record.state) };
+        let mut past = past_rollout(record, state);
+        if past.said.is_none() {
+            past.said = status::rolled_back_by(fleet, &rollout.bundle, &records, at).as_ref().map(attribution);
+        }
+        if is_current {
+            rollout.record = Some(past);
+        } else {
+            rollout.past.push(past);
+        }
+    }
+    rollout
+}
+
+/// Presents a bundle that updates all clusters at once, and so has no stored rollout, as a rollout with one wave.
+fn all_at_once(store: &StatusStore, bundle: &Bundle, summary: RolloutSummary) -> Rollout {
+    let RolloutSummary { clusters, healthy_clusters: healthy, failed_clusters: failed, .. } = summary;
+    let (state, wave_state) = match summary.state {
+        RolloutState::Succeeded | RolloutState::Incomplete => ("done", "done"),
+        RolloutState::Failed => ("failed", "stopped"),
+        _ if healthy == clusters => ("done", "done"),
+        _ => ("running", "under way"),
+    };
+    let disconnected = store.planner_inputs().connectivity.disconnected;
+    let offline = disconnected.iter().filter(|cluster| bundle.goal.contains_key(cluster)).count() as u64;
+    let held = bundle.held.len() as u64;
+    let wave = Wave {
+        title: SINGLE_WAVE.into(),
+        state: wave_state.into(),
+        slots: clusters,
+        clusters,
+        well: healthy,
+        under_way: clusters.saturating_sub(healthy + failed + offline + held),
+        failed,
+        silent: offline,
+        held,
+        began_unix_millis: summary.start_unix_millis,
+        ..Wave::default()
+    };
+    Rollout {
+        bundle: summary.bundle,
+        release: bundle.release.to_string(),
+        commit: summary.commit,
+        state: state.into(),
+        clusters,
+        well: healthy,
+        waves: vec![wave],
+        moved: clusters.saturating_sub(held),
+        ..Rollout::default()
+    }
+}
+
+/// Adds the releases of a bundle without stored rollouts as its history. Their outcomes are not recorded.
+fn with_releases(bundle: &Bundle, rollout: Rollout) -> Rollout {
+    let past_release = |release: &Release| PastRollout {
+        release: release.release.to_string(),
+        commit: release.commit.clone(),
+        state: "superseded".into(),
+        moved: release.clusters.values().map(|clusters| clusters.0.len()).sum(),
+        waves: vec![PastWave {
+            title: SINGLE_WAVE.into(),
+            began_unix_millis: release.at_unix_millis,
+            ..PastWave::default()
+        }],
+        ..PastRollout::default()
+    };
+    let mut past: Vec<PastRollout> = bundle.releases.iter().map(past_release).collect();
+    let record = past.pop().map(|current| PastRollout { state: rollout.state.clone(), ..current });
+    Rollout { past, record, ..rollout }
 }
 
 fn rollout(view: RolloutView) -> Rollout {

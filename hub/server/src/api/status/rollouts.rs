@@ -1,26 +1,127 @@
 //! Serves queries about rollouts and the outcome of commits.
 
-use hub_core::status::{RolloutState, RolloutSummary};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hub_core::source::selector::Selector;
+use hub_core::state::{Bundle, Fleet};
+use hub_core::status::{self, CommitQuery, CommitQueryError, CommitState, HeadDefects, RolloutState, RolloutSummary};
+use proto_model::Digest;
 use proto_wire::status as wire;
+use tonic::Status;
 
 use super::Reply;
+use super::paging::Page;
+use crate::api::read::read;
+use crate::replicas::Replicas;
+use crate::status::StatusStore;
+use crate::storage::BodyCache;
 
-pub(crate) struct RolloutQueries {}
+pub(crate) struct RolloutQueries {
+    replicas: Replicas,
+    status: Arc<StatusStore>,
+    bodies: Arc<BodyCache>,
+}
 
 impl RolloutQueries {
-    pub(crate) fn new() -> Self {
-        Self {}
+    pub(crate) fn new(replicas: Replicas, status: Arc<StatusStore>, bodies: Arc<BodyCache>) -> Self {
+        Self { replicas, status, bodies }
     }
 
-    pub(super) async fn list_rollouts(&self, _request: wire::ListRolloutsRequest) -> Reply<wire::ListRolloutsResponse> {
-        Err(tonic::Status::unimplemented("ListRollouts"))
+    pub(super) async fn list_rollouts(&self, request: wire::ListRolloutsRequest) -> Reply<wire::ListRolloutsResponse> {
+        let query = wire::ListRolloutsRequest { page_size: 0, page_token: String::new(), ..request.clone() };
+        let page = Page::<(u8, String)>::new(request.page_size, &request.page_token, &query)?;
+        let selector: Selector = request.selector.parse().map_err(Status::invalid_argument)?;
+        let is_invalid = |state: &&i32| **state == 0 || wire::RolloutState::try_from(**state).is_err();
+        if let Some(state) = request.states.iter().find(is_invalid) {
+            return Err(Status::invalid_argument(format!("states contains {state}, which is not a rollout state")));
+        }
+        let store = Arc::clone(&self.status);
+        read(&self.replicas, 0, move |state| {
+            let mut summaries = select(state.fleet(), &store, &request.bundles, &selector)?;
+            let is_wanted = |one: &RolloutSummary| request.states.contains(&state_to_wire(one.state).into());
+            summaries.retain(|one| request.states.is_empty() || is_wanted(one));
+            // The sort is stable, and the summaries are sorted by name.
+            summaries.sort_by_key(|one| one.state);
+            let keyed = summaries.iter().map(|one| ((one.state as u8, one.bundle.clone()), one));
+            let rest = keyed.filter(|(key, _)| page.after.as_ref().is_none_or(|after| key > after));
+            let (rollouts, next_page_token) = page.fill(rest.map(|(key, one)| (key, to_wire(one))));
+            let total_size = i32::try_from(summaries.len()).unwrap_or(i32::MAX);
+            Ok(wire::ListRolloutsResponse { rollouts, next_page_token, total_size })
+        })
+        .await
     }
 
     pub(super) async fn get_commit_status(
         &self,
-        _request: wire::GetCommitStatusRequest,
+        request: wire::GetCommitStatusRequest,
     ) -> Reply<wire::GetCommitStatusResponse> {
-        Err(tonic::Status::unimplemented("GetCommitStatus"))
+        let wire::GetCommitStatusRequest { commit, bundles, selector, max_offline } = request;
+        let selector = selector.parse::<Selector>().map_err(Status::invalid_argument)?;
+        let query = CommitQuery { commit, bundles, selector, max_offline: max_offline.into() };
+        let (store, bodies) = (Arc::clone(&self.status), Arc::clone(&self.bodies));
+        read(&self.replicas, 0, move |state| {
+            let defects = |body: &Digest| {
+                bodies.defects(body).map(|found| HeadDefects { defects: found.defects, since: found.since })
+            };
+            match status::commit_status(state.fleet(), &*store, defects, &query) {
+                Ok(status) => Ok(commit_to_wire(status)),
+                Err(CommitQueryError::Invalid(message)) => Err(Status::invalid_argument(message)),
+                Err(CommitQueryError::NotFound(message)) => Err(Status::not_found(message)),
+            }
+        })
+        .await
+    }
+}
+
+/// The rollouts of the named bundles, or of all bundles, that target a cluster that matches `selector`.
+fn select(
+    fleet: &Fleet,
+    store: &StatusStore,
+    bundles: &[String],
+    selector: &Selector,
+) -> Result<Vec<RolloutSummary>, Status> {
+    let names = bundles.iter().map(|name| full_name(fleet, name)).collect::<Result<BTreeSet<&str>, _>>()?;
+    let matching: Option<Vec<u32>> = (*selector != Selector::default()).then(|| {
+        fleet.clusters.values().filter(|cluster| selector.matches(&cluster.labels())).map(|one| one.number).collect()
+    });
+    Ok(status::rollout_summaries_where(fleet, store, |name: &str, bundle: &Bundle| {
+        let is_target = |cluster: &u32| bundle.wanted().0.contains_key(cluster);
+        (names.is_empty() || names.contains(name)) && matching.as_ref().is_none_or(|all| all.iter().any(is_target))
+    }))
+}
+
+fn full_name<'a>(fleet: &'a Fleet, name: &str) -> Result<&'a str, Status> {
+    let is_match = |full: &&String| *full == name || full.split_once('/').is_some_and(|(_, short)| short == name);
+    let mut found = fleet.bundles.keys().filter(is_match);
+    match (found.next(), found.next()) {
+        (Some(full), None) => Ok(full.as_str()),
+        (Some(first), Some(second)) => {
+            Err(Status::invalid_argument(format!("bundle {name:?} is ambiguous; write {first} or {second}")))
+        }
+        (None, _) => {
+            let name: String = name.chars().take(200).collect();
+            Err(Status::not_found(format!("bundle {name:?} not found; list bundles with `drover get bundles`")))
+        }
+    }
+}
+
+fn commit_to_wire(status: status::CommitStatus) -> wire::GetCommitStatusResponse {
+    let state = match status.state {
+        CommitState::Unknown => wire::CommitState::Unknown,
+        CommitState::InProgress => wire::CommitState::InProgress,
+        CommitState::Succeeded => wire::CommitState::Succeeded,
+        CommitState::Failed => wire::CommitState::Failed,
+    };
+    wire::GetCommitStatusResponse {
+        state: state.into(),
+        message: status.message,
+        source: status.source,
+        commit: status.commit,
+        deployments: count(status.deployments),
+        deployments_ready: count(status.deployments_ready),
+        offline: count(status.offline),
+        offline_clusters: status.offline_clusters,
     }
 }
 

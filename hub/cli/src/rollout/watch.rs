@@ -1,0 +1,202 @@
+//! `drover rollout watch`: shows a rollout until the bundle has succeeded or failed with a commit.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use proto_model::printable;
+use proto_wire::control::get_request::What;
+use proto_wire::control::{GetSources, Source};
+use proto_wire::status::GetCommitStatusRequest;
+
+use super::poll::{self, Poller};
+use super::show;
+use crate::client::Client;
+use crate::error::Error;
+use crate::fleet::qualify_bundle;
+use crate::output::rollout::{CommitStatus, Rollout};
+use crate::output::screen::Screen;
+use crate::output::table::DisplayOptions;
+use crate::output::{self, Format, Output, time};
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Bundle, as SOURCE/NAME, or NAME for the source "main"
+    bundle: String,
+    /// Wait for the rollout of this commit: its full id, or at least 7 digits [default: the head of the source]
+    #[arg(long, value_name = "COMMIT", value_parser = poll::parse_commit)]
+    commit: Option<String>,
+    /// How long to wait, such as 90s, 30m or 2h [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
+    timeout: Option<Duration>,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// A fetch that ends sooner after the watch started may have begun before it.
+const FETCH_DURATION_ASSUMED: Duration = Duration::from_secs(10);
+
+/// The hub's answers in one poll.
+struct Observation {
+    /// The bundle's source; `None` with `--commit`.
+    source: Option<Source>,
+    status: CommitStatus,
+    /// `None` until the requested commit has added the bundle.
+    rollout: Option<Rollout>,
+}
+
+/// Tracks whether the hub has fetched the source since the watch started. Until then, its head may predate a push.
+#[derive(Default)]
+struct Freshness {
+    fetched_unix_millis: Option<u64>,
+    fetches: u32,
+    is_fresh: bool,
+}
+
+impl Freshness {
+    /// Returns whether the head is fresh. That starts one poll after the fetch, which leaves time to publish it.
+    fn update(&mut self, fetched_unix_millis: u64, elapsed: Duration) -> bool {
+        let was_fresh = self.is_fresh;
+        let before = self.fetched_unix_millis.replace(fetched_unix_millis);
+        if fetched_unix_millis > 0 && before.is_some_and(|before| before != fetched_unix_millis) {
+            self.fetches += 1;
+            self.is_fresh |= self.fetches > 1 || elapsed >= FETCH_DURATION_ASSUMED;
+        }
+        was_fresh
+    }
+}
+
+pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
+    let bundle = qualify_bundle(&arguments.bundle);
+    let (mut poller, mut screen, mut freshness) =
+        (Poller::new(arguments.timeout), Screen::for_stdout(), Freshness::default());
+    let (mut shown, mut reason, mut was_in_progress) = (None, None, false);
+    loop {
+        if let Some(seen) = poller.ask(observe(&mut client, &bundle, arguments.commit.as_deref())).await? {
+            let elapsed = poller.elapsed();
+            let is_fresh = seen.source.as_ref().is_none_or(|one| freshness.update(one.fetched_unix_millis, elapsed));
+            let outcome = seen.has_succeeded();
+            let note = match (outcome, &seen.source) {
+                (Some(false), _) if was_in_progress => None,
+                (Some(_), Some(source)) if !is_fresh => Some(describe_fetch_wait(source)),
+                (None, _) if seen.status.deployments == 0 => Some(seen.status.message.clone()),
+                _ => None,
+            };
+            let is_live = screen.is_live() && matches!(arguments.output.format, Format::Table | Format::Wide);
+            let frame = (seen.rollout.clone(), note.clone().filter(|_| is_live));
+            if shown.as_ref() != Some(&frame) {
+                // Without its cause, a closed pipe does not end the program with exit code 0.
+                draw(&mut screen, arguments.output.format, &frame).map_err(|error| anyhow!("{error:#}"))?;
+                shown = Some(frame);
+            }
+            if let Some(note) = note.as_ref().filter(|_| !is_live) {
+                poller.progress(note);
+            }
+            match outcome.filter(|_| note.is_none()) {
+                Some(true) => {
+                    if let Some(offline) = poll::describe_offline(&seen.status) {
+                        output::write_stderr(&printable::line(&offline));
+                    }
+                    return Ok(ExitCode::SUCCESS);
+                }
+                Some(false) => return Ok(poll::fail(&seen.status)),
+                None => {}
+            }
+            was_in_progress |= outcome.is_none();
+            reason = note.or_else(|| Some(seen.describe_wait()));
+        }
+        if !poller.pause().await {
+            return Ok(poller.time_out(reason.as_deref())?);
+        }
+    }
+}
+
+async fn observe(client: &mut Client, bundle: &str, commit: Option<&str>) -> Result<Observation, Error> {
+    let (source, commit) = match commit {
+        Some(commit) => (None, commit.to_owned()),
+        None => {
+            let name = bundle.split('/').next().unwrap_or_default();
+            let sources = client.get(What::Sources(GetSources {})).await?.sources;
+            let source = sources.into_iter().find(|source| source.source == name && !source.commit.is_empty());
+            let source = source.ok_or_else(|| {
+                Error::NotFound(format!("bundle {bundle:?} not found; list bundles with `drover rollout list`"))
+            })?;
+            let head = if source.rewind_commit.is_empty() { &source.commit } else { &source.rewind_commit }.clone();
+            (Some(source), head)
+        }
+    };
+    // The rollout's policy decides whether offline clusters hold it up.
+    let bundles = vec![bundle.to_owned()];
+    let request = GetCommitStatusRequest { commit, bundles, selector: String::new(), max_offline: u32::MAX };
+    let status = poll::commit_status(client, &request).await?;
+    // Read second, so that the last output is not older than the result.
+    let rollout = match show::rollout_with_status(client, bundle).await {
+        Err(Error::NotFound(_)) => None,
+        found => Some(found?),
+    };
+    Ok(Observation { source, status, rollout })
+}
+
+impl Observation {
+    /// `None` while there is no result.
+    fn has_succeeded(&self) -> Option<bool> {
+        let (status, rollout) = (&self.status, self.rollout.as_ref());
+        let is_own = |rollout: &&Rollout| self.source.is_some() || rollout.commit.as_ref() == Some(&status.commit);
+        let is_active =
+            |rollout: &Rollout| matches!(rollout.status_or_state(), "running" | "paused" | "awaiting_approval");
+        // An operator's `skip` leaves clusters without the commit for good.
+        let has_ended_without_some = |rollout: &Rollout| {
+            rollout.status_or_state() == "incomplete" && status.deployments_ready > 0 && self.source.is_some()
+        };
+        match &*status.state {
+            // Show a rollback until it has finished.
+            "failed" => {
+                (!rollout.is_some_and(|rollout| rollout.is_rollback && rollout.state == "running")).then_some(false)
+            }
+            "succeeded" => (!rollout.filter(is_own).is_some_and(is_active)).then_some(true),
+            _ => rollout.is_some_and(has_ended_without_some).then_some(true),
+        }
+    }
+
+    fn describe_wait(&self) -> String {
+        let of_rollout = self.rollout.as_ref().and_then(|rollout| rollout.message.clone());
+        of_rollout.filter(|_| self.status.state == "succeeded").unwrap_or_else(|| self.status.message.clone())
+    }
+}
+
+fn describe_fetch_wait(source: &Source) -> String {
+    let error = if source.error.is_empty() { String::new() } else { format!(" (last error: {})", source.error) };
+    format!("waiting for the hub to check source {} for new commits{error}; --commit skips this", source.source)
+}
+
+/// Prints the rollout, and a note on what the watch waits for if the rollout does not show that.
+fn draw(screen: &mut Screen, format: Format, (rollout, note): &(Option<Rollout>, Option<String>)) -> Result<()> {
+    match (format, rollout) {
+        (Format::Table | Format::Wide, _) => {
+            let mut text =
+                rollout.as_ref().map(|one| show::text(one, DisplayOptions::for_stdout())).unwrap_or_default();
+            note.iter().for_each(|note| output::push_line(&mut text, note));
+            screen.draw(&text)
+        }
+        (Format::Json, Some(rollout)) => output::write_data(&(serde_json::to_string(rollout)? + "\n")),
+        (Format::Yaml, Some(rollout)) => output::write_data(&format!("---\n{}", output::yaml(rollout)?)),
+        (_, None) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn head_is_fresh_one_poll_after_a_fetch_that_began_during_the_watch() {
+        let fresh = |polls: &[(u64, u64)]| {
+            let mut freshness = Freshness::default();
+            polls.iter().position(|(fetched, secs)| freshness.update(*fetched, Duration::from_secs(*secs)))
+        };
+        assert_eq!(fresh(&[(1, 0), (2, 1), (3, 2), (3, 3)]), Some(3));
+        assert_eq!(fresh(&[(1, 0), (1, 30), (2, 31), (2, 32)]), Some(3));
+        assert_eq!(fresh(&[(1, 0), (2, 1), (2, 30), (2, 31)]), None);
+        assert_eq!(fresh(&[(1, 0), (0, 30), (0, 31)]), None);
+    }
+}

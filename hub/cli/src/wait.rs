@@ -1,0 +1,90 @@
+//! `drover wait`: waits until a commit is deployed and healthy.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Result;
+use hub_core::source::selector::Selector;
+use proto_wire::status::GetCommitStatusRequest;
+
+use crate::client::Client;
+use crate::fleet::short;
+use crate::output::rollout::CommitStatus;
+use crate::output::{self, Output, time};
+use crate::rollout::poll::{self, Poller};
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Commit to wait for: its full id, or at least 7 digits
+    #[arg(long, value_name = "COMMIT", value_parser = poll::parse_commit)]
+    commit: String,
+    /// Wait only for this bundle, as SOURCE/NAME or NAME; can be repeated [default: all bundles of the commit's source]
+    #[arg(long = "bundle", value_name = "BUNDLE")]
+    bundles: Vec<String>,
+    /// Wait only for clusters that match this label selector, such as `region=eu,tier!=lab`
+    #[arg(short = 'l', long, value_name = "SELECTOR", value_parser = parse_selector)]
+    selector: Option<String>,
+    /// How many of the selected clusters may be offline or not joined
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    max_offline: u32,
+    /// How long to wait, such as 90s, 30m or 2h
+    #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    output: Output,
+}
+
+fn parse_selector(text: &str) -> Result<String, String> {
+    text.parse::<Selector>().map(|_| text.to_owned())
+}
+
+pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
+    let Arguments { commit, bundles, selector, max_offline, timeout, output } = arguments;
+    let request = GetCommitStatusRequest { commit, bundles, selector: selector.unwrap_or_default(), max_offline };
+    let (mut poller, mut last) = (Poller::new(Some(timeout)), None);
+    loop {
+        if let Some(status) = poller.ask(poll::commit_status(&mut client, &request)).await? {
+            if status.state == "succeeded" {
+                output.show(&status, |_| result_line(&status))?;
+                return Ok(ExitCode::SUCCESS);
+            }
+            if status.state == "failed" {
+                show_unsuccessful(output, &status);
+                return Ok(poll::fail(&status));
+            }
+            poller.progress(&progress_line(&status));
+            last = Some(status);
+        }
+        if !poller.pause().await {
+            if let Some(status) = &last {
+                show_unsuccessful(output, status);
+            }
+            return Ok(poller.time_out(last.as_ref().map(|status| status.message.as_str()))?);
+        }
+    }
+}
+
+/// Ignores write errors, because a closed pipe would otherwise end the program with exit code 0.
+fn show_unsuccessful(output: Output, status: &CommitStatus) {
+    let _ = output.show(status, |_| result_line(status));
+}
+
+fn counts(status: &CommitStatus) -> String {
+    let deployments = output::count(status.deployments.into(), "deployment");
+    let offline = poll::describe_offline(status).map(|offline| format!(" ({offline})")).unwrap_or_default();
+    format!("{} of {deployments} ready{offline}", status.deployments_ready)
+}
+
+fn progress_line(status: &CommitStatus) -> String {
+    match status.deployments {
+        0 => format!("{}: {}", short(&status.commit), status.message),
+        _ => format!("{}: {}; {}", short(&status.commit), counts(status), status.message),
+    }
+}
+
+fn result_line(status: &CommitStatus) -> String {
+    let mut text = String::new();
+    let state = status.state.replace('_', " ");
+    output::push_line(&mut text, &format!("commit {} {state}: {}", short(&status.commit), counts(status)));
+    text
+}

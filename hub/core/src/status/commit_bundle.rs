@@ -1,0 +1,201 @@
+//! Decides how far one bundle is with a commit, and whether the commit failed in it.
+
+use std::sync::Arc;
+
+use roaring::RoaringBitmap;
+
+use super::rollout_progress::{Availability, Progress, compare, describe_clusters, describe_soak, is_wave_assigned};
+use super::rollout_stop::{active_rollout, describe_failure, recorded_stop, records, stop, wants_rejected_content};
+use super::rollout_summary::operator_wait;
+use super::{StatusSource, clusters};
+use crate::state::rollout::State;
+use crate::state::{Bundle, FailedCluster, Fleet, RolloutRecord, Source, stored_text};
+
+/// A commit's place among the accepted heads of a source.
+pub(super) struct Position<'a> {
+    pub(super) source: &'a Source,
+    pub(super) commit: &'a str,
+    /// The index of the first head that includes the commit.
+    pub(super) at: usize,
+}
+
+impl Position<'_> {
+    /// Whether `other` is this commit or a later one.
+    fn is_included_in(&self, other: &str) -> bool {
+        self.source.heads.iter().skip(self.at).any(|head| head == other)
+    }
+
+    fn is_before(&self, other: &str) -> bool {
+        self.source.heads.iter().skip(self.at + 1).any(|head| head == other)
+    }
+
+    /// A time by which the commit had been accepted, in Unix milliseconds; `None` if no release shows one.
+    pub(super) fn accepted_by(&self, fleet: &Fleet, source: &str) -> Option<u64> {
+        let own = fleet.bundles.iter().filter(|(name, _)| name.split('/').next() == Some(source));
+        let releases = own.flat_map(|(_, bundle)| &bundle.releases);
+        releases.filter(|release| self.is_included_in(&release.commit)).map(|release| release.at_unix_millis).min()
+    }
+
+    /// Whether a later commit changed the bundle.
+    fn is_replaced_in(&self, bundle: &Bundle) -> bool {
+        let queued = bundle.queued.iter().map(|queued| &queued.commit);
+        let rollout = bundle.rollout.iter().filter(|rollout| !rollout.is_rollback).map(|rollout| &rollout.commit);
+        let release = bundle.releases.back().map(|release| &release.commit);
+        queued.chain(rollout).chain(release).any(|commit| self.is_before(commit))
+    }
+
+    /// Clusters that are assigned content of this commit or a later one, other than the newest.
+    fn assigned_meanwhile(&self, bundle: &Bundle) -> RoaringBitmap {
+        let mut assigned = RoaringBitmap::new();
+        let rollout = bundle.rollout.as_deref();
+        if rollout.is_some_and(|rollout| !rollout.is_rollback && self.is_included_in(&rollout.commit)) {
+            assigned |= compare(bundle, bundle.goal.iter()).1;
+        }
+        let all = bundle.history.iter().map(|record| (&record.state, &record.commit));
+        let mut all = all.chain(rollout.map(|rollout| (&rollout.state, &rollout.commit)));
+        if all.rfind(|(state, _)| **state == State::Done).is_some_and(|(_, commit)| self.is_included_in(commit)) {
+            assigned |= compare(bundle, bundle.proven.iter()).1;
+        }
+        assigned
+    }
+}
+
+/// One bundle's progress with a commit, in the selected clusters.
+pub(super) struct BundleOutcome<'a> {
+    name: &'a str,
+    bundle: &'a Bundle,
+    pub(super) deployments: u64,
+    pub(super) ready: u64,
+    pub(super) offline: RoaringBitmap,
+    /// Connected clusters that are not ready.
+    pending: RoaringBitmap,
+    /// Set while selected clusters soak, because the rollout can still fail them.
+    soak: Option<String>,
+    pub(super) failure: Option<String>,
+}
+
+/// The selected clusters, and the state that all bundles are judged against.
+pub(super) struct Scope<'a, S> {
+    fleet: &'a Fleet,
+    replica: &'a S,
+    availability: Availability,
+    selected: RoaringBitmap,
+    /// Fleet time.
+    now_millis: u64,
+}
+
+impl<'a, S: StatusSource> Scope<'a, S> {
+    pub(super) fn new(fleet: &'a Fleet, replica: &'a S, availability: Availability, selected: RoaringBitmap) -> Self {
+        let now_millis = replica.planner_inputs().now_millis.max(fleet.clock_millis);
+        Self { fleet, replica, availability, selected, now_millis }
+    }
+
+    pub(super) fn outcome(&self, position: &Position<'_>, name: &'a str, bundle: &'a Arc<Bundle>) -> BundleOutcome<'a> {
+        let Progress { all, settled, mut ready, failed } = Progress::of(bundle, &self.availability);
+        let is_replaced = position.is_replaced_in(bundle);
+        if is_replaced {
+            ready |= settled & position.assigned_meanwhile(bundle);
+        }
+        let all = all & &self.selected;
+        ready &= &all;
+        let offline = &all & &self.availability.disconnected;
+        let pending = (&all - &ready) - &offline;
+        let failed = (failed & &all) - &ready;
+        let rollout = active_rollout(bundle);
+        // Once a later commit or a revert has replaced the content, only the history knows how it fared.
+        let recorded = match is_replaced || rollout.is_none() {
+            true => self.recorded_failure(position, (name, bundle), is_replaced),
+            false => None,
+        };
+        let current = || {
+            let is_affected = !is_replaced || !pending.is_empty();
+            let stop = self.blocking_stop(name, bundle).filter(|_| is_affected);
+            let cause = stop.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &failed))?;
+            Some(if is_replaced { format!("with a newer commit, {cause}") } else { cause })
+        };
+        let failure = recorded.or_else(current).filter(|_| !all.is_empty()).map(|cause| format!("{name}: {cause}"));
+        let soak = rollout
+            .filter(|rollout| !position.is_before(&rollout.commit) && !rollout.members.0.is_disjoint(&all))
+            .and_then(|rollout| describe_soak(rollout, self.now_millis));
+        BundleOutcome { name, bundle, deployments: all.len(), ready: ready.len(), offline, pending, soak, failure }
+    }
+
+    /// The reason why the bundle will not reach what Git asks for. A fix that is queued behind a rollback will.
+    fn blocking_stop(&self, name: &str, bundle: &Bundle) -> Option<String> {
+        let has_fix = bundle.pinned.is_none() && bundle.is_rolling_back() && !wants_rejected_content(bundle);
+        stop(self.fleet, name, bundle).filter(|_| !has_fix).map(|stop| stop.message)
+    }
+
+    /// The failure of the last rollout that delivered the commit's content.
+    fn recorded_failure(
+        &self,
+        position: &Position<'_>,
+        (name, bundle): (&str, &Bundle),
+        is_replaced: bool,
+    ) -> Option<String> {
+        let records = records(self.fleet, bundle);
+        let is_attempt = |record: &RolloutRecord| {
+            let never_started = matches!(&record.state, State::Aborted(by) if by.actor == stored_text::HUB);
+            !record.is_rollback && !never_started && !position.is_before(&record.commit)
+        };
+        let at = records.iter().rposition(is_attempt)?;
+        let last = records.get(at)?;
+        // A commit that left the bundle unchanged shares the outcome of the commit before it.
+        let release = bundle.releases.iter().rfind(|release| !position.is_before(&release.commit));
+        let is_shared = is_replaced && release.is_some_and(|release| release.release == last.release);
+        if !position.is_included_in(&last.commit) && !is_shared {
+            return None;
+        }
+        if let Some(stop) = recorded_stop(self.fleet, name, &records, at) {
+            return Some(stop.message);
+        }
+        // A cluster that joins starts another rollout of the same content, which must not hide tolerated failures.
+        let same = records.iter().take(at + 1).rev().take_while(|record| record.commit == last.commit);
+        let mut same = same.filter(|record| record.number == last.number || record.state == State::Done);
+        same.find_map(|record| {
+            let is_selected = |failed: &&FailedCluster| {
+                self.fleet.clusters.get(&failed.0).is_some_and(|cluster| self.selected.contains(cluster.number))
+            };
+            let unnamed = || (record.failed_more > 0).then(|| "too many clusters failed to list them all".to_owned());
+            record.failed.iter().find(is_selected).map(describe_failure).or_else(unnamed)
+        })
+    }
+
+    /// What the bundles wait for, preferring one that needs an operator; `None` if all are finished.
+    pub(super) fn describe_wait(&self, bundles: &[BundleOutcome<'_>]) -> Option<String> {
+        let waiting: Vec<_> = bundles.iter().filter(|one| !one.pending.is_empty() || one.soak.is_some()).collect();
+        let first = waiting.first()?;
+        let mut pending = waiting.iter().filter(|one| !one.pending.is_empty());
+        let operator = pending.find_map(|one| Some((one.name, operator_wait(one.name, one.bundle)?.1)));
+        let (name, reason) = operator.unwrap_or_else(|| (first.name, self.describe_pending(first)));
+        Some(match waiting.len() - 1 {
+            0 => format!("{name}: {reason}"),
+            1 => format!("{name}: {reason}; 1 more bundle is in progress"),
+            more => format!("{name}: {reason}; {more} more bundles are in progress"),
+        })
+    }
+
+    fn describe_pending(&self, BundleOutcome { name, bundle, pending, soak, .. }: &BundleOutcome<'_>) -> String {
+        if let Some(soak) = soak.as_ref().filter(|_| pending.is_empty()) {
+            return soak.clone();
+        }
+        let rollout = active_rollout(bundle);
+        let soaking = rollout.filter(|rollout| is_wave_assigned(bundle, rollout));
+        if let Some(soak) = soaking.and_then(|rollout| describe_soak(rollout, self.now_millis)) {
+            return soak;
+        }
+        // Explain one cluster: preferably one that is updating, then one of the current wave.
+        let candidates = rollout.into_iter().flat_map(|rollout| [&rollout.moved.0, &rollout.members.0]);
+        let mut candidates = candidates.map(|clusters| clusters & pending);
+        let candidates = candidates.find(|clusters| !clusters.is_empty()).unwrap_or_else(|| pending.clone());
+        let cluster = candidates.min().and_then(|number| self.fleet.names.get(&number));
+        let hold = cluster.and_then(|cluster| {
+            let view =
+                clusters(self.fleet, self.replica, std::slice::from_ref(cluster), &[(*name).to_owned()]).pop()?;
+            let view = view.bundles.into_iter().next()?;
+            let unassigned = (!view.is_at_goal && view.goal_variant.is_some()).then(|| "waiting for its update".into());
+            Some(format!("{cluster}: {}", view.hold.map(|hold| hold.message).or(unassigned)?))
+        });
+        hold.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &candidates)).unwrap_or_default()
+    }
+}
