@@ -1,7 +1,5 @@
 //! Decides how far one bundle is with a commit, and whether the commit failed in it.
 
-use std::sync::Arc;
-
 use roaring::RoaringBitmap;
 
 use super::rollout_progress::{Availability, Progress, compare, describe_clusters, describe_soak, is_wave_assigned};
@@ -90,7 +88,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         Self { fleet, replica, availability, selected, now_millis }
     }
 
-    pub(super) fn outcome(&self, position: &Position<'_>, name: &'a str, bundle: &'a Arc<Bundle>) -> BundleOutcome<'a> {
+    pub(super) fn outcome(&self, position: &Position<'_>, name: &'a str, bundle: &'a Bundle) -> BundleOutcome<'a> {
         let Progress { all, settled, mut ready, failed } = Progress::of(bundle, &self.availability);
         let is_replaced = position.is_replaced_in(bundle);
         if is_replaced {

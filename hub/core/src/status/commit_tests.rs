@@ -133,7 +133,7 @@ impl Hub {
     fn publish(&mut self, commit: u8) -> &mut Self {
         let desired = |(name, content): (&&str, &&str)| {
             // The part after a slash stands for the variables.
-            let (variant, variables) = content.split_once('/').unwrap_or((content, ""));
+            let (variant, variables) = content.split_once('/').unwrap_or((*content, ""));
             let pair = Pair { variant: Digest::of(variant.as_bytes()), variables: Digest::of(variables.as_bytes()) };
             let policy = Some(Arc::new(serde_json::from_str(&self.policy).unwrap()));
             ((*name).to_owned(), DesiredBundle { policy, goal: vec![(pair, (0..3).collect())], ..Default::default() })
