@@ -5,6 +5,7 @@ mod commit_bundle;
 #[cfg(test)]
 mod commit_tests;
 mod hold;
+mod names;
 mod rollout;
 mod rollout_holds;
 mod rollout_progress;
@@ -20,6 +21,7 @@ use proto_model::{Digest, Health, Report, Sync};
 
 pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
+pub use names::{NameError, resolve_bundle, unknown_cluster};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
 pub use rollout_summary::{RolloutState, RolloutSummary, rollout_summaries, rollout_summaries_where};
