@@ -10,8 +10,8 @@ use proto_model::Digest;
 use proto_wire::status as wire;
 use tonic::Status;
 
-use super::Reply;
 use super::paging::Page;
+use super::{Reply, names};
 use crate::api::read::read;
 use crate::replicas::Replicas;
 use crate::status::StatusStore;
@@ -31,7 +31,7 @@ impl RolloutQueries {
     pub(super) async fn list_rollouts(&self, request: wire::ListRolloutsRequest) -> Reply<wire::ListRolloutsResponse> {
         let query = wire::ListRolloutsRequest { page_size: 0, page_token: String::new(), ..request.clone() };
         let page = Page::<(u8, String)>::new(request.page_size, &request.page_token, &query)?;
-        let selector: Selector = request.selector.parse().map_err(Status::invalid_argument)?;
+        let selector = names::selector(&request.selector)?;
         let is_invalid = |state: &&i32| **state == 0 || wire::RolloutState::try_from(**state).is_err();
         if let Some(state) = request.states.iter().find(is_invalid) {
             return Err(Status::invalid_argument(format!("states contains {state}, which is not a rollout state")));
@@ -57,7 +57,7 @@ impl RolloutQueries {
         request: wire::GetCommitStatusRequest,
     ) -> Reply<wire::GetCommitStatusResponse> {
         let wire::GetCommitStatusRequest { commit, bundles, selector, max_offline } = request;
-        let selector = selector.parse::<Selector>().map_err(Status::invalid_argument)?;
+        let selector = names::selector(&selector)?;
         let query = CommitQuery { commit, bundles, selector, max_offline: max_offline.into() };
         let (store, bodies) = (Arc::clone(&self.status), Arc::clone(&self.bodies));
         read(&self.replicas, 0, move |state| {
@@ -81,29 +81,14 @@ fn select(
     bundles: &[String],
     selector: &Selector,
 ) -> Result<Vec<RolloutSummary>, Status> {
-    let names = bundles.iter().map(|name| full_name(fleet, name)).collect::<Result<BTreeSet<&str>, _>>()?;
+    let named = bundles.iter().map(|name| names::bundle(fleet, name)).collect::<Result<BTreeSet<String>, _>>()?;
     let matching: Option<Vec<u32>> = (*selector != Selector::default()).then(|| {
         fleet.clusters.values().filter(|cluster| selector.matches(&cluster.labels())).map(|one| one.number).collect()
     });
     Ok(status::rollout_summaries_where(fleet, store, |name: &str, bundle: &Bundle| {
         let is_target = |cluster: &u32| bundle.wanted().0.contains_key(cluster);
-        (names.is_empty() || names.contains(name)) && matching.as_ref().is_none_or(|all| all.iter().any(is_target))
+        (named.is_empty() || named.contains(name)) && matching.as_ref().is_none_or(|all| all.iter().any(is_target))
     }))
-}
-
-fn full_name<'a>(fleet: &'a Fleet, name: &str) -> Result<&'a str, Status> {
-    let is_match = |full: &&String| *full == name || full.split_once('/').is_some_and(|(_, short)| short == name);
-    let mut found = fleet.bundles.keys().filter(is_match);
-    match (found.next(), found.next()) {
-        (Some(full), None) => Ok(full.as_str()),
-        (Some(first), Some(second)) => {
-            Err(Status::invalid_argument(format!("bundle {name:?} is ambiguous; write {first} or {second}")))
-        }
-        (None, _) => {
-            let name: String = name.chars().take(200).collect();
-            Err(Status::not_found(format!("bundle {name:?} not found; list bundles with `drover get bundles`")))
-        }
-    }
 }
 
 fn commit_to_wire(status: status::CommitStatus) -> wire::GetCommitStatusResponse {
