@@ -336,7 +336,7 @@ impl Hub {
         let fleet = FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone());
 
         // Rollouts.
-        let rollouts = RolloutQueries::new();
+        let rollouts = RolloutQueries::new(self.replicas.clone(), self.status.clone(), self.bodies.clone());
 
         // Past state.
         let history = HistoryQueries::new(self.history.clone(), self.replicas.clone());

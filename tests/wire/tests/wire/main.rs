@@ -33,5 +33,6 @@ mod spoke_monitoring;
 mod status_index;
 mod suspend_and_remove;
 mod up;
+mod wait;
 mod waves;
 mod webhooks;
