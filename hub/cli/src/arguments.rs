@@ -3,13 +3,15 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::client::Client;
-use crate::context::{self, Context};
-use crate::{checkout, cluster, fleet, hub, rollout, source, up};
+use crate::client::Settings;
+use crate::output::Output;
+use crate::output::time::parse_duration;
+use crate::{checkout, cluster, completion, context, fleet, hub, names, rollout, source, up};
 
 const AFTER_HELP: &str = "\
 Data goes to stdout; messages and errors go to stderr.
@@ -18,7 +20,7 @@ Exit codes:
   0  Success
   1  The request was rejected, or a check failed (defects, differences, a failed rollout)
   2  Invalid arguments
-  3  The hub is unreachable
+  3  The hub is unreachable, or a request timed out
   4  Access denied
   5  The cluster, bundle or source was not found
   6  `plan --exit-code`: there are changes
@@ -28,7 +30,7 @@ Exit codes:
 Environment:
   NO_COLOR         Disables colours
   XDG_CONFIG_HOME  Replaces ~/.config in the default path of the context file
-  XDG_CACHE_HOME   Replaces ~/.cache in the path of the chart cache, ~/.cache/drover/charts";
+  XDG_CACHE_HOME   Replaces ~/.cache in the path of ~/.cache/drover, which holds charts and replica addresses";
 
 /// Manage a fleet of Kubernetes clusters from Git
 #[derive(Parser)]
@@ -40,6 +42,9 @@ pub struct Arguments {
     #[arg(long, global = true, env = context::ENV_VAR, hide_env_values = true, value_name = "FILE",
         value_parser = clap::builder::OsStringValueParser::new())]
     context: Option<OsString>,
+    /// How long to wait for each response from the hub, such as 90s or 2m [default: 20s]
+    #[arg(long, global = true, value_name = "DURATION", value_parser = parse_duration)]
+    request_timeout: Option<Duration>,
     #[command(subcommand)]
     command: Command,
 }
@@ -76,10 +81,13 @@ enum Command {
     /// defects.
     Simulate(checkout::simulate::Arguments),
     /// Show the sync and health of every bundle in every cluster, worst first
+    ///
+    /// On a terminal, more than 100 deployments are shown as a summary with the worst ones; --all lists every one. A
+    /// deployment is one bundle in one cluster.
     Status(fleet::status::Arguments),
-    /// List clusters, bundles, sources, join tokens or the audit log
+    /// List clusters, bundles, rollouts, sources, join tokens or the audit log
     #[command(subcommand)]
-    Get(fleet::get::Resource),
+    Get(Get),
     /// Explain why a cluster, or one of its bundles, does not match Git
     Explain(fleet::explain::Arguments),
     /// Compare live objects with the desired state
@@ -117,15 +125,44 @@ enum Command {
     /// Create, back up and restore a hub, and manage its replicas
     #[command(subcommand)]
     Hub(hub::Action),
+    /// Print a shell completion script
+    ///
+    /// Add `source <(drover completion bash)` to ~/.bashrc, or `source <(drover completion zsh)` to ~/.zshrc after
+    /// compinit. These two shells also complete cluster and bundle names, which they ask the hub for.
+    Completion(completion::Arguments),
+}
+
+#[derive(Subcommand)]
+enum Get {
+    #[command(flatten)]
+    Fleet(fleet::get::Resource),
+    /// List the current rollout of each bundle, like `drover rollout list`
+    Rollouts {
+        #[command(flatten)]
+        output: Output,
+    },
+}
+
+/// Runs the command line of this process. Exits if it is invalid.
+pub fn parse_and_run() -> Result<ExitCode> {
+    let mut words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    if words.next().is_some_and(|word| word == completion::NAMES_REQUEST) {
+        return block_on(completion::print_names(Arguments::command(), &words.collect::<Vec<_>>()));
+    }
+    let matches = Arguments::command().get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let context = arguments.context.clone().filter(|path| !path.is_empty()).map(PathBuf::from);
+    let settings = Settings { context, request_timeout: arguments.request_timeout };
+    arguments
+        .run(&settings)
+        .or_else(|error| block_on(async { Err(names::add_suggestions(error, &matches, &settings).await) }))
 }
 
 impl Arguments {
     /// Runs the selected subcommand.
-    pub fn run(self) -> Result<ExitCode> {
-        let Self { context, command } = self;
-        let context = context.filter(|path| !path.is_empty()).map(PathBuf::from);
-        let client = || Ok::<_, anyhow::Error>(Client::new(Context::load(context.as_deref())?));
-        match command {
+    fn run(self, settings: &Settings) -> Result<ExitCode> {
+        let client = || settings.client();
+        match self.command {
             Command::Up(arguments) => block_on(up::run(arguments)),
             Command::Lint(arguments) => checkout::lint::run(&arguments),
             Command::Render(arguments) => checkout::render::run(&arguments),
@@ -133,7 +170,10 @@ impl Arguments {
             Command::Plan(arguments) => block_on(checkout::plan::run(arguments)),
             Command::Simulate(arguments) => checkout::simulate::run(&arguments),
             Command::Status(arguments) => block_on(fleet::status::run(client()?, arguments)),
-            Command::Get(resource) => block_on(fleet::get::run(client()?, resource)),
+            Command::Get(Get::Fleet(resource)) => block_on(fleet::get::run(client()?, resource)),
+            Command::Get(Get::Rollouts { output }) => {
+                block_on(rollout::run(client()?, rollout::Action::List { output }))
+            }
             Command::Diff(arguments) => block_on(fleet::diff::run(client()?, arguments)),
             Command::Explain(arguments) => block_on(fleet::explain::run(client()?, arguments)),
             Command::Suspend(arguments) => block_on(fleet::suspend::suspend(client()?, arguments)),
@@ -143,7 +183,8 @@ impl Arguments {
             Command::Rollout(command) => block_on(rollout::run(client()?, command)),
             Command::Rollback(arguments) => block_on(rollout::actions::rollback(client()?, arguments)),
             Command::History(arguments) => block_on(rollout::history::run(client()?, arguments)),
-            Command::Hub(command) => block_on(hub::run(command, context)),
+            Command::Hub(command) => block_on(hub::run(command, settings)),
+            Command::Completion(arguments) => completion::run(&arguments, Self::command()),
         }
     }
 }
@@ -164,7 +205,6 @@ mod tests {
 
     #[test]
     fn command_definition_is_valid() {
-        use clap::CommandFactory;
         Arguments::command().debug_assert();
     }
 }

@@ -1,8 +1,10 @@
 //! Client for the hub's operator APIs. Authenticates with the operator's certificate and fails over between replicas.
 
+mod discovery;
 mod pages;
 
 use std::error::Error as _;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -12,7 +14,7 @@ use proto_wire::control::execute_request::Command;
 use proto_wire::control::get_request::What;
 use proto_wire::control::{
     BackupPart, BackupRequest, Cluster, DiffRequest, DiffResponse, ExecuteRequest, ExecuteResponse, ExplainRequest,
-    ExplainResponse, GetRequest, GetResponse, StatusRequest, StatusResponse,
+    ExplainResponse, GetReplicas, GetRequest, GetResponse, StatusRequest, StatusResponse,
 };
 use proto_wire::status::status_service_client::StatusServiceClient;
 use proto_wire::{LEADERLESS, SERVER_NAME};
@@ -25,10 +27,14 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::output;
 
+use discovery::Discovered;
 pub use pages::Page;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Keep this in sync with the help of `--request-timeout`.
+pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(20);
+/// How long a command waits for the list of replicas, after its own response has arrived.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to keep retrying the addresses before a command fails.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between two passes over the addresses.
@@ -36,8 +42,28 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// HTTP/2 keep-alive interval and timeout, which detect a dead watch.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
+/// The global flags that say how to reach the hub.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// The context file; `None` for the default one.
+    pub context: Option<PathBuf>,
+    /// `None` for [`REQUEST_TIMEOUT_DEFAULT`].
+    pub request_timeout: Option<Duration>,
+}
+
+impl Settings {
+    pub fn client(&self) -> Result<Client> {
+        let request_timeout = self.request_timeout.unwrap_or(REQUEST_TIMEOUT_DEFAULT);
+        Ok(Client { request_timeout, ..Client::new(Context::load(self.context.as_deref())?) })
+    }
+}
+
 pub struct Client {
     context: Context,
+    discovered: Discovered,
+    /// Whether the connected replica has been asked for the addresses of the others.
+    has_discovered: bool,
+    request_timeout: Duration,
     connection: Option<(String, Channel)>,
     /// The highest applied index seen so far. It is sent with reads so that another replica never returns older state.
     seen_index: u64,
@@ -47,7 +73,14 @@ impl Client {
     /// Does not connect until the first request.
     #[must_use]
     pub fn new(context: Context) -> Self {
-        Self { context, connection: None, seen_index: 0 }
+        Self {
+            discovered: Discovered::load(&context),
+            has_discovered: false,
+            request_timeout: REQUEST_TIMEOUT_DEFAULT,
+            context,
+            connection: None,
+            seen_index: 0,
+        }
     }
 
     /// Returns the fleet status, sorted by name. An empty filter matches everything.
@@ -171,7 +204,7 @@ impl Client {
     {
         let started = Instant::now();
         loop {
-            let (mut reasons, mut stale) = (Vec::new(), None);
+            let (mut reasons, mut stale, mut slow) = (Vec::new(), None, Vec::new());
             for address in self.addresses() {
                 let channel = match self.connect(&address).await {
                     Ok(channel) => channel,
@@ -180,12 +213,21 @@ impl Client {
                         continue;
                     }
                 };
-                match with_timeout(RESPONSE_TIMEOUT, request(channel, self.seen_index)).await {
+                let response = request(channel.clone(), self.seen_index);
+                let Ok(response) = tokio::time::timeout(self.request_timeout, response).await else {
+                    self.connection = None;
+                    slow.push(address);
+                    continue;
+                };
+                match response {
                     Ok(response) if response.metadata().contains_key(LEADERLESS) => {
                         self.connection = None;
                         stale.get_or_insert((address, response));
                     }
-                    Ok(response) => return Ok(response.into_inner()),
+                    Ok(response) => {
+                        Box::pin(self.discover(channel)).await;
+                        return Ok(response.into_inner());
+                    }
                     Err(status) if can_retry(&status) => {
                         self.connection = None;
                         reasons.push(format!("{address}: {}", error_chain(&status)));
@@ -199,6 +241,9 @@ impl Client {
                 ));
                 return Ok(response.into_inner());
             }
+            if !slow.is_empty() {
+                return Err(Error::TimedOut { addresses: slow.join(", "), limit: self.request_timeout });
+            }
             if started.elapsed() >= RETRY_TIMEOUT {
                 let context = self.context.path.display().to_string();
                 return Err(Error::Unreachable { reasons: reasons.join("; "), context });
@@ -207,10 +252,26 @@ impl Client {
         }
     }
 
-    /// The addresses to try, starting with the one that responded last.
+    /// Asks for the addresses of all replicas, once per connection. A failure leaves the known ones in place.
+    async fn discover(&mut self, channel: Channel) {
+        if std::mem::replace(&mut self.has_discovered, true) {
+            return;
+        }
+        // Any index above 0 spares the replica a round trip to the leader.
+        let request = GetRequest { what: Some(What::Replicas(GetReplicas {})), min_applied_index: 1 };
+        let mut client = ControlClient::new(channel);
+        if let Ok(Ok(response)) = tokio::time::timeout(DISCOVERY_TIMEOUT, client.get(request)).await
+            && !response.metadata().contains_key(LEADERLESS)
+        {
+            self.discovered.update(&self.context, &response.get_ref().replicas);
+        }
+    }
+
+    /// The addresses to try: the one that responded last, those of the context, then the discovered ones.
     fn addresses(&self) -> Vec<String> {
         let last = self.connection.as_ref().map(|(address, _)| address.clone());
-        let others = self.context.addresses.iter().filter(|address| Some(*address) != last.as_ref()).cloned();
+        let known = self.context.addresses.iter().chain(self.discovered.addresses());
+        let others = known.filter(|address| Some(*address) != last.as_ref()).cloned();
         last.iter().cloned().chain(others).collect()
     }
 
@@ -227,6 +288,7 @@ impl Client {
             .map_err(|_| format!("connection or TLS handshake timed out after {} s", CONNECT_TIMEOUT.as_secs()))?;
         let channel = channel.map_err(|error| error_chain(&error))?;
         self.connection = Some((address.to_owned(), channel.clone()));
+        self.has_discovered = false;
         Ok(channel)
     }
 
@@ -255,14 +317,6 @@ fn sort_clusters(clusters: &mut [Cluster]) {
     for cluster in clusters {
         cluster.bundles.sort_by(|a, b| a.bundle.cmp(&b.bundle));
     }
-}
-
-async fn with_timeout<T>(
-    limit: Duration,
-    response: impl Future<Output = Result<T, tonic::Status>>,
-) -> Result<T, tonic::Status> {
-    let timed_out = |_| Err(tonic::Status::deadline_exceeded(format!("no response within {} s", limit.as_secs())));
-    tokio::time::timeout(limit, response).await.unwrap_or_else(timed_out)
 }
 
 /// Whether a retry may succeed. A rejected client certificate also appears as a broken connection, so it is retried and
@@ -297,7 +351,30 @@ fn request_id() -> String {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
     use super::*;
+
+    pub(super) fn context(address: &str) -> Context {
+        let context = serde_json::json!({"version": 1, "hub_id": "00", "addresses": [address], "ca": "", "certificate": "", "key": ""});
+        serde_json::from_value(context).unwrap()
+    }
+
+    #[tokio::test]
+    async fn slow_response_is_reported_as_a_timeout() {
+        // The request below never uses the channel, so nothing connects.
+        let channel = Endpoint::from_static("http://hub.invalid").connect_lazy();
+        let mut client = Client {
+            connection: Some(("hub.invalid".into(), channel)),
+            request_timeout: Duration::from_secs(1),
+            ..Client::new(context("hub.invalid"))
+        };
+        let error = client.status_call::<()>(async |_| std::future::pending().await).await.unwrap_err();
+        let message = error.to_string();
+        assert!(message.starts_with("the request timed out: hub.invalid did not answer within 1s"), "{message}");
+        assert!(message.contains("--request-timeout"), "{message}");
+        assert_eq!(error.exit_code(), std::process::ExitCode::from(3));
+    }
 
     #[test]
     fn retries_only_transient_errors() {

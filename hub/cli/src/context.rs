@@ -108,6 +108,13 @@ pub fn default_path() -> Result<PathBuf> {
     Ok(folder.join("drover").join("context.json"))
 }
 
+/// `$XDG_CACHE_HOME/drover`, or `~/.cache/drover`.
+#[must_use]
+pub fn cache_dir() -> Option<PathBuf> {
+    let set = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    Some(set("XDG_CACHE_HOME").or_else(|| Some(set("HOME")?.join(".cache")))?.join("drover"))
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]

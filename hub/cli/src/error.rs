@@ -1,7 +1,9 @@
 //! Errors from hub requests, and the exit code for each.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
+use proto_model::time::format_duration;
 use tonic::Code;
 
 #[derive(Debug, thiserror::Error)]
@@ -17,6 +19,13 @@ pub enum Error {
         /// Path of the context file.
         context: String,
     },
+    /// A replica accepted the connection, but its response took too long.
+    #[error(
+        "the request timed out: {addresses} did not answer within {}\nthe hub is reachable but slow; allow more time \
+         with --request-timeout. If the command changes something, check `drover get audit` before you repeat it",
+        format_duration(.limit.as_secs())
+    )]
+    TimedOut { addresses: String, limit: Duration },
     /// The operator is not authenticated, or lacks the required role.
     #[error("access denied: {0}\nselect the context of an authorized operator with --context or $DROVER_CONTEXT")]
     Forbidden(String),
@@ -54,7 +63,7 @@ impl Error {
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             Self::Refused(_) | Self::Unsupported => 1,
-            Self::Unreachable { .. } => 3,
+            Self::Unreachable { .. } | Self::TimedOut { .. } => 3,
             Self::Forbidden(_) => 4,
             Self::NotFound(_) => 5,
             Self::SpokeUnavailable(_) => 8,

@@ -8,10 +8,12 @@ pub mod arguments;
 pub mod checkout;
 pub mod client;
 pub mod cluster;
+pub mod completion;
 pub mod context;
 pub mod error;
 pub mod fleet;
 pub mod hub;
+pub mod names;
 pub mod output;
 pub mod programs;
 pub mod rollout;
@@ -19,8 +21,6 @@ pub mod source;
 pub mod up;
 
 use std::process::ExitCode;
-
-use clap::Parser;
 
 /// Parses the command line, runs the command and prints any error.
 #[must_use]
@@ -31,7 +31,7 @@ pub fn main() -> ExitCode {
     }
     // Choose the provider explicitly, because dependencies can enable two. This is the only call, so it cannot fail.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    match arguments::Arguments::parse().run() {
+    match arguments::parse_and_run() {
         Ok(code) => code,
         Err(error) if is_closed_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {

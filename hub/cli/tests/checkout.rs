@@ -60,6 +60,16 @@ fn config_map(name: &str, data: Json) -> Json {
 }
 
 #[test]
+fn lint_points_at_misspelt_variables_but_not_at_those_of_scripts() {
+    let data = json!({"typo": "${levle|int} ${clustr.name}", "script": "${LEVEL} ${label} $${levl} ${level} ${levl"});
+    let notes = Repo::new(1, &[config_map("settings", data)]).run(env!("CARGO_BIN_EXE_drover"), "lint .");
+    for hint in ["${levle|int} is not a listed variable; did you mean ${level|int}?", "did you mean ${cluster.name}?"] {
+        assert!(notes.contains(hint), "{notes}");
+    }
+    assert_eq!(notes.matches("did you mean").count(), 2, "{notes}");
+}
+
+#[test]
 fn plan_folds_clusters_that_differ_only_in_variables() {
     let repo = Repo::new(9, &[config_map("settings", json!({"host": "${cluster.name}.example.com", "mode": "a"}))]);
     repo.set(&[

@@ -66,7 +66,7 @@ fn healthy_fleet() -> StatusResponse {
         applied_index: 41,
         sources: vec![source()],
         clusters: vec![cluster("store-a", bundles()), cluster("store-b", bundles())],
-        recovery: None,
+        ..StatusResponse::default()
     }
 }
 
@@ -148,6 +148,7 @@ fn failing_fleet() -> StatusResponse {
             cluster("store-d", Vec::new()),
         ],
         recovery: Some(Recovery { since_unix_millis: NOW, state_unix_millis: NOW - 7_000_000, uncounted: 2 }),
+        ..StatusResponse::default()
     }
 }
 
@@ -434,6 +435,7 @@ fn schemas_are_up_to_date() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/schemas/cli");
     let schemas: BTreeMap<&str, schemars::Schema> = [
         ("status", schemars::schema_for!(document::Status)),
+        ("summary", schemars::schema_for!(output::summary::Summary)),
         ("clusters", schemars::schema_for!(document::Clusters)),
         ("bundles", schemars::schema_for!(document::Bundles)),
         ("sources", schemars::schema_for!(document::Sources)),
@@ -500,7 +502,7 @@ fn shows_suspended_bundles_and_leaving_clusters() {
     let leaving =
         Cluster { hold: message.into(), leaving: true, declared: false, ..cluster("store-b", vec![removing]) };
     let clusters = vec![cluster("store-a", vec![held, settled]), leaving];
-    let status = StatusResponse { applied_index: 43, sources: vec![source()], clusters, recovery: None };
+    let status = StatusResponse { applied_index: 43, sources: vec![source()], clusters, ..StatusResponse::default() };
     let mut text = status::tables(&status, DISPLAY);
     for cluster in &status.clusters {
         text += &format!("--\n{}", explain::text(cluster, &[], None, DISPLAY));

@@ -5,5 +5,7 @@
 mod checkout;
 
 mod common;
+mod completion;
 mod golden;
 mod rollouts;
+mod summary;

@@ -95,7 +95,5 @@ fn suggest_root_flag(role: &SourceRole, tree: &Worktree) {
 
 /// The chart cache directory, following the XDG convention.
 fn cache() -> Option<PathBuf> {
-    let folder = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let cache = folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")))?;
-    Some(cache.join("drover/charts"))
+    Some(crate::context::cache_dir()?.join("charts"))
 }

@@ -9,6 +9,7 @@ use proto_wire::control::CreateJoinToken;
 use proto_wire::control::execute_request::Command;
 
 use crate::client::Client;
+use crate::names::{self, Kind};
 use crate::output::time::parse_duration;
 use crate::output::{self, Output, document};
 
@@ -66,11 +67,31 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let response = client.execute(Command::CreateJoinToken(command), &arguments.reason).await?;
     let document = document::JoinToken { applied_index: response.applied_index, token: response.token };
     arguments.output.show(&document, |_| format!("{}\n", document.token))?;
+    warn_of_undeclared(&mut client, &arguments.clusters).await;
     output::write_stderr(&format!(
         "The token is shown only once. To join a cluster, run:\n  \
          drover-spoke --dir /var/lib/drover-spoke --cluster {name} --token TOKEN --kubeconfig FILE"
     ));
     Ok(ExitCode::SUCCESS)
+}
+
+/// A cluster may join without a declaration, but a misspelt name is more likely. The token exists already, so a failed
+/// check must not fail the command.
+async fn warn_of_undeclared(client: &mut Client, clusters: &[String]) {
+    if clusters.is_empty() {
+        return;
+    }
+    let Ok(status) = client.status(clusters, &[]).await else { return };
+    let is_declared = |name: &String| status.clusters.iter().any(|known| known.declared && known.cluster == *name);
+    let undeclared: Vec<&String> = clusters.iter().filter(|name| !is_declared(name)).collect();
+    let known = if undeclared.is_empty() { Vec::new() } else { names::list(client, Kind::Cluster).await };
+    for name in undeclared {
+        let hint = match names::closest(Kind::Cluster, name, &known) {
+            Some(closest) => format!("did you mean {closest:?}?"),
+            None => "it can join, but has only the token's labels".to_owned(),
+        };
+        output::write_stderr(&format!("warning: cluster {name:?} is not declared in Git; {hint}"));
+    }
 }
 
 #[cfg(test)]

@@ -13,17 +13,13 @@ use proto_wire::control::{ReplaceCluster, RevokeCluster};
 
 use crate::client::Client;
 use crate::fleet::get;
-use crate::output::Output;
 
 #[derive(Subcommand)]
 pub enum Action {
     /// Create a token that lets spokes join the fleet
     JoinToken(join_token::Arguments),
     /// List clusters
-    List {
-        #[command(flatten)]
-        output: Output,
-    },
+    List(get::ClusterArguments),
     /// Remove a cluster from the fleet; by default its workloads keep running
     ///
     /// Delete the cluster's declaration from Git first. On removal, the spoke strips Drover's labels, annotations and
@@ -43,7 +39,7 @@ pub enum Action {
 pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
     match action {
         Action::JoinToken(arguments) => join_token::run(client, arguments).await,
-        Action::List { output } => get::run(client, get::Resource::Clusters { output }).await,
+        Action::List(arguments) => get::run(client, get::Resource::Clusters(arguments)).await,
         Action::Remove(arguments) => remove::run(client, arguments).await,
         Action::Replace(arguments) => {
             membership::run(client, arguments, |cluster| Command::ReplaceCluster(ReplaceCluster { cluster })).await

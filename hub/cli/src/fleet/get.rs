@@ -7,18 +7,16 @@ use clap::Subcommand;
 use proto_wire::control::get_request::What;
 use proto_wire::control::{BundleSummary, Cluster, GetAudit, GetBundles, GetClusters, GetSources, GetTokens, Source};
 
-use super::{records, short};
+use super::selection::Selection;
+use super::{records, short, tone};
 use crate::client::Client;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
-use crate::output::{Output, document, ranking, record};
+use crate::output::{self, Format, Output, document, ranking, record};
 
 #[derive(Subcommand)]
 pub enum Resource {
-    /// List clusters with their connection state and labels
-    Clusters {
-        #[command(flatten)]
-        output: Output,
-    },
+    /// List clusters with their connection state, health and labels, worst first
+    Clusters(ClusterArguments),
     /// List bundles and how many of their clusters are up to date and healthy
     ///
     /// All numbers count clusters. CLUSTERS should run the bundle, and CURRENT are assigned the content in Git.
@@ -45,9 +43,20 @@ pub enum Resource {
     },
 }
 
+#[derive(clap::Args)]
+pub struct ClusterArguments {
+    #[command(flatten)]
+    selection: Selection,
+    #[command(flatten)]
+    output: Output,
+}
+
 pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     let request = match resource {
-        Resource::Clusters { .. } => What::Clusters(GetClusters {}),
+        Resource::Clusters(arguments) if !arguments.selection.is_everything() => {
+            return selected_clusters(client, arguments).await;
+        }
+        Resource::Clusters(_) => What::Clusters(GetClusters {}),
         Resource::Bundles { .. } => What::Bundles(GetBundles {}),
         Resource::Sources { .. } => What::Sources(GetSources {}),
         Resource::Tokens { .. } => What::Tokens(GetTokens {}),
@@ -56,11 +65,7 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     let response = client.get(request).await?;
     let applied_index = response.applied_index;
     match resource {
-        Resource::Clusters { output } => {
-            let clusters = response.clusters.iter().map(Into::into).collect();
-            let table = |display| clusters_table(&response.clusters, display).text(display);
-            output.show(&document::Clusters { applied_index, clusters }, table)?;
-        }
+        Resource::Clusters(arguments) => show_clusters(&response.clusters, applied_index, arguments.output)?,
         Resource::Bundles { output } => {
             let bundles = response.bundles.iter().map(Into::into).collect();
             let table = |display| bundles_table(&response.bundles).text(display);
@@ -83,21 +88,42 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+async fn selected_clusters(mut client: Client, arguments: ClusterArguments) -> Result<ExitCode> {
+    let ClusterArguments { selection, output } = arguments;
+    let mut status = selection.fetch(&mut client, &[]).await?;
+    status.clusters.retain(|cluster| selection.matches(cluster));
+    if let Some(message) = selection.no_match_message().filter(|_| status.clusters.is_empty()) {
+        output::write_stderr(&message);
+        if matches!(output.format, Format::Table | Format::Wide) {
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
+    show_clusters(&status.clusters, status.applied_index, output)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn show_clusters(clusters: &[Cluster], applied_index: u64, output: Output) -> Result<()> {
+    let document = document::Clusters { applied_index, clusters: clusters.iter().map(Into::into).collect() };
+    output.show(&document, |display| clusters_table(clusters, display).text(display))
+}
+
 /// One row per cluster, worst first.
 #[must_use]
 pub fn clusters_table(clusters: &[Cluster], display: DisplayOptions) -> Table {
     let mut clusters: Vec<&Cluster> = clusters.iter().collect();
     clusters.sort_by_key(|cluster| ranking::cluster_rank(cluster));
-    let mut heading = vec!["CLUSTER", "CONNECTED", "SEEN"];
+    let mut heading = vec!["CLUSTER", "CONNECTED", "HEALTH", "SEEN"];
     if display.is_wide {
         heading.extend(["GENERATION", "ACKED", "INCARNATION", "SENT", "VERSION", "DECLARED"]);
     }
     heading.extend(["LABELS", "REASON"]);
     let mut table = Table::new(&heading);
     for cluster in clusters {
+        let health = ranking::cluster_health(cluster);
+        let health = Cell::new(health, tone(health));
         let (connected, tone) = if cluster.connected { ("yes", Tone::Good) } else { ("no", Tone::Bad) };
         let seen = Cell::age(cluster.seen_unix_millis, display);
-        let mut row = vec![Cell::from(&cluster.cluster), Cell::new(connected, tone), seen];
+        let mut row = vec![Cell::from(&cluster.cluster), Cell::new(connected, tone), health, seen];
         if display.is_wide {
             row.push(Cell::from(cluster.generation.to_string()));
             row.push(Cell::from(cluster.acked_generation.to_string()));
@@ -108,7 +134,7 @@ pub fn clusters_table(clusters: &[Cluster], display: DisplayOptions) -> Table {
         }
         let labels: Vec<String> = cluster.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         row.push(Cell::or_dash(Some(&labels.join(","))));
-        row.push(Cell::from(&cluster.hold));
+        row.push(Cell::from(ranking::cluster_reason(cluster)));
         table.push(row);
     }
     table

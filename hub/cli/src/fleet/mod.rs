@@ -4,7 +4,9 @@ pub mod diff;
 pub mod explain;
 pub mod get;
 pub mod records;
+pub mod selection;
 pub mod status;
+pub mod summary;
 pub mod suspend;
 
 use crate::output::table::Tone;

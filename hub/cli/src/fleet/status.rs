@@ -1,6 +1,7 @@
 //! `drover status`: shows the sync and health of every bundle in every cluster, worst first.
 
 use std::fmt::Write;
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -9,6 +10,8 @@ use proto_wire::control::get_request::What;
 use proto_wire::control::{Bundle, Cluster, GetBundles, Recovery, Source, StatusResponse};
 use tokio_stream::StreamExt;
 
+use super::selection::Selection;
+use super::summary::{self, GroupBy};
 use super::{qualify_bundle, short, tone};
 use crate::client::Client;
 use crate::error::Error;
@@ -25,6 +28,17 @@ pub struct Arguments {
     /// Show only this bundle (repeatable)
     #[arg(long = "bundle", value_name = "NAME")]
     bundles: Vec<String>,
+    #[command(flatten)]
+    selection: Selection,
+    /// Show counts and the most frequent errors instead of one row per deployment
+    #[arg(long, conflicts_with_all = ["watch", "all"])]
+    summary: bool,
+    /// Show the summary with one row per value of this cluster label, or per bundle with `bundle`
+    #[arg(long, value_name = "LABEL", conflicts_with_all = ["watch", "all"])]
+    group_by: Option<GroupBy>,
+    /// List every deployment, even of a large fleet on a terminal
+    #[arg(long)]
+    all: bool,
     /// Update the output after every change until Ctrl-C; with -o json, print one document per line
     #[arg(long, short)]
     watch: bool,
@@ -34,22 +48,37 @@ pub struct Arguments {
 
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let bundles: Vec<String> = arguments.bundles.iter().map(|name| qualify_bundle(name)).collect();
-    let mut status = client.status(&arguments.clusters, &bundles).await?;
+    let (selection, output) = (&arguments.selection, arguments.output);
+    let filter = selection.filter(&arguments.clusters, &bundles);
+    if arguments.summary || arguments.group_by.is_some() {
+        return summary::run(client, &filter, arguments.group_by.as_ref(), output).await;
+    }
+    let may_summarize = output.format == Format::Table && !arguments.all && !arguments.watch;
+    if may_summarize && io::stdout().is_terminal() && summary::show_overview(&mut client, &filter, output).await? {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut status = if selection.is_everything() || !arguments.clusters.is_empty() {
+        client.status(&arguments.clusters, &bundles).await?
+    } else {
+        selection.fetch(&mut client, &bundles).await?
+    };
     check_clusters_exist(&status, &arguments.clusters)?;
-    if !bundles.is_empty() {
+    let is_listed = |name: &String| status.clusters.iter().flat_map(|one| &one.bundles).any(|one| one.bundle == *name);
+    if !bundles.iter().all(is_listed) {
         check_bundles_exist(&mut client, &bundles).await?;
     }
     if arguments.watch {
         return watch(client, &arguments, &bundles).await;
     }
-    drop_unrelated_clusters(&mut status, &bundles);
-    if let Some(message) = no_match_message(&status, &arguments.clusters, &bundles) {
+    if let Some(message) = apply_filters(&mut status, &arguments, &bundles) {
         output::write_stderr(&message);
-        if matches!(arguments.output.format, Format::Table | Format::Wide) {
+        if matches!(output.format, Format::Table | Format::Wide) {
+            // A defect in Git leaves every deployment healthy, so `--unhealthy` must not hide it.
+            output::write(&warnings(&status))?;
             return Ok(ExitCode::SUCCESS);
         }
     }
-    arguments.output.show(&document::Status::from(&status), |display| tables(&status, display))?;
+    output.show(&document::Status::from(&status), |display| tables(&status, display))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -83,9 +112,12 @@ async fn check_bundles_exist(client: &mut Client, bundles: &[String]) -> Result<
     }
 }
 
-/// With a bundle filter, removes the clusters that have none of those bundles.
-fn drop_unrelated_clusters(status: &mut StatusResponse, bundles: &[String]) {
+/// Removes what the flags do not select, and returns the message to show if nothing is left.
+fn apply_filters(status: &mut StatusResponse, arguments: &Arguments, bundles: &[String]) -> Option<String> {
     status.clusters.retain(|cluster| bundles.is_empty() || !cluster.bundles.is_empty());
+    arguments.selection.retain(status);
+    let message = arguments.selection.no_match_message().filter(|_| status.clusters.is_empty());
+    message.or_else(|| no_match_message(status, &arguments.clusters, bundles))
 }
 
 /// Prints every status update. Reconnects when the stream ends, and fails only if the hub is unreachable.
@@ -94,15 +126,15 @@ async fn watch(mut client: Client, arguments: &Arguments, bundles: &[String]) ->
     loop {
         let mut stream = client.watch(&arguments.clusters, bundles).await?;
         while let Some(Ok(mut status)) = stream.next().await {
-            drop_unrelated_clusters(&mut status, bundles);
+            let no_match = apply_filters(&mut status, arguments, bundles);
             let document = document::Status::from(&status);
             let text = match arguments.output.format {
                 // One document per line, so that a script can split the stream.
                 Format::Json => serde_json::to_string(&document)? + "\n",
                 Format::Yaml => format!("---\n{}", output::yaml(&document)?),
                 Format::Table | Format::Wide => {
-                    let tables = |display| match no_match_message(&status, &arguments.clusters, bundles) {
-                        Some(message) => message + "\n",
+                    let tables = |display| match no_match {
+                        Some(message) => format!("{}{message}\n", warnings(&status)),
                         None => tables(&status, display),
                     };
                     screen.draw(&arguments.output.text(&document, tables, DisplayOptions::for_stdout())?)?;
@@ -117,8 +149,7 @@ async fn watch(mut client: Client, arguments: &Arguments, bundles: &[String]) ->
 /// Formats warnings about the hub and the sources, then one row per bundle and cluster.
 #[must_use]
 pub fn tables(status: &StatusResponse, display: DisplayOptions) -> String {
-    let mut text = status.recovery.as_ref().map(recovery_warning).unwrap_or_default();
-    text.extend(status.sources.iter().map(source_warnings));
+    let mut text = warnings(status);
     if !text.is_empty() {
         text.push('\n');
     }
@@ -189,6 +220,10 @@ fn empty_cluster_row(cluster: &Cluster, display: DisplayOptions) -> Vec<Cell> {
     row
 }
 
+fn warnings(status: &StatusResponse) -> String {
+    status.recovery.iter().map(recovery_warning).chain(status.sources.iter().map(source_warnings)).collect()
+}
+
 fn recovery_warning(recovery: &Recovery) -> String {
     let state = utc(recovery.state_unix_millis);
     let progress = match recovery.uncounted {
@@ -203,7 +238,7 @@ fn recovery_warning(recovery: &Recovery) -> String {
 }
 
 /// One line for each fetch error, pending history rewrite and defect.
-fn source_warnings(source: &Source) -> String {
+pub(super) fn source_warnings(source: &Source) -> String {
     let (name, rewind) = (&source.source, &source.rewind_commit);
     let mut text = String::new();
     if !source.error.is_empty() {

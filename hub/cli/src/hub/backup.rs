@@ -13,6 +13,7 @@ use tokio_stream::StreamExt;
 
 use super::bootstrap::{self, CreatedHub};
 use crate::client::Client;
+use crate::context::{self, Context};
 use crate::output::record::HubRestored;
 use crate::output::time::rfc3339;
 use crate::output::{self, Output};
@@ -97,13 +98,29 @@ fn create_private(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(path)
 }
 
-/// Creates a hub from a backup by running `drover-hub restore`.
+/// Creates a hub from a backup by running `drover-hub restore`. An existing context file is never changed.
 pub fn restore(arguments: &Restore, context: Option<PathBuf>) -> Result<ExitCode> {
-    let Some(CreatedHub { response, dir, context }) =
-        arguments.location.create("restore", Some(&arguments.file), context)?
+    let selected = context.map_or_else(context::default_path, Ok)?;
+    let target = (!selected.exists()).then_some(selected.as_path());
+    let Some(CreatedHub { response, dir, mut context }) =
+        arguments.location.create("restore", Some(&arguments.file), target)?
     else {
         return Ok(ExitCode::FAILURE);
     };
+    if target.is_none() {
+        let (kept, admin) = (selected.display(), output::shell_quote(Path::new(&context)));
+        match mismatch(&selected, &Context::load(Some(Path::new(&context)))?) {
+            None => {
+                output::write_stderr(&format!(
+                    "Kept {kept}, which belongs to this hub. A new admin context is in {admin}."
+                ));
+                context = kept.to_string();
+            }
+            Some(cause) => output::write_stderr(&format!(
+                "warning: {kept} {cause} and was left unchanged; reach the restored hub with --context {admin}"
+            )),
+        }
+    }
     let restored = HubRestored {
         hub_id: response["hub_id"].as_str().unwrap_or_default().to_owned(),
         context,
@@ -120,6 +137,16 @@ pub fn restore(arguments: &Restore, context: Option<PathBuf>) -> Result<ExitCode
          collects the current state of each cluster and deploys nothing until you run `drover hub resume`."
     ));
     Ok(ExitCode::SUCCESS)
+}
+
+/// Why the context file `existing` does not lead to the restored hub; `None` if it does.
+fn mismatch(existing: &Path, restored: &Context) -> Option<&'static str> {
+    let Ok(existing) = Context::load(Some(existing)) else { return Some("is not a usable context file") };
+    if existing.hub_id != restored.hub_id {
+        return Some("belongs to another hub");
+    }
+    let is_listed = restored.addresses.iter().any(|address| existing.addresses.contains(address));
+    (!is_listed).then_some("lists none of the addresses in --advertise")
 }
 
 /// Takes a restored or recovered hub out of recovery mode.

@@ -7,7 +7,6 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::context;
 use crate::output;
 use crate::programs::Program;
 
@@ -31,27 +30,23 @@ pub(super) struct CreatedHub {
 }
 
 impl Location {
-    /// Runs `drover-hub <subcommand>`, which writes the admin context to `context` or the default path. Returns `None`
-    /// if it failed; it has then printed its own error.
+    /// Runs `drover-hub <subcommand>`, which writes the admin context to `context`, or else into the data directory.
+    /// Returns `None` if it failed; it has then printed its own error.
     pub(super) fn create(
         &self,
         subcommand: &str,
         backup: Option<&Path>,
-        context: Option<PathBuf>,
+        context: Option<&Path>,
     ) -> Result<Option<CreatedHub>> {
         let program = Program::Hub.path()?;
-        let context = match context {
-            Some(path) => path,
-            None => context::default_path()?,
-        };
-        if context.exists() {
+        if let Some(context) = context.filter(|context| context.exists()) {
             bail!(
                 "context file {} already exists, and overwriting it would lose its private key\nchoose \
                  another file with --context FILE",
                 context.display()
             );
         }
-        if let Some(folder) = context.parent().filter(|folder| !folder.as_os_str().is_empty()) {
+        if let Some(folder) = context.and_then(Path::parent).filter(|folder| !folder.as_os_str().is_empty()) {
             fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
@@ -61,7 +56,10 @@ impl Location {
         let mut command = Command::new(&program);
         command.arg(subcommand).arg("--dir").arg(&self.dir);
         command.arg("--advertise").arg(self.advertise.join(","));
-        command.arg("--context").arg(&context).args(backup);
+        if let Some(context) = context {
+            command.arg("--context").arg(context);
+        }
+        command.args(backup);
         // `restore -` reads the backup from stdin.
         command.stdin(Stdio::inherit()).stderr(Stdio::inherit());
         let result = command.output().with_context(|| format!("cannot run {}", program.display()))?;

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 
 use super::bootstrap::{CreatedHub, Location};
+use crate::context;
 use crate::output::{self, Output, document};
 use crate::programs::Program;
 
@@ -18,7 +19,8 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, context: Option<PathBuf>) -> Result<ExitCode> {
-    let Some(CreatedHub { response, dir, context }) = arguments.location.create("init", None, context)? else {
+    let context = context.map_or_else(context::default_path, Ok)?;
+    let Some(CreatedHub { response, dir, context }) = arguments.location.create("init", None, Some(&context))? else {
         return Ok(ExitCode::FAILURE);
     };
     let created =

@@ -5,14 +5,12 @@ mod bootstrap;
 pub mod init;
 pub mod replicas;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Subcommand;
 
-use crate::client::Client;
-use crate::context::Context;
+use crate::client::Settings;
 
 #[derive(Subcommand)]
 pub enum Action {
@@ -34,8 +32,8 @@ pub enum Action {
     Resume(backup::Resume),
 }
 
-pub async fn run(action: Action, context: Option<PathBuf>) -> Result<ExitCode> {
-    let client = || Ok::<_, anyhow::Error>(Client::new(Context::load(context.as_deref())?));
+pub async fn run(action: Action, settings: &Settings) -> Result<ExitCode> {
+    let (client, context) = (|| settings.client(), settings.context.clone());
     match action {
         Action::Init(arguments) => init::run(&arguments, context),
         Action::Status(arguments) => replicas::status(client()?, arguments).await,

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::detail::{Suspension, Variable};
 use super::record::Recovery;
 use super::time::rfc3339;
-use super::{non_empty, non_zero};
+use super::{non_empty, non_zero, ranking};
 
 /// Output of `drover status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -66,6 +66,8 @@ pub struct StatusCluster {
     pub bundles: Vec<StatusBundle>,
     /// Why all changes to the cluster are blocked; null if they are not.
     pub hold: Option<String>,
+    /// Cluster labels. Labels from Git take precedence over labels from the join token.
+    pub labels: std::collections::BTreeMap<String, String>,
 }
 
 /// Status of a bundle in one cluster.
@@ -160,6 +162,11 @@ pub struct Cluster {
     pub hold: Option<String>,
     /// Whether the cluster is being removed from the fleet.
     pub leaving: bool,
+    /// The worst health of the cluster's bundles, or of the explained ones: Degraded, Unknown, Progressing or Healthy.
+    /// A Failed bundle counts as Degraded.
+    pub health: String,
+    /// The cluster's hold, or else its worst bundle and what is wrong with it; null if nothing is.
+    pub reason: Option<String>,
 }
 
 /// Output of `drover get bundles`.
@@ -369,6 +376,7 @@ impl From<&wire::Cluster> for StatusCluster {
             generation: cluster.generation,
             bundles: cluster.bundles.iter().map(StatusBundle::from).collect(),
             hold: non_empty(&cluster.hold),
+            labels: cluster.labels.clone(),
         }
     }
 }
@@ -425,6 +433,8 @@ impl From<&wire::Cluster> for Cluster {
             sent_delta_bytes: cluster.sent_delta_bytes,
             hold: non_empty(&cluster.hold),
             leaving: cluster.leaving,
+            health: ranking::cluster_health(cluster).to_owned(),
+            reason: non_empty(&ranking::cluster_reason(cluster)),
         }
     }
 }

@@ -11,6 +11,7 @@ pub mod record;
 pub mod reword;
 pub mod rollout;
 pub mod screen;
+pub mod summary;
 pub mod table;
 pub mod time;
 

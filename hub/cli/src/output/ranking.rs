@@ -49,6 +49,41 @@ pub fn cluster_rank(cluster: &Cluster) -> Rank {
     worst.map_or(own, |worst| worst.min(own))
 }
 
+/// Whether a bundle is Applied and Healthy. `--unhealthy` selects the others.
+#[must_use]
+pub fn is_healthy(bundle: &Bundle) -> bool {
+    bundle.sync == "Applied" && bundle.health == "Healthy"
+}
+
+/// The worst health of a cluster's bundles, as in `ListClusters`. A Failed bundle counts as Degraded.
+#[must_use]
+pub fn cluster_health(cluster: &Cluster) -> &'static str {
+    let has = |health: &str| cluster.bundles.iter().any(|bundle| bundle.health == health);
+    if has("Degraded") || cluster.bundles.iter().any(|bundle| bundle.sync == "Failed") {
+        "Degraded"
+    } else if has("Unknown") || !cluster.connected {
+        "Unknown"
+    } else if has("Progressing") {
+        "Progressing"
+    } else {
+        "Healthy"
+    }
+}
+
+/// The hold on the whole cluster, or else its worst bundle and what is wrong with it; empty if nothing is.
+#[must_use]
+pub fn cluster_reason(cluster: &Cluster) -> String {
+    let ranked = cluster.bundles.iter().map(|bundle| (bundle_rank(bundle, cluster.connected), bundle));
+    let worst = ranked.filter(|(rank, _)| *rank != Rank::Healthy).min_by_key(|(rank, _)| *rank);
+    let Some((rank, bundle)) = worst.filter(|_| cluster.hold.is_empty()) else { return cluster.hold.clone() };
+    let reason = match bundle.problems.first() {
+        Some(problem) if rank == Rank::Failing => super::problem_line(problem),
+        _ => main_reason(bundle),
+    };
+    let reason = if reason.is_empty() { format!("{}, {}", bundle.sync, bundle.health) } else { reason };
+    format!("{}: {reason}", bundle.bundle)
+}
+
 /// The main reason why a bundle needs attention, in one line; empty if there is none.
 #[must_use]
 pub fn main_reason(bundle: &Bundle) -> String {

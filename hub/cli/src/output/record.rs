@@ -160,7 +160,7 @@ impl From<wire::Recovery> for Recovery {
 pub struct HubRestored {
     /// Hub id, 32 hexadecimal digits.
     pub hub_id: String,
-    /// Path of the new admin context file. Existing context files remain valid.
+    /// Path of a context file for the restored hub: the existing one if it fits, otherwise a new admin context.
     pub context: String,
     /// Time of the restored state.
     pub state: Option<String>,

@@ -28,6 +28,7 @@ pub enum Action {
     /// Exits 1 if the rollout fails, is aborted or is rolled back automatically. Exits 0 when it is done, which
     /// includes a rollback started with `drover rollback` and a rollout whose policy tolerated failed clusters. Keeps
     /// waiting while the rollout is paused or needs approval.
+    #[command(visible_alias = "status")]
     Watch(show::Arguments),
     /// Pause a rollout; clusters that are already updating finish, and no others start
     Pause(actions::Arguments),
@@ -52,6 +53,8 @@ pub enum Action {
     Supersede(actions::Arguments),
     /// Continue a rollout without soak times, maintenance windows or budgets
     Expedite(actions::Arguments),
+    /// Roll a bundle back to an earlier release and pin it there, like `drover rollback`
+    Undo(actions::Rollback),
 }
 
 pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
@@ -67,5 +70,6 @@ pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
         Action::Abort(arguments) => actions::order(client, arguments, Order::Abort).await,
         Action::Supersede(arguments) => actions::order(client, arguments, Order::Supersede).await,
         Action::Expedite(arguments) => actions::order(client, arguments, Order::Expedite).await,
+        Action::Undo(arguments) => actions::rollback(client, arguments).await,
     }
 }

@@ -71,9 +71,39 @@ fn visit(value: &Json, path: &str, listed: &ListedVariables, messages: &mut Vec<
             items.iter().enumerate().for_each(|(index, item)| visit(item, &format!("{path}/{index}"), listed, messages))
         }
         Json::Object(map) => map.iter().for_each(|(key, item)| visit(item, &format!("{path}/{key}"), listed, messages)),
-        Json::String(text) => messages.extend(flux_form(text, listed).map(|message| format!("{path}: {message}"))),
+        Json::String(text) => {
+            let found = flux_form(text, listed).into_iter().chain(near_misses(text, listed));
+            messages.extend(found.map(|message| format!("{path}: {message}")));
+        }
         _ => {}
     }
+}
+
+/// Describes the references in a text whose name is not listed, but is almost a listed one.
+fn near_misses(text: &str, listed: &ListedVariables) -> Vec<String> {
+    let references = text.split("${").zip(text.split("${").skip(1)).filter(|(before, _)| !before.ends_with('$'));
+    let near_miss = |(_, reference): (&str, &str)| {
+        let (name, rest) = reference.split_at(reference.find(['}', '|', ':', '=', '.'])?);
+        if listed.contains_key(name) {
+            return None;
+        }
+        let closest = listed.keys().filter_map(|known| Some((typo_distance(name, known)?, known))).min()?.1;
+        let rest = rest.split_once('}')?.0;
+        Some(format!("${{{name}{rest}}} is not a listed variable; did you mean ${{{closest}{rest}}}?"))
+    };
+    references.filter_map(near_miss).collect()
+}
+
+/// The number of edits between two names, if they are few enough for a typo. Scripts use the same syntax for their own
+/// variables, so short names must differ only in case, and `${PORT}` is not taken for `${port}`.
+fn typo_distance(name: &str, known: &str) -> Option<usize> {
+    let is_upper_case = |name: &str| !name.contains(char::is_lowercase);
+    let distance_max = (known.len() / 4).min(2);
+    if is_upper_case(name) != is_upper_case(known) || name.len().abs_diff(known.len()) > distance_max {
+        return None;
+    }
+    let distance = strsim::damerau_levenshtein(&name.to_lowercase(), &known.to_lowercase());
+    (distance <= distance_max).then_some(distance)
 }
 
 /// Describes the first of Flux's forms in a text that is not read as Flux reads it.

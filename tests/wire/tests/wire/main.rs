@@ -7,6 +7,7 @@ mod checkout;
 mod cli_reference;
 mod failure_budget;
 mod fences;
+mod fleet_status;
 mod git;
 mod handshake;
 mod holds;

@@ -12,6 +12,7 @@ use proto_wire::control::execute_request::Command;
 use proto_wire::control::{ApproveDeletions, CreateJoinToken, ExecuteRequest, ExecuteResponse};
 use tonic::Status;
 
+use super::names::suspension_scope;
 use crate::identity::Identity;
 use crate::leader::{CommandError, LeaderHandle};
 use crate::replicas::{ReplicaToken, Replicas};
@@ -54,6 +55,7 @@ impl Commands {
             let message = format!("cluster {cluster:?} not found; list clusters with `drover cluster list`");
             Err(Status::not_found(message))
         };
+        let scope = |cluster: &str, bundle| suspension_scope(self.log.state().fleet(), &request_id, cluster, bundle);
         let (action, token) = match command {
             Command::AddReplica(args) => {
                 let (action, token) = self.replica_token(&operator, &request_id, args.ttl_secs);
@@ -72,14 +74,15 @@ impl Commands {
                 (remove(known(args.cluster)?, args.delete_objects, args.now)?, String::new())
             }
             Command::Suspend(args) => {
-                let (cluster, bundle) = (known(args.cluster)?, non_empty(args.bundle));
+                let cluster = known(args.cluster)?;
+                let bundle = scope(&cluster, args.bundle)?;
                 let duration_millis = args.span_secs.saturating_mul(1_000);
                 (OperatorAction::Suspend { cluster, bundle, duration_millis }, String::new())
             }
-            Command::Resume(args) => (
-                OperatorAction::Resume { cluster: known(args.cluster)?, bundle: non_empty(args.bundle) },
-                String::new(),
-            ),
+            Command::Resume(args) => {
+                let cluster = known(args.cluster)?;
+                (OperatorAction::Resume { bundle: scope(&cluster, args.bundle)?, cluster }, String::new())
+            }
             Command::ReplaceCluster(args) => (OperatorAction::ReplaceCluster(known(args.cluster)?), String::new()),
             Command::RevokeCluster(args) => (OperatorAction::RevokeCluster(known(args.cluster)?), String::new()),
             Command::SteerRollout(args) => (
@@ -194,10 +197,6 @@ fn validate(request_id: &str, reason: &str) -> Result<(), Status> {
         )));
     }
     Ok(())
-}
-
-fn non_empty(name: String) -> Option<String> {
-    Some(name).filter(|name| !name.is_empty())
 }
 
 fn remove(cluster: String, deletes_objects: bool, now: bool) -> Result<OperatorAction, Status> {

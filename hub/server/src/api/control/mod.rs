@@ -2,6 +2,7 @@
 
 mod diff;
 mod execute;
+mod names;
 mod rollout_actions;
 mod rollouts;
 mod views;

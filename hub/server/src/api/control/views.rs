@@ -16,6 +16,7 @@ use proto_wire::control as wire;
 use proto_wire::control::get_request::What;
 use tonic::Status;
 
+use super::names::full_bundle_name;
 use crate::ROOT_SOURCE;
 use crate::replicas::Replicas;
 use crate::status::StatusStore;
@@ -33,12 +34,21 @@ impl Views {
     }
 
     pub(super) fn status(&self, state: &FleetState, request: &wire::StatusRequest) -> wire::StatusResponse {
-        let clusters = status::clusters(state.fleet(), &*self.status, &request.clusters, &request.bundles);
+        let fleet = state.fleet();
+        let bundles: Vec<String> = request.bundles.iter().map(|name| full_bundle_name(fleet, name)).collect();
+        let clusters = status::clusters(fleet, &*self.status, &request.clusters, &bundles);
         wire::StatusResponse {
             applied_index: state.index,
-            sources: self.sources(state.fleet()),
+            sources: self.sources(fleet),
             clusters: clusters.into_iter().map(cluster).collect(),
-            recovery: recovery(state.fleet()),
+            recovery: recovery(fleet),
+            unknown_clusters: request
+                .clusters
+                .iter()
+                .filter(|name| !fleet.clusters.contains_key(*name))
+                .cloned()
+                .collect(),
+            unknown_bundles: bundles.into_iter().filter(|name| !fleet.bundles.contains_key(name)).collect(),
         }
     }
 

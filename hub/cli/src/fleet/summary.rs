@@ -1,0 +1,247 @@
+//! `drover status --summary` and `--group-by`, and the overview that a large fleet starts with on a terminal.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::str::FromStr;
+
+use anyhow::Result;
+use hub_core::source::selector::check_label;
+use proto_model::limits;
+use proto_wire::control::get_request::What;
+use proto_wire::control::{GetSources, Source};
+use proto_wire::status::get_summary_request::GroupBy as WireGroupBy;
+use proto_wire::status::{
+    BundleDeployment, Filter, GetSummaryRequest, GetSummaryResponse, Health, ListBundleDeploymentsRequest, SyncState,
+};
+
+use super::status::source_warnings;
+use super::{short, tone};
+use crate::client::Client;
+use crate::error::Error;
+use crate::output::summary::{Counts, ErrorCount, Summary, health_name, sync_name};
+use crate::output::table::{Cell, DisplayOptions, Table, Tone};
+use crate::output::{self, Output};
+
+/// The most deployments that a terminal gets as a complete table.
+const TABLE_DEPLOYMENTS_MAX: u32 = 100;
+const WORST_DEPLOYMENTS_SHOWN: i32 = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupBy {
+    Bundle,
+    Label(String),
+}
+
+impl FromStr for GroupBy {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text == "bundle" {
+            return Ok(Self::Bundle);
+        }
+        let key = text.strip_prefix("label:").unwrap_or(text);
+        check_label(key, "").map(|()| Self::Label(key.to_owned()))
+    }
+}
+
+pub(super) async fn run(
+    mut client: Client,
+    filter: &Filter,
+    group_by: Option<&GroupBy>,
+    output: Output,
+) -> Result<ExitCode> {
+    let pages = fetch(&mut client, filter, group_by).await?;
+    let sources = client.get(What::Sources(GetSources {})).await?.sources;
+    let summary = Summary::new(pages, &sources);
+    output.show(&summary, |display| text(&summary, &sources, group_by, display))?;
+    if let (Some(GroupBy::Label(key)), [only]) = (group_by, &summary.groups[..])
+        && only.name.is_none()
+    {
+        output::write_stderr(&format!(
+            "none of these clusters has the label {key:?}; list the labels with `drover get clusters`"
+        ));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the overview and returns true, unless the complete table is short or the hub is too old for a summary.
+pub(super) async fn show_overview(client: &mut Client, filter: &Filter, output: Output) -> Result<bool> {
+    let pages = match fetch(client, filter, None).await {
+        Err(Error::Unsupported) => return Ok(false),
+        pages => pages?,
+    };
+    let total = pages.first().and_then(|page| page.total.as_ref());
+    if total.is_none_or(|total| total.deployments <= TABLE_DEPLOYMENTS_MAX) {
+        return Ok(false);
+    }
+    let sources = client.get(What::Sources(GetSources {})).await?.sources;
+    let request = ListBundleDeploymentsRequest {
+        filter: Some(filter.clone()),
+        page_size: WORST_DEPLOYMENTS_SHOWN,
+        page_token: String::new(),
+    };
+    let worst = client.status_call(async |mut hub| hub.list_bundle_deployments(request.clone()).await).await?;
+    let summary = Summary::new(pages, &sources);
+    output.show(&summary, |display| overview(&summary, &sources, &worst.deployments, display))?;
+    Ok(true)
+}
+
+async fn fetch(
+    client: &mut Client,
+    filter: &Filter,
+    group_by: Option<&GroupBy>,
+) -> Result<Vec<GetSummaryResponse>, Error> {
+    let request = |page_token| GetSummaryRequest {
+        filter: Some(filter.clone()),
+        group_by: group_by.map(|group_by| match group_by {
+            GroupBy::Bundle => WireGroupBy::ByBundle(true),
+            GroupBy::Label(key) => WireGroupBy::ByLabel(key.clone()),
+        }),
+        page_size: i32::try_from(limits::PAGE_ITEMS_MAX).unwrap_or(i32::MAX),
+        page_token,
+    };
+    client.status_pages(async |mut hub, token| hub.get_summary(request(token)).await).await
+}
+
+/// Formats the warnings, the totals, the folded errors and the groups.
+#[must_use]
+pub fn text(summary: &Summary, sources: &[Source], group_by: Option<&GroupBy>, display: DisplayOptions) -> String {
+    let mut warnings = String::new();
+    if summary.recovering {
+        warnings += "hub: recovered from an older state and is not deploying anything. Review the differences, then \
+                     run `drover hub resume`\n";
+    }
+    warnings.extend(sources.iter().map(source_warnings));
+    let groups = group_by.filter(|_| !summary.groups.is_empty()).map(|by| groups_table(summary, by).text(display));
+    let sections = [warnings, totals(&summary.total), errors(summary), groups.unwrap_or_default()];
+    sections.into_iter().filter(|section| !section.is_empty()).collect::<Vec<_>>().join("\n")
+}
+
+/// Formats the summary, those of the `worst` deployments that need attention, and how to see the rest.
+#[must_use]
+pub fn overview(summary: &Summary, sources: &[Source], worst: &[BundleDeployment], display: DisplayOptions) -> String {
+    let mut text = text(summary, sources, None, display);
+    let worst: Vec<&BundleDeployment> = worst.iter().filter(|deployment| needs_attention(deployment)).collect();
+    let total = summary.total.deployments;
+    if worst.is_empty() {
+        return text + &format!("\nAdd --all to list the {total} deployments, or --group-by LABEL to count them.\n");
+    }
+    let mut table = Table::new(&["CLUSTER", "BUNDLE", "SYNC", "HEALTH", "AGE", "REASON"]);
+    for deployment in &worst {
+        let (sync, health) = (sync_name(deployment.sync()), health_name(deployment.health()));
+        table.push(vec![
+            Cell::from(&deployment.cluster),
+            Cell::from(&deployment.bundle),
+            Cell::new(&sync, tone(&sync)),
+            Cell::new(&health, tone(&health)),
+            Cell::age(deployment.change_time.as_ref().map_or(0, proto_wire::unix_millis), display),
+            Cell::from(reason(deployment)),
+        ]);
+    }
+    text += &format!("\n{}", table.text(display));
+    text + &format!(
+        "\nShowing the worst {} of {total} deployments. Add --all to list every one,\nnarrow them with --unhealthy or \
+         -l SELECTOR, or count them with --group-by LABEL.\n",
+        worst.len()
+    )
+}
+
+fn needs_attention(deployment: &BundleDeployment) -> bool {
+    let is_healthy = deployment.sync() == SyncState::Applied && deployment.health() == Health::Healthy;
+    !(is_healthy && deployment.up_to_date && reason(deployment).is_empty())
+}
+
+/// A failure's own problem comes before the hold, which is often only the rollout that the failure stopped.
+fn reason(deployment: &BundleDeployment) -> &str {
+    let is_failing = deployment.sync() == SyncState::Failed || deployment.health() == Health::Degraded;
+    let has_problem = !deployment.problem.is_empty();
+    match &deployment.hold {
+        Some(hold) if !(is_failing && has_problem) => &hold.message,
+        _ if has_problem => &deployment.problem,
+        _ if deployment.suspended => "suspended",
+        _ if deployment.drifted => "drifted: an object was changed outside Drover",
+        _ => "",
+    }
+}
+
+fn totals(total: &Counts) -> String {
+    let connections = BTreeMap::from([
+        ("connected", total.connected_clusters),
+        ("offline", total.offline_clusters),
+        ("not joined", total.not_joined_clusters),
+    ]);
+    let Counts { clusters, unhealthy_clusters, deployments, up_to_date, drifted, .. } = total;
+    let lines = [
+        ("Clusters:", format!("{clusters} total, {unhealthy_clusters} unhealthy")),
+        ("Connection:", count_list(&connections, |name| (*name).to_owned())),
+        ("Deployments:", format!("{deployments} total, {up_to_date} up to date, {drifted} drifted")),
+        ("Health:", count_list(&total.health, |name| (*name).to_owned())),
+        ("Sync:", count_list(&total.sync, |name| (*name).to_owned())),
+        ("Holds:", count_list(&total.holds, String::clone)),
+        ("Commits:", count_list(&total.commits, |commit| format!("on {}", short(commit)))),
+    ];
+    let mut text = String::new();
+    for (title, counts) in lines.iter().filter(|(_, counts)| !counts.is_empty()) {
+        output::push_line(&mut text, &format!("{title:<13}{counts}"));
+    }
+    text
+}
+
+/// Lists the counts above zero, largest first.
+fn count_list<K>(counts: &BTreeMap<K, u32>, name: impl Fn(&K) -> String) -> String {
+    let mut counts: Vec<(&K, &u32)> = counts.iter().filter(|(_, count)| **count > 0).collect();
+    counts.sort_by_key(|(_, count)| Reverse(**count));
+    counts.into_iter().map(|(key, count)| format!("{count} {}", name(key))).collect::<Vec<_>>().join(", ")
+}
+
+fn errors(summary: &Summary) -> String {
+    let mut text = String::new();
+    for ErrorCount { bundle, message, clusters, example_clusters } in &summary.errors {
+        output::push_line(&mut text, &format!("{}: {message}", output::count(u64::from(*clusters), "cluster")));
+        let others = u64::from(*clusters).saturating_sub(example_clusters.len() as u64);
+        let others = if others == 0 { String::new() } else { format!(" and {others} more") };
+        output::push_line(&mut text, &format!("  {bundle} on {}{others}", example_clusters.join(", ")));
+    }
+    if summary.errors_more > 0 {
+        let more = output::count(u64::from(summary.errors_more), "more error");
+        output::push_line(&mut text, &format!("and {more}; list them with `drover status --unhealthy --all`"));
+    }
+    text
+}
+
+fn groups_table(summary: &Summary, group_by: &GroupBy) -> Table {
+    let title = match group_by {
+        GroupBy::Bundle => "BUNDLE".to_owned(),
+        GroupBy::Label(key) => key.to_uppercase(),
+    };
+    let mut table = Table::new(&[
+        &title,
+        "CLUSTERS",
+        "UNHEALTHY",
+        "OFFLINE",
+        "DEPLOYMENTS",
+        "HEALTHY",
+        "DEGRADED",
+        "FAILED",
+        "HELD",
+    ]);
+    for group in &summary.groups {
+        let counts = &group.counts;
+        let of = |counts: &BTreeMap<&str, u32>, state: &str| counts.get(state).copied().unwrap_or_default();
+        let expect_zero = |count: u32| Cell::new(count.to_string(), if count == 0 { Tone::Plain } else { Tone::Bad });
+        let healthy = of(&counts.health, "Healthy");
+        table.push(vec![
+            Cell::from(group.name.as_deref().unwrap_or("(none)")),
+            Cell::from(counts.clusters.to_string()),
+            expect_zero(counts.unhealthy_clusters),
+            expect_zero(counts.offline_clusters + counts.not_joined_clusters),
+            Cell::from(counts.deployments.to_string()),
+            Cell::new(healthy.to_string(), if healthy >= counts.deployments { Tone::Good } else { Tone::Busy }),
+            expect_zero(of(&counts.health, "Degraded")),
+            expect_zero(of(&counts.sync, "Failed")),
+            expect_zero(counts.holds.values().sum()),
+        ]);
+    }
+    table
+}

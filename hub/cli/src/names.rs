@@ -1,0 +1,141 @@
+//! Looks up the names of clusters and bundles at the hub, for suggestions and shell completion.
+//!
+//! An argument takes such a name if its id is `cluster`, `clusters`, `bundle` or `bundles`.
+
+use std::time::Duration;
+
+use clap::ArgMatches;
+use proto_model::limits;
+use proto_wire::control::get_request::What;
+use proto_wire::control::{GetBundles, GetClusters};
+use proto_wire::status::{ListBundlesRequest, ListClustersRequest};
+
+use crate::client::{Client, Settings};
+use crate::error::Error;
+use crate::fleet::qualify_bundle;
+
+/// Names are only a convenience, so a slow hub must not delay a command or a shell for long.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// Commands whose names come from a checkout. They never contact a hub.
+pub const OFFLINE_COMMANDS: [&str; 6] = ["up", "lint", "render", "lock", "plan", "simulate"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Cluster,
+    Bundle,
+}
+
+impl Kind {
+    #[must_use]
+    pub fn of_argument(id: &str) -> Option<Self> {
+        match id {
+            "cluster" | "clusters" => Some(Self::Cluster),
+            "bundle" | "bundles" => Some(Self::Bundle),
+            _ => None,
+        }
+    }
+}
+
+/// All names of a kind, sorted; none if the hub does not answer in time. Bundles have their full name.
+pub async fn list(client: &mut Client, kind: Kind) -> Vec<String> {
+    let lookup = async {
+        match from_status_service(client, kind).await {
+            Err(Error::Unsupported) => from_control(client, kind).await,
+            names => names,
+        }
+    };
+    let names = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(lookup)).await;
+    let mut names = names.ok().and_then(Result::ok).unwrap_or_default();
+    names.sort();
+    names
+}
+
+async fn from_status_service(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
+    let page_size = i32::try_from(limits::PAGE_ITEMS_MAX).unwrap_or(i32::MAX);
+    Ok(match kind {
+        Kind::Cluster => {
+            let request = |page_token| ListClustersRequest { filter: None, page_size, page_token };
+            let pages = client.status_pages(async |mut hub, token| hub.list_clusters(request(token)).await).await?;
+            pages.into_iter().flat_map(|page| page.clusters).map(|cluster| cluster.name).collect()
+        }
+        Kind::Bundle => {
+            let request = |page_token| ListBundlesRequest { filter: None, page_size, page_token };
+            let pages = client.status_pages(async |mut hub, token| hub.list_bundles(request(token)).await).await?;
+            pages.into_iter().flat_map(|page| page.bundles).map(|bundle| bundle.name).collect()
+        }
+    })
+}
+
+async fn from_control(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
+    let what = match kind {
+        Kind::Cluster => What::Clusters(GetClusters {}),
+        Kind::Bundle => What::Bundles(GetBundles {}),
+    };
+    let response = client.get(what).await?;
+    let clusters = response.clusters.into_iter().map(|cluster| cluster.cluster);
+    Ok(clusters.chain(response.bundles.into_iter().map(|bundle| bundle.bundle)).collect())
+}
+
+/// The known name that `typed` probably misspells. `None` if it is known, or if nothing is close.
+#[must_use]
+pub fn closest<'a>(kind: Kind, typed: &str, known: &'a [String]) -> Option<&'a str> {
+    let full = if kind == Kind::Bundle { qualify_bundle(typed) } else { typed.to_owned() };
+    if known.contains(&full) {
+        return None;
+    }
+    // Bundles are compared without their source first, so that `web` also finds `team/web`.
+    let last_part = |name: &str| name.rsplit('/').next().unwrap_or_default().to_lowercase();
+    let typed = last_part(typed);
+    let distances = known.iter().map(|name| {
+        (strsim::damerau_levenshtein(&typed, &last_part(name)), strsim::damerau_levenshtein(&full, name), name.as_str())
+    });
+    distances.min().filter(|(distance, ..)| *distance <= typed.len() / 3).map(|(.., name)| name)
+}
+
+/// Adds "did you mean" to a not-found error, for each misspelt name on the command line.
+pub async fn add_suggestions(error: anyhow::Error, matches: &ArgMatches, settings: &Settings) -> anyhow::Error {
+    let Some(Error::NotFound(message)) = error.downcast_ref::<Error>() else { return error };
+    if message.contains("did you mean") || matches.subcommand_name().is_none_or(|name| OFFLINE_COMMANDS.contains(&name))
+    {
+        return error;
+    }
+    let Ok(mut client) = settings.client() else { return error };
+    let mut message = format!("{error:#}");
+    for kind in [Kind::Cluster, Kind::Bundle] {
+        let typed = typed_names(matches, kind);
+        let known = if typed.is_empty() { Vec::new() } else { list(&mut client, kind).await };
+        for name in &typed {
+            if let Some(closest) = closest(kind, name, &known) {
+                message += &format!("\ndid you mean {closest:?} instead of {name:?}?");
+            }
+        }
+    }
+    Error::NotFound(message).into()
+}
+
+fn typed_names(mut matches: &ArgMatches, kind: Kind) -> Vec<String> {
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    let ids = matches.ids().filter(|id| Kind::of_argument(id.as_str()) == Some(kind));
+    let values = ids.filter_map(|id| matches.try_get_raw(id.as_str()).ok()?).flatten();
+    values.map(|value| value.to_string_lossy().into_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn suggests_only_close_names() {
+        let clusters = ["a", "store-berlin", "store-bern"].map(String::from);
+        let cluster = |typed| closest(Kind::Cluster, typed, &clusters);
+        assert_eq!([cluster("store-brelin"), cluster("Store-Bern")], [Some("store-berlin"), Some("store-bern")]);
+        assert_eq!([cluster("store-bern"), cluster("warehouse"), cluster("b"), cluster("")], [None; 4]);
+
+        let bundles = ["main/storefront", "team/storefront", "team/web"].map(String::from);
+        let bundle = |typed| closest(Kind::Bundle, typed, &bundles);
+        assert_eq!([bundle("storfront"), bundle("web")], [Some("main/storefront"), Some("team/web")]);
+        assert_eq!([bundle("taem/storefront"), bundle("storefront")], [Some("team/storefront"), None]);
+    }
+}
