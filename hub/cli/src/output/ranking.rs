@@ -63,7 +63,7 @@ pub fn cluster_health(cluster: &Cluster) -> &'static str {
         "Degraded"
     } else if has("Unknown") || !cluster.connected {
         "Unknown"
-    } else if has("Progressing") {
+    } else if !cluster.bundles.iter().all(is_healthy) {
         "Progressing"
     } else {
         "Healthy"

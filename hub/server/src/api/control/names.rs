@@ -1,23 +1,12 @@
 //! Resolves the cluster and bundle names in a request.
 
 use hub_core::state::Fleet;
+use hub_core::status::resolve_bundle;
 use tonic::Status;
 
-use crate::ROOT_SOURCE;
-
-/// The full name of a bundle. A name without a source is the root source's bundle, or else the only one of that name.
-/// A name that matches nothing is returned unchanged.
+/// The full name of a bundle that may be given without its source. An unknown or ambiguous name is returned unchanged.
 pub(super) fn full_bundle_name(fleet: &Fleet, name: &str) -> String {
-    resolve(fleet.bundles.keys(), name).map_or(name, String::as_str).to_owned()
-}
-
-fn resolve<'a>(known: impl Iterator<Item = &'a String>, name: &str) -> Option<&'a String> {
-    let matches: Vec<&String> =
-        known.filter(|full| full.split_once('/').is_some_and(|parts| parts.1 == name)).collect();
-    match matches[..] {
-        [only] => Some(only),
-        _ => matches.into_iter().find(|full| full.split('/').next() == Some(ROOT_SOURCE)),
-    }
+    resolve_bundle(fleet.bundles.keys().map(String::as_str), name).unwrap_or(name).to_owned()
 }
 
 /// Checks the bundle of a suspension; an empty name means the whole cluster. A suspension can outlive its bundle.
@@ -36,16 +25,4 @@ pub(super) fn suspension_scope(
         return Ok(Some(bundle));
     }
     Err(Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn short_name_prefers_the_root_source_and_must_be_unambiguous() {
-        let known = ["a/db", "a/web", "b/db", "b/queue", "main/web"].map(String::from);
-        let resolved = ["web", "queue", "db", "other"].map(|name| resolve(known.iter(), name).map(String::as_str));
-        assert_eq!(resolved, [Some("main/web"), Some("b/queue"), None, None]);
-    }
 }
