@@ -6,7 +6,9 @@ pub mod explain;
 pub mod get;
 pub mod objects;
 pub mod records;
+pub mod selection;
 pub mod status;
+pub mod summary;
 pub mod suspend;
 
 use crate::output::table::Tone;

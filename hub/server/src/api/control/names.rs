@@ -1,0 +1,28 @@
+//! Resolves the cluster and bundle names in a request.
+
+use hub_core::state::Fleet;
+use hub_core::status::resolve_bundle;
+use tonic::Status;
+
+/// The full name of a bundle that may be given without its source. An unknown or ambiguous name is returned unchanged.
+pub(super) fn full_bundle_name(fleet: &Fleet, name: &str) -> String {
+    resolve_bundle(fleet.bundles.keys().map(String::as_str), name).unwrap_or(name).to_owned()
+}
+
+/// Checks the bundle of a suspension; an empty name means the whole cluster. A suspension can outlive its bundle.
+pub(super) fn suspension_scope(
+    fleet: &Fleet,
+    request_id: &str,
+    cluster: &str,
+    bundle: String,
+) -> Result<Option<String>, Status> {
+    if bundle.is_empty() {
+        return Ok(None);
+    }
+    // A retry may arrive after the bundle was removed; the log remembers the request's result.
+    let is_retry = fleet.requests.contains_key(request_id);
+    if is_retry || fleet.bundles.contains_key(&bundle) || fleet.suspensions_of(cluster).contains_key(&bundle) {
+        return Ok(Some(bundle));
+    }
+    Err(Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`")))
+}
