@@ -42,6 +42,7 @@ use crate::spokes::SpokeServer;
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, DataDir, FleetMachine, LogReader, Raft, gc, write_durably};
 use crate::tls::{self, Acceptor, Certificate};
+use crate::traces::Tracer;
 
 /// The handles from which the services are built. Each service receives only the ones it uses.
 #[derive(Clone)]
@@ -176,10 +177,15 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let (stop, stopped) = watch::channel(false);
     let identity = Arc::new(identity);
     let hub = Hub { identity, raft, replicas, bodies, status, leader, metrics, stop: stopped.clone() };
-    let services = hub.services(renderer(&args, &dir));
+    let tracer = match &args.otlp_endpoint {
+        Some(endpoint) => Tracer::start(endpoint, &hub.replicas, Arc::clone(&hub.status), stopped.clone())?,
+        None => Tracer::default(),
+    };
+    let services = hub.services(renderer(&args, &dir), tracer);
     let metrics_address = match args.metrics {
         Some(address) => {
-            let serving = api::metrics::serve(Arc::clone(&hub.metrics), address, stopped.clone());
+            let Hub { metrics, replicas, stop, .. } = hub.clone();
+            let serving = api::metrics::serve(address, metrics, replicas, services.body_sync.clone(), stop);
             Some(serving.await.with_context(|| format!("serve metrics on {address}"))?)
         }
         None => None,
@@ -276,11 +282,12 @@ fn certificates(identity: &Identity) -> anyhow::Result<(Arc<rustls::ServerConfig
 }
 
 impl Hub {
-    fn services(&self, renderer: Renderer) -> Services {
+    fn services(&self, renderer: Renderer, tracer: Tracer) -> Services {
         let Self { replicas, bodies, metrics, stop, .. } = self.clone();
         let rendering = Arc::new(RenderService::new(renderer, replicas.log(), bodies, metrics, stop));
         let Self { replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
-        let sources = Arc::new(SourceService::new(rendering, replicas.log(), bodies, status, leader, metrics, stop));
+        let sources = SourceService::new(rendering, replicas.log(), bodies, status, leader, metrics, stop);
+        let sources = Arc::new(sources.with_tracer(tracer));
         let Self { identity, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
         let spokes = Arc::new(SpokeServer::new(identity, bodies, status, replicas, leader, metrics, stop));
         let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();

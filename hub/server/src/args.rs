@@ -178,9 +178,12 @@ pub struct Run {
     /// Raft timeouts, chosen by the distance between replicas. Use the same value on every replica.
     #[arg(long, value_enum, default_value_t)]
     pub timeouts: Timeouts,
-    /// Address on which to serve Prometheus metrics over plain HTTP [default: disabled].
+    /// Address on which to serve /metrics, /healthz and /readyz over plain HTTP [default: disabled].
     #[arg(long, value_name = "ADDR")]
     pub metrics: Option<SocketAddr>,
+    /// Send a trace of each commit to this OTLP/HTTP collector, such as `http://localhost:4318` [default: disabled].
+    #[arg(long, value_name = "URL", value_parser = crate::traces::parse_endpoint)]
+    pub otlp_endpoint: Option<reqwest::Url>,
     /// Print one line of JSON to stdout when the hub is ready.
     #[arg(long)]
     pub print_ready: bool,

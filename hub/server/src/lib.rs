@@ -4,7 +4,7 @@
 //! spokes and operators, but only the leader reads sources and proposes log entries.
 //!
 //! Each component imports only those listed after it: `app`, `api`, `backup`, `spokes`, `sources`, `rendering`,
-//! `leader`, `replicas`, `status`, `tls`, `identity`, `storage`. The other modules are small helpers.
+//! `leader`, `traces`, `replicas`, `status`, `tls`, `identity`, `storage`. The other modules are small helpers.
 
 mod api;
 mod app;
@@ -23,6 +23,7 @@ mod spokes;
 mod status;
 pub mod storage;
 pub mod tls;
+mod traces;
 
 pub use app::{Running, start, start_with};
 

@@ -24,7 +24,7 @@ pub(crate) fn install(program: Program, source: Source, folder: &Path) -> Result
             command.arg("--prefix").arg(folder);
             run(command).map(drop)
         }
-        Source::Debian(package) => unpack_debian(package, work, folder),
+        Source::Debian(packages) => unpack_debian(packages, work, folder),
         Source::Go(module, package) => build_go(program, module, package, work, &folder.join("bin")),
         Source::GoInstall(package) => {
             let mut command = go(work);
@@ -41,20 +41,27 @@ pub(crate) fn install(program: Program, source: Source, folder: &Path) -> Result
 }
 
 /// Uses private package lists, so it needs no root and leaves the system unchanged.
-fn unpack_debian(package: &str, work: &Path, folder: &Path) -> Result<()> {
+fn unpack_debian(packages: &[&str], work: &Path, folder: &Path) -> Result<()> {
     fs::create_dir_all(work.join("lists/partial"))?;
-    for args in [&["update"][..], &["download", package]] {
+    let pattern = format!("^({})$", packages.join("|"));
+    for args in [&["update"][..], &["download", &pattern]] {
         let mut command = Command::new("apt-get");
         command.current_dir(work).args(args);
         command.arg("-o").arg(format!("Dir::State::Lists={}/lists", work.display()));
         command.arg("-o").arg(format!("Dir::Cache={}", work.display()));
         run(command)?;
     }
-    let mut files = fs::read_dir(work)?.flatten().map(|entry| entry.path());
-    let archive = files.find(|path| path.extension().is_some_and(|extension| extension == "deb"));
-    let mut command = Command::new("dpkg-deb");
-    command.arg("--extract").arg(archive.context("apt-get downloaded no package")?).arg(folder);
-    run(command).map(drop)
+    let files = fs::read_dir(work)?.flatten().map(|entry| entry.path());
+    let archives: Vec<_> = files.filter(|path| path.extension().is_some_and(|extension| extension == "deb")).collect();
+    if archives.is_empty() {
+        bail!("apt-get downloaded no package");
+    }
+    for archive in archives {
+        let mut command = Command::new("dpkg-deb");
+        command.arg("--extract").arg(archive).arg(folder);
+        run(command)?;
+    }
+    Ok(())
 }
 
 fn build_go(program: Program, module: &Module, package: &str, work: &Path, bin: &Path) -> Result<()> {

@@ -19,6 +19,7 @@ pub mod nginx;
 mod pins;
 pub mod preflight;
 pub mod process;
+pub mod prometheus;
 pub mod sys;
 pub mod tools;
 

@@ -17,6 +17,8 @@ pub enum Program {
     Nginx,
     Ssh,
     Buf,
+    Prometheus,
+    Promtool,
     Nextest,
 }
 
@@ -27,8 +29,8 @@ pub(crate) enum Source {
     Path,
     /// A prebuilt conda-forge package, installed with micromamba.
     Conda(&'static str),
-    /// A prebuilt Debian package, unpacked into the cache without root.
-    Debian(&'static str),
+    /// Those of these prebuilt Debian packages that the release has, unpacked into the cache without root.
+    Debian(&'static [&'static str]),
     /// A Go package, built with the dependencies that a module under `go/` pins.
     Go(&'static Module, &'static str),
     /// `go install PACKAGE@VERSION`.
@@ -54,6 +56,8 @@ impl Program {
             Self::Nginx => "nginx",
             Self::Ssh => "ssh",
             Self::Buf => "buf",
+            Self::Prometheus => "prometheus",
+            Self::Promtool => "promtool",
             Self::Nextest => "cargo-nextest",
         }
     }
@@ -62,6 +66,8 @@ impl Program {
     pub(crate) fn sources(self) -> &'static [Source] {
         use Source::{Cargo, Conda, Debian, Go, GoInstall, Path};
         const SERVER: Source = Conda("kubernetes-server=1.34.3");
+        // Some releases package promtool separately.
+        const PROMETHEUS_DEB: Source = Debian(&["prometheus", "promtool"]);
         match self {
             // The packaged etcd is 3.4.16, which is too old for streaming lists.
             Self::Etcd => &[Go(&KUBERNETES, "go.etcd.io/etcd/server/v3")],
@@ -73,9 +79,16 @@ impl Program {
             Self::Kwok => &[Go(&KWOK, "sigs.k8s.io/kwok/cmd/kwok")],
             Self::Helm => &[Conda("kubernetes-helm=4.2.0"), Go(&HELM, "helm.sh/helm/v4/cmd/helm")],
             Self::Gitea => &[Conda("gitea=1.25.5"), Go(&GITEA, "code.gitea.io/gitea")],
-            Self::Nginx => &[Path, Conda("nginx=1.30.0"), Debian("nginx")],
-            Self::Ssh => &[Path, Conda("openssh=10.2p1"), Debian("openssh-client")],
+            Self::Nginx => &[Path, Conda("nginx=1.30.0"), Debian(&["nginx"])],
+            Self::Ssh => &[Path, Conda("openssh=10.2p1"), Debian(&["openssh-client"])],
             Self::Buf => &[Conda("buf=1.66.0"), GoInstall("github.com/bufbuild/buf/cmd/buf@v1.66.0")],
+            Self::Prometheus => &[
+                Conda("prometheus=2.34.0"),
+                PROMETHEUS_DEB,
+                GoInstall("github.com/prometheus/prometheus/cmd/prometheus@v0.316.0"),
+            ],
+            // The conda-forge package has no promtool.
+            Self::Promtool => &[PROMETHEUS_DEB, GoInstall("github.com/prometheus/prometheus/cmd/promtool@v0.316.0")],
             Self::Nextest => &[Conda("cargo-nextest=0.9.132"), Cargo("cargo-nextest@0.9.132")],
         }
     }
@@ -100,7 +113,7 @@ impl Source {
         match self {
             Self::Path => name.to_owned(),
             Self::Conda(package) => package.replace('=', "-"),
-            Self::Debian(package) => format!("{package}-debian"),
+            Self::Debian(packages) => format!("{}-debian", packages.join("-")),
             Self::Go(module, package) => {
                 format!("{name}-{}", digest(&[package, module.go_mod, module.go_sum, module.tags, &module.ldflags()]))
             }

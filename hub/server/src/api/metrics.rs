@@ -1,4 +1,4 @@
-//! Serves Prometheus metrics over plain HTTP, on a listener of its own.
+//! Serves Prometheus metrics and health probes over plain HTTP, on a listener of its own.
 
 use std::convert::Infallible;
 use std::io;
@@ -14,36 +14,58 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
+use super::readiness::{self, Readiness};
 use crate::metrics::Metrics;
+use crate::replicas::{BodySync, Replicas};
 use crate::runtime::StopSignal;
+use crate::storage::LogReader;
 
-const SCRAPES_MAX: usize = 8;
+/// Scrapes and probes share these, so a few slow scrapers must not use them up.
+const CONNECTIONS_MAX: usize = 64;
 
 const SCRAPE_SECS_MAX: u64 = 10;
 
-/// Serves `GET /metrics` until `stop` becomes true, and returns the bound address.
-pub(crate) async fn serve(metrics: Arc<Metrics>, address: SocketAddr, stop: StopSignal) -> io::Result<SocketAddr> {
+const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+
+struct Endpoints {
+    metrics: Arc<Metrics>,
+    log: LogReader,
+    readiness: Readiness,
+}
+
+/// Serves `/metrics`, `/healthz` and `/readyz` until the replica has stopped, and returns the bound address.
+pub(crate) async fn serve(
+    address: SocketAddr,
+    metrics: Arc<Metrics>,
+    replicas: Replicas,
+    body_sync: BodySync,
+    stop: StopSignal,
+) -> io::Result<SocketAddr> {
     let listener = TcpListener::bind(address).await?;
     let bound = listener.local_addr()?;
-    tokio::spawn(accept(metrics, listener, stop));
+    let log = replicas.log();
+    let readiness = readiness::track(replicas, body_sync, Arc::clone(&metrics), stop.clone());
+    tokio::spawn(accept(Arc::new(Endpoints { metrics, log, readiness }), listener, stop));
     Ok(bound)
 }
 
-async fn accept(metrics: Arc<Metrics>, listener: TcpListener, mut stop: StopSignal) {
-    let permits = Arc::new(Semaphore::new(SCRAPES_MAX));
+async fn accept(endpoints: Arc<Endpoints>, listener: TcpListener, mut stop: StopSignal) {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            _ = stop.wait_for(|stop| *stop) => return,
+            // Probes are answered while the replica drains, until the signal's sender is dropped.
+            _ = stop.wait_for(|_| false) => return,
         };
         let (Ok((socket, _)), Ok(permit)) = (accepted, Arc::clone(&permits).try_acquire_owned()) else {
             tokio::task::yield_now().await;
             continue;
         };
-        let metrics = Arc::clone(&metrics);
+        let endpoints = Arc::clone(&endpoints);
         tokio::spawn(async move {
             let service = service_fn(move |request| {
-                let response = respond(&metrics, &request);
+                let response = endpoints.respond(&request);
                 async move { Ok::<_, Infallible>(response) }
             });
             let mut http = hyper::server::conn::http1::Builder::new();
@@ -58,16 +80,27 @@ async fn accept(metrics: Arc<Metrics>, listener: TcpListener, mut stop: StopSign
     }
 }
 
-fn respond(metrics: &Metrics, request: &Request<Incoming>) -> Response<Full<Bytes>> {
-    let (status, text) = match request.uri().path() {
-        "/metrics" => (StatusCode::OK, metrics.text()),
-        _ => (StatusCode::NOT_FOUND, "metrics are at /metrics\n".to_owned()),
-    };
-    let mut response = Response::new(Full::new(Bytes::from(text)));
-    *response.status_mut() = status;
-    response.headers_mut().insert(
-        header::CONTENT_TYPE,
-        header::HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8"),
-    );
-    response
+impl Endpoints {
+    fn respond(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+        let (status, content_type, text) = match request.uri().path() {
+            "/metrics" => (StatusCode::OK, OPENMETRICS, self.scrape()),
+            // A replica that cannot continue exits by itself. Restarting one that lacks a quorum would not help.
+            "/healthz" => (StatusCode::OK, PLAIN_TEXT, "ok\n".to_owned()),
+            "/readyz" => match *self.readiness.borrow() {
+                Ok(()) => (StatusCode::OK, PLAIN_TEXT, "ok\n".to_owned()),
+                Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, PLAIN_TEXT, format!("not ready: {reason}\n")),
+            },
+            _ => (StatusCode::NOT_FOUND, PLAIN_TEXT, "not found; use /metrics, /healthz or /readyz\n".to_owned()),
+        };
+        let mut response = Response::new(Full::new(Bytes::from(text)));
+        *response.status_mut() = status;
+        response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(content_type));
+        response
+    }
+
+    fn scrape(&self) -> String {
+        // A restarted replica of an idle hub applies no new entry, and would look as if it were far behind.
+        self.metrics.applied_index.set(i64::try_from(self.log.state().index).unwrap_or(i64::MAX));
+        self.metrics.text()
+    }
 }

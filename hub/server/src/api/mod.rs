@@ -6,6 +6,7 @@ mod enroll;
 pub(crate) mod metrics;
 mod peer;
 mod read;
+mod readiness;
 pub(crate) mod status;
 mod sync;
 mod webhooks;

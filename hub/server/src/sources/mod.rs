@@ -26,6 +26,7 @@ use crate::rendering::RenderService;
 use crate::runtime::{StopSignal, panicked};
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, LogReader};
+use crate::traces::Tracer;
 
 pub(crate) use root::{check_root, run};
 pub(crate) use trigger::{Trigger, Triggers};
@@ -42,6 +43,7 @@ pub(crate) struct SourceService {
     /// Limits Git fetches, except those of the root source.
     fetches: FetchLimiter,
     triggers: Arc<Triggers>,
+    tracer: Tracer,
 }
 
 impl SourceService {
@@ -55,7 +57,11 @@ impl SourceService {
         stop: StopSignal,
     ) -> Self {
         let (fetches, triggers) = (FetchLimiter::default(), Arc::default());
-        Self { rendering, log, bodies, status, leader, metrics, stop, fetches, triggers }
+        Self { rendering, log, bodies, status, leader, metrics, stop, fetches, triggers, tracer: Tracer::default() }
+    }
+
+    pub(crate) fn with_tracer(self, tracer: Tracer) -> Self {
+        Self { tracer, ..self }
     }
 
     pub(crate) fn triggers(&self) -> Arc<Triggers> {

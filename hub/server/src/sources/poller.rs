@@ -1,7 +1,8 @@
 //! Polls one source: fetches it when due, holds rewinds for approval, and submits each rendered commit to the leader.
 
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use hub_core::desired::RenderInput;
 use hub_core::state::command::Command;
@@ -15,6 +16,7 @@ use crate::leader::{PreparedCommit, RenderRequest};
 use crate::rate_limit::jitter_millis;
 use crate::runtime::{sleep_until_some, unix_millis};
 use crate::storage::state_machine;
+use crate::traces::NewCommit;
 
 struct Poller {
     service: Arc<SourceService>,
@@ -124,10 +126,11 @@ impl Poller {
         let state = self.service.log.state();
         let head = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
         let accepted = head.map(|head| head.commit.clone());
+        let started = SystemTime::now();
         match self.fetch(accepted.clone()).await {
             Ok(fetched) => {
                 self.service.metrics.fetches.inc();
-                let result = self.on_fetched(fetched.commit, accepted.clone()).await;
+                let result = self.on_fetched(fetched.commit, accepted.clone(), started..SystemTime::now()).await;
                 if result.is_err() {
                     self.submit_accepted(accepted).await;
                 }
@@ -161,8 +164,14 @@ impl Poller {
         fetched.map_err(|error| error.to_string())
     }
 
-    async fn on_fetched(&mut self, commit: String, accepted: Option<String>) -> Result<(), String> {
-        if accepted.as_ref() == Some(&commit) {
+    async fn on_fetched(
+        &mut self,
+        commit: String,
+        accepted: Option<String>,
+        fetch: Range<SystemTime>,
+    ) -> Result<(), String> {
+        let is_new = accepted.as_ref() != Some(&commit);
+        if !is_new {
             self.clear_rewind(&commit).await?;
         }
         if self.submitted.as_ref() == Some(&commit) {
@@ -178,7 +187,7 @@ impl Poller {
                 warn!(source = self.spec.name, %commit, %accepted, reason, "the source's history was rewritten; following it because of onRewind");
             }
         }
-        self.submit(commit).await
+        self.submit(commit, is_new.then_some(fetch)).await
     }
 
     /// Why a commit counts as a rewind, if it does. Unknown ancestry counts too, so that it is neither accepted
@@ -224,13 +233,25 @@ impl Poller {
     /// Submits the accepted commit if none has been submitted, so that clusters that join still get goals.
     async fn submit_accepted(&mut self, accepted: Option<String>) {
         let Some(commit) = accepted.filter(|_| self.submitted.is_none()) else { return };
-        if let Err(reason) = self.submit(commit).await {
+        if let Err(reason) = self.submit(commit, None).await {
             warn!(source = self.spec.name, reason, "cannot read the accepted commit");
         }
     }
 
-    async fn submit(&mut self, commit: String) -> Result<(), String> {
-        let prepared = self.preparer.prepare(&commit).await?;
+    /// `fetch` is set for a commit that is not the accepted one yet. Only those are traced.
+    async fn submit(&mut self, commit: String, fetch: Option<Range<SystemTime>>) -> Result<(), String> {
+        let started = SystemTime::now();
+        let prepared = self.preparer.prepare(&commit).await;
+        if let Some(fetch) = fetch {
+            self.service.tracer.trace(NewCommit {
+                source: self.spec.name.clone(),
+                commit: commit.clone(),
+                fetch,
+                render: started..SystemTime::now(),
+                before: prepared.is_ok().then(|| self.service.log.state()),
+            });
+        }
+        let prepared = prepared?;
         let in_flight = self.preparer.in_flight();
         info!(source = self.spec.name, %commit, under_way = in_flight, "prepared a commit");
         self.service.leader.prepared(prepared).await.map_err(|error| error.to_string())?;

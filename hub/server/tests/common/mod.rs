@@ -84,6 +84,7 @@ impl World {
             verify_with: None,
             unverified: false,
             metrics: None,
+            otlp_endpoint: None,
             helm: None,
             kustomize: None,
             kube_version: hub_render::KUBE_VERSION.into(),

@@ -2,6 +2,7 @@
 //! crash recovery.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod alert_rules;
 mod certificates;
 mod checkout;
 mod cli_reference;
@@ -15,6 +16,7 @@ mod large_fleet;
 mod messages;
 mod partitions;
 mod policies;
+mod probes;
 mod recovery;
 mod rendering;
 mod replica_admission;
@@ -28,6 +30,7 @@ mod signed_commits;
 mod slow_spoke;
 mod sources;
 mod suspend_and_remove;
+mod traces;
 mod up;
 mod waves;
 mod webhooks;

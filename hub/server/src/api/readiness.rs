@@ -1,0 +1,107 @@
+//! Decides whether this replica should receive traffic, and whether a rolling restart may go on to the next one.
+//!
+//! A task keeps the answer current, so that a probe never waits for the network or the disk. Catching up is checked
+//! only at the start and after an isolation: lag under load must not take every follower out of service at once.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use proto_model::limits;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use crate::metrics::Metrics;
+use crate::replicas::{BodySync, Replicas};
+use crate::runtime::{StopSignal, stopping};
+
+const RETRY_DELAY: Duration = Duration::from_millis(limits::MEMBERSHIP_POLL_MILLIS);
+
+/// Looking for missing bodies reads every variant, so it is repeated less often.
+const BODIES_RETRY_DELAY: Duration = Duration::from_secs(limits::MISSING_BODIES_RETRY_SECS);
+
+/// Why a replica is not ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum NotReady {
+    #[error("no leader is reachable; a majority of the replicas must be running and connected")]
+    NoLeader,
+    #[error("catching up with the leader, which has applied log entry {0}")]
+    Behind(u64),
+    #[error("this replica has joined, but does not vote yet; see `drover hub status`")]
+    Learner,
+    #[error("fetching rendered content from the other replicas")]
+    MissingBodies,
+    #[error("the replica is stopping")]
+    Stopping,
+}
+
+pub(super) type Readiness = watch::Receiver<Result<(), NotReady>>;
+
+struct ReadinessTask {
+    replicas: Replicas,
+    body_sync: BodySync,
+    metrics: Arc<Metrics>,
+    state: watch::Sender<Result<(), NotReady>>,
+}
+
+/// Tracks readiness until the hub stops.
+pub(super) fn track(replicas: Replicas, body_sync: BodySync, metrics: Arc<Metrics>, mut stop: StopSignal) -> Readiness {
+    let (state, readiness) = watch::channel(Err(NotReady::NoLeader));
+    let task = ReadinessTask { replicas, body_sync, metrics, state };
+    tokio::spawn(async move {
+        tokio::select! {
+            () = task.run() => {}
+            () = stopping(&mut stop) => task.set(Err(NotReady::Stopping)),
+        }
+    });
+    readiness
+}
+
+impl ReadinessTask {
+    async fn run(&self) {
+        loop {
+            while let Err(reason) = self.check_log().await {
+                self.set(Err(reason));
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+            self.wait_for_bodies().await;
+            self.set(Ok(()));
+            info!("ready");
+            // This outlasts an election, so a leader change leaves the other replicas ready.
+            self.replicas.clone().isolated().await;
+            self.set(Err(NotReady::NoLeader));
+            warn!("not ready: {}", NotReady::NoLeader);
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Checks that this replica votes and has applied everything that the leader had when asked.
+    async fn check_log(&self) -> Result<(), NotReady> {
+        let index = self.replicas.leader_index().await.ok_or(NotReady::NoLeader)?;
+        let log = self.replicas.log();
+        if log.state().index < index {
+            self.set(Err(NotReady::Behind(index)));
+            log.state_at(index).await.map_err(|_| NotReady::Behind(index))?;
+        }
+        let own_id = self.replicas.own_id();
+        let votes = self.replicas.members().iter().any(|member| member.id == own_id && member.votes);
+        if votes { Ok(()) } else { Err(NotReady::Learner) }
+    }
+
+    /// Content published while this replica was down may be on a bare majority, so no other replica may stop yet.
+    async fn wait_for_bodies(&self) {
+        let deadline = Instant::now() + Duration::from_secs(limits::READY_BODIES_WAIT_SECS_MAX);
+        while !self.replicas.others().is_empty() && self.body_sync.check_missing().await > 0 {
+            if Instant::now() >= deadline {
+                warn!("some rendered content is still missing on this replica; reporting ready without it");
+                return;
+            }
+            self.set(Err(NotReady::MissingBodies));
+            tokio::time::sleep(BODIES_RETRY_DELAY).await;
+        }
+    }
+
+    fn set(&self, state: Result<(), NotReady>) {
+        self.metrics.ready.set(i64::from(state.is_ok()));
+        self.state.send_modify(|current| *current = state);
+    }
+}

@@ -1,0 +1,85 @@
+//! Sends spans to a collector over OTLP/HTTP, with protobuf bodies. A batch that fails is dropped.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
+use prost::Message as _;
+use proto_model::limits;
+use reqwest::{Client, Url, header, redirect};
+use tokio::sync::mpsc;
+use tracing::{info, warn};
+
+use super::span::text;
+use crate::replicas::ReplicaId;
+
+const SERVICE: &str = "drover-hub";
+const TRACES_PATH: &str = "/v1/traces";
+
+/// Parses a collector's base URL, and returns the URL that accepts traces.
+pub(crate) fn parse_endpoint(text: &str) -> Result<Url, String> {
+    let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let mut url = url.ok_or("expected the URL of an OTLP/HTTP receiver, such as `http://localhost:4318`")?;
+    if !url.username().is_empty() || url.password().is_some() || url.query().is_some() {
+        return Err("the URL must not contain credentials or a query; use a local collector that adds them".into());
+    }
+    let base = url.path().trim_end_matches('/').trim_end_matches(TRACES_PATH);
+    let path = format!("{base}{TRACES_PATH}");
+    url.set_path(&path);
+    Ok(url)
+}
+
+pub(super) struct Exporter {
+    client: Client,
+    url: Url,
+    resource: Resource,
+}
+
+impl Exporter {
+    pub(super) fn new(url: &Url, hub_id: &str, replica: u64) -> anyhow::Result<Self> {
+        let timeout = Duration::from_secs(limits::TRACE_EXPORT_SECS_MAX);
+        let mut builder = Client::builder().timeout(timeout).no_proxy().redirect(redirect::Policy::none());
+        if url.scheme() == "http" {
+            // Plain HTTP must also work on a machine without CA certificates.
+            builder = builder.tls_certs_only([]);
+        }
+        let client = builder.build().context("set up the client for --otlp-endpoint")?;
+        let attributes = vec![
+            text("service.name", SERVICE),
+            text("service.version", env!("CARGO_PKG_VERSION")),
+            text("service.instance.id", &ReplicaId(replica).to_string()),
+            text("drover.hub", hub_id),
+        ];
+        Ok(Self { client, url: url.clone(), resource: Resource { attributes, ..Resource::default() } })
+    }
+
+    pub(super) async fn run(self, mut batches: mpsc::Receiver<Vec<Span>>) {
+        let mut was_failing = false;
+        while let Some(spans) = batches.recv().await {
+            let result = self.export(spans).await;
+            match &result {
+                Err(error) if !was_failing => warn!(
+                    "cannot export traces, so spans are dropped: {error:#}; check that --otlp-endpoint names an \
+                     OTLP/HTTP receiver (usually port 4318)"
+                ),
+                Ok(()) if was_failing => info!("exporting traces again"),
+                _ => {}
+            }
+            was_failing = result.is_err();
+        }
+    }
+
+    async fn export(&self, spans: Vec<Span>) -> anyhow::Result<()> {
+        let scope = InstrumentationScope { name: SERVICE.to_owned(), ..InstrumentationScope::default() };
+        let scope_spans = vec![ScopeSpans { scope: Some(scope), spans, ..ScopeSpans::default() }];
+        let spans = ResourceSpans { resource: Some(self.resource.clone()), scope_spans, ..ResourceSpans::default() };
+        let body = ExportTraceServiceRequest { resource_spans: vec![spans] }.encode_to_vec();
+        let request = self.client.post(self.url.clone()).header(header::CONTENT_TYPE, "application/x-protobuf");
+        let status = request.body(body).send().await?.status();
+        anyhow::ensure!(status.is_success(), "{} answered {status}", self.url);
+        Ok(())
+    }
+}
