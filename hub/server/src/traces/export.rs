@@ -1,19 +1,15 @@
-//! Sends spans to a collector over OTLP/HTTP, with protobuf bodies. A batch that fails is dropped.
+//! Sends spans to a collector over OTLP/HTTP, with JSON bodies. A batch that fails is dropped.
 
 use std::time::Duration;
 
 use anyhow::Context as _;
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
-use opentelemetry_proto::tonic::resource::v1::Resource;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
-use prost::Message as _;
 use proto_model::limits;
 use reqwest::{Client, Url, header, redirect};
+use serde_json::json;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
-use super::span::text;
+use super::span::{Attribute, Span, text};
 use crate::replicas::ReplicaId;
 
 const SERVICE: &str = "drover-hub";
@@ -35,7 +31,7 @@ pub(crate) fn parse_endpoint(text: &str) -> Result<Url, String> {
 pub(super) struct Exporter {
     client: Client,
     url: Url,
-    resource: Resource,
+    resource: Vec<Attribute>,
 }
 
 impl Exporter {
@@ -47,13 +43,13 @@ impl Exporter {
             builder = builder.tls_certs_only([]);
         }
         let client = builder.build().context("set up the client for --otlp-endpoint")?;
-        let attributes = vec![
+        let resource = vec![
             text("service.name", SERVICE),
             text("service.version", env!("CARGO_PKG_VERSION")),
             text("service.instance.id", &ReplicaId(replica).to_string()),
             text("drover.hub", hub_id),
         ];
-        Ok(Self { client, url: url.clone(), resource: Resource { attributes, ..Resource::default() } })
+        Ok(Self { client, url: url.clone(), resource })
     }
 
     pub(super) async fn run(self, mut batches: mpsc::Receiver<Vec<Span>>) {
@@ -73,12 +69,10 @@ impl Exporter {
     }
 
     async fn export(&self, spans: Vec<Span>) -> anyhow::Result<()> {
-        let scope = InstrumentationScope { name: SERVICE.to_owned(), ..InstrumentationScope::default() };
-        let scope_spans = vec![ScopeSpans { scope: Some(scope), spans, ..ScopeSpans::default() }];
-        let spans = ResourceSpans { resource: Some(self.resource.clone()), scope_spans, ..ResourceSpans::default() };
-        let body = ExportTraceServiceRequest { resource_spans: vec![spans] }.encode_to_vec();
-        let request = self.client.post(self.url.clone()).header(header::CONTENT_TYPE, "application/x-protobuf");
-        let status = request.body(body).send().await?.status();
+        let scope_spans = json!([{"scope": {"name": SERVICE}, "spans": spans}]);
+        let body = json!({"resourceSpans": [{"resource": {"attributes": self.resource}, "scopeSpans": scope_spans}]});
+        let request = self.client.post(self.url.clone()).header(header::CONTENT_TYPE, "application/json");
+        let status = request.body(body.to_string()).send().await?.status();
         anyhow::ensure!(status.is_success(), "{} answered {status}", self.url);
         Ok(())
     }

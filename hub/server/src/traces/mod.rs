@@ -12,7 +12,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use opentelemetry_proto::tonic::trace::v1::Span;
 use proto_model::limits;
 use reqwest::Url;
 use tokio::sync::mpsc;
@@ -26,7 +25,7 @@ use crate::storage::{FleetState, LogReader};
 use commit::CommitTrace;
 use delivery::Spokes;
 use export::Exporter;
-use span::Outcome;
+use span::{Outcome, Span};
 
 pub(crate) use commit::NewCommit;
 pub(crate) use export::parse_endpoint;

@@ -1,14 +1,48 @@
-//! Builds the OTLP spans of one trace.
+//! Builds the spans of one trace, in OTLP's JSON encoding: ids are hexadecimal, and 64-bit numbers are strings.
 
 use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
-use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
-use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
-use opentelemetry_proto::tonic::trace::v1::{Span, Status};
 use proto_model::Digest;
+use serde::Serialize;
+
+const SPAN_KIND_INTERNAL: u8 = 1;
+const STATUS_UNSET: u8 = 0;
+const STATUS_ERROR: u8 = 2;
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Span {
+    trace_id: String,
+    span_id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parent_span_id: Option<String>,
+    pub(super) name: &'static str,
+    kind: u8,
+    start_time_unix_nano: String,
+    end_time_unix_nano: String,
+    pub(super) attributes: Vec<Attribute>,
+    status: Status,
+}
+
+#[derive(Serialize)]
+struct Status {
+    code: u8,
+}
+
+#[derive(Clone, Serialize)]
+pub(super) struct Attribute {
+    pub(super) key: &'static str,
+    pub(super) value: Value,
+}
+
+#[derive(Clone, Serialize)]
+pub(super) enum Value {
+    #[serde(rename = "stringValue")]
+    Text(String),
+    #[serde(rename = "intValue")]
+    Integer(String),
+}
 
 /// How a span ended, best first. A trace has the worst outcome of its spans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,60 +72,55 @@ impl Outcome {
 const ROOT_SPAN_ID: u64 = 1;
 
 pub(super) struct SpanBuilder {
-    trace_id: Vec<u8>,
+    trace_id: String,
     last_span_id: u64,
     /// Set on every span, so that a trace can be found before its root span is exported.
-    attributes: Vec<KeyValue>,
+    attributes: Vec<Attribute>,
 }
 
 impl SpanBuilder {
     pub(super) fn new(source: &str, commit: &str, start: SystemTime) -> Self {
-        let start = unix_nanos(start).to_be_bytes();
-        let digest = Digest::of_parts([source.as_bytes(), commit.as_bytes(), &start]);
+        let digest = Digest::of_parts([source.as_bytes(), commit.as_bytes(), unix_nanos(start).as_bytes()]);
         let attributes = vec![text("drover.source", source), text("drover.commit", commit)];
-        Self { trace_id: digest.0[..16].to_vec(), last_span_id: ROOT_SPAN_ID, attributes }
+        Self { trace_id: hex::encode(&digest.0[..16]), last_span_id: ROOT_SPAN_ID, attributes }
     }
 
-    pub(super) fn root(&self, name: &str, time: Range<SystemTime>, outcome: Outcome) -> Span {
+    pub(super) fn root(&self, name: &'static str, time: Range<SystemTime>, outcome: Outcome) -> Span {
         let mut attributes = self.attributes.clone();
         attributes.push(text("drover.outcome", outcome.as_str()));
-        let error = Status { code: StatusCode::Error.into(), message: String::new() };
         Span {
             trace_id: self.trace_id.clone(),
-            span_id: ROOT_SPAN_ID.to_be_bytes().to_vec(),
-            name: name.to_owned(),
-            kind: SpanKind::Internal.into(),
+            span_id: span_id(ROOT_SPAN_ID),
+            parent_span_id: None,
+            name,
+            kind: SPAN_KIND_INTERNAL,
             start_time_unix_nano: unix_nanos(time.start),
             // The wall clock may have been set back.
             end_time_unix_nano: unix_nanos(time.end.max(time.start)),
             attributes,
-            status: (outcome == Outcome::Failed).then_some(error),
-            ..Span::default()
+            status: Status { code: if outcome == Outcome::Failed { STATUS_ERROR } else { STATUS_UNSET } },
         }
     }
 
-    pub(super) fn child(&mut self, name: &str, time: Range<SystemTime>, outcome: Outcome) -> Span {
+    pub(super) fn child(&mut self, name: &'static str, time: Range<SystemTime>, outcome: Outcome) -> Span {
         self.last_span_id += 1;
-        Span {
-            span_id: self.last_span_id.to_be_bytes().to_vec(),
-            parent_span_id: ROOT_SPAN_ID.to_be_bytes().to_vec(),
-            ..self.root(name, time, outcome)
-        }
+        let (span_id, parent_span_id) = (span_id(self.last_span_id), Some(span_id(ROOT_SPAN_ID)));
+        Span { span_id, parent_span_id, ..self.root(name, time, outcome) }
     }
 }
 
-pub(super) fn text(key: &str, value: &str) -> KeyValue {
-    attribute(key, Value::StringValue(value.to_owned()))
+pub(super) fn text(key: &'static str, value: &str) -> Attribute {
+    Attribute { key, value: Value::Text(value.to_owned()) }
 }
 
-pub(super) fn count(key: &str, value: usize) -> KeyValue {
-    attribute(key, Value::IntValue(i64::try_from(value).unwrap_or(i64::MAX)))
+pub(super) fn count(key: &'static str, value: usize) -> Attribute {
+    Attribute { key, value: Value::Integer(value.to_string()) }
 }
 
-fn attribute(key: &str, value: Value) -> KeyValue {
-    KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(value) }), ..KeyValue::default() }
+fn span_id(number: u64) -> String {
+    format!("{number:016x}")
 }
 
-fn unix_nanos(time: SystemTime) -> u64 {
-    u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
+fn unix_nanos(time: SystemTime) -> String {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().to_string()
 }

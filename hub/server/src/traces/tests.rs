@@ -5,9 +5,9 @@ use hub_core::source::catalog::spec::RolloutPolicySpec;
 use hub_core::state::rollout::{Rollout, State, WaveGroup};
 use hub_core::state::{Bundle, Fleet, Head, Source};
 use hub_core::status::Connection;
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use proto_model::Digest;
 
+use super::span::Value;
 use super::*;
 use crate::storage::{Applied, FleetMachine};
 
@@ -60,10 +60,8 @@ fn tracing(commits: &[&str]) -> OpenTraces {
 fn describe(spans: &[Span]) -> Vec<String> {
     let text = |span: &Span, key: &str| {
         let attribute = span.attributes.iter().find(|attribute| attribute.key == key).unwrap();
-        match attribute.value.clone().unwrap().value {
-            Some(Value::StringValue(text)) => text,
-            other => format!("{other:?}"),
-        }
+        let (Value::Text(text) | Value::Integer(text)) = &attribute.value;
+        text.clone()
     };
     let line = |span: &Span| format!("{} {} {}", text(span, "drover.commit"), span.name, text(span, "drover.outcome"));
     spans.iter().map(line).collect()

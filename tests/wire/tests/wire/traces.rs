@@ -6,36 +6,32 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use opentelemetry_proto::tonic::trace::v1::Span;
 use parking_lot::Mutex;
-use prost::Message as _;
+use serde_json::Value as Json;
 use tests_tools::fleet::wait_for;
 use tests_wire::hub::{DECLARATIONS, Hub, config_map};
 
 /// Reads one export request and acknowledges it.
-fn receive(mut stream: &TcpStream) -> Result<Vec<Span>> {
+fn receive(mut stream: &TcpStream) -> Result<Vec<Json>> {
     let (mut reader, mut head) = (BufReader::new(stream), String::new());
     while !head.ends_with("\r\n\r\n") {
         ensure!(reader.read_line(&mut head)? > 0, "incomplete request: {head}");
     }
-    ensure!(head.starts_with("POST /v1/traces ") && head.contains("content-type: application/x-protobuf"), "{head}");
+    ensure!(head.starts_with("POST /v1/traces ") && head.contains("content-type: application/json"), "{head}");
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).context("no length")?;
     let mut body = vec![0; length.parse()?];
     reader.read_exact(&mut body)?;
     stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")?;
-    let resources = ExportTraceServiceRequest::decode(body.as_slice())?.resource_spans;
-    Ok(resources.into_iter().flat_map(|resource| resource.scope_spans).flat_map(|scope| scope.spans).collect())
+    let request: Json = serde_json::from_slice(&body)?;
+    let resource = &request["resourceSpans"][0];
+    ensure!(attribute(&resource["resource"], "service.name") == "drover-hub", "{request:#}");
+    resource["scopeSpans"][0]["spans"].as_array().cloned().context("no spans")
 }
 
-fn attribute(span: &Span, key: &str) -> String {
-    let found = span.attributes.iter().find(|attribute| attribute.key == key);
-    match found.and_then(|attribute| attribute.value.clone()?.value) {
-        Some(Value::StringValue(text)) => text,
-        Some(Value::IntValue(number)) => number.to_string(),
-        _ => String::new(),
-    }
+fn attribute<'a>(owner: &'a Json, key: &str) -> &'a str {
+    let found = owner["attributes"].as_array().into_iter().flatten().find(|attribute| attribute["key"] == key);
+    let value = found.map(|attribute| &attribute["value"]);
+    value.and_then(|value| value["stringValue"].as_str().or(value["intValue"].as_str())).unwrap_or_default()
 }
 
 /// Starts a hub that exports to `collector`, with two settled clusters.
@@ -59,20 +55,22 @@ fn commit_is_traced_to_the_last_acknowledgement() -> Result<()> {
     });
     let hub = start(&collector)?;
     let commit = hub.commit("web/web.yaml", &config_map("web", "two"))?;
-    let mut spans: Vec<Span> = Vec::new();
+    let mut spans: Vec<Json> = Vec::new();
     wait_for("the root span", || {
         spans = received.lock().iter().filter(|span| attribute(span, "drover.commit") == commit).cloned().collect();
-        Ok(spans.iter().any(|span| span.name == "commit"))
+        Ok(spans.iter().any(|span| span["name"] == "commit"))
     })?;
 
-    let names: Vec<&str> = spans.iter().map(|span| span.name.as_str()).collect();
+    let names: Vec<&str> = spans.iter().filter_map(|span| span["name"].as_str()).collect();
     ensure!(names == ["fetch", "render", "publish", "deliver", "commit"], "{spans:#?}");
     let (deliver, root) = (&spans[3], &spans[4]);
-    ensure!(root.trace_id.len() == 16 && root.parent_span_id.is_empty() && attribute(root, "drover.outcome") == "ok");
-    ensure!(spans.iter().map(|span| &span.span_id).collect::<BTreeSet<_>>().len() == spans.len());
-    ensure!(spans[..4].iter().all(|span| span.trace_id == root.trace_id && span.parent_span_id == root.span_id));
-    ensure!(root.start_time_unix_nano == spans[0].start_time_unix_nano);
-    ensure!(root.end_time_unix_nano == deliver.end_time_unix_nano);
+    let id = |span: &Json, key: &str| hex::decode(span[key].as_str().unwrap()).unwrap();
+    ensure!(id(root, "traceId").len() == 16 && id(root, "spanId").len() == 8 && root["parentSpanId"].is_null());
+    ensure!(attribute(root, "drover.outcome") == "ok");
+    ensure!(spans.iter().map(|span| id(span, "spanId")).collect::<BTreeSet<_>>().len() == spans.len());
+    ensure!(spans[..4].iter().all(|span| span["traceId"] == root["traceId"] && span["parentSpanId"] == root["spanId"]));
+    ensure!(root["startTimeUnixNano"].is_string() && root["startTimeUnixNano"] == spans[0]["startTimeUnixNano"]);
+    ensure!(root["endTimeUnixNano"].is_string() && root["endTimeUnixNano"] == deliver["endTimeUnixNano"]);
     let found = ["drover.bundle", "drover.clusters", "drover.clusters.acknowledged"].map(|key| attribute(deliver, key));
     ensure!(found == ["main/web", "2", "2"], "{deliver:#?}");
     Ok(())
