@@ -19,7 +19,7 @@ fn spoke_command(fleet: &Fleet, token: &str, address: &str) -> std::process::Com
 }
 
 /// Starts a spoke for cluster `a`, and returns it with the address of its listener.
-fn start_spoke(fleet: &Fleet, token: &str) -> Result<(Process, String)> {
+pub(super) fn start_spoke(fleet: &Fleet, token: &str) -> Result<(Process, String)> {
     let spoke = Process::start("a", spoke_command(fleet, token, "127.0.0.1:0"), &fleet.dir().join("monitored.log"))?;
     let mut address = None;
     wait_for("the spoke logs its address", || {

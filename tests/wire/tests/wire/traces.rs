@@ -45,7 +45,7 @@ fn start(collector: &TcpListener) -> Result<Hub> {
 
 #[test]
 fn commit_is_traced_to_the_last_acknowledgement() -> Result<()> {
-    let (collector, received) = (TcpListener::bind("127.0.0.1:0")?, Arc::new(Mutex::new(Vec::new())));
+    let (collector, received) = (TcpListener::bind("127.0.0.1:0")?, Arc::new(Mutex::new(Vec::<Json>::new())));
     let (listener, sink) = (collector.try_clone()?, Arc::clone(&received));
     std::thread::spawn(move || {
         for stream in listener.incoming() {
