@@ -43,6 +43,18 @@ pub const SPOKE_HTTP_REQUEST_BYTES_MAX: usize = 8 * 1024;
 /// How long a probe or scrape waits for the spoke's event loop.
 pub const SPOKE_PROBE_SECS_MAX: u64 = 4;
 
+/// How long a starting replica stays unready because of missing bodies. No replica may have them.
+pub const READY_BODIES_WAIT_SECS_MAX: u64 = 300;
+
+/// Commits traced at once. The oldest trace ends to make room.
+pub const TRACES_OPEN_MAX: usize = 64;
+/// Bundles that get a span in one trace.
+pub const TRACE_BUNDLE_SPANS_MAX: usize = 100;
+pub const TRACE_SECS_MAX: u64 = 24 * 3600;
+/// Batches of spans that wait for the collector. Further ones are dropped.
+pub const TRACE_BATCHES_QUEUED_MAX: usize = 64;
+pub const TRACE_EXPORT_SECS_MAX: u64 = 10;
+
 /// Length of a hold's or problem's message in the status index.
 pub const STATUS_TEXT_BYTES_MAX: usize = 600;
 /// Length of the message that names a cluster's worst deployment.

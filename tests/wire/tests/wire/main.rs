@@ -2,6 +2,7 @@
 //! crash recovery.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod alert_rules;
 mod certificates;
 mod checkout;
 mod cli_reference;
@@ -18,6 +19,7 @@ mod messages;
 mod objects;
 mod partitions;
 mod policies;
+mod probes;
 mod recovery;
 mod rendering;
 mod replica_admission;
@@ -33,6 +35,7 @@ mod sources;
 mod spoke_monitoring;
 mod status_index;
 mod suspend_and_remove;
+mod traces;
 mod up;
 mod wait;
 mod waves;
