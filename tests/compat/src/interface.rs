@@ -32,6 +32,14 @@ pub fn check_protobuf(folder: &Path) -> Result<()> {
     buf(&["breaking", "--against"], &folder.join(PROTOBUF))
 }
 
+/// Runs `buf lint` with the rules in `proto/buf.yaml`.
+///
+/// # Errors
+/// A protobuf file violates one.
+pub fn lint_protobuf() -> Result<()> {
+    buf(&["lint"], Path::new("."))
+}
+
 /// Checks the states and hold kinds that JSON output and metric labels carry as plain strings.
 ///
 /// # Errors
@@ -40,9 +48,9 @@ pub fn check_enum_values() -> Result<()> {
     crate::check_list(&crate::checkout().join("tests/compat/enum-values.txt"), &crate::serde_names::scan()?.1)
 }
 
-fn buf(args: &[&str], image: &Path) -> Result<()> {
+fn buf(args: &[&str], path: &Path) -> Result<()> {
     let mut command = Command::new(tools::program(Program::Buf)?);
-    command.current_dir(crate::checkout().join("proto")).args(args).arg(image);
+    command.current_dir(crate::checkout().join("proto")).args(args).arg(path);
     run(command).map(drop)
 }
 

@@ -39,6 +39,11 @@ fn protobuf_has_no_breaking_change() -> Result<()> {
 }
 
 #[test]
+fn protobuf_passes_buf_lint() -> Result<()> {
+    interface::lint_protobuf()
+}
+
+#[test]
 fn enum_values_are_kept() -> Result<()> {
     interface::check_enum_values()
 }
