@@ -1,5 +1,5 @@
 //! Drover's benchmarks. They cover commit delivery, failover, the replicated log, planning, large repositories, Helm
-//! rendering and a spoke's resource use. Most compare with a reference measured in the same run.
+//! rendering, the status API and a spoke's resource use. Most compare with a reference measured in the same run.
 //!
 //! `make bench` runs all of them in the release profile. Hubs, spokes and references run as separate processes.
 
@@ -22,6 +22,7 @@ mod spoke;
 mod spokes;
 mod standalone_hub;
 mod stats;
+mod status;
 mod waves;
 
 use std::path::PathBuf;
@@ -36,7 +37,7 @@ struct Args {
     /// Benchmarks to run [default: all]
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Measure>,
-    /// Number of connected clusters in `delivery` and `failover`
+    /// Number of connected clusters in `delivery`, `failover` and `status`
     #[arg(long, default_value_t = 1000)]
     spokes: usize,
     /// Number of connected clusters in `waves`
@@ -60,6 +61,8 @@ struct Args {
     /// Number of leader kills in `failover`, and of partitions in `behind`
     #[arg(long, default_value_t = 100)]
     kills: usize,
+    #[command(flatten)]
+    status: status::Size,
     #[command(subcommand)]
     part: Option<ChildRole>,
 }
@@ -80,6 +83,8 @@ enum Measure {
     Planner,
     /// Time from approving a wave of 5,000 clusters until all are Healthy, against no waves
     Waves,
+    /// Cost of status queries and watches with 10,000 clusters and 20 bundles, against Control/Status
+    Status,
     /// Cost of a commit to one of 1,000 bundles on 1,000 clusters, against a single bundle
     Commits,
     /// Time for the first read of 100,000 files, against plain Git
@@ -153,6 +158,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Restart => runtime(2)?.block_on(restart::run())?,
             Measure::Planner => planner::run()?,
             Measure::Waves => runtime(2)?.block_on(waves::run(RunSize { spokes: args.wave, ..shape }))?,
+            Measure::Status => runtime(2)?.block_on(status::run(args.status, shape))?,
             Measure::Commits => commits::run(args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,

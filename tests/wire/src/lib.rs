@@ -10,6 +10,7 @@ pub mod raw;
 pub mod replicas;
 pub mod spoke;
 pub mod spoke_pool;
+pub mod status_client;
 pub mod up;
 pub mod watcher;
 pub mod webhook;

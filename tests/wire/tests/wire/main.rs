@@ -27,6 +27,7 @@ mod services;
 mod signed_commits;
 mod slow_spoke;
 mod sources;
+mod status_api;
 mod suspend_and_remove;
 mod up;
 mod waves;

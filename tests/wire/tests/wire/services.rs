@@ -13,7 +13,7 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
 const SERVICES: [&str; 3] = ["drover.control.v1.Control", "drover.enroll.v1.Enroll", "drover.sync.v1.Sync"];
 
-async fn reflect(
+pub(super) async fn reflect(
     hub: &Hub,
     credentials: Option<&Credentials>,
     request: MessageRequest,
