@@ -1,8 +1,13 @@
 //! Status views for operators, derived from `Fleet` and a replica's unreplicated data. Nothing here is stored.
 
 mod hold;
+pub mod index;
+mod names;
 mod rollout;
 mod rollout_holds;
+mod rollout_progress;
+mod rollout_stop;
+mod rollout_summary;
 mod summary;
 mod suspension;
 
@@ -12,7 +17,10 @@ use std::sync::Arc;
 use proto_model::{Digest, Health, Report, Sync};
 
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
+pub use names::{NameError, resolve_bundle, unknown_cluster};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollouts, state_name};
+pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
+pub use rollout_summary::{RolloutState, RolloutSummary, rollout_summaries, rollout_summaries_where};
 pub use summary::{BundleSummary, bundles};
 pub use suspension::SuspensionView;
 
@@ -72,6 +80,16 @@ pub struct Connection {
     pub nack: Option<String>,
     /// Whether the spoke is too old to honour suspensions set at the hub.
     pub ignores_suspensions: bool,
+}
+
+impl Connection {
+    /// Whether both are equal, apart from the counters and times that advance while a spoke is connected.
+    #[must_use]
+    pub fn has_same_state(&self, other: &Self) -> bool {
+        (self.connected, &self.version, &self.nack, self.ignores_suspensions)
+            == (other.connected, &other.version, &other.nack, other.ignores_suspensions)
+            && (self.connected || self.seen_unix_millis == other.seen_unix_millis)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -162,14 +180,17 @@ pub fn clusters(
                 incarnation: known.incarnation,
                 declared: known.declared.is_some() && !known.declaration_removed,
                 revoked: known.revoked,
-                hold: hold::of_cluster(known, connection.as_ref())
-                    .or_else(|| suspension::of_cluster(fleet, name, connection.as_ref())),
+                hold: cluster_hold(fleet, name, known, connection.as_ref()),
                 leaving: known.leaving.is_some(),
                 connection,
                 bundles,
             }
         })
         .collect()
+}
+
+fn cluster_hold(fleet: &Fleet, name: &str, cluster: &Cluster, connection: Option<&Connection>) -> Option<Hold> {
+    hold::of_cluster(cluster, connection).or_else(|| suspension::of_cluster(fleet, name, connection))
 }
 
 /// The defects at the heads of all sources, by bundle.

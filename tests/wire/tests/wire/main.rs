@@ -28,6 +28,7 @@ mod signed_commits;
 mod slow_spoke;
 mod sources;
 mod status_api;
+mod status_index;
 mod suspend_and_remove;
 mod up;
 mod waves;
