@@ -1,5 +1,9 @@
 //! Status views for operators, derived from `Fleet` and a replica's unreplicated data. Nothing here is stored.
 
+mod commit;
+mod commit_bundle;
+#[cfg(test)]
+mod commit_tests;
 mod hold;
 pub mod index;
 mod names;
@@ -16,6 +20,7 @@ use std::sync::Arc;
 
 use proto_model::{Digest, Health, Report, Sync};
 
+pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use names::{NameError, resolve_bundle, unknown_cluster};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollouts, state_name};

@@ -324,7 +324,7 @@ impl Hub {
         let fleet = FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone());
 
         // Rollouts.
-        let rollouts = RolloutQueries::new();
+        let rollouts = RolloutQueries::new(self.replicas.clone(), self.status.clone(), self.bodies.clone());
 
         // Past state.
         let history = HistoryQueries::new();

@@ -31,5 +31,6 @@ mod status_api;
 mod status_index;
 mod suspend_and_remove;
 mod up;
+mod wait;
 mod waves;
 mod webhooks;
