@@ -86,7 +86,7 @@ enum Command {
     /// On a terminal, more than 100 deployments are shown as a summary with the worst ones; --all lists every one. A
     /// deployment is one bundle in one cluster.
     Status(fleet::status::Arguments),
-    /// List clusters, bundles, rollouts, sources, join tokens or the audit log
+    /// List clusters, bundles, rollouts, objects, sources, join tokens, events or past assignments
     #[command(subcommand)]
     Get(Get),
     /// Explain why a cluster, or one of its bundles, does not match Git

@@ -339,19 +339,12 @@ impl Hub {
         let Services { sources, body_sync, status_sync, .. } = services.clone();
         let syncs = (body_sync, status_sync, self.history_sync());
         let peer = PeerService::new(replicas, bodies, leader, syncs, spokes.clone(), sources.triggers());
-        // Current state.
-        let fleet = FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone());
-
-        // Rollouts.
-        let rollouts = RolloutQueries::new(self.replicas.clone(), self.status.clone(), self.bodies.clone());
-
-        // Past state.
-        let history = HistoryQueries::new(self.history.clone(), self.replicas.clone());
-
-        // Asked from spokes.
-        let objects = ObjectQueries::new(spokes);
-
-        let status = StatusService { fleet, rollouts, history, objects };
+        let status = StatusService {
+            fleet: FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone()),
+            rollouts: RolloutQueries::new(self.replicas.clone(), self.status.clone(), self.bodies.clone()),
+            history: HistoryQueries::new(self.history.clone(), self.replicas.clone()),
+            objects: ObjectQueries::new(spokes),
+        };
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(proto_wire::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
