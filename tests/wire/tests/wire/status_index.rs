@@ -115,7 +115,9 @@ async fn summaries_pages_and_gauges_show_degraded_clusters() -> Result<()> {
         (r#"bundle_rollout{bundle="main/web",state="failed"}"#, 1),
         (r#"source_error{source="main"}"#, 0),
     ] {
-        assert_eq!(metric(&hub, &format!("drover_hub_{series}"))?, value, "{series}");
+        // A rollout's state uses the leader's sample of the connections, which follows shortly after.
+        let name = format!("drover_hub_{series}");
+        poll_until(series, async || Ok(metric(&hub, &name).is_ok_and(|found| found == value))).await?;
     }
     Ok(())
 }
