@@ -207,7 +207,7 @@ impl Hub {
         self.replica.offline = clusters.to_vec();
         let offline: roaring::RoaringBitmap = clusters.iter().map(|name| self.fleet.clusters[*name].number).collect();
         let connectivity = Connectivity { disconnected: offline.clone(), offline, ..Connectivity::default() };
-        self.queue.update_inputs(&self.fleet, connectivity, Arc::default(), Some(0));
+        self.queue.update_inputs(&self.fleet, connectivity, Arc::default(), Some(self.unix_millis / 60_000));
         self.advance(0)
     }
 
