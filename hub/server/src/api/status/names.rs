@@ -2,8 +2,13 @@
 
 use hub_core::source::selector::Selector;
 use hub_core::state::Fleet;
-use hub_core::status::{NameError, unknown_cluster};
+use hub_core::status::{NameError, resolve_bundle, unknown_cluster};
 use tonic::Status;
+
+/// The full name of a bundle, which may be given without its source.
+pub(super) fn bundle(fleet: &Fleet, name: &str) -> Result<String, Status> {
+    resolve_bundle(fleet.bundles.keys().map(String::as_str), name).map(str::to_owned).map_err(to_status)
+}
 
 /// The number of a cluster.
 pub(super) fn cluster(fleet: &Fleet, name: &str) -> Result<u32, Status> {
