@@ -25,7 +25,7 @@ pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use names::{NameError, resolve_bundle, unknown_cluster};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
-pub use rollout_summary::{RolloutState, RolloutSummary, rollout_summaries, rollout_summaries_where};
+pub use rollout_summary::{RolloutState, RolloutSummary, STILL_RENDERING, rollout_summaries, rollout_summaries_where};
 pub use summary::{BundleSummary, bundles};
 pub use suspension::SuspensionView;
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use hub_core::state::Fleet;
-use hub_core::state::rollout::State;
 use hub_core::status;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
@@ -124,9 +123,7 @@ impl Metrics {
 
     pub fn rollouts(&self, fleet: &Fleet) {
         let mut counts = BTreeMap::from(["running", "approval", "paused", "failed", "aborted"].map(|state| (state, 0)));
-        for rollout in fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref()) {
-            let needs_approval = rollout.state == State::Running && rollout.is_awaiting_approval();
-            let state = if needs_approval { "approval" } else { status::state_name(&rollout.state) };
+        for state in fleet.bundles.iter().filter_map(|(name, bundle)| status::metric_state(fleet, name, bundle)) {
             if let Some(count) = counts.get_mut(state) {
                 *count += 1;
             }

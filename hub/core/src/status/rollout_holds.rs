@@ -26,6 +26,7 @@ pub(super) struct RolloutHolds<'a> {
     transfers: OnceCell<PendingTransfers<'a>>,
     queued: RefCell<Option<QueuedTransfers>>,
     awaited_queued_goals: RefCell<BTreeMap<String, Vec<(String, RoaringBitmap)>>>,
+    rollback_causes: RefCell<BTreeMap<String, Option<String>>>,
     /// Whether to omit countdowns and the progress of other clusters. See [`Self::steady`].
     is_steady: bool,
     steady_rollouts: RefCell<BTreeMap<String, Arc<Rollout>>>,
@@ -44,6 +45,7 @@ impl<'a> RolloutHolds<'a> {
             transfers: OnceCell::new(),
             queued: RefCell::default(),
             awaited_queued_goals: RefCell::default(),
+            rollback_causes: RefCell::default(),
             is_steady: false,
             steady_rollouts: RefCell::default(),
         }
@@ -109,7 +111,7 @@ impl<'a> RolloutHolds<'a> {
         }
         let rollout = &*self.rollout_of(target)?;
         if target.bundle.queued.is_some() && target.bundle.has_goal(target.record.number) {
-            return Some(queued_goal_hold(target, rollout));
+            return Some(self.with_rollback_cause(target, queued_goal_hold(target, rollout)));
         }
         let (none, groups) = (RoaringBitmap::new(), self.groups(target.name, target.bundle, rollout));
         let inputs = RolloutInputs {
@@ -156,7 +158,19 @@ impl<'a> RolloutHolds<'a> {
             WaitReason::Paused(by) | WaitReason::Aborted(by) => hold.by = Some(by.actor),
             WaitReason::Approval { .. } | WaitReason::Offline | WaitReason::Skipped | WaitReason::Impaired => {}
         }
-        Some(hold)
+        Some(self.with_rollback_cause(target, hold))
+    }
+
+    /// After a rollback, explains a `Failed` or `Aborted` hold with the failed cluster or the operator's reason.
+    fn with_rollback_cause(&self, target: &ClusterBundle<'_>, mut hold: Hold) -> Hold {
+        if matches!(hold.kind, HoldKind::Failed | HoldKind::Aborted) {
+            let mut causes = self.rollback_causes.borrow_mut();
+            let find = || super::rollback_cause(self.fleet, target.name, target.bundle);
+            if let Some(cause) = causes.entry(target.name.to_owned()).or_insert_with(find) {
+                hold.message.clone_from(cause);
+            }
+        }
+        hold
     }
 
     /// The hold for a transfer with another bundle whose new goal is still queued.

@@ -11,7 +11,7 @@ use crate::state::rollout::{Rollout, State, title};
 use crate::state::{Bundle, Fleet};
 
 /// The text of the defect that holds a bundle while a slow rendering runs. It is not an error.
-pub(super) const STILL_RENDERING: &str = "is still being rendered";
+pub const STILL_RENDERING: &str = "is still being rendered";
 
 /// Ordered worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

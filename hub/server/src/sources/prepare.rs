@@ -199,7 +199,7 @@ impl Preparer {
     /// Defects that hold the bundles whose renderings are still running.
     fn still_rendering(&self, catalog: &Catalog, inputs: &[(Digest, String)]) -> BTreeSet<Defect> {
         let running = inputs.iter().filter(|(input, _)| self.results.is_in_flight(input));
-        let message = "is still being rendered";
+        let message = hub_core::status::STILL_RENDERING;
         let defect = |bundle: &String| {
             Some(catalog.bundles.get(bundle)?.defect("spec.render", message).with_held_bundle(bundle))
         };
