@@ -127,12 +127,14 @@ fn check_rows(index: &StatusIndex, world: &mut World, context: &str) {
             let row = &index.bundles[view.bundle.as_str()].table.rows[&number];
             assert_eq!((row.sync, row.health, row.is_up_to_date), (view.sync, view.health, view.is_at_goal));
             let kinds = [row.hold.as_ref().map(|hold| hold.kind), view.hold.map(|hold| hold.kind)];
-            // The index keeps a slot hold while a slot is free for a moment, and prefers a transfer to it.
-            let is_slot = matches!(
-                kinds,
-                [Some(HoldKind::Slot), None | Some(HoldKind::Defect | HoldKind::Pinned)]
-                    | [Some(HoldKind::Owner), Some(HoldKind::Slot)]
-            );
+            // Where clusters queue for slots, the views alternate with each report. The index shows the slot hold, or the
+            // transfer that the views show whenever a slot is free.
+            let is_slot = index.bundles[view.bundle.as_str()].tracker.slots_awaited_by(number).is_some()
+                && matches!(
+                    kinds,
+                    [Some(HoldKind::Slot), None | Some(HoldKind::Defect | HoldKind::Pinned)]
+                        | [Some(HoldKind::Owner), Some(_)]
+                );
             assert!(kinds[0] == kinds[1] || is_slot, "{context}: {kinds:?}");
         }
     }
