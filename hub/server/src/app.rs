@@ -35,13 +35,15 @@ use crate::identity::{Authority, Identity, hosts};
 use crate::leader::{LeaderHandle, LeaderLoop, MembershipManager};
 use crate::metrics::Metrics;
 use crate::rendering::RenderService;
-use crate::replicas::{BodySync, PeerConnections, Replicas, StatusSync, consistency};
+use crate::replicas::{BodySync, HistorySync, PeerConnections, Replicas, StatusSync, consistency};
 use crate::runtime::StopSignal;
 use crate::sources::{self, SourceService};
-use crate::spokes::SpokeServer;
+use crate::spokes::{SpokeCaller, SpokeServer};
 use crate::status::{FleetGauges, Indexer, StatusStore};
+use crate::storage::history::History;
 use crate::storage::{BodyCache, DataDir, FleetMachine, LogReader, Raft, gc, write_durably};
 use crate::tls::{self, Acceptor, Certificate};
+use crate::traces::Tracer;
 
 /// The handles from which the services are built. Each service receives only the ones it uses.
 #[derive(Clone)]
@@ -51,6 +53,7 @@ struct Hub {
     replicas: Replicas,
     bodies: Arc<BodyCache>,
     status: Arc<StatusStore>,
+    history: History,
     indexer: Arc<Indexer>,
     leader: LeaderHandle,
     metrics: Arc<Metrics>,
@@ -177,11 +180,18 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         LeaderLoop::new(raft.clone(), replicas.clone(), Arc::clone(&bodies), Arc::clone(&status), Arc::clone(&metrics));
     let (stop, stopped) = watch::channel(false);
     let identity = Arc::new(identity);
-    let hub = Hub { identity, raft, replicas, bodies, status, indexer, leader, metrics, stop: stopped.clone() };
-    let services = hub.services(renderer(&args, &dir));
+    let history = History::new(dir.history(), identity.hub.hub_id.clone(), args.history_retention);
+    let hub =
+        Hub { identity, raft, replicas, bodies, status, history, indexer, leader, metrics, stop: stopped.clone() };
+    let tracer = match &args.otlp_endpoint {
+        Some(endpoint) => Tracer::start(endpoint, &hub.replicas, Arc::clone(&hub.status), stopped.clone())?,
+        None => Tracer::default(),
+    };
+    let services = hub.services(renderer(&args, &dir), tracer);
     let metrics_address = match args.metrics {
         Some(address) => {
-            let serving = api::metrics::serve(Arc::clone(&hub.metrics), address, stopped.clone());
+            let Hub { metrics, replicas, stop, .. } = hub.clone();
+            let serving = api::metrics::serve(address, metrics, replicas, services.body_sync.clone(), stop);
             Some(serving.await.with_context(|| format!("serve metrics on {address}"))?)
         }
         None => None,
@@ -196,6 +206,8 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes, tls::Limits::default(), metrics);
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services));
+    tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
+    tasks.push(tokio::spawn(hub.history_sync().run()));
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
@@ -278,16 +290,21 @@ fn certificates(identity: &Identity) -> anyhow::Result<(Arc<rustls::ServerConfig
 }
 
 impl Hub {
-    fn services(&self, renderer: Renderer) -> Services {
+    fn services(&self, renderer: Renderer, tracer: Tracer) -> Services {
         let Self { replicas, bodies, metrics, stop, .. } = self.clone();
         let rendering = Arc::new(RenderService::new(renderer, replicas.log(), bodies, metrics, stop));
         let Self { replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
-        let sources = Arc::new(SourceService::new(rendering, replicas.log(), bodies, status, leader, metrics, stop));
+        let sources = SourceService::new(rendering, replicas.log(), bodies, status, leader, metrics, stop);
+        let sources = Arc::new(sources.with_tracer(tracer));
         let Self { identity, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
         let spokes = Arc::new(SpokeServer::new(identity, bodies, status, replicas, leader, metrics, stop));
         let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
         let body_sync = BodySync::new(bodies, replicas.clone(), metrics, stop.clone());
         Services { spokes, sources, body_sync, status_sync: StatusSync::new(status, replicas, stop) }
+    }
+
+    fn history_sync(&self) -> HistorySync {
+        HistorySync::new(self.history.clone(), self.replicas.clone())
     }
 
     fn webhooks(&self, services: &Services) -> WebhookServer {
@@ -312,27 +329,22 @@ impl Hub {
 
     /// All gRPC services, which share one port.
     fn routes(&self, services: &Services) -> anyhow::Result<Routes> {
-        let diffs = LiveDiffs::new(self.status.clone(), services.spokes.registry(), self.replicas.clone());
+        let spokes = SpokeCaller::new(self.status.clone(), services.spokes.registry(), self.replicas.clone());
         let Self { identity, replicas, leader, metrics, .. } = self.clone();
         let enroll = Arc::new(EnrollService::new(identity, replicas, leader, metrics));
         let Self { identity, replicas, bodies, status, leader, stop, .. } = self.clone();
-        let control = ControlService::new(identity, bodies, status, replicas, leader, diffs.clone(), stop);
+        let control =
+            ControlService::new(identity, bodies, status, replicas, leader, LiveDiffs::new(spokes.clone()), stop);
         let Self { replicas, bodies, leader, .. } = self.clone();
         let Services { sources, body_sync, status_sync, .. } = services.clone();
-        let peer = PeerService::new(replicas, bodies, leader, body_sync, status_sync, diffs, sources.triggers());
-        // Current state.
-        let fleet = FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone());
-
-        // Rollouts.
-        let rollouts = RolloutQueries::new(self.replicas.clone(), self.status.clone(), self.bodies.clone());
-
-        // Past state.
-        let history = HistoryQueries::new();
-
-        // Asked from spokes.
-        let objects = ObjectQueries::new();
-
-        let status = StatusService { fleet, rollouts, history, objects };
+        let syncs = (body_sync, status_sync, self.history_sync());
+        let peer = PeerService::new(replicas, bodies, leader, syncs, spokes.clone(), sources.triggers());
+        let status = StatusService {
+            fleet: FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone()),
+            rollouts: RolloutQueries::new(self.replicas.clone(), self.status.clone(), self.bodies.clone()),
+            history: HistoryQueries::new(self.history.clone(), self.replicas.clone()),
+            objects: ObjectQueries::new(spokes),
+        };
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(proto_wire::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)

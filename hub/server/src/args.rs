@@ -175,12 +175,18 @@ pub struct Run {
     /// The kustomize binary, used for kustomizations and patches [default: found in PATH].
     #[arg(long, value_name = "FILE")]
     pub kustomize: Option<PathBuf>,
+    /// How long to keep past events and assignments, such as `90d`. Use the same value on every replica.
+    #[arg(long, value_name = "DURATION", default_value = "400d", value_parser = retention)]
+    pub history_retention: Duration,
     /// Raft timeouts, chosen by the distance between replicas. Use the same value on every replica.
     #[arg(long, value_enum, default_value_t)]
     pub timeouts: Timeouts,
-    /// Address on which to serve Prometheus metrics over plain HTTP [default: disabled].
+    /// Address on which to serve /metrics, /healthz and /readyz over plain HTTP [default: disabled].
     #[arg(long, value_name = "ADDR")]
     pub metrics: Option<SocketAddr>,
+    /// Send a trace of each commit to this OTLP/HTTP collector, such as `http://localhost:4318` [default: disabled].
+    #[arg(long, value_name = "URL", value_parser = crate::traces::parse_endpoint)]
+    pub otlp_endpoint: Option<reqwest::Url>,
     /// Print one line of JSON to stdout when the hub is ready.
     #[arg(long)]
     pub print_ready: bool,
@@ -214,6 +220,10 @@ fn poll(text: &str) -> Result<Duration, String> {
     interval
         .map(|interval| Duration::from_secs(interval.secs))
         .ok_or_else(|| format!("expected a duration from {min}s to {max}s, such as `5m`"))
+}
+
+fn retention(text: &str) -> Result<Duration, String> {
+    proto_model::time::parse_duration(text).map(Duration::from_secs)
 }
 
 /// PEM files with a certificate chain, leaf first, and the leaf's key.

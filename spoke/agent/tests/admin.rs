@@ -1,7 +1,6 @@
 //! Tests a running spoke from inside its cluster: the admin socket, suspensions without a hub, Events and the status
 //! ConfigMap.
 #![allow(
-    missing_docs,
     unreachable_pub,
     dead_code,
     clippy::unwrap_used,
@@ -165,7 +164,7 @@ async fn writes_status_config_map_and_events() {
         found["data"]["bundles"].as_str()?.contains("main/web   Applied   Healthy").then_some(found["data"].clone())
     })
     .await;
-    assert!(data["cluster"].as_str().unwrap().contains("hub          0123, attached since"), "{data}");
+    assert!(data["cluster"].as_str().unwrap().contains("hub          0123, connected since"), "{data}");
     edit_config_map(&cluster).await;
     eventually("an Event names the field manager", async || {
         cluster.with_state(|state, _| {

@@ -7,18 +7,16 @@ use clap::Subcommand;
 use proto_wire::control::get_request::What;
 use proto_wire::control::{BundleSummary, Cluster, GetAudit, GetBundles, GetClusters, GetSources, GetTokens, Source};
 
-use super::{records, short};
+use super::selection::Selection;
+use super::{events, objects, records, short, tone};
 use crate::client::Client;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
-use crate::output::{Output, document, ranking, record};
+use crate::output::{self, Format, Output, document, ranking, record};
 
 #[derive(Subcommand)]
 pub enum Resource {
-    /// List clusters with their connection state and labels
-    Clusters {
-        #[command(flatten)]
-        output: Output,
-    },
+    /// List clusters with their connection state, health and labels, worst first
+    Clusters(ClusterArguments),
     /// List bundles and how many of their clusters are up to date and healthy
     ///
     /// All numbers count clusters. CLUSTERS should run the bundle, and CURRENT are assigned the content in Git.
@@ -28,6 +26,10 @@ pub enum Resource {
         #[command(flatten)]
         output: Output,
     },
+    /// List a bundle's objects in one cluster with their health, worst first
+    ///
+    /// The cluster's spoke answers from memory, and never sends object content. Exits 8 if the spoke does not answer.
+    Objects(objects::Arguments),
     /// List Git sources with their head commit and last fetch
     Sources {
         #[command(flatten)]
@@ -43,24 +45,40 @@ pub enum Resource {
         #[command(flatten)]
         output: Output,
     },
+    /// Show past commits, rollout events and operator actions, newest first
+    Events(events::EventsArguments),
+    /// Show the bundles and commits that were assigned to a cluster at a given time
+    Assignments(events::AssignmentsArguments),
+}
+
+#[derive(clap::Args)]
+pub struct ClusterArguments {
+    #[command(flatten)]
+    selection: Selection,
+    #[command(flatten)]
+    output: Output,
 }
 
 pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     let request = match resource {
-        Resource::Clusters { .. } => What::Clusters(GetClusters {}),
+        Resource::Objects(arguments) => return objects::run(client, arguments).await,
+        Resource::Clusters(arguments) if !arguments.selection.is_everything() => {
+            return selected_clusters(client, arguments).await;
+        }
+        Resource::Clusters(_) => What::Clusters(GetClusters {}),
         Resource::Bundles { .. } => What::Bundles(GetBundles {}),
         Resource::Sources { .. } => What::Sources(GetSources {}),
         Resource::Tokens { .. } => What::Tokens(GetTokens {}),
         Resource::Audit { .. } => What::Audit(GetAudit {}),
+        Resource::Events(arguments) => return events::events(client, arguments).await,
+        Resource::Assignments(arguments) => return events::assignments(client, arguments).await,
     };
     let response = client.get(request).await?;
     let applied_index = response.applied_index;
     match resource {
-        Resource::Clusters { output } => {
-            let clusters = response.clusters.iter().map(Into::into).collect();
-            let table = |display| clusters_table(&response.clusters, display).text(display);
-            output.show(&document::Clusters { applied_index, clusters }, table)?;
-        }
+        Resource::Clusters(arguments) => show_clusters(&response.clusters, applied_index, arguments.output)?,
+        // Handled above.
+        Resource::Objects(_) => {}
         Resource::Bundles { output } => {
             let bundles = response.bundles.iter().map(Into::into).collect();
             let table = |display| bundles_table(&response.bundles).text(display);
@@ -79,8 +97,28 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
             let log = record::AuditLog { applied_index, audit: response.audit.into_iter().map(Into::into).collect() };
             output.show(&log, |display| records::audit_table(&log.audit, display).text(display))?;
         }
+        Resource::Events(_) | Resource::Assignments(_) => {}
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn selected_clusters(mut client: Client, arguments: ClusterArguments) -> Result<ExitCode> {
+    let ClusterArguments { selection, output } = arguments;
+    let mut status = selection.fetch(&mut client, &[]).await?;
+    status.clusters.retain(|cluster| selection.matches(cluster));
+    if let Some(message) = selection.no_match_message().filter(|_| status.clusters.is_empty()) {
+        output::write_stderr(&message);
+        if matches!(output.format, Format::Table | Format::Wide) {
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
+    show_clusters(&status.clusters, status.applied_index, output)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn show_clusters(clusters: &[Cluster], applied_index: u64, output: Output) -> Result<()> {
+    let document = document::Clusters { applied_index, clusters: clusters.iter().map(Into::into).collect() };
+    output.show(&document, |display| clusters_table(clusters, display).text(display))
 }
 
 /// One row per cluster, worst first.
@@ -88,16 +126,18 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
 pub fn clusters_table(clusters: &[Cluster], display: DisplayOptions) -> Table {
     let mut clusters: Vec<&Cluster> = clusters.iter().collect();
     clusters.sort_by_key(|cluster| ranking::cluster_rank(cluster));
-    let mut heading = vec!["CLUSTER", "CONNECTED", "SEEN"];
+    let mut heading = vec!["CLUSTER", "CONNECTED", "HEALTH", "SEEN"];
     if display.is_wide {
         heading.extend(["GENERATION", "ACKED", "INCARNATION", "SENT", "VERSION", "DECLARED"]);
     }
     heading.extend(["LABELS", "REASON"]);
     let mut table = Table::new(&heading);
     for cluster in clusters {
+        let health = ranking::cluster_health(cluster);
+        let health = Cell::new(health, tone(health));
         let (connected, tone) = if cluster.connected { ("yes", Tone::Good) } else { ("no", Tone::Bad) };
         let seen = Cell::age(cluster.seen_unix_millis, display);
-        let mut row = vec![Cell::from(&cluster.cluster), Cell::new(connected, tone), seen];
+        let mut row = vec![Cell::from(&cluster.cluster), Cell::new(connected, tone), health, seen];
         if display.is_wide {
             row.push(Cell::from(cluster.generation.to_string()));
             row.push(Cell::from(cluster.acked_generation.to_string()));
@@ -108,7 +148,7 @@ pub fn clusters_table(clusters: &[Cluster], display: DisplayOptions) -> Table {
         }
         let labels: Vec<String> = cluster.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         row.push(Cell::or_dash(Some(&labels.join(","))));
-        row.push(Cell::from(&cluster.hold));
+        row.push(Cell::from(ranking::cluster_reason(cluster)));
         table.push(row);
     }
     table

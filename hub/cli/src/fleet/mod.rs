@@ -1,10 +1,14 @@
 //! Commands that inspect or suspend the clusters and bundles of a running fleet.
 
 pub mod diff;
+pub mod events;
 pub mod explain;
 pub mod get;
+pub mod objects;
 pub mod records;
+pub mod selection;
 pub mod status;
+pub mod summary;
 pub mod suspend;
 
 use crate::output::table::Tone;

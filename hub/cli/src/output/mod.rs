@@ -5,12 +5,14 @@
 
 pub mod detail;
 pub mod document;
+pub mod history;
 pub mod plan;
 pub mod ranking;
 pub mod record;
 pub mod reword;
 pub mod rollout;
 pub mod screen;
+pub mod summary;
 pub mod table;
 pub mod time;
 

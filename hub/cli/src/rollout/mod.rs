@@ -30,6 +30,7 @@ pub enum Action {
     /// Exits 0 when the rollout has ended and every connected cluster is healthy. Exits 1 after a defect, a failed
     /// cluster, an abort or a rollback, and 9 when --timeout passes. Keeps waiting while the rollout is paused or needs
     /// approval. Without --commit, it first waits for the hub's next fetch. In CI, use `drover wait`.
+    #[command(visible_alias = "status")]
     Watch(watch::Arguments),
     /// Pause a rollout; clusters that are already updating finish, and no others start
     Pause(actions::Arguments),
@@ -54,6 +55,8 @@ pub enum Action {
     Supersede(actions::Arguments),
     /// Continue a rollout without soak times, maintenance windows or budgets
     Expedite(actions::Arguments),
+    /// Roll a bundle back to an earlier release and pin it there, like `drover rollback`
+    Undo(actions::Rollback),
 }
 
 pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
@@ -69,5 +72,6 @@ pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
         Action::Abort(arguments) => actions::order(client, arguments, Order::Abort).await,
         Action::Supersede(arguments) => actions::order(client, arguments, Order::Supersede).await,
         Action::Expedite(arguments) => actions::order(client, arguments, Order::Expedite).await,
+        Action::Undo(arguments) => actions::rollback(client, arguments).await,
     }
 }

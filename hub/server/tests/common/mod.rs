@@ -84,9 +84,11 @@ impl World {
             verify_with: None,
             unverified: false,
             metrics: None,
+            otlp_endpoint: None,
             helm: None,
             kustomize: None,
             kube_version: hub_render::KUBE_VERSION.into(),
+            history_retention: Duration::from_secs(86_400),
             print_ready: false,
         };
         let fetcher = Fetcher::new(env!("CARGO_BIN_EXE_drover-hub"), [CHILD_ARG]);
@@ -254,6 +256,7 @@ impl Spoke {
             rules: RULES,
             version: "test".into(),
             live_diff_version: self.asks,
+            object_list_version: 0,
             suspend_version: 0,
             recount_version: 0,
             apply_rules: 0,

@@ -18,8 +18,8 @@ use proto_model::{GroupKind, Identity, ObjectPolicy, Permit, assign};
 
 use crate::ledger::inventory::Tracked;
 use crate::object::contents::Contents;
+use crate::object::live::Live;
 use crate::object::owner::{self, Owner, Ownership};
-use crate::port::Live;
 
 /// The justification for a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +47,11 @@ pub struct OtherBundles<'a> {
     pub is_claimed: bool,
     /// A bundle that now contains the object. It is transferred to that bundle, never deleted.
     pub new_owner: Option<&'a str>,
+}
+
+/// The problem message for an object that waits to be transferred to `bundle`.
+pub(crate) fn awaiting_adoption(bundle: &str) -> String {
+    format!("is moving to bundle {bundle}, which has not adopted it yet")
 }
 
 /// An object that is a candidate for deletion.
@@ -88,8 +93,9 @@ pub enum PruneVerdict {
 /// Decides one deletion. Messages are worded to follow the object's name.
 #[must_use]
 pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
+    let refuse = |message: &str| PruneVerdict::Refuse(message.into());
     let Some(tracked) = request.tracked else {
-        return PruneVerdict::Refuse("is not in the bundle's inventory, so it is not deleted".into());
+        return refuse("is not in the bundle's inventory, so it is not deleted");
     };
     let Some(live) = request.live else {
         return PruneVerdict::Gone;
@@ -100,7 +106,7 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
     }
     let OtherBundles { needed_by, is_claimed, new_owner } = request.others;
     if let Some(bundle) = new_owner {
-        return PruneVerdict::Wait(format!("is moving to bundle {bundle}, which has not adopted it yet"));
+        return PruneVerdict::Wait(awaiting_adoption(bundle));
     }
     if let Some(bundle) = needed_by {
         if is_claimed {
@@ -115,21 +121,17 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
     let is_recreated = matches!(request.justification, Justification::Recreate | Justification::FinishedHook);
     match safest_policy(&request.policy, live) {
         Prune::Keep if is_recreated => {
-            return PruneVerdict::Refuse(
-                "must be recreated, but is annotated to be kept; revert the change or delete it manually".into(),
-            );
+            return refuse("must be recreated, but is annotated to be kept; revert the change or delete it manually");
         }
         Prune::Keep => return PruneVerdict::Keep,
         Prune::Confirm if !is_confirmed(&request.justification) => {
-            return PruneVerdict::Refuse(
-                "needs approval to be deleted; run `drover rollout approve BUNDLE --deletions`".into(),
-            );
+            return refuse("needs approval to be deleted; run `drover rollout approve BUNDLE --deletions`");
         }
         _ => {}
     }
     match request.justification {
         Justification::Complete { is_in_variant: true, .. } => {
-            return PruneVerdict::Refuse("is still part of the bundle, so it is not deleted".into());
+            return refuse("is still part of the bundle, so it is not deleted");
         }
         Justification::Complete { permit, .. } | Justification::Tombstone { permit } => {
             if permit.orphan {
@@ -139,9 +141,7 @@ pub fn decide(request: &PruneRequest<'_>) -> PruneVerdict {
                 return PruneVerdict::Refuse(refusal);
             }
             if permit.deletions == 0 {
-                return PruneVerdict::Refuse(
-                    "is not deleted because the assignment's permit allows no deletions".into(),
-                );
+                return refuse("is not deleted because the assignment's permit allows no deletions");
             }
         }
         Justification::Recreate if request.policy.replace_policy(kind) == Replace::Never => {
@@ -221,7 +221,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::port::OwnerMark;
+    use crate::object::live::OwnerMark;
 
     const OWNER: Owner<'_> = Owner { hub_id: "h", bundle: "main/web" };
 

@@ -9,13 +9,13 @@ use super::object_state::ObjectState;
 use super::queue::WorkQueue;
 use super::watches::Watches;
 use crate::backend::Env;
-use crate::ledger::store::LedgerStore;
 use crate::ledger::suspension::Origin;
+use crate::ledger_store::LedgerStore;
 use crate::object::diff::{LiveState, SyncAction};
 use crate::object::{manual_fields, prune};
+use crate::port::event::EventSubject;
 use crate::port::{Failure, Reason};
 use crate::status::ReportState;
-use crate::status::event::EventSubject;
 use crate::status::recorder::EventReason;
 use crate::status::report::{self, BundleConditions, Summary};
 use crate::suspension;
@@ -118,7 +118,7 @@ fn summarize(bundle: &Bundle, store: &LedgerStore, watches: &Watches) -> Summary
     summary
 }
 
-fn summarize_object<'a>(
+pub(super) fn summarize_object<'a>(
     identity: &'a Identity,
     object: &'a ObjectState,
     watch_failure: Option<&'a Failure>,

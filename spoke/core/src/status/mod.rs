@@ -2,12 +2,12 @@
 //!
 //! Reconciliation never blocks on writing Events or the ConfigMap.
 
-pub mod event;
 pub mod local;
 pub(crate) mod overview;
 pub(crate) mod publisher;
 pub(crate) mod recorder;
 pub mod report;
+pub mod statistics;
 
 use proto_model::{Digest, Health, Report, Sync};
 

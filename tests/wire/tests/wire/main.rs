@@ -2,19 +2,24 @@
 //! crash recovery.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod alert_rules;
 mod certificates;
 mod checkout;
 mod cli_reference;
 mod failure_budget;
 mod fences;
+mod fleet_status;
 mod git;
 mod handshake;
+mod history;
 mod holds;
 mod join_tokens;
 mod large_fleet;
 mod messages;
+mod objects;
 mod partitions;
 mod policies;
+mod probes;
 mod recovery;
 mod rendering;
 mod replica_admission;
@@ -27,9 +32,11 @@ mod services;
 mod signed_commits;
 mod slow_spoke;
 mod sources;
+mod spoke_monitoring;
 mod status_api;
 mod status_index;
 mod suspend_and_remove;
+mod traces;
 mod up;
 mod wait;
 mod waves;

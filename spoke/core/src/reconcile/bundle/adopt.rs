@@ -38,10 +38,8 @@ impl BundleReconciler<'_> {
                 if let Some((namespace, release)) = self.helm_release() {
                     foreign_owners.retain(|owner| !owner.is_of_helm_release(namespace, release));
                 }
-                self.continue_adoption(
-                    identity,
-                    Adoption { live: Box::new(live.clone()), foreign_owners: foreign_owners.into() },
-                );
+                let adoption = Adoption { live: Box::new(live.clone()), foreign_owners: foreign_owners.into() };
+                self.continue_adoption(identity, adoption);
             }
             _ => self.reject_foreign(identity, owner::conflict_message(ownership, identity).unwrap_or_default()),
         }
@@ -101,18 +99,16 @@ impl BundleReconciler<'_> {
             _ if !self.confirm_desired(identity) => return,
             Outcome::Listed(found) if found.is_empty() => return self.continue_adoption(identity, adoption),
             Outcome::Listed(_) => {
+                // Keep this short: reports truncate long messages, and the remedy comes last.
                 let hint = if owner.starts_with("Helm release") { ", or set `takeOverHelmRelease`" } else { "" };
-                format!(
-                    "belongs to {owner}, which still exists; to adopt it, remove that owner without deleting its objects{hint}"
-                )
+                format!("belongs to {owner}, which still exists; remove it but keep its objects{hint}")
             }
             Outcome::Failed(failure) if failure.reason == Reason::NoSuchKind => {
                 if self.adopt_policy(&adoption.live) == Some(Adopt::Always) {
                     return self.continue_adoption(identity, adoption);
                 }
                 format!(
-                    "is tracked by {owner}, which may run in another cluster; remove it there without deleting its objects, then \
-                     set `adopt: always`"
+                    "is tracked by {owner}, which may run in another cluster; remove it but keep its objects, then set `adopt: always`"
                 )
             }
             other => {
@@ -194,10 +190,8 @@ impl BundleReconciler<'_> {
     }
 
     pub(super) fn yield_to_bundle(&mut self, identity: &Identity, other: String) {
-        self.reject_foreign(
-            identity,
-            owner::conflict_message(&Ownership::OtherBundle(other), identity).unwrap_or_default(),
-        );
+        let message = owner::conflict_message(&Ownership::OtherBundle(other), identity).unwrap_or_default();
+        self.reject_foreign(identity, message);
     }
 
     /// Reports that the object has another owner, and checks again after a delay.

@@ -5,12 +5,12 @@ use proto_model::{Identity, ObjectPolicy};
 use super::BundleReconciler;
 use crate::object::diff::{LiveState, SyncAction};
 use crate::object::owner::Ownership;
+use crate::port::event::EventSubject;
 use crate::port::{Failure, Live, Op, Outcome, Reason};
 use crate::reconcile::object_state::ObjectState;
 use crate::reconcile::request::{Action, into_failure};
 use crate::reconcile::{dependencies, ownership, permit, report};
 use crate::retry_state::{Operation, RetryState};
-use crate::status::event::EventSubject;
 use crate::status::recorder::EventReason;
 
 impl BundleReconciler<'_> {
@@ -103,12 +103,8 @@ impl BundleReconciler<'_> {
         object.drift.record_conflict(&object.observed, live, &manager, &manifest, self.now);
         if let Some(message) = object.conflict_message() {
             report::record_object_event(&mut self.env, name, identity, object, EventReason::CONTESTED, message);
-            self.env.record_event(
-                EventSubject::Status,
-                name,
-                EventReason::CONTESTED,
-                &format!("{name}: {identity} {message}"),
-            );
+            let summary = format!("{name}: {identity} {message}");
+            self.env.record_event(EventSubject::Status, name, EventReason::CONTESTED, &summary);
         }
     }
 

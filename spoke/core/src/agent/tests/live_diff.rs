@@ -1,0 +1,115 @@
+//! Tests live diffs between the cluster and the bound manifests, and the spoke's diff policy.
+
+use proto_model::delta::{ToHub, ToSpoke};
+use proto_model::live_diff::{BundleDiff, Change, FieldDiff, LiveDiffResponse};
+use proto_model::{Settings, limits};
+
+use super::fake::{World, config, failure, permit};
+use crate::agent::{DiffPolicy, Event};
+use crate::port::Reason;
+
+impl World {
+    fn request_diff(&mut self, id: u64, bundle: &str) -> Option<Result<BundleDiff, String>> {
+        self.hub(ToSpoke::LiveDiffRequest { id, bundle: bundle.into() });
+        self.diff_response(id)
+    }
+
+    fn diff_response(&self, id: u64) -> Option<Result<BundleDiff, String>> {
+        let mut responses = self.sent.iter().filter_map(|message| match message {
+            ToHub::LiveDiffResponse(LiveDiffResponse { id: response_id, outcome }) if *response_id == id => {
+                Some(outcome.clone())
+            }
+            _ => None,
+        });
+        let first = responses.next();
+        assert!(responses.next().is_none(), "expected one response per request");
+        first
+    }
+}
+
+fn describe_diff(diff: &BundleDiff) -> Vec<String> {
+    let describe = |change: &Change| match change {
+        Change::Missing => "missing".to_owned(),
+        Change::Unwanted => "unwanted".to_owned(),
+        Change::Unknown(reason) => format!("unknown: {reason}"),
+        Change::Fields { fields, more } => {
+            let fields: Vec<String> = fields
+                .iter()
+                .map(|FieldDiff { pointer, live, bound }| {
+                    let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "nothing".into());
+                    format!("{pointer} {} -> {}", text(live), text(bound))
+                })
+                .collect();
+            format!("{} and {more} more", fields.join(", "))
+        }
+    };
+    diff.objects.iter().map(|one| format!("{}: {}", one.object, describe(&one.change))).collect()
+}
+
+#[test]
+fn diff_is_empty_after_apply() {
+    let mut world = World::new();
+    world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
+    world.log();
+    let diff = world.request_diff(7, "main/web").unwrap().unwrap();
+    assert_eq!((describe_diff(&diff), diff.unchanged, diff.skipped, diff.generation), (Vec::new(), 2, 0, 1));
+    let log = world.log();
+    assert!(!log.iter().any(|line| line.starts_with("apply") || line.starts_with("store")), "{log:?}");
+}
+
+#[test]
+fn reports_differences_per_object() {
+    let mut world = World::new();
+    let all = [config("a", "1"), config("b", "1"), config("c", "1"), config("d", "1")];
+    world.assign("main/web", Settings::default(), &all);
+    // The permit allows no deletions, and drift is not corrected while requests fail.
+    world.assign_with("main/web", Settings::default(), &all[..3], permit(0));
+    world.object_mut("a").manifest["data"]["value"] = "theirs".into();
+    let identity = world.find("b");
+    world.objects.remove(&identity);
+    world.failures.insert("dry-run ConfigMap shop/c".into(), failure(Reason::Forbidden, "may not patch"));
+    let diff = world.request_diff(1, "main/web").unwrap().unwrap();
+    assert_eq!(
+        describe_diff(&diff),
+        [
+            "ConfigMap shop/d: unwanted",
+            "ConfigMap shop/a: /data/value \"theirs\" -> \"1\" and 0 more",
+            "ConfigMap shop/b: missing",
+            "ConfigMap shop/c: unknown: may not patch",
+        ]
+    );
+}
+
+#[test]
+fn explains_why_a_diff_is_unavailable() {
+    let mut world = World::new();
+    world.assign("main/web", Settings::default(), &[config("a", "1")]);
+    assert_eq!(
+        world.request_diff(1, "main/other").unwrap().unwrap_err(),
+        "the spoke has not received an assignment for bundle main/other yet"
+    );
+    world.agent.set_diff_policy(DiffPolicy::None);
+    assert!(world.request_diff(2, "main/web").unwrap().unwrap_err().contains("--ask none"));
+    world.restart();
+    world.connect();
+    world.agent.set_diff_policy(DiffPolicy::Diff);
+    assert!(world.request_diff(3, "main/web").unwrap().is_ok());
+}
+
+#[test]
+fn diff_ends_on_timeout_and_on_disconnect() {
+    let mut world = World::new();
+    world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
+    world.is_held = true;
+    assert_eq!(world.request_diff(1, "main/web"), None);
+    assert!(world.request_diff(2, "main/web").unwrap().unwrap_err().contains("another diff"));
+    world.advance(limits::LIVE_DIFF_MILLIS_MAX);
+    let diff = world.diff_response(1).unwrap().unwrap();
+    assert_eq!((diff.unchanged, diff.skipped), (0, 2));
+    assert_eq!(world.request_diff(3, "main/web"), None);
+    world.step(Event::Disconnected);
+    world.connect();
+    world.release();
+    assert_eq!(world.diff_response(3), None, "the request ended with its session");
+    assert_eq!(world.request_diff(4, "main/web").unwrap().unwrap().unchanged, 2);
+}
