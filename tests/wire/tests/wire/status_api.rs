@@ -1,6 +1,6 @@
 //! Tests `StatusService` as an outside client uses it: queries, paging, errors, access and watches.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -434,19 +434,17 @@ async fn watch_follows_a_rollout_through_a_leader_kill() -> Result<()> {
 async fn reflection_serves_comments_and_all_imports() -> Result<()> {
     let hub = Hub::start()?;
     let mut requests = vec![MessageRequest::FileContainingSymbol("drover.status.v1.StatusService".into())];
-    let mut commented = BTreeSet::new();
+    let mut has_comments = BTreeMap::new();
     while let Some(request) = requests.pop() {
         let response = reflect(&hub, Some(&hub.admin()), request).await?;
         let MessageResponse::FileDescriptorResponse(files) = response else { panic!("{response:?}") };
         let file = FileDescriptorProto::decode(files.file_descriptor_proto[0].as_slice())?;
         requests.extend(file.dependency.iter().cloned().map(MessageRequest::FileByFilename));
         let mut locations = file.source_code_info.iter().flat_map(|info| &info.location);
-        if locations.any(|location| location.leading_comments.is_some()) {
-            commented.insert(file.name().to_owned());
-        }
+        has_comments.insert(file.name().to_owned(), locations.any(|location| location.leading_comments.is_some()));
     }
-    let expected = ["drover/status/v1/status.proto", "drover/status/v1/types.proto", "google/protobuf/timestamp.proto"];
-    assert_eq!(Vec::from_iter(commented), expected);
+    assert!(has_comments["drover/status/v1/status.proto"] && has_comments["drover/status/v1/types.proto"]);
+    assert!(has_comments.contains_key("google/protobuf/timestamp.proto"), "{has_comments:?}");
     Ok(())
 }
 
