@@ -79,7 +79,7 @@ async fn roll_out(
     };
     let readers: Vec<_> = readers.into_iter().map(follow).collect();
     let ended = wait_reported(fleet, before.get("acks_total"), before.get("reports_total"))?;
-    let seen = log::of_commit(&fleet.hub, "saw a new head", &head)?;
+    let seen = log::of_commit(&fleet.hub, "fetched a new commit", &head)?;
     cost.until_healthy.push(ended.duration_since(seen)?);
     try_join_all(readers).await?.into_iter().try_for_each(|watch| watch.map(drop))?;
     cost.cpu.push(hub_cpu(&fleet.hub)? - cpu);
