@@ -34,6 +34,8 @@ clusters:
     objects: 4
     since: "2023-11-14T22:13:00.000Z"
   hold: null
+  labels:
+    tier: store
 - cluster: store-b
   connected: true
   generation: 7
@@ -61,4 +63,6 @@ clusters:
     objects: 4
     since: "2023-11-14T22:13:00.000Z"
   hold: null
+  labels:
+    tier: store
 recovery: null
