@@ -62,12 +62,8 @@ pub(super) fn action(
         Wanted::Unpin => RolloutAction::Unpin,
         Wanted::Unspecified => return Err(Status::invalid_argument("order is required")),
     };
-    let shown = match goal.is_empty() {
-        true => None,
-        false => {
-            Some(Digest(goal[..].try_into().map_err(|_| Status::invalid_argument("goal is not a SHA-256 digest"))?))
-        }
-    };
+    let shown = (!goal.is_empty()).then(|| goal[..].try_into().map(Digest)).transpose();
+    let shown = shown.map_err(|_| Status::invalid_argument("goal is not a SHA-256 digest"))?;
     let current = known.rollout.as_ref().map(|rollout| rollout.goal);
     let goal = match (&order, shown) {
         (RolloutAction::RollBack { .. }, Some(_)) if shown != current => {
