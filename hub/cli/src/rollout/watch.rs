@@ -144,7 +144,7 @@ impl Observation {
         let is_own = |rollout: &&Rollout| self.source.is_some() || rollout.commit.as_ref() == Some(&status.commit);
         let is_active =
             |rollout: &Rollout| matches!(rollout.status_or_state(), "running" | "paused" | "awaiting_approval");
-        // An operator's `skip` leaves clusters without the commit for good.
+        // Clusters that an operator skipped do not get this commit from the rollout.
         let has_ended_without_some = |rollout: &Rollout| {
             rollout.status_or_state() == "incomplete" && status.deployments_ready > 0 && self.source.is_some()
         };
