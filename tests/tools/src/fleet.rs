@@ -431,12 +431,12 @@ impl Fleet {
     }
 }
 
-/// Whether every connected cluster in `status` runs the commit and is Applied and Healthy.
+/// Whether the commit is fully rendered, and every connected cluster in `status` runs it and is Applied and Healthy.
 #[must_use]
 pub fn is_settled(status: &Json, commit: &str) -> bool {
     let clusters = status["clusters"].as_array().map(Vec::as_slice).unwrap_or_default();
     let connected: Vec<&Json> = clusters.iter().filter(|one| one["connected"] == true).collect();
-    status["sources"].as_array().is_some_and(|all| all.iter().all(|one| one["commit"] == commit))
+    status["sources"].as_array().is_some_and(|all| all.iter().all(|one| one["commit"] == commit && !is_rendering(one)))
         && !connected.is_empty()
         && connected.iter().all(|cluster| {
             cluster["bundles"].as_array().is_some_and(|bundles| {
@@ -448,6 +448,11 @@ pub fn is_settled(status: &Json, commit: &str) -> bool {
                 })
             })
         })
+}
+
+/// A new bundle whose rendering is slow appears in no cluster yet, only as a defect of its source.
+fn is_rendering(source: &Json) -> bool {
+    source["defects"].to_string().contains("is still being rendered")
 }
 
 /// Finds one bundle of one cluster in `status`.
