@@ -8,11 +8,12 @@ use serde_json::Value as Json;
 
 use crate::tree;
 
-/// From the bottom: shared types, I/O-free logic, I/O adapters, binaries.
+/// From the bottom: shared types, I/O-free logic, I/O adapters, the web listener, binaries.
 const LAYERS: &[&[&str]] = &[
     &["proto-model"],
     &["hub-core", "proto-wire", "spoke-core"],
-    &["hub-git", "hub-render", "hub-store", "hub-raft", "spoke-kube", "spoke-memory"],
+    &["hub-git", "hub-render", "hub-store", "hub-raft", "hub-console", "spoke-kube", "spoke-memory"],
+    &["hub-web"],
     &["hub-server", "hub-cli", "spoke-agent"],
 ];
 /// Test crates may use every layer.
