@@ -328,6 +328,24 @@ tests:
 
 - interval: 1m
   input_series:
+  - {series: 'drover_hub_bundle_rollout{job="drover-hub", instance="a", bundle="main/web", state="blocked"}', values: 1x32 stale}
+  - {series: 'drover_hub_bundle_rollout{job="drover-hub", instance="a", bundle="main/db", state="blocked"}', values: 1x40}
+  - {series: 'drover_hub_bundle_holds{job="drover-hub", instance="a", bundle="main/db", hold="guard"}', values: 1x40}
+  - {series: 'drover_hub_ready{job="drover-hub", instance="a"}', values: 1x40}
+  alert_rule_test:
+  - {alertname: DroverRolloutBlocked, eval_time: 29m, exp_alerts: []}
+  - alertname: DroverRolloutBlocked
+    eval_time: 31m
+    exp_alerts:
+    - exp_labels: {job: drover-hub, bundle: main/web, severity: warning}
+      exp_annotations:
+        summary: The rollout of main/web is blocked
+        description: >-
+          A metric gate has no data, or the bundle has an error in Git. Run `drover rollout describe main/web`.
+  - {alertname: DroverRolloutBlocked, eval_time: 35m, exp_alerts: []}
+
+- interval: 1m
+  input_series:
   - {series: 'drover_hub_bundle_holds{job="drover-hub", instance="a", bundle="main/web", hold="guard"}', values: 0x1 2x7 0x5}
   - {series: 'drover_hub_bundle_holds{job="drover-hub", instance="b", bundle="main/web", hold="guard"}', values: 0x1 2x7 0x5}
   - {series: 'drover_hub_bundle_holds{job="drover-hub", instance="c", bundle="main/web", hold="guard"}', values: 9x15}

@@ -174,6 +174,18 @@ groups:
       description: >-
         Review `drover rollout describe {{ $labels.bundle }}`, then run `drover rollout approve {{ $labels.bundle }}`.
 
+  - alert: DroverRolloutBlocked
+    expr: >-
+      max by (job, bundle) (drover_hub_bundle_rollout{state="blocked"}
+      and on (job, instance) drover_hub_ready == 1) > 0
+      unless on (job, bundle) drover_hub_bundle_holds{hold="guard"} > 0
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: The rollout of {{ $labels.bundle }} is blocked
+      description: >-
+        A metric gate has no data, or the bundle has an error in Git. Run `drover rollout describe {{ $labels.bundle }}`.
+
   - alert: DroverDeletionsBlocked
     expr: >-
       max by (job, bundle) (drover_hub_bundle_holds{hold="guard"}

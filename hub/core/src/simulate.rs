@@ -1,7 +1,7 @@
 //! Dry-runs a rollout in virtual time, with the hub's own planner.
 //!
 //! Every cluster starts Applied and Healthy on placeholder content. An updated cluster reports Healthy after a short
-//! delay, unless it is configured to fail or to be offline. Approvals are granted immediately.
+//! delay, unless it is configured to fail or to be offline. Approvals are granted immediately, and metric gates pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -136,6 +136,9 @@ impl Simulation {
         let before = Pair { variant: placeholder_variant(), variables: Variables::default().digest() };
         scenario.facts.add_variant(before.variant, VariantMeta::new(&Settings::default(), Vec::new()));
         scenario.facts.add_variables(before.variables, Arc::new(Variables::default()));
+        for change in scenario.bundles.values_mut() {
+            Arc::make_mut(&mut change.policy).waves.iter_mut().for_each(|wave| wave.metrics.clear());
+        }
         let offline =
             scenario.clusters.iter().filter(|(_, site)| site.is_offline).map(|(name, _)| name.clone()).collect();
         let mut simulation = Self {

@@ -54,6 +54,20 @@ pub async fn is_descendant(dir: &Path, old: &str, new: &str) -> Result<bool, Rea
     .await
 }
 
+/// The commits that `new` adds to `old`, without `new` itself, oldest first. Only first parents are followed, because
+/// the branch never pointed to the others. At most the newest `max`.
+pub async fn commits_between(dir: &Path, old: &str, new: &str, max: usize) -> Result<Vec<String>, ReadError> {
+    let (old, new) = (old.to_owned(), new.to_owned());
+    on_mirror(dir.to_owned(), move |repository| {
+        let walk = repository.rev_walk([parse(&new)?]).first_parent_only().with_hidden([parse(&old)?]);
+        let list = || -> gix::Result<Vec<String>> {
+            walk.all()?.skip(1).take(max).map(|commit| Ok(commit?.id.to_string())).collect()
+        };
+        Ok(list().map_err(|error| corrupt(&new, &error))?.into_iter().rev().collect())
+    })
+    .await
+}
+
 /// Reads a commit's author, time and subject from the mirror.
 pub async fn commit_info(dir: &Path, commit: &str) -> Result<CommitInfo, ReadError> {
     let commit = commit.to_owned();

@@ -40,7 +40,7 @@ pub use child::{CHILD_ARG, child_main, child_run};
 pub use credentials::{WEBHOOK, access, credentials_folder};
 pub use error::{FetchError, ReadError, SignatureError};
 pub use fetcher::{Fetcher, fetch};
-pub use history::{CommitInfo, commit_info, is_descendant, resolve};
+pub use history::{CommitInfo, commit_info, commits_between, is_descendant, resolve};
 pub use read::{Tree, fill, read, sizes};
 pub use schedule::{Failure, Locality, Schedule};
 pub use source::{Fetched, Signers, Source, host, locality};

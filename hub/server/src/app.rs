@@ -32,7 +32,7 @@ use crate::api::status::{FleetQueries, HistoryQueries, ObjectQueries, RolloutQue
 use crate::api::{self, ControlService, EnrollService, LiveDiffs, PeerService, SyncService, WebhookServer, auth};
 use crate::args::Run;
 use crate::identity::{Authority, Identity, hosts};
-use crate::leader::{LeaderHandle, LeaderLoop, MembershipManager};
+use crate::leader::{LeaderHandle, LeaderLoop, MembershipManager, MetricGates};
 use crate::metrics::Metrics;
 use crate::rendering::RenderService;
 use crate::replicas::{BodySync, HistorySync, PeerConnections, Replicas, StatusSync, consistency};
@@ -208,6 +208,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     tasks.extend(hub.spawn_tasks(&services));
     tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
     tasks.push(tokio::spawn(hub.history_sync().run()));
+    tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
@@ -301,6 +302,11 @@ impl Hub {
         let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
         let body_sync = BodySync::new(bodies, replicas.clone(), metrics, stop.clone());
         Services { spokes, sources, body_sync, status_sync: StatusSync::new(status, replicas, stop) }
+    }
+
+    fn metric_gates(&self, args: &Run) -> MetricGates {
+        let Self { replicas, status, leader, .. } = self.clone();
+        MetricGates { log: replicas.log(), status, leader, credentials_dir: args.credentials_dir.clone() }
     }
 
     fn history_sync(&self) -> HistorySync {

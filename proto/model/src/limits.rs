@@ -243,6 +243,8 @@ pub const OBSERVATIONS_PER_ENTRY_MAX: usize = 4_096;
 pub const RELEASES_KEPT: usize = 20;
 /// Heads remembered per source, so that a bundle's status can name the commit that it runs.
 pub const HEADS_KEPT: usize = 50;
+/// Commits remembered per source that were never its head, because a later one arrived before the next fetch.
+pub const SKIPPED_COMMITS_KEPT: usize = 200;
 /// Entries after which a snapshot is built.
 pub const SNAPSHOT_ENTRIES: u64 = 5_000;
 /// Log entries retained after a snapshot covers them.

@@ -58,6 +58,11 @@ impl Prometheus {
         bail!("the chosen port was taken by another process {TRIES} times")
     }
 
+    #[must_use]
+    pub fn url(&self) -> &str {
+        &self.origin
+    }
+
     /// The labels of each series that an instant query returns.
     pub fn query(&self, query: &str) -> Result<Vec<Json>> {
         let url = Url::parse_with_params(&format!("{}/api/v1/query", self.origin), [("query", query)])?;

@@ -121,6 +121,9 @@ pub struct Wave {
     /// Number of such clusters that are not listed.
     #[serde(rename = "troubles_more")]
     pub issues_more: u64,
+    /// Why a metric gate holds or failed the wave; absent otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metric_gate: Option<String>,
 }
 
 /// A cluster that has failed or is not healthy on the release yet.
@@ -322,6 +325,7 @@ impl From<control::Wave> for Wave {
             approved: wave.approved.map(Into::into),
             issues: wave.troubles.into_iter().map(Into::into).collect(),
             issues_more: wave.troubles_more,
+            metric_gate: non_empty(&wave.metric_gate),
         }
     }
 }

@@ -195,10 +195,9 @@ fn cause_note(rollout: &Rollout) -> Option<String> {
 fn stop_notes(rollout: &Rollout) -> Vec<String> {
     let (bundle, mut notes) = (&rollout.bundle, Vec::new());
     if let Some(wave) = &rollout.failed_wave {
-        notes.push(format!(
-            "Wave {wave:?} failed: too many of its clusters did not become healthy. Push a fix, or run \
-             `drover rollback {bundle}`."
-        ));
+        let gate = rollout.waves.iter().find_map(|wave| wave.metric_gate.as_deref());
+        let cause = gate.unwrap_or("too many of its clusters did not become healthy");
+        notes.push(format!("Wave {wave:?} failed: {cause}. Push a fix, or run `drover rollback {bundle}`."));
         notes.push(format!(
             "`drover rollout retry {bundle}` gives the failed clusters more time. `drover rollout resume {bundle}` \
              ignores them and deploys the failing release to more clusters."
@@ -289,6 +288,7 @@ fn bar(wave: &Wave) -> String {
 fn row(wave: &Wave) -> Vec<Cell> {
     let number = |count: u64, tone| if count > 0 { Cell::new(count.to_string(), tone) } else { Cell::or_dash(None) };
     let note = match &*wave.state {
+        "soaks" if wave.metric_gate.is_some() => "waiting for metrics".into(),
         "soaks" => format!("{} left", format_duration(wave.soaks_secs)),
         "approval" => "run `drover rollout approve`".into(),
         "under way" if wave.held > 0 => format!("{} blocked by the deletion guard", wave.held),

@@ -87,6 +87,9 @@ impl EventList<'_> {
                 self.push(new, &format!("started {}", wave_name(new, group)), None);
             }
         }
+        if let Some(reason) = new.gate_without_data().filter(|_| old.and_then(Rollout::gate_without_data).is_none()) {
+            self.push(new, &format!("is held because {reason}"), None);
+        }
         if old.map_or(!new.failed.is_empty(), |old| !new.failed.0.is_subset(&old.failed.0)) {
             let failed = self.fleet.rollout_record(bundle, new, 0).failed;
             self.clusters_failed(old, new, &failed);
@@ -109,9 +112,7 @@ impl EventList<'_> {
         match new {
             _ if old == new => {}
             State::Running => self.push(rollout, "resumed", None),
-            State::Failed(group) => {
-                self.push(rollout, &format!("failed: {} exceeded its failure budget", wave_name(rollout, group)), None);
-            }
+            State::Failed(group) => self.push(rollout, &format!("failed in {}", wave_name(rollout, group)), None),
             State::Paused(by) => self.push(rollout, "was paused", Some(by)),
             State::Aborted(by) if by.reason == stored_text::REPEATS_FAILED_CONTENT => {
                 self.push(rollout, "was aborted because its content failed or was aborted before", None);

@@ -137,7 +137,7 @@ fn keeps_a_failure_that_is_rolled_back_in_the_same_entry() {
     let mut log = canary();
     let expected = [
         "Rollout 1 failed in cluster a: Pending",
-        "Rollout 1 failed: wave \"canary\" exceeded its failure budget",
+        "Rollout 1 failed in wave \"canary\"",
         "Rollout 1 was rolled back",
         "Rollback 2 started",
     ];

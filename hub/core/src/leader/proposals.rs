@@ -235,6 +235,9 @@ impl ProposalQueue {
             },
             // A cluster that enrolls after a recovery has not resynchronized yet.
             Some(Command::Enrol { .. }) if fleet.was_recovered() => self.all_dirty = true,
+            Some(Command::MetricGate(result)) => {
+                self.dirty.insert(result.bundle.clone());
+            }
             Some(Command::SpokeRules { .. }) => self.all_dirty = true,
             // Removing a cluster also removes its deletions from the guard's counts.
             Some(Command::Declare { .. } | Command::Left { .. } | Command::Recount(_)) => self.all_dirty = true,

@@ -225,7 +225,7 @@ impl<'a> Evaluator<'a> {
         if !self.is_tried(at) && !(members & &rollout.deferred.0).is_subset(&rollout.skipped.0) {
             return None;
         }
-        if self.soaks_until(members).is_some_and(|end| end > inputs.now_millis) {
+        if self.soaks_until(members).is_some_and(|end| end > inputs.now_millis) || rollout.awaits_gates() {
             return None;
         }
         // Wait for briefly disconnected clusters: they either reconnect and report, or soon count as offline.
@@ -374,7 +374,7 @@ pub enum WaveState {
     Approval,
     /// Some members are not updated or not healthy yet.
     InProgress,
-    /// All members are healthy, and the soak ends at this fleet time.
+    /// All members are healthy, and the soak ends at this fleet time unless metric gates prolong it.
     Soaking(u64),
     /// The rollout failed, or was paused or aborted, in this group.
     Stopped,
@@ -401,7 +401,8 @@ pub fn wave_state(rollout: &Rollout, inputs: &RolloutInputs<'_>, group: &WaveGro
         return (WaveState::Approval, slots);
     }
     let are_healthy = evaluator.pending(members).is_empty() && evaluator.in_flight(members) == 0;
-    let soaks = evaluator.soaks_until(members).filter(|at| are_healthy && *at > inputs.now_millis);
+    let is_soaking = |end: &u64| are_healthy && (*end > inputs.now_millis || rollout.awaits_gates());
+    let soaks = evaluator.soaks_until(members).filter(is_soaking);
     (soaks.map_or(WaveState::InProgress, WaveState::Soaking), slots)
 }
 
@@ -473,7 +474,7 @@ pub fn wait_reason(rollout: &Rollout, inputs: &RolloutInputs<'_>, cluster: u32) 
         return Some(WaitReason::Impaired);
     }
     if !is_current && !rollout.has_passed(group) {
-        let are_healthy = evaluator.in_flight(&rollout.members.0) == 0;
+        let are_healthy = evaluator.in_flight(&rollout.members.0) == 0 && rollout.gate_without_data().is_none();
         let soaks_until_millis =
             evaluator.soaks_until(&rollout.members.0).filter(|at| are_healthy && *at > inputs.now_millis);
         let awaits_approval = rollout.current.as_ref().is_some_and(|at| rollout.needs_approval(at));

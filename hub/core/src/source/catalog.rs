@@ -10,6 +10,7 @@ mod amount;
 mod cycles;
 mod document;
 mod guard;
+mod metric_spec;
 mod parse;
 mod permissions;
 mod policy_spec;
@@ -116,6 +117,14 @@ impl Catalog {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(bytes)
+    }
+
+    /// Whether it uses declarations that replicas below level 5 can neither read nor honour.
+    #[must_use]
+    pub fn needs_level_5(&self) -> bool {
+        let mut permissions = self.may.iter().chain(self.sources.values().map(|source| &source.spec.may));
+        self.policies.values().any(|policy| policy.spec.prometheus.is_some())
+            || permissions.any(|may| !may.prometheus.is_empty())
     }
 
     /// Whether the source's bundles may target a cluster with these labels.

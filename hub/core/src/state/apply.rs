@@ -119,6 +119,8 @@ impl Fleet {
                 self.set_spoke_rules(cluster, SessionId { incarnation: *incarnation, number: *session }, *apply_rules)?;
             }
             Command::Pass(millis) => self.clock_millis += millis,
+            Command::MetricGate(result) => self.record_gate_result(result),
+            Command::Skipped { source, head, commits } => self.record_skipped(source, head, commits)?,
         }
         Ok(CommandOutput::Done)
     }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
+use crate::state::GateResult;
 use crate::state::rollout::Step;
 
 mod operator;
@@ -181,6 +182,14 @@ pub enum Command {
         session: u64,
         /// The newest apply rules that the spoke supports.
         apply_rules: u32,
+    },
+    /// Records a changed verdict of a wave's metric gates. From level 5.
+    MetricGate(GateResult),
+    /// Records the commits between the accepted head and a newly fetched `head`, oldest first. From level 5.
+    Skipped {
+        source: String,
+        head: String,
+        commits: Vec<String>,
     },
 }
 

@@ -20,6 +20,7 @@ mod history;
 mod identities;
 mod intern;
 mod level;
+mod metric_gate;
 mod moves;
 mod operator;
 mod recovery;
@@ -49,6 +50,7 @@ pub use history::{FAILED_NAMED_MAX, FailedCluster, Release, RolloutRecord, WaveR
 pub use identities::Identities;
 pub use intern::Interner;
 pub use level::{next_common_level, unsupported_level};
+pub use metric_gate::{GateResult, GateVerdict};
 pub use moves::{held, held_digest};
 pub use recovery::Recovery;
 pub use replica_tokens::ReplicaToken;
@@ -67,6 +69,8 @@ const FIRST_LEVEL: u32 = 3;
 pub const ROLLOUT_LEVEL: u32 = 3;
 /// The first level at which the apply rules of each spoke are stored.
 pub const SPOKE_RULES_LEVEL: u32 = 4;
+/// The first level that records skipped commits, and at which repeating a rollback changes nothing.
+pub const SKIPPED_COMMITS_LEVEL: u32 = 5;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -137,6 +141,9 @@ pub struct Source {
     pub head: Option<Head>,
     /// Recently accepted commits, oldest first.
     pub heads: Vector<String>,
+    /// Recent commits that were never the head, oldest first, each with the fetched commit that includes it.
+    #[serde(default, skip_serializing_if = "Vector::is_empty")]
+    pub skipped: Vector<(String, String)>,
     pub rewind: Option<Rewind>,
     /// The epoch of the last publish.
     #[serde(default)]

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::state::stored_text::wave_title as title;
 
 use crate::source::catalog::spec::{Approval, RolloutPolicySpec};
+use crate::state::GateVerdict;
 use crate::state::command::{Bits, Observed};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -32,7 +33,7 @@ pub struct Rollout {
     /// The commit that requested it; empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub commit: String,
-    /// A copy of the policy. Edits take effect with the next rollout.
+    /// A copy of the policy. Edits take effect with the next rollout, except those of metric gates.
     pub policy: RolloutPolicySpec,
     /// `None` before the first wave and after the last.
     #[serde(rename = "at")]
@@ -97,6 +98,9 @@ pub struct Rollout {
     pub ended_unix_millis: u64,
     /// The wall-clock time of the entry being applied.
     pub at_unix_millis: u64,
+    /// The verdict of the current group's metric gates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gate: Option<GateVerdict>,
 }
 
 /// One group of a wave. A wave without `groupBy` has a single, unnamed group. Groups roll out in the order of `Ord`.
@@ -113,7 +117,7 @@ pub struct WaveGroup {
 pub enum State {
     #[default]
     Running,
-    /// This group exceeded its failure budget.
+    /// This group exceeded its failure budget, or failed a metric gate.
     Failed(WaveGroup),
     Paused(Attribution),
     Aborted(Attribution),
@@ -194,6 +198,7 @@ impl Rollout {
             left: Vec::new(),
             ended_unix_millis: 0,
             at_unix_millis: 0,
+            gate: None,
         }
     }
 
@@ -248,6 +253,7 @@ impl Rollout {
                 self.members = members.clone();
                 self.soak_start = now_millis;
                 self.healthy_since.clear();
+                self.gate = None;
             }
             Step::Members(members) => {
                 // A cluster that changes groups soaks as long as the others in its new group.
@@ -285,6 +291,7 @@ impl Rollout {
                 self.ended_unix_millis = self.at_unix_millis;
                 self.current = None;
                 self.members = Bits::default();
+                self.gate = None;
                 self.healthy_since.clear();
             }
         }

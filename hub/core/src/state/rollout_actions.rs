@@ -115,7 +115,13 @@ impl Fleet {
         }
         let goal: OrdMap<u32, u32> =
             goal.into_iter().map(|(cluster, pair)| (cluster, self.pairs.intern(pair))).collect();
-        self.start_rollback(&mut bundle, goal);
+        let is_unstopped = |one: &Arc<Rollout>| one.is_rollback && matches!(one.state, State::Running | State::Done);
+        let is_repeated = bundle.pinned.as_ref().is_some_and(|(pinned, _)| *pinned == to)
+            && bundle.rollout.as_ref().is_some_and(is_unstopped)
+            && bundle.goal == goal;
+        if !is_repeated || self.level < super::SKIPPED_COMMITS_LEVEL {
+            self.start_rollback(&mut bundle, goal);
+        }
         bundle.pinned = Some((to, by));
         self.bundles.insert(name.into(), Arc::new(bundle));
         Ok(stored_text::rolled_back(name, to, &release.commit))
@@ -217,6 +223,9 @@ impl Rollout {
     fn restart_deadlines(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
         self.failed.0 -= clusters;
         self.accepted_failures.0 -= clusters;
+        if !clusters.is_disjoint(&self.members.0) {
+            self.gate = None;
+        }
         let has_goal = clusters & &self.moved.0;
         self.retried.0 |= &has_goal;
         self.unhealthy.extend(has_goal.iter().map(|cluster| (cluster, now_millis)));

@@ -37,6 +37,16 @@ impl Fleet {
         self.sources.remove(source).map(drop).ok_or_else(|| Refused::unknown("source", source))
     }
 
+    pub(super) fn record_skipped(&mut self, source: &str, head: &str, commits: &[String]) -> Result<(), Refused> {
+        let known = self.sources.get_mut(source).ok_or_else(|| Refused::unknown("source", source))?;
+        known.skipped.retain(|(commit, _)| !commits.contains(commit));
+        known.skipped.extend(commits.iter().map(|commit| (commit.clone(), head.to_owned())));
+        while known.skipped.len() > limits::SKIPPED_COMMITS_KEPT {
+            known.skipped.pop_front();
+        }
+        Ok(())
+    }
+
     pub(super) fn hold_rewind(&mut self, source: &str, commit: &str) -> Result<(), Refused> {
         let at = self.at_unix_millis;
         let known = self.sources.get_mut(source).ok_or_else(|| Refused::unknown("source", source))?;

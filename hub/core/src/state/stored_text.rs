@@ -256,3 +256,9 @@ pub(super) fn wave_approved(wave: u32) -> String {
 pub(super) fn cluster_skipped(cluster: &str) -> String {
     format!("leaves {cluster} out of this rollout")
 }
+
+pub(crate) const FAILED_WHILE_HEALTHY: &str = "Healthy, but ";
+
+pub(super) fn failed_by_metric_gate(reason: &str) -> String {
+    format!("{FAILED_WHILE_HEALTHY}{reason}")
+}

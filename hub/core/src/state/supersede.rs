@@ -83,6 +83,7 @@ impl Fleet {
                 self.begin_rollout(&mut bundle, commit);
             }
         }
+        bundle.update_metric_gates();
         self.bundles.insert(name.into(), Arc::new(bundle));
     }
 

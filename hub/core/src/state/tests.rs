@@ -22,6 +22,7 @@ mod corruption;
 mod goal_changes;
 mod handover;
 mod known_pitfalls;
+mod metric_gates;
 mod proposal_queue;
 mod recovery;
 mod rollout;

@@ -82,7 +82,7 @@ pub fn commit_status(
     read_defects: impl Fn(&Digest) -> Option<HeadDefects>,
     query: &CommitQuery,
 ) -> Result<CommitStatus, CommitQueryError> {
-    let Some((origin, commit)) = find_commit(fleet, &query.commit)? else {
+    let Some(Found { origin, asked, commit }) = find_commit(fleet, &query.commit)? else {
         return Ok(CommitStatus { message: describe_unknown(fleet, replica), ..CommitStatus::default() });
     };
     let scope = Scope::new(fleet, replica, availability(fleet, replica), select_clusters(fleet, &query.selector));
@@ -112,11 +112,20 @@ pub fn commit_status(
     }
     findings.check_names(origin, &query.bundles)?;
     let status = findings.conclude(fleet, &scope, query.max_offline);
-    Ok(CommitStatus { source: origin.to_owned(), commit: commit.to_owned(), ..status })
+    Ok(CommitStatus { source: origin.to_owned(), commit: asked.to_owned(), ..status })
 }
 
-/// The first source that accepted or holds a commit with this prefix, and the commit's full id.
-fn find_commit<'a>(fleet: &'a Fleet, text: &str) -> Result<Option<(&'a str, &'a str)>, CommitQueryError> {
+struct Found<'a> {
+    /// The first source that has the commit.
+    origin: &'a str,
+    /// The commit's full id.
+    asked: &'a str,
+    /// The same, or for a commit that was never a head, the head that first included it.
+    commit: &'a str,
+}
+
+/// Finds a commit by a prefix among those that a source accepted, holds or skipped.
+fn find_commit<'a>(fleet: &'a Fleet, text: &str) -> Result<Option<Found<'a>>, CommitQueryError> {
     if !(7..=64).contains(&text.len()) || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         let shown: String = text.chars().take(70).collect();
         return Err(CommitQueryError::Invalid(format!(
@@ -126,11 +135,15 @@ fn find_commit<'a>(fleet: &'a Fleet, text: &str) -> Result<Option<(&'a str, &'a 
     let prefix = text.to_ascii_lowercase();
     let all = fleet.sources.iter().flat_map(|(name, source)| {
         let commits = source.heads.iter().chain(source.rewind.iter().map(|rewind| &rewind.commit));
-        commits.map(move |commit| (name.as_str(), commit.as_str()))
+        commits.map(move |commit| Found { origin: name, asked: commit, commit })
     });
-    let mut matching = all.filter(|(_, commit)| commit.starts_with(&prefix));
+    let skipped = fleet.sources.iter().flat_map(|(name, source)| {
+        let accepted = source.skipped.iter().filter(|(_, head)| source.heads.contains(head));
+        accepted.map(move |(asked, commit)| Found { origin: name, asked, commit })
+    });
+    let mut matching = all.chain(skipped).filter(|found| found.asked.starts_with(&prefix));
     let Some(first) = matching.next() else { return Ok(None) };
-    match matching.find(|(_, commit)| *commit != first.1) {
+    match matching.find(|found| found.asked != first.asked) {
         Some(_) => Err(CommitQueryError::Invalid(format!("{text} matches several commits; give more digits"))),
         None => Ok(Some(first)),
     }

@@ -9,7 +9,7 @@ use super::StatusSource;
 use super::rollout_holds::{RolloutHolds, with_readable_state};
 use crate::planner::rollout::{self, RolloutInputs, WaveState};
 use crate::state::rollout::{Attribution, Rollout, State, WaveGroup, title};
-use crate::state::{Bundle, Fleet, RolloutRecord};
+use crate::state::{Bundle, Fleet, RolloutRecord, stored_text};
 
 /// The maximum number of problem clusters named per wave; the rest are only counted.
 const NAMED_MAX: usize = 20;
@@ -58,6 +58,8 @@ pub struct WaveView {
     pub approved: Option<Attribution>,
     pub problems: Vec<ClusterProblem>,
     pub problems_more: u64,
+    /// Why the wave's metric gates hold or failed it.
+    pub metric_gate: Option<String>,
 }
 
 /// A cluster that failed, is not healthy yet, or blocks its wave.
@@ -173,6 +175,9 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             approved: rollout.approved.get(&group.wave).cloned(),
             problems: problems.iter().take(NAMED_MAX).filter_map(|at| self.problem(*at, &awaited, inputs)).collect(),
             problems_more: problems.len().saturating_sub(NAMED_MAX) as u64,
+            metric_gate: (rollout.gate_without_data().or(rollout.gate_failure()))
+                .filter(|_| rollout.current.as_ref() == Some(group))
+                .map(str::to_owned),
         }
     }
 
@@ -200,7 +205,9 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             return format!("suspended until {}", time::utc(one.until_unix_millis));
         }
         if self.bundle.is_settled(cluster) {
-            return "healthy again".into();
+            let stored = self.rollout.failed_messages.get(&cluster);
+            let by_gate = stored.filter(|message| message.starts_with(stored_text::FAILED_WHILE_HEALTHY));
+            return by_gate.cloned().unwrap_or_else(|| "healthy again".into());
         }
         self.bundle.status_message(cluster, self.memory.report(name, self.name).as_deref())
     }

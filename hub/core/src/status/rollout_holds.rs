@@ -380,7 +380,10 @@ fn describe_wait(bundle: &str, rollout: &Rollout, wait: &WaitReason, now_millis:
                     )
                 }
                 None if *awaits_approval => approval_hint(bundle, rollout),
-                None => "is running".into(),
+                None => match rollout.gate_without_data() {
+                    Some(reason) => format!("is held because {reason}"),
+                    None => "is running".into(),
+                },
             };
             (HoldKind::Wave, format!("waiting for {}; {before} {progress}", wave_label(policy, group)))
         }
@@ -401,7 +404,8 @@ fn describe_wait(bundle: &str, rollout: &Rollout, wait: &WaitReason, now_millis:
                 "push a fix or run `drover rollback {bundle}` (`drover rollout resume {bundle}` would deploy \
                      the failing release to more clusters)"
             );
-            (HoldKind::Failed, format!("too many clusters failed in {name}; {next}"))
+            let cause = rollout.gate_failure().unwrap_or("too many clusters failed");
+            (HoldKind::Failed, format!("{cause} in {name}; {next}"))
         }
         WaitReason::Paused(by) => (HoldKind::Paused, format!("the rollout was paused {}", attributed_to(by))),
         WaitReason::Aborted(by) => (HoldKind::Aborted, format!("the rollout was aborted {}", attributed_to(by))),

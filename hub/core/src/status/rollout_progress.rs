@@ -116,8 +116,20 @@ pub(super) fn describe_soak(rollout: &Rollout, now_millis: u64) -> Option<String
     let secs = rollout.policy.waves.get(group.wave as usize)?.soak.secs;
     let has_updated = !rollout.members.0.is_disjoint(&rollout.moved.0);
     let is_soaking = has_updated && !rollout.skips_gates() && rollout.in_flight() == 0;
-    (is_soaking && secs > 0 && now_millis < rollout.soak_start + secs * 1_000)
-        .then(|| format!("{} is soaking for {}", wave_label(&rollout.policy, group), time::format_duration(secs)))
+    let wave = wave_label(&rollout.policy, group);
+    if let Some(hold) = describe_gate_hold(rollout) {
+        Some(hold)
+    } else if is_soaking && secs > 0 && now_millis < rollout.soak_end() {
+        Some(format!("{wave} is soaking for {}", time::format_duration(secs)))
+    } else {
+        (is_soaking && rollout.awaits_gates()).then(|| format!("{wave} is waiting for its metric gates to pass"))
+    }
+}
+
+/// Set while the current wave's metric gates have no data.
+pub(super) fn describe_gate_hold(rollout: &Rollout) -> Option<String> {
+    let reason = rollout.gate_without_data()?;
+    Some(format!("{} is held because {reason}", wave_label(&rollout.policy, rollout.current.as_ref()?)))
 }
 
 /// Whether every cluster that the current wave waits for is assigned its goal.

@@ -1,7 +1,7 @@
 //! The state of each bundle's current rollout and its cause, without computing waves.
 
 use super::rollout_progress::{
-    Availability, Progress, count_clusters, describe_clusters, describe_soak, is_wave_assigned,
+    Availability, Progress, count_clusters, describe_clusters, describe_gate_hold, describe_soak, is_wave_assigned,
 };
 use super::rollout_stop::{active_rollout, attributed_to, stop};
 use super::{Defect, StatusSource, defects};
@@ -20,7 +20,7 @@ pub enum RolloutState {
     Failed,
     RolledBack,
     Aborted,
-    /// Blocked by the deletion guard or by an error in Git.
+    /// Blocked by the deletion guard, an error in Git, or a metric gate without data.
     Blocked,
     Paused,
     AwaitingApproval,
@@ -192,6 +192,10 @@ pub(super) fn operator_wait(name: &str, bundle: &Bundle) -> Option<(RolloutState
         let clusters = count_clusters(bundle.held.len() as u64);
         let next = format!("review the deletions, then run `drover rollout approve {name} --deletions`");
         return Some((RolloutState::Blocked, format!("the deletion guard holds {clusters}; {next}")));
+    }
+    if let Some(hold) = rollout.and_then(describe_gate_hold) {
+        let next = format!("fix the query in Git, or skip the gates with `drover rollout expedite {name}`");
+        return Some((RolloutState::Blocked, format!("{hold}; if that lasts, {next}")));
     }
     let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
     let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);

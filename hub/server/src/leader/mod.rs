@@ -6,6 +6,7 @@
 mod forward;
 mod handle;
 mod membership;
+mod metric_gates;
 mod monitor;
 mod publisher;
 mod relay;
@@ -29,6 +30,7 @@ use term::LeaderTerm;
 
 pub(crate) use handle::{CommandError, CommandOutput, LeaderHandle};
 pub(crate) use membership::MembershipManager;
+pub(crate) use metric_gates::MetricGates;
 pub(crate) use publisher::{PreparedCommit, RenderRequest, assignable};
 
 type Responder = oneshot::Sender<Result<CommandOutput, CommandError>>;

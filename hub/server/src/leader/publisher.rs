@@ -53,6 +53,9 @@ pub(crate) struct RenderRequest {
     pub(crate) inputs: Arc<Vec<RenderInput>>,
 }
 
+/// See [`Catalog::needs_level_5`].
+const DECLARATIONS_LEVEL: u32 = 5;
+
 /// Keeps a command far below the size limit of an entry.
 const RENDERINGS_PER_COMMAND: usize = 400;
 const _: () = assert!(RENDERINGS_PER_COMMAND * 2 * 40 < limits::ENTRY_BYTES_MAX);
@@ -66,6 +69,8 @@ pub(super) struct Publisher {
     dirty: BTreeSet<String>,
     /// Sources whose commit could not be published and will be retried.
     failed: BTreeSet<String>,
+    /// Sources whose commit uses declarations that not all replicas support yet.
+    awaiting_level: BTreeSet<String>,
     /// The source served last, for round-robin order.
     last_served: String,
     /// The clusters for which goals were last computed.
@@ -96,6 +101,7 @@ impl Publisher {
             heads: BTreeMap::new(),
             dirty: BTreeSet::new(),
             failed: BTreeSet::new(),
+            awaiting_level: BTreeSet::new(),
             last_served: String::new(),
             clusters: OrdMap::new(),
             in_flight: None,
@@ -132,6 +138,7 @@ impl Publisher {
         self.last.remove(source);
         self.dirty.remove(source);
         self.failed.remove(source);
+        self.awaiting_level.remove(source);
         self.metrics.forget(source);
     }
 
@@ -145,6 +152,9 @@ impl Publisher {
             return Ok(None);
         }
         self.track_clusters(&state.fleet().clusters);
+        if state.fleet().level >= DECLARATIONS_LEVEL {
+            self.dirty.append(&mut self.awaiting_level);
+        }
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
             self.last_served.clone_from(&source);
@@ -159,7 +169,8 @@ impl Publisher {
     /// The next dirty source. Others wait for the root, because without its cluster declarations they would get wrong
     /// variables.
     fn ready(&self) -> Option<String> {
-        let is_ready = |source: &&String| *source == ROOT_SOURCE || self.heads.contains_key(ROOT_SOURCE);
+        let has_root = self.heads.contains_key(ROOT_SOURCE) && !self.awaiting_level.contains(ROOT_SOURCE);
+        let is_ready = |source: &&String| *source == ROOT_SOURCE || has_root;
         round_robin(&self.dirty, &self.last_served).find(is_ready).cloned()
     }
 
@@ -169,6 +180,15 @@ impl Publisher {
             self.dirty.remove(&source);
             return Ok(None);
         };
+        if head.catalog.needs_level_5() && state.fleet().level < DECLARATIONS_LEVEL {
+            let reason = "the commit uses declarations that not all hub replicas support; it is deployed once all \
+                          replicas are upgraded (see `drover hub status`)";
+            self.status.update_source(&source, |state| state.unpublished = Some(reason.into()));
+            self.dirty.remove(&source);
+            self.awaiting_level.insert(source);
+            return Ok(None);
+        }
+        self.awaiting_level.remove(&source);
         let (bodies, guard, owned) = (Arc::clone(&self.bodies), self.guard.clone(), state.clone());
         let (all, last) = (self.catalogs(), self.last.get(&source).cloned());
         let computed = spawn_blocking(move || plan(owned.fleet(), head, all, &bodies, &guard, last.as_deref())).await;

@@ -180,6 +180,14 @@ impl Poller {
         info!(source = self.spec.name, %commit, "fetched a new commit");
         if let Some(accepted) = accepted.filter(|accepted| *accepted != commit) {
             let rewind = self.rewind(&accepted, &commit).await?;
+            if rewind.is_none()
+                && let Err(reason) = self.record_skipped(&accepted, &commit).await
+            {
+                warn!(
+                    source = self.spec.name,
+                    reason, "cannot record skipped commits; `drover wait` will not know them"
+                );
+            }
             if let Some(reason) = rewind.filter(|_| !self.is_approved(&commit)) {
                 if !self.spec.follows_rewinds {
                     return self.hold(commit, accepted, &reason).await;
@@ -199,6 +207,21 @@ impl Poller {
             Err(unknown @ hub_git::ReadError::HistoryTooLong { .. }) => Ok(Some(unknown.to_string())),
             Err(error) => Err(error.to_string()),
         }
+    }
+
+    /// Records the commits that were pushed between two fetches, because a pipeline may wait for one of them.
+    async fn record_skipped(&self, accepted: &str, head: &str) -> Result<(), String> {
+        if self.service.log.state().fleet().level < hub_core::state::SKIPPED_COMMITS_LEVEL {
+            return Ok(());
+        }
+        let max = proto_model::limits::SKIPPED_COMMITS_KEPT;
+        let commits = hub_git::commits_between(self.preparer.mirror(), accepted, head, max).await;
+        let commits = commits.map_err(|error| error.to_string())?;
+        if commits.is_empty() {
+            return Ok(());
+        }
+        let command = Command::Skipped { source: self.spec.name.clone(), head: head.to_owned(), commits };
+        self.service.leader.command(command).await.map(drop).map_err(|error| error.to_string())
     }
 
     /// Clears a pending rewind when the source returns to the accepted commit.

@@ -79,3 +79,11 @@ pub const STATUS_WATCH_KEEPALIVE_SECS: u64 = 10;
 /// The pause after a watch has sent changes. It grows with their number, so that a busy fleet is coalesced more.
 pub const STATUS_WATCH_PAUSE_MILLIS_MIN: u64 = 25;
 pub const STATUS_WATCH_PAUSE_MILLIS_MAX: u64 = 200;
+
+pub const METRIC_GATES_PER_WAVE_MAX: usize = 10;
+/// Before placeholders are filled in.
+pub const METRIC_QUERY_BYTES_MAX: usize = 2_048;
+pub const METRIC_QUERY_SECS_MAX: u64 = 20;
+pub const METRIC_RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Waves whose gates the leader measures at the same time.
+pub const METRIC_CHECKS_IN_FLIGHT_MAX: usize = 16;

@@ -54,7 +54,7 @@ fn start() -> Result<Hub> {
 }
 
 /// Runs `drover`, checks its exit code and that it prints `text`, and returns its stdout.
-fn expect(hub: &Hub, line: &str, code: i32, text: &str) -> Result<String> {
+pub(super) fn expect(hub: &Hub, line: &str, code: i32, text: &str) -> Result<String> {
     let mut command = Command::new(program("drover")?);
     let output = command.args(line.split(' ')).env("DROVER_CONTEXT", hub.fleet.context()).output()?;
     let stdout = String::from_utf8(output.stdout)?;
@@ -77,6 +77,7 @@ fn wait_reports_offline_clusters_and_defects_and_survives_a_restart() -> Result<
     expect(&hub, "wait --commit main --timeout 1m", 2, "hexadecimal")?;
 
     hub.fleet.kill_hub();
+    let skipped = hub.commit("agent/agent.yaml", &config_map("agent", "never fetched"))?;
     let second = hub.commit("agent/agent.yaml", &config_map("agent", "two"))?;
     let mut waiting =
         Watcher::start(&hub.fleet, "wait", &["wait", "--commit", &second, "-l", "site=a", "--timeout", "1m"])?;
@@ -85,6 +86,7 @@ fn wait_reports_offline_clusters_and_defects_and_survives_a_restart() -> Result<
     hub.fleet.start_hub()?;
     ensure!(waiting.exit_code()? == Some(0));
     expect(&hub, &format!("rollout watch agent --commit {second}"), 0, "offline: dark")?;
+    expect(&hub, &format!("wait --commit {skipped} -l site=a --timeout 1m -o json"), 0, &skipped)?;
     expect(&hub, "history agent", 0, &second[..8])?;
     expect(&hub, "rollout pause agent", 1, "at once")?;
 
@@ -100,9 +102,9 @@ async fn rollbacks_fail_the_commit_and_show_their_cause() -> Result<()> {
     let hub = start()?;
     let second = commit(&hub, "two")?;
     expect(&hub, &format!("rollout watch web --commit {second} --timeout 1m"), 0, "succeeded")?;
-    for number in [3, 4] {
+    for _ in 0..2 {
         operate(&hub, &["rollback"])?;
-        wait_for("the rollback", || rollout(&hub, "web").map(|one| one["number"] == number && one["state"] == "done"))?;
+        wait_for("the rollback", || rollout(&hub, "web").map(|one| one["number"] == 3 && one["state"] == "done"))?;
     }
     expect(&hub, &format!("rollout watch web --commit {second}"), 1, "rolled back by admin: a test")?;
     let history = expect(&hub, "history web", 0, "rolled back by admin: a test")?;

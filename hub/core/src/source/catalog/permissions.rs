@@ -8,7 +8,7 @@ use proto_model::Identity;
 
 use super::document::Kind;
 use super::source_spec::{Declarable, May};
-use super::spec::BundleSpec;
+use super::spec::{BundleSpec, PrometheusSpec, RolloutPolicySpec};
 use super::{Declared, Defect, service_account};
 use crate::source::kind_scope::{Scope, scope};
 
@@ -64,6 +64,18 @@ impl May {
             defects.push(item.defect("spec.serviceAccount", self.namespace_error(&account.namespace)));
         }
         defects
+    }
+
+    /// Checks a policy's Prometheus server, because the hub connects to it with its own network access and credentials.
+    pub(super) fn check_policy(&self, item: &Declared<RolloutPolicySpec>) -> Option<Defect> {
+        let wanted = item.spec.prometheus.as_ref()?;
+        let is_same = |allowed: &PrometheusSpec| {
+            allowed.url.trim_end_matches('/') == wanted.url.trim_end_matches('/')
+                && (&allowed.credentials, &allowed.tenant) == (&wanted.credentials, &wanted.tenant)
+        };
+        let message = "this source may not query that Prometheus server; add the same url, credentials and tenant to \
+                       may.prometheus of its Source";
+        (!self.prometheus.iter().any(is_same)).then(|| item.defect("spec.prometheus", message))
     }
 
     /// Why the source may not deploy an object; `None` if it may.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::amount::{Amount, DurationSpec};
 use super::guard::GuardSpec;
+use super::metric_spec::{MetricGate, PrometheusSpec};
 use crate::source::selector::Selector;
 
 /// Controls how a release rolls out across the fleet.
@@ -33,6 +34,9 @@ pub struct RolloutPolicySpec {
     /// Limits on deletions. They can only be stricter than the hub's.
     #[serde(default)]
     pub guard: GuardSpec,
+    /// The server that the waves' `metrics` query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prometheus: Option<PrometheusSpec>,
 }
 
 impl RolloutPolicySpec {
@@ -46,6 +50,7 @@ impl RolloutPolicySpec {
             on_failure: OnFailure::default(),
             offline: Offline::default(),
             guard: GuardSpec::default(),
+            prometheus: None,
         }
     }
 
@@ -58,6 +63,11 @@ impl RolloutPolicySpec {
     #[must_use]
     pub fn is_all_at_once(&self) -> bool {
         self.waves == [Wave::default()]
+    }
+
+    #[must_use]
+    pub fn has_metric_gates(&self) -> bool {
+        self.waves.iter().any(|wave| !wave.metrics.is_empty())
     }
 
     /// Removes all soak times. Used for a bundle's first deployment, which cannot break anything that is running.
@@ -98,6 +108,9 @@ pub struct Wave {
     /// any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub windows: Option<Windows>,
+    /// Prometheus queries that must stay within bounds during the soak. A query without data holds the wave.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub metrics: Vec<MetricGate>,
 }
 
 impl Default for Wave {
@@ -111,6 +124,7 @@ impl Default for Wave {
             approval: Approval::default(),
             group_by: None,
             windows: None,
+            metrics: Vec::new(),
         }
     }
 }

@@ -25,6 +25,7 @@ pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects
         let mut found = Vec::new();
         check_path(item, &mut found);
         found.extend(catalog.may.iter().flat_map(|may| may.check(item)));
+        found.extend(catalog.may.as_ref().zip(catalog.policy_of(item)).and_then(|(may, one)| may.check_policy(one)));
         check_policy(catalog, item, &mut found);
         check_dependencies(item, source, &known, defects.len(), &mut found);
         check_replaces(item, &known, &successors, &mut found);

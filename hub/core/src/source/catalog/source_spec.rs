@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::amount::DurationSpec;
+use super::metric_spec::PrometheusSpec;
 use crate::source::selector::Selector;
 
 /// An additional Git repository for the hub to read. Only the root source can declare one.
@@ -88,6 +89,10 @@ pub struct May {
     /// can send them to any server, so do not share them with other sources.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub credentials: BTreeSet<String>,
+    /// The Prometheus servers that the source's rollout policies may query. A policy must use the same `url`,
+    /// `credentials` and `tenant` as one of them. Anyone who can write to the source can read their metrics.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub prometheus: Vec<PrometheusSpec>,
 }
 
 /// Kinds that a source can be permitted to declare. Clusters and Sources belong in the root source.
@@ -120,6 +125,7 @@ impl Default for May {
             cluster_scoped: false,
             namespaced_kinds: BTreeSet::new(),
             credentials: BTreeSet::new(),
+            prometheus: Vec::new(),
         }
     }
 }

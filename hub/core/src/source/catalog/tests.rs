@@ -100,3 +100,26 @@ fn unreadable_file_holds_its_bundles() {
         assert_eq!(after.catalog.clusters["c1"].spec, first.catalog.clusters["c1"].spec);
     }
 }
+
+#[test]
+fn team_may_query_only_listed_prometheus_servers() {
+    let may = r#"{"prometheus": [{"url": "https://metrics.example/", "credentials": "team", "tenant": "a"}]}"#;
+    let may: May = serde_json::from_str(may).unwrap();
+    for (server, is_allowed) in [
+        ("url: 'https://metrics.example', credentials: team, tenant: a, interval: 5s", true),
+        ("url: 'https://other.example', credentials: team, tenant: a", false),
+        ("url: 'https://metrics.example', credentials: root, tenant: a", false),
+        ("url: 'https://metrics.example', credentials: team, tenant: b", false),
+    ] {
+        let text = format!(
+            "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {{name: default}}\n\
+             spec: {{prometheus: {{{server}}}}}\n---\n\
+             apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: web}}\nspec: {{targets: [{{selector: {{}}}}]}}"
+        );
+        let files = snapshot(&[("drover.yaml", "1", Some(&text))]);
+        let parsed = parse_within(&files, "team", Some(&may), None, &mut Cache::default());
+        assert_eq!(parsed.catalog.held.is_empty(), is_allowed, "{server}: {:?}", parsed.defects);
+        assert!(parsed.defects.iter().all(|defect| defect.line == 4 && defect.message.contains("may.prometheus")));
+        assert!(parsed.catalog.needs_level_5());
+    }
+}

@@ -1,6 +1,7 @@
 //! Validates the rules within one declaration that its types cannot express.
 
 mod apply_options;
+mod metric_gates;
 
 use std::collections::BTreeMap;
 
@@ -173,6 +174,7 @@ pub(super) fn policy(item: &Declared<RolloutPolicySpec>, out: &mut Vec<Finding>)
             findings.windows(&format!("{path}.windows"), windows);
         }
     }
+    metric_gates::check(spec, &mut findings);
 }
 
 pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {

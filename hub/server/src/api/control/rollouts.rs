@@ -190,6 +190,7 @@ fn wave(view: WaveView) -> Wave {
         approved: view.approved.as_ref().map(attribution),
         troubles: troubles.collect(),
         troubles_more: view.problems_more,
+        metric_gate: view.metric_gate.unwrap_or_default(),
     }
 }
 

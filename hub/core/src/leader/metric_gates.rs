@@ -1,0 +1,173 @@
+//! Decides when the leader measures a wave's metric gates, and what the measurements mean.
+//!
+//! The server asks [`GateScheduler::due`] for checks, runs their queries, and proposes the result of
+//! [`GateScheduler::finish`]. The scheduler holds only what a new leader can do without: the time of the last check,
+//! and how many measurements in a row were out of bounds.
+
+mod response;
+
+use std::collections::BTreeMap;
+
+use proto_model::report::truncate_message;
+
+pub use response::{Measurement, Series, parse_response};
+
+use crate::source::catalog::spec::{MetricGate, PrometheusSpec};
+use crate::state::rollout::{Rollout, WaveGroup};
+use crate::state::{Bundle, Fleet, GateResult, GateVerdict};
+
+/// One measurement of all gates of a wave.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Check {
+    pub bundle: String,
+    pub server: PrometheusSpec,
+    /// With the placeholders of their queries filled in.
+    pub gates: Vec<MetricGate>,
+    rollout: u64,
+    group: WaveGroup,
+    /// Fleet time.
+    at_millis: u64,
+}
+
+#[derive(Debug, Default)]
+pub struct GateScheduler {
+    /// By bundle.
+    waves: BTreeMap<String, WaveChecks>,
+}
+
+#[derive(Debug, Default)]
+struct WaveChecks {
+    rollout: u64,
+    group: WaveGroup,
+    last_at_millis: Option<u64>,
+    is_in_flight: bool,
+    /// By gate name, how many measurements in a row were out of bounds.
+    breaches: BTreeMap<String, u32>,
+}
+
+impl GateScheduler {
+    /// The checks to start at fleet time `now_millis`. A bundle gets no other until its check is finished.
+    pub fn due(&mut self, fleet: &Fleet, now_millis: u64) -> Vec<Check> {
+        self.waves.retain(|name, checks| {
+            let rollout = fleet.bundles.get(name).and_then(|bundle| bundle.rollout.as_deref());
+            checks.is_in_flight || rollout.is_some_and(|rollout| is_gating(rollout, checks.rollout, &checks.group))
+        });
+        let mut due = Vec::new();
+        for (name, bundle) in &fleet.bundles {
+            let Some(rollout) = bundle.rollout.as_deref().filter(|rollout| is_soaking(rollout)) else { continue };
+            let Some((group, server)) = rollout.current.as_ref().zip(rollout.policy.prometheus.as_ref()) else {
+                continue;
+            };
+            let first = || WaveChecks { rollout: rollout.number, group: group.clone(), ..WaveChecks::default() };
+            let checks = self.waves.entry(name.clone()).or_insert_with(first);
+            let is_due = |last: u64| {
+                let has_soak_ended = last < rollout.soak_end() && rollout.soak_end() <= now_millis;
+                has_soak_ended || last + server.interval.secs * 1_000 <= now_millis
+            };
+            if checks.is_in_flight || !checks.last_at_millis.is_none_or(is_due) {
+                continue;
+            }
+            (checks.is_in_flight, checks.last_at_millis) = (true, Some(now_millis));
+            due.push(Check {
+                bundle: name.clone(),
+                server: server.clone(),
+                gates: filled_gates(fleet, name, bundle, rollout),
+                rollout: rollout.number,
+                group: group.clone(),
+                at_millis: now_millis,
+            });
+        }
+        due
+    }
+
+    /// Takes one measurement for each of the check's gates. Returns the verdict if the log does not have it yet.
+    pub fn finish(&mut self, fleet: &Fleet, check: Check, measurements: &[Measurement]) -> Option<GateResult> {
+        let checks = self.waves.get_mut(&check.bundle)?;
+        checks.is_in_flight = false;
+        let rollout = fleet.bundles.get(&check.bundle)?.rollout.as_deref()?;
+        if !is_gating(rollout, check.rollout, &check.group) {
+            return None;
+        }
+        let verdict = judge(&check, measurements, &mut checks.breaches)?;
+        let is_new = match &verdict {
+            GateVerdict::Failed { .. } => true,
+            GateVerdict::NoData { reason, .. } => rollout.gate_without_data() != Some(reason),
+            GateVerdict::Passed { at_millis } => {
+                rollout.gate_without_data().is_some() || rollout.awaits_gates() && *at_millis >= rollout.soak_end()
+            }
+        };
+        is_new.then_some(GateResult { bundle: check.bundle, rollout: check.rollout, group: check.group, verdict })
+    }
+}
+
+fn is_gating(rollout: &Rollout, number: u64, group: &WaveGroup) -> bool {
+    rollout.number == number && rollout.current.as_ref() == Some(group) && !rollout.active_gates().is_empty()
+}
+
+/// Whether the wave has gates, and all clusters that it has updated so far are healthy.
+fn is_soaking(rollout: &Rollout) -> bool {
+    let is_updating = |cluster: &u32| {
+        rollout.members.contains(*cluster) && !rollout.failed.contains(*cluster) && !rollout.skipped.contains(*cluster)
+    };
+    rollout.awaits_gates() && !rollout.unhealthy.keys().any(is_updating)
+}
+
+/// Empty if there is no cluster to measure, as when the wave only removes the bundle.
+fn filled_gates(fleet: &Fleet, name: &str, bundle: &Bundle, rollout: &Rollout) -> Vec<MetricGate> {
+    let clusters = bundle.gated_clusters(rollout);
+    // Cluster names are DNS labels, so they need no escaping.
+    let names: Vec<&str> = clusters.iter().filter_map(|number| Some(fleet.names.get(&number)?.as_str())).collect();
+    if names.is_empty() {
+        return Vec::new();
+    }
+    let (source, bundle) = name.split_once('/').unwrap_or_default();
+    let group = rollout.current.as_ref().map(|at| &*at.group).unwrap_or_default();
+    let values = [
+        ("${clusters}", &*format!("(?:{})", names.join("|"))),
+        ("${bundle}", bundle),
+        ("${source}", source),
+        ("${commit}", &rollout.commit),
+        ("${group}", group),
+    ];
+    let fill = |gate: &MetricGate| {
+        let query = values.iter().fold(gate.query.clone(), |query, (name, value)| query.replace(name, value));
+        MetricGate { query, ..gate.clone() }
+    };
+    rollout.active_gates().iter().map(fill).collect()
+}
+
+/// A failure outweighs missing data. `None` if a gate is out of bounds, but still within its `failureLimit`.
+fn judge(check: &Check, measurements: &[Measurement], breaches: &mut BTreeMap<String, u32>) -> Option<GateVerdict> {
+    let (mut without_data, mut is_tolerating) = (None, false);
+    let missing = Err("it was not measured".to_owned());
+    for (at, gate) in check.gates.iter().enumerate() {
+        let series = match measurements.get(at).unwrap_or(&missing) {
+            Ok(series) => series,
+            Err(reason) => {
+                without_data.get_or_insert(format!("metric gate {:?} has no data: {reason}", gate.name));
+                continue;
+            }
+        };
+        let Some(breach) = series.iter().find_map(|series| describe_breach(gate, series)) else {
+            breaches.remove(&gate.name);
+            continue;
+        };
+        let count = breaches.entry(gate.name.clone()).or_default();
+        *count += 1;
+        if *count > gate.failure_limit {
+            return Some(GateVerdict::Failed { reason: truncate_message(&breach) });
+        }
+        is_tolerating = true;
+    }
+    match without_data {
+        Some(reason) => Some(GateVerdict::NoData { since_millis: check.at_millis, reason: truncate_message(&reason) }),
+        None => (!is_tolerating).then_some(GateVerdict::Passed { at_millis: check.at_millis }),
+    }
+}
+
+fn describe_breach(gate: &MetricGate, Series { labels, value }: &Series) -> Option<String> {
+    let below = gate.min.filter(|min| value < min).map(|min| format!("below min {min}"));
+    let bound = below.or_else(|| gate.max.filter(|max| value > max).map(|max| format!("above max {max}")))?;
+    let series = if labels.is_empty() { String::new() } else { format!(" for {labels}") };
+    Some(format!("metric gate {:?} measured {value}, {bound}{series}", gate.name))
+}

@@ -1,0 +1,150 @@
+//! Runs the Prometheus queries of soaking waves while this replica leads, and proposes their verdicts.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use hub_core::leader::metric_gates::{Check, GateScheduler, Measurement, parse_response};
+use hub_core::source::catalog::spec::PrometheusSpec;
+use hub_core::source::credentials::Access;
+use hub_core::state::command::Command;
+use hub_core::state::{GateResult, GateVerdict};
+use proto_model::limits;
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use reqwest::{Certificate, Client, Identity, redirect};
+use tokio::sync::Semaphore;
+use tokio::task::{JoinSet, spawn_blocking};
+use tracing::{info, warn};
+
+use super::LeaderHandle;
+use crate::runtime::panicked;
+use crate::status::StatusStore;
+use crate::storage::LogReader;
+
+/// How often to look for due checks.
+const TICK: Duration = Duration::from_millis(500);
+
+pub(crate) struct MetricGates {
+    pub(crate) log: LogReader,
+    pub(crate) status: Arc<StatusStore>,
+    pub(crate) leader: LeaderHandle,
+    pub(crate) credentials_dir: Option<PathBuf>,
+}
+
+impl MetricGates {
+    pub(crate) async fn run(self) {
+        let mut terms = self.leader.terms();
+        loop {
+            let is_leader = terms.borrow_and_update().is_some();
+            tokio::select! {
+                () = self.lead(), if is_leader => {}
+                changed = terms.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// Runs until it is dropped, which also cancels the queries in flight.
+    async fn lead(&self) {
+        let (mut scheduler, mut checks) = (GateScheduler::default(), JoinSet::new());
+        let slots = Arc::new(Semaphore::new(limits::METRIC_CHECKS_IN_FLIGHT_MAX));
+        let mut tick = tokio::time::interval(TICK);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                _ = tick.tick() => {
+                    let state = self.log.state();
+                    let now_millis = self.status.planner_inputs().now_millis.max(state.fleet().clock_millis);
+                    for check in scheduler.due(state.fleet(), now_millis) {
+                        checks.spawn(measure(check, self.credentials_dir.clone(), Arc::clone(&slots)));
+                    }
+                }
+                Some(Ok((check, measurements))) = checks.join_next() => {
+                    let result = scheduler.finish(self.log.state().fleet(), check, &measurements);
+                    if let Some(result) = result {
+                        self.propose(result).await;
+                    }
+                }
+            }
+        }
+    }
+
+    async fn propose(&self, result: GateResult) {
+        let bundle = result.bundle.clone();
+        match &result.verdict {
+            GateVerdict::Passed { .. } => info!(bundle, "the wave's metric gates are within their bounds"),
+            GateVerdict::NoData { reason, .. } => warn!(bundle, reason, "a metric gate holds the wave"),
+            GateVerdict::Failed { reason } => warn!(bundle, reason, "a metric gate failed the wave"),
+        }
+        if let Err(error) = self.leader.command(Command::MetricGate(result)).await {
+            warn!(bundle, %error, "cannot record the result of the metric gates; they will be measured again");
+        }
+    }
+}
+
+async fn measure(check: Check, credentials_dir: Option<PathBuf>, slots: Arc<Semaphore>) -> (Check, Vec<Measurement>) {
+    let _slot = slots.acquire().await;
+    let server = check.server.clone();
+    let client = spawn_blocking(move || client(&server, credentials_dir)).await;
+    let measurements = match client.unwrap_or_else(|_| Err(panicked("loading credentials"))) {
+        Ok(client) => join_all(check.gates.iter().map(|gate| query(&client, &check.server, &gate.query))).await,
+        Err(reason) => vec![Err(reason); check.gates.len()],
+    };
+    (check, measurements)
+}
+
+/// Reads the credentials for each check, so that they can be rotated without a restart.
+fn client(server: &PrometheusSpec, credentials_dir: Option<PathBuf>) -> Result<Client, String> {
+    let access = match (&server.credentials, credentials_dir) {
+        (None, _) => Access::default(),
+        (Some(name), None) => return Err(format!("credentials {name} need a hub started with --credentials-dir")),
+        (Some(name), Some(dir)) => hub_git::access(&dir, name).map_err(|error| error.to_string())?,
+    };
+    let invalid = |file: &str| format!("{}: {file} is not valid", access.location);
+    let timeout = Duration::from_secs(limits::METRIC_QUERY_SECS_MAX);
+    let mut builder = Client::builder().timeout(timeout).redirect(redirect::Policy::none());
+    if let Some(pem) = &access.ca_certificates {
+        builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem).map_err(|_| invalid("ca.pem"))?);
+    } else if server.url.starts_with("http:") {
+        // Plain HTTP must also work on a machine without CA certificates.
+        builder = builder.tls_certs_only([]);
+    }
+    if let Some((chain, key)) = &access.client_identity {
+        let pem = zeroize::Zeroizing::new([chain, &b"\n"[..], key].concat());
+        builder = builder.identity(Identity::from_pem(&pem).map_err(|_| invalid("the client certificate"))?);
+    }
+    if let Some(login) = &access.login {
+        let mut value = HeaderValue::from_str(&login.header()).map_err(|_| invalid("the token or password"))?;
+        value.set_sensitive(true);
+        builder = builder.default_headers([(AUTHORIZATION, value)].into_iter().collect());
+    }
+    builder.build().map_err(|error| describe(server, &error))
+}
+
+async fn query(client: &Client, server: &PrometheusSpec, query: &str) -> Measurement {
+    // A POST has room for the names of thousands of clusters.
+    let body = url::form_urlencoded::Serializer::new(String::new()).append_pair("query", query).finish();
+    let mut request = client.post(format!("{}/api/v1/query", server.url.trim_end_matches('/')));
+    if let Some(tenant) = &server.tenant {
+        request = request.header("X-Scope-OrgID", tenant);
+    }
+    let sent = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(body).send().await;
+    let mut response = sent.map_err(|error| describe(server, &error))?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(|error| describe(server, &error))? {
+        body.extend_from_slice(&chunk);
+        if body.len() > limits::METRIC_RESPONSE_BYTES_MAX {
+            let max = limits::METRIC_RESPONSE_BYTES_MAX >> 20;
+            return Err(format!("the result is larger than {max} MiB; aggregate it, for example with max()"));
+        }
+    }
+    parse_response(response.status().as_u16(), &body)
+}
+
+fn describe(server: &PrometheusSpec, error: &reqwest::Error) -> String {
+    if error.is_timeout() {
+        return format!("{} did not answer within {} s", server.url, limits::METRIC_QUERY_SECS_MAX);
+    }
+    let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
+    format!("cannot reach {}: {}", server.url, causes.last().map(ToString::to_string).unwrap_or_default())
+}

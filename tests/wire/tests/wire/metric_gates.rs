@@ -1,0 +1,109 @@
+//! Tests metric gates against a real Prometheus.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use parking_lot::Mutex;
+use tests_tools::fleet::wait_for;
+use tests_tools::prometheus::Prometheus;
+use tests_wire::hub::{Hub, config_map};
+
+use super::rollout_actions::commit;
+use super::wait::expect;
+
+/// Serves whatever metrics the test sets, in place of an application.
+fn exporter() -> Result<(String, Arc<Mutex<String>>)> {
+    let (listener, metrics) = (TcpListener::bind("127.0.0.1:0")?, Arc::new(Mutex::new(String::new())));
+    let (address, served) = (listener.local_addr()?.to_string(), Arc::clone(&metrics));
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).for_each(drop);
+            let body = served.lock().clone();
+            let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nConnection: close";
+            let _ = write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        }
+    });
+    Ok((address, metrics))
+}
+
+fn declarations(url: &str, query: &str) -> String {
+    format!(
+        "apiVersion: drover.dev/v1alpha1
+kind: RolloutPolicy
+metadata: {{name: gated}}
+spec:
+  prometheus: {{url: '{url}', interval: 1s}}
+  onFailure: rollback
+  waves:
+  - name: canary
+    selector: {{matchLabels: {{site: a}}}}
+    soak: 2s
+    metrics: [{{name: errors, query: '{query}', max: 0.05}}]
+  - name: rest
+---
+apiVersion: drover.dev/v1alpha1
+kind: Bundle
+metadata: {{name: web}}
+spec: {{path: web, namespace: web, rollout: gated, targets: [{{selector: {{}}}}]}}
+---
+apiVersion: drover.dev/v1alpha1
+kind: Cluster
+metadata: {{name: a, labels: {{site: a}}}}
+---
+apiVersion: drover.dev/v1alpha1
+kind: Cluster
+metadata: {{name: b}}
+"
+    )
+}
+
+const QUERY: &str = r#"max by (cluster) (error_ratio{cluster=~"${clusters}", app="${bundle}"})"#;
+
+fn wait_described(hub: &Hub, text: &str) -> Result<()> {
+    wait_for(text, || Ok(hub.fleet.drover(&["rollout", "describe", "web"]).is_ok_and(|shown| shown.contains(text))))
+}
+
+#[test]
+fn gate_holds_without_data_passes_within_bounds_and_rolls_back_a_breach() -> Result<()> {
+    let (address, metrics) = exporter()?;
+    let rules = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/monitoring/alerts.yaml");
+    let prometheus = Prometheus::start(&[("web", &address)], &rules)?;
+    // Cluster b is always out of bounds, but it is not in the gated wave.
+    let set = |ratio: &str| {
+        *metrics.lock() =
+            format!("error_ratio{{cluster=\"a\",app=\"web\"}} {ratio}\nerror_ratio{{cluster=\"b\",app=\"web\"}} 1\n");
+    };
+    let mistyped = declarations(prometheus.url(), &QUERY.replace("max by", "max bye"));
+    let mut hub = Hub::start_with(&[("drover.yaml", &mistyped), ("web/web.yaml", &config_map("web", "one"))])?;
+    hub.fleet.join_all(&["a", "b"])?;
+    wait_described(&hub, "has no data: Prometheus refused the query")?;
+
+    let fixed = hub.commit("drover.yaml", &declarations(prometheus.url(), QUERY))?;
+    let held = r#"is held because metric gate "errors" has no data: the query returned no series"#;
+    wait_described(&hub, held)?;
+    hub.restart()?;
+    hub.fleet
+        .wait("both spokes to reconnect", |status| status.to_string().matches("\"connected\":true").count() == 2)?;
+    expect(&hub, &format!("wait --commit {fixed} --timeout 4s"), 9, held)?;
+    expect(&hub, "rollout list", 0, "blocked")?;
+    expect(&hub, "explain b web", 0, held)?;
+    set("0.01");
+    expect(&hub, &format!("wait --commit {fixed} --timeout 1m"), 0, "succeeded")?;
+
+    set("0.25");
+    prometheus.wait_series("error_ratio == 0.25")?;
+    let broken = commit(&hub, "two")?;
+    let cause =
+        r#"rolled back: a was Healthy, but metric gate "errors" measured 0.25, above max 0.05 for {cluster="a"}"#;
+    expect(&hub, &format!("wait --commit {broken} --timeout 1m"), 1, cause)?;
+
+    drop(prometheus);
+    commit(&hub, "three")?;
+    wait_described(&hub, "has no data: cannot reach http://127.0.0.1:")?;
+    let events = expect(&hub, "get events", 0, "is held because")?;
+    ensure!(events.contains("measured 0.25"), "{events}");
+    expect(&hub, "rollout expedite web --reason outage", 0, "")?;
+    expect(&hub, &format!("wait --commit {} --timeout 1m", hub.head()?), 0, "succeeded").map(drop)
+}
