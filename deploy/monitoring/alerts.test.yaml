@@ -407,6 +407,21 @@ tests:
 
 - interval: 1m
   input_series:
+  - {series: 'drover_hub_receiver_failing{job="drover-hub", instance="a", receiver="chat"}', values: 0x1 1x12 0x5}
+  - {series: 'drover_hub_receiver_failing{job="drover-hub", instance="a", receiver="github"}', values: 0x8 1x1 0x9}
+  alert_rule_test:
+  - {alertname: DroverReceiverFailing, eval_time: 11m, exp_alerts: []}
+  - alertname: DroverReceiverFailing
+    eval_time: 13m
+    exp_alerts:
+    - exp_labels: {job: drover-hub, receiver: chat, severity: warning}
+      exp_annotations:
+        summary: Receiver chat does not accept notifications
+        description: Deployments are not affected. Search the leader's log for the receiver's name to find the cause.
+  - {alertname: DroverReceiverFailing, eval_time: 17m, exp_alerts: []}
+
+- interval: 1m
+  input_series:
   - {series: 'drover_spoke_connected{job="drover-spoke", instance="a"}', values: 0x5 1x1 0x20}
   - {series: 'drover_spoke_connected{job="drover-spoke", instance="b"}', values: 1x30}
   alert_rule_test:

@@ -215,6 +215,14 @@ groups:
         Errors in its current commit: {{ $value }}. The affected bundles keep their last valid content. Run
         `drover get sources`.
 
+  - alert: DroverReceiverFailing
+    expr: max by (job, receiver) (drover_hub_receiver_failing) > 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: Receiver {{ $labels.receiver }} does not accept notifications
+      description: Deployments are not affected. Search the leader's log for the receiver's name to find the cause.
+
 - name: drover-spoke
   rules:
   - alert: DroverSpokeDisconnected

@@ -7,12 +7,14 @@
 //! - [`sync`] runs the hub's side of a spoke's stream.
 //! - [`status`] derives the views for operators, and [`simulate`] dry-runs a rollout.
 //! - [`history`] derives the long-term record of each log entry.
+//! - [`notifications`] decides what to send to webhooks, chat and Git servers.
 //!
 //! The crate uses no async runtime, clock, file, network or randomness. Callers pass in the time.
 
 pub mod desired;
 pub mod history;
 pub mod leader;
+pub mod notifications;
 pub mod planner;
 pub mod simulate;
 pub mod source;

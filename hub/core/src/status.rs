@@ -8,6 +8,7 @@ mod hold;
 pub mod index;
 mod names;
 mod rollout;
+pub(crate) mod rollout_cause;
 mod rollout_holds;
 mod rollout_progress;
 mod rollout_stop;

@@ -60,6 +60,37 @@ pub fn access(dir: &Path, name: &str) -> Result<Access, FetchError> {
     Ok(Access { name: name.to_owned(), location: path.display().to_string(), login, ca_certificates, client_identity })
 }
 
+/// The credentials of a receiver of notifications.
+pub struct ReceiverCredentials {
+    pub access: Access,
+    /// A secret URL, from the file `address`.
+    pub address: Option<Zeroizing<String>>,
+    /// The content of the file `signing-secret`.
+    pub signing_secrets: Option<Zeroizing<String>>,
+}
+
+/// Loads the named credentials for a receiver. Which files it needs depends on its type.
+pub fn receiver_credentials(dir: &Path, name: &str) -> Result<ReceiverCredentials, FetchError> {
+    let path = credentials_folder(dir, name)?;
+    if !path.is_dir() {
+        return Err(invalid_credentials(&path, "no such folder: create it, with one file for each credential"));
+    }
+    let folder = Folder(&path);
+    let ca = folder.read_any(CA, false)?;
+    ca.as_ref().map(|(path, bytes)| authorities(path, bytes)).transpose()?;
+    let access = Access {
+        name: name.to_owned(),
+        location: path.display().to_string(),
+        login: folder.login()?,
+        ca_certificates: ca.map(|(_, bytes)| bytes.to_vec()),
+        client_identity: folder.client()?.map(|(_, certificate, key)| (certificate.to_vec(), key)),
+    };
+    let address = folder.read_any(&["address"], true)?.map(|(path, bytes)| line(&path, &bytes)).transpose()?;
+    let secrets = folder.read_any(&["signing-secret"], true)?;
+    let signing_secrets = secrets.map(|(_, bytes)| Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned()));
+    Ok(ReceiverCredentials { access, address, signing_secrets })
+}
+
 type Secret = Zeroizing<Vec<u8>>;
 
 /// A source's login, keys and trusted CAs.

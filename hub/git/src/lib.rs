@@ -37,7 +37,7 @@ mod verify;
 mod watchdog;
 
 pub use child::{CHILD_ARG, child_main, child_run};
-pub use credentials::{WEBHOOK, access, credentials_folder};
+pub use credentials::{ReceiverCredentials, WEBHOOK, access, credentials_folder, receiver_credentials};
 pub use error::{FetchError, ReadError, SignatureError};
 pub use fetcher::{Fetcher, fetch};
 pub use history::{CommitInfo, commit_info, is_descendant, resolve};

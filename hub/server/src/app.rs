@@ -34,6 +34,7 @@ use crate::args::Run;
 use crate::identity::{Authority, Identity, hosts};
 use crate::leader::{LeaderHandle, LeaderLoop, MembershipManager};
 use crate::metrics::Metrics;
+use crate::notifications::Notifier;
 use crate::rendering::RenderService;
 use crate::replicas::{BodySync, HistorySync, PeerConnections, Replicas, StatusSync, consistency};
 use crate::runtime::StopSignal;
@@ -208,6 +209,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     tasks.extend(hub.spawn_tasks(&services));
     tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
     tasks.push(tokio::spawn(hub.history_sync().run()));
+    tasks.push(tokio::spawn(hub.notifier(&args).run()));
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
@@ -305,6 +307,11 @@ impl Hub {
 
     fn history_sync(&self) -> HistorySync {
         HistorySync::new(self.history.clone(), self.replicas.clone())
+    }
+
+    fn notifier(&self, args: &Run) -> Notifier {
+        let Self { replicas, bodies, status, leader, metrics, .. } = self.clone();
+        Notifier::new(replicas.log(), bodies, status, leader, metrics, args.credentials_dir.clone())
     }
 
     fn webhooks(&self, services: &Services) -> WebhookServer {

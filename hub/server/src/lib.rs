@@ -4,7 +4,7 @@
 //! spokes and operators, but only the leader reads sources and proposes log entries.
 //!
 //! Each component imports only those listed after it: `app`, `api`, `backup`, `spokes`, `sources`, `rendering`,
-//! `leader`, `traces`, `replicas`, `status`, `tls`, `identity`, `storage`. The other modules are small helpers.
+//! `notifications`, `leader`, `traces`, `replicas`, `status`, `tls`, `identity`, `storage`. The other modules are small helpers.
 
 mod api;
 mod app;
@@ -14,6 +14,7 @@ mod fetch_limiter;
 pub mod identity;
 mod leader;
 pub mod metrics;
+mod notifications;
 mod rate_limit;
 mod rendering;
 pub mod replicas;

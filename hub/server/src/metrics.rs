@@ -1,5 +1,7 @@
 //! Defines the hub's Prometheus metrics. They contain counts and sizes, never operator names or object content.
 
+pub(crate) mod notifications;
+
 use std::collections::BTreeMap;
 
 use hub_core::state::Fleet;
@@ -35,6 +37,7 @@ pub struct Metrics {
     pub fetches_failed: Counter,
     hooks: Family<[(&'static str, &'static str); 2], Counter>,
     pub renderings: Counter,
+    pub(crate) notifications: notifications::NotificationMetrics,
     defects: Family<[(&'static str, String); 1], Gauge>,
     rollouts: Family<[(&'static str, &'static str); 1], Gauge>,
     pub impaired: Gauge,
@@ -72,6 +75,7 @@ impl Default for Metrics {
             fetches_failed: metric(r, "fetches_failed", "Failed Git fetches"),
             hooks: metric(r, "hooks", "Webhooks received, by provider and outcome"),
             renderings: metric(r, "renderings", "Renderings performed, excluding cache hits"),
+            notifications: notifications::NotificationMetrics::new(r),
             defects: metric(r, "defects", "Errors in the current commit of each source"),
             rollouts: metric(r, "rollouts", "Rollouts by state; exported only by the leader"),
             impaired: metric(r, "impaired", "1 if rollouts are on hold because many clusters disconnected at once"),

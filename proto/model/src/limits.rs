@@ -10,6 +10,10 @@ mod rendering;
 
 pub use rendering::*;
 
+mod notifications;
+
+pub use notifications::*;
+
 mod spoke;
 mod status;
 

@@ -6,8 +6,12 @@ use std::rc::Rc;
 
 use anyhow::{Context as _, Result};
 use ciborium::Value;
+use hub_core::source::catalog::spec::EventType;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest};
+use hub_core::state::notifications::{
+    Change, Message, Notify, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
+};
 use proto_model::Digest;
 use proto_model::delta::ToHub;
 use spoke_core::ledger::inventory::Inventory;
@@ -43,6 +47,25 @@ pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
     Ok((logs, samples))
 }
 
+fn notification_changes(source: &str, commit: &str) -> Vec<Change> {
+    let (source, commit, bundle) = (source.to_owned(), commit.to_owned(), format!("{source}/web"));
+    let queue = |subject| {
+        let message = Message { source: source.clone(), commit: commit.clone(), subject, text: "fixture".into() };
+        Change::Queue(message, ["chat".to_owned(), "git".to_owned()].into())
+    };
+    let (state, superseded) = (StatusState::Pending, vec![(commit.clone(), 1)]);
+    let statuses = ReportedStatuses { receiver: "git".into(), head: commit.clone(), state, superseded };
+    let head = ReportedSource { commit: commit.clone(), defects: Digest::of(b"fixture"), defective: 1 };
+    vec![
+        queue(Subject::Rollout { event: EventType::Failed, bundle: bundle.clone(), number: 1 }),
+        queue(Subject::Defects),
+        queue(Subject::Status { state, context: "drover/main/git".into() }),
+        Change::Source(source.clone(), Some(head)),
+        Change::Bundle(bundle, Some(ReportedRollout::default())),
+        Change::Statuses((source.clone(), "main/git".into()), Some(statuses)),
+    ]
+}
+
 fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
     let name = fleet.sources.keys().next().context("no source")?.clone();
     let cluster = fleet.clusters.keys().next().context("no cluster")?.clone();
@@ -71,6 +94,8 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
             session: session.number,
             apply_rules: 2,
         },
+        Command::Notify(Notify::Record { version: 0, changes: notification_changes(&name, &commit) }),
+        Command::Notify(Notify::Dequeue { receiver: "chat".into(), through: 1 }),
         operator(OperatorAction::CreateReplicaToken { id: "r1".into(), secret: digest, expires_unix_millis: u64::MAX }),
         Command::JoinReplica { token: "r1".into(), replica: 7 },
         operator(OperatorAction::RemoveReplica(7)),

@@ -7,6 +7,7 @@ pub mod hub;
 pub mod network;
 pub mod procfs;
 pub mod raw;
+pub mod receiver;
 pub mod replicas;
 pub mod spoke;
 pub mod spoke_pool;

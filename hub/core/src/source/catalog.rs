@@ -10,6 +10,8 @@ mod amount;
 mod cycles;
 mod document;
 mod guard;
+mod notification_spec;
+mod notifications;
 mod parse;
 mod permissions;
 mod policy_spec;
@@ -29,6 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub use amount::{Amount, DurationSpec};
 pub use guard::{Allowance, Guard, GuardSpec};
+pub(crate) use notifications::is_repository;
 pub(crate) use parse::directory;
 pub use parse::{Cache, Parsed, parse, parse_within};
 pub use scalar::Scalar;
@@ -60,6 +63,12 @@ pub struct Catalog {
     /// Additional sources, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sources: BTreeMap<String, Declared<SourceSpec>>,
+    /// By name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub receivers: BTreeMap<String, Declared<spec::ReceiverSpec>>,
+    /// By name, without the source.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub notifications: BTreeMap<String, Declared<spec::NotificationSpec>>,
     /// The permissions that the root source grants to this source; `None` for the root source itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub may: Option<May>,

@@ -114,6 +114,7 @@ impl Fleet {
             Command::Lapse(lapsed) => self.expire_suspensions(lapsed),
             Command::Left { cluster } => self.finish_cluster_removal(cluster)?,
             Command::JoinReplica { token, replica } => self.join_replica(token, *replica)?,
+            Command::Notify(command) => self.apply_notify(command)?,
             Command::Level(level) => self.raise_level(*level)?,
             Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
                 self.set_spoke_rules(cluster, SessionId { incarnation: *incarnation, number: *session }, *apply_rules)?;

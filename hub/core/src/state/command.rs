@@ -182,6 +182,8 @@ pub enum Command {
         /// The newest apply rules that the spoke supports.
         apply_rules: u32,
     },
+    /// Queues notifications, or records their delivery.
+    Notify(crate::state::notifications::Notify),
 }
 
 impl Command {

@@ -5,7 +5,8 @@
 //! - digests of catalogs and variants, so that a new leader can continue without Git;
 //! - goals and assignments, with the generations and sessions that form the fence;
 //! - sync and health bitmaps, which rollouts depend on;
-//! - join tokens, cluster keys, operator requests and guard holds.
+//! - join tokens, cluster keys, operator requests and guard holds;
+//! - notifications that were reported or await delivery.
 //!
 //! **Not stored:** connections, report details and the reasons why a cluster waits. These are derived or kept in a
 //! replica's memory.
@@ -21,6 +22,7 @@ mod identities;
 mod intern;
 mod level;
 mod moves;
+pub mod notifications;
 mod operator;
 mod recovery;
 mod replica_tokens;
@@ -120,6 +122,8 @@ pub struct Fleet {
     /// Pairs whose bodies were lost. The value is the digest of their object list, if a spoke has reported it.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub lost: OrdMap<Pair, Option<Digest>>,
+    #[serde(default, skip_serializing_if = "notifications::Notifications::is_unused")]
+    pub notifications: notifications::Notifications,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -328,6 +332,7 @@ impl Fleet {
             replica_tokens: OrdMap::new(),
             recovery: None,
             lost: OrdMap::new(),
+            notifications: notifications::Notifications::default(),
         }
     }
 

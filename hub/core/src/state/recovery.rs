@@ -39,6 +39,8 @@ impl Fleet {
         self.at_unix_millis = self.at_unix_millis.max(now_unix_millis);
         self.revision += 1;
         self.staged = None;
+        // The queued messages were probably delivered after this state was saved.
+        self.notifications = super::notifications::Notifications::default();
         let stale = |name: &str, bundle: &Bundle| Bundle { stale: self.source_of(name).is_some(), ..bundle.clone() };
         self.bundles =
             self.bundles.iter().map(|(name, bundle)| (name.clone(), Arc::new(stale(name, bundle)))).collect();

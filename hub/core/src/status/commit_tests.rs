@@ -1,6 +1,8 @@
 //! Tests of commit outcomes and rollout summaries, on a fleet that the real planner drives.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod notification_tests;
+
 use proto_model::{GroupKind, Identity, ObjectProblem};
 
 use super::CommitState::{Failed, InProgress, Succeeded, Unknown};

@@ -7,9 +7,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
 use tests_tools::fleet::{Backend, wait_for};
+use tests_tools::gitea::{self, Gitea};
 use tests_tools::prometheus::{Prometheus, promtool};
 use tests_wire::hub::{Hub, config_map};
 
+use super::notifications::{credentials, document};
 use super::policies::wait;
 use super::spoke_monitoring::start_spoke;
 
@@ -141,8 +143,43 @@ spec:
     )
 }
 
+/// Commit statuses for Gitea, and for the same server with a token that it rejects.
+fn notifications(gitea: &Gitea) -> String {
+    let declare = |name: &str| {
+        let (host, user) = (gitea.host(), gitea::USER);
+        let spec = format!("type: gitea, address: 'https://{host}', credentials: {name}, repository: {user}/fleet");
+        document("Receiver", name, &spec) + &document("Notification", name, &format!("receiver: {name}"))
+    };
+    declare("gitea") + &declare("revoked")
+}
+
+/// Commits to Gitea first, which accepts a status only for a commit that it has.
+fn push(hub: &Hub, gitea: &Gitea) -> Result<String> {
+    let repo = &hub.fleet.repo;
+    repo.git(&["checkout", "--quiet", "--detach"])?;
+    let commit = repo.commit("a change")?;
+    gitea.git(repo.dir(), &["push", "--quiet", &gitea.https("fleet"), "HEAD:refs/heads/main"])?;
+    repo.git(&["checkout", "--quiet", "-B", "main"])?;
+    Ok(commit)
+}
+
+/// Waits until a commit has this state in Gitea, and returns the status's description.
+fn wait_status(gitea: &Gitea, commit: &str, state: &str) -> Result<String> {
+    let (path, mut found) = (format!("repos/{}/fleet/commits/{commit}/status", gitea::USER), Json::Null);
+    wait_for(&format!("the status {state} in Gitea"), || {
+        found = gitea.api("GET", &path, &Json::Null)?;
+        Ok(found["state"] == state && found["statuses"][0]["context"] == "drover/main/gitea")
+    })?;
+    Ok(found["statuses"][0]["description"].to_string())
+}
+
 #[test]
-fn broken_canary_fires_alerts_in_prometheus() -> Result<()> {
+fn broken_canary_fires_alerts_and_fails_the_commit_in_gitea_and_in_wait() -> Result<()> {
+    let gitea = Gitea::start()?;
+    gitea.create("fleet")?;
+    let (token, ca) = (gitea.token(), gitea.ca());
+    let dir =
+        credentials(&[("gitea/token", token), ("gitea/ca.pem", ca), ("revoked/token", "0"), ("revoked/ca.pem", ca)])?;
     let (first, good) = (declarations(BUNDLES.map(|(name, _)| (name, FIRST_POLICY))), deployment("good"));
     let files: [(&str, &str); 5] = [
         ("drover.yaml", &first),
@@ -151,7 +188,8 @@ fn broken_canary_fires_alerts_in_prometheus() -> Result<()> {
         ("gated/web.yaml", &config_map("web", "one")),
         ("guarded/web.yaml", &config_map("web", "one")),
     ];
-    let mut hub = Hub::start_with_args(&files, &["--metrics", "127.0.0.1:0"])?;
+    let args = ["--metrics", "127.0.0.1:0", "--credentials-dir", &dir.path().to_string_lossy()];
+    let mut hub = Hub::start_with_args(&files, &args)?;
     let (_spoke, spoke) = start_spoke(&hub.fleet, &hub.fleet.drover(&["cluster", "join-token", "--cluster", "a"])?)?;
     hub.fleet.join("b", Backend::Memory)?;
     let address = hub.fleet.endpoint("metrics")?.replace("http://", "");
@@ -162,12 +200,15 @@ fn broken_canary_fires_alerts_in_prometheus() -> Result<()> {
     }
     prometheus.wait_series(r#"drover_hub_clusters{state="healthy"} == 2"#)?;
     wait_for("a healthy fleet to have no alerts", || Ok(prometheus.query("ALERTS")?.is_empty()))?;
+    hub.fleet.repo.write("notifications.drover.yaml", &notifications(&gitea))?;
+    wait_status(&gitea, &push(&hub, &gitea)?, "success")?;
 
     hub.fleet.repo.write("pauses/web.yaml", &deployment("broken"))?;
     hub.fleet.repo.write("reverts/web.yaml", &deployment("broken"))?;
     hub.fleet.repo.write("gated/web.yaml", &config_map("web", "two"))?;
     hub.fleet.repo.write("guarded/web.yaml", &config_map("renamed", "one"))?;
-    hub.commit("drover.yaml", &declarations(BUNDLES))?;
+    hub.fleet.repo.write("drover.yaml", &declarations(BUNDLES))?;
+    let broken = push(&hub, &gitea)?;
     // Alerts that have a `for` stay pending for minutes; promtool tests the rest of their way.
     for labels in [
         r#"alertname="DroverRolloutFailed", alertstate="firing", bundle="main/pauses""#,
@@ -175,10 +216,16 @@ fn broken_canary_fires_alerts_in_prometheus() -> Result<()> {
         r#"alertname="DroverClustersDegraded""#,
         r#"alertname="DroverRolloutAwaitingApproval", bundle="main/gated""#,
         r#"alertname="DroverDeletionsBlocked", bundle="main/guarded""#,
+        r#"alertname="DroverReceiverFailing", receiver="revoked""#,
     ] {
         prometheus.wait_series(&format!("ALERTS{{{labels}}}"))?;
     }
     check_metrics_exist(&prometheus)?;
+    let description = wait_status(&gitea, &broken, "failure")?;
+    ensure!(description.contains("a was Degraded"), "{description}");
+    let error =
+        hub.fleet.drover(&["wait", "--commit", &broken, "--timeout", "3m"]).err().context("the wait succeeded")?;
+    ensure!(["exit status: 1", "a was Degraded"].iter().all(|text| error.to_string().contains(text)), "{error}");
 
     hub.fleet.kill_hub();
     prometheus.wait_series(r#"ALERTS{alertname="DroverHubDown", job="drover-hub"}"#)?;

@@ -16,6 +16,7 @@ mod holds;
 mod join_tokens;
 mod large_fleet;
 mod messages;
+mod notifications;
 mod objects;
 mod partitions;
 mod policies;

@@ -7,9 +7,10 @@ use proto_model::{limits, name};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use super::notification_spec::{NotificationSpec, ReceiverSpec};
 use super::spec::{BundleSpec, ClusterSpec, HealthCheckSpec, RolloutPolicySpec, SourceSpec, VariableSetSpec};
 use super::validate::{self, Finding};
-use super::{API_VERSION, Declared};
+use super::{API_VERSION, Declared, notifications};
 use crate::source::selector::check_label;
 use crate::source::yaml::{Data, Document, Key, Node, from_node, unknown};
 
@@ -21,15 +22,19 @@ pub(super) enum Kind {
     RolloutPolicy,
     HealthCheck,
     Source,
+    Receiver,
+    Notification,
 }
 
-const KINDS: [(&str, Kind); 6] = [
+const KINDS: [(&str, Kind); 8] = [
     ("Cluster", Kind::Cluster),
     ("VariableSet", Kind::VariableSet),
     ("Bundle", Kind::Bundle),
     ("RolloutPolicy", Kind::RolloutPolicy),
     ("HealthCheck", Kind::HealthCheck),
     ("Source", Kind::Source),
+    ("Receiver", Kind::Receiver),
+    ("Notification", Kind::Notification),
 ];
 
 /// A parsed document. It records neither source nor file, so that identical content is parsed only once.
@@ -55,6 +60,8 @@ pub(super) enum Item {
     RolloutPolicy(Arc<Declared<RolloutPolicySpec>>),
     HealthCheck(Arc<Declared<HealthCheckSpec>>),
     Source(Arc<Declared<SourceSpec>>),
+    Receiver(Arc<Declared<ReceiverSpec>>),
+    Notification(Arc<Declared<NotificationSpec>>),
 }
 
 #[derive(Deserialize)]
@@ -121,9 +128,14 @@ fn header(root: &Node, kind: Option<&str>, parsed: &mut ParsedDocument) -> Resul
         }
     }
     let metadata = metadata(root, found)?;
+    parsed.item = Some(item(root, found, metadata, parsed)?);
+    Ok(())
+}
+
+fn item(root: &Node, kind: Kind, metadata: Metadata, parsed: &mut ParsedDocument) -> Result<Item, Finding> {
     let empty = Node { line: root.line, data: Data::Map(Vec::new()) };
     let spec = root.get("spec").unwrap_or(&empty);
-    parsed.item = Some(match found {
+    Ok(match kind {
         Kind::Cluster => {
             let item = declared::<ClusterSpec>(root, spec, metadata)?;
             validate::cluster(&item, &mut parsed.findings);
@@ -154,8 +166,17 @@ fn header(root: &Node, kind: Option<&str>, parsed: &mut ParsedDocument) -> Resul
             validate::source(&item, &mut parsed.findings);
             Item::Source(item.into())
         }
-    });
-    Ok(())
+        Kind::Receiver => {
+            let item = declared::<ReceiverSpec>(root, spec, metadata)?;
+            notifications::validate_receiver(&item, &mut parsed.findings);
+            Item::Receiver(item.into())
+        }
+        Kind::Notification => {
+            let item = declared::<NotificationSpec>(root, spec, metadata)?;
+            notifications::validate_notification(&item, &mut parsed.findings);
+            Item::Notification(item.into())
+        }
+    })
 }
 
 /// Rewrites `variables: {n: 2}` to `variables: {n: {default: 2}}`, so that only one form is stored.
@@ -179,7 +200,7 @@ fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {
         Kind::Cluster => name::check_cluster(&metadata.name),
         Kind::Bundle => name::check_bundle(&metadata.name),
         Kind::Source => name::check_source(&metadata.name),
-        Kind::VariableSet | Kind::RolloutPolicy | Kind::HealthCheck => {
+        Kind::VariableSet | Kind::RolloutPolicy | Kind::HealthCheck | Kind::Receiver | Kind::Notification => {
             name::check_label("declared", &metadata.name, 63)
         }
     };

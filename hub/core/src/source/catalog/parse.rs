@@ -9,7 +9,7 @@ use proto_model::limits;
 use super::document::{self, Item, Kind, ParsedDocument};
 use super::spec::May;
 use super::validate::{Finding, Severity};
-use super::{Catalog, Declared, Defect, full_name, references, sanitize};
+use super::{Catalog, Declared, Defect, full_name, notifications, references, sanitize};
 use crate::source::tree::{File, Snapshot, is_declaration};
 use crate::source::yaml;
 
@@ -104,6 +104,7 @@ pub fn parse_within(
     builder.keep_unreadable();
     builder.drop_forbidden();
     references::check(&mut builder.catalog, builder.last, source, &mut builder.defects);
+    notifications::check_references(&mut builder.catalog, builder.last, &mut builder.defects);
     builder.catalog.variable_sets.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     builder.catalog.health_checks.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     Parsed { catalog: builder.catalog, defects: builder.defects.into_iter().collect() }
@@ -114,6 +115,8 @@ fn declared_in(catalog: &Catalog, file: &str) -> bool {
         || catalog.clusters.values().any(|item| item.file == file)
         || catalog.policies.values().any(|item| item.file == file)
         || catalog.sources.values().any(|item| item.file == file)
+        || catalog.receivers.values().any(|item| item.file == file)
+        || catalog.notifications.values().any(|item| item.file == file)
         || catalog.variable_sets.iter().any(|item| item.file == file)
         || catalog.health_checks.iter().any(|item| item.file == file)
 }
@@ -255,6 +258,8 @@ impl<'a> CatalogBuilder<'a> {
             Kind::VariableSet => (self.catalog.variable_sets.len(), limits::VARIABLE_SETS_PER_SOURCE_MAX),
             Kind::HealthCheck => (self.catalog.health_checks.len(), limits::HEALTH_CHECKS_PER_SOURCE_MAX),
             Kind::Source => (self.catalog.sources.len(), limits::SOURCES_MAX),
+            Kind::Receiver => (self.catalog.receivers.len(), limits::RECEIVERS_MAX),
+            Kind::Notification => (self.catalog.notifications.len(), limits::NOTIFICATIONS_PER_SOURCE_MAX),
             Kind::RolloutPolicy => return None,
         };
         (found >= max).then_some(max)
@@ -265,6 +270,8 @@ impl<'a> CatalogBuilder<'a> {
         match kind {
             Kind::Cluster => self.last.clusters.get(name).map(|item| &*item.file),
             Kind::VariableSet => self.last.variable_sets.iter().find(|item| item.name == name).map(|item| &*item.file),
+            Kind::Receiver => self.last.receivers.get(name).map(|item| &*item.file),
+            Kind::Notification => self.last.notifications.get(name).map(|item| &*item.file),
             Kind::Bundle => self.last.bundles.get(&qualified).map(|item| &*item.file),
             Kind::RolloutPolicy => self.last.policies.get(&qualified).map(|item| &*item.file),
             Kind::HealthCheck => self.last.health_checks.iter().find(|item| item.name == name).map(|item| &*item.file),
@@ -278,6 +285,12 @@ impl<'a> CatalogBuilder<'a> {
                 self.catalog.clusters.insert(item.name.clone(), self.with_location(candidate, item));
             }
             Item::VariableSet(item) => self.catalog.variable_sets.push(self.with_location(candidate, item)),
+            Item::Receiver(item) => {
+                self.catalog.receivers.insert(item.name.clone(), self.with_location(candidate, item));
+            }
+            Item::Notification(item) => {
+                self.catalog.notifications.insert(item.name.clone(), self.with_location(candidate, item));
+            }
             Item::Bundle(item) => {
                 let item = self.with_location(candidate, item);
                 self.catalog.bundles.insert(item.full_name(), item);
@@ -312,6 +325,12 @@ impl<'a> CatalogBuilder<'a> {
             Kind::VariableSet => {
                 let last = self.last.variable_sets.iter().find(|item| item.name == name);
                 self.catalog.variable_sets.extend(last.cloned());
+            }
+            Kind::Receiver => {
+                notifications::keep(&mut self.catalog.receivers, &self.last.receivers, |item| item.name == name)
+            }
+            Kind::Notification => {
+                notifications::keep(&mut self.catalog.notifications, &self.last.notifications, |item| item.name == name)
             }
             Kind::RolloutPolicy => self.keep_policy(&qualified),
             Kind::Bundle => {
@@ -385,6 +404,10 @@ impl<'a> CatalogBuilder<'a> {
                 self.catalog.sources.insert(name.clone(), item.clone());
             }
         }
+        notifications::keep(&mut self.catalog.receivers, &last.receivers, |item| files.contains_key(&*item.file));
+        notifications::keep(&mut self.catalog.notifications, &last.notifications, |item| {
+            files.contains_key(&*item.file)
+        });
         for (qualified, item) in &last.policies {
             if files.contains_key(&*item.file) && !self.catalog.policies.contains_key(qualified) {
                 self.keep_policy(qualified);

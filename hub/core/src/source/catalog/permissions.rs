@@ -19,9 +19,11 @@ impl May {
     /// Why the source may not declare `kind`; `None` if it may.
     pub(super) fn forbids(&self, kind: Kind) -> Option<String> {
         let declarable = match kind {
-            Kind::Cluster | Kind::Source => {
+            Kind::Cluster | Kind::Source | Kind::Receiver => {
                 return Some(format!("a {kind:?} can only be declared in the root source; move the document there"));
             }
+            // `receivers` decides which notifications are allowed.
+            Kind::Notification => return None,
             Kind::VariableSet => Declarable::VariableSet,
             Kind::Bundle => Declarable::Bundle,
             Kind::RolloutPolicy => Declarable::RolloutPolicy,

@@ -15,6 +15,8 @@ pub fn schemas() -> BTreeMap<&'static str, Json> {
         ("Bundle", schema::<BundleSpec>("Bundle")),
         ("Cluster", schema::<ClusterSpec>("Cluster")),
         ("HealthCheck", schema::<HealthCheckSpec>("HealthCheck")),
+        ("Notification", schema::<super::spec::NotificationSpec>("Notification")),
+        ("Receiver", schema::<super::spec::ReceiverSpec>("Receiver")),
         ("RolloutPolicy", schema::<RolloutPolicySpec>("RolloutPolicy")),
         ("Source", schema::<SourceSpec>("Source")),
         ("VariableSet", schema::<VariableSetSpec>("VariableSet")),

@@ -88,6 +88,9 @@ pub struct May {
     /// can send them to any server, so do not share them with other sources.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub credentials: BTreeSet<String>,
+    /// Names of the Receivers that the source's Notifications may use.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub receivers: BTreeSet<String>,
 }
 
 /// Kinds that a source can be permitted to declare. Clusters and Sources belong in the root source.
@@ -120,6 +123,7 @@ impl Default for May {
             cluster_scoped: false,
             namespaced_kinds: BTreeSet::new(),
             credentials: BTreeSet::new(),
+            receivers: BTreeSet::new(),
         }
     }
 }

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+pub use super::notification_spec::*;
 pub use super::policy_spec::*;
 use super::scalar::Scalar;
 pub use super::source_spec::*;

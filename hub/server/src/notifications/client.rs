@@ -1,0 +1,136 @@
+//! Sends requests to one receiver, with its credentials.
+//!
+//! **Invariant:** no error contains the address, which may be a secret.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use aws_lc_rs::hmac;
+use hub_core::notifications::{Request, Response};
+use hub_core::source::catalog::spec::{ReceiverSpec, ReceiverType};
+use hub_core::source::credentials::Access;
+use hub_git::ReceiverCredentials;
+use proto_model::limits;
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER};
+use reqwest::{Certificate, Identity, Url, redirect};
+use zeroize::Zeroizing;
+
+use super::signature;
+use crate::runtime::unix_millis;
+
+pub(super) struct Client {
+    http: reqwest::Client,
+    address: Zeroizing<String>,
+    authorization: Option<HeaderValue>,
+    /// Empty unless the receiver is a webhook.
+    keys: Vec<hmac::Key>,
+}
+
+impl Client {
+    /// Reads the credentials, and blocks while it does.
+    pub(super) fn load(spec: &ReceiverSpec, credentials_dir: Option<&Path>) -> Result<Self, String> {
+        let dir = credentials_dir.ok_or("the receiver needs credentials, but drover-hub has no --credentials-dir")?;
+        let ReceiverCredentials { access, address, signing_secrets } =
+            hub_git::receiver_credentials(dir, &spec.credentials).map_err(|error| error.to_string())?;
+        let missing = |file: &str| format!("{} has no file `{file}`; add it", access.location);
+        let address = address.or_else(|| spec.address.clone().map(Zeroizing::new)).ok_or_else(|| missing("address"))?;
+        let url = Url::parse(&address).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let url = url.ok_or("the receiver's address is not an HTTP or HTTPS URL")?;
+        let keys = match spec.protocol {
+            ReceiverType::Webhook => signature::keys(&signing_secrets.ok_or_else(|| missing("signing-secret"))?)
+                .map_err(|reason| format!("{}/signing-secret: {reason}", access.location))?,
+            _ => Vec::new(),
+        };
+        let authorization = match (&access.login, spec.protocol.is_commit_status()) {
+            (None, true) => return Err(missing("token")),
+            // The APIs of all three Git servers accept an access token in this form.
+            (Some(login), true) => Some(Zeroizing::new(format!("Bearer {}", login.secret()))),
+            (login, false) => login.as_ref().map(|login| login.header()),
+        };
+        let authorization = authorization.map(|value| HeaderValue::from_str(&value)).transpose();
+        let mut authorization =
+            authorization.map_err(|_| format!("{}: the token is not valid in a header", access.location))?;
+        authorization.iter_mut().for_each(|value| value.set_sensitive(true));
+        let http = http_client(&url, &access).map_err(|error| format!("cannot set up TLS: {}", describe(error)))?;
+        Ok(Self { http, address, authorization, keys })
+    }
+
+    pub(super) async fn send(&self, id: &str, Request { path, body }: Request) -> Result<Response, String> {
+        let base = if path.is_empty() { &self.address } else { self.address.trim_end_matches('/') };
+        let mut request = self.http.post(format!("{base}{path}")).header(CONTENT_TYPE, "application/json");
+        if let Some(value) = &self.authorization {
+            request = request.header(AUTHORIZATION, value);
+        }
+        if !self.keys.is_empty() {
+            let now = unix_millis() / 1_000;
+            let signature = signature::sign(&self.keys, id, now, &body);
+            request = request.header("webhook-id", id).header("webhook-timestamp", now);
+            request = request.header("webhook-signature", signature);
+        }
+        let mut response = request.body(body).send().await.map_err(describe)?;
+        let (status, retry_after_secs) = (response.status(), retry_after_secs(response.headers(), SystemTime::now()));
+        let mut body = Vec::new();
+        // Only a client error's body can change the verdict, and the status stands even if the body breaks off.
+        while status.is_client_error()
+            && body.len() < limits::NOTIFICATION_RESPONSE_BYTES_MAX
+            && let Ok(Some(chunk)) = response.chunk().await
+        {
+            body.extend(chunk.iter().take(limits::NOTIFICATION_RESPONSE_BYTES_MAX - body.len()));
+        }
+        Ok(Response { status: status.as_u16(), retry_after_secs, body: String::from_utf8_lossy(&body).into_owned() })
+    }
+}
+
+fn http_client(url: &Url, access: &Access) -> reqwest::Result<reqwest::Client> {
+    let mut builder = reqwest::Client::builder()
+        .user_agent(concat!("drover-hub/", env!("CARGO_PKG_VERSION")))
+        .timeout(Duration::from_secs(limits::NOTIFICATION_REQUEST_SECS_MAX))
+        .redirect(redirect::Policy::none());
+    if let Some(pem) = &access.ca_certificates {
+        builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem)?);
+    } else if url.scheme() == "http" {
+        // Plain HTTP must also work on a machine without CA certificates.
+        builder = builder.tls_certs_only([]);
+    }
+    if let Some((certificate, key)) = &access.client_identity {
+        builder = builder.identity(Identity::from_pem(&Zeroizing::new([certificate, &b"\n"[..], key].concat()))?);
+    }
+    if matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]")) {
+        builder = builder.no_proxy();
+    }
+    builder.build()
+}
+
+fn describe(error: reqwest::Error) -> String {
+    format!("{:#}", anyhow::Error::new(error.without_url()))
+}
+
+/// Reads `Retry-After`, in seconds or as a date, or else the end of GitHub's rate limit.
+fn retry_after_secs(headers: &HeaderMap, now: SystemTime) -> Option<u64> {
+    let header = |name: &str| headers.get(name)?.to_str().ok();
+    let until = |time: SystemTime| time.duration_since(now).unwrap_or_default().as_secs();
+    if let Some(text) = header(RETRY_AFTER.as_str()) {
+        return text.parse().ok().or_else(|| httpdate::parse_http_date(text).ok().map(until));
+    }
+    let reset = header("x-ratelimit-reset").filter(|_| header("x-ratelimit-remaining") == Some("0"))?;
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(reset.parse().ok()?)).map(until)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_each_form_of_retry_after() {
+        let read = |headers: &[(&str, &str)]| {
+            let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+            retry_after_secs(&headers.collect(), SystemTime::UNIX_EPOCH + Duration::from_secs(60))
+        };
+        assert_eq!(read(&[("retry-after", "7")]), Some(7));
+        assert_eq!(read(&[("retry-after", "Thu, 01 Jan 1970 00:03:00 GMT")]), Some(120));
+        assert_eq!(read(&[("retry-after", "soon")]), None);
+        assert_eq!(read(&[("x-ratelimit-remaining", "0"), ("x-ratelimit-reset", "90")]), Some(30));
+        assert_eq!(read(&[("x-ratelimit-remaining", "9"), ("x-ratelimit-reset", "90")]), None);
+    }
+}
