@@ -10,7 +10,7 @@ use hub_core::source::catalog::spec::EventType;
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest};
 use hub_core::state::notifications::{
-    Change, Message, Notify, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
+    Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
 };
 use proto_model::Digest;
 use proto_model::delta::ToHub;
@@ -55,13 +55,14 @@ fn notification_changes(source: &str, commit: &str) -> Vec<Change> {
     };
     let (state, superseded) = (StatusState::Pending, vec![(commit.clone(), 1)]);
     let statuses = ReportedStatuses { receiver: "git".into(), head: commit.clone(), state, superseded };
+    let goal = ReportedGoal { content: Digest::of(b"fixture"), end: 1, clusters: 1 };
     let head = ReportedSource { commit: commit.clone(), defects: Digest::of(b"fixture"), defective: 1 };
     vec![
         queue(Subject::Rollout { event: EventType::Failed, bundle: bundle.clone(), number: 1 }),
         queue(Subject::Defects),
         queue(Subject::Status { state, context: "drover/main/git".into() }),
         Change::Source(source.clone(), Some(head)),
-        Change::Bundle(bundle, Some(ReportedRollout::default())),
+        Change::Bundle(bundle, Some(ReportedRollout { goal: Some(goal), ..ReportedRollout::default() })),
         Change::Statuses((source.clone(), "main/git".into()), Some(statuses)),
     ]
 }

@@ -1,5 +1,7 @@
 //! Finds the rollout events that have not been reported.
 
+mod at_once;
+
 use super::{Scan, queue};
 use crate::source::catalog::spec::EventType;
 use crate::state::notifications::{Change, Phase, ReportedRollout, Subject};
@@ -27,6 +29,7 @@ pub(super) fn changes<'a, S: StatusSource>(scan: &'a Scan<'a, S>) -> impl Iterat
         }
         let mut events = BundleEvents { scan, source, name, changes: Vec::new() };
         let next = match fleet.bundles.get(name) {
+            Some(bundle) if bundle.rollout.is_none() => Some(events.advance_at_once(bundle, last)?),
             Some(bundle) => Some(events.advance(bundle, last)?),
             None => {
                 if let Some(last) = last.filter(|last| last.is_open) {
@@ -52,7 +55,7 @@ fn recorded_phase(state: &State) -> Phase {
     }
 }
 
-/// The bundle's current rollout; `None` if it never had one.
+/// The bundle's current rollout; `None` if it updates all clusters at once.
 pub(super) fn current(bundle: &Bundle) -> Option<ReportedRollout> {
     let rollout = bundle.rollout.as_deref()?;
     let phase = match (&rollout.state, &rollout.current) {
@@ -62,7 +65,7 @@ pub(super) fn current(bundle: &Bundle) -> Option<ReportedRollout> {
         (state, _) => recorded_phase(state),
     };
     let (number, commit, is_rollback) = (rollout.number, rollout.commit.clone(), rollout.is_rollback);
-    Some(ReportedRollout { number, commit, is_rollback, phase, is_open: false })
+    Some(ReportedRollout { number, commit, is_rollback, phase, is_open: false, goal: None })
 }
 
 /// Whether the current rollout gives other content to a cluster that has the bundle already.
@@ -109,7 +112,10 @@ impl<S: StatusSource> BundleEvents<'_, S> {
         };
         let first = reported.number + u64::from(last.is_none());
         let records = rollout_records(self.scan.fleet, bundle);
-        for (at, record) in records.iter().enumerate().skip(records.len().saturating_sub(ROLLOUTS_PER_SCAN_MAX)) {
+        // Numbers also start again after a period without waves.
+        let restart = records.windows(2).rposition(|pair| matches!(pair, [a, b] if a.number >= b.number));
+        let skipped = restart.map_or(0, |at| at + 1).max(records.len().saturating_sub(ROLLOUTS_PER_SCAN_MAX));
+        for (at, record) in records.iter().enumerate().skip(skipped) {
             let is_current = at + 1 == records.len();
             if record.number >= first {
                 let phase = if is_current { now.phase } else { recorded_phase(&record.state) };
@@ -138,8 +144,14 @@ impl<S: StatusSource> BundleEvents<'_, S> {
     ) -> Option<ReportedRollout> {
         let (fleet, at) = (self.scan.fleet, records.len().checked_sub(1)?);
         let record @ RolloutRecord { number, commit, is_rollback, .. } = records.last()?;
-        let mut next =
-            ReportedRollout { number: *number, commit: commit.clone(), is_rollback: *is_rollback, phase, ..*last };
+        let mut next = ReportedRollout {
+            number: *number,
+            commit: commit.clone(),
+            is_rollback: *is_rollback,
+            phase,
+            goal: None,
+            ..*last
+        };
         let is_retried = last.phase == Phase::Aborted && phase != Phase::Aborted;
         let is_new = *number != last.number || *commit != last.commit || is_retried;
         let is_refused = matches!(&record.state, State::Aborted(by) if by.actor == stored_text::HUB);

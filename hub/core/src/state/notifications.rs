@@ -45,12 +45,27 @@ pub struct ReportedSource {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReportedRollout {
+    /// 0 for a bundle that updates all clusters at once.
     pub number: u64,
     pub commit: String,
     pub is_rollback: bool,
     pub phase: Phase,
     /// Whether a rollout has started whose end is still to be reported.
     pub is_open: bool,
+    /// Set for a bundle that updates all clusters at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub goal: Option<ReportedGoal>,
+}
+
+/// Enough of a goal to tell changed content from a cluster that joined or left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ReportedGoal {
+    /// Digest of its distinct pairs.
+    pub content: Digest,
+    /// One more than its highest cluster number.
+    pub end: u32,
+    pub clusters: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

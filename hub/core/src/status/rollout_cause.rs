@@ -30,7 +30,7 @@ pub(crate) fn recorded_outcome(record: &RolloutRecord) -> Outcome {
     }
 }
 
-/// The outcome of a bundle whose waves have ended. `None` while clusters are updating, or if none has the content yet.
+/// The outcome of a bundle that has no wave left. `None` while clusters are updating, or if none has the content yet.
 pub(crate) fn current_outcome(
     fleet: &Fleet,
     replica: &impl StatusSource,
@@ -43,7 +43,7 @@ pub(crate) fn current_outcome(
         return Some(Outcome::Failed(cause));
     }
     let remaining = &all - &ready;
-    let mut updating = &remaining - &availability.disconnected;
+    let mut updating = (&remaining - &availability.disconnected) - &bundle.suspended.0;
     if let Some(rollout) = &bundle.rollout {
         updating -= &rollout.skipped.0 | &rollout.deferred.0;
     }

@@ -62,7 +62,7 @@ fn check_address(address: &str) -> Result<(), &'static str> {
 
 /// Whether `path` has two or more segments that are safe in a URL. GitLab allows nested groups.
 #[must_use]
-pub fn is_repository(path: &str) -> bool {
+pub(crate) fn is_repository(path: &str) -> bool {
     let is_segment = |segment: &str| {
         !matches!(segment, "" | "." | "..") && segment.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
     };

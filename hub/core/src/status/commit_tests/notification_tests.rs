@@ -127,22 +127,56 @@ fn reports_defects_once_per_commit_and_filters_by_bundle() {
 
 #[test]
 fn a_joining_cluster_is_no_event() {
-    let mut hub = Hub::notifying();
-    let declared = ["a", "b", "c", "d"].map(|name| (name.to_owned(), [("name".to_owned(), name.to_owned())].into()));
-    hub.apply(publish::declare(&hub.fleet, "main", &declared.into()).unwrap());
-    hub.fleet.clusters.get_mut("d").unwrap().key = Some(Digest::default());
-    let pair = hub.fleet.goal(&hub.fleet.bundles[WEB], 0).unwrap();
-    let policy = hub.fleet.bundles[WEB].policy.clone();
-    let bundles =
-        [(WEB.to_owned(), DesiredBundle { policy, goal: vec![(pair, (0..4).collect())], ..Default::default() })];
-    let head = publish::Head { source: "main".into(), commit: id(0), bundles: bundles.into(), ..Default::default() };
-    for command in publish::publish(&hub.fleet, &head) {
-        hub.apply(command);
+    for has_waves in [true, false] {
+        let mut hub = Hub::notifying();
+        if has_waves {
+            hub.waves("", "", "");
+        }
+        hub.commit(2, "two").settle().expect(&["started", "succeeded"], &["2 Success"]);
+        // The root source's variables can change another source's content without a commit there.
+        hub.commit(2, "two/other").settle().expect(&["started", "succeeded"], &[]);
+        hub.publish(3).expect(&[], &["3 Success"]);
+        let labels = |name: &str| (name.to_owned(), [("name".to_owned(), name.to_owned())].into());
+        hub.apply(publish::declare(&hub.fleet, "main", &["a", "b", "c", "d"].map(labels).into()).unwrap());
+        hub.fleet.clusters.get_mut("d").unwrap().key = Some(Digest::default());
+        let pair = hub.fleet.goal(&hub.fleet.bundles[WEB], 0).unwrap();
+        let own = Pair { variables: Digest::of(b"d"), ..pair };
+        let (policy, goal) = (hub.fleet.bundles[WEB].policy.clone(), vec![(pair, (0..3).collect()), (own, [3].into())]);
+        let bundles = [(WEB.to_owned(), DesiredBundle { policy, goal, ..Default::default() })].into();
+        let head = publish::Head { source: "main".into(), commit: id(3), bundles, ..Default::default() };
+        for command in publish::publish(&hub.fleet, &head) {
+            hub.apply(command);
+        }
+        assert_eq!(hub.fleet.bundles[WEB].rollout.as_ref().map(|one| one.number), has_waves.then_some(3));
+        hub.expect(&[], &[]).healthy("d").expect(&[], &[]);
     }
-    assert_eq!(hub.fleet.bundles[WEB].rollout.as_ref().unwrap().number, 2);
-    hub.expect(&[], &[]).healthy("d").expect(&[], &[]);
-    // The root source's variables can change another source's content without a commit there.
-    hub.commit(0, "one/other").settle().expect(&["started", "succeeded"], &[]);
+}
+
+#[test]
+fn reports_a_bundle_without_waves() {
+    let mut hub = Hub::notifying();
+    hub.commit(2, "two").expect(&["22222222 started"], &["2 Pending"]);
+    hub.degrade("a")
+        .expect(&["22222222 failed: a is Degraded: bad image"], &["2 Failure"])
+        .degrade("b")
+        .expect(&[], &[]);
+    hub.settle().expect(&["succeeded: 3 clusters healthy"], &["2 Success"]).degrade("a").expect(&[], &[]).settle();
+    // Its earlier rollouts are not reported again when it gets waves back.
+    for (commit, content, has_waves) in [(3, "3", true), (4, "4", true), (5, "5", false), (6, "6", true)] {
+        hub.waves("", "", "");
+        if !has_waves {
+            hub.policy = r#"{"waves": [{}]}"#.into();
+        }
+        hub.commit(commit, content).settle().expect(&["started", "succeeded"], &["Success"]);
+    }
+}
+
+#[test]
+fn the_first_notification_gets_no_earlier_events() {
+    let mut hub = Hub::new();
+    hub.apply(Command::Level(NOTIFICATIONS_LEVEL)).on_failure("pause").commit(2, "two").degrade("a").publish(3);
+    hub.expect(&[], &["3 Failure"]).act(RolloutAction::Retry { cluster: None }).settle();
+    hub.expect(&["22222222 succeeded"], &["3 Success"]);
 }
 
 #[test]
