@@ -56,7 +56,8 @@ fn notification_changes(source: &str, commit: &str) -> Vec<Change> {
     let (state, superseded) = (StatusState::Pending, vec![(commit.clone(), 1)]);
     let statuses = ReportedStatuses { receiver: "git".into(), head: commit.clone(), state, superseded };
     let goal = ReportedGoal { content: Digest::of(b"fixture"), end: 1, clusters: 1 };
-    let head = ReportedSource { commit: commit.clone(), defects: Digest::of(b"fixture"), defective: 1 };
+    let head =
+        ReportedSource { commit: commit.clone(), at_unix_millis: 1, defects: Digest::of(b"fixture"), defective: 1 };
     vec![
         queue(Subject::Rollout { event: EventType::Failed, bundle: bundle.clone(), number: 1 }),
         queue(Subject::Defects),

@@ -25,8 +25,10 @@ pub(super) fn changes<'a, S>(scan: &'a Scan<'a, S>) -> impl Iterator<Item = Vec<
 
 fn of_head<S>(scan: &Scan<'_, S>, source: &str, head: &Head, last: Option<&ReportedSource>) -> Option<Vec<Change>> {
     let last = last.filter(|last| last.commit == head.commit);
-    if last.is_some_and(|last| last.defects == head.defects) {
-        return None;
+    let at_unix_millis = head.at_unix_millis;
+    if let Some(last) = last.filter(|last| last.defects == head.defects) {
+        let republished = || Change::Source(source.into(), Some(ReportedSource { at_unix_millis, ..last.clone() }));
+        return (last.at_unix_millis != at_unix_millis).then(|| vec![republished()]);
     }
     let mut errors = (scan.read_defects)(&head.defects)?.defects;
     errors.retain(|defect| !defect.note && !defect.message.starts_with(STILL_RENDERING));
@@ -34,8 +36,8 @@ fn of_head<S>(scan: &Scan<'_, S>, source: &str, head: &Head, last: Option<&Repor
     let defective = errors.iter().map(|defect| &defect.bundle).collect::<BTreeSet<_>>().len() as u64;
     let before = last.map_or(0, |last| last.defective);
     let mut changes = if defective > before { messages(scan, source, &head.commit, &errors) } else { Vec::new() };
-    let reported =
-        ReportedSource { commit: head.commit.clone(), defects: head.defects, defective: defective.max(before) };
+    let (commit, defective) = (head.commit.clone(), defective.max(before));
+    let reported = ReportedSource { commit, at_unix_millis, defects: head.defects, defective };
     changes.push(Change::Source(source.into(), Some(reported)));
     Some(changes)
 }

@@ -12,6 +12,8 @@ use crate::status::{StatusSource, rollout_records};
 
 /// Rollouts of one bundle that one scan reports. It keeps their messages within one log entry.
 const ROLLOUTS_PER_SCAN_MAX: usize = 4;
+/// The age up to which a source's first Notification gets the start of a rollout.
+const RECENT_MILLIS: u64 = 60_000;
 
 /// One group of changes for each bundle.
 pub(super) fn changes<'a, S: StatusSource>(scan: &'a Scan<'a, S>) -> impl Iterator<Item = Vec<Change>> {
@@ -21,7 +23,8 @@ pub(super) fn changes<'a, S: StatusSource>(scan: &'a Scan<'a, S>) -> impl Iterat
     fleet.bundles.keys().chain(gone).filter_map(move |name| {
         let (source, _) = name.split_once('/')?;
         let last = reported.get(name);
-        if subscriptions.is_unread(source) {
+        // After a recovery, a bundle's state is stale until its source is published again.
+        if subscriptions.is_unread(source) || fleet.sources.get(source).is_some_and(|one| !fleet.is_published(one)) {
             return None;
         }
         if !subscriptions.has_events(source) {
@@ -127,11 +130,18 @@ impl<S: StatusSource> BundleEvents<'_, S> {
 
     /// Whether the publish that declared the Notification also started the rollout.
     fn is_from_last_publish(&self, bundle: &Bundle) -> bool {
-        let head = self.scan.fleet.sources.get(self.source).and_then(|source| source.head.as_ref());
-        head.zip(bundle.rollout.as_deref()).is_some_and(|(head, rollout)| match rollout.entered.first() {
-            Some((_, began)) => *began >= head.at_unix_millis,
+        bundle.rollout.as_deref().is_some_and(|rollout| match rollout.entered.first() {
+            Some((_, began)) => self.is_recent(*began),
             None => rollout.state == State::Running,
         })
+    }
+
+    /// Whether a time is no earlier than the source's last publish. That can be long ago, if another source declared the
+    /// Notification, so the time must also be close to now.
+    fn is_recent(&self, unix_millis: u64) -> bool {
+        let head = self.scan.fleet.sources.get(self.source).and_then(|source| source.head.as_ref());
+        let earliest = self.scan.now_unix_millis.saturating_sub(RECENT_MILLIS);
+        head.is_some_and(|head| unix_millis >= head.at_unix_millis.max(earliest))
     }
 
     /// Adds the events of the last of `records`. `bundle` is set if that is the current rollout.

@@ -36,6 +36,8 @@ pub struct Notifications {
 #[serde(deny_unknown_fields)]
 pub struct ReportedSource {
     pub commit: String,
+    /// When its head was published.
+    pub at_unix_millis: u64,
     /// Digest of the defects body.
     pub defects: Digest,
     /// The number of bundles with an error, plus one if there are errors outside bundles.

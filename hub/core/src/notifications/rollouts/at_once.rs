@@ -29,8 +29,11 @@ impl<S: StatusSource> BundleEvents<'_, S> {
         let fleet = self.scan.fleet;
         let head = fleet.sources.get(self.source)?.head.as_ref()?;
         let end = bundle.goal.get_max().map_or(0, |(cluster, _)| cluster + 1);
-        let goal = ReportedGoal { content: content(fleet, bundle, end), end, clusters: bundle.goal.len() as u64 };
-        let source = fleet.notifications.sources.get(self.source);
+        let (source, clusters) = (fleet.notifications.sources.get(self.source), bundle.goal.len() as u64);
+        // The digest takes a pass over the clusters, and only a publish or a cluster's removal changes it.
+        let is_seen = source.is_some_and(|one| one.commit == head.commit && one.at_unix_millis == head.at_unix_millis);
+        let known = last.and_then(|last| last.goal.clone()).filter(|goal| is_seen && goal.clusters == clusters);
+        let goal = known.unwrap_or_else(|| ReportedGoal { content: content(fleet, bundle, end), end, clusters });
         let starts = match last.map(|last| last.goal.as_ref()) {
             Some(Some(before)) if *before == goal => false,
             // Without a commit, only other content for the same clusters is a deployment.
@@ -40,9 +43,7 @@ impl<S: StatusSource> BundleEvents<'_, S> {
             }
             Some(_) => true,
             None if bundle.goal.is_empty() => false,
-            None => {
-                source.is_some() || bundle.releases.back().is_some_and(|one| one.at_unix_millis >= head.at_unix_millis)
-            }
+            None => source.is_some() || bundle.releases.back().is_some_and(|one| self.is_recent(one.at_unix_millis)),
         };
         let fresh = ReportedRollout { commit: head.commit.clone(), ..ReportedRollout::default() };
         let mut next = match last {

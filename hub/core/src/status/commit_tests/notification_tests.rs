@@ -173,6 +173,7 @@ fn reports_a_bundle_without_waves() {
 
 #[test]
 fn the_first_notification_gets_no_earlier_events() {
+    Hub::new().apply(Command::Level(NOTIFICATIONS_LEVEL)).advance(2).expect(&[], &["1 Success"]);
     let mut hub = Hub::new();
     hub.apply(Command::Level(NOTIFICATIONS_LEVEL)).on_failure("pause").commit(2, "two").degrade("a").publish(3);
     hub.expect(&[], &["3 Failure"]).act(RolloutAction::Retry { cluster: None }).settle();
@@ -208,6 +209,8 @@ fn nothing_is_queued_below_the_level_twice_or_after_a_recovery() {
     assert_eq!(hub.fleet.notifications.queues["chat"].len(), 1);
     hub.fleet = hub.fleet.recovered(hub.unix_millis);
     assert!(hub.fleet.notifications.is_unused() && hub.next_scan(&subscriptions).is_none());
+    hub.fleet.recovery = None;
+    assert_eq!(hub.next_scan(&subscriptions), None, "the source has not been published again");
 }
 
 #[test]
