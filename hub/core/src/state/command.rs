@@ -191,6 +191,8 @@ pub enum Command {
         head: String,
         commits: Vec<String>,
     },
+    /// Queues notifications, or records their delivery.
+    Notify(crate::state::notifications::Notify),
 }
 
 impl Command {

@@ -17,6 +17,7 @@ mod join_tokens;
 mod large_fleet;
 mod messages;
 mod metric_gates;
+mod notifications;
 mod objects;
 mod partitions;
 mod policies;

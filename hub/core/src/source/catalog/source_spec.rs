@@ -93,6 +93,9 @@ pub struct May {
     /// `credentials` and `tenant` as one of them. Anyone who can write to the source can read their metrics.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub prometheus: Vec<PrometheusSpec>,
+    /// Names of the Receivers that the source's Notifications may use.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub receivers: BTreeSet<String>,
 }
 
 /// Kinds that a source can be permitted to declare. Clusters and Sources belong in the root source.
@@ -126,6 +129,7 @@ impl Default for May {
             namespaced_kinds: BTreeSet::new(),
             credentials: BTreeSet::new(),
             prometheus: Vec::new(),
+            receivers: BTreeSet::new(),
         }
     }
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 pub use super::metric_spec::*;
+pub use super::notification_spec::*;
 pub use super::policy_spec::*;
 use super::scalar::Scalar;
 pub use super::source_spec::*;
