@@ -11,6 +11,7 @@ mod app;
 pub mod args;
 pub mod backup;
 mod fetch_limiter;
+mod http_client;
 pub mod identity;
 mod leader;
 pub mod metrics;

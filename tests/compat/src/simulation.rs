@@ -3,15 +3,17 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use ciborium::Value;
 use hub_core::source::catalog::spec::EventType;
-use hub_core::state::Fleet;
-use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest};
+use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, Pair};
 use hub_core::state::notifications::{
     Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
 };
+use hub_core::state::rollout::{Rollout, WaveGroup};
+use hub_core::state::{Bundle, Fleet, GateResult, GateVerdict};
 use proto_model::Digest;
 use proto_model::delta::ToHub;
 use spoke_core::ledger::inventory::Inventory;
@@ -43,6 +45,7 @@ pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
         tests_sim::observe(Settings { seed, bug: None, is_traced: false }, observer);
     }
     let Collected { mut logs, samples, last, .. } = collected.take();
+    logs.push(metric_gate_commands()?);
     logs.push(unsimulated_commands(last.context("the simulation applied no entry")?)?);
     Ok((logs, samples))
 }
@@ -66,6 +69,38 @@ fn notification_changes(source: &str, commit: &str) -> Vec<Change> {
         Change::Bundle(bundle, Some(ReportedRollout { goal: Some(goal), ..ReportedRollout::default() })),
         Change::Statuses((source.clone(), "main/git".into()), Some(statuses)),
     ]
+}
+
+/// A gated wave that lacks data, passes, and then fails.
+fn metric_gate_commands() -> Result<Log> {
+    let policy = serde_json::json!({
+        "prometheus": {"url": "https://metrics.example.com", "credentials": "metrics", "tenant": "shops"},
+        "waves": [{"soak": "5m", "metrics": [{"name": "errors", "query": "errors", "min": 0, "max": 0.1}]}],
+    });
+    let mut rollout = Rollout::new(1, Digest::default(), Digest::default(), serde_json::from_value(policy)?);
+    rollout.current = Some(WaveGroup::default());
+    rollout.members.0.insert(0);
+    rollout.moved.0.insert(0);
+    let (mut fleet, mut bundle) = (Fleet::new("fixture"), Bundle::new());
+    let pair = fleet.pairs.intern(Pair { variant: Digest::of(b"fixture"), variables: Digest::default() });
+    bundle.goal.insert(0, pair);
+    bundle.assigned.insert(0, pair);
+    bundle.rollout = Some(Arc::new(rollout));
+    fleet.bundles.insert("main/web".into(), Arc::new(bundle));
+    fleet.level = hub_core::state::LEVEL;
+    let mut log = Log::new(&fleet);
+    for verdict in [
+        GateVerdict::NoData { since_millis: 0, reason: "fixture".into() },
+        GateVerdict::Passed { at_millis: 1 },
+        GateVerdict::Failed { reason: "fixture".into() },
+    ] {
+        let result = GateResult { bundle: "main/web".into(), rollout: 1, group: WaveGroup::default(), verdict };
+        let commands = vec![Command::Pass(1_000), Command::MetricGate(result)];
+        let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands };
+        fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
+        log.push(&entry, &fleet);
+    }
+    Ok(log)
 }
 
 fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
@@ -105,6 +140,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         operator(OperatorAction::RevokeCluster(cluster.clone())),
         Command::Declare { source: name.clone(), declared: [].into(), undeclared: [cluster.clone()].into() },
         operator(OperatorAction::RemoveCluster(cluster)),
+        Command::Skipped { source: name.clone(), head: commit.clone(), commits: vec!["1".repeat(40)] },
         Command::Rendered { renderings: vec![(digest, digest)] },
         Command::Collect { renderings: vec![digest] },
         Command::Rewind { source: name.clone(), commit: commit.clone() },

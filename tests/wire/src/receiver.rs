@@ -20,6 +20,7 @@ pub struct Received {
     /// By lowercase name.
     pub headers: BTreeMap<String, String>,
     pub body: String,
+    /// Null if the body is not JSON.
     pub json: Json,
     pub at: Instant,
     /// The status of the response; 0 if there was none.
@@ -105,6 +106,6 @@ fn read(stream: &TcpStream) -> Result<Received> {
     let headers: BTreeMap<_, _> = headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
     let mut body = vec![0; headers.get("content-length").context("no content-length")?.parse()?];
     reader.read_exact(&mut body)?;
-    let (json, body) = (serde_json::from_slice(&body)?, String::from_utf8(body)?);
+    let (json, body) = (serde_json::from_slice(&body).unwrap_or_default(), String::from_utf8(body)?);
     Ok(Received { path: path.to_owned(), headers, body, json, at: Instant::now(), status: 0 })
 }

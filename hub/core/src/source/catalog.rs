@@ -132,7 +132,8 @@ impl Catalog {
     #[must_use]
     pub fn needs_level_5(&self) -> bool {
         let mut permissions = self.may.iter().chain(self.sources.values().map(|source| &source.spec.may));
-        self.policies.values().any(|policy| policy.spec.prometheus.is_some())
+        self.uses_notifications()
+            || self.policies.values().any(|policy| policy.spec.prometheus.is_some())
             || permissions.any(|may| !may.prometheus.is_empty())
     }
 

@@ -11,13 +11,14 @@ use hub_core::source::credentials::Access;
 use hub_core::state::command::Command;
 use hub_core::state::{GateResult, GateVerdict};
 use proto_model::limits;
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
-use reqwest::{Certificate, Client, Identity, redirect};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::{Client, Url};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, spawn_blocking};
 use tracing::{info, warn};
 
 use super::LeaderHandle;
+use crate::http_client;
 use crate::runtime::panicked;
 use crate::status::StatusStore;
 use crate::storage::LogReader;
@@ -100,25 +101,17 @@ fn client(server: &PrometheusSpec, credentials_dir: Option<PathBuf>) -> Result<C
         (Some(name), None) => return Err(format!("credentials {name} need a hub started with --credentials-dir")),
         (Some(name), Some(dir)) => hub_git::access(&dir, name).map_err(|error| error.to_string())?,
     };
-    let invalid = |file: &str| format!("{}: {file} is not valid", access.location);
-    let timeout = Duration::from_secs(limits::METRIC_QUERY_SECS_MAX);
-    let mut builder = Client::builder().timeout(timeout).redirect(redirect::Policy::none());
-    if let Some(pem) = &access.ca_certificates {
-        builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem).map_err(|_| invalid("ca.pem"))?);
-    } else if server.url.starts_with("http:") {
-        // Plain HTTP must also work on a machine without CA certificates.
-        builder = builder.tls_certs_only([]);
-    }
-    if let Some((chain, key)) = &access.client_identity {
-        let pem = zeroize::Zeroizing::new([chain, &b"\n"[..], key].concat());
-        builder = builder.identity(Identity::from_pem(&pem).map_err(|_| invalid("the client certificate"))?);
-    }
+    let url = Url::parse(&server.url).map_err(|error| format!("prometheus.url is not valid: {error}"))?;
+    let mut headers = HeaderMap::new();
     if let Some(login) = &access.login {
-        let mut value = HeaderValue::from_str(&login.header()).map_err(|_| invalid("the token or password"))?;
+        let value = HeaderValue::from_str(&login.header());
+        let mut value = value.map_err(|_| format!("{}: the token is not valid in a header", access.location))?;
         value.set_sensitive(true);
-        builder = builder.default_headers([(AUTHORIZATION, value)].into_iter().collect());
+        headers.insert(AUTHORIZATION, value);
     }
-    builder.build().map_err(|error| describe(server, &error))
+    http_client::builder(&url, &access, limits::METRIC_QUERY_SECS_MAX)
+        .and_then(|builder| builder.default_headers(headers).build())
+        .map_err(|error| format!("cannot set up TLS: {:#}", anyhow::Error::new(error)))
 }
 
 async fn query(client: &Client, server: &PrometheusSpec, query: &str) -> Measurement {

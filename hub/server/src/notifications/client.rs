@@ -8,14 +8,14 @@ use std::time::{Duration, SystemTime};
 use aws_lc_rs::hmac;
 use hub_core::notifications::{Request, Response};
 use hub_core::source::catalog::spec::{ReceiverSpec, ReceiverType};
-use hub_core::source::credentials::Access;
 use hub_git::ReceiverCredentials;
 use proto_model::limits;
+use reqwest::Url;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER};
-use reqwest::{Certificate, Identity, Url, redirect};
 use zeroize::Zeroizing;
 
 use super::signature;
+use crate::http_client;
 use crate::runtime::unix_millis;
 
 pub(super) struct Client {
@@ -51,7 +51,9 @@ impl Client {
         let mut authorization =
             authorization.map_err(|_| format!("{}: the token is not valid in a header", access.location))?;
         authorization.iter_mut().for_each(|value| value.set_sensitive(true));
-        let http = http_client(&url, &access).map_err(|error| format!("cannot set up TLS: {}", describe(error)))?;
+        let http =
+            http_client::builder(&url, &access, limits::NOTIFICATION_REQUEST_SECS_MAX).and_then(|http| http.build());
+        let http = http.map_err(|error| format!("cannot set up TLS: {}", describe(error)))?;
         Ok(Self { http, address, authorization, keys })
     }
 
@@ -79,26 +81,6 @@ impl Client {
         }
         Ok(Response { status: status.as_u16(), retry_after_secs, body: String::from_utf8_lossy(&body).into_owned() })
     }
-}
-
-fn http_client(url: &Url, access: &Access) -> reqwest::Result<reqwest::Client> {
-    let mut builder = reqwest::Client::builder()
-        .user_agent(concat!("drover-hub/", env!("CARGO_PKG_VERSION")))
-        .timeout(Duration::from_secs(limits::NOTIFICATION_REQUEST_SECS_MAX))
-        .redirect(redirect::Policy::none());
-    if let Some(pem) = &access.ca_certificates {
-        builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem)?);
-    } else if url.scheme() == "http" {
-        // Plain HTTP must also work on a machine without CA certificates.
-        builder = builder.tls_certs_only([]);
-    }
-    if let Some((certificate, key)) = &access.client_identity {
-        builder = builder.identity(Identity::from_pem(&Zeroizing::new([certificate, &b"\n"[..], key].concat()))?);
-    }
-    if matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]")) {
-        builder = builder.no_proxy();
-    }
-    builder.build()
 }
 
 fn describe(error: reqwest::Error) -> String {

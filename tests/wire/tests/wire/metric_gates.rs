@@ -1,4 +1,4 @@
-//! Tests metric gates against a real Prometheus.
+//! Tests metric gates against a real Prometheus, and their credentials against a mock.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -9,7 +9,9 @@ use parking_lot::Mutex;
 use tests_tools::fleet::wait_for;
 use tests_tools::prometheus::Prometheus;
 use tests_wire::hub::{Hub, config_map};
+use tests_wire::receiver::{Receiver, Reply};
 
+use super::notifications::credentials;
 use super::rollout_actions::commit;
 use super::wait::expect;
 
@@ -106,4 +108,30 @@ fn gate_holds_without_data_passes_within_bounds_and_rolls_back_a_breach() -> Res
     ensure!(events.contains("measured 0.25"), "{events}");
     expect(&hub, "rollout expedite web --reason outage", 0, "")?;
     expect(&hub, &format!("wait --commit {} --timeout 1m", hub.head()?), 0, "succeeded").map(drop)
+}
+
+#[test]
+fn last_wave_sends_its_credentials_and_keeps_the_commit_in_progress() -> Result<()> {
+    const ZERO: &str = r#"{"status": "success", "data": {"resultType": "scalar", "result": [1, "0"]}}"#;
+    let server = Receiver::start(|request| match request.headers.get("authorization").map(String::as_str) {
+        Some("Bearer current-secret") => Reply::Status(200, "", ZERO),
+        _ => Reply::Status(401, "", "old-secret is not valid"),
+    })?;
+    let dir = credentials(&[("metrics/bearerToken", "old-secret")])?;
+    let declared = declarations(&format!("{}/prometheus/", server.url()), QUERY)
+        .replace("interval: 1s", "interval: 1s, credentials: metrics, tenant: shops")
+        .replace("targets: [{selector: {}}]", "targets: [{selector: {matchLabels: {site: a}}}]");
+    let files: [(&str, &str); 2] = [("drover.yaml", &declared), ("web/web.yaml", &config_map("web", "one"))];
+    let mut hub = Hub::start_with_args(&files, &["--credentials-dir", &dir.path().to_string_lossy()])?;
+    hub.fleet.join_all(&["a"])?;
+    wait_described(&hub, "status 401; check prometheus.credentials")?;
+    let wait = format!("wait --commit {}", hub.head()?);
+    expect(&hub, &format!("{wait} --timeout 4s"), 9, "1 of 1 deployment ready")?;
+
+    std::fs::write(dir.path().join("metrics/bearerToken"), "current-secret")?;
+    expect(&hub, &format!("{wait} --timeout 1m"), 0, "succeeded")?;
+    let request = server.about("").remove(0);
+    ensure!(request.path == "/prometheus/api/v1/query" && request.headers["x-scope-orgid"] == "shops", "{request:?}");
+    ensure!(!hub.fleet.hub_log().contains("-secret"), "a token is in the log");
+    Ok(())
 }

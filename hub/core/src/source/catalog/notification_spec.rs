@@ -73,7 +73,7 @@ pub enum EventType {
     Paused,
     /// A rollout finished without failed clusters.
     Succeeded,
-    /// A wave exceeded its failure budget, or a rollout finished with failed clusters.
+    /// A wave exceeded its failure budget or failed a metric gate, or a rollout finished with failed clusters.
     Failed,
     /// A rollout was aborted.
     Aborted,
