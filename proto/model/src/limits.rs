@@ -20,6 +20,10 @@ mod replica;
 
 pub use replica::*;
 
+mod web;
+
+pub use web::*;
+
 /// Largest encoded message on a sync stream. A stream's buffers keep the size of the largest message ever sent, so
 /// anything larger is chunked.
 pub const SYNC_MESSAGE_BYTES_MAX: usize = 4 * 1024;

@@ -1,0 +1,129 @@
+//! Serves the operator-facing gRPC services as JSON, at `/api/<package.Service>/<Method>`.
+//!
+//! Only the `Authorization` header authenticates a call. Cookies are ignored, so another site cannot forge one.
+
+mod codec;
+mod error;
+mod query;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use futures::StreamExt as _;
+use http::uri::PathAndQuery;
+use http::{HeaderValue, Method, header};
+use hub_console::Api;
+use prost::Message as _;
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor};
+use proto_model::limits;
+use proto_wire::LEADERLESS;
+use serde_json::Value as Json;
+use tonic::{Code, Status, Streaming};
+
+use crate::body;
+use codec::Passthrough;
+use error::Error;
+
+/// The protocols of spokes and replicas are not served.
+const PACKAGES: [&str; 3] = ["drover.access.v1", "drover.control.v1", "drover.status.v1"];
+/// Methods whose names start with one of these change nothing, so they also accept GET.
+const READS: [&str; 6] = ["Get", "List", "Watch", "Status", "Explain", "Diff"];
+
+pub(crate) struct JsonApi {
+    descriptors: DescriptorPool,
+}
+
+impl JsonApi {
+    pub(crate) fn new() -> anyhow::Result<Self> {
+        Ok(Self { descriptors: DescriptorPool::decode(proto_wire::DESCRIPTORS)? })
+    }
+
+    /// `api` must carry the caller's token.
+    pub(crate) async fn handle(&self, api: Api, request: Request) -> Response {
+        self.call(api, request).await.unwrap_or_else(|error| error.into_response())
+    }
+
+    fn method(&self, path: &str) -> Option<MethodDescriptor> {
+        let (service, method) = path.strip_prefix('/')?.split_once('/')?;
+        let service = self.descriptors.get_service_by_name(service)?;
+        let method = service.methods().find(|one| one.name() == method && !one.is_client_streaming());
+        method.filter(|_| PACKAGES.contains(&service.package_name()))
+    }
+
+    async fn call(&self, api: Api, request: Request) -> Result<Response, Error> {
+        let path = request.uri().path().strip_prefix("/api").unwrap_or_default();
+        let (method, path) = self.method(path).zip(PathAndQuery::try_from(path).ok()).ok_or_else(|| {
+            Status::not_found("unknown method; use a path such as /api/drover.status.v1.StatusService/GetSummary")
+        })?;
+        let message = tonic::Request::new(input(&method, request).await?.encode_to_vec());
+        let mut client = tonic::client::Grpc::new(api).max_decoding_message_size(limits::CONTROL_RESPONSE_BYTES_MAX);
+        client.ready().await.unwrap_or_else(|never| match never {});
+        let (metadata, kind, body) = if method.is_server_streaming() {
+            let (metadata, messages, _) = client.server_streaming(message, path, Passthrough).await?.into_parts();
+            (metadata, "application/x-ndjson", lines(method.output(), messages))
+        } else {
+            let (metadata, message, _) = client.unary(message, path, Passthrough).await?.into_parts();
+            (metadata, "application/json", line(method.output(), message).await?.into())
+        };
+        let mut response = ([(header::CONTENT_TYPE, kind)], body).into_response();
+        if metadata.contains_key(LEADERLESS) {
+            response.headers_mut().insert(LEADERLESS, HeaderValue::from_static("true"));
+        }
+        if method.is_server_streaming() {
+            // Tells nginx to pass on each line at once.
+            response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+        }
+        Ok(response)
+    }
+}
+
+/// The request message, from the query string of a GET or the body of a POST.
+async fn input(method: &MethodDescriptor, request: Request) -> Result<DynamicMessage, Error> {
+    let invalid = |cause: String| Status::invalid_argument(format!("invalid {}: {cause}", method.input().name()));
+    let is_read = READS.iter().any(|prefix| method.name().starts_with(prefix));
+    let query = request.uri().query().unwrap_or_default();
+    let json = match *request.method() {
+        Method::GET if is_read => query::to_json(&method.input(), query).map_err(invalid)?,
+        Method::POST if !query.is_empty() => {
+            return Err(invalid("a POST takes its fields in a JSON body, not in the query string".into()).into());
+        }
+        Method::POST => {
+            let body = body::read(request.into_body()).await;
+            let body = body.map_err(|(status, message)| Error::new(status, Code::InvalidArgument, message))?;
+            match body.trim_ascii() {
+                [] => Json::Object(serde_json::Map::new()),
+                text => serde_json::from_slice(text).map_err(|error| invalid(format!("not JSON: {error}")))?,
+            }
+        }
+        _ => return Err(Error::method_not_allowed(method.name(), if is_read { "GET, POST" } else { "POST" })),
+    };
+    Ok(DynamicMessage::deserialize(method.input(), json).map_err(|error| invalid(error.to_string()))?)
+}
+
+/// One message as a line of JSON. The status of a whole fleet is too large to convert on an async thread.
+async fn line(descriptor: MessageDescriptor, encoded: Bytes) -> Result<Vec<u8>, Status> {
+    let convert = move || {
+        let mut line = serde_json::to_vec(&DynamicMessage::decode(descriptor, encoded)?)?;
+        line.push(b'\n');
+        anyhow::Ok(line)
+    };
+    let converted = tokio::task::spawn_blocking(convert).await.unwrap_or_else(|error| Err(error.into()));
+    converted.map_err(|error| Status::internal(format!("cannot convert the response to JSON: {error}; use gRPC")))
+}
+
+/// The HTTP status is already sent when a stream fails, so the error becomes the last line.
+fn lines(descriptor: MessageDescriptor, messages: Streaming<Bytes>) -> Body {
+    let lines = futures::stream::unfold(Some((descriptor, messages)), |open| async move {
+        let (descriptor, mut messages) = open?;
+        let converted = match messages.next().await? {
+            Ok(message) => line(descriptor.clone(), message).await,
+            Err(status) => Err(status),
+        };
+        Some(match converted {
+            Ok(line) => (line, Some((descriptor, messages))),
+            Err(status) => (Error::from(status).line().into_bytes(), None),
+        })
+    });
+    Body::from_stream(lines.map(Ok::<_, std::convert::Infallible>))
+}

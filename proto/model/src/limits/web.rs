@@ -1,0 +1,31 @@
+//! Limits of the hub's `--web` listener and of signing in.
+
+/// Open connections per replica. Further ones are closed.
+pub const WEB_CONNECTIONS_MAX: usize = 1_024;
+/// The head of one request. Browsers send the cookies of every program on localhost, whatever its port.
+pub const WEB_HEADER_BYTES_MAX: usize = 64 * 1024;
+/// Time for the head of a request, which also limits how long an HTTP/1 connection may be idle.
+pub const WEB_HEADER_SECS_MAX: u64 = 30;
+/// After this time a connection accepts no new requests. Open streams continue.
+pub const WEB_CONNECTION_SECS_MAX: u64 = 600;
+pub const WEB_BODY_BYTES_MAX: usize = 256 * 1024;
+pub const WEB_BODY_SECS_MAX: u64 = 15;
+/// How long a page waits for the hub to check its session.
+pub const WEB_SESSION_CHECK_SECS_MAX: u64 = 15;
+/// Smaller responses are not compressed.
+pub const WEB_COMPRESS_BYTES_MIN: u64 = 1_024;
+/// The URL to return to after signing in. It has to fit into one cookie, encrypted.
+pub const WEB_RETURN_URL_BYTES_MAX: usize = 2_048;
+
+/// Time to sign in at the OpenID Connect provider, and how long `drover login` waits for the browser.
+pub const SIGN_IN_SECS_MAX: u64 = 600;
+/// Time for `drover login` to redeem the code that the browser has handed to it.
+pub const LOGIN_CODE_SECS_MAX: u64 = 60;
+/// One request to the provider.
+pub const OIDC_REQUEST_SECS_MAX: u64 = 10;
+pub const OIDC_RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+/// How long the provider's metadata and keys, or the failure to get them, are reused.
+pub const OIDC_DISCOVERY_SECS: u64 = 5;
+/// How long the sign-in page waits to learn whether the provider is up.
+pub const OIDC_PROBE_SECS_MAX: u64 = 2;
+pub const OIDC_SECRET_BYTES_MAX: u64 = 4 * 1024;
