@@ -5,7 +5,8 @@ use std::{env, error, fs};
 
 use prost::Message as _;
 
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
+    "drover/access/v1/access.proto",
     "drover/sync/v1/sync.proto",
     "drover/enroll/v1/enroll.proto",
     "drover/control/v1/control.proto",

@@ -78,6 +78,11 @@ generated!(
     "drover.status.v1"
 );
 generated!(
+    /// Callers, sessions and credentials.
+    access,
+    "drover.access.v1"
+);
+generated!(
     /// The internal API between hub replicas.
     peer,
     "drover.peer.v1"
