@@ -11,7 +11,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::client::Settings;
 use crate::output::Output;
 use crate::output::time::parse_duration;
-use crate::{checkout, cluster, completion, context, fleet, hub, names, rollout, source, up, wait};
+use crate::{checkout, cluster, completion, context, fleet, hub, names, rollout, sign_in, source, up, wait};
 
 const AFTER_HELP: &str = "\
 Data goes to stdout; messages and errors go to stderr.
@@ -57,6 +57,15 @@ enum Command {
     /// Without --source it runs an example fleet. Clusters are simulated in memory unless you pass --kubeconfig. Every
     /// process stops when this command exits.
     Up(up::Arguments),
+    /// Open the web console, signed in with your context
+    ///
+    /// Prints a link and opens it in the browser. Until it expires, anyone who has the link can sign in as you.
+    Ui(sign_in::ui::Arguments),
+    /// Sign in to a hub through the browser, and save the session as a context
+    ///
+    /// The browser must run on this machine, or reach it through a forwarded --port. A context file that holds a
+    /// certificate or an API token is never replaced.
+    Login(sign_in::login::Arguments),
     /// Check a working tree for defects
     ///
     /// Runs the same checks as the hub and prints one `FILE:LINE: defect|note: MESSAGE` line per finding. Exits 1 if
@@ -171,6 +180,8 @@ impl Arguments {
         let client = || settings.client();
         match self.command {
             Command::Up(arguments) => block_on(up::run(arguments)),
+            Command::Ui(arguments) => block_on(sign_in::ui::run(client()?, arguments)),
+            Command::Login(arguments) => block_on(sign_in::login::run(arguments, settings)),
             Command::Lint(arguments) => checkout::lint::run(&arguments),
             Command::Render(arguments) => checkout::render::run(&arguments),
             Command::Lock(arguments) => checkout::lock::run(&arguments),

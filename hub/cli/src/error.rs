@@ -19,6 +19,12 @@ pub enum Error {
         /// Path of the context file.
         context: String,
     },
+    /// The URL given to `drover login` did not respond.
+    #[error(
+        "cannot reach the hub at {url}: {reason}\ncheck the URL and that drover-hub runs with --web; for a private \
+         CA, pass --ca-file"
+    )]
+    ConsoleUnreachable { url: String, reason: String },
     /// A replica accepted the connection, but its response took too long.
     #[error(
         "the request timed out: {addresses} did not answer within {}\nthe hub is reachable but slow; allow more time \
@@ -63,7 +69,7 @@ impl Error {
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             Self::Refused(_) | Self::Unsupported => 1,
-            Self::Unreachable { .. } | Self::TimedOut { .. } => 3,
+            Self::Unreachable { .. } | Self::ConsoleUnreachable { .. } | Self::TimedOut { .. } => 3,
             Self::Forbidden(_) => 4,
             Self::NotFound(_) => 5,
             Self::SpokeUnavailable(_) => 8,

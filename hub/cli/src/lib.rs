@@ -17,6 +17,7 @@ pub mod names;
 pub mod output;
 pub mod programs;
 pub mod rollout;
+pub mod sign_in;
 pub mod source;
 pub mod up;
 pub mod wait;

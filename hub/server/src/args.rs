@@ -11,6 +11,10 @@ use proto_model::limits;
 
 use crate::identity::Role;
 
+mod web;
+
+pub use web::Web;
+
 /// Subcommand names. `run` is the default.
 const SUBCOMMANDS: &[&str] = &["init", "join", "run", "operator", "restore", "recover", "help"];
 
@@ -190,6 +194,8 @@ pub struct Run {
     /// Print one line of JSON to stdout when the hub is ready.
     #[arg(long)]
     pub print_ready: bool,
+    #[command(flatten)]
+    pub web: Web,
 }
 
 #[derive(Debug, Args)]

@@ -85,6 +85,8 @@ async fn run(command: Command) -> anyhow::Result<()> {
                     "address": hub.address().to_string(),
                     "hooks": hub.hooks_address().map(|address| address.to_string()),
                     "metrics": hub.metrics_address().map(|address| address.to_string()),
+                    "web": hub.web().map(|web| web.address.to_string()),
+                    "web_url": hub.web().map(|web| &web.url),
                     "hub_id": hub.hub_id(),
                 }));
             }

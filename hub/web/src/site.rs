@@ -140,7 +140,8 @@ mod tests {
         assert_eq!(site.local_path("/clusters?selector=a%3Db"), "/clusters?selector=a%3Db");
         assert_eq!(site.local_path("/a b\r\n"), "/a%20b");
         let long = format!("/{}", "a".repeat(limits::WEB_RETURN_URL_BYTES_MAX));
-        for target in ["", "//b.example", "/\\b.example", "/\t/b.example", "/.//b.example", "https://b.example", &long] {
+        for target in ["", "//b.example", "/\\b.example", "/\t/b.example", "/.//b.example", "https://b.example", &long]
+        {
             assert_eq!(site.local_path(target), "/", "{target}");
         }
     }

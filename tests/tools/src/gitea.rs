@@ -63,6 +63,23 @@ impl Gitea {
         bail!("the chosen port was taken by another process {TRIES} times")
     }
 
+    /// Kills Gitea and keeps its data.
+    pub fn stop(&mut self) {
+        self.process.kill();
+    }
+
+    /// Starts a stopped Gitea on the same ports, with a new key for signing ID tokens.
+    pub fn restart_with_new_signing_key(&mut self) -> Result<()> {
+        let dir = self.dir.path();
+        fs::remove_file(dir.join("data/jwt/private.pem")).context("cannot remove Gitea's signing key")?;
+        let command = command(&tools::program(Program::Gitea)?, dir, &["web"]);
+        self.process = Process::start("gitea", command, &dir.join("gitea-restarted.log"))?;
+        if let Listening::PortTaken = self.process.wait_listening(self.https_port, START_MAX)? {
+            bail!("another process took Gitea's port while it was stopped");
+        }
+        Ok(())
+    }
+
     /// The HTTPS URL of one of the user's repositories.
     #[must_use]
     pub fn https(&self, repository: &str) -> String {
@@ -172,8 +189,8 @@ pub fn ssh_key(path: &Path) -> Result<()> {
     checked_stdout("ssh-keygen", &process::output(keygen)?).map(drop)
 }
 
-/// Writes a CA and a certificate for localhost, and returns the CA.
-fn certificates(dir: &Path) -> Result<String> {
+/// Writes `ca.pem`, and `tls.crt` and `tls.key` for localhost. Returns the CA.
+pub fn certificates(dir: &Path) -> Result<String> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;

@@ -4,6 +4,7 @@
 //! - [`cluster`] starts a Kubernetes cluster from them: etcd and kube-apiserver, and on request the controllers, the
 //!   scheduler and a fake node, so that workloads become Available.
 //! - [`gitea`] starts a Git server with HTTPS and ssh.
+//! - [`oidc`] makes that server an OpenID Connect provider, and [`web_client`] signs in at it.
 //! - [`process`] starts any program so that it never outlives the test, however the test ends.
 //! - [`preflight`] lists every prerequisite that a machine lacks.
 //!
@@ -16,12 +17,14 @@ pub mod fleet;
 pub mod gitea;
 mod install;
 pub mod nginx;
+pub mod oidc;
 mod pins;
 pub mod preflight;
 pub mod process;
 pub mod prometheus;
 pub mod sys;
 pub mod tools;
+pub mod web_client;
 
 pub use cluster::{Client, Cluster, Options};
 pub use tools::Program;

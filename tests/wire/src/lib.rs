@@ -13,6 +13,7 @@ pub mod spoke_pool;
 pub mod status_client;
 pub mod up;
 pub mod watcher;
+pub mod web;
 pub mod webhook;
 
 use std::time::{Duration, Instant};

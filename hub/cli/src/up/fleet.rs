@@ -26,6 +26,7 @@ use crate::client::Client;
 use crate::context::Context;
 use crate::output::{self, time};
 use crate::programs::Program;
+use crate::sign_in::ui;
 
 /// How often to check the deadline and the child processes.
 const TICK: Duration = Duration::from_millis(500);
@@ -33,6 +34,8 @@ const TICK: Duration = Duration::from_millis(500);
 const RECONNECT_DELAY: Duration = Duration::from_millis(300);
 /// Short, because the spoke starts right after its token is created.
 const TOKEN_TTL: Duration = Duration::from_secs(300);
+/// Long, because the link stays on the screen and works only on this machine.
+const LINK_TTL: Duration = Duration::from_secs(12 * 3600);
 
 /// Why the run ended.
 pub enum Outcome {
@@ -101,8 +104,9 @@ impl Fleet {
         let started = Event::new(Kind::Started, time::now_unix_millis());
         self.reporter.event(&started.with_message(self.work_dir.path().display().to_string()))?;
         let context = self.start_hub().await?;
-        self.print_intro()?;
         let mut client = Client::new(context.clone());
+        let console = self.console_hint(&mut client).await;
+        self.print_intro(&console)?;
         let (sender, mut hub_state) = watch::channel(HubState::default());
         let watcher = tokio::spawn(watch_status(Client::new(context), sender));
         let outcome = self.supervise(&mut client, &mut hub_state, deadline).await;
@@ -170,7 +174,7 @@ impl Fleet {
     fn hub_command(&self, dir: &Path) -> Result<Command> {
         let mut command = Command::new(Program::Hub.path()?);
         command.arg("run").arg("--dir").arg(dir);
-        command.args(["--listen", "127.0.0.1:0", "--print-ready", &die_with_parent_flag()]);
+        command.args(["--listen", "127.0.0.1:0", "--web", "127.0.0.1:0", "--print-ready", &die_with_parent_flag()]);
         command.arg("--source").arg(&self.source);
         match &self.arguments.reference {
             Some(reference) => command.arg("--ref").arg(reference),
@@ -183,8 +187,19 @@ impl Fleet {
         Ok(command)
     }
 
+    /// A link that signs in to the web console. `--until-settled` gets none, because its output ends up in CI logs.
+    async fn console_hint(&self, client: &mut Client) -> String {
+        if self.arguments.until_settled.is_some() {
+            return String::new();
+        }
+        match ui::link(client, LINK_TTL).await {
+            Ok(link) => format!("\nOpen the web console; this link signs you in:\n  {link}\n"),
+            Err(error) => format!("\nRun `drover ui` to open the web console. Creating a link failed: {error:#}\n"),
+        }
+    }
+
     /// Prints the paths in use and suggests what to try, on stderr or above the live table.
-    fn print_intro(&mut self) -> Result<()> {
+    fn print_intro(&mut self, console: &str) -> Result<()> {
         let work_dir = self.work_dir.path().display();
         let shell = output::shell_quote;
         let retention =
@@ -203,6 +218,7 @@ impl Fleet {
             text.push_str(&format!("\n{title}\n{}\n", lines.join("\n")));
             self.reporter.set_hint([vec![String::new(), title], lines.to_vec()].concat());
         }
+        text.push_str(console);
         let binary = std::env::current_exe().context("cannot determine the path of the drover binary")?;
         text.push_str(&format!(
             "\nIn another terminal:\n  export DROVER_CONTEXT={}\n  {} status\n\nPress Ctrl-C to stop the fleet.\n",

@@ -9,6 +9,8 @@ mod read;
 mod readiness;
 pub(crate) mod status;
 mod sync;
+mod tls_files;
+pub(crate) mod web;
 mod webhooks;
 
 pub(crate) use control::{ControlService, LiveDiffs};

@@ -28,6 +28,11 @@ impl Mac {
         token
     }
 
+    /// The key that encrypts the state of a browser's sign-in.
+    pub fn sign_in_key(&self) -> Vec<u8> {
+        hmac::sign(&self.key, b"web sign-in key\0").as_ref().to_vec()
+    }
+
     /// Derives a join token's id and secret. They are unpredictable without the key, and the same for a retried
     /// request.
     pub fn join_token(&self, operator: &str, request_id: &str) -> (String, String) {

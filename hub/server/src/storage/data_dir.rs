@@ -97,6 +97,11 @@ impl DataDir {
         self.root.join("port")
     }
 
+    /// Like [`Self::port`], for `--web`.
+    pub fn web_port(&self) -> PathBuf {
+        self.root.join("web-port")
+    }
+
     pub fn state(&self) -> io::Result<State> {
         if self.hub_file().try_exists()? {
             return Ok(State::Ready);

@@ -62,7 +62,8 @@ mod tests {
     #[test]
     fn sets_nested_repeated_and_empty_fields() {
         let query = "filter.bundles=a&page_size=5&filter.bundles=b&filter.unhealthy=true&filter.selector=a%3Db";
-        let expected = json!({"filter": {"bundles": ["a", "b"], "unhealthy": true, "selector": "a=b"}, "pageSize": "5"});
+        let expected =
+            json!({"filter": {"bundles": ["a", "b"], "unhealthy": true, "selector": "a=b"}, "pageSize": "5"});
         assert_eq!(parse("drover.status.v1.ListClustersRequest", query), Ok(expected));
         assert_eq!(parse("drover.control.v1.GetRequest", "clusters"), Ok(json!({"clusters": {}})));
     }

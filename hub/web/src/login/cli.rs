@@ -35,8 +35,9 @@ struct Listener {
 impl Listener {
     fn parse(query: Option<&str>) -> Option<Self> {
         let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-        let secret =
-            |name| body::field(query?, name).filter(|text| text.len() == CHALLENGE_CHARS && text.bytes().all(is_base64));
+        let secret = |name| {
+            body::field(query?, name).filter(|text| text.len() == CHALLENGE_CHARS && text.bytes().all(is_base64))
+        };
         let port = body::field(query?, "port")?.parse().ok()?;
         Some(Self { port, state: secret("state")?, challenge: secret("challenge")? })
     }

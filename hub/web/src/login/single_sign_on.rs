@@ -52,7 +52,8 @@ pub(crate) async fn finish(State(web): Shared, RawQuery(query): RawQuery, header
     let query = query.unwrap_or_default();
     let state = body::field(&query, "state").unwrap_or_default();
     let pending = web.cookies.sign_in(&headers).and_then(|text| web.sealer.open::<Pending>(&text, SystemTime::now()));
-    let Some(Pending { attempt, next }) = pending.filter(|pending| seal::is_equal(&pending.attempt.state, &state)) else {
+    let Some(Pending { attempt, next }) = pending.filter(|pending| seal::is_equal(&pending.attempt.state, &state))
+    else {
         let problem = "This sign-in has expired, or was started in another tab or browser. Sign in again.";
         return sign_in_page(&web, StatusCode::BAD_REQUEST, Some(problem), "/");
     };

@@ -97,12 +97,17 @@ mod tests {
             let error = names("email", "").user(&token, &json!({"email_verified": true})).unwrap_err();
             assert!(error.to_string().contains("has not verified"), "{error}");
         }
-        assert_eq!(names("sub", "").user(&json!({"sub": "7", "email_verified": false}), &Json::Null).unwrap().name, "7");
+        assert_eq!(
+            names("sub", "").user(&json!({"sub": "7", "email_verified": false}), &Json::Null).unwrap().name,
+            "7"
+        );
     }
 
     #[test]
     fn missing_or_malformed_claims_name_their_flag() {
-        for (token, flag) in [(json!({}), "--oidc-username-claim"), (json!({"sub": "7", "g": [1]}), "--oidc-groups-claim")] {
+        for (token, flag) in
+            [(json!({}), "--oidc-username-claim"), (json!({"sub": "7", "g": [1]}), "--oidc-groups-claim")]
+        {
             let error = names("sub", "g").user(&token, &Json::Null).unwrap_err();
             assert!(error.to_string().contains(flag), "{error}");
         }

@@ -32,7 +32,8 @@ use claims::OtherClaims;
 pub use claims::{ClaimNames, User};
 use transport::Transport;
 
-type Client = CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointMaybeSet, EndpointMaybeSet>;
+type Client =
+    CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointMaybeSet, EndpointMaybeSet>;
 type IdToken =
     openidconnect::IdToken<OtherClaims, CoreGenderClaim, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm>;
 
@@ -162,8 +163,14 @@ impl Provider {
         Ok(self.settings.claims.user(&in_token, &userinfo)?)
     }
 
-    async fn exchange(&self, client: &Client, code: String, verifier: PkceCodeVerifier) -> Result<CoreTokenResponse, Error> {
-        let request = client.exchange_code(AuthorizationCode::new(code)).context("the provider has no token endpoint")?;
+    async fn exchange(
+        &self,
+        client: &Client,
+        code: String,
+        verifier: PkceCodeVerifier,
+    ) -> Result<CoreTokenResponse, Error> {
+        let request =
+            client.exchange_code(AuthorizationCode::new(code)).context("the provider has no token endpoint")?;
         request.set_pkce_verifier(verifier).request_async(&self.transport).await.map_err(|error| match error {
             RequestTokenError::Request(error) => {
                 warn!(issuer = self.settings.issuer, "cannot reach the OpenID Connect provider: {error}");

@@ -27,7 +27,8 @@ impl Transport {
             builder = builder.no_proxy();
         }
         if let Some(path) = ca_file {
-            builder = builder.tls_certs_only(read_ca(path).with_context(|| format!("--oidc-ca-file {}", path.display()))?);
+            builder =
+                builder.tls_certs_only(read_ca(path).with_context(|| format!("--oidc-ca-file {}", path.display()))?);
         } else if issuer.scheme() == "http" {
             // Plain HTTP must also work on a machine without CA certificates.
             builder = builder.tls_certs_only([]);

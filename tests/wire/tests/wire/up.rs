@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
+use tests_tools::web_client::WebClient;
 use tests_wire::hub::config_map;
 use tests_wire::up::{Up, Workspace, wait_all_exited};
 
@@ -64,6 +65,22 @@ fn ctrl_c_stops_all_child_processes() -> Result<()> {
     wait_all_exited(&processes)?;
     let last = up.events()?.pop().context("no event")?;
     ensure!(last["kind"] == "ended", "{last}");
+    Ok(())
+}
+
+#[test]
+fn prints_a_link_that_signs_in_to_the_console() -> Result<()> {
+    let mut workspace = workspace(NONE_DECLARED)?;
+    let mut up = workspace.up(&["--clusters", "1"])?;
+    up.wait("a spoke started", |event| event["kind"] == "cluster_started")?;
+    let stderr = up.stderr();
+    let link = stderr.split_whitespace().find(|word| word.contains("/login/link#")).context(stderr.clone())?;
+    let mut client = WebClient::new(&[])?;
+    let signed_in = client.open_sign_in_link(link)?;
+    let home = client.follow(signed_in)?;
+    ensure!((home.url.path(), home.status) == ("/", 200), "{home:?}");
+    let elsewhere = format!("{:?}{}", up.events()?, std::fs::read_to_string(workspace.work().join("logs/hub.log"))?);
+    ensure!(!elsewhere.contains("drover_code_"), "the code is in an event or in the log: {elsewhere}");
     Ok(())
 }
 

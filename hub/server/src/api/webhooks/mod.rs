@@ -9,7 +9,6 @@ mod dispatch;
 mod payload;
 mod repository;
 mod secret;
-mod tls;
 mod verify;
 
 use std::convert::Infallible;
@@ -28,11 +27,11 @@ use proto_model::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, info, warn};
 
+use super::tls_files;
 use crate::args::TlsFiles;
 use crate::metrics::Metrics;
 use crate::rate_limit::RateLimiter;
@@ -72,20 +71,7 @@ impl WebhookServer {
         let listener = TcpListener::bind(address).await.with_context(|| format!("serve webhooks on {address}"))?;
         let bound = listener.local_addr()?;
         self.tls = match tls {
-            Some(files) => {
-                let certificate = spawn_blocking(move || tls::ReloadingCertificate::load(files))
-                    .await
-                    .context("read a certificate")??;
-                let config = certificate.config()?;
-                let mut stop = self.stop.clone();
-                tokio::spawn(async move {
-                    tokio::select! {
-                        () = certificate.keep_current() => {}
-                        _ = stop.wait_for(|stop| *stop) => {}
-                    }
-                });
-                Some(TlsAcceptor::from(config))
-            }
+            Some(files) => Some(tls_files::acceptor("--hooks-tls", files, &["http/1.1"], self.stop.clone()).await?),
             None => None,
         };
         info!(address = %bound, tls = self.tls.is_some(), "serving webhooks");

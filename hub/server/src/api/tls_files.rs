@@ -1,4 +1,4 @@
-//! Serves the webhook listener's TLS certificate from files, and reloads it when they change.
+//! Serves the TLS certificate of an HTTP listener from files, and reloads it when they change.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,39 +12,54 @@ use rustls::server::{ClientHello, ResolvesServerCert, ServerConfig};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::task::spawn_blocking;
+use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
 
 use crate::args::TlsFiles;
+use crate::runtime::{StopSignal, stopping};
+
+/// Loads the files that `flag` names, and keeps reloading them until the hub stops. `protocols` are offered by ALPN.
+pub(super) async fn acceptor(
+    flag: &'static str,
+    files: TlsFiles,
+    protocols: &[&str],
+    mut stop: StopSignal,
+) -> anyhow::Result<TlsAcceptor> {
+    let load = move || {
+        let key = RwLock::new(Arc::new(files.read(flag)?));
+        anyhow::Ok(Arc::new(ReloadingCertificate { flag, files, key }))
+    };
+    let certificate = spawn_blocking(load).await.context("read a certificate")??;
+    let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
+        .context(flag)?
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::clone(&certificate) as Arc<dyn ResolvesServerCert>);
+    config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
+    tokio::spawn(async move {
+        tokio::select! {
+            () = certificate.keep_current() => {}
+            () = stopping(&mut stop) => {}
+        }
+    });
+    Ok(TlsAcceptor::from(Arc::new(config)))
+}
 
 #[derive(Debug)]
-pub(super) struct ReloadingCertificate {
+struct ReloadingCertificate {
+    flag: &'static str,
     files: TlsFiles,
     key: RwLock<Arc<CertifiedKey>>,
 }
 
 impl ReloadingCertificate {
-    pub(super) fn load(files: TlsFiles) -> anyhow::Result<Arc<Self>> {
-        let key = RwLock::new(Arc::new(files.read()?));
-        Ok(Arc::new(Self { files, key }))
-    }
-
-    pub(super) fn config(self: &Arc<Self>) -> anyhow::Result<Arc<ServerConfig>> {
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        let mut config = ServerConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
-            .context("TLS for webhooks")?
-            .with_no_client_auth()
-            .with_cert_resolver(Arc::clone(self) as Arc<dyn ResolvesServerCert>);
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Ok(Arc::new(config))
-    }
-
     /// Reloads the files periodically.
-    pub(super) async fn keep_current(self: Arc<Self>) {
+    async fn keep_current(self: Arc<Self>) {
         loop {
             tokio::time::sleep(Duration::from_secs(limits::CERTIFICATE_CHECK_SECS)).await;
-            let files = self.files.clone();
-            match tokio::task::spawn_blocking(move || files.read()).await {
+            let (flag, files) = (self.flag, self.files.clone());
+            match spawn_blocking(move || files.read(flag)).await {
                 Ok(Ok(read)) => self.replace(read),
                 // Keep serving the previous certificate, which may still be valid.
                 Ok(Err(error)) => warn!("{error:#}"),
@@ -57,7 +72,7 @@ impl ReloadingCertificate {
         let mut key = self.key.write();
         if key.cert != read.cert {
             *key = Arc::new(read);
-            info!(certificate = %self.files.certificate.display(), "reloaded the webhook certificate");
+            info!(certificate = %self.files.certificate.display(), "reloaded the certificate of {}", self.flag);
         }
     }
 }
@@ -69,8 +84,8 @@ impl ResolvesServerCert for ReloadingCertificate {
 }
 
 impl TlsFiles {
-    fn read(&self) -> anyhow::Result<CertifiedKey> {
-        let at = |path: &Path| format!("--hooks-tls {}", path.display());
+    fn read(&self, flag: &str) -> anyhow::Result<CertifiedKey> {
+        let at = |path: &Path| format!("{flag} {}", path.display());
         let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_file_iter(&self.certificate)
             .and_then(Iterator::collect)
             .with_context(|| at(&self.certificate))?;
