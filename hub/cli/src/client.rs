@@ -1,5 +1,6 @@
-//! Client for the hub's operator APIs. Authenticates with the operator's certificate and fails over between replicas.
+//! Client for the hub's operator APIs. Authenticates with a certificate or token, and fails over between replicas.
 
+mod credential;
 mod discovery;
 mod pages;
 
@@ -9,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use proto_model::limits;
+use proto_wire::access::GetCallerRequest;
+use proto_wire::access::access_service_client::AccessServiceClient;
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::get_request::What;
@@ -20,15 +23,20 @@ use proto_wire::status::status_service_client::StatusServiceClient;
 use proto_wire::{LEADERLESS, SERVER_NAME};
 use tokio_stream::{Stream, StreamExt};
 use tonic::codec::Streaming;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Response};
 
-use crate::context::Context;
+use crate::context::{Context, TOKEN_ENV_VAR};
 use crate::error::Error;
 use crate::output;
 
+use credential::{BearerHeader, Validity};
 use discovery::Discovered;
 pub use pages::Page;
+
+/// A connection that authenticates its requests.
+pub type Transport = InterceptedService<Channel, BearerHeader>;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Keep this in sync with the help of `--request-timeout`.
@@ -54,7 +62,11 @@ pub struct Settings {
 impl Settings {
     pub fn client(&self) -> Result<Client> {
         let request_timeout = self.request_timeout.unwrap_or(REQUEST_TIMEOUT_DEFAULT);
-        Ok(Client { request_timeout, ..Client::new(Context::load(self.context.as_deref())?) })
+        let mut context = Context::load(self.context.as_deref())?;
+        if let Some(token) = std::env::var_os(TOKEN_ENV_VAR).filter(|token| !token.is_empty()) {
+            context = context.with_token(token.to_string_lossy().trim().to_owned());
+        }
+        Ok(Client { request_timeout, ..Client::new(context) })
     }
 }
 
@@ -63,6 +75,7 @@ pub struct Client {
     discovered: Discovered,
     /// Whether the connected replica has been asked for the addresses of the others.
     has_discovered: bool,
+    has_warned_of_expiry: bool,
     request_timeout: Duration,
     connection: Option<(String, Channel)>,
     /// The highest applied index seen so far. It is sent with reads so that another replica never returns older state.
@@ -76,6 +89,7 @@ impl Client {
         Self {
             discovered: Discovered::load(&context),
             has_discovered: false,
+            has_warned_of_expiry: false,
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
             context,
             connection: None,
@@ -177,15 +191,28 @@ impl Client {
     /// call gives [`Error::Unsupported`].
     pub async fn status_call<T>(
         &mut self,
-        request: impl AsyncFn(StatusServiceClient<Channel>) -> tonic::Result<Response<T>>,
+        request: impl AsyncFn(StatusServiceClient<Transport>) -> tonic::Result<Response<T>>,
     ) -> Result<T, Error> {
         self.call_any_replica(|channel, _| request(StatusServiceClient::new(channel))).await
+    }
+
+    /// Like [`Self::status_call`], for `AccessService`.
+    pub async fn access_call<T>(
+        &mut self,
+        request: impl AsyncFn(AccessServiceClient<Transport>) -> tonic::Result<Response<T>>,
+    ) -> Result<T, Error> {
+        self.call_any_replica(|channel, _| request(AccessServiceClient::new(channel))).await
+    }
+
+    #[must_use]
+    pub fn context(&self) -> &Context {
+        &self.context
     }
 
     /// Calls `Control`.
     async fn call<T, F, A>(&mut self, request: F) -> Result<T, Error>
     where
-        F: Fn(ControlClient<Channel>, u64) -> A,
+        F: Fn(ControlClient<Transport>, u64) -> A,
         A: Future<Output = Result<Response<T>, tonic::Status>>,
     {
         self.call_any_replica(|channel, seen_index| {
@@ -199,15 +226,16 @@ impl Client {
     /// leader may be stale, so it is used only if no other replica responds.
     async fn call_any_replica<T, F, A>(&mut self, request: F) -> Result<T, Error>
     where
-        F: Fn(Channel, u64) -> A,
+        F: Fn(Transport, u64) -> A,
         A: Future<Output = Result<Response<T>, tonic::Status>>,
     {
-        let started = Instant::now();
+        self.check_expiry(Validity::of_certificate(&self.context))?;
+        let (started, header) = (Instant::now(), BearerHeader::new(&self.context)?);
         loop {
             let (mut reasons, mut stale, mut slow) = (Vec::new(), None, Vec::new());
             for address in self.addresses() {
                 let channel = match self.connect(&address).await {
-                    Ok(channel) => channel,
+                    Ok(channel) => Transport::new(channel, header.clone()),
                     Err(reason) => {
                         reasons.push(format!("{address}: {reason}"));
                         continue;
@@ -252,10 +280,29 @@ impl Client {
         }
     }
 
-    /// Asks for the addresses of all replicas, once per connection. A failure leaves the known ones in place.
-    async fn discover(&mut self, channel: Channel) {
+    /// Warns at most once.
+    fn check_expiry(&mut self, validity: Option<Validity>) -> Result<(), Error> {
+        let Some(validity) = validity else { return Ok(()) };
+        let warning = validity.check(output::time::now_unix_millis())?;
+        if let Some(warning) = warning.filter(|_| !std::mem::replace(&mut self.has_warned_of_expiry, true)) {
+            output::write_stderr(&warning);
+        }
+        Ok(())
+    }
+
+    /// Asks for the addresses of all replicas and for a token's expiry, once per connection. A failure leaves the known
+    /// addresses in place.
+    async fn discover(&mut self, channel: Transport) {
         if std::mem::replace(&mut self.has_discovered, true) {
             return;
+        }
+        let mut access = AccessServiceClient::new(channel.clone());
+        if !self.context.token.is_empty()
+            && let Ok(Ok(response)) =
+                tokio::time::timeout(DISCOVERY_TIMEOUT, access.get_caller(GetCallerRequest::default())).await
+        {
+            // The hub has accepted the token, so only the warning matters.
+            let _ = self.check_expiry(response.get_ref().caller.as_ref().and_then(Validity::of_api_token));
         }
         // Any index above 0 spares the replica a round trip to the leader.
         let request = GetRequest { what: Some(What::Replicas(GetReplicas {})), min_applied_index: 1 };
@@ -293,10 +340,11 @@ impl Client {
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, tonic::transport::Error> {
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(&self.context.ca))
-            .identity(Identity::from_pem(&self.context.certificate, &self.context.key))
-            .domain_name(SERVER_NAME);
+        let Context { ca, certificate, key, token, .. } = &self.context;
+        let mut tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca)).domain_name(SERVER_NAME);
+        if token.is_empty() && !certificate.is_empty() {
+            tls = tls.identity(Identity::from_pem(certificate, key));
+        }
         Endpoint::from_shared(format!("https://{address}"))?
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE)
@@ -345,7 +393,8 @@ fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
 }
 
 /// 128 random bits, so that no two commands share an id.
-fn request_id() -> String {
+#[must_use]
+pub fn request_id() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 

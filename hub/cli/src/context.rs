@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 const VERSION: u32 = 1;
 /// The environment variable that selects the file.
 pub const ENV_VAR: &str = "DROVER_CONTEXT";
+/// The environment variable with a token that replaces the credential in the file.
+pub const TOKEN_ENV_VAR: &str = "DROVER_API_TOKEN";
 
 /// Connection settings for one hub. Does not implement `Debug`, because it contains a private key.
 #[derive(Clone, Deserialize, Serialize)]
@@ -24,15 +26,32 @@ pub struct Context {
     /// Trusted CA certificates, in PEM.
     pub ca: String,
     /// The operator's client certificate, in PEM.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub certificate: String,
     /// The operator's private key, in PEM.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub key: String,
+    /// An API token or session token, which is used instead of the certificate.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub token: String,
     /// The file that this context was loaded from.
     #[serde(skip)]
     pub path: PathBuf,
 }
 
 impl Context {
+    #[must_use]
+    pub fn for_token(hub_id: String, addresses: Vec<String>, ca: String, token: String) -> Self {
+        let (certificate, key, path) = Default::default();
+        Self { version: VERSION, hub_id, addresses, ca, certificate, key, token, path }
+    }
+
+    /// A context for the same hub, with a token instead of this one's credential.
+    #[must_use]
+    pub fn with_token(&self, token: String) -> Self {
+        Self { certificate: String::new(), key: String::new(), token, ..self.clone() }
+    }
+
     /// Loads the given file, or the one at [`default_path`].
     pub fn load(named: Option<&Path>) -> Result<Self> {
         let path = match named {
@@ -82,16 +101,22 @@ impl Context {
             return Ok(false);
         }
         self.addresses = addresses;
-        let folder = self.path.parent().context("the context file has no parent directory")?;
+        self.save(&self.path)?;
+        Ok(true)
+    }
+
+    /// Writes the context atomically, readable only by its owner.
+    pub fn save(&self, path: &Path) -> Result<()> {
+        let folder = path.parent().context("the context file has no parent directory")?;
         let write = || -> io::Result<()> {
+            fs::create_dir_all(folder)?;
             // Temporary files are created with mode 0600, and the rename keeps that mode.
             let file = tempfile::NamedTempFile::new_in(folder)?;
             serde_json::to_writer_pretty(&file, self)?;
-            file.persist(&self.path)?;
+            file.persist(path)?;
             Ok(())
         };
-        write().with_context(|| format!("cannot write {}", self.path.display()))?;
-        Ok(true)
+        write().with_context(|| format!("cannot write {}", path.display()))
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! - [`source`] parses a Git tree, and [`desired`] computes each cluster's goal from it.
 //! - [`state`] is the replicated state and the log entries that change it. It imports none of the modules below.
+//! - [`access`] decides what a caller may see and do.
 //! - [`planner`] decides which clusters receive their goal next.
 //! - [`leader`] batches commands, reports and plans into log entries.
 //! - [`sync`] runs the hub's side of a spoke's stream.
@@ -10,6 +11,7 @@
 //!
 //! The crate uses no async runtime, clock, file, network or randomness. Callers pass in the time.
 
+pub mod access;
 pub mod desired;
 pub mod history;
 pub mod leader;

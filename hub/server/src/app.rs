@@ -15,6 +15,7 @@ use hub_render::{ChartCache, Programs, Renderer, Tool};
 use hub_store::{SealingKey, Store};
 use proto_model::limits;
 use proto_model::token::is_address;
+use proto_wire::access::access_service_server::AccessServiceServer;
 use proto_wire::control::control_server::ControlServer;
 use proto_wire::enroll::enroll_server::EnrollServer;
 use proto_wire::peer::admission_server::AdmissionServer;
@@ -49,6 +50,7 @@ use crate::traces::Tracer;
 #[derive(Clone)]
 struct Hub {
     identity: Arc<Identity>,
+    auth: auth::Authenticator,
     raft: Raft,
     replicas: Replicas,
     bodies: Arc<BodyCache>,
@@ -181,8 +183,20 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let (stop, stopped) = watch::channel(false);
     let identity = Arc::new(identity);
     let history = History::new(dir.history(), identity.hub.hub_id.clone(), args.history_retention);
-    let hub =
-        Hub { identity, raft, replicas, bodies, status, history, indexer, leader, metrics, stop: stopped.clone() };
+    let auth = auth::Authenticator::new(Arc::clone(&identity), replicas.clone());
+    let hub = Hub {
+        identity,
+        auth,
+        raft,
+        replicas,
+        bodies,
+        status,
+        history,
+        indexer,
+        leader,
+        metrics,
+        stop: stopped.clone(),
+    };
     let tracer = match &args.otlp_endpoint {
         Some(endpoint) => Tracer::start(endpoint, &hub.replicas, Arc::clone(&hub.status), stopped.clone())?,
         None => Tracer::default(),
@@ -339,10 +353,13 @@ impl Hub {
         let Services { sources, body_sync, status_sync, .. } = services.clone();
         let syncs = (body_sync, status_sync, self.history_sync());
         let peer = PeerService::new(replicas, bodies, leader, syncs, spokes.clone(), sources.triggers());
+        let Self { auth, identity, replicas, leader, .. } = self.clone();
+        let access = AccessServiceServer::new(api::AccessService::new(auth, identity, replicas.log(), leader));
         let status = StatusService {
+            auth: self.auth.clone(),
             fleet: FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone()),
-            rollouts: RolloutQueries::new(self.replicas.clone(), self.status.clone(), self.bodies.clone()),
-            history: HistoryQueries::new(self.history.clone(), self.replicas.clone()),
+            rollouts: RolloutQueries::new(self.status.clone(), self.bodies.clone()),
+            history: HistoryQueries::new(self.history.clone()),
             objects: ObjectQueries::new(spokes),
         };
         let reflection = tonic_reflection::server::Builder::configure()
@@ -371,10 +388,11 @@ impl Hub {
             )
             .add_service(ControlServer::new(control).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
             .add_service(StatusServiceServer::new(status).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
+            .add_service(access.max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
             // Authorize in an interceptor, before a possibly large message is read.
             .add_service(InterceptedService::new(peer, auth::only_replicas))
             .add_service(AdmissionServer::from_arc(enroll).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX))
-            .add_service(InterceptedService::new(reflection, auth::only_operators))
+            .add_service(InterceptedService::new(reflection, self.auth.clone().only_operators()))
             .add_service(health);
         Ok(routes.routes())
     }

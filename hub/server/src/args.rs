@@ -200,7 +200,7 @@ pub struct Operator {
     /// The operator's name, as shown in the audit log.
     #[arg(long)]
     pub name: String,
-    /// `admin` can read and change; `viewer` can only read.
+    /// The fleet-wide role: `admin`, `operator`, `viewer`, or `none` if only role bindings should apply.
     #[arg(long, default_value = "viewer")]
     pub role: Role,
     /// Where to write the context file.

@@ -2,6 +2,10 @@
 //! submodules.
 //! Relations between limits are asserted at compile time.
 
+mod access;
+
+pub use access::*;
+
 mod source;
 
 pub use source::*;
@@ -317,7 +321,8 @@ pub const SERVER_CERTIFICATE_SECS: u64 = 7 * 24 * 3600;
 pub const CERTIFICATE_CHECK_SECS: u64 = 60;
 /// Clock skew tolerated for signatures and suspensions.
 pub const CLOCK_SKEW_SECS: u64 = 300;
-/// Certificates are backdated by this much, so that a clock jump does not lock anybody out.
+/// Certificates are backdated by this much, so that a clock jump does not lock anybody out. Revocation derives a
+/// certificate's time of issue from it, so it must not change.
 pub const CERTIFICATE_BACKDATE_SECS: u64 = 24 * 3600;
 pub const JOIN_TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// Join tokens that a hub keeps.

@@ -3,9 +3,8 @@
 use proto_wire::status as wire;
 use proto_wire::status::status_service_client::StatusServiceClient;
 use tonic::Response;
-use tonic::transport::Channel;
 
-use super::Client;
+use super::{Client, Transport};
 use crate::error::Error;
 
 /// A response that may continue on another page.
@@ -39,7 +38,7 @@ impl Client {
     /// Returns every page of a call, and at least one. `request` gets the page token to send.
     pub async fn status_pages<T: Page>(
         &mut self,
-        request: impl AsyncFn(StatusServiceClient<Channel>, String) -> tonic::Result<Response<T>>,
+        request: impl AsyncFn(StatusServiceClient<Transport>, String) -> tonic::Result<Response<T>>,
     ) -> Result<Vec<T>, Error> {
         let (mut pages, mut token) = (Vec::new(), String::new());
         loop {

@@ -131,6 +131,7 @@ fn subject(action: &OperatorAction) -> Event {
         | OperatorAction::CreateReplicaToken { .. }
         | OperatorAction::RemoveReplica(_)
         | OperatorAction::Backup
+        | OperatorAction::Access(_)
         | OperatorAction::ResumeHub => Event::default(),
     }
 }

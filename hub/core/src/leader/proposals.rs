@@ -228,6 +228,7 @@ impl ProposalQueue {
                 | OperatorAction::Resume { .. } => self.all_dirty = true,
                 OperatorAction::CreateToken(_)
                 | OperatorAction::Backup
+                | OperatorAction::Access(_)
                 | OperatorAction::CreateReplicaToken { .. }
                 | OperatorAction::RemoveReplica(_)
                 | OperatorAction::RevokeCluster(_)

@@ -14,6 +14,7 @@ mod parse;
 mod permissions;
 mod policy_spec;
 mod references;
+mod role_binding;
 mod scalar;
 mod schema;
 mod source_spec;
@@ -60,6 +61,9 @@ pub struct Catalog {
     /// Additional sources, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sources: BTreeMap<String, Declared<SourceSpec>>,
+    /// By name. They are stored in `Fleet`, not with the catalog, and an invalid one has no last valid version.
+    #[serde(skip)]
+    pub role_bindings: BTreeMap<String, Declared<spec::RoleBindingSpec>>,
     /// The permissions that the root source grants to this source; `None` for the root source itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub may: Option<May>,

@@ -81,6 +81,7 @@ impl Fleet {
                     known.verified = *verified;
                 }
             }
+            Command::RoleBinding { name, spec } => self.set_role_binding(name, spec.as_ref())?,
             Command::Forget { source } => self.forget_source(source)?,
             Command::Rewind { source, commit } => self.hold_rewind(source, commit)?,
             Command::Declare { source, declared, undeclared } => {

@@ -11,11 +11,13 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::source::catalog::Guard;
-use crate::source::catalog::spec::RolloutPolicySpec;
+use crate::source::catalog::spec::{RoleBindingSpec, RolloutPolicySpec};
 use crate::state::rollout::Step;
 
+mod access;
 mod operator;
 
+pub use access::{AccessAction, Subject, SubjectKind};
 pub use operator::{OperatorAction, OperatorRequest, RolloutAction};
 
 pub const FORMAT: u8 = 1;
@@ -181,6 +183,11 @@ pub enum Command {
         session: u64,
         /// The newest apply rules that the spoke supports.
         apply_rules: u32,
+    },
+    /// Stores or removes a role binding of the root source.
+    RoleBinding {
+        name: String,
+        spec: Option<RoleBindingSpec>,
     },
 }
 

@@ -5,13 +5,15 @@
 //! - digests of catalogs and variants, so that a new leader can continue without Git;
 //! - goals and assignments, with the generations and sessions that form the fence;
 //! - sync and health bitmaps, which rollouts depend on;
-//! - join tokens, cluster keys, operator requests and guard holds.
+//! - join tokens, cluster keys, operator requests and guard holds;
+//! - credentials, revocations and role bindings.
 //!
 //! **Not stored:** connections, report details and the reasons why a cluster waits. These are derived or kept in a
 //! replica's memory.
 //!
 //! All collections are persistent data structures, so a snapshot is a cheap clone.
 
+mod access;
 mod apply;
 mod bundle;
 mod cluster_removal;
@@ -42,6 +44,7 @@ use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
+pub use access::{ACCESS_LEVEL, Access, Credential};
 pub use apply::{CommandOutput, Refused};
 pub use bundle::Bundle;
 pub use cluster_removal::Leaving;
@@ -120,6 +123,9 @@ pub struct Fleet {
     /// Pairs whose bodies were lost. The value is the digest of their object list, if a spoke has reported it.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub lost: OrdMap<Pair, Option<Digest>>,
+    /// Replaced on each change, so comparing pointers detects one.
+    #[serde(default, skip_serializing_if = "Access::is_empty")]
+    pub access: Arc<Access>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -328,6 +334,7 @@ impl Fleet {
             replica_tokens: OrdMap::new(),
             recovery: None,
             lost: OrdMap::new(),
+            access: Arc::default(),
         }
     }
 

@@ -168,6 +168,7 @@ impl Fleet {
                 self.suspend(cluster, bundle.as_deref(), *duration_millis, (&request.actor, &request.reason))
             }
             OperatorAction::Resume { cluster, bundle } => self.resume(cluster, bundle.as_deref()),
+            OperatorAction::Access(action) => self.change_access(action, &request.actor),
             OperatorAction::Backup => Ok(stored_text::BACKUP_STARTED.into()),
             OperatorAction::ResumeHub => self.resume_after_recovery(),
             OperatorAction::ReplaceCluster(name) => self.replace_cluster(name, moved),

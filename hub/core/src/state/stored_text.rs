@@ -10,7 +10,7 @@ use proto_model::{Digest, limits, time};
 
 use super::Fleet;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{OperatorAction, RolloutAction};
+use crate::state::command::{AccessAction, OperatorAction, RolloutAction, Subject, SubjectKind};
 use crate::state::rollout::WaveGroup;
 
 /// The author of audit lines that no operator caused.
@@ -74,6 +74,7 @@ fn describe_action(action: &OperatorAction) -> String {
                 time::format_duration(duration_millis / 1_000)
             )
         }
+        OperatorAction::Access(action) => access_action(action),
         OperatorAction::Backup => "took a backup of the hub".into(),
         OperatorAction::ResumeHub => "let the hub go on after its recovery".into(),
         OperatorAction::Resume { cluster, bundle } => format!("resumed {}", target(cluster, bundle.as_deref())),
@@ -101,6 +102,32 @@ fn rollout_action(action: &RolloutAction, bundle: &str) -> String {
         RolloutAction::Expedite => format!("expedited {rollout}"),
         RolloutAction::RollBack { to } => format!("rolled {bundle} back to release {}", to.short()),
         RolloutAction::Unpin => format!("let {bundle} follow Git again"),
+    }
+}
+
+fn access_action(action: &AccessAction) -> String {
+    match action {
+        AccessAction::Issue { id, subject, role, ttl_secs } => {
+            let role = role.map_or_else(|| "no role of its own".into(), |role| format!("role {role}"));
+            format!("created {subject} ({id}) with {role}, valid for {}", time::format_duration(*ttl_secs))
+        }
+        AccessAction::Revoke { subject, id: Some(id) } => format!("revoked {subject} ({id})"),
+        AccessAction::Revoke { subject, id: None } => format!("revoked {subject}"),
+    }
+}
+
+pub(super) fn credential_issued(subject: &Subject, expires_unix_millis: u64) -> String {
+    format!("created {subject}, valid until {}", time::utc(expires_unix_millis))
+}
+
+pub(super) fn credentials_revoked(subject: &Subject, id: Option<&String>, recorded: usize) -> String {
+    match (id, subject.kind) {
+        (Some(id), _) => format!("revoked {subject} ({id}) and its sessions"),
+        (None, SubjectKind::Token) => format!("revoked {subject} and its sessions"),
+        (None, SubjectKind::User) => format!("ended the sessions of {subject}, who can sign in again"),
+        (None, SubjectKind::Operator) => {
+            format!("revoked all certificates and sessions issued to {subject} until now ({recorded} recorded)")
+        }
     }
 }
 

@@ -1,145 +1,206 @@
-//! Authenticates gRPC callers by their client certificate, and decides what they may do.
+//! Authenticates gRPC callers by their client certificate or bearer token, and enforces `hub_core::access`.
 //!
-//! Enrollment is authorized by tokens instead, and webhooks by their signatures. The health service is open to all.
+//! Enrollment is authorized by join tokens instead, and webhooks by their signatures. The health service is open to all.
+
+mod caller;
+mod machines;
+mod sessions;
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
+use hub_core::access::{Denial, Principal, Subject, SubjectKind};
+use hub_core::state::Fleet;
+use hub_raft::Leader;
+use proto_model::{Digest, limits};
+use proto_wire::access::Authentication;
 use tonic::{Request, Status};
 
-use crate::identity::{Name, Peer, Role};
-use crate::replicas::{REMOVED, Replicas};
+use crate::identity::bearer::{Bearer, Claims};
+use crate::identity::{Identity, Name, Peer};
+use crate::leader::CommandError;
+use crate::replicas::Replicas;
+use crate::runtime::unix_millis;
+use crate::storage::FleetState;
 use crate::tls::Remote;
 
-/// The caller of a request.
-enum Principal {
-    /// No certificate of this hub.
-    Anonymous,
-    /// A certificate outside its validity period.
-    Expired,
-    Authenticated(Arc<Peer>),
+pub(super) use caller::{Caller, Guarded};
+pub(super) use hub_core::access::Action;
+pub(crate) use machines::only_replicas;
+pub(super) use machines::{require_cluster, require_member};
+pub(crate) use sessions::Session;
+
+/// Delay between attempts to reach the leader.
+const LEADER_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The entry point for every call by an operator, an API token or a session.
+#[derive(Clone)]
+pub(crate) struct Authenticator {
+    identity: Arc<Identity>,
+    replicas: Replicas,
 }
 
-/// What a request wants to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    /// Read status and diffs, and use reflection.
-    Read,
-    /// Run commands and take backups.
-    Administer,
-    /// Open a spoke's sync stream.
-    Sync,
-    /// Call the service between replicas.
-    Replicate,
+/// A credential that this hub issued. It may have expired or been revoked.
+enum Presented {
+    Certificate(Principal),
+    Bearer(Bearer),
 }
 
-/// Checks validity for every request, because a resumed TLS session skips certificate verification.
-fn authenticate<T>(request: &Request<T>) -> Principal {
-    match request.extensions().get::<Remote>().and_then(|remote| remote.peer.as_ref()) {
-        None => Principal::Anonymous,
-        Some(peer) if peer.is_valid_at(SystemTime::now()) => Principal::Authenticated(Arc::clone(peer)),
-        Some(_) => Principal::Expired,
+impl Authenticator {
+    pub(crate) fn new(identity: Arc<Identity>, replicas: Replicas) -> Self {
+        Self { identity, replicas }
     }
-}
 
-/// The whole access policy. Returns the caller's certificate if the action is allowed.
-fn authorize(principal: Principal, action: Action) -> Result<Arc<Peer>, Status> {
-    let peer = match principal {
-        Principal::Authenticated(peer) => peer,
-        Principal::Anonymous => return Err(Status::unauthenticated(action.certificate_required())),
-        Principal::Expired => return Err(Status::unauthenticated(action.certificate_expired())),
-    };
-    match (action, &peer.name) {
-        (Action::Read, Name::Operator { .. })
-        | (Action::Administer, Name::Operator { role: Role::Admin, .. })
-        | (Action::Sync, Name::Cluster(_))
-        | (Action::Replicate, Name::Replica(_)) => Ok(peer),
-        (Action::Administer, Name::Operator { role, name }) => {
-            Err(Status::permission_denied(format!("{name} has the read-only role {role}; this command requires admin")))
+    /// Authorizes a request against everything that the leader has applied.
+    pub(super) async fn require<T: Sync>(&self, request: &Request<T>, action: Action<'_>) -> Result<Caller, Status> {
+        self.require_at(request, action, 0).await
+    }
+
+    /// Authorizes a request against a state at or after `min_applied_index`, from which it must also be answered. With
+    /// 0, that is everything the leader has applied.
+    pub(super) async fn require_at<T: Sync>(
+        &self,
+        request: &Request<T>,
+        action: Action<'_>,
+        min_applied_index: u64,
+    ) -> Result<Caller, Status> {
+        let caller = self.identify(request, action, min_applied_index).await?;
+        caller.authorize(action).map_err(to_status)?;
+        Ok(caller)
+    }
+
+    /// Like [`Self::require_at`], but leaves [`Caller::authorize`] to the handler.
+    pub(super) async fn identify<T: Sync>(
+        &self,
+        request: &Request<T>,
+        action: Action<'_>,
+        min_applied_index: u64,
+    ) -> Result<Caller, Status> {
+        let presented = self.presented(request)?;
+        let (state, is_stale) = match action.is_privileged() {
+            true => (self.current_state().await?, false),
+            false => self.state_at(min_applied_index).await?,
+        };
+        Caller::new(presented, state, is_stale)
+    }
+
+    /// An interceptor for services that do no authorization of their own.
+    pub(crate) fn only_operators(self) -> impl FnMut(Request<()>) -> Result<Request<()>, Status> + Clone {
+        move |request| Caller::new(self.presented(&request)?, self.replicas.log().state(), false).map(|_| request)
+    }
+
+    /// The state to read from, and whether it may be stale because no leader answered.
+    async fn state_at(&self, min_applied_index: u64) -> Result<(FleetState, bool), Status> {
+        let (min_applied_index, is_stale) = match min_applied_index {
+            0 => self.replicas.leader_index().await.map_or((0, true), |index| (index, false)),
+            seen => (seen, *self.replicas.leader().borrow() == Leader::Unknown),
+        };
+        Ok((self.replicas.log().state_at(min_applied_index).await?, is_stale))
+    }
+
+    /// Waits for a leader. A replica that is cut off or has just started may not know of a revocation yet.
+    async fn current_state(&self) -> Result<FleetState, Status> {
+        let deadline = Instant::now() + Duration::from_secs(limits::LEADERLESS_SECS_MAX);
+        while Instant::now() < deadline {
+            if let Some(index) = self.replicas.leader_index().await {
+                return self.replicas.log().state_at(index).await;
+            }
+            tokio::time::sleep(LEADER_RETRY_DELAY).await;
         }
-        (Action::Read | Action::Administer, _) => Err(Status::permission_denied(
-            "this call requires an operator's certificate, not a cluster's or a replica's",
-        )),
-        (Action::Sync, _) => Err(Status::permission_denied(
-            "this call requires a cluster's certificate, not an operator's or a replica's",
-        )),
-        (Action::Replicate, _) => Err(Status::unauthenticated(action.certificate_required())),
+        Err(CommandError::NoLeader.into())
     }
-}
 
-impl Action {
-    fn certificate_required(self) -> &'static str {
-        match self {
-            Self::Read | Self::Administer => "an operator's client certificate is required; specify a context file",
-            Self::Sync => "a cluster's client certificate is required; join with a token first",
-            Self::Replicate => "a valid replica certificate is required",
+    /// A token takes precedence, and an invalid one is not replaced by the certificate.
+    fn presented<T>(&self, request: &Request<T>) -> Result<Presented, Status> {
+        if let Some(header) = request.metadata().get("authorization") {
+            let parts = header.to_str().ok().and_then(|text| text.split_once(' '));
+            let token =
+                parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, token)| token.trim());
+            return token
+                .and_then(|token| Bearer::verify(&self.identity.mac, token))
+                .map(Presented::Bearer)
+                .ok_or_else(|| {
+                    Status::unauthenticated(
+                        "invalid bearer token; check that it was copied completely and belongs to this hub",
+                    )
+                });
         }
+        let Some(peer) = certificate(request) else {
+            return Err(Status::unauthenticated(
+                "an operator's client certificate or a bearer token is required; specify a context file",
+            ));
+        };
+        let Name::Operator { role, name } = &peer.name else {
+            return Err(match peer.is_valid_at(SystemTime::now()) {
+                true => Status::permission_denied(
+                    "this call requires an operator's certificate, not a cluster's or a replica's",
+                ),
+                false => Status::unauthenticated("client certificate expired"),
+            });
+        };
+        Ok(Presented::Certificate(Principal {
+            subject: Subject::new(SubjectKind::Operator, name),
+            groups: Vec::new(),
+            role: role.granted(),
+            credential: Some(credential_id(peer.key)),
+            issued_unix_millis: to_unix_millis(peer.not_before) + limits::CERTIFICATE_BACKDATE_SECS * 1_000,
+            // A resumed TLS session skips certificate verification, so every request checks this again.
+            expires_unix_millis: to_unix_millis(peer.not_after),
+        }))
     }
+}
 
-    fn certificate_expired(self) -> &'static str {
-        match self {
-            Self::Read | Self::Administer => "client certificate expired; issue a new one with `drover-hub operator`",
-            Self::Sync => "client certificate expired; renew it first",
-            Self::Replicate => self.certificate_required(),
-        }
+impl Presented {
+    /// The principal, with the times of what was presented.
+    fn into_claims(self, fleet: &Fleet) -> Result<(Claims, Authentication), Status> {
+        let (principal, authentication) = match self {
+            Self::Bearer(Bearer::Session(claims)) if claims.expires_unix_millis <= unix_millis() => {
+                let date = proto_model::time::utc(claims.expires_unix_millis);
+                return Err(Status::unauthenticated(format!("the session expired on {date}; sign in again")));
+            }
+            Self::Bearer(Bearer::Session(claims)) => return Ok((claims, Authentication::Session)),
+            Self::Certificate(principal) => (principal, Authentication::Certificate),
+            Self::Bearer(Bearer::ApiToken(id, created)) => {
+                let record = fleet.access.credentials.get(&id).filter(|one| one.created_unix_millis == created);
+                let record = record.ok_or_else(|| {
+                    Status::unauthenticated(
+                        "the API token expired long ago, or is newer than this replica's state; create a new one \
+                         with `drover token create`",
+                    )
+                })?;
+                let principal = Principal {
+                    subject: record.subject.clone(),
+                    groups: Vec::new(),
+                    role: None,
+                    credential: Some(id),
+                    issued_unix_millis: record.created_unix_millis,
+                    expires_unix_millis: record.expires_unix_millis,
+                };
+                (principal, Authentication::ApiToken)
+            }
+        };
+        let Principal { issued_unix_millis, expires_unix_millis, .. } = principal;
+        Ok((Claims { principal, issued_unix_millis, expires_unix_millis }, authentication))
     }
 }
 
-/// Authenticates and authorizes a request.
-pub(super) fn require<T>(request: &Request<T>, action: Action) -> Result<Arc<Peer>, Status> {
-    authorize(authenticate(request), action)
+fn certificate<T>(request: &Request<T>) -> Option<&Arc<Peer>> {
+    request.extensions().get::<Remote>()?.peer.as_ref()
 }
 
-/// The id of the calling replica, which must not have been removed from the hub.
-pub(super) fn require_member<T>(request: &Request<T>, replicas: &Replicas) -> Result<u64, Status> {
-    match require(request, Action::Replicate)?.name {
-        Name::Replica(id) if !replicas.was_removed(id) => Ok(id),
-        _ => Err(Status::permission_denied(REMOVED)),
-    }
+/// The id under which a credential is recorded. For a certificate, `digest` is that of its public key.
+pub(super) fn credential_id(digest: Digest) -> String {
+    hex::encode(&digest.0[..8])
 }
 
-/// An interceptor for services that do no authorization of their own.
-pub(crate) fn only_operators(request: Request<()>) -> Result<Request<()>, Status> {
-    require(&request, Action::Read).map(|_| request)
+fn to_unix_millis(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs() * 1_000)
 }
 
-/// An interceptor that rejects other callers before their message is read.
-pub(crate) fn only_replicas(request: Request<()>) -> Result<Request<()>, Status> {
-    require(&request, Action::Replicate).map(|_| request)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use proto_model::Digest;
-    use tonic::Code::{self, Ok as Allowed, PermissionDenied, Unauthenticated};
-
-    use super::*;
-
-    /// The status codes for Read, Administer, Sync and Replicate.
-    fn codes(name: Option<Name>, not_after: SystemTime) -> [Code; 4] {
-        let peer =
-            name.map(|name| Peer { name, key: Digest::default(), not_before: SystemTime::UNIX_EPOCH, not_after });
-        let mut request = Request::new(());
-        request.extensions_mut().insert(Remote { address: ([127, 0, 0, 1], 0).into(), peer: peer.map(Arc::new) });
-        [Action::Read, Action::Administer, Action::Sync, Action::Replicate]
-            .map(|action| require(&request, action).map_or_else(|status| status.code(), |_| Allowed))
-    }
-
-    #[test]
-    fn each_certificate_allows_only_its_own_actions() {
-        let valid = SystemTime::now() + Duration::from_secs(3600);
-        let operator = |role| Name::Operator { role, name: "ann".into() };
-        for (name, expected) in [
-            (operator(Role::Admin), [Allowed, Allowed, PermissionDenied, Unauthenticated]),
-            (operator(Role::Viewer), [Allowed, PermissionDenied, PermissionDenied, Unauthenticated]),
-            (Name::Cluster("a".into()), [PermissionDenied, PermissionDenied, Allowed, Unauthenticated]),
-            (Name::Replica(7), [PermissionDenied, PermissionDenied, PermissionDenied, Allowed]),
-        ] {
-            assert_eq!(codes(Some(name.clone()), valid), expected, "{name:?}");
-            assert_eq!(codes(Some(name), SystemTime::UNIX_EPOCH), [Unauthenticated; 4], "expired");
-        }
-        assert_eq!(codes(None, valid), [Unauthenticated; 4]);
+pub(super) fn to_status(denial: Denial) -> Status {
+    match denial {
+        Denial::Unauthenticated(message) => Status::unauthenticated(message),
+        Denial::Forbidden(message) => Status::permission_denied(message),
+        Denial::NotFound(message) => Status::not_found(message),
     }
 }

@@ -1,5 +1,6 @@
 //! The hub's network APIs: the gRPC services for operators, spokes and replicas, webhooks, and metrics.
 
+mod access;
 pub(crate) mod auth;
 mod control;
 mod enroll;
@@ -11,6 +12,7 @@ pub(crate) mod status;
 mod sync;
 mod webhooks;
 
+pub(crate) use access::AccessService;
 pub(crate) use control::{ControlService, LiveDiffs};
 pub(crate) use enroll::EnrollService;
 pub(crate) use peer::PeerService;

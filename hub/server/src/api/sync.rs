@@ -6,7 +6,7 @@ use proto_wire::sync::SpokeMessage;
 use proto_wire::sync::sync_server::Sync;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::auth::{self, Action};
+use super::auth;
 use crate::spokes::{Outgoing, SpokeServer};
 
 pub(crate) struct SyncService(Arc<SpokeServer>);
@@ -22,7 +22,7 @@ impl Sync for SyncService {
     type ConnectStream = Outgoing;
 
     async fn connect(&self, request: Request<Streaming<SpokeMessage>>) -> Result<Response<Outgoing>, Status> {
-        let peer = auth::require(&request, Action::Sync)?;
+        let peer = auth::require_cluster(&request)?;
         Ok(Response::new(self.0.accept(peer, request.into_inner())))
     }
 }

@@ -84,6 +84,19 @@ impl Authority {
         Ok(self.client_params(name, now)?.signed_by(&request.params.public_key, &self.issuer)?.pem())
     }
 
+    /// Like [`Self::sign`], with a chosen end of validity.
+    pub fn sign_until(
+        &self,
+        request: &Request,
+        name: &Name,
+        now: SystemTime,
+        end: SystemTime,
+    ) -> Result<String, Error> {
+        let mut params = self.client_params(name, now)?;
+        params.not_after = OffsetDateTime::from(end);
+        Ok(params.signed_by(&request.params.public_key, &self.issuer)?.pem())
+    }
+
     /// Generates a client key and certificate. Returns the certificate and the key, in PEM.
     pub fn issue(&self, name: &Name, now: SystemTime) -> Result<(String, Zeroizing<String>), Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;

@@ -1,4 +1,4 @@
-//! Computes MACs over fences and session counters, so that the hub can tell values it issued from forged ones.
+//! Computes MACs over fences, session counters and bearer tokens, so that the hub can tell values it issued from forged ones.
 
 use aws_lc_rs::hmac;
 use hub_core::sync::admission::MacVerifier;
@@ -39,6 +39,21 @@ impl Mac {
         id.truncate(16);
         (id, part("secret"))
     }
+}
+
+/// Bearer tokens. `purpose` is a token's prefix, so that one kind is never accepted as another.
+impl Mac {
+    pub fn sign_bearer(&self, purpose: &str, content: &str) -> Vec<u8> {
+        hmac::sign(&self.key, &bearer_message(purpose, content)).as_ref().to_vec()
+    }
+
+    pub fn knows_bearer(&self, purpose: &str, content: &str, tag: &[u8]) -> bool {
+        hmac::verify(&self.key, &bearer_message(purpose, content), tag).is_ok()
+    }
+}
+
+fn bearer_message(purpose: &str, content: &str) -> Vec<u8> {
+    format!("bearer\0{purpose}\0{content}").into_bytes()
 }
 
 impl MacVerifier for Mac {

@@ -1,6 +1,7 @@
 //! Loads and creates the hub's identity: its id, CA and keys.
 
 pub mod authority;
+pub mod bearer;
 pub mod context;
 mod init;
 pub mod mac;

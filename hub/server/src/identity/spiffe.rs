@@ -6,22 +6,40 @@
 
 use std::fmt;
 
+use hub_core::access;
 use proto_model::limits;
 
+/// The fleet-wide role in an operator's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// May read and run commands.
     Admin,
-    /// May only read.
+    Operator,
     Viewer,
+    /// Only role bindings apply.
+    None,
 }
 
 impl Role {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Admin => "admin",
+            Self::Operator => "operator",
             Self::Viewer => "viewer",
+            Self::None => "none",
         }
+    }
+
+    pub fn granted(self) -> Option<access::Role> {
+        match self {
+            Self::Admin => Some(access::Role::Admin),
+            Self::Operator => Some(access::Role::Operator),
+            Self::Viewer => Some(access::Role::Viewer),
+            Self::None => None,
+        }
+    }
+
+    pub fn granting(role: Option<access::Role>) -> Self {
+        [Self::Admin, Self::Operator, Self::Viewer].into_iter().find(|own| own.granted() == role).unwrap_or(Self::None)
     }
 }
 
@@ -37,8 +55,10 @@ impl std::str::FromStr for Role {
     fn from_str(text: &str) -> Result<Self, String> {
         match text {
             "admin" => Ok(Self::Admin),
+            "operator" => Ok(Self::Operator),
             "viewer" => Ok(Self::Viewer),
-            other => Err(format!("unknown role `{other}`; use admin or viewer")),
+            "none" => Ok(Self::None),
+            other => Err(format!("unknown role `{other}`; use admin, operator, viewer or none")),
         }
     }
 }

@@ -66,6 +66,8 @@ pub(super) struct Publisher {
     dirty: BTreeSet<String>,
     /// Sources whose commit could not be published and will be retried.
     failed: BTreeSet<String>,
+    /// Whether the root source's role bindings may differ from the stored ones.
+    has_stale_bindings: bool,
     /// The source served last, for round-robin order.
     last_served: String,
     /// The clusters for which goals were last computed.
@@ -96,6 +98,7 @@ impl Publisher {
             heads: BTreeMap::new(),
             dirty: BTreeSet::new(),
             failed: BTreeSet::new(),
+            has_stale_bindings: false,
             last_served: String::new(),
             clusters: OrdMap::new(),
             in_flight: None,
@@ -107,6 +110,7 @@ impl Publisher {
 
     pub(super) fn prepared(&mut self, prepared: Arc<PreparedCommit>) {
         let source = prepared.source.clone();
+        self.has_stale_bindings |= source == ROOT_SOURCE;
         if source != ROOT_SOURCE && !self.heads.contains_key(ROOT_SOURCE) {
             // If the poller has a more specific error, status shows that instead.
             let reason = format!("waiting for the root source {ROOT_SOURCE}, which declares the clusters, to be read");
@@ -144,6 +148,10 @@ impl Publisher {
         if self.in_flight.is_some() {
             return Ok(None);
         }
+        if let Some(commands) = self.binding_changes(state.fleet()) {
+            self.in_flight = Some((ROOT_SOURCE.into(), commands.len()));
+            return Ok(Some(commands));
+        }
         self.track_clusters(&state.fleet().clusters);
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
@@ -154,6 +162,15 @@ impl Publisher {
             }
         }
         Ok(None)
+    }
+
+    /// Role bindings go first, so that nothing else in a commit can delay the removal of one.
+    fn binding_changes(&mut self, fleet: &Fleet) -> Option<Vec<Command>> {
+        let is_due = self.has_stale_bindings && !self.failed.contains(ROOT_SOURCE);
+        let commands =
+            hub_core::access::binding_changes(fleet, &self.heads.get(ROOT_SOURCE).filter(|_| is_due)?.catalog)?;
+        self.has_stale_bindings = !commands.is_empty();
+        self.has_stale_bindings.then_some(commands)
     }
 
     /// The next dirty source. Others wait for the root, because without its cluster declarations they would get wrong
@@ -302,6 +319,7 @@ fn round_robin<'a>(sources: &'a BTreeSet<String>, last: &'a str) -> impl Iterato
 fn is_publish_command(command: &Command) -> bool {
     use Command::{Collect, Declare, Goal, Heads, Publish, Rendered};
     matches!(command, Declare { .. } | Rendered { .. } | Collect { .. } | Heads(_) | Goal(_) | Publish(_))
+        || matches!(command, Command::RoleBinding { .. })
 }
 
 /// The cluster's number and labels; `None` if nothing may be assigned to it.

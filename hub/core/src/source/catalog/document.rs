@@ -16,6 +16,7 @@ use crate::source::yaml::{Data, Document, Key, Node, from_node, unknown};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Cluster,
+    RoleBinding,
     VariableSet,
     Bundle,
     RolloutPolicy,
@@ -23,13 +24,14 @@ pub(super) enum Kind {
     Source,
 }
 
-const KINDS: [(&str, Kind); 6] = [
+const KINDS: [(&str, Kind); 7] = [
     ("Cluster", Kind::Cluster),
     ("VariableSet", Kind::VariableSet),
     ("Bundle", Kind::Bundle),
     ("RolloutPolicy", Kind::RolloutPolicy),
     ("HealthCheck", Kind::HealthCheck),
     ("Source", Kind::Source),
+    ("RoleBinding", Kind::RoleBinding),
 ];
 
 /// A parsed document. It records neither source nor file, so that identical content is parsed only once.
@@ -50,6 +52,7 @@ pub(super) struct ParsedDocument {
 #[derive(Clone, Debug)]
 pub(super) enum Item {
     Cluster(Arc<Declared<ClusterSpec>>),
+    RoleBinding(Arc<Declared<super::spec::RoleBindingSpec>>),
     VariableSet(Arc<Declared<VariableSetSpec>>),
     Bundle(Arc<Declared<BundleSpec>>),
     RolloutPolicy(Arc<Declared<RolloutPolicySpec>>),
@@ -129,6 +132,11 @@ fn header(root: &Node, kind: Option<&str>, parsed: &mut ParsedDocument) -> Resul
             validate::cluster(&item, &mut parsed.findings);
             Item::Cluster(item.into())
         }
+        Kind::RoleBinding => {
+            let item = declared(root, spec, metadata)?;
+            super::role_binding::validate(&item, &mut parsed.findings);
+            Item::RoleBinding(item.into())
+        }
         Kind::VariableSet => {
             let item = declared::<VariableSetSpec>(root, spec, metadata)?;
             validate::variable_set(&item, &mut parsed.findings);
@@ -177,6 +185,7 @@ fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {
     let line_of = |path: [&str; 2]| root.line_at(path);
     let checked = match kind {
         Kind::Cluster => name::check_cluster(&metadata.name),
+        Kind::RoleBinding => name::check_label("declared", &metadata.name, 63),
         Kind::Bundle => name::check_bundle(&metadata.name),
         Kind::Source => name::check_source(&metadata.name),
         Kind::VariableSet | Kind::RolloutPolicy | Kind::HealthCheck => {

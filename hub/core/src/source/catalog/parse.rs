@@ -211,6 +211,10 @@ impl<'a> CatalogBuilder<'a> {
                 self.add_boundary(loser.file, loser.read.path.as_deref());
             }
         }
+        // Choosing either duplicate could choose the wider one.
+        if kind == Kind::RoleBinding && candidates.len() > 1 {
+            return;
+        }
         if let Some(message) = self.forbidden(kind, name) {
             self.reject(kind, name, first, &message);
             // A forbidden declaration does not keep its last valid version, except that a bundle is held.
@@ -251,6 +255,7 @@ impl<'a> CatalogBuilder<'a> {
     fn reached_limit(&self, kind: Kind) -> Option<usize> {
         let (found, max) = match kind {
             Kind::Cluster => (self.catalog.clusters.len(), limits::CLUSTERS_MAX),
+            Kind::RoleBinding => (self.catalog.role_bindings.len(), limits::ROLE_BINDINGS_MAX),
             Kind::Bundle => (self.catalog.bundles.len(), limits::BUNDLES_PER_SOURCE_MAX),
             Kind::VariableSet => (self.catalog.variable_sets.len(), limits::VARIABLE_SETS_PER_SOURCE_MAX),
             Kind::HealthCheck => (self.catalog.health_checks.len(), limits::HEALTH_CHECKS_PER_SOURCE_MAX),
@@ -264,6 +269,7 @@ impl<'a> CatalogBuilder<'a> {
         let qualified = self.qualify(name);
         match kind {
             Kind::Cluster => self.last.clusters.get(name).map(|item| &*item.file),
+            Kind::RoleBinding => None,
             Kind::VariableSet => self.last.variable_sets.iter().find(|item| item.name == name).map(|item| &*item.file),
             Kind::Bundle => self.last.bundles.get(&qualified).map(|item| &*item.file),
             Kind::RolloutPolicy => self.last.policies.get(&qualified).map(|item| &*item.file),
@@ -276,6 +282,9 @@ impl<'a> CatalogBuilder<'a> {
         match item {
             Item::Cluster(item) => {
                 self.catalog.clusters.insert(item.name.clone(), self.with_location(candidate, item));
+            }
+            Item::RoleBinding(item) => {
+                self.catalog.role_bindings.insert(item.name.clone(), self.with_location(candidate, item));
             }
             Item::VariableSet(item) => self.catalog.variable_sets.push(self.with_location(candidate, item)),
             Item::Bundle(item) => {
@@ -309,6 +318,8 @@ impl<'a> CatalogBuilder<'a> {
                 let last = self.last.clusters.get(name).cloned();
                 self.catalog.clusters.extend(last.map(|item| (name.to_owned(), item)));
             }
+            // The invalid change may have been meant to take access away.
+            Kind::RoleBinding => {}
             Kind::VariableSet => {
                 let last = self.last.variable_sets.iter().find(|item| item.name == name);
                 self.catalog.variable_sets.extend(last.cloned());

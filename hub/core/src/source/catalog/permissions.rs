@@ -19,7 +19,7 @@ impl May {
     /// Why the source may not declare `kind`; `None` if it may.
     pub(super) fn forbids(&self, kind: Kind) -> Option<String> {
         let declarable = match kind {
-            Kind::Cluster | Kind::Source => {
+            Kind::Cluster | Kind::Source | Kind::RoleBinding => {
                 return Some(format!("a {kind:?} can only be declared in the root source; move the document there"));
             }
             Kind::VariableSet => Declarable::VariableSet,

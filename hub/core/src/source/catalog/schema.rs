@@ -15,6 +15,7 @@ pub fn schemas() -> BTreeMap<&'static str, Json> {
         ("Bundle", schema::<BundleSpec>("Bundle")),
         ("Cluster", schema::<ClusterSpec>("Cluster")),
         ("HealthCheck", schema::<HealthCheckSpec>("HealthCheck")),
+        ("RoleBinding", schema::<super::spec::RoleBindingSpec>("RoleBinding")),
         ("RolloutPolicy", schema::<RolloutPolicySpec>("RolloutPolicy")),
         ("Source", schema::<SourceSpec>("Source")),
         ("VariableSet", schema::<VariableSetSpec>("VariableSet")),

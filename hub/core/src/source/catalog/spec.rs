@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 pub use super::policy_spec::*;
+pub use super::role_binding::{BindingSubject, BindingSubjectKind, Role, RoleBindingSpec};
 use super::scalar::Scalar;
 pub use super::source_spec::*;
 use crate::source::selector::Selector;

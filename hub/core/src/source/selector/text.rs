@@ -1,5 +1,6 @@
 //! Parses the text form of a label selector, as in `kubectl get -l 'region=eu,tier in (store,edge),!legacy'`.
 
+use std::fmt;
 use std::str::FromStr;
 
 use super::{Expression, Operator, Selector, check_label};
@@ -21,6 +22,19 @@ impl FromStr for Selector {
             requirement(term.trim()).map_err(|cause| format!("invalid label selector at {shown:?}: {cause}"))
         };
         Ok(Self { match_expressions: terms.map(parse).collect::<Result<_, _>>()?, ..Self::default() })
+    }
+}
+
+impl fmt::Display for Selector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let labels = self.match_labels.iter().map(|(key, value)| format!("{key}={value}"));
+        let others = self.match_expressions.iter().map(|Expression { key, operator, values }| match operator {
+            Operator::In => format!("{key} in ({})", values.join(",")),
+            Operator::NotIn => format!("{key} notin ({})", values.join(",")),
+            Operator::Exists => key.clone(),
+            Operator::DoesNotExist => format!("!{key}"),
+        });
+        f.write_str(&labels.chain(others).collect::<Vec<_>>().join(","))
     }
 }
 

@@ -3,7 +3,7 @@
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
-use super::Token;
+use super::{AccessAction, Token};
 
 /// An audited request from an operator.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -11,7 +11,7 @@ use super::Token;
 pub struct OperatorRequest {
     /// The client's request id: a repetition returns the first result.
     pub request: String,
-    /// The name in the operator's certificate.
+    /// See [`Subject::actor`](super::Subject::actor).
     #[serde(rename = "who")]
     pub actor: String,
     #[serde(rename = "why")]
@@ -77,6 +77,7 @@ pub enum OperatorAction {
         /// The [`held_digest`](crate::state::held_digest) of the deletions that the operator reviewed.
         shown: Digest,
     },
+    Access(AccessAction),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hub_core::access::{Denial, Role};
 use hub_core::planner::guard;
 use hub_core::state::Fleet;
 use hub_core::state::command::{OperatorAction, OperatorRequest, Token};
@@ -13,6 +14,7 @@ use proto_wire::control::{ApproveDeletions, CreateJoinToken, ExecuteRequest, Exe
 use tonic::Status;
 
 use super::names::suspension_scope;
+use crate::api::auth::{Caller, to_status};
 use crate::identity::Identity;
 use crate::leader::{CommandError, LeaderHandle};
 use crate::replicas::{ReplicaToken, Replicas};
@@ -41,21 +43,48 @@ impl Commands {
         Self { log: replicas.log(), identity, status, replicas, leader }
     }
 
-    pub(super) async fn execute(&self, operator: String, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {
+    /// Authorizes and executes a command.
+    pub(super) async fn execute(
+        &self,
+        caller: &Caller,
+        mut request: ExecuteRequest,
+    ) -> Result<ExecuteResponse, Status> {
+        let decision = caller.authorize(super::actions::of(&request));
+        if let Err(denial @ (Denial::Unauthenticated(_) | Denial::Forbidden(_))) = decision {
+            return Err(to_status(denial));
+        }
+        validate(&request.request_id, &request.reason)?;
+        if caller.rights.fleet_role() != Some(Role::Admin) {
+            // Otherwise a guessed id would return the result of somebody else's request, or suppress it.
+            let own = format!("{}\0{}", caller.actor(), request.request_id);
+            request.request_id = Digest::of(own.as_bytes()).to_string();
+        }
+        match (decision, caller.state.fleet().requests.get(&request.request_id)) {
+            (Ok(()), _) => self.propose(caller, request).await,
+            // A retry may arrive after its target has left the caller's scope.
+            (Err(_), Some(done)) => Ok(ExecuteResponse {
+                applied_index: caller.state.index,
+                message: done.answer.clone(),
+                token: String::new(),
+            }),
+            (Err(denial), None) => Err(to_status(denial)),
+        }
+    }
+
+    async fn propose(&self, caller: &Caller, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {
+        // The action names a goal of the state that was authorized, so the log refuses it if that goal has changed.
+        let (operator, fleet) = (caller.actor(), caller.state.fleet());
         let ExecuteRequest { request_id, reason, command } = request;
-        validate(&request_id, &reason)?;
         let command = command.ok_or_else(|| Status::invalid_argument("command is required"))?;
         // A retry may arrive after the cluster was removed; the log remembers the request's result.
         let known = |cluster: String| {
-            let state = self.log.state();
-            let fleet = state.fleet();
             if fleet.clusters.contains_key(&cluster) || fleet.requests.contains_key(&request_id) {
                 return Ok(cluster);
             }
             let message = format!("cluster {cluster:?} not found; list clusters with `drover cluster list`");
             Err(Status::not_found(message))
         };
-        let scope = |cluster: &str, bundle| suspension_scope(self.log.state().fleet(), &request_id, cluster, bundle);
+        let scope = |cluster: &str, bundle| suspension_scope(fleet, &request_id, cluster, bundle);
         let (action, token) = match command {
             Command::AddReplica(args) => {
                 let (action, token) = self.replica_token(&operator, &request_id, args.ttl_secs);
@@ -85,16 +114,13 @@ impl Commands {
             }
             Command::ReplaceCluster(args) => (OperatorAction::ReplaceCluster(known(args.cluster)?), String::new()),
             Command::RevokeCluster(args) => (OperatorAction::RevokeCluster(known(args.cluster)?), String::new()),
-            Command::SteerRollout(args) => (
-                super::rollout_actions::action(self.log.state().fleet(), &*self.status, &request_id, args)?,
-                String::new(),
-            ),
+            Command::SteerRollout(args) => {
+                (super::rollout_actions::action(fleet, &*self.status, &request_id, args)?, String::new())
+            }
             Command::ApproveRewind(args) => {
                 (OperatorAction::ApproveRewind { source: args.source, commit: args.head }, String::new())
             }
-            Command::ApproveDeletions(args) => {
-                (approve_deletions(self.log.state().fleet(), &request_id, &args)?, String::new())
-            }
+            Command::ApproveDeletions(args) => (approve_deletions(fleet, &request_id, &args)?, String::new()),
         };
         let act = OperatorRequest { request: request_id, actor: operator, reason, action: action.clone() };
         let done = self.leader.operate(act).await.map_err(|error| match error {
@@ -183,7 +209,7 @@ impl Commands {
     }
 }
 
-fn validate(request_id: &str, reason: &str) -> Result<(), Status> {
+pub(crate) fn validate(request_id: &str, reason: &str) -> Result<(), Status> {
     if request_id.is_empty() || request_id.len() > limits::REQUEST_ID_BYTES_MAX {
         return Err(Status::invalid_argument(format!(
             "request_id must be 1 to {} bytes long; it makes retries idempotent",

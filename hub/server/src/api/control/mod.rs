@@ -1,5 +1,6 @@
 //! Implements the gRPC service for operators: reads, commands and backups.
 
+mod actions;
 mod diff;
 mod execute;
 mod names;
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use proto_model::limits;
 use proto_wire::control::control_server::Control;
+use proto_wire::control::get_request::What;
 use proto_wire::control::{
     BackupPart, BackupRequest, DiffRequest, DiffResponse, ExecuteRequest, ExecuteResponse, ExplainRequest,
     ExplainResponse, GetRequest, GetResponse, StatusRequest, StatusResponse,
@@ -20,7 +22,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::auth::{self, Action};
+use super::auth::{Action, Authenticator, Caller, Guarded};
 use super::read::{read, respond};
 use crate::backup::BackupWriter;
 use crate::identity::Identity;
@@ -28,15 +30,17 @@ use crate::leader::LeaderHandle;
 use crate::replicas::Replicas;
 use crate::runtime::StopSignal;
 use crate::status::StatusStore;
-use crate::storage::{BodyCache, FleetState, LogReader};
+use crate::storage::{BodyCache, LogReader};
 
 use execute::Commands;
 use views::Views;
 
 pub(crate) use diff::LiveDiffs;
+pub(super) use execute::validate;
 
 #[derive(Clone)]
 pub(crate) struct ControlService {
+    auth: Authenticator,
     status: Arc<StatusStore>,
     replicas: Replicas,
     diffs: LiveDiffs,
@@ -59,6 +63,7 @@ impl ControlService {
         stop: StopSignal,
     ) -> Self {
         Self {
+            auth: Authenticator::new(Arc::clone(&identity), replicas.clone()),
             log: replicas.log(),
             views: Arc::new(Views::new(Arc::clone(&status), Arc::clone(&bodies), replicas.clone())),
             commands: Arc::new(Commands::new(Arc::clone(&identity), Arc::clone(&status), replicas.clone(), leader)),
@@ -73,18 +78,14 @@ impl ControlService {
 
     /// Sends the status after each change, at most once per `limits::WATCH_MILLIS_MIN`, until the client disconnects or
     /// the hub stops.
-    async fn stream_status(&self, request: StatusRequest, out: &mpsc::Sender<Result<StatusResponse, Status>>) {
+    async fn stream_status(&self, request: Request<StatusRequest>, out: &mpsc::Sender<Result<StatusResponse, Status>>) {
         let (mut applied, mut changes) = (self.log.subscribe(), self.status.changes());
         let mut stop = self.stop.clone();
         loop {
             let start = Instant::now();
             applied.mark_unchanged();
             changes.mark_unchanged();
-            let query = request.clone();
-            let response = self
-                .read(request.min_applied_index, move |views, state| Ok(views.status(state, &query)))
-                .await
-                .map(Response::into_inner);
+            let response = self.read_status(&request).await.map(Response::into_inner);
             let failed = response.is_err();
             if out.send(response).await.is_err() || failed {
                 return;
@@ -108,30 +109,32 @@ impl ControlService {
         }
     }
 
-    /// Computes a response from a state at or after `min_applied_index`.
+    async fn read_status(&self, request: &Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
+        let query = request.get_ref().clone();
+        let caller = self.auth.require_at(request, Action::Read, query.min_applied_index).await?;
+        self.read(caller, move |views, caller| Ok(views.status(caller, &query))).await
+    }
+
     async fn read<T: Send + 'static>(
         &self,
-        min_applied_index: u64,
-        compute: impl FnOnce(&Views, &FleetState) -> Result<T, Status> + Send + 'static,
+        caller: Caller,
+        compute: impl FnOnce(&Views, &Caller) -> Result<T, Status> + Send + 'static,
     ) -> Result<Response<T>, Status> {
         let views = Arc::clone(&self.views);
-        read(&self.replicas, min_applied_index, move |state| compute(&views, state)).await
+        read(caller, move |caller| compute(&views, caller)).await
     }
 }
 
 #[tonic::async_trait]
 impl Control for ControlService {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        auth::require(&request, Action::Read)?;
-        let request = request.into_inner();
-        self.read(request.min_applied_index, move |views, state| Ok(views.status(state, &request))).await
+        self.read_status(&request).await
     }
 
-    type WatchStream = ReceiverStream<Result<StatusResponse, Status>>;
+    type WatchStream = Guarded<StatusResponse>;
 
     async fn watch(&self, request: Request<StatusRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        auth::require(&request, Action::Read)?;
-        let request = request.into_inner();
+        let caller = self.auth.require(&request, Action::Read).await?;
         let permit = Arc::clone(&self.watches).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted("too many watches are open on this replica; close some, or use another replica")
         })?;
@@ -147,39 +150,44 @@ impl Control for ControlService {
             }
             drop(permit);
         });
-        Ok(respond(ReceiverStream::new(responses), self.replicas.leader_index().await.is_none()))
+        Ok(respond(caller.guard(self.log.clone(), Action::Read, ReceiverStream::new(responses)), caller.is_stale))
     }
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Result<Response<ExplainResponse>, Status> {
-        auth::require(&request, Action::Read)?;
-        let request = request.into_inner();
-        self.read(request.min_applied_index, move |views, state| views.explain(state, &request)).await
+        let caller = self.auth.require_at(&request, Action::Read, request.get_ref().min_applied_index).await?;
+        self.read(caller, move |views, caller| views.explain(caller, request.get_ref())).await
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        auth::require(&request, Action::Read)?;
-        let request = request.into_inner();
-        self.read(request.min_applied_index, move |views, state| views.get(state, &request)).await
+        let action = match request.get_ref().what {
+            Some(What::Tokens(_) | What::Audit(_)) => Action::ReadFleet,
+            Some(What::Clusters(_) | What::Bundles(_) | What::Sources(_) | What::Replicas(_) | What::Rollouts(_))
+            | None => Action::Read,
+        };
+        let caller = self.auth.require_at(&request, action, request.get_ref().min_applied_index).await?;
+        self.read(caller, move |views, caller| views.get(caller, request.get_ref())).await
     }
 
     async fn diff(&self, request: Request<DiffRequest>) -> Result<Response<DiffResponse>, Status> {
-        auth::require(&request, Action::Read)?;
-        self.diffs.diff(request.get_ref()).await.map(Response::new)
+        let caller = self.auth.require(&request, Action::Read).await?;
+        let DiffRequest { cluster, bundle } = request.into_inner();
+        let bundle = caller.deployed_bundle(&cluster, bundle)?;
+        self.diffs.diff(&DiffRequest { cluster, bundle }).await.map(Response::new)
     }
 
     async fn execute(&self, request: Request<ExecuteRequest>) -> Result<Response<ExecuteResponse>, Status> {
-        let operator = auth::require(&request, Action::Administer)?.name.common_name();
-        self.commands.execute(operator, request.into_inner()).await.map(Response::new)
+        let caller = self.auth.identify(&request, actions::of(request.get_ref()), 0).await?;
+        self.commands.execute(&caller, request.into_inner()).await.map(Response::new)
     }
 
-    type BackupStream = ReceiverStream<Result<BackupPart, Status>>;
+    type BackupStream = Guarded<BackupPart>;
 
     async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        let operator = auth::require(&request, Action::Administer)?.name.common_name();
+        let caller = self.auth.require(&request, Action::ManageHub).await?;
         let BackupRequest { request_id, reason } = request.into_inner();
         // A backup contains the hub's keys, so audit who takes it first.
-        let index = self.commands.audit_backup(operator, request_id, reason).await?;
-        let state = self.log.state_at(index).await?;
-        Ok(Response::new(ReceiverStream::new(self.backups.send(state))))
+        let index = self.commands.audit_backup(caller.actor(), request_id, reason).await?;
+        let parts = ReceiverStream::new(self.backups.send(self.log.state_at(index).await?));
+        Ok(Response::new(caller.guard(self.log.clone(), Action::ManageHub, parts)))
     }
 }

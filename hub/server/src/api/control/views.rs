@@ -18,6 +18,7 @@ use tonic::Status;
 
 use super::names::full_bundle_name;
 use crate::ROOT_SOURCE;
+use crate::api::auth::Caller;
 use crate::replicas::Replicas;
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, Defects, FleetState};
@@ -33,8 +34,8 @@ impl Views {
         Self { status, bodies, replicas }
     }
 
-    pub(super) fn status(&self, state: &FleetState, request: &wire::StatusRequest) -> wire::StatusResponse {
-        let fleet = state.fleet();
+    pub(super) fn status(&self, caller: &Caller, request: &wire::StatusRequest) -> wire::StatusResponse {
+        let (state, fleet) = (&caller.state, caller.state.fleet());
         let bundles: Vec<String> = request.bundles.iter().map(|name| full_bundle_name(fleet, name)).collect();
         let clusters = status::clusters(fleet, &*self.status, &request.clusters, &bundles);
         wire::StatusResponse {
@@ -54,10 +55,10 @@ impl Views {
 
     pub(super) fn explain(
         &self,
-        state: &FleetState,
+        caller: &Caller,
         request: &wire::ExplainRequest,
     ) -> Result<wire::ExplainResponse, Status> {
-        let fleet = state.fleet();
+        let (state, fleet) = (&caller.state, caller.state.fleet());
         let bundles: Vec<String> = Some(&request.bundle).filter(|name| !name.is_empty()).into_iter().cloned().collect();
         let only = std::slice::from_ref(&request.cluster);
         let found = status::clusters(fleet, &*self.status, only, &bundles).pop();
@@ -79,8 +80,8 @@ impl Views {
         Ok(wire::ExplainResponse { applied_index: state.index, cluster: Some(cluster(view)), variables, notes })
     }
 
-    pub(super) fn get(&self, state: &FleetState, request: &wire::GetRequest) -> Result<wire::GetResponse, Status> {
-        let fleet = state.fleet();
+    pub(super) fn get(&self, caller: &Caller, request: &wire::GetRequest) -> Result<wire::GetResponse, Status> {
+        let (state, fleet) = (&caller.state, caller.state.fleet());
         let mut response = wire::GetResponse { applied_index: state.index, ..Default::default() };
         match &request.what {
             Some(What::Clusters(_)) => {

@@ -13,6 +13,7 @@ use super::fleet_wire::{self, count};
 use super::paging::Page;
 use super::watch::Watches;
 use super::{Reply, WatchStream};
+use crate::api::auth::{Action, Caller};
 use crate::api::read::{read, respond};
 use crate::replicas::Replicas;
 use crate::runtime::StopSignal;
@@ -32,13 +33,18 @@ impl FleetQueries {
     /// Answers from an index that has at least everything that the leader has applied.
     async fn query<T: Send + 'static>(
         &self,
+        caller: Caller,
         answer: impl FnOnce(&StatusIndex) -> Result<T, Status> + Send + 'static,
     ) -> Reply<T> {
         let indexer = Arc::clone(&self.indexer);
-        read(&self.replicas, 0, move |_| indexer.read_current(answer)).await
+        read(caller, move |_| indexer.read_current(answer)).await
     }
 
-    pub(super) async fn get_summary(&self, mut request: wire::GetSummaryRequest) -> Reply<wire::GetSummaryResponse> {
+    pub(super) async fn get_summary(
+        &self,
+        caller: Caller,
+        mut request: wire::GetSummaryRequest,
+    ) -> Reply<wire::GetSummaryResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
         let page = Page::<GroupKey>::new(size, &token, &request)?;
         if let Some(GroupBy::ByLabel(key)) = &request.group_by {
@@ -46,7 +52,7 @@ impl FleetQueries {
             check_label(&key, "").map_err(|cause| Status::invalid_argument(format!("by_label: {cause}")))?;
         }
         let indexer = Arc::clone(&self.indexer);
-        self.query(move |index| {
+        self.query(caller, move |index| {
             let selection = index.select(&fleet_wire::filter(index, request.filter)?);
             let groups = match request.group_by {
                 Some(GroupBy::ByBundle(true)) => selection.by_bundle(),
@@ -73,11 +79,12 @@ impl FleetQueries {
 
     pub(super) async fn list_clusters(
         &self,
+        caller: Caller,
         mut request: wire::ListClustersRequest,
     ) -> Reply<wire::ListClustersResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
         let page = Page::<(Severity, String)>::new(size, &token, &request)?;
-        self.query(move |index| {
+        self.query(caller, move |index| {
             let selection = index.select(&fleet_wire::filter(index, request.filter)?);
             let rows = selection.clusters(page.after.as_ref().map(|(severity, name)| (*severity, name.as_str())));
             let (clusters, next_page_token) =
@@ -91,10 +98,14 @@ impl FleetQueries {
         .await
     }
 
-    pub(super) async fn list_bundles(&self, mut request: wire::ListBundlesRequest) -> Reply<wire::ListBundlesResponse> {
+    pub(super) async fn list_bundles(
+        &self,
+        caller: Caller,
+        mut request: wire::ListBundlesRequest,
+    ) -> Reply<wire::ListBundlesResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
         let page = Page::<GroupKey>::new(size, &token, &request)?;
-        self.query(move |index| {
+        self.query(caller, move |index| {
             let selection = index.select(&fleet_wire::filter(index, request.filter)?);
             let groups = selection.by_bundle();
             let (bundles, next_page_token) = page.fill(following(&groups, &page).map(|group| {
@@ -113,11 +124,12 @@ impl FleetQueries {
 
     pub(super) async fn list_bundle_deployments(
         &self,
+        caller: Caller,
         mut request: wire::ListBundleDeploymentsRequest,
     ) -> Reply<wire::ListBundleDeploymentsResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
         let page = Page::<(Severity, String, String)>::new(size, &token, &request)?;
-        self.query(move |index| {
+        self.query(caller, move |index| {
             let selection = index.select(&fleet_wire::filter(index, request.filter)?);
             let after =
                 page.after.as_ref().map(|(severity, cluster, bundle)| (*severity, cluster.as_str(), bundle.as_str()));
@@ -134,11 +146,11 @@ impl FleetQueries {
         .await
     }
 
-    pub(super) async fn watch(&self, request: wire::WatchRequest) -> Reply<WatchStream> {
+    pub(super) async fn watch(&self, caller: Caller, request: wire::WatchRequest) -> Reply<WatchStream> {
         let admitted = self.watches.admit(&request)?;
-        let checked = self.query(move |index| fleet_wire::filter(index, request.filter)).await?;
-        let is_stale = checked.metadata().contains_key(proto_wire::LEADERLESS);
-        Ok(respond(self.watches.start(admitted, checked.into_inner()), is_stale))
+        let checked = self.query(caller.clone(), move |index| fleet_wire::filter(index, request.filter)).await?;
+        let responses = self.watches.start(admitted, checked.into_inner());
+        Ok(respond(caller.guard(self.replicas.log(), Action::Read, responses), caller.is_stale))
     }
 }
 

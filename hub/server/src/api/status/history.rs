@@ -12,41 +12,46 @@ use tonic::Status;
 
 use super::Reply;
 use super::paging::Page;
+use crate::api::auth::Caller;
 use crate::api::read::read;
-use crate::replicas::Replicas;
 use crate::runtime::unix_millis;
 use crate::storage::history::{EventFilter, EventKey, FoundEvent, History, Reader};
 
 pub(crate) struct HistoryQueries {
     history: History,
-    replicas: Replicas,
 }
 
 impl HistoryQueries {
-    pub(crate) fn new(history: History, replicas: Replicas) -> Self {
-        Self { history, replicas }
+    pub(crate) fn new(history: History) -> Self {
+        Self { history }
     }
 
-    pub(super) async fn list_events(&self, request: wire::ListEventsRequest) -> Reply<wire::ListEventsResponse> {
-        self.query(move |fleet, reader| list_events(fleet, reader, &request)).await
+    pub(super) async fn list_events(
+        &self,
+        caller: Caller,
+        request: wire::ListEventsRequest,
+    ) -> Reply<wire::ListEventsResponse> {
+        self.query(caller, move |fleet, reader| list_events(fleet, reader, &request)).await
     }
 
     pub(super) async fn list_assignments(
         &self,
+        caller: Caller,
         request: wire::ListAssignmentsRequest,
     ) -> Reply<wire::ListAssignmentsResponse> {
-        self.query(move |fleet, reader| list_assignments(fleet, reader, &request)).await
+        self.query(caller, move |fleet, reader| list_assignments(fleet, reader, &request)).await
     }
 
     /// Answers from a history that includes every write that the leader has acknowledged.
     async fn query<T: Send + 'static>(
         &self,
+        caller: Caller,
         answer: impl FnOnce(&Fleet, &Reader) -> Result<T, Status> + Send + 'static,
     ) -> Reply<T> {
         let history = self.history.clone();
-        read(&self.replicas, 0, move |state| {
-            let store = history.flushed(&state.journal())?;
-            answer(state.fleet(), &store.read()?)
+        read(caller, move |caller| {
+            let store = history.flushed(&caller.state.journal())?;
+            answer(caller.state.fleet(), &store.read()?)
         })
         .await
     }

@@ -10,10 +10,9 @@ mod rollouts;
 mod watch;
 
 use proto_wire::status as wire;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::auth::{self, Action};
+use super::auth::{Action, Authenticator, Caller, Guarded};
 
 pub(crate) use fleet::FleetQueries;
 pub(crate) use history::HistoryQueries;
@@ -21,70 +20,73 @@ pub(crate) use objects::ObjectQueries;
 pub(crate) use rollouts::RolloutQueries;
 
 type Reply<T> = Result<Response<T>, Status>;
-type WatchStream = ReceiverStream<Result<wire::WatchResponse, Status>>;
+type WatchStream = Guarded<wire::WatchResponse>;
 
 pub(crate) struct StatusService {
+    pub(crate) auth: Authenticator,
     pub(crate) fleet: FleetQueries,
     pub(crate) rollouts: RolloutQueries,
     pub(crate) history: HistoryQueries,
     pub(crate) objects: ObjectQueries,
 }
 
-fn authorized<T>(request: Request<T>) -> Result<T, Status> {
-    auth::require(&request, Action::Read)?;
-    Ok(request.into_inner())
+impl StatusService {
+    /// The component must limit its answer to the caller's scope.
+    async fn reader<T: Sync>(&self, request: &Request<T>) -> Result<Caller, Status> {
+        self.auth.require(request, Action::Read).await
+    }
 }
 
 #[tonic::async_trait]
 impl wire::status_service_server::StatusService for StatusService {
     async fn get_summary(&self, request: Request<wire::GetSummaryRequest>) -> Reply<wire::GetSummaryResponse> {
-        self.fleet.get_summary(authorized(request)?).await
+        self.fleet.get_summary(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn list_clusters(&self, request: Request<wire::ListClustersRequest>) -> Reply<wire::ListClustersResponse> {
-        self.fleet.list_clusters(authorized(request)?).await
+        self.fleet.list_clusters(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn list_bundles(&self, request: Request<wire::ListBundlesRequest>) -> Reply<wire::ListBundlesResponse> {
-        self.fleet.list_bundles(authorized(request)?).await
+        self.fleet.list_bundles(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn list_bundle_deployments(
         &self,
         request: Request<wire::ListBundleDeploymentsRequest>,
     ) -> Reply<wire::ListBundleDeploymentsResponse> {
-        self.fleet.list_bundle_deployments(authorized(request)?).await
+        self.fleet.list_bundle_deployments(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn list_rollouts(&self, request: Request<wire::ListRolloutsRequest>) -> Reply<wire::ListRolloutsResponse> {
-        self.rollouts.list_rollouts(authorized(request)?).await
+        self.rollouts.list_rollouts(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn get_commit_status(
         &self,
         request: Request<wire::GetCommitStatusRequest>,
     ) -> Reply<wire::GetCommitStatusResponse> {
-        self.rollouts.get_commit_status(authorized(request)?).await
+        self.rollouts.get_commit_status(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn list_events(&self, request: Request<wire::ListEventsRequest>) -> Reply<wire::ListEventsResponse> {
-        self.history.list_events(authorized(request)?).await
+        self.history.list_events(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn list_assignments(
         &self,
         request: Request<wire::ListAssignmentsRequest>,
     ) -> Reply<wire::ListAssignmentsResponse> {
-        self.history.list_assignments(authorized(request)?).await
+        self.history.list_assignments(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn list_objects(&self, request: Request<wire::ListObjectsRequest>) -> Reply<wire::ListObjectsResponse> {
-        self.objects.list_objects(authorized(request)?).await
+        self.objects.list_objects(self.reader(&request).await?, request.into_inner()).await
     }
 
     type WatchStream = WatchStream;
 
     async fn watch(&self, request: Request<wire::WatchRequest>) -> Reply<WatchStream> {
-        self.fleet.watch(authorized(request)?).await
+        self.fleet.watch(self.reader(&request).await?, request.into_inner()).await
     }
 }

@@ -8,6 +8,7 @@ use tonic::{Code, Response, Status};
 
 use super::Reply;
 use super::paging::Page;
+use crate::api::auth::Caller;
 use crate::spokes::SpokeCaller;
 
 pub(crate) struct ObjectQueries {
@@ -20,7 +21,13 @@ impl ObjectQueries {
     }
 
     /// Forwards the request if the spoke is connected to another replica.
-    pub(super) async fn list_objects(&self, request: wire::ListObjectsRequest) -> Reply<wire::ListObjectsResponse> {
+    pub(super) async fn list_objects(
+        &self,
+        caller: Caller,
+        request: wire::ListObjectsRequest,
+    ) -> Reply<wire::ListObjectsResponse> {
+        let request =
+            wire::ListObjectsRequest { bundle: caller.deployed_bundle(&request.cluster, request.bundle)?, ..request };
         let response = match self.spokes.remote_replica(&request.cluster) {
             Some(replica) => self.forward(replica, &request).await,
             None => self.list_local(request).await,

@@ -12,23 +12,26 @@ use tonic::Status;
 
 use super::paging::Page;
 use super::{Reply, names};
+use crate::api::auth::Caller;
 use crate::api::read::read;
-use crate::replicas::Replicas;
 use crate::status::StatusStore;
 use crate::storage::BodyCache;
 
 pub(crate) struct RolloutQueries {
-    replicas: Replicas,
     status: Arc<StatusStore>,
     bodies: Arc<BodyCache>,
 }
 
 impl RolloutQueries {
-    pub(crate) fn new(replicas: Replicas, status: Arc<StatusStore>, bodies: Arc<BodyCache>) -> Self {
-        Self { replicas, status, bodies }
+    pub(crate) fn new(status: Arc<StatusStore>, bodies: Arc<BodyCache>) -> Self {
+        Self { status, bodies }
     }
 
-    pub(super) async fn list_rollouts(&self, request: wire::ListRolloutsRequest) -> Reply<wire::ListRolloutsResponse> {
+    pub(super) async fn list_rollouts(
+        &self,
+        caller: Caller,
+        request: wire::ListRolloutsRequest,
+    ) -> Reply<wire::ListRolloutsResponse> {
         let query = wire::ListRolloutsRequest { page_size: 0, page_token: String::new(), ..request.clone() };
         let page = Page::<(u8, String)>::new(request.page_size, &request.page_token, &query)?;
         let selector = names::selector(&request.selector)?;
@@ -37,8 +40,8 @@ impl RolloutQueries {
             return Err(Status::invalid_argument(format!("states contains {state}, which is not a rollout state")));
         }
         let store = Arc::clone(&self.status);
-        read(&self.replicas, 0, move |state| {
-            let mut summaries = select(state.fleet(), &store, &request.bundles, &selector)?;
+        read(caller, move |caller| {
+            let mut summaries = select(caller.state.fleet(), &store, &request.bundles, &selector)?;
             let is_wanted = |one: &RolloutSummary| request.states.contains(&state_to_wire(one.state).into());
             summaries.retain(|one| request.states.is_empty() || is_wanted(one));
             // The sort is stable, and the summaries are sorted by name.
@@ -54,17 +57,18 @@ impl RolloutQueries {
 
     pub(super) async fn get_commit_status(
         &self,
+        caller: Caller,
         request: wire::GetCommitStatusRequest,
     ) -> Reply<wire::GetCommitStatusResponse> {
         let wire::GetCommitStatusRequest { commit, bundles, selector, max_offline } = request;
         let selector = names::selector(&selector)?;
         let query = CommitQuery { commit, bundles, selector, max_offline: max_offline.into() };
         let (store, bodies) = (Arc::clone(&self.status), Arc::clone(&self.bodies));
-        read(&self.replicas, 0, move |state| {
+        read(caller, move |caller| {
             let defects = |body: &Digest| {
                 bodies.defects(body).map(|found| HeadDefects { defects: found.defects, since: found.since })
             };
-            match status::commit_status(state.fleet(), &*store, defects, &query) {
+            match status::commit_status(caller.state.fleet(), &*store, defects, &query) {
                 Ok(status) => Ok(commit_to_wire(status)),
                 Err(CommitQueryError::Invalid(message)) => Err(Status::invalid_argument(message)),
                 Err(CommitQueryError::NotFound(message)) => Err(Status::not_found(message)),

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{WatchStream, fleet_wire, rollouts};
+use super::{fleet_wire, rollouts};
 use crate::replicas::Replicas;
 use crate::runtime::{StopSignal, panicked, stopping};
 use crate::status::Indexer;
@@ -69,7 +69,11 @@ impl Watches {
         Ok(Admitted { kinds, scope, resume_from, _permit: permit, _rollout_demand: demand })
     }
 
-    pub(super) fn start(&self, admitted: Admitted, filter: Filter) -> WatchStream {
+    pub(super) fn start(
+        &self,
+        admitted: Admitted,
+        filter: Filter,
+    ) -> ReceiverStream<Result<wire::WatchResponse, Status>> {
         let (out, responses) = mpsc::channel(2);
         // With a slot reserved for the final error, a stalled client cannot keep this task alive.
         let last_slot = out.clone().try_reserve_owned();

@@ -1,0 +1,34 @@
+//! Decides what an authenticated caller may see and do.
+//!
+//! A caller's [`Rights`] are its credential's own role, which is fleet-wide, and the roles of the bindings that name it.
+//!
+//! **Invariant:** [`authorize`] denies whatever no grant allows, and gives the same answer for a name outside the
+//! caller's scope as for one that does not exist.
+
+mod policy;
+mod rights;
+mod scope;
+#[cfg(test)]
+mod tests;
+
+pub use policy::{Action, Denial, authorize};
+pub use rights::{Grant, Principal, Rights};
+pub use scope::{Coverage, Scope, Visible};
+
+pub use crate::source::catalog::spec::Role;
+pub use crate::state::command::{Subject, SubjectKind};
+
+use crate::source::catalog::Catalog;
+use crate::state::command::Command;
+use crate::state::{ACCESS_LEVEL, Fleet};
+
+/// The commands that make the stored role bindings equal those of the root source. `None` while the level is too low.
+#[must_use]
+pub fn binding_changes(fleet: &Fleet, root: &Catalog) -> Option<Vec<Command>> {
+    let (stored, declared) = (&fleet.access.bindings, &root.role_bindings);
+    let removed = stored.keys().filter(|name| !declared.contains_key(*name)).map(|name| (name, None));
+    let changed = declared.iter().filter(|(name, item)| stored.get(*name) != Some(&item.spec));
+    let changed = changed.map(|(name, item)| (name, Some(item.spec.clone())));
+    let commands = changed.chain(removed).map(|(name, spec)| Command::RoleBinding { name: name.clone(), spec });
+    (fleet.level >= ACCESS_LEVEL).then(|| commands.collect())
+}

@@ -1,0 +1,177 @@
+//! The part of the fleet that a set of grants covers.
+//!
+//! A scope is a union of areas, each being some sources on some clusters. Areas do not mix: source A in Europe and
+//! source B in Asia do not cover source A in Asia.
+
+use std::collections::BTreeSet;
+
+use roaring::RoaringBitmap;
+
+use crate::source::selector::Selector;
+use crate::state::{Bundle, Fleet};
+
+/// Sources and a cluster selector for each area; `None` means all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Scope(BTreeSet<(Option<Vec<String>>, Option<Selector>)>);
+
+/// A scope, evaluated for the clusters of one state.
+#[derive(Clone, Debug)]
+pub struct Visible(Vec<Area>);
+
+#[derive(Clone, Debug)]
+struct Area {
+    sources: Option<Vec<String>>,
+    clusters: RoaringBitmap,
+    /// Without a selector, it also covers removed clusters and bundles that have no cluster.
+    has_selector: bool,
+}
+
+/// How much of a bundle is within a scope.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Coverage {
+    None,
+    /// Only in these clusters.
+    Part(RoaringBitmap),
+    Full,
+}
+
+impl FromIterator<(Option<Vec<String>>, Option<Selector>)> for Scope {
+    fn from_iter<I: IntoIterator<Item = (Option<Vec<String>>, Option<Selector>)>>(areas: I) -> Self {
+        Self(areas.into_iter().collect())
+    }
+}
+
+impl Scope {
+    /// Costs a pass over the clusters for each selector.
+    #[must_use]
+    pub fn evaluate(&self, fleet: &Fleet) -> Visible {
+        self.evaluate_with(|selector| {
+            let is_all = *selector == Selector::default();
+            let selected = fleet.clusters.values().filter(|cluster| is_all || selector.matches(&cluster.labels()));
+            selected.map(|cluster| cluster.number).collect()
+        })
+    }
+
+    /// Like [`Self::evaluate`], for callers that have an index of labels.
+    pub fn evaluate_with(&self, select: impl Fn(&Selector) -> RoaringBitmap) -> Visible {
+        let area = |(sources, selector): &(Option<Vec<String>>, Option<Selector>)| Area {
+            sources: sources.clone(),
+            clusters: select(selector.as_ref().unwrap_or(&Selector::default())),
+            has_selector: selector.is_some(),
+        };
+        Visible(self.0.iter().map(area).collect())
+    }
+}
+
+/// Methods that take a `name` accept a source's name or a bundle's full name.
+impl Visible {
+    fn areas_of(&self, name: &str) -> impl Iterator<Item = &Area> {
+        let source = name.split('/').next().unwrap_or_default();
+        self.0.iter().filter(move |area| area.sources.as_ref().is_none_or(|all| all.iter().any(|one| one == source)))
+    }
+
+    /// The clusters in which any source is covered.
+    #[must_use]
+    pub fn clusters(&self) -> RoaringBitmap {
+        union(self.0.iter())
+    }
+
+    /// The clusters in which every source is covered.
+    #[must_use]
+    pub fn whole_clusters(&self) -> RoaringBitmap {
+        union(self.0.iter().filter(|area| area.sources.is_none()))
+    }
+
+    #[must_use]
+    pub fn clusters_of(&self, name: &str) -> RoaringBitmap {
+        union(self.areas_of(name))
+    }
+
+    /// Whether the source is covered in any cluster, present or future.
+    #[must_use]
+    pub fn has_source(&self, name: &str) -> bool {
+        self.areas_of(name).next().is_some()
+    }
+
+    /// Whether the source is covered in every cluster, present or future.
+    #[must_use]
+    pub fn has_whole_source(&self, name: &str) -> bool {
+        self.areas_of(name).any(|area| !area.has_selector)
+    }
+
+    /// A removed cluster has no labels, so only an area without a selector covers it.
+    #[must_use]
+    pub fn has_cluster(&self, fleet: &Fleet, cluster: &str) -> bool {
+        includes(self.0.iter(), fleet, cluster)
+    }
+
+    #[must_use]
+    pub fn has_deployment(&self, fleet: &Fleet, cluster: &str, name: &str) -> bool {
+        includes(self.areas_of(name), fleet, cluster)
+    }
+
+    /// `Full` means that nothing in the bundle's status or kept rollouts concerns a cluster outside the scope.
+    #[must_use]
+    pub fn coverage(&self, fleet: &Fleet, name: &str) -> Coverage {
+        if self.has_whole_source(name) {
+            return Coverage::Full;
+        }
+        let Some(bundle) = fleet.bundles.get(name).filter(|_| self.has_source(name)) else { return Coverage::None };
+        let (covered, affected) = (self.clusters_of(name), affected_clusters(bundle));
+        let failed = bundle.history.iter().flat_map(|record| &record.failed);
+        let failed = failed.filter_map(|failed| Some(fleet.clusters.get(&failed.0)?.number));
+        let mut failed = failed.chain(bundle.rollout.iter().flat_map(|rollout| &rollout.failed.0));
+        if affected.is_disjoint(&covered) {
+            Coverage::None
+        } else if affected.is_subset(&covered) && failed.all(|number| covered.contains(number)) {
+            Coverage::Full
+        } else {
+            Coverage::Part(covered)
+        }
+    }
+
+    /// Whether an action on the bundle's rollout stays within the scope. `release` is the target of a rollback.
+    #[must_use]
+    pub fn has_rollout(&self, fleet: &Fleet, name: &str, release: Option<&str>) -> bool {
+        let is_covered = |bundle: &Bundle| {
+            let mut affected = affected_clusters(bundle);
+            let target = release.and_then(|text| bundle.find_release(text).ok());
+            let releases = bundle.releases.iter().filter(|one| Some(one.release) == target);
+            releases.flat_map(|one| one.clusters.values()).for_each(|clusters| affected |= &clusters.0);
+            let outside = &affected - self.clusters_of(name);
+            !affected.is_empty() && outside.iter().all(|number| !fleet.names.contains_key(&number))
+        };
+        self.has_whole_source(name) || fleet.bundles.get(name).is_some_and(|bundle| is_covered(bundle))
+    }
+
+    #[must_use]
+    pub fn has_bundle(&self, fleet: &Fleet, name: &str) -> bool {
+        self.coverage(fleet, name) != Coverage::None
+    }
+
+    /// The names of the covered clusters.
+    pub fn cluster_names<'f>(&self, fleet: &'f Fleet) -> impl Iterator<Item = &'f str> + use<'f> {
+        self.clusters().into_iter().filter_map(|number| fleet.names.get(&number).map(String::as_str))
+    }
+
+    /// The full names of the bundles that are covered at least in part.
+    pub fn bundle_names<'f>(&self, fleet: &'f Fleet) -> impl Iterator<Item = &'f str> {
+        fleet.bundles.keys().map(String::as_str).filter(move |name| self.has_bundle(fleet, name))
+    }
+}
+
+fn union<'a>(areas: impl Iterator<Item = &'a Area>) -> RoaringBitmap {
+    areas.fold(RoaringBitmap::new(), |all, area| all | &area.clusters)
+}
+
+fn includes<'a>(mut areas: impl Iterator<Item = &'a Area>, fleet: &Fleet, cluster: &str) -> bool {
+    let number = fleet.clusters.get(cluster).map(|known| known.number);
+    areas.any(|area| !area.has_selector || number.is_some_and(|number| area.clusters.contains(number)))
+}
+
+/// The clusters that have the bundle, are removing it, or will get it from the current or the queued goal.
+fn affected_clusters(bundle: &Bundle) -> RoaringBitmap {
+    let queued = bundle.queued.iter().map(|queued| &queued.goal);
+    let sets = [&bundle.goal, &bundle.assigned].into_iter().chain(queued);
+    sets.fold(bundle.removing.0.clone(), |all, set| all | set.keys().copied().collect::<RoaringBitmap>())
+}

@@ -1,0 +1,138 @@
+//! The recorded credentials, revoked names and role bindings. It holds no secrets.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use proto_model::limits;
+use serde::{Deserialize, Serialize};
+
+use super::{Fleet, Refused, stored_text};
+use crate::source::catalog::spec::{Role, RoleBindingSpec};
+use crate::state::command::{AccessAction, Subject, SubjectKind};
+
+/// The first level at which credentials and role bindings are stored.
+pub const ACCESS_LEVEL: u32 = 5;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Access {
+    /// By id. Certificates that were issued offline or by earlier releases are not here.
+    pub credentials: OrdMap<String, Credential>,
+    /// When each name was last revoked, by [`Subject::actor`]. It covers certificates and sessions without a record.
+    pub revoked: OrdMap<String, u64>,
+    /// By name.
+    pub bindings: OrdMap<String, RoleBindingSpec>,
+}
+
+/// A certificate or an API token.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Credential {
+    pub subject: Subject,
+    /// Its own fleet-wide role.
+    pub role: Option<Role>,
+    pub creator: String,
+    pub created_unix_millis: u64,
+    pub expires_unix_millis: u64,
+    pub revoked_unix_millis: Option<u64>,
+}
+
+impl Access {
+    pub(super) fn is_empty(&self) -> bool {
+        self.credentials.is_empty() && self.revoked.is_empty() && self.bindings.is_empty()
+    }
+
+    fn issue(&mut self, id: &str, credential: Credential) -> Result<String, Refused> {
+        let now = credential.created_unix_millis;
+        if credential.subject.kind == SubjectKind::Operator && credential.subject.name == stored_text::HUB {
+            return Err(Refused::Invalid(format!("the name {} is reserved; choose another", stored_text::HUB)));
+        }
+        if self.credentials.contains_key(id) {
+            return Err(Refused::Invalid(format!("credential {id} already exists; generate a new key")));
+        }
+        let is_full = self.credentials.len() >= limits::CREDENTIALS_MAX;
+        let oldest = if is_full { now } else { now.saturating_sub(limits::EXPIRED_CREDENTIAL_KEPT_SECS * 1_000) };
+        self.credentials =
+            self.credentials.clone().into_iter().filter(|one| one.1.expires_unix_millis > oldest).collect();
+        if self.credentials.len() >= limits::CREDENTIALS_MAX {
+            return Err(Refused::Invalid(format!(
+                "a hub keeps at most {} unexpired certificates and API tokens; wait until some expire",
+                limits::CREDENTIALS_MAX
+            )));
+        }
+        let message = stored_text::credential_issued(&credential.subject, credential.expires_unix_millis);
+        self.credentials.insert(id.into(), credential);
+        Ok(message)
+    }
+
+    fn revoke(&mut self, subject: &Subject, id: Option<&String>, now: u64) -> Result<String, Refused> {
+        let is_named = |(key, one): &(&String, &Credential)| one.subject == *subject && id.is_none_or(|id| id == *key);
+        let named: Vec<String> = self.credentials.iter().filter(is_named).map(|(key, _)| key.clone()).collect();
+        // Every API token is recorded, so only other names can have credentials that the hub does not know.
+        let covers_unrecorded = id.is_none() && subject.kind != SubjectKind::Token;
+        if named.is_empty() && !covers_unrecorded {
+            return Err(Refused::Invalid(format!("{subject} has no such credential; list the credentials first")));
+        }
+        for key in &named {
+            if let Some(credential) = self.credentials.get_mut(key) {
+                credential.revoked_unix_millis.get_or_insert(now);
+            }
+        }
+        if covers_unrecorded {
+            let oldest = now.saturating_sub(limits::REVOKED_NAME_KEPT_SECS * 1_000);
+            self.revoked = self.revoked.clone().into_iter().filter(|(_, at)| *at >= oldest).collect();
+            self.revoked.insert(subject.actor(), now);
+            if self.revoked.len() > limits::REVOKED_NAMES_MAX {
+                return Err(Refused::Invalid(format!(
+                    "a hub keeps at most {} revoked names; remove the subject's role bindings instead",
+                    limits::REVOKED_NAMES_MAX
+                )));
+            }
+        }
+        Ok(stored_text::credentials_revoked(subject, id, named.len()))
+    }
+}
+
+impl Fleet {
+    /// Replicas of earlier releases cannot decode these commands, so check this before proposing one.
+    pub fn check_access_level(&self) -> Result<(), Refused> {
+        if self.level >= ACCESS_LEVEL {
+            return Ok(());
+        }
+        Err(Refused::Invalid(format!(
+            "credentials can be created and revoked from feature level {ACCESS_LEVEL}, but the hub is at level {}; \
+             upgrade all replicas first",
+            self.level
+        )))
+    }
+
+    pub(super) fn change_access(&mut self, action: &AccessAction, actor: &str) -> Result<String, Refused> {
+        self.check_access_level()?;
+        let (now, access) = (self.at_unix_millis, Arc::make_mut(&mut self.access));
+        match action {
+            AccessAction::Issue { id, subject, role, ttl_secs } => {
+                let credential = Credential {
+                    subject: subject.clone(),
+                    role: *role,
+                    creator: actor.into(),
+                    created_unix_millis: now,
+                    // Certificates hold whole seconds.
+                    expires_unix_millis: (now / 1_000).saturating_add(*ttl_secs).saturating_mul(1_000),
+                    revoked_unix_millis: None,
+                };
+                access.issue(id, credential)
+            }
+            AccessAction::Revoke { subject, id } => access.revoke(subject, id.as_ref(), now),
+        }
+    }
+
+    pub(super) fn set_role_binding(&mut self, name: &str, spec: Option<&RoleBindingSpec>) -> Result<(), Refused> {
+        self.check_access_level()?;
+        let bindings = &mut Arc::make_mut(&mut self.access).bindings;
+        match spec {
+            Some(spec) => bindings.insert(name.into(), spec.clone()),
+            None => bindings.remove(name),
+        };
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! Changes to credentials, as stored in the log.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::source::catalog::spec::{BindingSubjectKind, Role};
+
+/// Someone who can call the hub. Each kind has its own names.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Subject {
+    pub kind: SubjectKind,
+    pub name: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum SubjectKind {
+    /// The holder of a client certificate.
+    Operator,
+    /// The holder of an API token.
+    Token,
+    /// A single-sign-on user.
+    User,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum AccessAction {
+    /// Records a certificate or an API token.
+    Issue { id: String, subject: Subject, role: Option<Role>, ttl_secs: u64 },
+    /// Revokes one recorded credential or, without an id, everything that was issued to the subject until now.
+    Revoke { subject: Subject, id: Option<String> },
+}
+
+impl Subject {
+    #[must_use]
+    pub fn new(kind: SubjectKind, name: impl Into<String>) -> Self {
+        Self { kind, name: name.into() }
+    }
+
+    /// The name in the audit log. It is unique, because an operator's name has no colon.
+    #[must_use]
+    pub fn actor(&self) -> String {
+        match self.kind {
+            SubjectKind::Operator => self.name.clone(),
+            SubjectKind::Token => format!("token:{}", self.name),
+            SubjectKind::User => format!("user:{}", self.name),
+        }
+    }
+
+    /// The inverse of [`Self::actor`].
+    #[must_use]
+    pub fn from_actor(actor: &str) -> Self {
+        match actor.split_once(':') {
+            Some(("token", name)) => Self::new(SubjectKind::Token, name),
+            Some(("user", name)) => Self::new(SubjectKind::User, name),
+            _ => Self::new(SubjectKind::Operator, actor),
+        }
+    }
+
+    pub fn check(&self) -> Result<(), String> {
+        BindingSubjectKind::from(self.kind).check_name(&self.name)
+    }
+}
+
+impl From<SubjectKind> for BindingSubjectKind {
+    fn from(kind: SubjectKind) -> Self {
+        match kind {
+            SubjectKind::Operator => Self::Operator,
+            SubjectKind::Token => Self::Token,
+            SubjectKind::User => Self::User,
+        }
+    }
+}
+
+/// Audit lines store this text.
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let noun = match self.kind {
+            SubjectKind::Operator => "operator",
+            SubjectKind::Token => "API token",
+            SubjectKind::User => "user",
+        };
+        write!(f, "{noun} {}", self.name)
+    }
+}

@@ -1,0 +1,118 @@
+//! Implements `AccessService`: authorizes each call, describes the caller and exchanges sign-in codes.
+
+mod convert;
+mod credentials;
+
+use std::sync::Arc;
+
+use hub_core::access::Role;
+use proto_model::limits;
+use proto_wire::{access as wire, timestamp};
+use tonic::{Request, Response, Status};
+
+use super::auth::{Action, Authenticator, Caller, Session};
+use super::read::read;
+use crate::identity::Identity;
+use crate::leader::LeaderHandle;
+use crate::storage::LogReader;
+
+use credentials::Credentials;
+
+type Reply<T> = Result<Response<T>, Status>;
+
+pub(crate) struct AccessService {
+    auth: Authenticator,
+    credentials: Credentials,
+}
+
+impl AccessService {
+    pub(crate) fn new(auth: Authenticator, identity: Arc<Identity>, log: LogReader, leader: LeaderHandle) -> Self {
+        Self { auth, credentials: Credentials { identity, log, leader } }
+    }
+}
+
+#[tonic::async_trait]
+impl wire::access_service_server::AccessService for AccessService {
+    async fn get_caller(&self, request: Request<wire::GetCallerRequest>) -> Reply<wire::GetCallerResponse> {
+        let caller = self.auth.require(&request, Action::Identify).await?;
+        let (bundles, max) = (request.into_inner().bundles, limits::CALLER_BUNDLES_MAX);
+        if bundles.len() > max {
+            return Err(Status::invalid_argument(format!("bundles has more than {max} names; split the request")));
+        }
+        read(caller, move |caller| {
+            let bundle_roles = bundle_roles(caller, bundles).collect();
+            Ok(wire::GetCallerResponse { caller: Some(convert::caller(caller)), bundle_roles })
+        })
+        .await
+    }
+
+    async fn create_sign_in_code(
+        &self,
+        request: Request<wire::CreateSignInCodeRequest>,
+    ) -> Reply<wire::CreateSignInCodeResponse> {
+        let caller = self.auth.require(&request, Action::Identify).await?;
+        let secs = lifetime(request.get_ref().ttl_seconds, limits::SIGN_IN_CODE_SECS, limits::SIGN_IN_CODE_SECS_MAX)?;
+        let Session { token: code, expires_unix_millis } = self.auth.issue_sign_in_code(&caller, secs);
+        Ok(Response::new(wire::CreateSignInCodeResponse { code, expire_time: timestamp(expires_unix_millis) }))
+    }
+
+    async fn create_session(&self, request: Request<wire::CreateSessionRequest>) -> Reply<wire::CreateSessionResponse> {
+        let Session { token, expires_unix_millis } = self.auth.redeem_sign_in_code(&request.get_ref().code).await?;
+        Ok(Response::new(wire::CreateSessionResponse { token, expire_time: timestamp(expires_unix_millis) }))
+    }
+
+    async fn create_operator(
+        &self,
+        request: Request<wire::CreateOperatorRequest>,
+    ) -> Reply<wire::CreateOperatorResponse> {
+        let caller = self.auth.require(&request, Action::ManageHub).await?;
+        self.credentials.create_operator(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn create_api_token(
+        &self,
+        request: Request<wire::CreateApiTokenRequest>,
+    ) -> Reply<wire::CreateApiTokenResponse> {
+        let caller = self.auth.require(&request, Action::ManageHub).await?;
+        self.credentials.create_api_token(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_credentials(
+        &self,
+        request: Request<wire::ListCredentialsRequest>,
+    ) -> Reply<wire::ListCredentialsResponse> {
+        let caller = self.auth.require(&request, Action::ManageHub).await?;
+        read(caller, |caller| Ok(convert::list(&caller.state.fleet().access))).await
+    }
+
+    async fn revoke_credentials(
+        &self,
+        request: Request<wire::RevokeCredentialsRequest>,
+    ) -> Reply<wire::RevokeCredentialsResponse> {
+        let caller = self.auth.require(&request, Action::ManageHub).await?;
+        self.credentials.revoke(&caller, request.into_inner()).await.map(Response::new)
+    }
+}
+
+fn bundle_roles(caller: &Caller, bundles: Vec<String>) -> impl Iterator<Item = (String, i32)> {
+    let fleet = caller.state.fleet();
+    let scopes = [Role::Admin, Role::Operator, Role::Viewer]
+        .map(|role| (role, caller.rights.scope(role).map(|scope| scope.evaluate(fleet))));
+    bundles.into_iter().map(move |bundle| {
+        let mut scopes = scopes.iter();
+        let found = scopes.find(|(_, scope)| scope.as_ref().is_none_or(|one| one.has_rollout(fleet, &bundle, None)));
+        (bundle, convert::role(found.map(|(role, _)| *role)).into())
+    })
+}
+
+/// The requested lifetime in seconds, where 0 selects the default.
+fn lifetime(requested: u32, default: u64, max: u64) -> Result<u64, Status> {
+    match u64::from(requested) {
+        0 => Ok(default),
+        secs if secs <= max => Ok(secs),
+        _ => Err(Status::invalid_argument(format!(
+            "the lifetime is longer than the limit of {}; choose a shorter one",
+            proto_model::time::format_duration(max)
+        ))),
+    }
+}
