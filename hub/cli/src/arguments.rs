@@ -11,7 +11,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::client::Settings;
 use crate::output::Output;
 use crate::output::time::parse_duration;
-use crate::{checkout, cluster, completion, context, fleet, hub, names, rollout, source, up, wait};
+use crate::{access, checkout, cluster, completion, context, fleet, hub, names, rollout, source, up, wait};
 
 const AFTER_HELP: &str = "\
 Data goes to stdout; messages and errors go to stderr.
@@ -29,9 +29,10 @@ Exit codes:
   9  `wait`, `rollout watch`: --timeout passed before there was a result
 
 Environment:
-  NO_COLOR         Disables colours
-  XDG_CONFIG_HOME  Replaces ~/.config in the default path of the context file
-  XDG_CACHE_HOME   Replaces ~/.cache in the path of ~/.cache/drover, which holds charts and replica addresses";
+  DROVER_API_TOKEN  An API token to use instead of the credential in the context file
+  NO_COLOR          Disables colours
+  XDG_CONFIG_HOME   Replaces ~/.config in the default path of the context file
+  XDG_CACHE_HOME    Replaces ~/.cache in the path of ~/.cache/drover, which holds charts and replica addresses";
 
 /// Manage a fleet of Kubernetes clusters from Git
 #[derive(Parser)]
@@ -129,6 +130,14 @@ enum Command {
     ///
     /// With `-o wide`, also lists the waves and the failed clusters of each rollout.
     History(rollout::show::Arguments),
+    /// Create, list and revoke operators' certificates
+    #[command(subcommand)]
+    Operator(access::OperatorAction),
+    /// Create, list and revoke API tokens, for CI and scripts
+    #[command(subcommand)]
+    Token(access::TokenAction),
+    /// Show your name, your roles and when your credential expires
+    Whoami(access::whoami::Arguments),
     /// Create, back up and restore a hub, and manage its replicas
     #[command(subcommand)]
     Hub(hub::Action),
@@ -191,6 +200,9 @@ impl Arguments {
             Command::Wait(arguments) => block_on(wait::run(client()?, arguments)),
             Command::Rollback(arguments) => block_on(rollout::actions::rollback(client()?, arguments)),
             Command::History(arguments) => block_on(rollout::history::run(client()?, arguments)),
+            Command::Operator(command) => block_on(access::operator(client()?, command)),
+            Command::Token(command) => block_on(access::token(client()?, command)),
+            Command::Whoami(arguments) => block_on(access::whoami::run(client()?, arguments)),
             Command::Hub(command) => block_on(hub::run(command, settings)),
             Command::Completion(arguments) => completion::run(&arguments, Self::command()),
         }

@@ -315,7 +315,8 @@ impl Client {
     }
 
     /// The addresses to try: the one that responded last, those of the context, then the discovered ones.
-    fn addresses(&self) -> Vec<String> {
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
         let last = self.connection.as_ref().map(|(address, _)| address.clone());
         let known = self.context.addresses.iter().chain(self.discovered.addresses());
         let others = known.filter(|address| Some(*address) != last.as_ref()).cloned();

@@ -4,6 +4,7 @@
 //! the hub's own code ([`checkout`]). Output is computed by pure functions, mostly straight from the protobuf
 //! responses, and is covered by golden tests.
 
+pub mod access;
 pub mod arguments;
 pub mod checkout;
 pub mod client;

@@ -9,6 +9,7 @@
 mod assignments;
 mod events;
 mod rollouts;
+mod scoped;
 mod spans;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ use roaring::RoaringBitmap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use scoped::EventScope;
 pub use spans::{Missing, Segment, Span, Spans, Wanted};
 
 use crate::state::Fleet;

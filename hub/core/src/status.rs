@@ -2,6 +2,7 @@
 
 mod commit;
 mod commit_bundle;
+mod commit_scope;
 #[cfg(test)]
 mod commit_tests;
 mod hold;
@@ -12,6 +13,7 @@ mod rollout_holds;
 mod rollout_progress;
 mod rollout_stop;
 mod rollout_summary;
+pub mod scoped;
 mod summary;
 mod suspension;
 
@@ -21,9 +23,10 @@ use std::sync::Arc;
 use proto_model::{Digest, Health, Report, Sync};
 
 pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
+pub use commit_scope::commit_status_within;
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use names::{NameError, resolve_bundle, unknown_cluster};
-pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollouts, state_name};
+pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
 pub use rollout_summary::{RolloutState, RolloutSummary, STILL_RENDERING, rollout_summaries, rollout_summaries_where};
 pub use summary::{BundleSummary, bundles};

@@ -3,6 +3,7 @@
 //! Data goes to stdout and everything else to stderr. Human-readable output is stripped of control characters, because
 //! it includes text from clusters and repositories. JSON and YAML keep the original values.
 
+pub mod access;
 pub mod detail;
 pub mod document;
 pub mod history;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use proto_model::protocol_text::WAITS_FOR_BUNDLE;
 use roaring::RoaringBitmap;
 
 use crate::source::selector::Selector;
@@ -113,11 +114,16 @@ impl Visible {
     /// `Full` means that nothing in the bundle's status or kept rollouts concerns a cluster outside the scope.
     #[must_use]
     pub fn coverage(&self, fleet: &Fleet, name: &str) -> Coverage {
+        self.coverage_of(fleet, name, affected_clusters)
+    }
+
+    /// Like [`Self::coverage`], for callers that know the bundle's clusters already.
+    pub fn coverage_of(&self, fleet: &Fleet, name: &str, clusters: impl FnOnce(&Bundle) -> RoaringBitmap) -> Coverage {
         if self.has_whole_source(name) {
             return Coverage::Full;
         }
         let Some(bundle) = fleet.bundles.get(name).filter(|_| self.has_source(name)) else { return Coverage::None };
-        let (covered, affected) = (self.clusters_of(name), affected_clusters(bundle));
+        let (covered, affected) = (self.clusters_of(name), clusters(bundle));
         let failed = bundle.history.iter().flat_map(|record| &record.failed);
         let failed = failed.filter_map(|failed| Some(fleet.clusters.get(&failed.0)?.number));
         let mut failed = failed.chain(bundle.rollout.iter().flat_map(|rollout| &rollout.failed.0));
@@ -128,6 +134,21 @@ impl Visible {
         } else {
             Coverage::Part(covered)
         }
+    }
+
+    /// Hides the names of other sources' bundles in a message, such as one about an object that two bundles claim. A
+    /// dependency stays, because the bundle's own declaration names it.
+    #[must_use]
+    pub fn mask(&self, fleet: &Fleet, text: &str) -> String {
+        let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '/';
+        let mut masked = String::with_capacity(text.len());
+        for part in text.split_inclusive(is_separator) {
+            let (word, rest) = part.split_at(part.trim_end_matches(is_separator).len());
+            let is_hidden = word.contains('/') && fleet.bundles.contains_key(word) && !self.has_source(word);
+            let word = if is_hidden && !masked.ends_with(WAITS_FOR_BUNDLE) { "<hidden>" } else { word };
+            masked.extend([word, rest]);
+        }
+        masked
     }
 
     /// Whether an action on the bundle's rollout stays within the scope. `release` is the target of a rollback.

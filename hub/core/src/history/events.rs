@@ -38,7 +38,7 @@ fn published_bundles(before: &Fleet, entry: &Entry, publish: &Publish) -> BTreeS
     lists.flat_map(|(heads, gone)| heads.iter().map(|head| &head.bundle).chain(gone)).cloned().collect()
 }
 
-fn commit_event(verb: &str, source: &str, commit: &str, bundles: BTreeSet<String>) -> Event {
+pub(super) fn commit_event(verb: &str, source: &str, commit: &str, bundles: BTreeSet<String>) -> Event {
     let bundles: Vec<String> = bundles.into_iter().collect();
     let mut message = format!("{verb} commit {} of source {source}", commit.get(..8).unwrap_or(commit));
     if !bundles.is_empty() {

@@ -82,6 +82,17 @@ pub fn commit_status(
     read_defects: impl Fn(&Digest) -> Option<HeadDefects>,
     query: &CommitQuery,
 ) -> Result<CommitStatus, CommitQueryError> {
+    commit_status_of_parts(fleet, replica, read_defects, query, &BTreeMap::new())
+}
+
+/// `partial` has the clusters to consider for each bundle that the caller may see only in part.
+pub(super) fn commit_status_of_parts(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    read_defects: impl Fn(&Digest) -> Option<HeadDefects>,
+    query: &CommitQuery,
+    partial: &BTreeMap<String, RoaringBitmap>,
+) -> Result<CommitStatus, CommitQueryError> {
     let Some((origin, commit)) = find_commit(fleet, &query.commit)? else {
         return Ok(CommitStatus { message: describe_unknown(fleet, replica), ..CommitStatus::default() });
     };
@@ -107,7 +118,10 @@ pub fn commit_status(
         }
         for (name, bundle) in fleet.bundles.iter().filter(|(name, _)| is_selected(name)) {
             findings.names.insert(name.clone());
-            findings.bundles.push(scope.outcome(&position, name, bundle));
+            findings.bundles.push(match partial.get(name) {
+                Some(covered) => scope.partial_outcome(&position, (name, bundle), covered),
+                None => scope.outcome(&position, name, bundle),
+            });
         }
     }
     findings.check_names(origin, &query.bundles)?;

@@ -70,6 +70,8 @@ pub(super) struct BundleOutcome<'a> {
     /// Set while selected clusters soak, because the rollout can still fail them.
     soak: Option<String>,
     pub(super) failure: Option<String>,
+    /// Whether the bundle has clusters that the caller must not learn of.
+    is_partial: bool,
 }
 
 /// The selected clusters, and the state that all bundles are judged against.
@@ -115,7 +117,34 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         let soak = rollout
             .filter(|rollout| !position.is_before(&rollout.commit) && !rollout.members.0.is_disjoint(&all))
             .and_then(|rollout| describe_soak(rollout, self.now_millis));
-        BundleOutcome { name, bundle, deployments: all.len(), ready: ready.len(), offline, pending, soak, failure }
+        BundleOutcome {
+            name,
+            bundle,
+            deployments: all.len(),
+            ready: ready.len(),
+            offline,
+            pending,
+            soak,
+            failure,
+            is_partial: false,
+        }
+    }
+
+    /// Like [`Self::outcome`], for a caller who may see only the `covered` clusters of the bundle.
+    pub(super) fn partial_outcome(
+        &self,
+        position: &Position<'_>,
+        (name, bundle): (&'a str, &'a Bundle),
+        covered: &RoaringBitmap,
+    ) -> BundleOutcome<'a> {
+        let narrowed = Self { availability: self.availability.clone(), selected: &self.selected & covered, ..*self };
+        let outcome = narrowed.outcome(position, name, bundle);
+        let failure = outcome.failure.as_ref().map(|_| {
+            let failed = Progress::of(bundle, &self.availability).failed & &narrowed.selected;
+            let cause = describe_clusters(self.fleet, self.replica, (name, bundle), &failed);
+            format!("{name}: {}", cause.as_deref().unwrap_or(super::scoped::STOPPED))
+        });
+        BundleOutcome { failure, is_partial: true, ..outcome }
     }
 
     /// The reason why the bundle will not reach what Git asks for. A fix that is queued behind a rollback will.
@@ -166,6 +195,8 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         let mut pending = waiting.iter().filter(|one| !one.pending.is_empty());
         let operator = pending.find_map(|one| Some((one.name, operator_wait(one.name, one.bundle)?.1)));
         let (name, reason) = operator.unwrap_or_else(|| (first.name, self.describe_pending(first)));
+        let is_partial = waiting.iter().any(|one| one.name == name && one.is_partial);
+        let reason = if is_partial { "the rollout has not finished in your clusters".into() } else { reason };
         Some(match waiting.len() - 1 {
             0 => format!("{name}: {reason}"),
             1 => format!("{name}: {reason}; 1 more bundle is in progress"),

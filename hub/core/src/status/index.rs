@@ -10,6 +10,7 @@ mod errors;
 mod journal;
 mod query;
 mod rows;
+mod scoped;
 mod staleness;
 mod tables;
 mod watcher;
@@ -22,6 +23,7 @@ use proto_model::limits;
 
 pub use query::{Counts, ErrorCount, Filter, Group, GroupKey, Selection};
 pub use rows::{ClusterRow, ConnectionState, DeploymentRow, HoldRow, Problem, Severity, truncate};
+pub use scoped::ScopedIndex;
 pub use watcher::{Change, Kind, Progress, Watcher};
 
 use super::rollout_holds::RolloutHolds;

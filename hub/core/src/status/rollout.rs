@@ -78,12 +78,33 @@ pub fn rollouts(fleet: &Fleet, replica: &impl StatusSource, only: &[String]) -> 
     wanted
         .filter_map(|(name, bundle)| {
             let rollout = bundle.rollout.as_ref()?;
-            Some(ViewBuilder { fleet, memory: replica, turns: &holds, name, bundle, rollout }.view())
+            Some(ViewBuilder { fleet, memory: replica, turns: &holds, name, bundle, rollout, covered: None }.view())
         })
         .collect()
 }
 
+/// One bundle's rollout, with only these clusters and the waves that have any of them.
+#[must_use]
+pub fn rollout_within(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    covered: &RoaringBitmap,
+) -> Option<RolloutView> {
+    let (holds, bundle) = (RolloutHolds::new(fleet, replica.planner_inputs()), fleet.bundles.get(name)?);
+    let (rollout, covered) = (bundle.rollout.as_ref()?, Some(covered));
+    let mut view = ViewBuilder { fleet, memory: replica, turns: &holds, name, bundle, rollout, covered }.view();
+    view.waves.retain(|wave| wave.clusters > 0);
+    view.waves.iter_mut().for_each(|wave| wave.slots = wave.slots.min(wave.clusters));
+    view.clusters = view.waves.iter().map(|wave| wave.clusters).sum();
+    view.healthy = view.waves.iter().map(|wave| wave.healthy).sum();
+    // The readable state can name a failed cluster.
+    Some(RolloutView { rollout: Arc::clone(rollout), history: Vec::new(), ..view })
+}
+
 struct ViewBuilder<'a, M> {
+    /// Limits the counts and problems of each wave.
+    covered: Option<&'a RoaringBitmap>,
     fleet: &'a Fleet,
     memory: &'a M,
     turns: &'a RolloutHolds<'a>,
@@ -138,12 +159,14 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
 
     fn wave(&self, group: &WaveGroup, inputs: &RolloutInputs<'_>) -> WaveView {
         let rollout = self.rollout;
-        let members = inputs.groups.get(group).cloned().unwrap_or_default();
+        let mut members = inputs.groups.get(group).cloned().unwrap_or_default();
+        self.covered.into_iter().for_each(|covered| members &= covered);
         let (state, slots) = rollout::wave_state(rollout, inputs, group);
         let healthy = &members & inputs.healthy;
         let in_flight = (&members & &rollout.moved.0) - inputs.off_goal - &healthy;
         let failed = &members & &rollout.failed.0;
-        let awaited = rollout::awaited(rollout, inputs, group) - &failed;
+        let mut awaited = rollout::awaited(rollout, inputs, group) - &failed;
+        self.covered.into_iter().for_each(|covered| awaited &= covered);
         let mut problems: Vec<u32> = (&(&in_flight | &failed) | &awaited).iter().collect();
         // List failed clusters first, because operators look for them.
         problems.sort_by_key(|cluster| (!failed.contains(*cluster), !awaited.contains(*cluster), *cluster));

@@ -10,6 +10,7 @@ use crate::state::rollout::Rollout;
 use crate::state::{Bundle, Fleet};
 
 /// The clusters whose reports say nothing about the present, or that Git no longer covers.
+#[derive(Clone)]
 pub(super) struct Availability {
     /// Offline or not joined.
     pub(super) disconnected: RoaringBitmap,

@@ -230,7 +230,7 @@ fn introducing_commit<'a>(bundle: &'a Bundle, variant: &Digest) -> Option<&'a st
 }
 
 /// The problem of a cluster's worst deployment.
-fn describe(bundle: &str, row: &DeploymentRow) -> Option<String> {
+pub(super) fn describe(bundle: &str, row: &DeploymentRow) -> Option<String> {
     let message = match &row.problem {
         Some(problem) if row.is_unhealthy() => format!("{bundle}: {}", problem.message),
         _ if row.severity() == Severity::Degraded => format!("{bundle}: {}, {}", row.sync, row.health),

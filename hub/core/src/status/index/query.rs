@@ -11,6 +11,7 @@ use roaring::RoaringBitmap;
 use super::StatusIndex;
 use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Severity};
 use super::tables::{Bitmaps, BundleTable, Facet};
+use crate::access::Scope;
 use crate::source::selector::Selector;
 use crate::status::HoldKind;
 
@@ -26,6 +27,8 @@ pub struct Filter {
     pub connection: BTreeSet<ConnectionState>,
     pub holds: BTreeSet<HoldKind>,
     pub unhealthy: bool,
+    /// What the caller may see; `None` for everything. Pass the selected rows through [`super::ScopedIndex`].
+    pub scope: Option<Scope>,
 }
 
 impl Filter {
@@ -143,6 +146,10 @@ impl StatusIndex {
                 clusters: filter.deployments(&one.table, &clusters),
             })
             .collect();
+        if let Some(scoped) = filter.scope.as_ref().map(|scope| self.within(scope)) {
+            clusters &= scoped.visible().clusters();
+            bundles.retain_mut(|bundle| scoped.clusters_of(bundle.name).map(|own| bundle.clusters &= own).is_some());
+        }
         if filter.narrows_bundles() {
             bundles.retain(|bundle| !bundle.clusters.is_empty());
         }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use roaring::RoaringBitmap;
 
 use super::journal::{Keys, Table};
+use super::scoped::SentRollUps;
 use super::{ClusterRow, DeploymentRow, Filter, StatusIndex};
 use crate::status::RolloutSummary;
 
@@ -66,15 +67,19 @@ pub struct Watcher {
     pending: Keys,
     /// The rows that the client has, or may have.
     sent: Keys,
+    /// Used only with a scope.
+    roll_ups: SentRollUps,
 }
 
 impl Watcher {
-    /// `resume_from` must come from a watch of the same index, filter and kinds.
+    /// `resume_from` must come from a watch of the same index, filter and kinds. With a scope it is ignored, because a
+    /// resumed watch reports the removal of rows that its client may never have had.
     #[must_use]
     pub fn new(filter: Filter, kinds: BTreeSet<Kind>, resume_from: Option<u64>) -> Self {
+        let resume_from = resume_from.filter(|_| filter.scope.is_none());
         let (is_synced, is_resuming) = (resume_from.is_some(), resume_from.is_some());
-        let (pending, sent) = Default::default();
-        Self { filter, kinds, version: resume_from, round_version: 0, is_synced, is_resuming, pending, sent }
+        let (pending, sent, roll_ups) = Default::default();
+        Self { filter, kinds, version: resume_from, round_version: 0, is_synced, is_resuming, pending, sent, roll_ups }
     }
 
     /// Passes the next changes to `accept`, which takes each and returns whether it has room for another.
@@ -85,15 +90,19 @@ impl Watcher {
             (self.version, self.round_version) = (Some(index.version()), index.version());
             (self.is_synced, self.is_resuming) = (false, false);
             (self.pending, self.sent) = (selected.clone(), Keys::default());
+            self.roll_ups = SentRollUps::default();
         } else if self.pending.0.is_empty() {
             self.start_round(index, &selected);
         }
-        let mut has_room = true;
+        let (mut has_room, scoped) = (true, self.filter.scope.as_ref().map(|scope| index.within(scope)));
         while has_room && let Some((table, mut numbers)) = self.pending.0.pop_first() {
             let mut taken = 0;
             for number in &numbers {
                 taken += 1;
-                has_room = self.change(index, &selected, &table, number).is_none_or(&mut accept);
+                has_room = self.change(index, &selected, &table, number).is_none_or(|change| match &scoped {
+                    Some(scoped) => self.roll_ups.pass(scoped, change, &mut accept),
+                    None => accept(change),
+                });
                 if !has_room {
                     break;
                 }
@@ -139,6 +148,9 @@ impl Watcher {
             self.add_possible_membership_changes(index, &mut changed, &rescoped);
             self.sent = selected.clone();
             changed.0.iter().for_each(|(table, numbers)| self.sent.extend(table.clone(), numbers.clone()));
+        }
+        if self.filter.scope.is_some() {
+            add_affected_roll_ups(index, &mut changed, &rescoped);
         }
         for (table, numbers) in &selected.0 {
             self.pending.extend(table.clone(), (numbers & changed.get(table)) | (numbers - self.sent.get(table)));
@@ -207,5 +219,16 @@ impl Watcher {
             }
             Kind::Rollout => Change::Rollout(index.rollout(bundle)?),
         })
+    }
+}
+
+/// A scoped roll-up can change while the one over the whole fleet stays the same.
+fn add_affected_roll_ups(index: &StatusIndex, changed: &mut Keys, rescoped: &RoaringBitmap) {
+    for name in index.bundles.keys() {
+        let clusters = changed.get(&Table::Deployments(Arc::clone(name))).clone();
+        if !clusters.is_empty() || !rescoped.is_empty() {
+            changed.insert(Table::Rollout(Arc::clone(name)), 0);
+        }
+        changed.extend(Table::Clusters, clusters);
     }
 }

@@ -6,6 +6,7 @@ mod execute;
 mod names;
 mod rollout_actions;
 mod rollouts;
+mod scoped;
 mod views;
 
 use std::sync::Arc;

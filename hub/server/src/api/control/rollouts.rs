@@ -25,7 +25,7 @@ pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, bundles: &[String]) -
     };
     let at_once = status::rollout_summaries_where(fleet, store, is_at_once).into_iter().filter_map(|summary| {
         let bundle = fleet.bundles.get(&summary.bundle)?;
-        let rollout = all_at_once(store, bundle, summary);
+        let rollout = all_at_once(store, bundle, summary, |_| true);
         Some(if bundles.is_empty() { rollout } else { with_releases(bundle, rollout) })
     });
     let mut all: Vec<Rollout> = with_waves.chain(at_once).collect();
@@ -58,7 +58,12 @@ fn with_history(fleet: &Fleet, bundle: &Bundle, mut rollout: Rollout) -> Rollout
 }
 
 /// Presents a bundle that updates all clusters at once, and so has no stored rollout, as a rollout with one wave.
-fn all_at_once(store: &StatusStore, bundle: &Bundle, summary: RolloutSummary) -> Rollout {
+pub(super) fn all_at_once(
+    store: &StatusStore,
+    bundle: &Bundle,
+    summary: RolloutSummary,
+    is_counted: impl Fn(u32) -> bool,
+) -> Rollout {
     let RolloutSummary { clusters, healthy_clusters: healthy, failed_clusters: failed, .. } = summary;
     let (state, wave_state) = match summary.state {
         RolloutState::Succeeded | RolloutState::Incomplete => ("done", "done"),
@@ -67,8 +72,9 @@ fn all_at_once(store: &StatusStore, bundle: &Bundle, summary: RolloutSummary) ->
         _ => ("running", "under way"),
     };
     let disconnected = store.planner_inputs().connectivity.disconnected;
-    let offline = disconnected.iter().filter(|cluster| bundle.goal.contains_key(cluster)).count() as u64;
-    let held = bundle.held.len() as u64;
+    let offline =
+        disconnected.iter().filter(|cluster| bundle.goal.contains_key(cluster) && is_counted(*cluster)).count() as u64;
+    let held = bundle.held.keys().filter(|cluster| is_counted(**cluster)).count() as u64;
     let wave = Wave {
         title: SINGLE_WAVE.into(),
         state: wave_state.into(),
@@ -114,7 +120,7 @@ fn with_releases(bundle: &Bundle, rollout: Rollout) -> Rollout {
     Rollout { past, record, ..rollout }
 }
 
-fn rollout(view: RolloutView) -> Rollout {
+pub(super) fn rollout(view: RolloutView) -> Rollout {
     let RolloutView {
         bundle,
         rollout,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hub_core::access::Visible;
 use hub_core::desired::{ClusterFacts, Resolved, SharedDeclarations, layers};
 use hub_core::source::catalog::spec::BundleSpec;
 use hub_core::source::catalog::{Catalog, Declared, Defect};
@@ -17,6 +18,7 @@ use proto_wire::control::get_request::What;
 use tonic::Status;
 
 use super::names::full_bundle_name;
+use super::scoped;
 use crate::ROOT_SOURCE;
 use crate::api::auth::Caller;
 use crate::replicas::Replicas;
@@ -36,20 +38,34 @@ impl Views {
 
     pub(super) fn status(&self, caller: &Caller, request: &wire::StatusRequest) -> wire::StatusResponse {
         let (state, fleet) = (&caller.state, caller.state.fleet());
-        let bundles: Vec<String> = request.bundles.iter().map(|name| full_bundle_name(fleet, name)).collect();
-        let clusters = status::clusters(fleet, &*self.status, &request.clusters, &bundles);
+        let visible = caller.visible();
+        let known = fleet.bundles.keys().map(String::as_str).filter(|_| !request.bundles.is_empty());
+        let known: Vec<&str> =
+            known.filter(|name| visible.as_ref().is_none_or(|one| one.has_bundle(fleet, name))).collect();
+        let bundles: Vec<String> = request.bundles.iter().map(|name| full_bundle_name(&known, name)).collect();
+        let clusters = self.clusters(fleet, visible.as_ref(), &request.clusters, &bundles);
+        let is_listed = |name: &String| clusters.iter().any(|view| view.cluster == *name);
         wire::StatusResponse {
             applied_index: state.index,
-            sources: self.sources(fleet),
+            sources: scoped::sources(fleet, visible.as_ref(), self.sources(fleet)),
+            recovery: recovery(fleet, visible.as_ref()),
+            unknown_clusters: request.clusters.iter().filter(|name| !is_listed(name)).cloned().collect(),
+            unknown_bundles: bundles.into_iter().filter(|name| !known.contains(&name.as_str())).collect(),
             clusters: clusters.into_iter().map(cluster).collect(),
-            recovery: recovery(fleet),
-            unknown_clusters: request
-                .clusters
-                .iter()
-                .filter(|name| !fleet.clusters.contains_key(*name))
-                .cloned()
-                .collect(),
-            unknown_bundles: bundles.into_iter().filter(|name| !fleet.bundles.contains_key(name)).collect(),
+        }
+    }
+
+    fn clusters(
+        &self,
+        fleet: &Fleet,
+        visible: Option<&Visible>,
+        only: &[String],
+        bundles: &[String],
+    ) -> Vec<ClusterView> {
+        let views = status::clusters(fleet, &*self.status, only, bundles);
+        match visible {
+            Some(visible) => status::scoped::clusters(fleet, visible, views),
+            None => views,
         }
     }
 
@@ -61,7 +77,7 @@ impl Views {
         let (state, fleet) = (&caller.state, caller.state.fleet());
         let bundles: Vec<String> = Some(&request.bundle).filter(|name| !name.is_empty()).into_iter().cloned().collect();
         let only = std::slice::from_ref(&request.cluster);
-        let found = status::clusters(fleet, &*self.status, only, &bundles).pop();
+        let found = self.clusters(fleet, caller.visible().as_ref(), only, &bundles).pop();
         let (Some(view), Some(known)) = (found, fleet.clusters.get(&request.cluster)) else {
             return Err(Status::not_found(format!(
                 "cluster {:?} not found; list clusters with `drover cluster list`",
@@ -83,15 +99,20 @@ impl Views {
     pub(super) fn get(&self, caller: &Caller, request: &wire::GetRequest) -> Result<wire::GetResponse, Status> {
         let (state, fleet) = (&caller.state, caller.state.fleet());
         let mut response = wire::GetResponse { applied_index: state.index, ..Default::default() };
+        let visible = caller.visible();
         match &request.what {
             Some(What::Clusters(_)) => {
-                let all = status::clusters(fleet, &*self.status, &[], &[]);
+                let all = self.clusters(fleet, visible.as_ref(), &[], &[]);
                 response.clusters = all.into_iter().map(cluster).collect();
             }
             Some(What::Bundles(_)) => {
-                response.bundles = status::bundles(fleet, &*self.status).into_iter().map(summary).collect();
+                let all = match &visible {
+                    Some(visible) => status::scoped::bundles(fleet, &*self.status, visible),
+                    None => status::bundles(fleet, &*self.status),
+                };
+                response.bundles = all.into_iter().map(summary).collect();
             }
-            Some(What::Sources(_)) => response.sources = self.sources(fleet),
+            Some(What::Sources(_)) => response.sources = scoped::sources(fleet, visible.as_ref(), self.sources(fleet)),
             Some(What::Tokens(_)) => response.tokens = tokens(fleet),
             Some(What::Audit(_)) => {
                 let lines = fleet.audit.iter().map(|line| wire::Audit {
@@ -102,9 +123,16 @@ impl Views {
                 });
                 response.audit = lines.collect();
             }
-            Some(What::Replicas(_)) => response.replicas = self.replicas(state),
+            Some(What::Replicas(_)) => {
+                // Every client needs the addresses to fail over, but the spoke counts cover the whole fleet.
+                response.replicas = self.replicas(state);
+                response.replicas.iter_mut().filter(|_| visible.is_some()).for_each(|replica| replica.clusters = 0);
+            }
             Some(What::Rollouts(args)) => {
-                response.rollouts = super::rollouts::rollouts(&self.status, fleet, &args.bundles)
+                response.rollouts = match &visible {
+                    Some(visible) => scoped::rollouts(&self.status, fleet, visible, &args.bundles),
+                    None => super::rollouts::rollouts(&self.status, fleet, &args.bundles),
+                };
             }
             None => {
                 let kinds = "clusters, bundles, sources, tokens, audit or replicas";
@@ -203,11 +231,12 @@ impl Views {
     }
 }
 
-fn recovery(fleet: &Fleet) -> Option<wire::Recovery> {
+fn recovery(fleet: &Fleet, visible: Option<&Visible>) -> Option<wire::Recovery> {
     fleet.recovery.as_ref().map(|recovery| wire::Recovery {
         since_unix_millis: recovery.at_unix_millis,
         state_unix_millis: recovery.state_unix_millis,
-        uncounted: fleet.unsynced().count() as u64,
+        uncounted: fleet.unsynced().filter(|name| visible.is_none_or(|one| one.has_cluster(fleet, name))).count()
+            as u64,
     })
 }
 

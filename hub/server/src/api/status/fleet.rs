@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hub_core::source::selector::check_label;
-use hub_core::status::index::{Group, GroupKey, Severity, StatusIndex, truncate};
+use hub_core::status::index::{ClusterRow, Filter, Group, GroupKey, ScopedIndex, Severity, StatusIndex, truncate};
 use proto_model::limits;
 use proto_wire::status as wire;
 use proto_wire::status::get_summary_request::GroupBy;
@@ -17,7 +17,7 @@ use crate::api::auth::{Action, Caller};
 use crate::api::read::{read, respond};
 use crate::replicas::Replicas;
 use crate::runtime::StopSignal;
-use crate::status::Indexer;
+use crate::status::{Indexer, SourceSummary};
 
 pub(crate) struct FleetQueries {
     indexer: Arc<Indexer>,
@@ -34,10 +34,17 @@ impl FleetQueries {
     async fn query<T: Send + 'static>(
         &self,
         caller: Caller,
-        answer: impl FnOnce(&StatusIndex) -> Result<T, Status> + Send + 'static,
+        filter: Option<wire::Filter>,
+        answer: impl FnOnce(&StatusIndex, Filter, Option<&ScopedIndex<'_>>) -> Result<T, Status> + Send + 'static,
     ) -> Reply<T> {
         let indexer = Arc::clone(&self.indexer);
-        read(caller, move |_| indexer.read_current(answer)).await
+        read(caller, move |caller| {
+            indexer.read_current(|index| {
+                let scoped = caller.scope().map(|scope| index.within(&scope));
+                answer(index, fleet_wire::filter(index, caller.scope(), filter)?, scoped.as_ref())
+            })
+        })
+        .await
     }
 
     pub(super) async fn get_summary(
@@ -52,8 +59,8 @@ impl FleetQueries {
             check_label(&key, "").map_err(|cause| Status::invalid_argument(format!("by_label: {cause}")))?;
         }
         let indexer = Arc::clone(&self.indexer);
-        self.query(caller, move |index| {
-            let selection = index.select(&fleet_wire::filter(index, request.filter)?);
+        self.query(caller, request.filter, move |index, filter, scoped| {
+            let selection = index.select(&filter);
             let groups = match request.group_by {
                 Some(GroupBy::ByBundle(true)) => selection.by_bundle(),
                 Some(GroupBy::ByLabel(key)) => selection.by_label(&key),
@@ -68,9 +75,9 @@ impl FleetQueries {
                 total: Some(fleet_wire::counts(&selection.total())),
                 groups,
                 next_page_token,
-                errors: errors.into_iter().map(fleet_wire::error).collect(),
+                errors: errors.into_iter().map(|error| masked(fleet_wire::error(error), scoped)).collect(),
                 errors_omitted: count(omitted as u64),
-                sources: indexer.sources(index.fleet()).into_iter().map(fleet_wire::source).collect(),
+                sources: indexer.sources(index.fleet()).into_iter().filter_map(|one| source(one, scoped)).collect(),
                 recovering: index.fleet().recovery.is_some(),
             })
         })
@@ -84,11 +91,14 @@ impl FleetQueries {
     ) -> Reply<wire::ListClustersResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
         let page = Page::<(Severity, String)>::new(size, &token, &request)?;
-        self.query(caller, move |index| {
-            let selection = index.select(&fleet_wire::filter(index, request.filter)?);
-            let rows = selection.clusters(page.after.as_ref().map(|(severity, name)| (*severity, name.as_str())));
-            let (clusters, next_page_token) =
-                page.fill(rows.map(|row| ((row.severity, row.name.to_string()), fleet_wire::cluster(row))));
+        self.query(caller, request.filter, move |index, filter, scoped| {
+            let selection = index.select(&filter);
+            let after = page.after.as_ref().map(|(severity, name)| (*severity, name.as_str()));
+            let keyed = |row: &ClusterRow| ((row.severity, row.name.to_string()), fleet_wire::cluster(row));
+            let (clusters, next_page_token) = match scoped {
+                Some(scoped) => page.fill(scoped.clusters(&selection, after).iter().map(keyed)),
+                None => page.fill(selection.clusters(after).map(keyed)),
+            };
             Ok(wire::ListClustersResponse {
                 clusters,
                 next_page_token,
@@ -105,15 +115,19 @@ impl FleetQueries {
     ) -> Reply<wire::ListBundlesResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
         let page = Page::<GroupKey>::new(size, &token, &request)?;
-        self.query(caller, move |index| {
-            let selection = index.select(&fleet_wire::filter(index, request.filter)?);
+        self.query(caller, request.filter, move |index, filter, scoped| {
+            let selection = index.select(&filter);
             let groups = selection.by_bundle();
             let (bundles, next_page_token) = page.fill(following(&groups, &page).map(|group| {
+                let defect = match scoped {
+                    Some(scoped) => scoped.defect(group.name()),
+                    None => index.defect(group.name()).map(|defect| defect.message.clone()),
+                };
                 let bundle = wire::Bundle {
                     name: group.name().to_owned(),
                     health: fleet_wire::health(group.key.0.health()).into(),
                     counts: Some(fleet_wire::counts(&selection.counts(group))),
-                    defect: index.defect(group.name()).map(|defect| defect.message.clone()).unwrap_or_default(),
+                    defect: defect.unwrap_or_default(),
                 };
                 (group.key.clone(), bundle)
             }));
@@ -129,15 +143,19 @@ impl FleetQueries {
     ) -> Reply<wire::ListBundleDeploymentsResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
         let page = Page::<(Severity, String, String)>::new(size, &token, &request)?;
-        self.query(caller, move |index| {
-            let selection = index.select(&fleet_wire::filter(index, request.filter)?);
+        self.query(caller, request.filter, move |index, filter, scoped| {
+            let selection = index.select(&filter);
             let after =
                 page.after.as_ref().map(|(severity, cluster, bundle)| (*severity, cluster.as_str(), bundle.as_str()));
             let (deployments, next_page_token) =
                 page.fill(selection.deployments(after).map(|(cluster, bundle, row)| {
                     (
                         (row.severity(), cluster.to_owned(), bundle.to_owned()),
-                        fleet_wire::deployment(cluster, bundle, row),
+                        fleet_wire::deployment(
+                            cluster,
+                            bundle,
+                            scoped.map(|one| one.deployment(bundle, row)).as_ref().unwrap_or(row),
+                        ),
                     )
                 }));
             let total_size = total_size(selection.deployment_count());
@@ -147,11 +165,27 @@ impl FleetQueries {
     }
 
     pub(super) async fn watch(&self, caller: Caller, request: wire::WatchRequest) -> Reply<WatchStream> {
-        let admitted = self.watches.admit(&request)?;
-        let checked = self.query(caller.clone(), move |index| fleet_wire::filter(index, request.filter)).await?;
+        let admitted = self.watches.admit(&request, caller.scope().is_some())?;
+        let checked = self.query(caller.clone(), request.filter, |_, filter, _| Ok(filter)).await?;
         let responses = self.watches.start(admitted, checked.into_inner());
         Ok(respond(caller.guard(self.replicas.log(), Action::Read, responses), caller.is_stale))
     }
+}
+
+fn masked(error: wire::ErrorCount, scoped: Option<&ScopedIndex<'_>>) -> wire::ErrorCount {
+    match scoped {
+        Some(scoped) => wire::ErrorCount { message: scoped.mask(&error.message), ..error },
+        None => error,
+    }
+}
+
+/// `None` if the source is outside the scope.
+fn source(mut summary: SourceSummary, scoped: Option<&ScopedIndex<'_>>) -> Option<wire::Source> {
+    if let Some(scoped) = scoped.filter(|scoped| !scoped.visible().has_whole_source(&summary.name)) {
+        summary.defects =
+            scoped.visible().has_source(&summary.name).then(|| scoped.defective_bundles(&summary.name))?;
+    }
+    Some(fleet_wire::source(summary))
 }
 
 /// The groups after the previous page.

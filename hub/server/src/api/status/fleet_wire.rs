@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_core::access::Scope;
 use hub_core::status::HoldKind;
 use hub_core::status::index::{
-    ClusterRow, ConnectionState, Counts, DeploymentRow, ErrorCount, Filter, HoldRow, Kind, StatusIndex, truncate,
+    ClusterRow, ConnectionState, Counts, DeploymentRow, ErrorCount, Filter, HoldRow, Kind, ScopedIndex, StatusIndex,
+    truncate,
 };
 use proto_model::{Health, Sync, limits};
 use proto_wire::status as wire;
@@ -61,12 +63,20 @@ fn enum_values<W: TryFrom<i32>, T: Ord>(
 }
 
 /// Checks a filter and resolves its names.
-pub(super) fn filter(index: &StatusIndex, filter: Option<wire::Filter>) -> Result<Filter, Status> {
+pub(super) fn filter(
+    index: &StatusIndex,
+    scope: Option<Scope>,
+    filter: Option<wire::Filter>,
+) -> Result<Filter, Status> {
+    let scoped = scope.as_ref().map(|scope| index.within(scope));
+    let visible = scoped.as_ref().map(ScopedIndex::visible);
     let filter = filter.unwrap_or_default();
     let selector = names::selector(&filter.selector)?;
-    filter.clusters.iter().try_for_each(|name| names::cluster(index.fleet(), name).map(drop))?;
+    filter.clusters.iter().try_for_each(|name| names::check_cluster(index.fleet(), visible, name))?;
     let bundles: BTreeSet<&String> = filter.bundles.iter().collect();
-    let bundles = bundles.into_iter().map(|name| index.resolve_bundle(name).map(str::to_owned));
+    let bundles = bundles.into_iter().map(|name| {
+        scoped.as_ref().map_or_else(|| index.resolve_bundle(name), |one| one.resolve_bundle(name)).map(str::to_owned)
+    });
     Ok(Filter {
         selector,
         bundles: bundles.collect::<Result<_, _>>().map_err(names::to_status)?,
@@ -75,6 +85,7 @@ pub(super) fn filter(index: &StatusIndex, filter: Option<wire::Filter>) -> Resul
         connection: enum_values("filter.connection", &filter.connection, connection_from)?,
         holds: enum_values("filter.holds", &filter.holds, hold_kind_from)?,
         unhealthy: filter.unhealthy,
+        scope,
         clusters: filter.clusters.into_iter().collect(),
     })
 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::history::{Event, EventKind, Span, Spans};
+use hub_core::access::Visible;
+use hub_core::history::{Event, EventKind, EventScope, Span, Spans};
 use hub_core::source::selector::Selector;
 use hub_core::state::Fleet;
 use proto_model::limits;
@@ -31,7 +32,7 @@ impl HistoryQueries {
         caller: Caller,
         request: wire::ListEventsRequest,
     ) -> Reply<wire::ListEventsResponse> {
-        self.query(caller, move |fleet, reader| list_events(fleet, reader, &request)).await
+        self.query(caller, move |fleet, visible, reader| list_events(fleet, visible, reader, &request)).await
     }
 
     pub(super) async fn list_assignments(
@@ -39,19 +40,19 @@ impl HistoryQueries {
         caller: Caller,
         request: wire::ListAssignmentsRequest,
     ) -> Reply<wire::ListAssignmentsResponse> {
-        self.query(caller, move |fleet, reader| list_assignments(fleet, reader, &request)).await
+        self.query(caller, move |fleet, visible, reader| list_assignments(fleet, visible, reader, &request)).await
     }
 
     /// Answers from a history that includes every write that the leader has acknowledged.
     async fn query<T: Send + 'static>(
         &self,
         caller: Caller,
-        answer: impl FnOnce(&Fleet, &Reader) -> Result<T, Status> + Send + 'static,
+        answer: impl FnOnce(&Fleet, Option<&Visible>, &Reader) -> Result<T, Status> + Send + 'static,
     ) -> Reply<T> {
         let history = self.history.clone();
         read(caller, move |caller| {
             let store = history.flushed(&caller.state.journal())?;
-            answer(caller.state.fleet(), &store.read()?)
+            answer(caller.state.fleet(), caller.visible().as_ref(), &store.read()?)
         })
         .await
     }
@@ -59,6 +60,7 @@ impl HistoryQueries {
 
 fn list_events(
     fleet: &Fleet,
+    visible: Option<&Visible>,
     reader: &Reader,
     request: &wire::ListEventsRequest,
 ) -> Result<wire::ListEventsResponse, Status> {
@@ -72,12 +74,14 @@ fn list_events(
         let (start, end) = (utc(start_unix_millis), utc(end_unix_millis));
         return Err(Status::invalid_argument(format!("the start time {start} is after the end time {end}")));
     }
-    let bundles = resolve_bundles(fleet, reader, &request.bundles)?;
-    request.clusters.iter().try_for_each(|cluster| check_cluster(fleet, reader, cluster))?;
+    let bundles = resolve_bundles(fleet, visible, reader, &request.bundles)?;
+    request.clusters.iter().try_for_each(|cluster| check_cluster(fleet, visible, reader, cluster))?;
     let clusters: BTreeSet<&String> = request.clusters.iter().collect();
     let is_selected = |name: &str| fleet.clusters.get(name).is_some_and(|cluster| selector.matches(&cluster.labels()));
+    let scope = visible.map(|visible| EventScope::new(fleet, visible));
     let matches = |event: &Event| {
         (kinds.is_empty() || kinds.contains(&event.kind))
+            && scope.as_ref().is_none_or(|scope| scope.includes(event))
             && (bundles.is_empty() || event.bundles.iter().any(|bundle| bundles.contains(bundle)))
             && (clusters.is_empty() || clusters.contains(&event.cluster))
             && (request.selector.trim().is_empty() || is_selected(&event.cluster))
@@ -86,13 +90,19 @@ fn list_events(
     // One more than a page tells whether another page follows.
     let size = usize::try_from(request.page_size).ok().filter(|size| *size > 0);
     let found = reader.events(&filter, size.unwrap_or(limits::PAGE_ITEMS_DEFAULT).min(limits::PAGE_ITEMS_MAX) + 1)?;
-    let (events, next_page_token) = page.fill(found.into_iter().map(|found| (found.key, to_wire(found))));
+    let (events, next_page_token) = page.fill(found.into_iter().map(|mut found| {
+        if let Some(scope) = &scope {
+            found.event = scope.restrict(found.event);
+        }
+        (found.key, to_wire(found))
+    }));
     let history_start_time = reader.spans().all().last().and_then(|newest| timestamp(newest.start_unix_millis));
     Ok(wire::ListEventsResponse { events, next_page_token, history_start_time })
 }
 
 fn list_assignments(
     fleet: &Fleet,
+    visible: Option<&Visible>,
     reader: &Reader,
     request: &wire::ListAssignmentsRequest,
 ) -> Result<wire::ListAssignmentsResponse, Status> {
@@ -102,10 +112,15 @@ fn list_assignments(
     if let Some(time) = time.filter(|time| *time > unix_millis() + limits::HISTORY_FUTURE_SECS_MAX * 1_000) {
         return Err(Status::out_of_range(format!("{} is in the future; omit the time to get the present", utc(time))));
     }
-    check_cluster(fleet, reader, &request.cluster)?;
-    let bundles =
-        if request.bundles.is_empty() { reader.bundles()? } else { resolve_bundles(fleet, reader, &request.bundles)? };
+    check_cluster(fleet, visible, reader, &request.cluster)?;
+    let bundles = if request.bundles.is_empty() {
+        reader.bundles()?
+    } else {
+        resolve_bundles(fleet, visible, reader, &request.bundles)?
+    };
     let bundles = bundles.into_iter().filter(|bundle| Some(bundle) > page.after.as_ref());
+    let bundles =
+        bundles.filter(|bundle| visible.is_none_or(|one| one.has_deployment(fleet, &request.cluster, bundle)));
     let time = time.unwrap_or(u64::MAX);
     let found = reader.assignments(span_at(reader.spans(), time)?, &request.cluster, bundles, time)?;
     let (assignments, next_page_token) = page.fill(found.into_iter().map(|(bundle, assigned)| {
@@ -153,11 +168,12 @@ fn quoted(name: &str) -> String {
     format!("{:?}", name.chars().take(200).collect::<String>())
 }
 
-fn check_cluster(fleet: &Fleet, reader: &Reader, name: &str) -> Result<(), Status> {
+fn check_cluster(fleet: &Fleet, visible: Option<&Visible>, reader: &Reader, name: &str) -> Result<(), Status> {
     if name.is_empty() {
         return Err(Status::invalid_argument("the cluster name is empty"));
     }
-    if fleet.clusters.contains_key(name) || reader.knows_cluster(name)? {
+    let is_visible = visible.is_none_or(|visible| visible.has_cluster(fleet, name));
+    if is_visible && (fleet.clusters.contains_key(name) || reader.knows_cluster(name)?) {
         return Ok(());
     }
     Err(Status::not_found(format!(
@@ -167,12 +183,18 @@ fn check_cluster(fleet: &Fleet, reader: &Reader, name: &str) -> Result<(), Statu
 }
 
 /// The full names of bundles that exist or once existed.
-fn resolve_bundles(fleet: &Fleet, reader: &Reader, names: &[String]) -> Result<BTreeSet<String>, Status> {
+fn resolve_bundles(
+    fleet: &Fleet,
+    visible: Option<&Visible>,
+    reader: &Reader,
+    names: &[String],
+) -> Result<BTreeSet<String>, Status> {
     if names.is_empty() {
         return Ok(BTreeSet::new());
     }
     let mut known = reader.bundles()?;
     known.extend(fleet.bundles.keys().cloned());
+    known.retain(|name| visible.is_none_or(|visible| visible.has_bundle(fleet, name)));
     let resolve = |name: &String| {
         let is_named = |full: &&String| *full == name || full.split_once('/').is_some_and(|(_, short)| short == name);
         let mut found = known.iter().filter(is_named);

@@ -1,19 +1,26 @@
 //! Checks the names and selectors in a request.
 
+use std::collections::BTreeSet;
+
+use hub_core::access::Visible;
 use hub_core::source::selector::Selector;
 use hub_core::state::Fleet;
 use hub_core::status::{NameError, resolve_bundle, unknown_cluster};
 use tonic::Status;
 
-/// The full name of a bundle, which may be given without its source.
-pub(super) fn bundle(fleet: &Fleet, name: &str) -> Result<String, Status> {
-    resolve_bundle(fleet.bundles.keys().map(String::as_str), name).map(str::to_owned).map_err(to_status)
+/// The full names of bundles, which may be given without their source.
+pub(super) fn bundles(fleet: &Fleet, visible: Option<&Visible>, names: &[String]) -> Result<BTreeSet<String>, Status> {
+    let known = fleet.bundles.keys().map(String::as_str).filter(|_| !names.is_empty());
+    let known: Vec<&str> = known.filter(|name| visible.is_none_or(|one| one.has_bundle(fleet, name))).collect();
+    names.iter().map(|name| resolve_bundle(known.iter().copied(), name).map(str::to_owned).map_err(to_status)).collect()
 }
 
-/// The number of a cluster.
-pub(super) fn cluster(fleet: &Fleet, name: &str) -> Result<u32, Status> {
-    let unknown = || to_status(unknown_cluster(fleet.clusters.keys().map(String::as_str), name));
-    fleet.clusters.get(name).map(|cluster| cluster.number).ok_or_else(unknown)
+pub(super) fn check_cluster(fleet: &Fleet, visible: Option<&Visible>, name: &str) -> Result<(), Status> {
+    let is_known = |name: &&str| visible.is_none_or(|visible| visible.has_cluster(fleet, name));
+    if fleet.clusters.contains_key(name) && is_known(&name) {
+        return Ok(());
+    }
+    Err(to_status(unknown_cluster(fleet.clusters.keys().map(String::as_str).filter(is_known), name)))
 }
 
 pub(super) fn selector(text: &str) -> Result<Selector, Status> {

@@ -32,7 +32,11 @@ impl ObjectQueries {
             Some(replica) => self.forward(replica, &request).await,
             None => self.list_local(request).await,
         };
-        response.map(Response::new)
+        let mut response = response?;
+        if let Some(visible) = caller.visible() {
+            response.objects.iter_mut().for_each(|one| one.message = visible.mask(caller.state.fleet(), &one.message));
+        }
+        Ok(Response::new(response))
     }
 
     /// Answers a request that another replica forwarded.

@@ -1,11 +1,12 @@
 //! Serves queries about rollouts and the outcome of commits.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_core::source::selector::Selector;
-use hub_core::state::{Bundle, Fleet};
-use hub_core::status::{self, CommitQuery, CommitQueryError, CommitState, HeadDefects, RolloutState, RolloutSummary};
+use hub_core::state::Bundle;
+use hub_core::status::{
+    self, CommitQuery, CommitQueryError, CommitState, HeadDefects, RolloutState, RolloutSummary, scoped,
+};
 use proto_model::Digest;
 use proto_wire::status as wire;
 use tonic::Status;
@@ -41,7 +42,7 @@ impl RolloutQueries {
         }
         let store = Arc::clone(&self.status);
         read(caller, move |caller| {
-            let mut summaries = select(caller.state.fleet(), &store, &request.bundles, &selector)?;
+            let mut summaries = select(caller, &store, &request.bundles, &selector)?;
             let is_wanted = |one: &RolloutSummary| request.states.contains(&state_to_wire(one.state).into());
             summaries.retain(|one| request.states.is_empty() || is_wanted(one));
             // The sort is stable, and the summaries are sorted by name.
@@ -68,7 +69,11 @@ impl RolloutQueries {
             let defects = |body: &Digest| {
                 bodies.defects(body).map(|found| HeadDefects { defects: found.defects, since: found.since })
             };
-            match status::commit_status(caller.state.fleet(), &*store, defects, &query) {
+            let found = match caller.visible() {
+                Some(visible) => status::commit_status_within(caller.state.fleet(), &*store, defects, &query, &visible),
+                None => status::commit_status(caller.state.fleet(), &*store, defects, &query),
+            };
+            match found {
                 Ok(status) => Ok(commit_to_wire(status)),
                 Err(CommitQueryError::Invalid(message)) => Err(Status::invalid_argument(message)),
                 Err(CommitQueryError::NotFound(message)) => Err(Status::not_found(message)),
@@ -80,19 +85,29 @@ impl RolloutQueries {
 
 /// The rollouts of the named bundles, or of all bundles, that target a cluster that matches `selector`.
 fn select(
-    fleet: &Fleet,
+    caller: &Caller,
     store: &StatusStore,
     bundles: &[String],
     selector: &Selector,
 ) -> Result<Vec<RolloutSummary>, Status> {
-    let named = bundles.iter().map(|name| names::bundle(fleet, name)).collect::<Result<BTreeSet<String>, _>>()?;
+    let (fleet, visible) = (caller.state.fleet(), caller.visible());
+    let named = names::bundles(fleet, visible.as_ref(), bundles)?;
     let matching: Option<Vec<u32>> = (*selector != Selector::default()).then(|| {
         fleet.clusters.values().filter(|cluster| selector.matches(&cluster.labels())).map(|one| one.number).collect()
     });
-    Ok(status::rollout_summaries_where(fleet, store, |name: &str, bundle: &Bundle| {
-        let is_target = |cluster: &u32| bundle.wanted().0.contains_key(cluster);
+    let summaries = status::rollout_summaries_where(fleet, store, |name: &str, bundle: &Bundle| {
+        let covered = visible.as_ref().map(|visible| visible.clusters_of(name));
+        let is_target = |cluster: &u32| {
+            covered.as_ref().is_none_or(|own| own.contains(*cluster)) && bundle.wanted().0.contains_key(cluster)
+        };
         (named.is_empty() || named.contains(name)) && matching.as_ref().is_none_or(|all| all.iter().any(is_target))
-    }))
+    });
+    let Some(visible) = visible else { return Ok(summaries) };
+    let disconnected = store.planner_inputs().connectivity.disconnected;
+    let restrict = |summary: RolloutSummary| {
+        scoped::rollout_summary(fleet, (&visible, &visible.coverage(fleet, &summary.bundle)), &disconnected, summary)
+    };
+    Ok(summaries.into_iter().filter_map(restrict).collect())
 }
 
 fn commit_to_wire(status: status::CommitStatus) -> wire::GetCommitStatusResponse {

@@ -56,13 +56,14 @@ impl Watches {
     }
 
     /// Update the index between this and [`Self::start`], so that it has the rollouts that the watch needs.
-    pub(super) fn admit(&self, request: &wire::WatchRequest) -> Result<Admitted, Status> {
+    pub(super) fn admit(&self, request: &wire::WatchRequest, is_scoped: bool) -> Result<Admitted, Status> {
         let kinds = fleet_wire::kinds(&request.kinds)?;
         let permit = Arc::clone(&self.open).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted("too many watches are open on this replica; close some, or use another replica")
         })?;
         let query = wire::WatchRequest { resume_token: String::new(), ..request.clone() }.encode_to_vec();
-        let scope = format!("{:016x}{}", self.index_id, Digest::of(&query).short());
+        // A client that gains fleet-wide access needs a snapshot.
+        let scope = format!("{:016x}{}{}", self.index_id, Digest::of(&query).short(), if is_scoped { "s" } else { "" });
         let version = request.resume_token.split_once('.').filter(|(token_scope, _)| *token_scope == scope);
         let resume_from = version.and_then(|(_, version)| version.parse().ok());
         let demand = (kinds.is_empty() || kinds.contains(&Kind::Rollout)).then(|| self.indexer.demand_rollouts());

@@ -1,0 +1,67 @@
+//! Limits the sources and rollouts that `Status` and `Get` return to a caller's scope.
+
+use hub_core::access::{Coverage, Visible};
+use hub_core::state::Fleet;
+use hub_core::status;
+use proto_wire::control::{PastRollout, Rollout, Source, Trouble};
+
+use super::rollouts::{all_at_once, rollout};
+use crate::status::StatusStore;
+
+pub(super) fn sources(fleet: &Fleet, visible: Option<&Visible>, mut sources: Vec<Source>) -> Vec<Source> {
+    let Some(visible) = visible else { return sources };
+    sources.retain(|source| visible.has_source(&source.source));
+    for source in &mut sources {
+        if !visible.has_whole_source(&source.source) {
+            source
+                .defects
+                .retain(|one| !one.bundle.is_empty() && visible.coverage(fleet, &one.bundle) == Coverage::Full);
+            source.defects_more = 0;
+        }
+        source.defects.iter_mut().for_each(|defect| defect.message = visible.mask(fleet, &defect.message));
+    }
+    sources
+}
+
+/// Like [`super::rollouts::rollouts`].
+pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, visible: &Visible, bundles: &[String]) -> Vec<Rollout> {
+    let restrict = |whole: Rollout| {
+        let mut own = match visible.coverage(fleet, &whole.bundle) {
+            Coverage::None => return None,
+            Coverage::Full => whole,
+            coverage @ Coverage::Part(_) => partial(store, fleet, (visible, &coverage), whole)?,
+        };
+        let current = own.waves.iter_mut().flat_map(|wave| &mut wave.troubles);
+        let past = own.past.iter_mut().chain(&mut own.record).flat_map(|past| &mut past.failed);
+        current.chain(past).for_each(|trouble| trouble.message = visible.mask(fleet, &trouble.message));
+        Some(own)
+    };
+    super::rollouts::rollouts(store, fleet, bundles).into_iter().filter_map(restrict).collect()
+}
+
+/// Derives the progress again for the covered clusters. The history keeps only what is known to concern them.
+fn partial(store: &StatusStore, fleet: &Fleet, scope: (&Visible, &Coverage), whole: Rollout) -> Option<Rollout> {
+    let (name, (visible, Coverage::Part(covered))) = (&whole.bundle, scope) else { return None };
+    let bundle = fleet.bundles.get(name)?;
+    let mut own = match status::rollout_within(fleet, store, name, covered) {
+        Some(view) => Rollout { moved: view.rollout.moved.0.intersection_len(covered), ..rollout(view) },
+        None => {
+            let disconnected = store.planner_inputs().connectivity.disconnected;
+            let summary = status::rollout_summaries_where(fleet, store, |other, _| other == name).pop()?;
+            let summary = status::scoped::rollout_summary(fleet, scope, &disconnected, summary)?;
+            all_at_once(store, bundle, summary, |cluster| covered.contains(cluster))
+        }
+    };
+    let titles: Vec<String> = own.waves.iter().map(|wave| wave.title.clone()).collect();
+    if !titles.contains(&own.failed_wave) {
+        own.failed_wave.clear();
+    }
+    let restrict = |mut past: PastRollout| {
+        past.waves.retain(|wave| titles.contains(&wave.title));
+        past.failed.retain(|Trouble { cluster, .. }| visible.has_deployment(fleet, cluster, name));
+        PastRollout { moved: 0, failed_more: 0, ..past }
+    };
+    let record =
+        whole.record.map(|record| PastRollout { moved: own.moved, state: own.state.clone(), ..restrict(record) });
+    Some(Rollout { past: whole.past.into_iter().map(restrict).collect(), record, ..own })
+}
