@@ -29,7 +29,7 @@ help:
 	@echo 'make test                 run all tests, sampling the long sweeps; ONLY=FILTERSET selects tests'
 	@echo 'make test-upgrade         test upgrading a running fleet from the baseline release'
 	@echo 'make test-full            run all tests with complete sweeps, and the upgrade test'
-	@echo 'make lint                 check formatting, clippy, the example declarations and licences'
+	@echo 'make lint                 check formatting, clippy, scripts, the example declarations and licences'
 	@echo 'make bench                run the benchmarks (about an hour)'
 
 build:
@@ -78,6 +78,7 @@ test-full:
 lint: build-tests
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	$(TESTKUBE) lint-scripts
 	$(DROVER) lint examples/retail
 	@if command -v cargo-deny >/dev/null; then cargo deny check bans licenses sources; \
 	else echo 'cargo-deny is not installed, so licences were not checked (cargo install cargo-deny)' >&2; fi

@@ -1,9 +1,25 @@
 //! The web console's pages. They are rendered on the server, from calls to the public gRPC API as the signed-in user.
+//!
+//! A page is a list of regions (`page`). `live` renders it again when the fleet changes and streams the regions that
+//! differ, so the script in `assets/` has no templates of its own.
+//!
+//! **Invariant:** text from users and clusters reaches a page only through maud's escaping.
+
+mod actions;
+mod assets;
+mod client;
+mod layout;
+mod live;
+mod location;
+mod page;
+mod pages;
+mod routes;
+mod view;
 
 use std::convert::Infallible;
 
 use axum::Router;
-use maud::{DOCTYPE, Markup, html};
+use maud::Markup;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 
@@ -13,6 +29,23 @@ pub type Api = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, In
 /// The form field that carries [`Session::csrf_token`].
 pub const CSRF_FIELD: &str = "csrf";
 
+/// The method and path pattern of every route of [`pages`], which is built from this list.
+pub const ROUTES: &[(&str, &str)] = &[
+    ("GET", "/"),
+    ("GET", "/clusters"),
+    ("GET", "/clusters/{cluster}"),
+    ("GET", "/rollouts"),
+    ("GET", "/rollouts/{source}/{bundle}"),
+    ("GET", "/bundles"),
+    ("GET", "/bundles/{source}/{bundle}"),
+    ("GET", "/sources"),
+    ("GET", "/audit"),
+    ("GET", "/hub"),
+    ("GET", "/actions/{action}"),
+    ("POST", "/actions/{action}"),
+    ("GET", "/live"),
+];
+
 /// The signed-in user. Every request to [`pages`] must carry it as an extension.
 #[derive(Clone)]
 pub struct Session {
@@ -21,18 +54,18 @@ pub struct Session {
     pub csrf_token: String,
 }
 
-/// The routes that need a session.
+/// The routes that need a session, with a fallback for unknown paths.
 pub fn pages() -> Router {
-    Router::new()
+    routes::router()
 }
 
 /// The routes under `/assets/`, which need no session.
 pub fn assets() -> Router {
-    Router::new()
+    assets::router()
 }
 
 /// A page without navigation, for signing in and for errors outside a session.
 #[must_use]
 pub fn plain_page(title: &str, content: &Markup) -> Markup {
-    html! { (DOCTYPE) html lang="en" { head { title { (title) } } body { main { h1 { (title) } (content) } } } }
+    layout::plain(title, content)
 }

@@ -360,6 +360,7 @@ impl Hub {
             fleet: FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone()),
             rollouts: RolloutQueries::new(self.status.clone(), self.bodies.clone()),
             history: HistoryQueries::new(self.history.clone()),
+            changes: api::status::ChangeQueries::new(self.bodies.clone()),
             objects: ObjectQueries::new(spokes),
         };
         let reflection = tonic_reflection::server::Builder::configure()

@@ -14,6 +14,10 @@ mod rendering;
 
 pub use rendering::*;
 
+mod console;
+
+pub use console::*;
+
 mod spoke;
 mod status;
 

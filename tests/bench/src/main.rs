@@ -37,7 +37,7 @@ struct Args {
     /// Benchmarks to run [default: all]
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Measure>,
-    /// Number of connected clusters in `delivery`, `failover` and `status`
+    /// Number of connected clusters in `delivery`, `failover`, `status` and `console`
     #[arg(long, default_value_t = 1000)]
     spokes: usize,
     /// Number of connected clusters in `waves`
@@ -85,6 +85,8 @@ enum Measure {
     Waves,
     /// Cost of status queries and watches with 10,000 clusters and 20 bundles, against Control/Status
     Status,
+    /// Time until the console's Fleet page is usable with 10,000 clusters and 20 bundles, against 60 clusters
+    Console,
     /// Cost of a commit to one of 1,000 bundles on 1,000 clusters, against a single bundle
     Commits,
     /// Time for the first read of 100,000 files, against plain Git
@@ -159,6 +161,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Planner => planner::run()?,
             Measure::Waves => runtime(2)?.block_on(waves::run(RunSize { spokes: args.wave, ..shape }))?,
             Measure::Status => runtime(2)?.block_on(status::run(args.status, shape))?,
+            Measure::Console => runtime(2)?.block_on(status::console::run(args.status, shape))?,
             Measure::Commits => commits::run(args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,

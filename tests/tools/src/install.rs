@@ -1,6 +1,7 @@
 //! Installs one program from one source into a folder.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -25,6 +26,7 @@ pub(crate) fn install(program: Program, source: Source, folder: &Path) -> Result
             run(command).map(drop)
         }
         Source::Debian(packages) => unpack_debian(packages, work, folder),
+        Source::DebianChromium => unpack_chromium(work, folder),
         Source::Go(module, package) => build_go(program, module, package, work, &folder.join("bin")),
         Source::GoInstall(package) => {
             let mut command = go(work);
@@ -40,11 +42,38 @@ pub(crate) fn install(program: Program, source: Source, folder: &Path) -> Result
     }
 }
 
-/// Uses private package lists, so it needs no root and leaves the system unchanged.
 fn unpack_debian(packages: &[&str], work: &Path, folder: &Path) -> Result<()> {
+    download_and_unpack(&["download", &format!("^({})$", packages.join("|"))], work, folder)
+}
+
+/// Starts the unpacked Chromium with the libraries and fonts that were unpacked beside it.
+const CHROMIUM_WRAPPER: &str = r#"#!/bin/sh
+root=$(dirname "$(dirname "$0")")
+for dir in "$root"/lib/*-gnu "$root"/usr/lib/*-gnu "$root"/usr/lib/*-gnu/pulseaudio "$root/usr/lib/chromium"; do
+  export LD_LIBRARY_PATH="$dir${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}"
+done
+[ -e /etc/fonts/fonts.conf ] || export FONTCONFIG_PATH="$root/etc/fonts" XDG_DATA_HOME="$root/usr/share"
+exec "$root/usr/lib/chromium/chromium" "$@"
+"#;
+
+fn unpack_chromium(work: &Path, folder: &Path) -> Result<()> {
+    let archives = format!("Dir::Cache::Archives={}", work.display());
+    let download = ["install", "--download-only", "--reinstall", "--yes", "--no-install-recommends"];
+    let options = ["-o", &archives, "-o", "Debug::NoLocking=1", "chromium", "chromium-common"];
+    fs::create_dir_all(work.join("partial"))?;
+    download_and_unpack(&[&download[..], &options].concat(), work, folder).with_context(|| {
+        format!("cannot unpack Debian's Chromium; install one and set {}", tools::CHROMIUM_VARIABLE)
+    })?;
+    let wrapper = folder.join("bin/chromium");
+    fs::create_dir_all(folder.join("bin"))?;
+    fs::write(&wrapper, CHROMIUM_WRAPPER)?;
+    Ok(fs::set_permissions(wrapper, fs::Permissions::from_mode(0o755))?)
+}
+
+/// Uses private package lists, so it needs no root and leaves the system unchanged.
+fn download_and_unpack(download: &[&str], work: &Path, folder: &Path) -> Result<()> {
     fs::create_dir_all(work.join("lists/partial"))?;
-    let pattern = format!("^({})$", packages.join("|"));
-    for args in [&["update"][..], &["download", &pattern]] {
+    for args in [&["update"][..], download] {
         let mut command = Command::new("apt-get");
         command.current_dir(work).args(args);
         command.arg("-o").arg(format!("Dir::State::Lists={}/lists", work.display()));

@@ -12,6 +12,7 @@
 //! for children that die with their parent.
 
 pub mod audit;
+pub mod browser;
 pub mod cluster;
 pub mod fleet;
 pub mod gitea;

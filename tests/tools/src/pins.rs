@@ -20,6 +20,8 @@ pub enum Program {
     Prometheus,
     Promtool,
     Nextest,
+    Node,
+    Chromium,
 }
 
 /// One way to obtain a program.
@@ -31,6 +33,8 @@ pub(crate) enum Source {
     Conda(&'static str),
     /// Those of these prebuilt Debian packages that the release has, unpacked into the cache without root.
     Debian(&'static [&'static str]),
+    /// Debian's Chromium with the libraries that this machine lacks, unpacked in the same way.
+    DebianChromium,
     /// A Go package, built with the dependencies that a module under `go/` pins.
     Go(&'static Module, &'static str),
     /// `go install PACKAGE@VERSION`.
@@ -59,6 +63,8 @@ impl Program {
             Self::Prometheus => "prometheus",
             Self::Promtool => "promtool",
             Self::Nextest => "cargo-nextest",
+            Self::Node => "node",
+            Self::Chromium => "chromium",
         }
     }
 
@@ -90,6 +96,8 @@ impl Program {
             // The conda-forge package has no promtool.
             Self::Promtool => &[PROMETHEUS_DEB, GoInstall("github.com/prometheus/prometheus/cmd/promtool@v0.316.0")],
             Self::Nextest => &[Conda("cargo-nextest=0.9.132"), Cargo("cargo-nextest@0.9.132")],
+            Self::Node => &[Path, Conda("nodejs=22.22.3")],
+            Self::Chromium => &[Path, Source::DebianChromium],
         }
     }
 }
@@ -100,7 +108,7 @@ impl Source {
         match self {
             Self::Path => None,
             Self::Conda(_) => Some("micromamba"),
-            Self::Debian(_) => Some("apt-get"),
+            Self::Debian(_) | Self::DebianChromium => Some("apt-get"),
             Self::Go(..) | Self::GoInstall(_) => Some("go"),
             Self::Cargo(_) => Some("cargo"),
         }
@@ -114,6 +122,7 @@ impl Source {
             Self::Path => name.to_owned(),
             Self::Conda(package) => package.replace('=', "-"),
             Self::Debian(packages) => format!("{}-debian", packages.join("-")),
+            Self::DebianChromium => format!("{name}-debian"),
             Self::Go(module, package) => {
                 format!("{name}-{}", digest(&[package, module.go_mod, module.go_sum, module.tags, &module.ldflags()]))
             }

@@ -19,6 +19,9 @@ use crate::pins::Source;
 /// Written last, so that an interrupted installation is never used.
 const COMPLETE_MARKER: &str = ".complete";
 
+/// Names the Chromium or Chrome to use instead of the one on `PATH`.
+pub(crate) const CHROMIUM_VARIABLE: &str = "DROVER_TEST_CHROMIUM";
+
 /// The absolute path of a program, which is installed first if necessary.
 ///
 /// # Errors
@@ -55,6 +58,9 @@ pub fn path_with(programs: &[Program]) -> Result<OsString> {
 
 /// The path of a program that needs no installation.
 pub(crate) fn installed(program: Program) -> Result<Option<PathBuf>> {
+    if let Some(path) = env::var_os(CHROMIUM_VARIABLE).filter(|path| program == Program::Chromium && !path.is_empty()) {
+        return Ok(Some(path.into()));
+    }
     let cache = cache_dir()?;
     Ok(program.sources().iter().find_map(|source| {
         if let Source::Path = source {

@@ -5,6 +5,7 @@
 //!
 //! **Invariant:** an updated index equals one that is built from the same inputs at once.
 
+mod cluster_map;
 mod derive;
 mod errors;
 mod journal;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 
 use proto_model::limits;
 
+pub use cluster_map::{ClusterState, LabelKey};
 pub use query::{Counts, ErrorCount, Filter, Group, GroupKey, Selection};
 pub use rows::{ClusterRow, ConnectionState, DeploymentRow, HoldRow, Problem, Severity, truncate};
 pub use scoped::ScopedIndex;

@@ -25,6 +25,7 @@ use crate::ROOT_SOURCE;
 use crate::metrics::Metrics;
 use crate::runtime::{panicked, unix_millis};
 use crate::status::StatusStore;
+use crate::storage::commit_notes::{self, CommitNote};
 use crate::storage::{BodyCache, Defects, FleetState, RenderNote};
 
 /// A source's head commit, parsed and rendered. Its bodies are durable.
@@ -42,6 +43,7 @@ pub(crate) struct PreparedCommit {
     /// Defects that do not depend on a cluster.
     pub(crate) defects: Vec<Defect>,
     pub(crate) notes: Vec<RenderNote>,
+    pub(crate) commit_note: Option<CommitNote>,
 }
 
 /// The renderings that goals still need, by source.
@@ -394,6 +396,9 @@ fn plan(
     defects.dedup();
     let error_count = defects.iter().filter(|defect| !defect.note).count();
     let defects = Defects::of(defects, before.as_ref(), unix_millis()).with_notes(computed.head.notes.clone());
+    let earlier = before.map(|before| before.commits).unwrap_or_default();
+    let commits = commit_notes::retained(fleet, &computed.head.source, computed.head.commit_note.as_ref(), earlier);
+    let defects = Defects { commits, ..defects };
     let wanted = store(&computed, goals, &defects, bodies).map_err(|error| error.to_string())?;
     let mut commands = rendered(fleet, &computed.head);
     commands.extend(publish::publish(fleet, &wanted));

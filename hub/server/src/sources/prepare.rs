@@ -24,6 +24,7 @@ use crate::ROOT_SOURCE;
 use crate::leader::{PreparedCommit, assignable};
 use crate::rendering::{RenderResults, first_within, instances, sizes};
 use crate::runtime::panicked;
+use crate::storage::commit_notes::CommitNote;
 
 /// Keeps caches and results from one commit of a source to the next.
 pub(super) struct Preparer {
@@ -89,6 +90,9 @@ impl Preparer {
         }
         let tree = hub_git::read(&self.mirror, commit, &self.spec.path, |path, _| is_declaration(path));
         let tree = tree.await.map_err(|error| error.to_string())?;
+        // A commit whose author or message is malformed is still deployed.
+        let commit_note =
+            hub_git::commit_info(&self.mirror, commit).await.ok().map(|info| CommitNote::new(commit, info));
         let (mut snapshot, parsed) = self.parse(tree.snapshot).await?;
         let catalog = Arc::new(parsed.catalog);
         let wanted = self.wanted(&catalog, &mut snapshot).await?;
@@ -121,8 +125,18 @@ impl Preparer {
         self.last = Some(Arc::clone(&catalog));
         let (source, commit, wanted) = (self.spec.name.clone(), commit.to_owned(), Arc::new(wanted));
         let (kept, notes) = (defects.clone(), Vec::new());
-        let prepared =
-            PreparedCommit { source, commit, catalog, catalog_digest, wanted, renderings, tools, defects, notes };
+        let prepared = PreparedCommit {
+            source,
+            commit,
+            catalog,
+            catalog_digest,
+            wanted,
+            renderings,
+            tools,
+            defects,
+            notes,
+            commit_note,
+        };
         Ok(self.set_current(prepared, snapshot, kept, needed))
     }
 

@@ -322,6 +322,7 @@ impl Supervisor {
             tools: hub_core::desired::Tools::default(),
             defects: Vec::new(),
             notes: Vec::new(),
+            commit_note: None,
         })
     }
 

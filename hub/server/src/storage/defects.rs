@@ -6,6 +6,8 @@ use hub_core::source::catalog::Defect;
 use proto_model::{Digest, limits};
 use serde::{Deserialize, Serialize};
 
+use super::commit_notes::CommitNote;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Defects {
@@ -19,6 +21,9 @@ pub struct Defects {
     /// At most `limits::RENDER_NOTES_MAX`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<RenderNote>,
+    /// The head and earlier commits, newest first. They are stored because only the leader has a Git mirror.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commits: Vec<CommitNote>,
 }
 
 /// A note from a rendering. It is stored because renderings are cached, so a restarted hub would not produce it again.

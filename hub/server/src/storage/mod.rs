@@ -3,6 +3,7 @@
 //! A body is an immutable blob (an object, variant, catalog or variable table) that the log references by digest.
 
 mod body_cache;
+pub mod commit_notes;
 pub mod data_dir;
 pub mod defects;
 pub(crate) mod gc;

@@ -1,5 +1,6 @@
 //! Benchmarks `StatusService` on a large declared fleet, part of which is connected.
 
+pub(crate) mod console;
 mod queries;
 mod rollout;
 mod watch;
@@ -21,10 +22,10 @@ const BUNDLE: &str = "main/bundle-00";
 // Not a doc comment, because clap would show it as the program's description.
 #[derive(Clone, Copy, clap::Args)]
 pub(crate) struct Size {
-    /// Number of declared clusters in `status`
+    /// Number of declared clusters in `status` and `console`
     #[arg(long, default_value_t = 10_000)]
     clusters: usize,
-    /// Number of bundles on each cluster in `status`
+    /// Number of bundles on each cluster in `status` and `console`
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
     bundles: u16,
     /// Number of regions in `status`; each watcher follows one, so with 1 all of them get every change
@@ -44,15 +45,21 @@ impl Size {
     }
 }
 
-pub(crate) async fn run(size: Size, shape: RunSize) -> Result<()> {
+/// Starts a hub with extra arguments, and waits until its connected clusters are healthy.
+async fn start(size: Size, shape: RunSize, args: &[&str]) -> Result<Connected> {
     ensure!(shape.spokes < size.clusters, "--spokes must be less than --clusters");
     let files = files(size);
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
-    let hub = Hub::start_with_args(&files, &log::ARGS)?;
+    let hub = Hub::start_with_args(&files, &[&log::ARGS[..], args].concat())?;
     wait_for_counts(&hub, size.deployments(), 0).await?;
     let fleet = Connected::start(hub, shape).await?;
     wait_for_counts(&fleet.hub, size.deployments(), shape.spokes * usize::from(size.bundles)).await?;
     fleet.wait_idle()?;
+    Ok(fleet)
+}
+
+pub(crate) async fn run(size: Size, shape: RunSize) -> Result<()> {
+    let fleet = Box::pin(start(size, shape, &[])).await?;
     show(&[(
         "clusters, bundles, connected clusters",
         format!("{}, {}, {}", size.clusters, size.bundles, shape.spokes),

@@ -6,6 +6,7 @@ mod alert_rules;
 mod certificates;
 mod checkout;
 mod cli_reference;
+mod console;
 mod failure_budget;
 mod fences;
 mod fleet_status;

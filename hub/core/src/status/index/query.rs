@@ -108,7 +108,7 @@ pub struct ErrorCount<'a> {
 
 /// The rows that match a filter.
 pub struct Selection<'a> {
-    index: &'a StatusIndex,
+    pub(super) index: &'a StatusIndex,
     pub(super) clusters: RoaringBitmap,
     /// In name order.
     pub(super) bundles: Vec<SelectedBundle<'a>>,
@@ -264,7 +264,7 @@ impl<'a> Selection<'a> {
         sorted(values.0.into_iter().map(group).collect())
     }
 
-    fn clusters_with(&self, facet: &Facet) -> RoaringBitmap {
+    pub(super) fn clusters_with(&self, facet: &Facet) -> RoaringBitmap {
         self.bundles.iter().fold(RoaringBitmap::new(), |all, bundle| all | bundle.with(facet))
     }
 
@@ -333,7 +333,7 @@ impl<'a> Selection<'a> {
         rows.skip_while(move |(cluster, bundle, row)| Some((row.severity(), *cluster, *bundle)) <= after)
     }
 
-    fn in_name_order(
+    pub(super) fn in_name_order(
         &self,
         members: RoaringBitmap,
         start: Bound<&str>,

@@ -55,8 +55,7 @@ impl FleetQueries {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
         let page = Page::<GroupKey>::new(size, &token, &request)?;
         if let Some(GroupBy::ByLabel(key)) = &request.group_by {
-            let key = truncate(key.clone(), limits::STATUS_TEXT_BYTES_MAX);
-            check_label(&key, "").map_err(|cause| Status::invalid_argument(format!("by_label: {cause}")))?;
+            check_by_label(key)?;
         }
         let indexer = Arc::clone(&self.indexer);
         self.query(caller, request.filter, move |index, filter, scoped| {
@@ -104,6 +103,20 @@ impl FleetQueries {
                 next_page_token,
                 total_size: total_size(selection.cluster_count()),
             })
+        })
+        .await
+    }
+
+    pub(super) async fn get_cluster_map(
+        &self,
+        caller: Caller,
+        request: wire::GetClusterMapRequest,
+    ) -> Reply<wire::GetClusterMapResponse> {
+        if !request.by_label.is_empty() {
+            check_by_label(&request.by_label)?;
+        }
+        self.query(caller, request.filter, move |index, filter, _| {
+            Ok(super::cluster_map::response(&index.select(&filter), &request.by_label))
         })
         .await
     }
@@ -186,6 +199,11 @@ fn source(mut summary: SourceSummary, scoped: Option<&ScopedIndex<'_>>) -> Optio
             scoped.visible().has_source(&summary.name).then(|| scoped.defective_bundles(&summary.name))?;
     }
     Some(fleet_wire::source(summary))
+}
+
+fn check_by_label(key: &str) -> Result<(), Status> {
+    let key = truncate(key.to_owned(), limits::STATUS_TEXT_BYTES_MAX);
+    check_label(&key, "").map_err(|cause| Status::invalid_argument(format!("by_label: {cause}")))
 }
 
 /// The groups after the previous page.

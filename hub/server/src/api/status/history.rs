@@ -79,12 +79,19 @@ fn list_events(
     let clusters: BTreeSet<&String> = request.clusters.iter().collect();
     let is_selected = |name: &str| fleet.clusters.get(name).is_some_and(|cluster| selector.matches(&cluster.labels()));
     let scope = visible.map(|visible| EventScope::new(fleet, visible));
+    let words = search_words(&request.search)?;
+    // Only the text that the caller gets is searched, so that a search reveals nothing else.
+    let is_found = |event: &Event| match &scope {
+        Some(scope) if !words.is_empty() => contains_words(&scope.restrict(event.clone()), &words),
+        _ => contains_words(event, &words),
+    };
     let matches = |event: &Event| {
         (kinds.is_empty() || kinds.contains(&event.kind))
             && scope.as_ref().is_none_or(|scope| scope.includes(event))
             && (bundles.is_empty() || event.bundles.iter().any(|bundle| bundles.contains(bundle)))
             && (clusters.is_empty() || clusters.contains(&event.cluster))
             && (request.selector.trim().is_empty() || is_selected(&event.cluster))
+            && is_found(event)
     };
     let filter = EventFilter { start_unix_millis, end_unix_millis, before: page.after, matches: &matches };
     // One more than a page tells whether another page follows.
@@ -98,6 +105,19 @@ fn list_events(
     }));
     let history_start_time = reader.spans().all().last().and_then(|newest| timestamp(newest.start_unix_millis));
     Ok(wire::ListEventsResponse { events, next_page_token, history_start_time })
+}
+
+fn search_words(search: &str) -> Result<Vec<String>, Status> {
+    if search.len() > limits::EVENT_SEARCH_BYTES_MAX {
+        let (length, max) = (search.len(), limits::EVENT_SEARCH_BYTES_MAX);
+        return Err(Status::invalid_argument(format!("search is {length} bytes long; shorten it to {max}")));
+    }
+    Ok(search.split_whitespace().map(str::to_lowercase).collect())
+}
+
+fn contains_words(event: &Event, words: &[String]) -> bool {
+    let texts = [&event.message, &event.actor, &event.reason, &event.commit, &event.cluster];
+    words.iter().all(|word| texts.iter().any(|text| text.to_lowercase().contains(word)))
 }
 
 fn list_assignments(

@@ -1,5 +1,7 @@
 //! Implements `StatusService`: authorizes each call and passes it to the component that answers it.
 
+mod changes;
+mod cluster_map;
 mod fleet;
 mod fleet_wire;
 mod history;
@@ -14,6 +16,7 @@ use tonic::{Request, Response, Status};
 
 use super::auth::{Action, Authenticator, Caller, Guarded};
 
+pub(crate) use changes::ChangeQueries;
 pub(crate) use fleet::FleetQueries;
 pub(crate) use history::HistoryQueries;
 pub(crate) use objects::ObjectQueries;
@@ -26,6 +29,7 @@ pub(crate) struct StatusService {
     pub(crate) auth: Authenticator,
     pub(crate) fleet: FleetQueries,
     pub(crate) rollouts: RolloutQueries,
+    pub(crate) changes: ChangeQueries,
     pub(crate) history: HistoryQueries,
     pub(crate) objects: ObjectQueries,
 }
@@ -82,6 +86,24 @@ impl wire::status_service_server::StatusService for StatusService {
 
     async fn list_objects(&self, request: Request<wire::ListObjectsRequest>) -> Reply<wire::ListObjectsResponse> {
         self.objects.list_objects(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn get_cluster_map(
+        &self,
+        request: Request<wire::GetClusterMapRequest>,
+    ) -> Reply<wire::GetClusterMapResponse> {
+        self.fleet.get_cluster_map(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn get_rollout_changes(
+        &self,
+        request: Request<wire::GetRolloutChangesRequest>,
+    ) -> Reply<wire::GetRolloutChangesResponse> {
+        self.changes.get_rollout_changes(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn get_commits(&self, request: Request<wire::GetCommitsRequest>) -> Reply<wire::GetCommitsResponse> {
+        self.changes.get_commits(self.reader(&request).await?, request.into_inner()).await
     }
 
     type WatchStream = WatchStream;

@@ -1,0 +1,59 @@
+// Starts the console's script. Pages and forms work without it, except for live updates and the large heat map.
+
+import { follow } from "./live.js";
+import { drawMap, handleMapInput } from "./map.js";
+import { showTimes } from "./time.js";
+
+function refresh() {
+  showTimes();
+  drawMap();
+}
+
+function handleFilters() {
+  // A choice made with the pointer applies at once. With the keyboard, each arrow key would load a page.
+  let isPointer = false;
+  document.addEventListener("pointerdown", () => (isPointer = true));
+  document.addEventListener("keydown", () => (isPointer = false));
+  document.addEventListener("change", ({ target }) => {
+    if (isPointer && target instanceof HTMLSelectElement) target.form?.requestSubmit();
+  });
+  // Empty filters stay out of the URL.
+  document.addEventListener("formdata", ({ target, formData }) => {
+    if (!(target instanceof HTMLFormElement && target.method === "get")) return;
+    for (const [name, value] of [...formData]) {
+      if (value === "") formData.delete(name);
+    }
+  });
+}
+
+function handleShortcuts() {
+  const menu = document.querySelector(".account");
+  document.addEventListener("click", ({ target }) => {
+    if (!(target instanceof Node && menu?.contains(target))) menu?.removeAttribute("open");
+  });
+  document.addEventListener("keydown", (event) => {
+    if (event.key === "Escape") menu?.removeAttribute("open");
+    const isTyping = event.target instanceof Element && event.target.matches("input, select");
+    if (event.key !== "/" || isTyping || event.ctrlKey || event.metaKey) return;
+    event.preventDefault();
+    document.getElementById("find")?.focus();
+  });
+}
+
+/** The result of an action is shown once, and not after a reload or to someone who gets the link. */
+function forgetResult() {
+  const url = new URL(location.href);
+  if (!url.searchParams.has("done")) return;
+  url.searchParams.delete("done");
+  history.replaceState(null, "", url);
+}
+
+refresh();
+handleMapInput();
+handleFilters();
+handleShortcuts();
+forgetResult();
+setInterval(showTimes, 1000);
+// The benchmark reads this mark.
+requestAnimationFrame(() => setTimeout(() => performance.mark("usable")));
+if (document.body.dataset.live) void follow(document.body.dataset.live, refresh);

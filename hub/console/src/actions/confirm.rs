@@ -1,0 +1,153 @@
+//! The confirmation page of an action: what it applies to, what it does, and a form for the reason.
+
+use maud::{Markup, html};
+use proto_model::limits;
+use proto_wire::control::{Rollout, Wave};
+use proto_wire::status::ResourceKind;
+
+use super::{Action, changes, deletions, wave_name};
+use crate::CSRF_FIELD;
+use crate::client::{Client, Result, of_bundle};
+use crate::location::Location;
+use crate::page::{Page, Slot};
+use crate::view::{self, Tone, count};
+
+/// What the user confirms.
+struct Review {
+    /// Terms and their values.
+    facts: Vec<(&'static str, Markup)>,
+    /// A card with the changes or deletions.
+    details: Markup,
+    /// The release that a rollback returns to.
+    release: String,
+}
+
+pub(crate) async fn confirm(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
+    let (action, bundle) = (Action::of(at)?, at.get("bundle"));
+    (page.title, page.layout) = (format!("{} {bundle}", action.label()), "narrow");
+    page.follow(of_bundle(bundle), &[ResourceKind::Rollout]);
+    let (rollout, may_operate) = tokio::try_join!(client.rollout(bundle), client.may_operate(bundle))?;
+    let origin = action.origin(bundle);
+    let header = html! {
+        div.page-header { div {
+            a.breadcrumb href=(origin) { (bundle) }
+            h1 { (question(action)) }
+            p.subtitle { (consequence(action, &rollout)) }
+        } }
+    };
+    page.add(Slot::Top, "header", header);
+    let review = match action {
+        Action::ApproveDeletions => review_deletions(client, at).await?,
+        _ => review_rollout(client, at, action, &rollout).await?,
+    };
+    if !may_operate {
+        let cause = html! { "This action needs the operator role for every cluster of " (bundle) "." };
+        page.add(Slot::Top, "obstacle", view::notice(Tone::Bad, "Not allowed", cause));
+    } else if review.is_none() {
+        let next = html! { "This request no longer applies. " a href=(origin) { "Review the current state" } "." };
+        page.add(Slot::Top, "obstacle", view::notice(Tone::Wait, "The rollout has changed since you saw it", next));
+    }
+    if let Some(review) = &review {
+        let facts = html! { dl.properties { @for (term, value) in &review.facts { dt { (term) } dd { (value) } } } };
+        page.add(Slot::Main, "facts", html! { div.card { (facts) } });
+        page.add(Slot::Main, "details", review.details.clone());
+    }
+    page.add(Slot::Main, "form", form(client, at, action, review.as_ref().filter(|_| may_operate)));
+    Ok(())
+}
+
+/// `None` if the deletions are no longer those that the user saw.
+async fn review_deletions(client: &Client, at: &Location) -> Result<Option<Review>> {
+    let blocked = deletions::load(client, at.get("bundle")).await?;
+    Ok((!blocked.digest.is_empty() && blocked.digest == at.get("goal")).then(|| Review {
+        facts: vec![("Bundle", html! { (at.get("bundle")) })],
+        details: view::card("Blocked deletions", "", blocked.list()),
+        release: String::new(),
+    }))
+}
+
+/// `None` if the rollout is no longer the one that the user saw, or no longer needs the action.
+async fn review_rollout(client: &Client, at: &Location, action: Action, rollout: &Rollout) -> Result<Option<Review>> {
+    let groups: Vec<Wave> =
+        rollout.waves.iter().filter(|wave| wave.wave.to_string() == at.get("wave")).cloned().collect();
+    let is_due = action != Action::Approve || groups.iter().any(|wave| wave.state == "approval");
+    if view::hex(&rollout.goal) != at.get("goal") || !action.applies_to(rollout) || !is_due {
+        return Ok(None);
+    }
+    let found = changes(client, rollout, (action == Action::RollBack).then(|| at.get("release"))).await?;
+    if found.goal != rollout.goal {
+        return Ok(None);
+    }
+    let commits = client.commits(vec![(&rollout.bundle, &rollout.commit), (&rollout.bundle, &found.commit)]).await?;
+    let commit = |id: &str| view::commit_in_full(id, &commits);
+    let sum = |waves: &[Wave], field: fn(&Wave) -> u64| count(waves.iter().map(field).sum::<u64>(), "cluster");
+    let mut facts = vec![("Bundle", html! { (rollout.bundle) })];
+    facts.extend(match action {
+        Action::Approve => [
+            ("Commit", commit(&rollout.commit)),
+            ("Wave", html! { strong { (wave_name(&groups)) } ", " (sum(&groups, |wave| wave.clusters)) }),
+        ],
+        Action::RollBack => [("From", commit(&rollout.commit)), ("To", commit(&found.commit))],
+        _ => [
+            ("Commit", commit(&rollout.commit)),
+            ("Progress", html! { (sum(&rollout.waves, |wave| wave.well)) " healthy, " (sum(&rollout.waves, |wave| wave.failed)) " failed" }),
+        ],
+    });
+    let shows_changes = matches!(action, Action::Approve | Action::RollBack);
+    let details = html! { @if shows_changes { (view::changes::changes("What changes", &found)) } };
+    Ok(Some(Review { facts, details, release: found.release.clone() }))
+}
+
+fn question(action: Action) -> &'static str {
+    match action {
+        Action::Approve => "Approve this wave?",
+        Action::Pause => "Pause this rollout?",
+        Action::Resume => "Resume this rollout?",
+        Action::Retry => "Retry this rollout?",
+        Action::RollBack => "Roll back this bundle?",
+        Action::Unpin => "Follow Git again?",
+        Action::ApproveDeletions => "Delete these objects?",
+    }
+}
+
+fn consequence(action: Action, rollout: &Rollout) -> &'static str {
+    match (action, rollout.state.as_str()) {
+        (Action::Approve, _) => "The wave's clusters start to update. The approval covers only this commit.",
+        (Action::Pause, _) => "No more clusters start to update. Those that are updating finish.",
+        (Action::Resume, "failed") => "The failed clusters are ignored, and the failing release goes to more clusters.",
+        (Action::Resume, _) => "More clusters start to update.",
+        (Action::Retry, "aborted") => "The aborted rollout starts again.",
+        (Action::Retry, "running" | "done") if rollout.back && rollout.waves.iter().all(|wave| wave.failed == 0) => {
+            "The release that was rolled back is deployed again, from the first wave."
+        }
+        (Action::Retry, _) => "The failed clusters get a new deadline to become healthy.",
+        (Action::RollBack, _) => {
+            "The clusters return to the earlier release without soak times, windows or approvals. The bundle then \
+             ignores new commits until you unpin it."
+        }
+        (Action::Unpin, _) => "The pin is removed. A release that was rolled back stays blocked until you retry it.",
+        (Action::ApproveDeletions, _) => {
+            "The approval covers only the deletions that are blocked now. It cannot be undone."
+        }
+    }
+}
+
+/// Without a review, the form keeps what the user has typed but cannot be sent.
+fn form(client: &Client, at: &Location, action: Action, review: Option<&Review>) -> Markup {
+    let is_destructive = matches!(action, Action::RollBack | Action::ApproveDeletions);
+    html! {
+        form.card.confirm method="post" action=(at.without_query()) {
+            input type="hidden" name=(CSRF_FIELD) value=(client.session.csrf_token);
+            input type="hidden" name="request" value=(client.request_id) data-keep;
+            @for name in ["bundle", "goal", "wave"] { input type="hidden" name=(name) value=(at.get(name)); }
+            input type="hidden" name="release" value=(review.map_or("", |review| &review.release));
+            label.field {
+                span { "Reason, for the audit log" }
+                input #reason name="reason" value=(at.get("reason")) required maxlength=(limits::REASON_BYTES_MAX)
+                    autocomplete="off";
+            }
+            button class=(if is_destructive { "danger" } else { "primary" }) disabled[review.is_none()] { (action.label()) }
+            a.button href=(action.origin(at.get("bundle"))) { "Cancel" }
+        }
+    }
+}

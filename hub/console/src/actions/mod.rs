@@ -1,0 +1,177 @@
+//! Actions on a rollout. A button leads to a confirmation page, whose form sends the command.
+//!
+//! **Invariant:** a command names the goal, or the digest of the deletions, that was on screen when the button was
+//! pressed. The hub rejects it if that has changed.
+
+mod confirm;
+pub(crate) mod deletions;
+
+use std::sync::Arc;
+
+use proto_model::Digest;
+use proto_wire::control::execute_request::Command;
+use proto_wire::control::steer_rollout::Order;
+use proto_wire::control::{ApproveDeletions, ExecuteRequest, Rollout, SteerRollout, Wave};
+use proto_wire::status::{GetRolloutChangesRequest, GetRolloutChangesResponse};
+use tonic::Status;
+
+use crate::client::{Client, Result};
+use crate::location::Location;
+use crate::view;
+
+pub(crate) use confirm::confirm;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Approve,
+    Pause,
+    Resume,
+    Retry,
+    RollBack,
+    Unpin,
+    ApproveDeletions,
+}
+
+impl Action {
+    const ALL: [Self; 7] =
+        [Self::Approve, Self::Pause, Self::Resume, Self::Retry, Self::RollBack, Self::Unpin, Self::ApproveDeletions];
+
+    /// Its name in a URL, its button's label and the message after it.
+    fn words(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Self::Approve => ("approve", "Approve", "You approved the wave"),
+            Self::Pause => ("pause", "Pause", "You paused the rollout"),
+            Self::Resume => ("resume", "Resume", "You resumed the rollout"),
+            Self::Retry => ("retry", "Retry", "You retried the rollout"),
+            Self::RollBack => ("rollback", "Roll back", "You started the rollback"),
+            Self::Unpin => ("unpin", "Unpin", "You unpinned the bundle"),
+            Self::ApproveDeletions => ("approve-deletions", "Approve deletions", "You approved the deletions"),
+        }
+    }
+
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|action| action.words().0 == name)
+    }
+
+    fn of(at: &Location) -> Result<Self> {
+        let name = at.segments().last().copied().unwrap_or_default();
+        Self::named(name).ok_or_else(|| Status::not_found("The console has no such action."))
+    }
+
+    pub(crate) fn label(self) -> &'static str {
+        self.words().1
+    }
+
+    pub(crate) fn result(self) -> &'static str {
+        self.words().2
+    }
+
+    /// Whether it makes sense in the rollout's state. A bundle that updates all clusters at once has no goal.
+    pub(crate) fn applies_to(self, rollout: &Rollout) -> bool {
+        let state = rollout.state.as_str();
+        match self {
+            Self::ApproveDeletions => true,
+            _ if rollout.goal.is_empty() => false,
+            Self::Approve => rollout.waves.iter().any(|wave| wave.state == "approval"),
+            Self::Pause => state == "running",
+            Self::Resume => matches!(state, "paused" | "failed") || (state == "running" && rollout.impaired),
+            Self::Retry => {
+                let was_rolled_back = rollout.back && rollout.next && rollout.pinned.is_empty();
+                matches!(state, "failed" | "aborted")
+                    || was_rolled_back
+                    || rollout.waves.iter().any(|wave| wave.failed > 0)
+            }
+            Self::RollBack => !rollout.past.is_empty(),
+            Self::Unpin => !rollout.pinned.is_empty(),
+        }
+    }
+
+    /// The confirmation page for this rollout as it is now.
+    pub(crate) fn link(self, rollout: &Rollout) -> Location {
+        Location::of("actions", self.words().0).with("bundle", &rollout.bundle).with("goal", &view::hex(&rollout.goal))
+    }
+
+    /// The page from which the action starts, and to which it returns.
+    fn origin(self, bundle: &str) -> Location {
+        Location::of(if self == Self::ApproveDeletions { "bundles" } else { "rollouts" }, bundle)
+    }
+}
+
+/// The name of a wave, from the titles of its groups, which are "NAME, GROUP".
+pub(crate) fn wave_name(groups: &[Wave]) -> &str {
+    match groups {
+        [] => "",
+        [only] => &only.title,
+        [.., last] => last.title.rsplit_once(", ").map_or(&last.title, |(name, _)| name),
+    }
+}
+
+/// What a rollout changes, or what rolling it back would.
+pub(crate) async fn changes(
+    client: &Client,
+    rollout: &Rollout,
+    rollback_to: Option<&str>,
+) -> Result<Arc<GetRolloutChangesResponse>> {
+    let progress = rollback_to.map(|_| rollout.moved);
+    let key = format!("{:?}", (rollout.number, &rollout.goal, &rollout.release, rollout.clusters, progress));
+    let request = GetRolloutChangesRequest { bundle: rollout.bundle.clone(), rollback_to: rollback_to.map(Into::into) };
+    client.cached("changes", key, client.get_rollout_changes(request)).await
+}
+
+/// Sends the command of a submitted form, and returns the page to show next.
+pub(crate) async fn execute(client: &Client, form: &Location) -> Result<Location> {
+    let action = Action::of(form)?;
+    let command = Some(command(action, form)?);
+    if form.get("reason").is_empty() {
+        return Err(Status::invalid_argument("Give a reason; it is recorded in the audit log."));
+    }
+    let request = ExecuteRequest { request_id: form.get("request").into(), reason: form.get("reason").into(), command };
+    client.execute(request).await?;
+    Ok(action.origin(form.get("bundle")).with("done", action.words().0))
+}
+
+fn command(action: Action, form: &Location) -> Result<Command> {
+    let missing =
+        |field| Status::invalid_argument(format!("The form has no valid {field}; start again from the rollout."));
+    // To the API, an empty goal or release means whatever is current, which the user has not seen.
+    let goal = form.get("goal").parse::<Digest>().map_err(|_| missing("goal"))?.0.to_vec().into();
+    let bundle = form.get("bundle").to_owned();
+    let mut request = SteerRollout::default();
+    request.set_order(match action {
+        Action::ApproveDeletions => return Ok(Command::ApproveDeletions(ApproveDeletions { bundle, goal })),
+        Action::Approve => Order::Approve,
+        Action::Pause => Order::Pause,
+        Action::Resume => Order::Resume,
+        Action::Retry => Order::Retry,
+        Action::RollBack => Order::RollBack,
+        Action::Unpin => Order::Unpin,
+    });
+    if action == Action::Approve {
+        request.wave = form.get("wave").parse().map_err(|_| missing("wave"))?;
+    }
+    if action == Action::RollBack {
+        request.release = form.get("release").parse::<Digest>().map_err(|_| missing("release"))?.to_string();
+    }
+    Ok(Command::SteerRollout(SteerRollout { bundle, goal, ..request }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_command_is_sent_without_what_was_reviewed() {
+        let digest = Digest::of(b"goal").to_string();
+        let full = Location::default()
+            .with("bundle", "main/web")
+            .with("goal", &digest)
+            .with("wave", "1")
+            .with("release", &digest);
+        for action in Action::ALL {
+            assert!(command(action, &full).is_ok(), "{action:?}");
+            assert!(command(action, &full.clone().with("goal", "")).is_err(), "{action:?}");
+        }
+        assert!(command(Action::Approve, &full.clone().with("wave", "")).is_err());
+        assert!(command(Action::RollBack, &full.with("release", "")).is_err());
+    }
+}

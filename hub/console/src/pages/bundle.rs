@@ -1,0 +1,133 @@
+//! The Bundle page: blocked deletions, which commit runs where, the history of releases, and each cluster's state.
+
+use maud::{Markup, html};
+use proto_wire::control::PastRollout;
+use proto_wire::status::get_summary_request::GroupBy;
+use proto_wire::status::{Counts, Filter, GetSummaryRequest, HoldKind, ListBundleDeploymentsRequest};
+
+use super::Grouping;
+use super::bundle_header::Overview;
+use crate::actions::{Action, deletions};
+use crate::client::{Client, ROWS, Result, of_bundle};
+use crate::location::Location;
+use crate::page::{Page, Slot};
+use crate::view::{self, count, map, number, state};
+
+pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle: &str) -> Result<()> {
+    let overview = Overview::start(page, client, at, bundle).await?;
+    let at = &at.clone().with("done", "");
+    if overview.held_by(HoldKind::Guard) > 0 {
+        let blocked = deletions::load(client, bundle).await?;
+        let link = Action::ApproveDeletions.link(&overview.rollout).with("goal", &blocked.digest);
+        let button = overview.button(Action::ApproveDeletions, Action::ApproveDeletions.label(), &link);
+        page.add(Slot::Top, "deletions", view::card("Blocked deletions", button, blocked.list()));
+    }
+    page.add(Slot::Main, "commits", commits_by_group(client, at, &overview).await?);
+    page.add(Slot::Side, "history", history(&overview));
+    page.add(Slot::Main, "deployments", deployments(client, at, &overview).await?);
+    Ok(())
+}
+
+async fn commits_by_group(client: &Client, at: &Location, overview: &Overview) -> Result<Markup> {
+    let bundle = &overview.rollout.bundle;
+    let grouping = Grouping::load(client, at, &of_bundle(bundle)).await?;
+    let group_by = (!grouping.key.is_empty()).then(|| GroupBy::ByLabel(grouping.key.clone()));
+    let request = GetSummaryRequest { filter: Some(of_bundle(bundle)), group_by, page_size: ROWS, ..<_>::default() };
+    let mut found = client.get_summary(request).await?;
+    found.groups.sort_by(|one, other| one.name.cmp(&other.name));
+    let row = |name: Markup, counts: &Counts| {
+        html! {
+            tr {
+                th scope="row" { (name) }
+                td { (view::bundle_progress(counts)) }
+                td {
+                    @for one in &counts.commits {
+                        p.row { (view::commit(&one.commit, &overview.commits)) span.pill { (count(one.deployments, "cluster")) } }
+                    }
+                    @if counts.commits.is_empty() { span.muted { "Not deployed yet" } }
+                }
+            }
+        }
+    };
+    let rows = html! {
+        (row(html! { "All clusters" }, &overview.counts))
+        @for (name, counts) in found.groups.iter().filter_map(|group| Some((&group.name, group.counts.as_ref()?))) {
+            @let link = map::narrowed(&at.without_query().keeping(at, &["by"]), &grouping.key, name);
+            (row(html! { a.name href={ (link) "#deployments" } { @if name.is_empty() { "No " (grouping.key) } @else { (name) } } }, counts))
+        }
+    };
+    let content = html! {
+        (view::table(&["Group", "Healthy clusters", "Commits"], rows))
+        @if !found.next_page_token.is_empty() { p.more { "Only the " (ROWS) " worst groups are shown." } }
+    };
+    Ok(view::card("Which commit runs where", view::filters(at, &["selector", "hold"], grouping.field()), content))
+}
+
+async fn deployments(client: &Client, at: &Location, overview: &Overview) -> Result<Markup> {
+    let holds = at.get("hold").parse().into_iter().collect();
+    let filter = Filter { selector: at.get("selector").into(), holds, ..of_bundle(&overview.rollout.bundle) };
+    let request =
+        ListBundleDeploymentsRequest { filter: Some(filter), page_size: ROWS, page_token: at.get("page").into() };
+    let found = client.list_bundle_deployments(request).await?;
+    let rows = html! {
+        @for one in &found.deployments {
+            tr data-key=(one.cluster) {
+                th scope="row" { (view::cluster_link(&one.cluster)) }
+                td { (state::deployment(one)) }
+                td { (view::commit_id(&one.commit)) }
+                td.text {
+                    @if !one.problem.is_empty() { p { (view::message(&one.problem)) } }
+                    @if let Some(hold) = &one.hold { (view::hold(hold)) }
+                    @if one.drifted { p { "Drifted" } }
+                }
+            }
+        }
+    };
+    let content = html! {
+        @if found.deployments.is_empty() { (view::empty("No cluster matches", "")) }
+        @else { (view::table(&["Cluster", "State", "Commit", "Details"], rows)) }
+        (view::pager(at, &found.next_page_token))
+    };
+    let hold = at.get("hold").parse::<i32>().ok().and_then(|kind| HoldKind::try_from(kind).ok()).map(state::hold);
+    let filtered = html! {
+        @if hold.is_some() || !at.get("selector").is_empty() {
+            (hold.unwrap_or_default()) " " (at.get("selector")) " · "
+            a href=(at.without_query().keeping(at, &["by"])) { "Clear the filter" }
+        } @else { "Worst first" }
+    };
+    Ok(view::card(&count(found.total_size, "cluster"), filtered, content))
+}
+
+fn history(overview: &Overview) -> Markup {
+    let rollout = &overview.rollout;
+    let entry = |past: &PastRollout, is_current: bool| {
+        let can_return = past.release != rollout.release && Action::RollBack.applies_to(rollout);
+        html! {
+            li { div {
+                p.spread { (view::commit(&past.commit, &overview.commits)) (state::past_rollout(&past.state)) }
+                p.muted {
+                    @if is_current { strong { "Current" } " · " }
+                    @if past.back { "Rollback · " }
+                    (count(past.moved, "cluster"))
+                    @if let Some(wave) = past.waves.first() { " · " (view::time(wave.began_unix_millis)) }
+                    @if !past.failed.is_empty() { " · " (number(past.failed.len() as u64 + past.failed_more)) " failed" }
+                }
+                @if let Some(said) = &past.said { p.muted { (view::attribution(said)) } }
+                @if can_return && overview.may_operate {
+                    p { a href=(Action::RollBack.link(rollout).with("release", &past.release)) {
+                        "Roll back to " (view::short(&past.commit))
+                    } }
+                }
+            } }
+        }
+    };
+    let content = html! {
+        @if rollout.record.is_none() && rollout.past.is_empty() { (view::empty("No releases yet", "")) } @else {
+            ol.entries {
+                @if let Some(current) = &rollout.record { (entry(current, true)) }
+                @for past in rollout.past.iter().rev() { (entry(past, false)) }
+            }
+        }
+    };
+    view::card("History", "", content)
+}

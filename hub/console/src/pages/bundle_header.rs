@@ -1,0 +1,84 @@
+//! What the Bundle and Rollout pages share: the bundle's rollout, the header and the tabs.
+
+use maud::{Markup, html};
+use proto_wire::control::Rollout;
+use proto_wire::status::{self, Counts, GetSummaryRequest, HoldKind, ListRolloutsRequest, ResourceKind};
+
+use crate::actions::Action;
+use crate::client::{Client, Commits, Result, names, of_bundle};
+use crate::location::Location;
+use crate::page::{Page, Slot};
+use crate::view::{self, Tone, state};
+
+pub(super) struct Overview {
+    pub(super) rollout: Rollout,
+    pub(super) summary: status::Rollout,
+    pub(super) counts: Counts,
+    pub(super) commits: Commits,
+    pub(super) may_operate: bool,
+}
+
+impl Overview {
+    /// Loads the bundle and adds the top of the page.
+    pub(super) async fn start(page: &mut Page, client: &Client, at: &Location, bundle: &str) -> Result<Self> {
+        page.title = bundle.into();
+        page.follow(of_bundle(bundle), &[ResourceKind::BundleDeployment, ResourceKind::Rollout]);
+        // First, because its error suggests similar names.
+        let counts =
+            client.get_summary(GetSummaryRequest { filter: Some(of_bundle(bundle)), ..<_>::default() }).await?;
+        let (rollout, summaries, may_operate) = tokio::try_join!(
+            client.rollout(bundle),
+            client.list_rollouts(ListRolloutsRequest { bundles: names(bundle), ..<_>::default() }),
+            client.may_operate(bundle),
+        )?;
+        let (counts, summary) =
+            (counts.total.unwrap_or_default(), summaries.rollouts.into_iter().next().unwrap_or_default());
+        let ids = rollout.past.iter().map(|past| &past.commit).chain(counts.commits.iter().map(|one| &one.commit));
+        let commits = client.commits(ids.chain([&rollout.commit]).map(|id| (bundle, &**id)).collect()).await?;
+        let overview = Self { rollout, summary, counts, commits, may_operate };
+        page.add(Slot::Top, "header", overview.header(at));
+        if let Some(action) = Action::named(at.get("done")) {
+            page.add(Slot::Top, "done", view::notice(Tone::Good, action.result(), html! {}));
+        }
+        Ok(overview)
+    }
+
+    pub(super) fn held_by(&self, kind: HoldKind) -> u32 {
+        self.counts.holds.iter().find(|hold| hold.kind() == kind).map_or(0, |hold| hold.deployments)
+    }
+
+    /// Leads to the action's confirmation page.
+    pub(super) fn button(&self, action: Action, label: &str, link: &Location) -> Markup {
+        let is_primary = matches!(action, Action::Approve | Action::ApproveDeletions);
+        html! {
+            @if self.may_operate { a.button.primary[is_primary] href=(link) { (label) } }
+            @else { button disabled aria-describedby="read-only" { (label) } }
+        }
+    }
+
+    fn header(&self, at: &Location) -> Markup {
+        let Self { rollout, summary, commits, .. } = self;
+        let is_rollout = at.segments().first() == Some(&"rollouts");
+        let details = html! {
+            span {
+                @if rollout.back { "Rollback to " }
+                (view::commit_in_full(&rollout.commit, commits))
+            }
+        };
+        let actions = [Action::Pause, Action::Resume, Action::Retry, Action::Unpin, Action::RollBack];
+        let controls = html! {
+            div.actions {
+                @for action in actions.into_iter().filter(|action| action.applies_to(rollout)) {
+                    (self.button(action, action.label(), &action.link(rollout)))
+                }
+                @if !self.may_operate { p #read-only .muted { "Actions need the operator role for this bundle." } }
+            }
+        };
+        let tabs = [("Rollout", "rollouts", is_rollout), ("Clusters and history", "bundles", !is_rollout)];
+        let section = if is_rollout { "Rollouts" } else { "Bundles" };
+        html! {
+            (view::item_header(section, &rollout.bundle, state::rollout(summary.state()), details, controls))
+            (view::tabs("Bundle", tabs.map(|(name, path, is_current)| (name, Location::of(path, &rollout.bundle), is_current))))
+        }
+    }
+}

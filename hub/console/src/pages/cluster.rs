@@ -1,0 +1,142 @@
+//! The Cluster page: its bundles and why each waits, and tabs for objects, the live diff, variables and history.
+
+use maud::{Markup, html};
+use proto_wire::control::{self, ExplainRequest, StatusRequest, VariableOrigin};
+use proto_wire::status::{
+    BundleDeployment, ClusterState, Filter, GetClusterMapRequest, ListBundleDeploymentsRequest, ResourceKind,
+};
+use tonic::Status;
+
+use super::{cluster_history, cluster_objects};
+use crate::client::{ALL, Client, Commits, Result, names};
+use crate::location::Location;
+use crate::page::{Page, Slot};
+use crate::view::{self, Tone, map, state};
+
+/// The value of the parameter `tab`, and the name.
+const TABS: [(&str, &str); 5] = [
+    ("", "Bundles"),
+    ("objects", "Objects"),
+    ("diff", "Live diff"),
+    ("variables", "Variables"),
+    ("history", "History"),
+];
+
+pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, name: &str) -> Result<()> {
+    page.title = name.into();
+    let filter = Filter { clusters: names(name), ..Filter::default() };
+    page.follow(filter.clone(), &[ResourceKind::Cluster, ResourceKind::BundleDeployment]);
+    let request = ListBundleDeploymentsRequest { filter: Some(filter.clone()), page_size: ALL, ..<_>::default() };
+    let deployments = client.list_bundle_deployments(request).await?.deployments;
+    let (status, map) = tokio::try_join!(
+        client.status(StatusRequest { clusters: names(name), ..<_>::default() }),
+        client.get_cluster_map(GetClusterMapRequest { filter: Some(filter), by_label: String::new() }),
+    )?;
+    let cluster = status.clusters.first().ok_or_else(|| Status::not_found(format!("cluster {name:?} not found")))?;
+    let state = map.groups.into_iter().flat_map(map::members).next().map(|(_, state)| state).unwrap_or_default();
+    page.add(Slot::Top, "header", header(cluster, state));
+    page.add(Slot::Top, "warnings", warnings(cluster, state));
+    let link =
+        |tab: &str| at.without_query().with("tab", tab).keeping(at, if tab.is_empty() { &[] } else { &["bundle"] });
+    page.add(Slot::Top, "tabs", view::tabs("Cluster", TABS.map(|(tab, name)| (name, link(tab), tab == at.get("tab")))));
+    match at.get("tab") {
+        "objects" | "diff" => cluster_objects::fill(page, client, at, &deployments).await?,
+        "variables" => page.add(Slot::Main, "variables", variables(client, name).await?),
+        "history" => cluster_history::fill(page, client, at, cluster).await?,
+        _ => {
+            let commits = client.commits(deployments.iter().map(|one| (&*one.bundle, &*one.commit)).collect()).await?;
+            page.add(Slot::Main, "bundles", bundles(cluster, &deployments, &commits));
+        }
+    }
+    Ok(())
+}
+
+fn header(cluster: &control::Cluster, state: ClusterState) -> Markup {
+    let details = html! {
+        (view::labels(&cluster.labels))
+        @if cluster.connected { span { "Connected" } }
+        @else if cluster.seen_unix_millis > 0 { span { "Last seen " (view::time(cluster.seen_unix_millis)) } }
+        @if !cluster.version.is_empty() { span { "Spoke " bdi { (cluster.version) } } }
+    };
+    view::item_header("Clusters", &cluster.cluster, state::cluster(state), details, html! {})
+}
+
+fn warnings(cluster: &control::Cluster, state: ClusterState) -> Markup {
+    let join =
+        format!("Run `drover cluster join-token --cluster {}`, and start a spoke with the token.", cluster.cluster);
+    match state {
+        _ if !cluster.hold.is_empty() => view::notice(Tone::Wait, "Changes are on hold", view::message(&cluster.hold)),
+        ClusterState::NotJoined => view::notice(Tone::Off, "No spoke has joined yet", view::message(&join)),
+        ClusterState::Offline => {
+            view::notice(Tone::Off, "The spoke is not connected", html! { "The health of its bundles is unknown." })
+        }
+        _ => html! {},
+    }
+}
+
+fn bundles(cluster: &control::Cluster, deployments: &[BundleDeployment], commits: &Commits) -> Markup {
+    let rows = html! {
+        @for one in deployments {
+            @let tab = |tab| Location::of("clusters", &one.cluster).with("tab", tab).with("bundle", &one.bundle);
+            tr data-key=(one.bundle) {
+                th scope="row" { (view::bundle_link("bundles", &one.bundle)) }
+                td { (state::deployment(one)) p.muted.nowrap { (view::timestamp(one.change_time.as_ref())) } }
+                td { (view::commit(&one.commit, commits)) }
+                td.text { (causes(one, cluster.bundles.iter().find(|known| known.bundle == one.bundle))) }
+                td.nowrap {
+                    a href=(tab("objects")) { (view::count(one.objects, "object")) } " · " a href=(tab("diff")) { "Diff" }
+                }
+            }
+        }
+    };
+    let content = if deployments.is_empty() {
+        view::empty("No bundle targets this cluster", "A bundle's `targets` select clusters by their labels.")
+    } else {
+        view::table(&["Bundle", "State", "Commit", "Details", "Inspect"], rows)
+    };
+    view::card(&view::count(deployments.len(), "bundle"), "", content)
+}
+
+/// Why a bundle is not healthy or not up to date.
+fn causes(deployment: &BundleDeployment, details: Option<&control::Bundle>) -> Markup {
+    let problems = details.map_or(&[][..], |details| &details.problems);
+    let more = details.map_or(0, |details| details.problems_more);
+    html! {
+        @for problem in problems {
+            p { @if !problem.object.is_empty() { code { (problem.object) } " " } (view::message(&problem.message)) }
+        }
+        @if more > 0 { p.muted { (view::count(more, "more problem")) } }
+        @if let Some(hold) = &deployment.hold { (view::hold(hold)) }
+        @if deployment.drifted { p { strong { "Drifted: " } "an object was changed outside Drover" } }
+        @if !deployment.up_to_date { p { a href=(Location::of("rollouts", &deployment.bundle)) { "See the rollout" } } }
+        @else if problems.is_empty() && deployment.hold.is_none() && !deployment.drifted { span.muted { "Up to date" } }
+    }
+}
+
+async fn variables(client: &Client, cluster: &str) -> Result<Markup> {
+    let variables = client.explain(ExplainRequest { cluster: cluster.into(), ..<_>::default() }).await?.variables;
+    let row = |one: &VariableOrigin| {
+        html! {
+            tr {
+                th scope="row" { code.plain { (one.name) } }
+                td.text { @if one.missing { (state::badge(Tone::Bad, "alert", "Not set")) } @else { code { (one.value) } } }
+                td { (view::bundle_link("bundles", &one.bundle)) }
+                td.text {
+                    p { (one.origin) " " (view::file_and_line(&one.file, one.line)) }
+                    @for lower in &one.overridden {
+                        p.muted {
+                            "overrides " code { (lower.value) } " from " (lower.origin) " "
+                            (view::file_and_line(&lower.file, lower.line))
+                        }
+                    }
+                }
+            }
+        }
+    };
+    let content = if variables.is_empty() {
+        view::empty("No variables", "The bundles of this cluster declare none.")
+    } else {
+        view::table(&["Variable", "Value", "Bundle", "Set by"], html! { @for one in &variables { (row(one)) } })
+    };
+    Ok(view::card("Variables", "As of the head commit", content))
+}

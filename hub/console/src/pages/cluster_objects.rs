@@ -1,0 +1,95 @@
+//! The tabs of the Cluster page that ask the spoke about one bundle: its objects and its live diff.
+
+use maud::{Markup, html};
+use proto_wire::control::object_diff::Kind;
+use proto_wire::control::{DiffRequest, DiffResponse, ObjectDiff};
+use proto_wire::status::{BundleDeployment, ListObjectsRequest, ListObjectsResponse};
+use tonic::{Code, Status};
+
+use crate::client::{Client, ROWS, Result};
+use crate::location::Location;
+use crate::page::{Page, Slot};
+use crate::view::state::{self, badge};
+use crate::view::{self, Tone, changes, count};
+
+/// Without the parameter `bundle`, it shows the worst deployment.
+pub(super) async fn fill(page: &mut Page, client: &Client, at: &Location, all: &[BundleDeployment]) -> Result<()> {
+    let Some(shown) = all.iter().find(|one| [&*one.bundle, ""].contains(&at.get("bundle"))) else {
+        page.add(Slot::Main, "objects", view::card("Objects", "", view::empty("No such bundle in this cluster", "")));
+        return Ok(());
+    };
+    let (cluster, bundle) = (shown.cluster.clone(), shown.bundle.clone());
+    let mut options: Vec<_> = all.iter().map(|one| (&*one.bundle, &*one.bundle)).collect();
+    options.sort_unstable();
+    let chooser = view::filters(at, &["tab"], view::select_field("bundle", "Bundle", &bundle, &options));
+    let at = &at.clone().with("bundle", &bundle);
+    let card = if at.get("tab") == "diff" {
+        // A diff makes the spoke dry-run every object, so it is repeated only when the deployment changes.
+        let load = async { Ok((client.diff(DiffRequest { cluster, bundle }).await?, view::now_millis())) };
+        let content = client.cached("diff", format!("{shown:?}"), load).await.map(|found| diff(&found.0, found.1, at));
+        view::card("Live objects compared with the desired state", chooser, or_explanation(content)?)
+    } else {
+        let request = ListObjectsRequest { cluster, bundle, page_size: ROWS, page_token: at.get("page").into() };
+        let content = client.list_objects(request).await.map(|found| objects(&found, at));
+        view::card("Objects", chooser, or_explanation(content)?)
+    };
+    page.add(Slot::Main, "objects", card);
+    Ok(())
+}
+
+/// A spoke that does not answer is no reason to call the rest of the page stale.
+fn or_explanation(content: Result<Markup>) -> Result<Markup> {
+    content.or_else(|error: Status| match error.code() {
+        Code::Unauthenticated | Code::PermissionDenied | Code::InvalidArgument => Err(error),
+        _ => Ok(view::empty("The spoke cannot answer", error.message())),
+    })
+}
+
+fn objects(found: &ListObjectsResponse, at: &Location) -> Markup {
+    let rows = html! {
+        @for object in &found.objects {
+            tr {
+                th scope="row" { span.name { (object.name) } }
+                td { (state::health(object.health())) }
+                td { (object.kind) @if !object.group.is_empty() { span.muted { "." (object.group) } } }
+                td data-label="Namespace" { (object.namespace) }
+                td.text { (view::message(&object.message)) }
+            }
+        }
+    };
+    html! {
+        @if found.objects.is_empty() { (view::empty("No objects", "")) }
+        @else { (view::table(&["Name", "Health", "Kind", "Namespace", "Details"], rows)) }
+        (view::pager(at, &found.next_page_token))
+    }
+}
+
+fn diff(found: &DiffResponse, unix_millis: u64, at: &Location) -> Markup {
+    html! {
+        @if found.objects.is_empty() { (view::empty("No differences", "")) }
+        @else { p.object.muted { "Lines with − are live, and lines with + are desired." } }
+        @for object in &found.objects { (object_diff(object)) }
+        p.more {
+            "Matching: " (count(found.same, "object")) ". "
+            @if found.unseen > 0 { "Not compared because of a limit: " (count(found.unseen, "object")) ". " }
+            "Compared " (view::time(unix_millis)) ". " a href=(at) { "Compare again" }
+        }
+    }
+}
+
+fn object_diff(object: &ObjectDiff) -> Markup {
+    let kind = match object.kind() {
+        Kind::Missing => badge(Tone::Good, "added", "Would be created"),
+        Kind::Unwanted => badge(Tone::Bad, "removed", "Would be deleted"),
+        Kind::Fields => badge(Tone::Busy, "changed", "Would be updated"),
+        Kind::Unknown | Kind::Unspecified => badge(Tone::Off, "pending", "Not compared"),
+    };
+    html! {
+        div.object {
+            p { (kind) " " code.plain { (object.object) } }
+            @if !object.message.is_empty() { p { (view::message(&object.message)) } }
+            @for field in &object.fields { (changes::field(&field.pointer, field.live.as_deref(), field.bound.as_deref())) }
+            @if object.fields_more > 0 { p.muted { (count(object.fields_more, "more field")) } }
+        }
+    }
+}

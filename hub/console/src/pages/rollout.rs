@@ -1,0 +1,135 @@
+//! The Rollout page: the waves, the clusters that fail or wait, and what the rollout changes.
+
+use maud::{Markup, html};
+use proto_wire::control::{Rollout, Trouble};
+use proto_wire::status::{Filter, Hold, HoldKind, ListBundleDeploymentsRequest, ListEventsRequest, RolloutState};
+use proto_wire::unix_millis;
+
+use super::bundle_header::Overview;
+use super::pipeline;
+use crate::actions;
+use crate::client::{ALL, Client, Result, names, of_bundle};
+use crate::location::Location;
+use crate::page::{Page, Slot};
+use crate::view::state::{self, badge};
+use crate::view::{self, Tone, changes, count, events};
+
+/// The clusters that wait for one kind of reason.
+struct Waiting {
+    clusters: u32,
+    /// The one whose hold ends first, and its hold.
+    example: (String, Hold),
+}
+
+pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle: &str) -> Result<()> {
+    let overview = Overview::start(page, client, at, bundle).await?;
+    let (waiting, events) = tokio::try_join!(
+        waiting(client, &overview),
+        client.list_events(ListEventsRequest { bundles: names(bundle), page_size: 8, ..<_>::default() }),
+    )?;
+    let window = waiting.iter().map(|one| &one.example.1).find(|hold| hold.kind() == HoldKind::Window);
+    page.add(Slot::Top, "notices", notices(&overview));
+    page.add(Slot::Top, "waves", pipeline::waves(&overview, window.and_then(|hold| hold.end_time.as_ref())));
+    page.add(Slot::Main, "troubles", troubles(&overview.rollout));
+    let found = actions::changes(client, &overview.rollout, None).await?;
+    page.add(Slot::Main, "changes", changes::changes("What changes", &found));
+    page.add(Slot::Side, "waiting", waiting_card(bundle, &waiting));
+    let all = Location::of("audit", "").with("bundle", bundle).with("kind", "all");
+    page.add(Slot::Side, "events", events::activity("Activity", &events.events, &all));
+    Ok(())
+}
+
+fn notices(overview: &Overview) -> Markup {
+    let Overview { rollout, summary, .. } = overview;
+    let badge = state::rollout(summary.state());
+    let is_stopped =
+        !matches!(summary.state(), RolloutState::Running | RolloutState::AwaitingApproval | RolloutState::Succeeded);
+    let guarded = overview.held_by(HoldKind::Guard);
+    html! {
+        @if guarded > 0 {
+            (view::notice(Tone::Wait, &format!("The deletion guard is blocking {}", count(guarded, "cluster")), html! {
+                a href={ (Location::of("bundles", &rollout.bundle)) "#deletions" } { "Review the deletions" }
+            }))
+        }
+        @if is_stopped && !(guarded > 0 && summary.message.starts_with("the deletion guard")) {
+            (view::notice(badge.tone, badge.name, view::message(&summary.message)))
+        }
+        @if rollout.impaired {
+            (view::notice(Tone::Wait, "No new updates are starting", html! {
+                "Many clusters stopped reporting at once, and the hub may be the cause. If it is healthy, resume."
+            }))
+        }
+        @if let Some(said) = &rollout.expedited {
+            (view::notice(Tone::Busy, "Soak times, windows and budgets are ignored", html! {
+                "Expedited " (view::attribution(said))
+            }))
+        }
+        @if rollout.next && !rollout.back {
+            (view::notice(Tone::Busy, "A newer change is queued behind this rollout", view::message(&format!(
+                "To start it now, run `drover rollout supersede {}`.", rollout.bundle
+            ))))
+        }
+    }
+}
+
+fn troubles(rollout: &Rollout) -> Markup {
+    let mut all: Vec<(&str, &Trouble)> =
+        rollout.waves.iter().flat_map(|wave| wave.troubles.iter().map(|one| (&*wave.title, one))).collect();
+    all.sort_by_key(|(_, one)| !one.failed);
+    let shown = all.len().min(proto_model::limits::CONSOLE_ROWS_MAX);
+    let more = rollout.waves.iter().map(|wave| wave.troubles_more).sum::<u64>() + (all.len() - shown) as u64;
+    let rows = html! {
+        @for (wave, one) in all.iter().take(shown) {
+            tr data-key=(one.cluster) {
+                th scope="row" { (view::cluster_link(&one.cluster)) }
+                td {
+                    @if one.failed { (badge(Tone::Bad, "failing", "Failed")) }
+                    @else if one.awaited { (badge(Tone::Off, "offline", "Offline")) }
+                    @else { (badge(Tone::Busy, "progressing", "Updating")) }
+                }
+                td.nowrap data-label="Wave" { (wave) }
+                td.text { (view::message(&one.message)) }
+            }
+        }
+    };
+    let content = html! {
+        (view::table(&["Cluster", "State", "Wave", "Details"], rows))
+        @if more > 0 { p.more { (count(more, "more cluster")) } }
+    };
+    let list = html! { a href=(Location::of("clusters", "").with("bundle", &rollout.bundle)) { "All clusters" } };
+    html! { @if shown > 0 { (view::card("Failed and updating clusters", list, content)) } }
+}
+
+async fn waiting(client: &Client, overview: &Overview) -> Result<Vec<Waiting>> {
+    let mut all = Vec::new();
+    for held in &overview.counts.holds {
+        let filter = Filter { holds: vec![held.kind], ..of_bundle(&overview.rollout.bundle) };
+        // Each cluster has a window of its own. Other holds of one kind differ little.
+        let page_size = if held.kind() == HoldKind::Window { ALL } else { 1 };
+        let request = ListBundleDeploymentsRequest { filter: Some(filter), page_size, ..<_>::default() };
+        let found = client.list_bundle_deployments(request).await?.deployments.into_iter();
+        let holds = found.filter_map(|one| Some((one.cluster, one.hold?)));
+        let example = holds.min_by_key(|(_, hold)| hold.end_time.as_ref().map_or(u64::MAX, unix_millis));
+        all.extend(example.map(|example| Waiting { clusters: held.deployments, example }));
+    }
+    Ok(all)
+}
+
+fn waiting_card(bundle: &str, waiting: &[Waiting]) -> Markup {
+    let content = html! {
+        ul.entries {
+            @for Waiting { clusters, example: (cluster, hold) } in waiting {
+                li data-key=(hold.kind) { div {
+                    p.spread {
+                        strong { (state::hold(hold.kind())) }
+                        a href={ (Location::of("bundles", bundle).with("hold", &hold.kind.to_string())) "#deployments" } {
+                            (count(*clusters, "cluster"))
+                        }
+                    }
+                    p.muted { (view::cluster_link(cluster)) ": " (view::message(&hold.message)) }
+                } }
+            }
+        }
+    };
+    html! { @if !waiting.is_empty() { (view::card("Why clusters wait", "", content)) } }
+}

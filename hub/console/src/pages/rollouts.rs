@@ -1,0 +1,64 @@
+//! The list of rollouts, worst first.
+
+use maud::html;
+use proto_wire::status::{ListRolloutsRequest, ResourceKind, RolloutState};
+
+use super::filter;
+use crate::client::{Client, ROWS, Result};
+use crate::location::Location;
+use crate::page::{Page, Slot};
+use crate::view::{self, state};
+
+/// Each state with its value in a URL.
+const STATES: [(RolloutState, &str); 9] = [
+    (RolloutState::Failed, "failed"),
+    (RolloutState::RolledBack, "rolled-back"),
+    (RolloutState::Aborted, "aborted"),
+    (RolloutState::Blocked, "blocked"),
+    (RolloutState::Paused, "paused"),
+    (RolloutState::AwaitingApproval, "awaiting-approval"),
+    (RolloutState::Incomplete, "incomplete"),
+    (RolloutState::Running, "running"),
+    (RolloutState::Succeeded, "succeeded"),
+];
+
+pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
+    page.title = "Rollouts".into();
+    page.follow(filter(at), &[ResourceKind::Rollout]);
+    let options = STATES.iter().map(|(state, value)| (*value, state::rollout(*state).name));
+    let fields = html! {
+        (view::text_field(at, "selector", "Label selector", "region=eu,tier!=dev"))
+        (view::select_field("state", "State", at.get("state"), &[("", "Any state")].into_iter().chain(options).collect::<Vec<_>>()))
+    };
+    let subtitle = "The current rollout of each bundle, worst first";
+    page.add(Slot::Top, "header", view::header("Rollouts", subtitle, view::filters(at, &[], fields)));
+    let states = STATES.iter().filter(|(_, value)| *value == at.get("state")).map(|(state, _)| i32::from(*state));
+    let request = ListRolloutsRequest {
+        selector: at.get("selector").into(),
+        states: states.collect(),
+        page_size: ROWS,
+        page_token: at.get("page").into(),
+        ..<_>::default()
+    };
+    let found = client.list_rollouts(request).await?;
+    let commits = client.commits(found.rollouts.iter().map(|one| (&*one.bundle, &*one.commit)).collect()).await?;
+    let rows = html! {
+        @for one in &found.rollouts {
+            tr data-key=(one.bundle) {
+                th scope="row" { (view::bundle_link("rollouts", &one.bundle)) }
+                td { (state::rollout(one.state())) }
+                td { (view::progress(one.clusters, one.healthy_clusters, one.failed_clusters)) }
+                td { (view::commit(&one.commit, &commits)) p.muted { (view::timestamp(one.start_time.as_ref())) } }
+                td.text { (view::message(&one.message)) }
+            }
+        }
+    };
+    let content = html! {
+        @if !found.rollouts.is_empty() { (view::table(&["Bundle", "State", "Healthy clusters", "Commit", "Details"], rows)) }
+        @else if at.parameters().next().is_some() { (view::empty("No rollout matches", "Change or clear the filters.")) }
+        @else { (view::empty("No rollouts yet", "A rollout starts when a commit adds or changes a bundle.")) }
+        (view::pager(at, &found.next_page_token))
+    };
+    page.add(Slot::Main, "rollouts", view::card(&view::count(found.total_size, "rollout"), "", content));
+    Ok(())
+}

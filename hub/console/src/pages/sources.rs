@@ -1,0 +1,67 @@
+//! The Sources page: each Git repository with its head, and its defects by file and line.
+
+use maud::{Markup, html};
+use proto_wire::control::get_request::What;
+use proto_wire::control::{GetSources, Source};
+
+use crate::client::{Client, Commits, Result};
+use crate::page::{Page, Slot};
+use crate::view::state::{Badge, badge};
+use crate::view::{self, Tone, count};
+
+pub(crate) async fn fill(page: &mut Page, client: &Client) -> Result<()> {
+    page.title = "Sources".into();
+    page.add(Slot::Top, "header", view::header("Sources", "The Git repositories that the hub follows", ""));
+    let mut sources = client.get(What::Sources(GetSources {})).await?.sources;
+    sources.sort_by_key(|source| state(source).tone == Tone::Good);
+    let commits = client.commits(sources.iter().map(|one| (&*one.source, &*one.commit)).collect()).await?;
+    let content = html! {
+        @if sources.is_empty() { div.card { (view::empty("No sources yet", "The hub has not read its root source.")) } }
+        @for one in &sources { (source(one, &commits)) }
+    };
+    page.add(Slot::Main, "sources", content);
+    Ok(())
+}
+
+fn state(source: &Source) -> Badge {
+    match source {
+        _ if !source.error.is_empty() => badge(Tone::Bad, "failing", "Fetch failed"),
+        _ if source.defects.iter().any(|defect| !defect.note) => badge(Tone::Bad, "alert", "Has errors"),
+        _ if !source.rewind_commit.is_empty() => badge(Tone::Wait, "waiting", "Awaiting approval"),
+        _ if source.commit.is_empty() => badge(Tone::Busy, "progressing", "Fetching"),
+        _ => badge(Tone::Good, "healthy", "Ready"),
+    }
+}
+
+fn source(source: &Source, commits: &Commits) -> Markup {
+    let rows = html! {
+        @for defect in &source.defects {
+            tr {
+                th scope="row" { (view::file_and_line(&defect.file, defect.line)) }
+                td { @if defect.note { (badge(Tone::Off, "absent", "Note")) } @else { (badge(Tone::Bad, "failing", "Error")) } }
+                td.text { (view::message(&defect.message)) }
+                td { @if !defect.bundle.is_empty() { (view::bundle_link("bundles", &defect.bundle)) } }
+            }
+        }
+    };
+    let approve = format!(
+        "The new head does not descend from the accepted one. Review it, then run `drover source approve {} --head {}`.",
+        source.source, source.rewind_commit
+    );
+    // Whole minutes, so that each poll of a repository does not update the page.
+    let fetched = source.fetched_unix_millis / 60_000 * 60_000;
+    let content = html! {
+        dl.properties {
+            dt { "Repository" } dd { code.plain { (source.url) } }
+            dt { "Ref" } dd { code.plain { (source.r#ref) } }
+            @if !source.path.is_empty() { dt { "Path" } dd { code.plain { (source.path) } } }
+            dt { "Head" } dd { (view::commit_in_full(&source.commit, commits)) }
+            @if fetched > 0 { dt { "Last fetched" } dd data-precision="minute" { (view::time(fetched)) } }
+        }
+        @if !source.error.is_empty() { (view::notice(Tone::Bad, "The last fetch failed", view::message(&source.error))) }
+        @if !source.rewind_commit.is_empty() { (view::notice(Tone::Wait, "History was rewritten", view::message(&approve))) }
+        @if !source.defects.is_empty() { (view::table(&["File", "Severity", "Message", "Bundle"], rows)) }
+        @if source.defects_more > 0 { p.more { (count(source.defects_more, "more defect")) } }
+    };
+    html! { div id={ "source-" (source.source) } { (view::card(&source.source, state(source), content)) } }
+}

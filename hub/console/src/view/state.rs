@@ -1,0 +1,146 @@
+//! The name, icon and colour of every state.
+
+use maud::{Markup, Render, html};
+use proto_wire::status::{BundleDeployment, ClusterState, Health, HoldKind, RolloutState, SyncState};
+
+use super::icons::icon;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tone {
+    Good,
+    Busy,
+    Wait,
+    Bad,
+    Off,
+}
+
+impl Tone {
+    pub(crate) fn class(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Busy => "busy",
+            Self::Wait => "wait",
+            Self::Bad => "bad",
+            Self::Off => "off",
+        }
+    }
+}
+
+/// A state, rendered as its icon and its name.
+#[derive(Clone, Copy)]
+pub(crate) struct Badge {
+    pub(crate) tone: Tone,
+    pub(crate) icon: &'static str,
+    pub(crate) name: &'static str,
+}
+
+pub(crate) const fn badge(tone: Tone, icon: &'static str, name: &'static str) -> Badge {
+    Badge { tone, icon, name }
+}
+
+impl Render for Badge {
+    fn render(&self) -> Markup {
+        html! { span class={ "badge " (self.tone.class()) } { (icon(self.icon)) (self.name) } }
+    }
+}
+
+/// Worst first, each with its value in a URL.
+pub(crate) const CLUSTER_STATES: [(ClusterState, &str); 6] = [
+    (ClusterState::Failing, "failing"),
+    (ClusterState::Offline, "offline"),
+    (ClusterState::Progressing, "progressing"),
+    (ClusterState::Waiting, "waiting"),
+    (ClusterState::NotJoined, "not-joined"),
+    (ClusterState::Healthy, "healthy"),
+];
+
+const UNKNOWN: Badge = badge(Tone::Off, "pending", "Unknown");
+
+pub(crate) fn cluster(state: ClusterState) -> Badge {
+    match state {
+        ClusterState::Failing => badge(Tone::Bad, "failing", "Failing"),
+        ClusterState::Offline => badge(Tone::Off, "offline", "Offline"),
+        ClusterState::Progressing => badge(Tone::Busy, "progressing", "Progressing"),
+        ClusterState::Waiting => badge(Tone::Wait, "waiting", "Waiting"),
+        ClusterState::NotJoined => badge(Tone::Off, "absent", "Not joined"),
+        ClusterState::Healthy => badge(Tone::Good, "healthy", "Healthy"),
+        ClusterState::Unspecified => UNKNOWN,
+    }
+}
+
+pub(crate) fn health(health: Health) -> Badge {
+    match health {
+        Health::Healthy => badge(Tone::Good, "healthy", "Healthy"),
+        Health::Progressing => badge(Tone::Busy, "progressing", "Progressing"),
+        Health::Degraded => badge(Tone::Bad, "failing", "Degraded"),
+        Health::Unknown | Health::Unspecified => UNKNOWN,
+    }
+}
+
+/// Sync state and health in one: health matters once the bundle is applied, or if it is bad.
+pub(crate) fn deployment(deployment: &BundleDeployment) -> Badge {
+    match (deployment.sync(), deployment.health()) {
+        (SyncState::Failed, _) => badge(Tone::Bad, "failing", "Apply failed"),
+        (SyncState::Applied | SyncState::Unspecified, known) | (_, known @ Health::Degraded) => health(known),
+        (SyncState::Applying, _) => badge(Tone::Busy, "progressing", "Applying"),
+        (SyncState::Removing, _) => badge(Tone::Busy, "progressing", "Removing"),
+        (SyncState::Waiting, _) => badge(Tone::Wait, "waiting", "Waiting"),
+        (SyncState::Pending, _) => badge(Tone::Off, "pending", "Pending"),
+    }
+}
+
+pub(crate) fn rollout(state: RolloutState) -> Badge {
+    match state {
+        RolloutState::Running => badge(Tone::Busy, "progressing", "Running"),
+        RolloutState::AwaitingApproval => badge(Tone::Wait, "waiting", "Awaiting approval"),
+        RolloutState::Paused => badge(Tone::Wait, "paused", "Paused"),
+        RolloutState::Failed => badge(Tone::Bad, "failing", "Failed"),
+        RolloutState::Aborted => badge(Tone::Bad, "offline", "Aborted"),
+        RolloutState::RolledBack => badge(Tone::Wait, "undo", "Rolled back"),
+        RolloutState::Blocked => badge(Tone::Wait, "alert", "Blocked"),
+        RolloutState::Incomplete => badge(Tone::Off, "pending", "Incomplete"),
+        RolloutState::Succeeded => badge(Tone::Good, "healthy", "Succeeded"),
+        RolloutState::Unspecified => UNKNOWN,
+    }
+}
+
+/// For the states of `control.Wave`.
+pub(crate) fn wave(state: &str) -> Badge {
+    match state {
+        "later" => badge(Tone::Off, "pending", "Pending"),
+        "approval" => rollout(RolloutState::AwaitingApproval),
+        "under way" => rollout(RolloutState::Running),
+        "soaks" => badge(Tone::Busy, "clock", "Soaking"),
+        "stopped" => badge(Tone::Bad, "paused", "Stopped"),
+        "done" => badge(Tone::Good, "healthy", "Done"),
+        _ => UNKNOWN,
+    }
+}
+
+/// For the states of `control.PastRollout`.
+pub(crate) fn past_rollout(state: &str) -> Badge {
+    match state {
+        "running" => rollout(RolloutState::Running),
+        "failed" => rollout(RolloutState::Failed),
+        "paused" => rollout(RolloutState::Paused),
+        "aborted" => rollout(RolloutState::Aborted),
+        "done" => wave("done"),
+        "superseded" => badge(Tone::Off, "absent", "Superseded"),
+        _ => UNKNOWN,
+    }
+}
+
+pub(crate) fn hold(kind: HoldKind) -> String {
+    match kind {
+        HoldKind::Guard => "Deletion guard".into(),
+        HoldKind::Defect => "Error in Git".into(),
+        HoldKind::Wave => "Later wave".into(),
+        HoldKind::Slot => "Concurrency limit".into(),
+        HoldKind::Window => "Maintenance window".into(),
+        HoldKind::Failed => "Failed wave".into(),
+        _ => {
+            let words = kind.as_str_name().trim_start_matches("HOLD_KIND_").replace('_', " ");
+            words.chars().take(1).chain(words.to_lowercase().chars().skip(1)).collect()
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Formats numbers, times, commits, names and the hub's messages.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use maud::{Markup, html};
+use proto_wire::control::Said;
+use proto_wire::{Timestamp, unix_millis};
+
+use crate::client::Commits;
+use crate::location::Location;
+
+/// The digits of a commit id that the CLI shows.
+const COMMIT_DIGITS: usize = 8;
+
+pub(crate) fn now_millis() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
+}
+
+/// With thousands separators.
+pub(crate) fn number(value: impl TryInto<u64>) -> String {
+    let mut text = value.try_into().unwrap_or(0).to_string();
+    (1..text.len()).rev().skip(2).step_by(3).for_each(|at| text.insert(at, ','));
+    text
+}
+
+/// Such as "1 cluster" or "1,200 clusters".
+pub(crate) fn count(value: impl TryInto<u64>, noun: &str) -> String {
+    let value: u64 = value.try_into().unwrap_or(0);
+    format!("{} {noun}{}", number(value), if value == 1 { "" } else { "s" })
+}
+
+/// The script replaces the text with the time from now. 0 is unknown.
+pub(crate) fn time(unix_millis: u64) -> Markup {
+    let utc = proto_model::time::utc(unix_millis);
+    html! { @if unix_millis > 0 { time datetime=(utc) { (utc) } } }
+}
+
+pub(crate) fn timestamp(value: Option<&Timestamp>) -> Markup {
+    time(value.map_or(0, unix_millis))
+}
+
+/// A message of the hub, which puts commands between backticks.
+pub(crate) fn message(text: &str) -> Markup {
+    let is_balanced = text.matches('`').count().is_multiple_of(2);
+    html! {
+        @if is_balanced {
+            @for (at, part) in text.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } }
+        } @else { (text) }
+    }
+}
+
+pub(crate) fn short(id: &str) -> &str {
+    id.get(..COMMIT_DIGITS).unwrap_or(id)
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub(crate) fn commit_id(id: &str) -> Markup {
+    html! { @if id.is_empty() { span.muted { "–" } } @else { code.commit title=(id) { (short(id)) } } }
+}
+
+/// A commit's id and subject, on one line.
+pub(crate) fn commit(id: &str, commits: &Commits) -> Markup {
+    html! {
+        span.commit-line {
+            (commit_id(id))
+            @if let Some(known) = commits.get(id) { " " bdi.subject title=(known.subject) { (known.subject) } }
+        }
+    }
+}
+
+/// A commit's id, subject, author and time.
+pub(crate) fn commit_in_full(id: &str, commits: &Commits) -> Markup {
+    html! {
+        (commit_id(id))
+        @if let Some(known) = commits.get(id) {
+            " " bdi.subject { (known.subject) } " "
+            span.muted { "by " bdi { (known.author) } ", " (timestamp(known.time.as_ref())) }
+        }
+    }
+}
+
+pub(crate) fn attribution(said: &Said) -> Markup {
+    html! { "by " bdi { (said.who) } @if !said.why.is_empty() { ": " q { (said.why) } } }
+}
+
+pub(crate) fn cluster_link(name: &str) -> Markup {
+    html! { a.name href=(Location::of("clusters", name)) { (name) } }
+}
+
+/// Links to a bundle's page in a section, `bundles` or `rollouts`.
+pub(crate) fn bundle_link(section: &str, name: &str) -> Markup {
+    html! { a.name href=(Location::of(section, name)) { (name) } }
+}
+
+/// Such as "a, b and 12 more".
+pub(crate) fn some_clusters(examples: &[String], total: impl TryInto<usize>) -> Markup {
+    let more = total.try_into().unwrap_or(0).saturating_sub(examples.len());
+    html! {
+        @for (at, name) in examples.iter().enumerate() { @if at > 0 { ", " } (cluster_link(name)) }
+        @if more > 0 { " and " (number(more)) " more" }
+    }
+}
+
+/// A place in a source. Line 0 is the whole file.
+pub(crate) fn file_and_line(file: &str, line: u32) -> Markup {
+    html! { @if !file.is_empty() { code.file { (file) @if line > 0 { ":" (line) } } } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_have_separators() {
+        assert_eq!([0, 999, 1_000, 200_000, 1_234_567].map(number), ["0", "999", "1,000", "200,000", "1,234,567"]);
+    }
+
+    #[test]
+    fn messages_stay_text() {
+        assert_eq!(message("<b> run `a <i>`").0, "&lt;b&gt; run <code>a &lt;i&gt;</code>");
+        assert_eq!(message("one ` only").0, "one ` only");
+    }
+}

@@ -1,0 +1,61 @@
+//! One state per selected cluster, for views that show the whole fleet at once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use super::tables::Facet;
+use super::{ClusterRow, ConnectionState, Selection, Severity};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterState {
+    Failing,
+    Offline,
+    Progressing,
+    /// Healthy, but held, drifted or not up to date.
+    Waiting,
+    NotJoined,
+    Healthy,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct LabelKey<'a> {
+    pub key: &'a str,
+    /// The number of distinct values.
+    pub values: u64,
+    pub clusters: u64,
+}
+
+impl<'a> Selection<'a> {
+    /// The clusters in name order. Only their selected deployments count towards their state.
+    pub fn cluster_states(&self) -> impl Iterator<Item = (&'a ClusterRow, ClusterState)> + use<'a> {
+        let severities = Severity::ALL.map(|severity| (severity, self.clusters_with(&Facet::Severity(severity))));
+        self.in_name_order(self.clusters.clone(), Bound::Unbounded).map(move |(number, row)| {
+            let worst = severities.iter().find(|(_, members)| members.contains(number)).map(|(severity, _)| *severity);
+            let state = match (row.connection, worst) {
+                (ConnectionState::NotJoined, _) => ClusterState::NotJoined,
+                (ConnectionState::Offline, _) => ClusterState::Offline,
+                (_, Some(Severity::Degraded)) => ClusterState::Failing,
+                (_, Some(Severity::Unknown | Severity::Progressing)) => ClusterState::Progressing,
+                (_, Some(Severity::Behind)) => ClusterState::Waiting,
+                _ if row.hold.is_some() => ClusterState::Waiting,
+                _ => ClusterState::Healthy,
+            };
+            (row, state)
+        })
+    }
+
+    /// The label keys of the selected clusters, sorted.
+    #[must_use]
+    pub fn label_keys(&self) -> Vec<LabelKey<'a>> {
+        let mut keys: BTreeMap<&str, (BTreeSet<&str>, u64)> = BTreeMap::new();
+        let index = self.index;
+        let rows = self.clusters.iter().filter_map(|number| index.clusters.rows.get(&number));
+        for (key, value) in rows.flat_map(|row| &row.labels) {
+            let (values, clusters) = keys.entry(key).or_default();
+            values.insert(value);
+            *clusters += 1;
+        }
+        let keys = keys.into_iter();
+        keys.map(|(key, (values, clusters))| LabelKey { key, values: values.len() as u64, clusters }).collect()
+    }
+}

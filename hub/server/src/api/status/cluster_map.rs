@@ -1,0 +1,35 @@
+//! Builds the response of `GetClusterMap`.
+
+use std::collections::BTreeMap;
+
+use hub_core::status::index::{ClusterState, Selection};
+use proto_wire::status as wire;
+
+use super::fleet_wire::count;
+
+pub(super) fn response(selection: &Selection<'_>, by_label: &str) -> wire::GetClusterMapResponse {
+    let mut groups: BTreeMap<&str, wire::ClusterGroup> = BTreeMap::new();
+    for (row, state) in selection.cluster_states() {
+        let value = row.labels.get(by_label).map_or("", String::as_str);
+        let group = groups.entry(value).or_insert_with(|| wire::ClusterGroup { name: value.into(), ..<_>::default() });
+        group.clusters.push(row.name.to_string());
+        group.push_states(to_wire(state));
+    }
+    let labels = selection.label_keys().into_iter().map(|label| wire::LabelKey {
+        key: label.key.to_owned(),
+        values: count(label.values),
+        clusters: count(label.clusters),
+    });
+    wire::GetClusterMapResponse { groups: groups.into_values().collect(), labels: labels.collect() }
+}
+
+fn to_wire(state: ClusterState) -> wire::ClusterState {
+    match state {
+        ClusterState::Failing => wire::ClusterState::Failing,
+        ClusterState::Offline => wire::ClusterState::Offline,
+        ClusterState::Progressing => wire::ClusterState::Progressing,
+        ClusterState::Waiting => wire::ClusterState::Waiting,
+        ClusterState::NotJoined => wire::ClusterState::NotJoined,
+        ClusterState::Healthy => wire::ClusterState::Healthy,
+    }
+}

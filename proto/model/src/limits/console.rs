@@ -1,0 +1,39 @@
+//! Limits of the web console and of the queries that it relies on.
+
+/// Commits per source whose author and subject the hub keeps.
+pub const COMMIT_NOTES_MAX: usize = 100;
+pub const EVENT_SEARCH_BYTES_MAX: usize = 256;
+
+/// Distinct sets of changes that are listed for one rollout.
+pub const CHANGE_SETS_MAX: usize = 10;
+pub const CHANGED_OBJECTS_MAX: usize = 100;
+pub const CHANGED_FIELDS_MAX: usize = 50;
+pub const CHANGED_VARIABLES_MAX: usize = 50;
+/// One value of a changed field.
+pub const CHANGED_VALUE_BYTES_MAX: usize = 2 * 1024;
+/// All paths and values in one response.
+pub const CHANGES_TEXT_BYTES_MAX: usize = 512 * 1024;
+/// Manifests that are read to answer one request.
+pub const CHANGES_READ_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Rows in one page of a table.
+pub const CONSOLE_ROWS_MAX: usize = 50;
+/// The heat map shows named tiles up to this number of clusters, and small cells beyond it.
+pub const CONSOLE_MAP_TILES_MAX: usize = 96;
+/// Groups of the heat map. The clusters of further label values share the last one.
+pub const CONSOLE_MAP_GROUPS_MAX: usize = 60;
+/// Steps back in a cluster's history per page.
+pub const CONSOLE_HISTORY_STEPS_MAX: usize = 15;
+/// One API response. The heat map of 100,000 clusters with the longest names takes 7 MiB.
+pub const CONSOLE_RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// How long a page waits for the API.
+pub const CONSOLE_PAGE_SECS_MAX: u64 = 30;
+/// The pause between two renderings of a live page. It grows with the duration of the last one.
+pub const CONSOLE_LIVE_PAUSE_MILLIS_MIN: u64 = 250;
+/// How often a live page is rendered if no watch covers its content.
+pub const CONSOLE_LIVE_POLL_MILLIS: u64 = 700;
+/// How often any live page is rendered and sends a message, which tells the browser that it is current.
+pub const CONSOLE_LIVE_IDLE_SECS: u64 = 5;
+/// Live pages per replica. Each holds at most one watch, which leaves watches for other clients.
+pub const CONSOLE_LIVE_STREAMS_MAX: usize = 192;
+const _: () = assert!(CONSOLE_LIVE_STREAMS_MAX < super::STATUS_WATCHES_MAX);
