@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -30,6 +31,7 @@ use tonic::service::interceptor::InterceptedService;
 use tracing::{info, warn};
 
 use crate::api::status::{FleetQueries, HistoryQueries, ObjectQueries, RolloutQueries, StatusService};
+use crate::api::web::{WebBackend, WebListener, WebServer};
 use crate::api::{self, ControlService, EnrollService, LiveDiffs, PeerService, SyncService, WebhookServer, auth};
 use crate::args::Run;
 use crate::identity::{Authority, Identity, hosts};
@@ -87,6 +89,7 @@ pub struct Running {
     address: SocketAddr,
     metrics_address: Option<SocketAddr>,
     hooks_address: Option<SocketAddr>,
+    web: Option<WebServer>,
     hub: Hub,
     stop: watch::Sender<bool>,
     acceptor: JoinHandle<()>,
@@ -107,6 +110,10 @@ impl Running {
 
     pub fn hooks_address(&self) -> Option<SocketAddr> {
         self.hooks_address
+    }
+
+    pub fn web(&self) -> Option<&WebServer> {
+        self.web.as_ref()
     }
 
     pub fn hub_id(&self) -> &str {
@@ -142,6 +149,9 @@ impl Running {
         if !self.acceptor.is_finished() {
             let _ = self.acceptor.await;
         }
+        if let Some(web) = self.web {
+            let _ = web.task.await;
+        }
         for task in &self.tasks {
             task.abort();
         }
@@ -157,6 +167,7 @@ pub async fn start(args: Run) -> anyhow::Result<Running> {
 
 /// Like [`start`], with a custom fetcher, for programs whose `main` is not that of `drover-hub`.
 pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> {
+    args.web.check()?;
     let fetcher = fetcher.private(&args.dir);
     let dir = DataDir::new(&args.dir);
     let (lock, identity, store) = spawn_blocking({
@@ -165,7 +176,8 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     })
     .await
     .map_err(|_| anyhow!("opening the data directory panicked"))??;
-    let listener = listen(&dir, args.listen).await?;
+    let listener = listen(&dir.port(), args.listen).await?;
+    let web = listen_web(&dir, &args, &identity).await?;
     let address = listener.local_addr()?;
     let addresses = advertised(&identity.hub.advertise, address);
     let fleet = FleetMachine::new(Fleet::new(&identity.hub.hub_id));
@@ -202,21 +214,15 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         None => Tracer::default(),
     };
     let services = hub.services(renderer(&args, &dir), tracer);
-    let metrics_address = match args.metrics {
-        Some(address) => {
-            let Hub { metrics, replicas, stop, .. } = hub.clone();
-            let serving = api::metrics::serve(address, metrics, replicas, services.body_sync.clone(), stop);
-            Some(serving.await.with_context(|| format!("serve metrics on {address}"))?)
-        }
-        None => None,
-    };
+    let metrics_address = hub.serve_metrics(args.metrics, &services).await?;
     let hooks_address = match args.hooks {
         Some(address) => Some(hub.webhooks(&services).serve(address, args.hooks_tls.clone()).await?),
         None => None,
     };
     let leader = tokio::spawn(leader_loop.run());
     let (tls, renewal) = certificates(&hub.identity)?;
-    let (routes, metrics) = (hub.routes(&services)?, Arc::clone(&hub.metrics));
+    let (routes, metrics) = (hub.routes(&services, web.as_ref().map(WebListener::url))?, Arc::clone(&hub.metrics));
+    let web = hub.serve_web(web, routes.clone()).await?;
     let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes, tls::Limits::default(), metrics);
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services));
@@ -225,7 +231,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
-    Ok(Running { address, metrics_address, hooks_address, hub, stop, acceptor, leader, tasks, _lock: lock })
+    Ok(Running { address, metrics_address, hooks_address, web, hub, stop, acceptor, leader, tasks, _lock: lock })
 }
 
 /// Locks the directory, retrying briefly: a child that the previous process was forking may still hold the lock.
@@ -257,11 +263,11 @@ const PORT_TRIES: u32 = 20;
 const PORT_WAIT: Duration = Duration::from_millis(100);
 
 /// Binds the listener. Port 0 reuses the port of the previous start if possible, so that spokes find the hub again.
-async fn listen(dir: &DataDir, wanted: SocketAddr) -> anyhow::Result<TcpListener> {
+async fn listen(port_file: &Path, wanted: SocketAddr) -> anyhow::Result<TcpListener> {
     if wanted.port() != 0 {
         return TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"));
     }
-    let last = std::fs::read_to_string(dir.port()).ok();
+    let last = std::fs::read_to_string(port_file).ok();
     if let Some(port) = last.and_then(|text| text.trim().parse::<u16>().ok()) {
         let previous = SocketAddr::new(wanted.ip(), port);
         for _ in 0..PORT_TRIES {
@@ -276,9 +282,14 @@ async fn listen(dir: &DataDir, wanted: SocketAddr) -> anyhow::Result<TcpListener
     }
     let listener = TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"))?;
     let port = listener.local_addr()?.port();
-    write_durably(&dir.port(), port.to_string().as_bytes())
-        .with_context(|| format!("write {}", dir.port().display()))?;
+    write_durably(port_file, port.to_string().as_bytes()).with_context(|| format!("write {}", port_file.display()))?;
     Ok(listener)
+}
+
+async fn listen_web(dir: &DataDir, args: &Run, identity: &Identity) -> anyhow::Result<Option<WebListener>> {
+    let Some(address) = args.web.web else { return Ok(None) };
+    let listener = listen(&dir.web_port(), address).await.context("serve the web console")?;
+    WebListener::new(listener, &args.web, identity).map(Some)
 }
 
 /// The advertised addresses, with port 0 replaced by the bound port.
@@ -325,6 +336,23 @@ impl Hub {
         WebhookServer::new(services.sources.triggers(), self.replicas.clone(), self.metrics.clone(), self.stop.clone())
     }
 
+    async fn serve_metrics(
+        &self,
+        address: Option<SocketAddr>,
+        services: &Services,
+    ) -> anyhow::Result<Option<SocketAddr>> {
+        let Some(address) = address else { return Ok(None) };
+        let Self { metrics, replicas, stop, .. } = self.clone();
+        let serving = api::metrics::serve(address, metrics, replicas, services.body_sync.clone(), stop);
+        Ok(Some(serving.await.with_context(|| format!("serve metrics on {address}"))?))
+    }
+
+    async fn serve_web(&self, listener: Option<WebListener>, routes: Routes) -> anyhow::Result<Option<WebServer>> {
+        let Some(listener) = listener else { return Ok(None) };
+        let Self { identity, replicas, auth, stop, .. } = self.clone();
+        listener.serve(WebBackend { identity, replicas, auth, routes }, stop).await.map(Some)
+    }
+
     /// Starts the tasks that every replica runs, whether or not it is the leader.
     fn spawn_tasks(&self, services: &Services) -> [JoinHandle<()>; 6] {
         let Self { raft, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
@@ -342,7 +370,7 @@ impl Hub {
     }
 
     /// All gRPC services, which share one port.
-    fn routes(&self, services: &Services) -> anyhow::Result<Routes> {
+    fn routes(&self, services: &Services, web_url: Option<&str>) -> anyhow::Result<Routes> {
         let spokes = SpokeCaller::new(self.status.clone(), services.spokes.registry(), self.replicas.clone());
         let Self { identity, replicas, leader, metrics, .. } = self.clone();
         let enroll = Arc::new(EnrollService::new(identity, replicas, leader, metrics));
@@ -354,7 +382,8 @@ impl Hub {
         let syncs = (body_sync, status_sync, self.history_sync());
         let peer = PeerService::new(replicas, bodies, leader, syncs, spokes.clone(), sources.triggers());
         let Self { auth, identity, replicas, leader, .. } = self.clone();
-        let access = AccessServiceServer::new(api::AccessService::new(auth, identity, replicas.log(), leader));
+        let access = api::AccessService::new(auth, identity, replicas.log(), leader).with_web_url(web_url);
+        let access = AccessServiceServer::new(access);
         let status = StatusService {
             auth: self.auth.clone(),
             fleet: FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone()),

@@ -25,6 +25,7 @@ pub mod storage;
 pub mod tls;
 mod traces;
 
+pub use api::web::WebServer;
 pub use app::{Running, start, start_with};
 
 /// Name of the source given with `--source`.

@@ -23,11 +23,17 @@ type Reply<T> = Result<Response<T>, Status>;
 pub(crate) struct AccessService {
     auth: Authenticator,
     credentials: Credentials,
+    /// Empty without `--web`.
+    web_url: String,
 }
 
 impl AccessService {
     pub(crate) fn new(auth: Authenticator, identity: Arc<Identity>, log: LogReader, leader: LeaderHandle) -> Self {
-        Self { auth, credentials: Credentials { identity, log, leader } }
+        Self { auth, credentials: Credentials { identity, log, leader }, web_url: String::new() }
+    }
+
+    pub(crate) fn with_web_url(self, url: Option<&str>) -> Self {
+        Self { web_url: url.unwrap_or_default().to_owned(), ..self }
     }
 }
 
@@ -53,7 +59,8 @@ impl wire::access_service_server::AccessService for AccessService {
         let caller = self.auth.require(&request, Action::Identify).await?;
         let secs = lifetime(request.get_ref().ttl_seconds, limits::SIGN_IN_CODE_SECS, limits::SIGN_IN_CODE_SECS_MAX)?;
         let Session { token: code, expires_unix_millis } = self.auth.issue_sign_in_code(&caller, secs);
-        Ok(Response::new(wire::CreateSignInCodeResponse { code, expire_time: timestamp(expires_unix_millis) }))
+        let (expire_time, web_url) = (timestamp(expires_unix_millis), self.web_url.clone());
+        Ok(Response::new(wire::CreateSignInCodeResponse { code, expire_time, web_url }))
     }
 
     async fn create_session(&self, request: Request<wire::CreateSessionRequest>) -> Reply<wire::CreateSessionResponse> {

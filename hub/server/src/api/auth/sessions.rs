@@ -28,7 +28,6 @@ fn claims(principal: Principal, lifetime_secs: u64) -> Claims {
 impl Authenticator {
     /// Issues a session for a user whom the identity provider has verified. If the groups do not fit into a token, only
     /// those that a role binding names are kept.
-    #[allow(dead_code, reason = "the web listener calls it")]
     pub(crate) fn issue_user_session(
         &self,
         name: &str,
