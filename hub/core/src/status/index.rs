@@ -5,11 +5,13 @@
 //!
 //! **Invariant:** an updated index equals one that is built from the same inputs at once.
 
+mod cluster_map;
 mod derive;
 mod errors;
 mod journal;
 mod query;
 mod rows;
+mod scoped;
 mod staleness;
 mod tables;
 mod watcher;
@@ -20,8 +22,10 @@ use std::sync::Arc;
 
 use proto_model::limits;
 
+pub use cluster_map::{ClusterState, LabelKey};
 pub use query::{Counts, ErrorCount, Filter, Group, GroupKey, Selection};
 pub use rows::{ClusterRow, ConnectionState, DeploymentRow, HoldRow, Problem, Severity, truncate};
+pub use scoped::ScopedIndex;
 pub use watcher::{Change, Kind, Progress, Watcher};
 
 use super::rollout_holds::RolloutHolds;

@@ -11,6 +11,7 @@ use roaring::RoaringBitmap;
 use super::StatusIndex;
 use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Severity};
 use super::tables::{Bitmaps, BundleTable, Facet};
+use crate::access::Scope;
 use crate::source::selector::Selector;
 use crate::status::HoldKind;
 
@@ -26,6 +27,8 @@ pub struct Filter {
     pub connection: BTreeSet<ConnectionState>,
     pub holds: BTreeSet<HoldKind>,
     pub unhealthy: bool,
+    /// What the caller may see; `None` for everything. Pass the selected rows through [`super::ScopedIndex`].
+    pub scope: Option<Scope>,
 }
 
 impl Filter {
@@ -105,7 +108,7 @@ pub struct ErrorCount<'a> {
 
 /// The rows that match a filter.
 pub struct Selection<'a> {
-    index: &'a StatusIndex,
+    pub(super) index: &'a StatusIndex,
     pub(super) clusters: RoaringBitmap,
     /// In name order.
     pub(super) bundles: Vec<SelectedBundle<'a>>,
@@ -143,6 +146,10 @@ impl StatusIndex {
                 clusters: filter.deployments(&one.table, &clusters),
             })
             .collect();
+        if let Some(scoped) = filter.scope.as_ref().map(|scope| self.within(scope)) {
+            clusters &= scoped.visible().clusters();
+            bundles.retain_mut(|bundle| scoped.clusters_of(bundle.name).map(|own| bundle.clusters &= own).is_some());
+        }
         if filter.narrows_bundles() {
             bundles.retain(|bundle| !bundle.clusters.is_empty());
         }
@@ -257,7 +264,7 @@ impl<'a> Selection<'a> {
         sorted(values.0.into_iter().map(group).collect())
     }
 
-    fn clusters_with(&self, facet: &Facet) -> RoaringBitmap {
+    pub(super) fn clusters_with(&self, facet: &Facet) -> RoaringBitmap {
         self.bundles.iter().fold(RoaringBitmap::new(), |all, bundle| all | bundle.with(facet))
     }
 
@@ -326,7 +333,7 @@ impl<'a> Selection<'a> {
         rows.skip_while(move |(cluster, bundle, row)| Some((row.severity(), *cluster, *bundle)) <= after)
     }
 
-    fn in_name_order(
+    pub(super) fn in_name_order(
         &self,
         members: RoaringBitmap,
         start: Bound<&str>,
