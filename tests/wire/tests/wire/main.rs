@@ -7,6 +7,7 @@ mod certificates;
 mod checkout;
 mod cli_reference;
 mod console;
+mod console_scopes;
 mod failure_budget;
 mod fences;
 mod fleet_status;

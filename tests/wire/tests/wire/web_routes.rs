@@ -25,8 +25,9 @@ const TABLE: &[(&str, &str, [u16; 5])] = &[
     ("GET /audit", "/audit", READ),
     ("GET /hub", "/hub", READ),
     ("GET /live", "/live?page=/", [401, 403, 200, 200, 200]),
-    ("GET /actions/{action}", "/actions/suspend?cluster=a", READ),
-    ("POST /actions/{action}", "/actions/suspend?cluster=a&reason=test", [LOGIN, 403, 403, 303, 303]),
+    ("GET /actions/{action}", "/actions/pause?bundle=main/web", READ),
+    // The bundle has no rollout to pause, which the hub tells only a caller who may pause it.
+    ("POST /actions/{action}", "/actions/pause?bundle=main/web&goal={goal}&reason=a", [LOGIN, 403, 403, 409, 409]),
     ("GET /login", "/login", [200; 5]),
     ("GET /login/link", "/login/link", [200; 5]),
     ("GET /login/link.js", "/login/link.js", [200; 5]),
@@ -59,8 +60,8 @@ fn every_route_has_the_expected_status_for_every_role() -> Result<()> {
         };
         let csrf = csrf_token(&client.get(&format!("{}{}", web.url, cli_link()))?).unwrap_or_default();
         for (route, target, expected) in TABLE {
-            let url = format!("{}{}", web.url, target.replace("{cli}", &cli_link()));
-            let status = status(&client, route, &url, &format!("csrf={csrf}&request_id={role}"))?;
+            let url = format!("{}{}", web.url, target.replace("{cli}", &cli_link()).replace("{goal}", &"0".repeat(64)));
+            let status = status(&client, route, &url, &format!("csrf={csrf}&request={role}"))?;
             if status != expected[column] {
                 wrong.push(format!("{route} ({target}) as {role}: {status}, expected {}", expected[column]));
             }
