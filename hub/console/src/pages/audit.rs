@@ -60,7 +60,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
 
 fn header(at: &Location) -> Markup {
     let fields = html! {
-        (view::text_field(at, "q", "Search", "name, reason or commit"))
+        (view::text_field(at, "q", "Search", "user, reason, commit"))
         (view::select_field("kind", "Show", at.get("kind"), &KINDS))
         (view::select_field("since", "Period", at.get("since"), &PERIODS))
     };

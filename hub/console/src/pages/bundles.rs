@@ -1,7 +1,7 @@
 //! The list of bundles, worst first.
 
 use maud::html;
-use proto_wire::status::{ListBundlesRequest, ResourceKind};
+use proto_wire::status::{Bundle, Counts, Health, ListBundlesRequest, ResourceKind};
 
 use super::filter;
 use crate::client::{Client, ROWS, Result};
@@ -27,7 +27,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
         @for (one, counts) in &bundles {
             tr data-key=(one.name) {
                 th scope="row" { (view::bundle_link("bundles", &one.name)) }
-                td { (state::health(one.health())) }
+                td { (state::health(health(one, counts))) }
                 td { (view::bundle_progress(counts)) }
                 td {
                     @for commit in counts.commits.iter().take(COMMITS_SHOWN) {
@@ -53,4 +53,13 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     };
     page.add(Slot::Main, "bundles", view::card(&view::count(found.total_size, "bundle"), "", content));
     Ok(())
+}
+
+/// In a large fleet some cluster is always offline, which must not make every bundle's health unknown.
+fn health(bundle: &Bundle, counts: &Counts) -> Health {
+    match (bundle.health(), counts.health.unwrap_or_default()) {
+        (Health::Unknown, known) if known.progressing > 0 => Health::Progressing,
+        (Health::Unknown, known) if known.healthy > 0 => Health::Healthy,
+        (worst, _) => worst,
+    }
 }

@@ -3,11 +3,11 @@
 use maud::{Markup, html};
 use proto_model::limits;
 use proto_wire::status::{
-    Cluster, ClusterState, Filter, GetClusterMapRequest, ListBundlesRequest, ListClustersRequest, ResourceKind,
+    BundleDeployment, Cluster, ClusterState, Filter, GetClusterMapRequest, HoldKind, ListBundleDeploymentsRequest, ListBundlesRequest, ListClustersRequest, ResourceKind,
 };
 
 use super::filter;
-use crate::client::{ALL, Client, ROWS, Result};
+use crate::client::{ALL, Client, ROWS, Result, names};
 use crate::location::Location;
 use crate::page::{Page, Slot};
 use crate::view::state::{self, CLUSTER_STATES};
@@ -34,15 +34,11 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     let content = if shown.is_empty() {
         html! { (view::empty("No cluster matches", "Change or clear the filters.")) (view::pager(at, "")) }
     } else {
-        let filter = Filter { clusters: shown.iter().map(|(name, _)| name.clone()).collect(), ..Filter::default() };
-        let request = ListClustersRequest { filter: Some(filter), page_size: ROWS, ..<_>::default() };
-        let details = client.list_clusters(request).await?.clusters;
-        let rows =
-            shown.iter().filter_map(|(name, state)| Some(row(details.iter().find(|one| one.name == *name)?, *state)));
+        let rows = rows(client, at, &shown).await?;
         let end = start + shown.len();
         let next = if end < found.len() { (end / limits::CONSOLE_ROWS_MAX + 1).to_string() } else { String::new() };
         html! {
-            (view::table(&["Cluster", "State", "Healthy bundles", "Details", "Labels"], html! { @for row in rows { (row) } }))
+            (view::table(&["Cluster", "State", "Healthy bundles", "Details", "Labels"], rows))
             (view::pager(at, &next))
         }
     };
@@ -79,15 +75,45 @@ async fn matching_bundles(client: &Client, search: &str) -> Result<Markup> {
     Ok(html! { @if !bundles.is_empty() { (view::card(&count(bundles.len(), "bundle"), "", links)) } })
 }
 
-fn row(cluster: &Cluster, state: ClusterState) -> Markup {
+async fn rows(client: &Client, at: &Location, shown: &[&(String, ClusterState)]) -> Result<Markup> {
+    let named = Filter { clusters: shown.iter().map(|(name, _)| name.clone()).collect(), ..Filter::default() };
+    let request = ListClustersRequest { filter: Some(named.clone()), page_size: ROWS, ..<_>::default() };
+    let clusters = client.list_clusters(request).await?.clusters;
+    let filter = Some(Filter { bundles: names(at.get("bundle")), ..named });
+    let request = ListBundleDeploymentsRequest { filter, page_size: ALL, ..<_>::default() };
+    let deployments = client.list_bundle_deployments(request).await?.deployments;
+    Ok(html! {
+        @for (name, state) in shown {
+            @if let Some(cluster) = clusters.iter().find(|one| one.name == *name) {
+                (row(cluster, *state, deployments.iter().find(|one| one.cluster == *name)))
+            }
+        }
+    })
+}
+
+/// `worst` is the cluster's worst deployment among the selected bundles, if it was listed.
+fn row(cluster: &Cluster, state: ClusterState, worst: Option<&BundleDeployment>) -> Markup {
     let healthy = cluster.deployments.saturating_sub(cluster.unhealthy_deployments);
+    let details = match (&cluster.hold, worst) {
+        (Some(hold), _) => view::hold(hold),
+        (None, None) => view::message(&cluster.message),
+        (None, Some(one)) => html! {
+            @if !one.problem.is_empty() { (one.bundle) ": " (view::message(&one.problem)) }
+            @else if let Some(hold) = &one.hold {
+                @if hold.kind() == HoldKind::Offline { (view::message(&hold.message)) }
+                @else { (one.bundle) " waits: " (state::hold(hold.kind()).to_lowercase()) }
+            }
+            @else if one.drifted { (one.bundle) " has drifted" }
+            @else if state != ClusterState::Healthy { (one.bundle) ": " (state::deployment(one).name) }
+        },
+    };
     html! {
         tr data-key=(cluster.name) {
             th scope="row" { (view::cluster_link(&cluster.name)) }
             td { (state::cluster(state)) }
             td.nowrap data-label="Healthy bundles" { (healthy) " / " (cluster.deployments) }
             td.text {
-                @if let Some(hold) = &cluster.hold { (view::hold(hold)) } @else { (view::message(&cluster.message)) }
+                (details)
                 @if let Some(seen) = &cluster.last_seen_time { p.muted { "Last seen " (view::timestamp(Some(seen))) } }
             }
             td { (view::labels(&cluster.labels)) }

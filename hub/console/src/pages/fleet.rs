@@ -33,10 +33,11 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     let (rollouts, grouping, summary, bundles, sources) = loaded.inspect_err(|_| {
         page.add(Slot::Top, "header", view::header("Fleet", "", filters(at, &[], html! {})));
     })?;
+    let bundle_count = rollouts.total_size.unsigned_abs();
     let (rollouts, bundles, sources) = (rollouts.rollouts, bundles.bundles, sources.sources);
     let commits = client.commits(rollouts.iter().map(|one| (&*one.bundle, &*one.commit)).collect()).await?;
     let total = summary.total.clone().unwrap_or_default();
-    let sizes = [(total.clusters, "cluster"), (rollouts.len() as u32, "bundle"), (total.deployments, "deployment")];
+    let sizes = [(total.clusters, "cluster"), (bundle_count, "bundle"), (total.deployments, "deployment")];
     let sizes = sizes.map(|(number, noun)| count(number, noun)).join(" · ");
     page.add(Slot::Top, "header", view::header("Fleet", sizes, filters(at, &bundles, grouping.field())));
     page.add(Slot::Top, "warnings", warnings(&summary));

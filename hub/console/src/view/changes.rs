@@ -9,17 +9,22 @@ use similar::{ChangeTag, TextDiff};
 use super::state::{Tone, badge};
 use super::{card, count, empty, some_clusters};
 
+/// Sets of changes that are unfolded at first.
+const SETS_OPEN: usize = 3;
 /// Unchanged lines around a changed one.
 const CONTEXT_LINES: usize = 2;
 /// After this, the comparison of one value settles for a longer list of changed lines.
 const DIFF_TIMEOUT: Duration = Duration::from_millis(50);
 
 pub(crate) fn changes(title: &str, changes: &GetRolloutChangesResponse) -> Markup {
+    // Updates matter more than a first installation, for example on clusters that have not joined.
+    let mut sets: Vec<&ChangeSet> = changes.change_sets.iter().collect();
+    sets.sort_by_key(|set| only_adds(set));
     let content = html! {
         @if changes.change_sets.is_empty() && changes.variables.is_empty() {
             (empty("No differences", "The clusters had the same objects and variables before."))
         }
-        @for (at, set) in changes.change_sets.iter().enumerate() { (change_set(set, at == 0)) }
+        @for (at, set) in sets.iter().enumerate() { (change_set(set, at == 0 || (at < SETS_OPEN && !only_adds(set)))) }
         @if changes.clusters_omitted > 0 {
             p.more { (count(changes.clusters_omitted, "more cluster")) " with other changes. See them with "
                 code { "drover plan" } "." }
@@ -40,11 +45,18 @@ pub(crate) fn changes(title: &str, changes: &GetRolloutChangesResponse) -> Marku
     card(title, "", content)
 }
 
+fn only_adds(set: &ChangeSet) -> bool {
+    !set.objects.is_empty() && set.settings.is_empty() && set.objects.iter().all(|one| one.kind() == ChangeKind::Added)
+}
+
 fn change_set(set: &ChangeSet, is_open: bool) -> Markup {
     let objects = set.objects.len() + set.objects_omitted as usize;
     html! {
         details.fold open[is_open] {
-            summary { strong { (count(set.clusters, "cluster")) } " " span.muted { (count(objects, "object")) } }
+            summary {
+                strong { (count(set.clusters, "cluster")) } " "
+                span.muted { (count(objects, if only_adds(set) { "new object" } else { "object" })) }
+            }
             p.object.muted { "In " (some_clusters(&set.example_clusters, set.clusters)) }
             @if set.incomplete {
                 p.object { "The hub cannot compare this content. Use " code { "drover plan" } " on a checkout." }
@@ -82,7 +94,12 @@ fn field_change(change: &FieldChange) -> Markup {
 
 /// One field's value before and after. `None`: the field is absent.
 pub(crate) fn field(path: &str, before: Option<&str>, after: Option<&str>) -> Markup {
-    let [old, new] = [before, after].map(|text| text.map_or_else(Vec::new, |text| text.split('\n').collect()));
+    let [mut old, mut new] = [before, after].map(|text| text.map_or_else(Vec::new, |text| text.split('\n').collect()));
+    if old.last() == Some(&"") && new.last() == Some(&"") {
+        // A final line break is not a line.
+        old.pop();
+        new.pop();
+    }
     let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_slices(&old, &new);
     let hunks = diff.grouped_ops(CONTEXT_LINES);
     html! {

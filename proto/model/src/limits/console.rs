@@ -30,10 +30,12 @@ pub const CONSOLE_RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const CONSOLE_PAGE_SECS_MAX: u64 = 30;
 /// The pause between two renderings of a live page. It grows with the duration of the last one.
 pub const CONSOLE_LIVE_PAUSE_MILLIS_MIN: u64 = 250;
-/// How often a live page is rendered if no watch covers its content.
-pub const CONSOLE_LIVE_POLL_MILLIS: u64 = 700;
-/// How often any live page is rendered and sends a message, which tells the browser that it is current.
-pub const CONSOLE_LIVE_IDLE_SECS: u64 = 5;
+/// How often a live page checks for changes that no watch reports.
+pub const CONSOLE_LIVE_POLL_MILLIS: u64 = 600;
+/// The silence after which a live page is told that it is still current.
+pub const CONSOLE_LIVE_KEEPALIVE_SECS: u64 = 5;
+/// How often a live page is rendered although nothing has signalled a change.
+pub const CONSOLE_LIVE_IDLE_SECS: u64 = 60;
 /// Live pages per replica. Each holds at most one watch, which leaves watches for other clients.
 pub const CONSOLE_LIVE_STREAMS_MAX: usize = 192;
 const _: () = assert!(CONSOLE_LIVE_STREAMS_MAX < super::STATUS_WATCHES_MAX);
