@@ -3,7 +3,8 @@
 use maud::{Markup, html};
 use proto_model::limits;
 use proto_wire::status::{
-    BundleDeployment, Cluster, ClusterState, Filter, GetClusterMapRequest, HoldKind, ListBundleDeploymentsRequest, ListBundlesRequest, ListClustersRequest, ResourceKind,
+    BundleDeployment, Cluster, ClusterState, Filter, GetClusterMapRequest, HoldKind, ListBundleDeploymentsRequest,
+    ListBundlesRequest, ListClustersRequest, ResourceKind,
 };
 
 use super::filter;
