@@ -57,7 +57,7 @@ pub fn lint() -> Result<()> {
     let config = "--config=tests/browser/eslint.config.js";
     let checks = [
         ("typescript/bin/tsc", &["--project", "tests/browser"][..]),
-        ("eslint/bin/eslint.js", &[config, "--max-warnings=0", "hub/console/assets", "tests/browser"]),
+        ("eslint/bin/eslint.js", &[config, "--max-warnings=0", "hub/console/assets", "hub/web/src", "tests/browser"]),
     ];
     for (program, args) in checks {
         let mut command = node()?;

@@ -19,7 +19,7 @@ use crate::{body, session};
 
 pub(crate) async fn show() -> Response {
     let content = html! {
-        form #link method="post" action="/login/link" {
+        form method="post" action="/login/link" {
             p { label for="code" { "Sign-in code: the part after # in the link from " code { "drover ui" } } }
             p { input #code name="code" required autocomplete="off"; " " button { "Sign in" } }
         }

@@ -107,7 +107,8 @@ fn json_api_serves_calls_errors_and_streams() -> Result<()> {
         let (status, body) = web.call(token, method, &body)?;
         ensure!(status == expected.0 && body["error"]["code"] == expected.1, "{method}: {status} {body}");
     }
-    let token = json!({"requestId": "2", "reason": "over HTTP", "createJoinToken": {"names": ["c"], "uses": 1, "ttlSecs": 60}});
+    let token =
+        json!({"requestId": "2", "reason": "over HTTP", "createJoinToken": {"names": ["c"], "uses": 1, "ttlSecs": 60}});
     let executed = web.call(admin, "control.v1.Control/Execute", &token)?;
     ensure!(executed.0 == 200 && web.hub.fleet.drover(&["get", "audit"])?.contains("over HTTP"), "{executed:?}");
 
