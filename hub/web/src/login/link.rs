@@ -19,7 +19,8 @@ use crate::{body, session};
 
 pub(crate) async fn show() -> Response {
     let content = html! {
-        form method="post" action="/login/link" {
+        // Without the query, an error page would have the link's URL, and opening a new link would not reload it.
+        form method="post" action="/login/link?submitted" {
             p { label for="code" { "Sign-in code: the part after # in the link from " code { "drover ui" } } }
             p { input #code name="code" required autocomplete="off"; " " button { "Sign in" } }
         }
