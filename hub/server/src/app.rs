@@ -371,6 +371,7 @@ impl Hub {
         tokio::spawn(async move {
             reporter.set_serving::<ControlServer<ControlService>>().await;
             reporter.set_serving::<StatusServiceServer<StatusService>>().await;
+            reporter.set_serving::<AccessServiceServer<api::AccessService>>().await;
             reporter.set_serving::<SyncServer<SyncService>>().await;
             reporter.set_serving::<EnrollServer<EnrollService>>().await;
         });

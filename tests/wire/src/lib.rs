@@ -1,6 +1,7 @@
 //! Test harness that runs real hub processes and their peers: scripted spokes, operators, unauthorized clients and
 //! `drover up`.
 
+pub mod access;
 pub mod faults;
 pub mod history;
 pub mod hub;

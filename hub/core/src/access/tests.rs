@@ -1,1 +1,151 @@
-//! Tests of the access decisions.
+//! Tests role bindings from their YAML to the decisions that they lead to.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::*;
+use crate::source::catalog::spec::May;
+use crate::source::catalog::{self, Cache, Parsed};
+use crate::source::tree::{File, Mode, Snapshot};
+use crate::state::command::{AccessAction, Entry, OperatorAction, OperatorRequest};
+use crate::state::{Bundle, Refused};
+
+fn document(name: &str, role: &str, scope: &str) -> String {
+    format!(
+        "---\napiVersion: drover.dev/v1alpha1\nkind: RoleBinding\nmetadata: {{name: {name}}}\nspec:\n  role: {role}\n  \
+         subjects: [{{kind: User, name: ann}}]\n  {scope}\n"
+    )
+}
+
+fn parse(text: &str, may: Option<&May>, last: Option<&Catalog>) -> Parsed {
+    let file = File { id: "1".into(), mode: Mode::Regular, bytes: Some(Arc::from(text.as_bytes())) };
+    let snapshot = Snapshot { files: [("drover.yaml".to_owned(), file)].into(), ..Snapshot::default() };
+    catalog::parse_within(&snapshot, "main", may, last, &mut Cache::default())
+}
+
+fn apply(fleet: &mut Fleet, at_unix_millis: u64, commands: Vec<Command>) -> Result<(), Refused> {
+    fleet.apply(&Entry { parent: fleet.revision, at_unix_millis, commands }).map(drop)
+}
+
+/// Clusters `eu` (0) and `us` (1), and the bundles `a/eu`, `a/us`, `a/both` and `b/eu`.
+fn fleet(bindings: &str) -> Fleet {
+    let mut fleet = Fleet::new("h");
+    let declared = ["eu", "us"].map(|name| (name.to_owned(), BTreeMap::from([("region".to_owned(), name.to_owned())])));
+    let declare = Command::Declare { source: "main".into(), declared: declared.into(), undeclared: BTreeSet::new() };
+    apply(&mut fleet, 0, vec![Command::Level(ACCESS_LEVEL), declare]).unwrap();
+    for (name, clusters) in [("a/eu", &[0_u32][..]), ("a/us", &[1]), ("a/both", &[0, 1]), ("b/eu", &[0])] {
+        let goal = clusters.iter().map(|number| (*number, 0_u32)).collect();
+        fleet.bundles.insert(name.into(), Arc::new(Bundle { goal, ..Bundle::new() }));
+    }
+    let parsed = parse(bindings, None, None);
+    assert_eq!(parsed.defects, []);
+    let commands = binding_changes(&fleet, &parsed.catalog).unwrap();
+    apply(&mut fleet, 0, commands).unwrap();
+    fleet
+}
+
+fn principal(kind: SubjectKind, issued_unix_millis: u64) -> Principal {
+    let (subject, expires_unix_millis) = (Subject::new(kind, "ann"), u64::MAX);
+    Principal { subject, groups: Vec::new(), role: None, credential: None, issued_unix_millis, expires_unix_millis }
+}
+
+fn decide(fleet: &Fleet, action: Action<'_>) -> &'static str {
+    match authorize(fleet, &principal(SubjectKind::User, 1), action, 2) {
+        Ok(_) => "allowed",
+        Err(Denial::Forbidden(_)) => "forbidden",
+        Err(Denial::NotFound(_)) => "hidden",
+        Err(Denial::Unauthenticated(_)) => "unauthenticated",
+    }
+}
+
+fn region(name: &str) -> String {
+    format!("clusters: {{selector: {{matchLabels: {{region: {name}}}}}}}")
+}
+
+#[test]
+fn invalid_binding_grants_nothing_not_even_its_last_version() {
+    let last = parse(&document("b", "admin", "sources: [a]"), None, None).catalog;
+    assert_eq!(last.role_bindings.len(), 1);
+    assert_eq!(last.encode(), Catalog::default().encode(), "earlier releases must be able to read the stored catalog");
+    let scopes = [
+        "sources:",
+        "sources: []",
+        "sources: ['*']",
+        "source: [a]",
+        "clusters:",
+        "clusters: {}",
+        "clusters: {selector: {}}",
+        "clusters: {selector: {matchLabels: }}",
+        "clusters: {selector: {region: eu}}",
+        "clusters: {selector: {matchExpressions: [{key: region, operator: NotIn}]}}",
+        "clusters: [",
+    ];
+    let others = [document("b", "root", ""), document("b", "viewer", "") + &document("b", "admin", "")];
+    for text in scopes.map(|scope| document("b", "admin", scope)).into_iter().chain(others) {
+        let parsed = parse(&text, None, Some(&last));
+        assert!(parsed.catalog.role_bindings.is_empty() && !parsed.defects.is_empty(), "{text}");
+    }
+    let foreign = parse(&document("b", "admin", ""), Some(&May::default()), None);
+    assert!(
+        foreign.catalog.role_bindings.is_empty() && foreign.defects[0].message.contains("only be declared in the root")
+    );
+}
+
+#[test]
+fn roles_and_areas_of_different_bindings_do_not_mix() {
+    let operator = document("x", "operator", &format!("sources: [a]\n  {}", region("eu")));
+    let admin = document("y", "admin", &format!("sources: [b]\n  {}", region("us")));
+    let mut fleet = fleet(&(operator + &admin));
+    let steer = |fleet: &Fleet| {
+        ["a/eu", "a/both", "a/us", "b/eu", "a/absent"].map(|bundle| decide(fleet, Action::Steer { bundle }))
+    };
+    assert_eq!(steer(&fleet), ["allowed", "forbidden", "hidden", "hidden", "hidden"]);
+    assert_eq!(decide(&fleet, Action::Suspend { cluster: "eu", bundle: Some("a/both") }), "allowed");
+    assert_eq!(decide(&fleet, Action::Suspend { cluster: "us", bundle: Some("a/both") }), "hidden");
+    for action in [
+        Action::Suspend { cluster: "eu", bundle: None },
+        Action::ManageCluster { cluster: "us" },
+        Action::ManageSource { source: "b" },
+        Action::ReadFleet,
+        Action::ManageHub,
+    ] {
+        assert_eq!(decide(&fleet, action), "forbidden", "{action:?}");
+    }
+    // The bundle is still being removed from a cluster outside the scope.
+    Arc::make_mut(fleet.bundles.get_mut("a/eu").unwrap()).removing.0.insert(1);
+    assert_eq!(steer(&fleet)[0], "forbidden");
+}
+
+#[test]
+fn scopes_add_up_but_never_to_the_whole_fleet() {
+    let fleet = fleet(&(document("x", "admin", &region("eu")) + &document("y", "admin", &region("us"))));
+    assert_eq!(decide(&fleet, Action::Steer { bundle: "a/both" }), "allowed");
+    assert_eq!(decide(&fleet, Action::ManageCluster { cluster: "us" }), "allowed");
+    assert_eq!(decide(&fleet, Action::ManageHub), "forbidden");
+    let operator = principal(SubjectKind::Operator, 1);
+    assert!(authorize(&fleet, &operator, Action::Read, 2).is_err(), "the bindings name a user");
+    assert_eq!(Fleet::decode(&fleet.encode()).unwrap(), fleet);
+}
+
+#[test]
+fn revocation_covers_what_was_issued_until_then_and_waits_for_the_level() {
+    let revoke = Command::Operator(OperatorRequest {
+        request: "r".into(),
+        actor: "admin".into(),
+        reason: String::new(),
+        action: OperatorAction::Access(AccessAction::Revoke {
+            subject: Subject::new(SubjectKind::Operator, "ann"),
+            id: None,
+        }),
+    });
+    let mut old = Fleet::new("h");
+    assert!(apply(&mut old, 0, vec![revoke.clone()]).unwrap_err().to_string().contains("upgrade all replicas"));
+    assert_eq!(binding_changes(&old, &parse(&document("x", "admin", ""), None, None).catalog), None);
+    let mut fleet = fleet("");
+    apply(&mut fleet, 5_000, vec![revoke]).unwrap();
+    let is_valid = |kind, issued| authorize(&fleet, &principal(kind, issued), Action::Identify, 9_000).is_ok();
+    assert_eq!([0, 5_000, 5_001].map(|issued| is_valid(SubjectKind::Operator, issued)), [false, false, true]);
+    assert!(is_valid(SubjectKind::User, 0));
+}

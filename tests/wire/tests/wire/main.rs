@@ -2,6 +2,9 @@
 //! crash recovery.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod access_credentials;
+mod access_scopes;
+mod access_walk;
 mod alert_rules;
 mod certificates;
 mod checkout;

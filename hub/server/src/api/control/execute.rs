@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hub_core::access::{Denial, Role};
+use hub_core::access::Role;
 use hub_core::planner::guard;
 use hub_core::state::Fleet;
 use hub_core::state::command::{OperatorAction, OperatorRequest, Token};
@@ -44,31 +44,20 @@ impl Commands {
     }
 
     /// Authorizes and executes a command.
-    pub(super) async fn execute(
-        &self,
-        caller: &Caller,
-        mut request: ExecuteRequest,
-    ) -> Result<ExecuteResponse, Status> {
-        let decision = caller.authorize(super::actions::of(&request));
-        if let Err(denial @ (Denial::Unauthenticated(_) | Denial::Forbidden(_))) = decision {
-            return Err(to_status(denial));
+    pub(super) async fn execute(&self, caller: &Caller, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {
+        let id = match caller.rights.fleet_role() {
+            Some(Role::Admin) => request.request_id.clone(),
+            // Otherwise a guessed id would return the result of somebody else's request, or suppress it.
+            _ => Digest::of(format!("{}\0{}", caller.actor(), request.request_id).as_bytes()).to_string(),
+        };
+        if let Err(denial) = caller.authorize(super::actions::of(&request)) {
+            // A retry may arrive after the command has removed its own target, or changed what it takes.
+            let done = caller.state.fleet().requests.get(&id).ok_or_else(|| to_status(denial))?;
+            let (applied_index, message) = (caller.state.index, done.answer.clone());
+            return Ok(ExecuteResponse { applied_index, message, token: String::new() });
         }
         validate(&request.request_id, &request.reason)?;
-        if caller.rights.fleet_role() != Some(Role::Admin) {
-            // Otherwise a guessed id would return the result of somebody else's request, or suppress it.
-            let own = format!("{}\0{}", caller.actor(), request.request_id);
-            request.request_id = Digest::of(own.as_bytes()).to_string();
-        }
-        match (decision, caller.state.fleet().requests.get(&request.request_id)) {
-            (Ok(()), _) => self.propose(caller, request).await,
-            // A retry may arrive after its target has left the caller's scope.
-            (Err(_), Some(done)) => Ok(ExecuteResponse {
-                applied_index: caller.state.index,
-                message: done.answer.clone(),
-                token: String::new(),
-            }),
-            (Err(denial), None) => Err(to_status(denial)),
-        }
+        self.propose(caller, ExecuteRequest { request_id: id, ..request }).await
     }
 
     async fn propose(&self, caller: &Caller, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {

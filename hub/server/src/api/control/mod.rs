@@ -173,7 +173,11 @@ impl Control for ControlService {
         let caller = self.auth.require(&request, Action::Read).await?;
         let DiffRequest { cluster, bundle } = request.into_inner();
         let bundle = caller.deployed_bundle(&cluster, bundle)?;
-        self.diffs.diff(&DiffRequest { cluster, bundle }).await.map(Response::new)
+        let mut response = self.diffs.diff(&DiffRequest { cluster, bundle }).await?;
+        if let Some(visible) = caller.visible() {
+            response.objects.iter_mut().for_each(|one| one.message = visible.mask(caller.state.fleet(), &one.message));
+        }
+        Ok(Response::new(response))
     }
 
     async fn execute(&self, request: Request<ExecuteRequest>) -> Result<Response<ExecuteResponse>, Status> {
