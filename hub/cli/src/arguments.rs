@@ -11,7 +11,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::client::Settings;
 use crate::output::Output;
 use crate::output::time::parse_duration;
-use crate::{checkout, cluster, completion, context, fleet, hub, names, rollout, source, up, wait};
+use crate::{access, checkout, cluster, completion, context, fleet, hub, names, rollout, sign_in, source, up, wait};
 
 const AFTER_HELP: &str = "\
 Data goes to stdout; messages and errors go to stderr.
@@ -29,9 +29,10 @@ Exit codes:
   9  `wait`, `rollout watch`: --timeout passed before there was a result
 
 Environment:
-  NO_COLOR         Disables colours
-  XDG_CONFIG_HOME  Replaces ~/.config in the default path of the context file
-  XDG_CACHE_HOME   Replaces ~/.cache in the path of ~/.cache/drover, which holds charts and replica addresses";
+  DROVER_API_TOKEN  An API token to use instead of the credential in the context file
+  NO_COLOR          Disables colours
+  XDG_CONFIG_HOME   Replaces ~/.config in the default path of the context file
+  XDG_CACHE_HOME    Replaces ~/.cache in the path of ~/.cache/drover, which holds charts and replica addresses";
 
 /// Manage a fleet of Kubernetes clusters from Git
 #[derive(Parser)]
@@ -57,6 +58,15 @@ enum Command {
     /// Without --source it runs an example fleet. Clusters are simulated in memory unless you pass --kubeconfig. Every
     /// process stops when this command exits.
     Up(up::Arguments),
+    /// Open the web console, signed in with your context
+    ///
+    /// Prints a link and opens it in the browser. Until it expires, anyone who has the link can sign in as you.
+    Ui(sign_in::ui::Arguments),
+    /// Sign in to a hub through the browser, and save the session as a context
+    ///
+    /// The browser must run on this machine, or reach it through a forwarded --port. A context file that holds a
+    /// certificate or an API token is never replaced.
+    Login(sign_in::login::Arguments),
     /// Check a working tree for defects
     ///
     /// Runs the same checks as the hub and prints one `FILE:LINE: defect|note: MESSAGE` line per finding. Exits 1 if
@@ -129,6 +139,14 @@ enum Command {
     ///
     /// With `-o wide`, also lists the waves and the failed clusters of each rollout.
     History(rollout::show::Arguments),
+    /// Create, list and revoke operators' certificates
+    #[command(subcommand)]
+    Operator(access::OperatorAction),
+    /// Create, list and revoke API tokens, for CI and scripts
+    #[command(subcommand)]
+    Token(access::TokenAction),
+    /// Show your name, your roles and when your credential expires
+    Whoami(access::whoami::Arguments),
     /// Create, back up and restore a hub, and manage its replicas
     #[command(subcommand)]
     Hub(hub::Action),
@@ -171,6 +189,8 @@ impl Arguments {
         let client = || settings.client();
         match self.command {
             Command::Up(arguments) => block_on(up::run(arguments)),
+            Command::Ui(arguments) => block_on(sign_in::ui::run(client()?, arguments)),
+            Command::Login(arguments) => block_on(sign_in::login::run(arguments, settings)),
             Command::Lint(arguments) => checkout::lint::run(&arguments),
             Command::Render(arguments) => checkout::render::run(&arguments),
             Command::Lock(arguments) => checkout::lock::run(&arguments),
@@ -191,6 +211,9 @@ impl Arguments {
             Command::Wait(arguments) => block_on(wait::run(client()?, arguments)),
             Command::Rollback(arguments) => block_on(rollout::actions::rollback(client()?, arguments)),
             Command::History(arguments) => block_on(rollout::history::run(client()?, arguments)),
+            Command::Operator(command) => block_on(access::operator(client()?, command)),
+            Command::Token(command) => block_on(access::token(client()?, command)),
+            Command::Whoami(arguments) => block_on(access::whoami::run(client()?, arguments)),
             Command::Hub(command) => block_on(hub::run(command, settings)),
             Command::Completion(arguments) => completion::run(&arguments, Self::command()),
         }

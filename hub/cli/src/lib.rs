@@ -4,6 +4,7 @@
 //! the hub's own code ([`checkout`]). Output is computed by pure functions, mostly straight from the protobuf
 //! responses, and is covered by golden tests.
 
+pub mod access;
 pub mod arguments;
 pub mod checkout;
 pub mod client;
@@ -17,6 +18,7 @@ pub mod names;
 pub mod output;
 pub mod programs;
 pub mod rollout;
+pub mod sign_in;
 pub mod source;
 pub mod up;
 pub mod wait;

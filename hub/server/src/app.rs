@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -15,6 +16,7 @@ use hub_render::{ChartCache, Programs, Renderer, Tool};
 use hub_store::{SealingKey, Store};
 use proto_model::limits;
 use proto_model::token::is_address;
+use proto_wire::access::access_service_server::AccessServiceServer;
 use proto_wire::control::control_server::ControlServer;
 use proto_wire::enroll::enroll_server::EnrollServer;
 use proto_wire::peer::admission_server::AdmissionServer;
@@ -29,6 +31,7 @@ use tonic::service::interceptor::InterceptedService;
 use tracing::{info, warn};
 
 use crate::api::status::{FleetQueries, HistoryQueries, ObjectQueries, RolloutQueries, StatusService};
+use crate::api::web::{WebBackend, WebListener, WebServer};
 use crate::api::{self, ControlService, EnrollService, LiveDiffs, PeerService, SyncService, WebhookServer, auth};
 use crate::args::Run;
 use crate::identity::{Authority, Identity, hosts};
@@ -50,6 +53,7 @@ use crate::traces::Tracer;
 #[derive(Clone)]
 struct Hub {
     identity: Arc<Identity>,
+    auth: auth::Authenticator,
     raft: Raft,
     replicas: Replicas,
     bodies: Arc<BodyCache>,
@@ -86,6 +90,7 @@ pub struct Running {
     address: SocketAddr,
     metrics_address: Option<SocketAddr>,
     hooks_address: Option<SocketAddr>,
+    web: Option<WebServer>,
     hub: Hub,
     stop: watch::Sender<bool>,
     acceptor: JoinHandle<()>,
@@ -106,6 +111,10 @@ impl Running {
 
     pub fn hooks_address(&self) -> Option<SocketAddr> {
         self.hooks_address
+    }
+
+    pub fn web(&self) -> Option<&WebServer> {
+        self.web.as_ref()
     }
 
     pub fn hub_id(&self) -> &str {
@@ -141,6 +150,9 @@ impl Running {
         if !self.acceptor.is_finished() {
             let _ = self.acceptor.await;
         }
+        if let Some(web) = self.web {
+            let _ = web.task.await;
+        }
         for task in &self.tasks {
             task.abort();
         }
@@ -156,6 +168,7 @@ pub async fn start(args: Run) -> anyhow::Result<Running> {
 
 /// Like [`start`], with a custom fetcher, for programs whose `main` is not that of `drover-hub`.
 pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> {
+    args.web.check()?;
     let fetcher = fetcher.private(&args.dir);
     let dir = DataDir::new(&args.dir);
     let (lock, identity, store) = spawn_blocking({
@@ -164,7 +177,8 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     })
     .await
     .map_err(|_| anyhow!("opening the data directory panicked"))??;
-    let listener = listen(&dir, args.listen).await?;
+    let listener = listen(&dir.port(), args.listen).await?;
+    let web = listen_web(&dir, &args, &identity).await?;
     let address = listener.local_addr()?;
     let addresses = advertised(&identity.hub.advertise, address);
     let fleet = FleetMachine::new(Fleet::new(&identity.hub.hub_id));
@@ -182,28 +196,34 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let (stop, stopped) = watch::channel(false);
     let identity = Arc::new(identity);
     let history = History::new(dir.history(), identity.hub.hub_id.clone(), args.history_retention);
-    let hub =
-        Hub { identity, raft, replicas, bodies, status, history, indexer, leader, metrics, stop: stopped.clone() };
+    let auth = auth::Authenticator::new(Arc::clone(&identity), replicas.clone());
+    let hub = Hub {
+        identity,
+        auth,
+        raft,
+        replicas,
+        bodies,
+        status,
+        history,
+        indexer,
+        leader,
+        metrics,
+        stop: stopped.clone(),
+    };
     let tracer = match &args.otlp_endpoint {
         Some(endpoint) => Tracer::start(endpoint, &hub.replicas, Arc::clone(&hub.status), stopped.clone())?,
         None => Tracer::default(),
     };
     let services = hub.services(renderer(&args, &dir), tracer);
-    let metrics_address = match args.metrics {
-        Some(address) => {
-            let Hub { metrics, replicas, stop, .. } = hub.clone();
-            let serving = api::metrics::serve(address, metrics, replicas, services.body_sync.clone(), stop);
-            Some(serving.await.with_context(|| format!("serve metrics on {address}"))?)
-        }
-        None => None,
-    };
+    let metrics_address = hub.serve_metrics(args.metrics, &services).await?;
     let hooks_address = match args.hooks {
         Some(address) => Some(hub.webhooks(&services).serve(address, args.hooks_tls.clone()).await?),
         None => None,
     };
     let leader = tokio::spawn(leader_loop.run());
     let (tls, renewal) = certificates(&hub.identity)?;
-    let (routes, metrics) = (hub.routes(&services)?, Arc::clone(&hub.metrics));
+    let (routes, metrics) = (hub.routes(&services, web.as_ref().map(WebListener::url))?, Arc::clone(&hub.metrics));
+    let web = hub.serve_web(web, routes.clone()).await?;
     let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes, tls::Limits::default(), metrics);
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services));
@@ -214,7 +234,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
-    Ok(Running { address, metrics_address, hooks_address, hub, stop, acceptor, leader, tasks, _lock: lock })
+    Ok(Running { address, metrics_address, hooks_address, web, hub, stop, acceptor, leader, tasks, _lock: lock })
 }
 
 /// Locks the directory, retrying briefly: a child that the previous process was forking may still hold the lock.
@@ -246,11 +266,11 @@ const PORT_TRIES: u32 = 20;
 const PORT_WAIT: Duration = Duration::from_millis(100);
 
 /// Binds the listener. Port 0 reuses the port of the previous start if possible, so that spokes find the hub again.
-async fn listen(dir: &DataDir, wanted: SocketAddr) -> anyhow::Result<TcpListener> {
+async fn listen(port_file: &Path, wanted: SocketAddr) -> anyhow::Result<TcpListener> {
     if wanted.port() != 0 {
         return TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"));
     }
-    let last = std::fs::read_to_string(dir.port()).ok();
+    let last = std::fs::read_to_string(port_file).ok();
     if let Some(port) = last.and_then(|text| text.trim().parse::<u16>().ok()) {
         let previous = SocketAddr::new(wanted.ip(), port);
         for _ in 0..PORT_TRIES {
@@ -265,9 +285,14 @@ async fn listen(dir: &DataDir, wanted: SocketAddr) -> anyhow::Result<TcpListener
     }
     let listener = TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"))?;
     let port = listener.local_addr()?.port();
-    write_durably(&dir.port(), port.to_string().as_bytes())
-        .with_context(|| format!("write {}", dir.port().display()))?;
+    write_durably(port_file, port.to_string().as_bytes()).with_context(|| format!("write {}", port_file.display()))?;
     Ok(listener)
+}
+
+async fn listen_web(dir: &DataDir, args: &Run, identity: &Identity) -> anyhow::Result<Option<WebListener>> {
+    let Some(address) = args.web.web else { return Ok(None) };
+    let listener = listen(&dir.web_port(), address).await.context("serve the web console")?;
+    WebListener::new(listener, &args.web, identity).map(Some)
 }
 
 /// The advertised addresses, with port 0 replaced by the bound port.
@@ -324,6 +349,23 @@ impl Hub {
         WebhookServer::new(services.sources.triggers(), self.replicas.clone(), self.metrics.clone(), self.stop.clone())
     }
 
+    async fn serve_metrics(
+        &self,
+        address: Option<SocketAddr>,
+        services: &Services,
+    ) -> anyhow::Result<Option<SocketAddr>> {
+        let Some(address) = address else { return Ok(None) };
+        let Self { metrics, replicas, stop, .. } = self.clone();
+        let serving = api::metrics::serve(address, metrics, replicas, services.body_sync.clone(), stop);
+        Ok(Some(serving.await.with_context(|| format!("serve metrics on {address}"))?))
+    }
+
+    async fn serve_web(&self, listener: Option<WebListener>, routes: Routes) -> anyhow::Result<Option<WebServer>> {
+        let Some(listener) = listener else { return Ok(None) };
+        let Self { identity, replicas, auth, stop, .. } = self.clone();
+        listener.serve(WebBackend { identity, replicas, auth, routes }, stop).await.map(Some)
+    }
+
     /// Starts the tasks that every replica runs, whether or not it is the leader.
     fn spawn_tasks(&self, services: &Services) -> [JoinHandle<()>; 6] {
         let Self { raft, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
@@ -341,7 +383,7 @@ impl Hub {
     }
 
     /// All gRPC services, which share one port.
-    fn routes(&self, services: &Services) -> anyhow::Result<Routes> {
+    fn routes(&self, services: &Services, web_url: Option<&str>) -> anyhow::Result<Routes> {
         let spokes = SpokeCaller::new(self.status.clone(), services.spokes.registry(), self.replicas.clone());
         let Self { identity, replicas, leader, metrics, .. } = self.clone();
         let enroll = Arc::new(EnrollService::new(identity, replicas, leader, metrics));
@@ -352,10 +394,15 @@ impl Hub {
         let Services { sources, body_sync, status_sync, .. } = services.clone();
         let syncs = (body_sync, status_sync, self.history_sync());
         let peer = PeerService::new(replicas, bodies, leader, syncs, spokes.clone(), sources.triggers());
+        let Self { auth, identity, replicas, leader, .. } = self.clone();
+        let access = api::AccessService::new(auth, identity, replicas.log(), leader).with_web_url(web_url);
+        let access = AccessServiceServer::new(access);
         let status = StatusService {
+            auth: self.auth.clone(),
             fleet: FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone()),
-            rollouts: RolloutQueries::new(self.replicas.clone(), self.status.clone(), self.bodies.clone()),
-            history: HistoryQueries::new(self.history.clone(), self.replicas.clone()),
+            rollouts: RolloutQueries::new(self.status.clone(), self.bodies.clone()),
+            history: HistoryQueries::new(self.history.clone()),
+            changes: api::status::ChangeQueries::new(self.bodies.clone()),
             objects: ObjectQueries::new(spokes),
         };
         let reflection = tonic_reflection::server::Builder::configure()
@@ -367,6 +414,7 @@ impl Hub {
         tokio::spawn(async move {
             reporter.set_serving::<ControlServer<ControlService>>().await;
             reporter.set_serving::<StatusServiceServer<StatusService>>().await;
+            reporter.set_serving::<AccessServiceServer<api::AccessService>>().await;
             reporter.set_serving::<SyncServer<SyncService>>().await;
             reporter.set_serving::<EnrollServer<EnrollService>>().await;
         });
@@ -384,10 +432,11 @@ impl Hub {
             )
             .add_service(ControlServer::new(control).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
             .add_service(StatusServiceServer::new(status).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
+            .add_service(access.max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
             // Authorize in an interceptor, before a possibly large message is read.
             .add_service(InterceptedService::new(peer, auth::only_replicas))
             .add_service(AdmissionServer::from_arc(enroll).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX))
-            .add_service(InterceptedService::new(reflection, auth::only_operators))
+            .add_service(InterceptedService::new(reflection, self.auth.clone().only_operators()))
             .add_service(health);
         Ok(routes.routes())
     }

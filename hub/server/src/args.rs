@@ -11,6 +11,10 @@ use proto_model::limits;
 
 use crate::identity::Role;
 
+mod web;
+
+pub use web::Web;
+
 /// Subcommand names. `run` is the default.
 const SUBCOMMANDS: &[&str] = &["init", "join", "run", "operator", "restore", "recover", "help"];
 
@@ -190,6 +194,8 @@ pub struct Run {
     /// Print one line of JSON to stdout when the hub is ready.
     #[arg(long)]
     pub print_ready: bool,
+    #[command(flatten)]
+    pub web: Web,
 }
 
 #[derive(Debug, Args)]
@@ -200,7 +206,7 @@ pub struct Operator {
     /// The operator's name, as shown in the audit log.
     #[arg(long)]
     pub name: String,
-    /// `admin` can read and change; `viewer` can only read.
+    /// The fleet-wide role: `admin`, `operator`, `viewer`, or `none` if only role bindings should apply.
     #[arg(long, default_value = "viewer")]
     pub role: Role,
     /// Where to write the context file.

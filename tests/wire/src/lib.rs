@@ -1,6 +1,7 @@
 //! Test harness that runs real hub processes and their peers: scripted spokes, operators, unauthorized clients and
 //! `drover up`.
 
+pub mod access;
 pub mod faults;
 pub mod history;
 pub mod hub;
@@ -14,6 +15,7 @@ pub mod spoke_pool;
 pub mod status_client;
 pub mod up;
 pub mod watcher;
+pub mod web;
 pub mod webhook;
 
 use std::time::{Duration, Instant};

@@ -11,12 +11,14 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::source::catalog::Guard;
-use crate::source::catalog::spec::RolloutPolicySpec;
+use crate::source::catalog::spec::{RoleBindingSpec, RolloutPolicySpec};
 use crate::state::GateResult;
 use crate::state::rollout::Step;
 
+mod access;
 mod operator;
 
+pub use access::{AccessAction, Subject, SubjectKind};
 pub use operator::{OperatorAction, OperatorRequest, RolloutAction};
 
 pub const FORMAT: u8 = 1;
@@ -193,6 +195,11 @@ pub enum Command {
     },
     /// Queues notifications, or records their delivery.
     Notify(crate::state::notifications::Notify),
+    /// Stores or removes a role binding of the root source.
+    RoleBinding {
+        name: String,
+        spec: Option<RoleBindingSpec>,
+    },
 }
 
 impl Command {

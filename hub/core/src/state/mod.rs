@@ -6,13 +6,15 @@
 //! - goals and assignments, with the generations and sessions that form the fence;
 //! - sync and health bitmaps, which rollouts depend on;
 //! - join tokens, cluster keys, operator requests and guard holds;
-//! - notifications that were reported or await delivery.
+//! - notifications that were reported or await delivery;
+//! - credentials, revocations and role bindings.
 //!
 //! **Not stored:** connections, report details and the reasons why a cluster waits. These are derived or kept in a
 //! replica's memory.
 //!
 //! All collections are persistent data structures, so a snapshot is a cheap clone.
 
+mod access;
 mod apply;
 mod bundle;
 mod cluster_removal;
@@ -45,6 +47,7 @@ use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
+pub use access::{ACCESS_LEVEL, Access, Credential};
 pub use apply::{CommandOutput, Refused};
 pub use bundle::Bundle;
 pub use cluster_removal::Leaving;
@@ -128,6 +131,9 @@ pub struct Fleet {
     pub lost: OrdMap<Pair, Option<Digest>>,
     #[serde(default, skip_serializing_if = "notifications::Notifications::is_unused")]
     pub notifications: notifications::Notifications,
+    /// Replaced on each change, so comparing pointers detects one.
+    #[serde(default, skip_serializing_if = "Access::is_empty")]
+    pub access: Arc<Access>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -340,6 +346,7 @@ impl Fleet {
             recovery: None,
             lost: OrdMap::new(),
             notifications: notifications::Notifications::default(),
+            access: Arc::default(),
         }
     }
 

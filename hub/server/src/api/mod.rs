@@ -1,5 +1,6 @@
 //! The hub's network APIs: the gRPC services for operators, spokes and replicas, webhooks, and metrics.
 
+mod access;
 pub(crate) mod auth;
 mod control;
 mod enroll;
@@ -9,8 +10,11 @@ mod read;
 mod readiness;
 pub(crate) mod status;
 mod sync;
+mod tls_files;
+pub(crate) mod web;
 mod webhooks;
 
+pub(crate) use access::AccessService;
 pub(crate) use control::{ControlService, LiveDiffs};
 pub(crate) use enroll::EnrollService;
 pub(crate) use peer::PeerService;

@@ -25,6 +25,7 @@ use crate::ROOT_SOURCE;
 use crate::metrics::Metrics;
 use crate::runtime::{panicked, unix_millis};
 use crate::status::StatusStore;
+use crate::storage::commit_notes::{self, CommitNote};
 use crate::storage::{BodyCache, Defects, FleetState, RenderNote};
 
 /// A source's head commit, parsed and rendered. Its bodies are durable.
@@ -42,6 +43,7 @@ pub(crate) struct PreparedCommit {
     /// Defects that do not depend on a cluster.
     pub(crate) defects: Vec<Defect>,
     pub(crate) notes: Vec<RenderNote>,
+    pub(crate) commit_note: Option<CommitNote>,
 }
 
 /// The renderings that goals still need, by source.
@@ -71,6 +73,8 @@ pub(super) struct Publisher {
     failed: BTreeSet<String>,
     /// Sources whose commit uses declarations that not all replicas support yet.
     awaiting_level: BTreeSet<String>,
+    /// Whether the root source's role bindings may differ from the stored ones.
+    has_stale_bindings: bool,
     /// The source served last, for round-robin order.
     last_served: String,
     /// The clusters for which goals were last computed.
@@ -102,6 +106,7 @@ impl Publisher {
             dirty: BTreeSet::new(),
             failed: BTreeSet::new(),
             awaiting_level: BTreeSet::new(),
+            has_stale_bindings: false,
             last_served: String::new(),
             clusters: OrdMap::new(),
             in_flight: None,
@@ -113,6 +118,7 @@ impl Publisher {
 
     pub(super) fn prepared(&mut self, prepared: Arc<PreparedCommit>) {
         let source = prepared.source.clone();
+        self.has_stale_bindings |= source == ROOT_SOURCE;
         if source != ROOT_SOURCE && !self.heads.contains_key(ROOT_SOURCE) {
             // If the poller has a more specific error, status shows that instead.
             let reason = format!("waiting for the root source {ROOT_SOURCE}, which declares the clusters, to be read");
@@ -151,6 +157,10 @@ impl Publisher {
         if self.in_flight.is_some() {
             return Ok(None);
         }
+        if let Some(commands) = self.binding_changes(state.fleet()) {
+            self.in_flight = Some((ROOT_SOURCE.into(), commands.len()));
+            return Ok(Some(commands));
+        }
         self.track_clusters(&state.fleet().clusters);
         if state.fleet().level >= DECLARATIONS_LEVEL {
             self.dirty.append(&mut self.awaiting_level);
@@ -164,6 +174,15 @@ impl Publisher {
             }
         }
         Ok(None)
+    }
+
+    /// Role bindings go first, so that nothing else in a commit can delay the removal of one.
+    fn binding_changes(&mut self, fleet: &Fleet) -> Option<Vec<Command>> {
+        let is_due = self.has_stale_bindings && !self.failed.contains(ROOT_SOURCE);
+        let commands =
+            hub_core::access::binding_changes(fleet, &self.heads.get(ROOT_SOURCE).filter(|_| is_due)?.catalog)?;
+        self.has_stale_bindings = !commands.is_empty();
+        self.has_stale_bindings.then_some(commands)
     }
 
     /// The next dirty source. Others wait for the root, because without its cluster declarations they would get wrong
@@ -322,6 +341,7 @@ fn round_robin<'a>(sources: &'a BTreeSet<String>, last: &'a str) -> impl Iterato
 fn is_publish_command(command: &Command) -> bool {
     use Command::{Collect, Declare, Goal, Heads, Publish, Rendered};
     matches!(command, Declare { .. } | Rendered { .. } | Collect { .. } | Heads(_) | Goal(_) | Publish(_))
+        || matches!(command, Command::RoleBinding { .. })
 }
 
 /// The cluster's number and labels; `None` if nothing may be assigned to it.
@@ -396,6 +416,9 @@ fn plan(
     defects.dedup();
     let error_count = defects.iter().filter(|defect| !defect.note).count();
     let defects = Defects::of(defects, before.as_ref(), unix_millis()).with_notes(computed.head.notes.clone());
+    let earlier = before.map(|before| before.commits).unwrap_or_default();
+    let commits = commit_notes::retained(fleet, &computed.head.source, computed.head.commit_note.as_ref(), earlier);
+    let defects = Defects { commits, ..defects };
     let wanted = store(&computed, goals, &defects, bodies).map_err(|error| error.to_string())?;
     let mut commands = rendered(fleet, &computed.head);
     commands.extend(publish::publish(fleet, &wanted));

@@ -2,10 +2,15 @@
 //! crash recovery.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod access_credentials;
+mod access_scopes;
+mod access_walk;
 mod alert_rules;
 mod certificates;
 mod checkout;
 mod cli_reference;
+mod console;
+mod console_scopes;
 mod failure_budget;
 mod fences;
 mod fleet_status;
@@ -32,6 +37,7 @@ mod rollout_actions;
 mod rollouts;
 mod services;
 mod signed_commits;
+mod single_sign_on;
 mod slow_spoke;
 mod sources;
 mod spoke_monitoring;
@@ -42,4 +48,6 @@ mod traces;
 mod up;
 mod wait;
 mod waves;
+mod web;
+mod web_routes;
 mod webhooks;

@@ -17,6 +17,7 @@ pub fn schemas() -> BTreeMap<&'static str, Json> {
         ("HealthCheck", schema::<HealthCheckSpec>("HealthCheck")),
         ("Notification", schema::<super::spec::NotificationSpec>("Notification")),
         ("Receiver", schema::<super::spec::ReceiverSpec>("Receiver")),
+        ("RoleBinding", schema::<super::spec::RoleBindingSpec>("RoleBinding")),
         ("RolloutPolicy", schema::<RolloutPolicySpec>("RolloutPolicy")),
         ("Source", schema::<SourceSpec>("Source")),
         ("VariableSet", schema::<VariableSetSpec>("VariableSet")),

@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 pub use super::metric_spec::*;
 pub use super::notification_spec::*;
 pub use super::policy_spec::*;
+pub use super::role_binding::{BindingSubject, BindingSubjectKind, Role, RoleBindingSpec};
 use super::scalar::Scalar;
 pub use super::source_spec::*;
 use crate::source::selector::Selector;

@@ -1,34 +1,38 @@
 //! Serves queries about rollouts and the outcome of commits.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hub_core::source::selector::Selector;
-use hub_core::state::{Bundle, Fleet};
-use hub_core::status::{self, CommitQuery, CommitQueryError, CommitState, HeadDefects, RolloutState, RolloutSummary};
+use hub_core::state::Bundle;
+use hub_core::status::{
+    self, CommitQuery, CommitQueryError, CommitState, HeadDefects, RolloutState, RolloutSummary, scoped,
+};
 use proto_model::Digest;
 use proto_wire::status as wire;
 use tonic::Status;
 
 use super::paging::Page;
 use super::{Reply, names};
+use crate::api::auth::Caller;
 use crate::api::read::read;
-use crate::replicas::Replicas;
 use crate::status::StatusStore;
 use crate::storage::BodyCache;
 
 pub(crate) struct RolloutQueries {
-    replicas: Replicas,
     status: Arc<StatusStore>,
     bodies: Arc<BodyCache>,
 }
 
 impl RolloutQueries {
-    pub(crate) fn new(replicas: Replicas, status: Arc<StatusStore>, bodies: Arc<BodyCache>) -> Self {
-        Self { replicas, status, bodies }
+    pub(crate) fn new(status: Arc<StatusStore>, bodies: Arc<BodyCache>) -> Self {
+        Self { status, bodies }
     }
 
-    pub(super) async fn list_rollouts(&self, request: wire::ListRolloutsRequest) -> Reply<wire::ListRolloutsResponse> {
+    pub(super) async fn list_rollouts(
+        &self,
+        caller: Caller,
+        request: wire::ListRolloutsRequest,
+    ) -> Reply<wire::ListRolloutsResponse> {
         let query = wire::ListRolloutsRequest { page_size: 0, page_token: String::new(), ..request.clone() };
         let page = Page::<(u8, String)>::new(request.page_size, &request.page_token, &query)?;
         let selector = names::selector(&request.selector)?;
@@ -37,8 +41,8 @@ impl RolloutQueries {
             return Err(Status::invalid_argument(format!("states contains {state}, which is not a rollout state")));
         }
         let store = Arc::clone(&self.status);
-        read(&self.replicas, 0, move |state| {
-            let mut summaries = select(state.fleet(), &store, &request.bundles, &selector)?;
+        read(caller, move |caller| {
+            let mut summaries = select(caller, &store, &request.bundles, &selector)?;
             let is_wanted = |one: &RolloutSummary| request.states.contains(&state_to_wire(one.state).into());
             summaries.retain(|one| request.states.is_empty() || is_wanted(one));
             // The sort is stable, and the summaries are sorted by name.
@@ -54,17 +58,22 @@ impl RolloutQueries {
 
     pub(super) async fn get_commit_status(
         &self,
+        caller: Caller,
         request: wire::GetCommitStatusRequest,
     ) -> Reply<wire::GetCommitStatusResponse> {
         let wire::GetCommitStatusRequest { commit, bundles, selector, max_offline } = request;
         let selector = names::selector(&selector)?;
         let query = CommitQuery { commit, bundles, selector, max_offline: max_offline.into() };
         let (store, bodies) = (Arc::clone(&self.status), Arc::clone(&self.bodies));
-        read(&self.replicas, 0, move |state| {
+        read(caller, move |caller| {
             let defects = |body: &Digest| {
                 bodies.defects(body).map(|found| HeadDefects { defects: found.defects, since: found.since })
             };
-            match status::commit_status(state.fleet(), &*store, defects, &query) {
+            let found = match caller.visible() {
+                Some(visible) => status::commit_status_within(caller.state.fleet(), &*store, defects, &query, &visible),
+                None => status::commit_status(caller.state.fleet(), &*store, defects, &query),
+            };
+            match found {
                 Ok(status) => Ok(commit_to_wire(status)),
                 Err(CommitQueryError::Invalid(message)) => Err(Status::invalid_argument(message)),
                 Err(CommitQueryError::NotFound(message)) => Err(Status::not_found(message)),
@@ -76,19 +85,29 @@ impl RolloutQueries {
 
 /// The rollouts of the named bundles, or of all bundles, that target a cluster that matches `selector`.
 fn select(
-    fleet: &Fleet,
+    caller: &Caller,
     store: &StatusStore,
     bundles: &[String],
     selector: &Selector,
 ) -> Result<Vec<RolloutSummary>, Status> {
-    let named = bundles.iter().map(|name| names::bundle(fleet, name)).collect::<Result<BTreeSet<String>, _>>()?;
+    let (fleet, visible) = (caller.state.fleet(), caller.visible());
+    let named = names::bundles(fleet, visible.as_ref(), bundles)?;
     let matching: Option<Vec<u32>> = (*selector != Selector::default()).then(|| {
         fleet.clusters.values().filter(|cluster| selector.matches(&cluster.labels())).map(|one| one.number).collect()
     });
-    Ok(status::rollout_summaries_where(fleet, store, |name: &str, bundle: &Bundle| {
-        let is_target = |cluster: &u32| bundle.wanted().0.contains_key(cluster);
+    let summaries = status::rollout_summaries_where(fleet, store, |name: &str, bundle: &Bundle| {
+        let covered = visible.as_ref().map(|visible| visible.clusters_of(name));
+        let is_target = |cluster: &u32| {
+            covered.as_ref().is_none_or(|own| own.contains(*cluster)) && bundle.wanted().0.contains_key(cluster)
+        };
         (named.is_empty() || named.contains(name)) && matching.as_ref().is_none_or(|all| all.iter().any(is_target))
-    }))
+    });
+    let Some(visible) = visible else { return Ok(summaries) };
+    let disconnected = store.planner_inputs().connectivity.disconnected;
+    let restrict = |summary: RolloutSummary| {
+        scoped::rollout_summary(fleet, (&visible, &visible.coverage(fleet, &summary.bundle)), &disconnected, summary)
+    };
+    Ok(summaries.into_iter().filter_map(restrict).collect())
 }
 
 fn commit_to_wire(status: status::CommitStatus) -> wire::GetCommitStatusResponse {

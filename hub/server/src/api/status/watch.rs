@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{WatchStream, fleet_wire, rollouts};
+use super::{fleet_wire, rollouts};
 use crate::replicas::Replicas;
 use crate::runtime::{StopSignal, panicked, stopping};
 use crate::status::Indexer;
@@ -56,20 +56,25 @@ impl Watches {
     }
 
     /// Update the index between this and [`Self::start`], so that it has the rollouts that the watch needs.
-    pub(super) fn admit(&self, request: &wire::WatchRequest) -> Result<Admitted, Status> {
+    pub(super) fn admit(&self, request: &wire::WatchRequest, is_scoped: bool) -> Result<Admitted, Status> {
         let kinds = fleet_wire::kinds(&request.kinds)?;
         let permit = Arc::clone(&self.open).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted("too many watches are open on this replica; close some, or use another replica")
         })?;
         let query = wire::WatchRequest { resume_token: String::new(), ..request.clone() }.encode_to_vec();
-        let scope = format!("{:016x}{}", self.index_id, Digest::of(&query).short());
+        // A client that gains fleet-wide access needs a snapshot.
+        let scope = format!("{:016x}{}{}", self.index_id, Digest::of(&query).short(), if is_scoped { "s" } else { "" });
         let version = request.resume_token.split_once('.').filter(|(token_scope, _)| *token_scope == scope);
         let resume_from = version.and_then(|(_, version)| version.parse().ok());
         let demand = (kinds.is_empty() || kinds.contains(&Kind::Rollout)).then(|| self.indexer.demand_rollouts());
         Ok(Admitted { kinds, scope, resume_from, _permit: permit, _rollout_demand: demand })
     }
 
-    pub(super) fn start(&self, admitted: Admitted, filter: Filter) -> WatchStream {
+    pub(super) fn start(
+        &self,
+        admitted: Admitted,
+        filter: Filter,
+    ) -> ReceiverStream<Result<wire::WatchResponse, Status>> {
         let (out, responses) = mpsc::channel(2);
         // With a slot reserved for the final error, a stalled client cannot keep this task alive.
         let last_slot = out.clone().try_reserve_owned();
