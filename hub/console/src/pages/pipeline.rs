@@ -53,7 +53,9 @@ fn stage(overview: &Overview, groups: &[Wave], next_window: Option<&Timestamp>) 
                         @if next_window.is_some() { "; one opens " (view::timestamp(next_window)) }
                     }))
                 }
-                @if current.soaks_millis > 0 {
+                @if !current.metric_gate.is_empty() {
+                    (fact(Tone::Wait, "alert", html! { (current.metric_gate) }))
+                } @else if current.soaks_millis > 0 {
                     (fact(Tone::Busy, "clock", html! { "Soak ends " (view::time(view::now_millis() + current.soaks_millis)) }))
                 }
                 @if current.state == "under way" && current.slots < current.clusters {

@@ -137,16 +137,19 @@ impl Visible {
     }
 
     /// Hides the names of other sources' bundles in a message, such as one about an object that two bundles claim. A
-    /// dependency stays, because the bundle's own declaration names it.
+    /// dependency stays, because the bundle's own declaration names it. Also hides other clusters' names in the labels
+    /// that a failed metric gate quotes.
     #[must_use]
     pub fn mask(&self, fleet: &Fleet, text: &str) -> String {
         let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '/';
-        let mut masked = String::with_capacity(text.len());
+        let (mut masked, mut is_in_labels) = (String::with_capacity(text.len()), false);
         for part in text.split_inclusive(is_separator) {
             let (word, rest) = part.split_at(part.trim_end_matches(is_separator).len());
-            let is_hidden = word.contains('/') && fleet.bundles.contains_key(word) && !self.has_source(word);
+            let is_hidden = word.contains('/') && fleet.bundles.contains_key(word) && !self.has_source(word)
+                || is_in_labels && fleet.clusters.contains_key(word) && !self.has_cluster(fleet, word);
             let word = if is_hidden && !masked.ends_with(WAITS_FOR_BUNDLE) { "<hidden>" } else { word };
             masked.extend([word, rest]);
+            is_in_labels |= masked.ends_with(" for {");
         }
         masked
     }

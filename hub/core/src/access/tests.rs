@@ -149,3 +149,14 @@ fn revocation_covers_what_was_issued_until_then_and_waits_for_the_level() {
     assert_eq!([0, 5_000, 5_001].map(|issued| is_valid(SubjectKind::Operator, issued)), [false, false, true]);
     assert!(is_valid(SubjectKind::User, 0));
 }
+
+#[test]
+fn metric_gate_labels_hide_clusters_outside_the_scope() {
+    let fleet = fleet(&document("b", "viewer", &region("eu")));
+    let rights = authorize(&fleet, &principal(SubjectKind::User, 1), Action::Read, 2).unwrap();
+    let visible = rights.scope(Role::Viewer).unwrap().evaluate(&fleet);
+    let message = r#"metric gate "us" measured 1, above max 0 for {a="eu", b="us", instance="us.example:80"}"#;
+    let masked =
+        r#"metric gate "us" measured 1, above max 0 for {a="eu", b="<hidden>", instance="<hidden>.example:80"}"#;
+    assert_eq!(visible.mask(&fleet, message), masked);
+}

@@ -34,6 +34,7 @@ pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, visible: &Visible, bu
         let current = own.waves.iter_mut().flat_map(|wave| &mut wave.troubles);
         let past = own.past.iter_mut().chain(&mut own.record).flat_map(|past| &mut past.failed);
         current.chain(past).for_each(|trouble| trouble.message = visible.mask(fleet, &trouble.message));
+        own.waves.iter_mut().for_each(|wave| wave.metric_gate = visible.mask(fleet, &wave.metric_gate));
         Some(own)
     };
     super::rollouts::rollouts(store, fleet, bundles).into_iter().filter_map(restrict).collect()
