@@ -95,8 +95,8 @@ fn invalid_binding_grants_nothing_not_even_its_last_version() {
 
 #[test]
 fn roles_and_areas_of_different_bindings_do_not_mix() {
-    let operator = document("x", "operator", &format!("sources: [a]\n  {}", region("eu")));
-    let admin = document("y", "admin", &format!("sources: [b]\n  {}", region("us")));
+    let operator = document("first", "operator", &format!("sources: [a]\n  {}", region("eu")));
+    let admin = document("second", "admin", &format!("sources: [b]\n  {}", region("us")));
     let mut fleet = fleet(&(operator + &admin));
     let steer = |fleet: &Fleet| {
         ["a/eu", "a/both", "a/us", "b/eu", "a/absent"].map(|bundle| decide(fleet, Action::Steer { bundle }))
@@ -120,7 +120,7 @@ fn roles_and_areas_of_different_bindings_do_not_mix() {
 
 #[test]
 fn scopes_add_up_but_never_to_the_whole_fleet() {
-    let fleet = fleet(&(document("x", "admin", &region("eu")) + &document("y", "admin", &region("us"))));
+    let fleet = fleet(&(document("first", "admin", &region("eu")) + &document("second", "admin", &region("us"))));
     assert_eq!(decide(&fleet, Action::Steer { bundle: "a/both" }), "allowed");
     assert_eq!(decide(&fleet, Action::ManageCluster { cluster: "us" }), "allowed");
     assert_eq!(decide(&fleet, Action::ManageHub), "forbidden");
@@ -142,7 +142,7 @@ fn revocation_covers_what_was_issued_until_then_and_waits_for_the_level() {
     });
     let mut old = Fleet::new("h");
     assert!(apply(&mut old, 0, vec![revoke.clone()]).unwrap_err().to_string().contains("upgrade all replicas"));
-    assert_eq!(binding_changes(&old, &parse(&document("x", "admin", ""), None, None).catalog), None);
+    assert_eq!(binding_changes(&old, &parse(&document("first", "admin", ""), None, None).catalog), None);
     let mut fleet = fleet("");
     apply(&mut fleet, 5_000, vec![revoke]).unwrap();
     let is_valid = |kind, issued| authorize(&fleet, &principal(kind, issued), Action::Identify, 9_000).is_ok();
