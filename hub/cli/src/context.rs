@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
-/// The only supported version of the file format.
-const VERSION: u32 = 1;
+/// The format of a context without a certificate. One with a certificate has version 1, which every release reads.
+const TOKEN_VERSION: u32 = 2;
 /// The environment variable that selects the file.
 pub const ENV_VAR: &str = "DROVER_CONTEXT";
 /// The environment variable with a token that replaces the credential in the file.
@@ -43,13 +43,19 @@ impl Context {
     #[must_use]
     pub fn for_token(hub_id: String, addresses: Vec<String>, ca: String, token: String) -> Self {
         let (certificate, key, path) = Default::default();
-        Self { version: VERSION, hub_id, addresses, ca, certificate, key, token, path }
+        Self { version: TOKEN_VERSION, hub_id, addresses, ca, certificate, key, token, path }
     }
 
     /// A context for the same hub, with a token instead of this one's credential.
     #[must_use]
     pub fn with_token(&self, token: String) -> Self {
-        Self { certificate: String::new(), key: String::new(), token, ..self.clone() }
+        Self { version: TOKEN_VERSION, certificate: String::new(), key: String::new(), token, ..self.clone() }
+    }
+
+    /// A context for the same hub, with a client certificate instead of this one's credential.
+    #[must_use]
+    pub fn with_certificate(self, certificate: String, key: String) -> Self {
+        Self { version: 1, certificate, key, token: String::new(), ..self }
     }
 
     /// Loads the given file, or the one at [`default_path`].
@@ -81,10 +87,10 @@ impl Context {
                 error.line()
             )
         })?;
-        if context.version != VERSION {
+        if !(1..=TOKEN_VERSION).contains(&context.version) {
             bail!(
-                "{} has version {}, but this drover supports only context version {VERSION}\nuse the drover \
-                 version that matches the hub",
+                "{} has version {}, but this drover supports only context versions 1 to {TOKEN_VERSION}\nuse the \
+                 drover version that matches the hub",
                 path.display(),
                 context.version
             );
@@ -152,9 +158,9 @@ mod tests {
     #[test]
     fn rejects_unknown_version_and_empty_addresses() {
         assert!(Context::parse(GOOD, "f".into()).is_ok());
-        let newer = GOOD.replace("\"version\": 1", "\"version\": 2");
+        let newer = GOOD.replace("\"version\": 1", "\"version\": 3");
         let error = Context::parse(&newer, "f".into()).err().unwrap().to_string();
-        assert!(error.starts_with("f has version 2"), "{error}");
+        assert!(error.starts_with("f has version 3"), "{error}");
         let no_addresses = GOOD.replace("\"127.0.0.1:7443\"", "");
         assert!(Context::parse(&no_addresses, "f".into()).is_err());
     }

@@ -31,8 +31,11 @@ const EXPECTED: &str = "deployment.json";
 const JSON_FIELDS: &str = "json-fields.txt";
 const METRICS: &str = "metrics.txt";
 const HUB_ARGS: [&str; 4] = ["--metrics", "127.0.0.1:0", "--hooks", "127.0.0.1:0"];
+const TOKEN_CONTEXT: &str = "token-context.json";
+/// A valid API token and a revoked one, on a line each.
+const TOKENS: &str = "api-tokens";
 const CLUSTER: &str = "edge";
-const COMMANDS: [&str; 12] = [
+const COMMANDS: [&str; 15] = [
     "status",
     "get clusters",
     "get bundles",
@@ -45,6 +48,9 @@ const COMMANDS: [&str; 12] = [
     "rollout describe web",
     "history web",
     "hub status",
+    "whoami",
+    "operator list",
+    "token list",
 ];
 
 /// Runs a fleet and writes the fixtures. Returns samples of the individual records that it produced.
@@ -71,6 +77,7 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
         (Format::PlannerInputs, hub_core::planner::PlannerInputs::default().encode()),
     ];
     samples.extend(admin_messages(&fleet)?);
+    issue_api_tokens(&fleet)?;
     fleet.drover(&["hub", "backup", &fleet.dir().join("backup").to_string_lossy()])?;
     fleet.kill_spoke(CLUSTER);
     fleet.kill_hub();
@@ -84,7 +91,7 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
     for name in ["hub", "spokes", "source"] {
         archive.append_dir_all(name, fleet.dir().join(name))?;
     }
-    for name in ["context.json", "backup"] {
+    for name in ["context.json", "backup", TOKEN_CONTEXT, TOKENS] {
         archive.append_path_with_name(fleet.dir().join(name), name)?;
     }
     archive.into_inner()?.finish()?;
@@ -103,6 +110,7 @@ pub fn check(folder: &Path) -> Result<()> {
     let (mut fleet, expected) = resume(folder)?;
     crate::check_list(&folder.join(JSON_FIELDS), &json_fields(&fleet)?)?;
     crate::check_list(&folder.join(METRICS), &metrics(&fleet)?)?;
+    check_api_tokens(&fleet)?;
     fleet.kill_spoke(CLUSTER);
     fleet.kill_hub();
     let after = stored(&fleet)?;
@@ -112,6 +120,28 @@ pub fn check(folder: &Path) -> Result<()> {
     hub_command(&fleet, &["restore", "backup", "--dir", "restored", "--advertise", "127.0.0.1:0"])?;
     let restored = read_state(&fleet.dir().join("restored"))?;
     ensure!(goals(&restored) == expected["goals"], "the backup restores to other goals");
+    Ok(())
+}
+
+fn issue_api_tokens(fleet: &Fleet) -> Result<()> {
+    let context = fleet.dir().join(TOKEN_CONTEXT);
+    let valid = fleet.drover(&["token", "create", "ci", "--role", "none", "--file", &context.to_string_lossy()])?;
+    let revoked = fleet.drover(&["token", "create", "former"])?;
+    fleet.drover(&["token", "revoke", "former", "--reason", "fixture"])?;
+    Ok(fs::write(fleet.dir().join(TOKENS), format!("{}\n{}\n", valid.trim(), revoked.trim()))?)
+}
+
+/// The valid token has only the role of its binding. Releases before level 5 had no API tokens.
+fn check_api_tokens(fleet: &Fleet) -> Result<()> {
+    let Ok(tokens) = fs::read_to_string(fleet.dir().join(TOKENS)) else { return Ok(()) };
+    let (valid, revoked) = tokens.trim().split_once('\n').context("expected two tokens")?;
+    let status = |token: &str| {
+        let mut command = fleet.command("drover");
+        command.arg("status").env("DROVER_CONTEXT", fleet.dir().join(TOKEN_CONTEXT)).env("DROVER_API_TOKEN", token);
+        fleet::run(command)
+    };
+    ensure!(status(valid)?.contains("main/web"), "the API token no longer sees its bundle");
+    ensure!(status(revoked).is_err_and(|error| format!("{error:#}").contains("revoked")), "a revocation was lost");
     Ok(())
 }
 
@@ -147,7 +177,8 @@ fn resume(folder: &Path) -> Result<(Fleet, Json)> {
 fn move_to_free_port(fleet: &Fleet) -> Result<()> {
     let port_file = fleet.hub_dir().join("port");
     let (old, new) = (fs::read_to_string(&port_file)?, tests_tools::cluster::free_port()?.to_string());
-    for file in [fleet.context(), fleet.hub_dir().join("hub.json"), fleet.spoke_dir(CLUSTER).join("enrolment.json")] {
+    let files = [fleet.context(), fleet.hub_dir().join("hub.json"), fleet.spoke_dir(CLUSTER).join("enrolment.json")];
+    for file in files.into_iter().chain(Some(fleet.dir().join(TOKEN_CONTEXT)).filter(|file| file.exists())) {
         let text = fs::read_to_string(&file)?;
         fs::write(&file, text.replace(&format!("127.0.0.1:{old}"), &format!("127.0.0.1:{new}")))?;
     }

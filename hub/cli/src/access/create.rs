@@ -92,9 +92,7 @@ pub async fn operator(mut client: Client, arguments: Operator) -> Result<ExitCod
         signing_request: signing_request.context("cannot create a certificate signing request")?,
     };
     let response = client.access_call(async |mut hub| hub.create_operator(request.clone()).await).await?;
-    let mut context = without_credential(&client);
-    (context.certificate, context.key) = (response.certificate, key.serialize_pem());
-    context.save(&file)?;
+    without_credential(&client).with_certificate(response.certificate, key.serialize_pem()).save(&file)?;
     let credential = Credential::from(response.credential.unwrap_or_default());
     let expiry = utc(credential.expires_unix_millis);
     let text = format!("Created operator {}, valid until {expiry}, in {}\n", credential.name, file.display());

@@ -1,0 +1,22 @@
+apiVersion: drover.dev/v1alpha1
+kind: RolloutPolicy
+metadata: {name: gated}
+spec:
+  prometheus: {url: "https://metrics.example.com", credentials: metrics, tenant: shops}
+  waves: [{soak: 5m, metrics: [{name: errors, query: 'errors{cluster=~"${clusters}"}', min: 0, max: 0.05}]}]
+---
+# The hub has no credentials directory, so it sends nothing and the messages stay queued.
+apiVersion: drover.dev/v1alpha1
+kind: Receiver
+metadata: {name: chat}
+spec: {type: slack, credentials: chat}
+---
+apiVersion: drover.dev/v1alpha1
+kind: Notification
+metadata: {name: rollouts}
+spec: {receiver: chat, sources: ["*"], bundles: [web], events: [started, succeeded]}
+---
+apiVersion: drover.dev/v1alpha1
+kind: RoleBinding
+metadata: {name: ci}
+spec: {role: viewer, subjects: [{kind: Token, name: ci}], sources: [main], clusters: {selector: {}}}
