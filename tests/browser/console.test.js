@@ -241,9 +241,10 @@ await withBrowser(async (browser) => {
     await approvesDeletions(page);
     await showsTheOtherPages(page);
     await noticesARevokedSession(viewer);
-    assert.deepEqual(faults, []);
   } catch (error) {
-    console.error(faults, `The operator's page, ${page.url()}:\n${await page.locator("body").innerText()}`);
+    const text = (await page.locator("main").innerText()).replace(/\s+/g, " ");
+    console.error([...faults, `The operator's page, ${page.url()}: ${text}`].join("\n"));
     throw error;
   }
+  assert.ok(faults.length === 0, faults.join("\n"));
 });

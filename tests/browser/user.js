@@ -7,7 +7,7 @@ import { STEP_MILLIS, input } from "./harness.js";
 /** @typedef {import("playwright-core").Page} Page */
 
 /**
- * Script errors, violations of the content security policy, and requests to other hosts.
+ * Findings of axe, script errors, violations of the content security policy, and requests to other hosts.
  * @type {string[]}
  */
 export const faults = [];
@@ -65,7 +65,7 @@ export async function visit(page, path) {
 }
 
 /**
- * Fails on a serious or critical finding of axe, in the light theme and in the dark one.
+ * Records the serious and critical findings of axe, in the light theme and in the dark one.
  * @param {Page} page
  */
 export async function checkAccessibility(page) {
@@ -78,7 +78,7 @@ export async function checkAccessibility(page) {
     const { violations, passes } = /** @type {axe.AxeResults} */ (await page.evaluate(run));
     const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
     const found = serious.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`));
-    assert.deepEqual(found, [], `${page.url()} in the ${colorScheme} theme`);
+    faults.push(...found.map((finding) => `${page.url()} in the ${colorScheme} theme: ${finding}`));
     assert.ok(passes.some(({ id }) => id === "color-contrast"), "axe checked no colours");
   }
   await page.emulateMedia({ colorScheme: "light" });

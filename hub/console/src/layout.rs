@@ -103,7 +103,10 @@ fn top_bar(location: &Location, caller: Option<&Caller>, session: &Session) -> M
             span #live-state hidden {}
             button #theme .quiet type="button" aria-label="Switch between the light and dark theme" { (icon("theme")) }
             details.account {
-                summary aria-label="Account" { (icon("user")) span { @if let Some(caller) = caller { (caller.name) } } }
+                summary {
+                    (icon("user")) span.visually-hidden { "Account " }
+                    @if let Some(caller) = caller { span.user { (caller.name) } }
+                }
                 div.menu {
                     @if let Some(caller) = caller { p { "Signed in as " strong { (caller.name) } } }
                     a href="/hub#access" { "Your access" }

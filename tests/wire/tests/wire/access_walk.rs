@@ -42,6 +42,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.status.v1.StatusService", "GetSummary ListClusters ListBundles ListBundleDeployments", Viewer),
     ("drover.status.v1.StatusService", "ListRollouts GetCommitStatus ListEvents ListAssignments", Viewer),
     ("drover.status.v1.StatusService", "ListObjects Watch", Viewer),
+    ("drover.status.v1.StatusService", "GetClusterMap GetRolloutChanges GetCommits", Viewer),
     ("drover.sync.v1.Sync", "Connect", Cluster),
     ("drover.enroll.v1.Enroll", "Join Renew", Secret),
     ("drover.peer.v1.Admission", "Join", Secret),
