@@ -31,13 +31,14 @@ function clusterName({ canvas, index }) {
 
 /**
  * One small image per state, in the shape and colour of its entry in the legend.
- * @param {number} size in device pixels
+ * @param {number} pitch the size of a cell with its gap, in device pixels
  */
-function drawSprites(size) {
+function drawSprites(pitch) {
+  const size = pitch - Math.max(1, Math.round(pitch / 10));
   /** @type {Map<string | null, HTMLCanvasElement>} */
   const sprites = new Map();
   for (const entry of document.querySelectorAll(".legend [data-state]")) {
-    const sprite = Object.assign(document.createElement("canvas"), { width: size, height: size });
+    const sprite = Object.assign(document.createElement("canvas"), { width: pitch, height: pitch });
     const context = sprite.getContext("2d");
     const outline = document.getElementById(`icon-${entry.getAttribute("data-shape")}`)?.getAttribute("d");
     if (!context || !outline || !entry.firstElementChild) continue;
@@ -49,6 +50,24 @@ function drawSprites(size) {
   return sprites;
 }
 
+/**
+ * Fills each run of equal cells in a row at once, which is much faster than drawing every cell.
+ * @param {CanvasRenderingContext2D | null} context
+ * @param {Grid} grid
+ * @param {ReturnType<typeof drawSprites>} sprites
+ */
+function drawCells(context, { states, columns, pitch }, sprites) {
+  for (const [state, sprite] of sprites) {
+    if (!context || !state || !states.includes(state)) continue;
+    context.fillStyle = context.createPattern(sprite, "repeat") ?? "";
+    for (let row = 0; row * columns < states.length; row++) {
+      for (const run of states.slice(row * columns, (row + 1) * columns).matchAll(new RegExp(`${state}+`, "g"))) {
+        context.fillRect(run.index * pitch, row * pitch, run[0].length * pitch, pitch);
+      }
+    }
+  }
+}
+
 /** Draws the groups whose states, size or theme have changed. */
 export function drawMap() {
   const map = document.querySelector(".map.cells");
@@ -56,8 +75,7 @@ export function drawMap() {
   const total = Number(map.getAttribute("data-total"));
   // Cells shrink with the size of the fleet, down to the smallest at which their shapes can be told apart.
   const pitch = Math.round(Math.max(9, Math.min(22, 850 / Math.sqrt(total))) * devicePixelRatio);
-  const size = pitch - Math.max(1, Math.round(pitch / 10));
-  const [sprites, theme] = [drawSprites(size), getComputedStyle(map).color];
+  const [sprites, theme] = [drawSprites(pitch), getComputedStyle(map).color];
   // All widths are read before any is written, so that the page is laid out once.
   const canvases = [...map.querySelectorAll("canvas")].map((canvas) => ({ canvas, css: canvas.clientWidth }));
   for (const { canvas, css } of canvases) {
@@ -68,11 +86,7 @@ export function drawMap() {
     const columns = Math.max(1, Math.floor(width / pitch));
     grids.set(canvas, { states, columns, pitch, signature });
     [canvas.width, canvas.height] = [width, Math.ceil(states.length / columns) * pitch];
-    const context = canvas.getContext("2d");
-    for (let index = 0; index < states.length; index++) {
-      const sprite = sprites.get(states.charAt(index));
-      if (sprite) context?.drawImage(sprite, (index % columns) * pitch, Math.floor(index / columns) * pitch);
-    }
+    drawCells(canvas.getContext("2d"), { states, columns, pitch }, sprites);
   }
   pick(picked);
 }

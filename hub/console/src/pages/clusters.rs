@@ -7,7 +7,7 @@ use proto_wire::status::{
     ListBundlesRequest, ListClustersRequest, ResourceKind,
 };
 
-use super::filter;
+use super::{filter, no_clusters};
 use crate::client::{ALL, Client, ROWS, Result, names};
 use crate::location::Location;
 use crate::page::{Page, Slot};
@@ -33,7 +33,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     let start = at.get("page").parse::<usize>().unwrap_or(1).saturating_sub(1).saturating_mul(limits::CONSOLE_ROWS_MAX);
     let shown: Vec<_> = found.iter().skip(start).take(limits::CONSOLE_ROWS_MAX).collect();
     let content = if shown.is_empty() {
-        html! { (view::empty("No cluster matches", "Change or clear the filters.")) (view::pager(at, "")) }
+        html! { (no_clusters(at.parameters().next().is_some())) (view::pager(at, "")) }
     } else {
         let rows = rows(client, at, &shown).await?;
         let end = start + shown.len();

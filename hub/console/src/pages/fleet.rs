@@ -8,7 +8,7 @@ use proto_wire::status::{
     ResourceKind, Rollout, RolloutState,
 };
 
-use super::{Grouping, filter};
+use super::{Grouping, filter, no_clusters};
 use crate::client::{ALL, Client, Commits, Result};
 use crate::location::Location;
 use crate::page::{Page, Slot};
@@ -66,13 +66,6 @@ fn filters(at: &Location, bundles: &[Bundle], grouping: Markup) -> Markup {
         (grouping)
     };
     view::filters(at, &[], fields)
-}
-
-fn no_clusters(is_filtered: bool) -> Markup {
-    if is_filtered {
-        return view::empty("No cluster matches", "Change or clear the filters.");
-    }
-    view::empty("No clusters yet", "Run `drover cluster join-token`, and start a spoke in your cluster with the token.")
 }
 
 fn warnings(summary: &GetSummaryResponse) -> Markup {

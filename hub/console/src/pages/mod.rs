@@ -31,6 +31,13 @@ fn filter(at: &Location) -> Filter {
     Filter { selector: at.get("selector").into(), bundles: names(at.get("bundle")), ..Filter::default() }
 }
 
+fn no_clusters(is_filtered: bool) -> maud::Markup {
+    if is_filtered {
+        return view::empty("No cluster matches", "Change or clear the filters.");
+    }
+    view::empty("No clusters yet", "Run `drover cluster join-token`, and start a spoke in your cluster with the token.")
+}
+
 /// The clusters of a filter, grouped by the label in the parameter `by`, or else by a label that suits the fleet.
 struct Grouping {
     /// Empty if the clusters are not grouped.

@@ -94,6 +94,7 @@ impl Map {
         let (has_tiles, total) = (self.has_tiles(), self.total());
         let is_wide = |group: &Group| group.clusters.len() * 4 > total;
         html! {
+            @if !has_tiles { (legend()) }
             div.map.cells[!has_tiles] data-total=(total) {
                 @for (at, group) in self.groups.iter().enumerate() {
                     div.group.wide[is_wide(group)] data-key=(group.title) {
@@ -106,7 +107,6 @@ impl Map {
                     }
                 }
             }
-            @if !has_tiles { (legend()) }
         }
     }
 

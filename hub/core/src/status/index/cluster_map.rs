@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use proto_model::Sync;
+use roaring::RoaringBitmap;
+
 use super::tables::Facet;
 use super::{ClusterRow, ConnectionState, Selection, Severity};
 
@@ -11,7 +14,7 @@ pub enum ClusterState {
     Failing,
     Offline,
     Progressing,
-    /// Healthy, but held, drifted or not up to date.
+    /// Held, drifted or not up to date.
     Waiting,
     NotJoined,
     Healthy,
@@ -28,16 +31,22 @@ pub struct LabelKey<'a> {
 impl<'a> Selection<'a> {
     /// The clusters in name order. Only their selected deployments count towards their state.
     pub fn cluster_states(&self) -> impl Iterator<Item = (&'a ClusterRow, ClusterState)> + use<'a> {
-        let severities = Severity::ALL.map(|severity| (severity, self.clusters_with(&Facet::Severity(severity))));
+        let with = |severity| self.clusters_with(&Facet::Severity(severity));
+        let (failing, mut waiting) = (with(Severity::Degraded), with(Severity::Behind));
+        let mut progressing = RoaringBitmap::new();
+        for bundle in &self.bundles {
+            // A first deployment that has not been assigned yet makes no progress.
+            let unassigned = bundle.with(&Facet::Sync(Sync::Pending)) & bundle.with(&Facet::Outdated);
+            progressing |= bundle.with(&Facet::Unhealthy) - &unassigned;
+            waiting |= unassigned;
+        }
         self.in_name_order(self.clusters.clone(), Bound::Unbounded).map(move |(number, row)| {
-            let worst = severities.iter().find(|(_, members)| members.contains(number)).map(|(severity, _)| *severity);
-            let state = match (row.connection, worst) {
-                (ConnectionState::NotJoined, _) => ClusterState::NotJoined,
-                (ConnectionState::Offline, _) => ClusterState::Offline,
-                (_, Some(Severity::Degraded)) => ClusterState::Failing,
-                (_, Some(Severity::Unknown | Severity::Progressing)) => ClusterState::Progressing,
-                (_, Some(Severity::Behind)) => ClusterState::Waiting,
-                _ if row.hold.is_some() => ClusterState::Waiting,
+            let state = match row.connection {
+                ConnectionState::NotJoined => ClusterState::NotJoined,
+                ConnectionState::Offline => ClusterState::Offline,
+                _ if failing.contains(number) => ClusterState::Failing,
+                _ if progressing.contains(number) => ClusterState::Progressing,
+                _ if waiting.contains(number) || row.hold.is_some() => ClusterState::Waiting,
                 _ => ClusterState::Healthy,
             };
             (row, state)

@@ -121,7 +121,7 @@ pub(super) struct SelectedBundle<'a> {
 }
 
 impl SelectedBundle<'_> {
-    fn with(&self, facet: &Facet) -> RoaringBitmap {
+    pub(super) fn with(&self, facet: &Facet) -> RoaringBitmap {
         &self.clusters & self.table.facets.get(facet)
     }
 }
