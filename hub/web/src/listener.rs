@@ -1,4 +1,4 @@
-//! Accepts connections and serves a router on them: HTTP/1.1, and under TLS also HTTP/2.
+//! Accepts connections and serves a router on them: HTTP/1.1 and HTTP/2, with or without TLS.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -120,7 +120,7 @@ pub(crate) async fn require_role(Extension(user): Extension<SignedIn>, request: 
     };
     let content = html! {
         (notice(&format!("You are signed in as {}, but no role binding gives you a role on this hub.", caller.name)))
-        p { "Ask an administrator to add one of these subjects to a " code { "RoleBinding" } ", then reload this page." }
+        p { "Ask an administrator to add one of these subjects to a " code { "RoleBinding" } ", then reload." }
         ul {
             li { (kind) " " code { (caller.name) } }
             @for group in &caller.groups { li { "Group " code { (group) } } }

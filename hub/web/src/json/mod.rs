@@ -98,7 +98,9 @@ async fn input(method: &MethodDescriptor, request: Request) -> Result<DynamicMes
         }
         _ => return Err(Error::method_not_allowed(method.name(), if is_read { "GET, POST" } else { "POST" })),
     };
-    Ok(DynamicMessage::deserialize(method.input(), json).map_err(|error| invalid(error.to_string()))?)
+    let mut track = serde_path_to_error::Track::new();
+    let message = DynamicMessage::deserialize(method.input(), serde_path_to_error::Deserializer::new(json, &mut track));
+    Ok(message.map_err(|error| invalid(serde_path_to_error::Error::new(track.path(), error).to_string()))?)
 }
 
 /// One message as a line of JSON. The status of a whole fleet is too large to convert on an async thread.

@@ -63,7 +63,7 @@ pub(crate) async fn ask(State(web): Shared, Extension(user): Extension<SignedIn>
     let Some(listener) = Listener::parse(uri.query()) else { return invalid_link() };
     let own = web.site.local_path(uri.path_and_query().map_or("/", |target| target.as_str()));
     let content = html! {
-        p { "A program on this computer asks to use the hub as " strong { (user.caller.name) } ", with all your roles." }
+        p { "A program on this computer asks to use the hub as " strong { (user.caller.name) } ", with your roles." }
         p {
             "Continue only if you have just run " code { "drover login" } " and it shows the confirmation code "
             code { (format!("{:.6}", listener.challenge)) } "."

@@ -107,6 +107,8 @@ fn json_api_serves_calls_errors_and_streams() -> Result<()> {
         let (status, body) = web.call(token, method, &body)?;
         ensure!(status == expected.0 && body["error"]["code"] == expected.1, "{method}: {status} {body}");
     }
+    let (_, invalid) = web.call(viewer, "status.v1.StatusService/ListEvents", &json!({"pageSize": "many"}))?;
+    ensure!(invalid["error"]["message"].as_str().is_some_and(|text| text.contains("pageSize: ")), "{invalid}");
     let token =
         json!({"requestId": "2", "reason": "over HTTP", "createJoinToken": {"names": ["c"], "uses": 1, "ttlSecs": 60}});
     let executed = web.call(admin, "control.v1.Control/Execute", &token)?;
