@@ -61,7 +61,7 @@ fn every_route_has_the_expected_status_for_every_role() -> Result<()> {
         let csrf = csrf_token(&client.get(&format!("{}{}", web.url, cli_link()))?).unwrap_or_default();
         for (route, target, expected) in TABLE {
             let url = format!("{}{}", web.url, target.replace("{cli}", &cli_link()).replace("{goal}", &"0".repeat(64)));
-            let status = status(&client, route, &url, &format!("csrf={csrf}&request={role}"))?;
+            let status = status(&client, route, &url, &format!("csrf={csrf}&request=form-{role}"))?;
             if status != expected[column] {
                 wrong.push(format!("{route} ({target}) as {role}: {status}, expected {}", expected[column]));
             }
