@@ -24,6 +24,7 @@ pub(super) fn random(rng: &mut Rng) -> Option<Arc<RolloutPolicySpec>> {
         on_failure: on_failure.unwrap_or_default(),
         offline: offline.unwrap_or_default(),
         guard: GuardSpec::default(),
+        prometheus: None,
     }))
 }
 
