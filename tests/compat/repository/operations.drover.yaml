@@ -19,4 +19,8 @@ spec: {receiver: chat, sources: ["*"], bundles: [web], events: [started, succeed
 apiVersion: drover.dev/v1alpha1
 kind: RoleBinding
 metadata: {name: ci}
-spec: {role: viewer, subjects: [{kind: Token, name: ci}], sources: [main], clusters: {selector: {}}}
+spec:
+  role: viewer
+  subjects: [{kind: Token, name: ci}]
+  sources: [main]
+  clusters: {selector: {matchExpressions: [{key: retired, operator: DoesNotExist}]}}
