@@ -23,6 +23,14 @@ async function open(browser, link) {
 }
 
 /**
+ * Leaves the live page for one of the same site, so that the next load does not include the start of a process.
+ * @param {Page} page
+ */
+function park(page) {
+  return page.goto(new URL("/login", page.url()).href);
+}
+
+/**
  * Loads the page with an empty cache. It is usable once the script has drawn the map and the browser has painted it.
  * @param {Page} page
  * @param {string} url
@@ -63,12 +71,12 @@ function painted(page, failing) {
 await withBrowser(async (browser) => {
   const fleets = [];
   for (const link of input.links) fleets.push(await open(browser, link));
-  for (const { page } of fleets) await page.goto("about:blank");
+  for (const { page } of fleets) await park(page);
   // The fleets take turns, so that other load on the machine affects both.
   for (let round = 0; round < input.rounds; round++) {
     for (const [fleet, { page, url }] of fleets.entries()) {
       await ask({ fleet, loaded: await load(page, url) });
-      await page.goto("about:blank");
+      await park(page);
       await page.waitForTimeout(1_000);
     }
   }
@@ -87,6 +95,6 @@ await withBrowser(async (browser) => {
     const before = opened.streamed;
     await ask({ fleet, idle: input.idleSecs });
     await ask({ fleet, idleBytes: opened.streamed - before });
-    await page.goto("about:blank");
+    await park(page);
   }
 });

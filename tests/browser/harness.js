@@ -7,7 +7,7 @@ import { chromium } from "playwright-core";
 /** @typedef {import("playwright-core").Browser} Browser */
 
 /** Generous, because only a failing test waits this long. */
-export const STEP_MILLIS = Number(process.env.STEP ?? 90_000);
+export const STEP_MILLIS = 90_000;
 
 export const input = JSON.parse(process.env.DROVER_BROWSER_INPUT ?? "{}");
 

@@ -20,7 +20,11 @@ const RETRY_MILLIS_MAX = 5_000;
 /** The page's own data is the first message. */
 let lastMessage = now();
 
-/** @param {"live" | "disconnected" | "signed-out" | "outdated"} state */
+function isLeaderless() {
+  return document.getElementById("leaderless") !== null;
+}
+
+/** @param {"live" | "leaderless" | "disconnected" | "signed-out" | "outdated"} state */
 function showState(state) {
   const indicator = document.getElementById("live-state");
   if (!indicator || indicator.className === state) return;
@@ -118,14 +122,15 @@ export async function follow(page, onChange) {
     const cause = await readStream(page, (hasChanged) => {
       cancelGrace();
       [lastMessage, retry] = [now(), RETRY_MILLIS_MIN];
-      showState("live");
+      showState(isLeaderless() ? "leaderless" : "live");
       if (hasChanged) onChange();
     });
     if (cause) {
       cancelGrace();
       showState(cause);
     } else {
-      grace ??= setTimeout(showState, GRACE_MILLIS, "disconnected");
+      // A replica without a leader ends every stream and answers slowly, which its own banner explains.
+      grace ??= setTimeout(showState, isLeaderless() ? SILENCE_MILLIS_MAX : GRACE_MILLIS, "disconnected");
     }
     // The user may sign in from another tab, and another replica may still have these assets.
     retry = cause ? RETRY_MILLIS_MAX : retry;

@@ -90,7 +90,9 @@ async fn review_rollout(client: &Client, at: &Location, action: Action, rollout:
         Action::RollBack => [("From", commit(&rollout.commit)), ("To", commit(&found.commit))],
         _ => [
             ("Commit", commit(&rollout.commit)),
-            ("Progress", html! { (sum(&rollout.waves, |wave| wave.well)) " healthy, " (sum(&rollout.waves, |wave| wave.failed)) " failed" }),
+            ("Progress", html! {
+                (sum(&rollout.waves, |wave| wave.well)) " healthy, " (sum(&rollout.waves, |wave| wave.failed)) " failed"
+            }),
         ],
     });
     let shows_changes = matches!(action, Action::Approve | Action::RollBack);
@@ -146,7 +148,9 @@ fn form(client: &Client, at: &Location, action: Action, review: Option<&Review>)
                 input #reason name="reason" value=(at.get("reason")) required maxlength=(limits::REASON_BYTES_MAX)
                     autocomplete="off";
             }
-            button class=(if is_destructive { "danger" } else { "primary" }) disabled[review.is_none()] { (action.label()) }
+            button class=(if is_destructive { "danger" } else { "primary" }) disabled[review.is_none()] {
+                (action.label())
+            }
             a.button href=(action.origin(at.get("bundle"))) { "Cancel" }
         }
     }

@@ -43,7 +43,11 @@ impl Blocked {
             @for ((objects, total), clusters) in self.groups.iter().take(limits::CONSOLE_ROWS_MAX) {
                 @let examples = clusters.get(..limits::SUMMARY_EXAMPLE_CLUSTERS_MAX).unwrap_or(clusters);
                 div.object {
-                    p { strong { (count(*total, "object")) } " would be deleted from " (view::some_clusters(examples, clusters.len())) }
+                    p {
+                        strong {
+                            (count(*total, "object"))
+                        } " would be deleted from " (view::some_clusters(examples, clusters.len()))
+                    }
                     ul.deletions {
                         @for object in objects { li { span.bad { (icon("removed")) } code.plain { (object) } } }
                         @if *total > objects.len() as u64 { li.muted { "and " (total - objects.len() as u64) " more" } }

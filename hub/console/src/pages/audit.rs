@@ -44,12 +44,15 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
         ..<_>::default()
     };
     let found = client.list_events(request).await?;
+    let paged = if start > 0 { at.clone().with("start", &start.to_string()) } else { at.clone() };
     let content = html! {
         @if !found.events.is_empty() {
             (view::table(&["Time", "Who", "What", "Reason"], html! { @for event in &found.events { (row(event)) } }))
-        } @else if at.parameters().next().is_some() { (view::empty("No event matches", "Change or clear the filters.")) }
+        } @else if at.parameters().next().is_some() {
+            (view::empty("No event matches", "Change or clear the filters."))
+        }
         @else { (view::empty("No actions yet", "Approvals, rollbacks and other commands are recorded here.")) }
-        (view::pager(&at.clone().with("start", &if start > 0 { start.to_string() } else { String::new() }), &found.next_page_token))
+        (view::pager(&paged, &found.next_page_token))
     };
     let since = html! {
         @if let Some(start) = &found.history_start_time { "The history starts " (view::timestamp(Some(start))) }
@@ -81,7 +84,8 @@ fn row(event: &Event) -> Markup {
             td.nowrap data-precision="full" { (view::timestamp(event.time.as_ref())) }
             td { bdi.name { (event.actor) } }
             td.text {
-                span.muted title=(kind) { (icon(shape)) span.visually-hidden { (kind) ":" } } " " (view::message(&event.message))
+                span.muted title=(kind) { (icon(shape)) span.visually-hidden { (kind) ":" } }
+                " " (view::message(&event.message))
                 @if !event.bundle.is_empty() || !event.cluster.is_empty() {
                     p.links {
                         @if !event.bundle.is_empty() { (view::bundle_link("rollouts", &event.bundle)) " " }

@@ -42,7 +42,11 @@ async fn commits_by_group(client: &Client, at: &Location, overview: &Overview) -
                 td { (view::bundle_progress(counts)) }
                 td {
                     @for one in &counts.commits {
-                        p.row { (view::commit(&one.commit, &overview.commits)) span.pill { (count(one.deployments, "cluster")) } }
+                        p.row {
+                            (view::commit(&one.commit, &overview.commits)) span.pill {
+                                (count(one.deployments, "cluster"))
+                            }
+                        }
                     }
                     @if counts.commits.is_empty() { span.muted { "Not deployed yet" } }
                 }
@@ -53,7 +57,9 @@ async fn commits_by_group(client: &Client, at: &Location, overview: &Overview) -
         (row(html! { "All clusters" }, &overview.counts))
         @for (name, counts) in found.groups.iter().filter_map(|group| Some((&group.name, group.counts.as_ref()?))) {
             @let link = map::narrowed(&at.without_query().keeping(at, &["by"]), &grouping.key, name);
-            (row(html! { a.name href={ (link) "#deployments" } { @if name.is_empty() { "No " (grouping.key) } @else { (name) } } }, counts))
+            (row(html! {
+                a.name href={ (link) "#deployments" } { @if name.is_empty() { "No " (grouping.key) } @else { (name) } }
+            }, counts))
         }
     };
     let content = html! {
@@ -110,7 +116,9 @@ fn history(overview: &Overview) -> Markup {
                     @if past.back { "Rollback · " }
                     (count(past.moved, "cluster"))
                     @if let Some(wave) = past.waves.first() { " · " (view::time(wave.began_unix_millis)) }
-                    @if !past.failed.is_empty() { " · " (number(past.failed.len() as u64 + past.failed_more)) " failed" }
+                    @if !past.failed.is_empty() {
+                        " · " (number(past.failed.len() as u64 + past.failed_more)) " failed"
+                    }
                 }
                 @if let Some(said) = &past.said { p.muted { (view::attribution(said)) } }
                 @if can_return && overview.may_operate {

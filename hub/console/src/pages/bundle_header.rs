@@ -75,10 +75,11 @@ impl Overview {
             }
         };
         let tabs = [("Rollout", "rollouts", is_rollout), ("Clusters and history", "bundles", !is_rollout)];
+        let tabs = tabs.map(|(name, path, is_current)| (name, Location::of(path, &rollout.bundle), is_current));
         let section = if is_rollout { "Rollouts" } else { "Bundles" };
         html! {
             (view::item_header(section, &rollout.bundle, state::rollout(summary.state()), details, controls))
-            (view::tabs("Bundle", tabs.map(|(name, path, is_current)| (name, Location::of(path, &rollout.bundle), is_current))))
+            (view::tabs("Bundle", tabs))
         }
     }
 }

@@ -38,7 +38,9 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
                     }
                 }
                 td.text {
-                    @if !one.defect.is_empty() { p { a href="/sources" { "Error in Git" } ": " (view::message(&one.defect)) } }
+                    @if !one.defect.is_empty() {
+                        p { a href="/sources" { "Error in Git" } ": " (view::message(&one.defect)) }
+                    }
                     @for hold in &counts.holds { p { (state::hold(hold.kind())) ": " (number(hold.deployments)) } }
                     @if counts.drifted > 0 { p { "Drifted: " (number(counts.drifted)) } }
                 }
@@ -46,9 +48,13 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
         }
     };
     let content = html! {
-        @if !bundles.is_empty() { (view::table(&["Bundle", "Health", "Healthy clusters", "Commits", "Waiting clusters"], rows)) }
+        @if !bundles.is_empty() {
+            (view::table(&["Bundle", "Health", "Healthy clusters", "Commits", "Waiting clusters"], rows))
+        }
         @else if at.parameters().next().is_some() { (view::empty("No bundle matches", "Change or clear the filter.")) }
-        @else { (view::empty("No bundles yet", "Commit a folder with manifests and a `drover.yaml` that declares a Bundle.")) }
+        @else {
+            (view::empty("No bundles yet", "Commit a folder with manifests and a `drover.yaml` that declares a Bundle."))
+        }
         (view::pager(at, &found.next_page_token))
     };
     page.add(Slot::Main, "bundles", view::card(&view::count(found.total_size, "bundle"), "", content));

@@ -84,7 +84,8 @@ fn bundles(cluster: &control::Cluster, deployments: &[BundleDeployment], commits
                 td { (view::commit(&one.commit, commits)) }
                 td.text { (causes(one, cluster.bundles.iter().find(|known| known.bundle == one.bundle))) }
                 td.nowrap {
-                    a href=(tab("objects")) { (view::count(one.objects, "object")) } " · " a href=(tab("diff")) { "Diff" }
+                    a href=(tab("objects")) { (view::count(one.objects, "object")) }
+                    " · " a href=(tab("diff")) { "Diff" }
                 }
             }
         }
@@ -119,7 +120,9 @@ async fn variables(client: &Client, cluster: &str) -> Result<Markup> {
         html! {
             tr {
                 th scope="row" { code.plain { (one.name) } }
-                td.text { @if one.missing { (state::badge(Tone::Bad, "alert", "Not set")) } @else { code { (one.value) } } }
+                td.text {
+                    @if one.missing { (state::badge(Tone::Bad, "alert", "Not set")) } @else { code { (one.value) } }
+                }
                 td { (view::bundle_link("bundles", &one.bundle)) }
                 td.text {
                     p { (one.origin) " " (view::file_and_line(&one.file, one.line)) }

@@ -88,7 +88,9 @@ fn object_diff(object: &ObjectDiff) -> Markup {
         div.object {
             p { (kind) " " code.plain { (object.object) } }
             @if !object.message.is_empty() { p { (view::message(&object.message)) } }
-            @for field in &object.fields { (changes::field(&field.pointer, field.live.as_deref(), field.bound.as_deref())) }
+            @for field in &object.fields {
+                (changes::field(&field.pointer, field.live.as_deref(), field.bound.as_deref()))
+            }
             @if object.fields_more > 0 { p.muted { (count(object.fields_more, "more field")) } }
         }
     }

@@ -43,7 +43,9 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
             (view::pager(at, &next))
         }
     };
-    let range = html! { @if shown.len() < found.len() && !shown.is_empty() { (number(start + 1)) "–" (number(start + shown.len())) } };
+    let range = html! {
+        @if shown.len() < found.len() && !shown.is_empty() { (number(start + 1)) "–" (number(start + shown.len())) }
+    };
     page.add(Slot::Main, "clusters", view::card(&count(found.len(), "cluster"), range, content));
     Ok(())
 }
@@ -70,7 +72,9 @@ async fn matching_bundles(client: &Client, search: &str) -> Result<Markup> {
     bundles.retain(|bundle| bundle.name.contains(search));
     let links = html! {
         p.object.links {
-            @for bundle in bundles.iter().take(limits::CONSOLE_ROWS_MAX) { (view::bundle_link("bundles", &bundle.name)) " " }
+            @for bundle in bundles.iter().take(limits::CONSOLE_ROWS_MAX) {
+                (view::bundle_link("bundles", &bundle.name)) " "
+            }
         }
     };
     Ok(html! { @if !bundles.is_empty() { (view::card(&count(bundles.len(), "bundle"), "", links)) } })

@@ -73,7 +73,9 @@ fn warnings(summary: &GetSummaryResponse) -> Markup {
     let broken: Vec<_> = broken.collect();
     html! {
         @if summary.recovering {
-            (view::notice(Tone::Bad, "The hub is in recovery mode and deploys nothing", html! { a href="/hub" { "See the hub" } }))
+            (view::notice(Tone::Bad, "The hub is in recovery mode and deploys nothing", html! {
+                a href="/hub" { "See the hub" }
+            }))
         }
         @if !broken.is_empty() {
             (view::notice(Tone::Wait, &format!("Problems in {}", count(broken.len(), "source")), html! {

@@ -60,7 +60,9 @@ fn access(caller: &Caller) -> Markup {
             tr {
                 th scope="row" { (role(grant.role())) }
                 td { @if grant.sources.is_empty() { "All sources" } @else { (grant.sources.join(", ")) } }
-                td { @if grant.cluster_selector.is_empty() { "All clusters" } @else { code { (grant.cluster_selector) } } }
+                td {
+                    @if grant.cluster_selector.is_empty() { "All clusters" } @else { code { (grant.cluster_selector) } }
+                }
                 td { @if grant.binding.is_empty() { "Your credential" } @else { "RoleBinding " (grant.binding) } }
             }
         }

@@ -21,7 +21,9 @@ pub(super) fn waves(overview: &Overview, next_window: Option<&Timestamp>) -> Mar
     };
     let total = html! {
         (number(rollout.well)) " of " (count(rollout.clusters, "cluster")) " updated and healthy"
-        @if overview.summary.start_time.is_some() { " · started " (view::timestamp(overview.summary.start_time.as_ref())) }
+        @if overview.summary.start_time.is_some() {
+            " · started " (view::timestamp(overview.summary.start_time.as_ref()))
+        }
     };
     view::card("Waves", total, content)
 }
@@ -37,7 +39,11 @@ fn stage(overview: &Overview, groups: &[Wave], next_window: Option<&Timestamp>) 
         (sum(|wave| wave.held), Tone::Wait, "alert", "blocked by the deletion guard"),
         (sum(|wave| wave.silent), Tone::Off, "offline", "offline"),
     ];
-    let fact = |tone: Tone, shape: &str, text: Markup| html! { li { span class=(tone.class()) { (icon(shape)) } span { (text) } } };
+    let fact = |tone: Tone, shape: &str, text: Markup| {
+        html! {
+            li { span class=(tone.class()) { (icon(shape)) } span { (text) } }
+        }
+    };
     html! {
         li class={ "stage " (badge.tone.class()) } data-key=(current.wave) {
             div.spread { h3 { (wave_name(groups)) } (badge) }
@@ -54,7 +60,9 @@ fn stage(overview: &Overview, groups: &[Wave], next_window: Option<&Timestamp>) 
                     }))
                 }
                 @if current.soaks_millis > 0 {
-                    (fact(Tone::Busy, "clock", html! { "Soak ends " (view::time(view::now_millis() + current.soaks_millis)) }))
+                    (fact(Tone::Busy, "clock", html! {
+                        "Soak ends " (view::time(view::now_millis() + current.soaks_millis))
+                    }))
                 }
                 @if current.state == "under way" && current.slots < current.clusters {
                     (fact(Tone::Off, "absent", html! { (number(current.slots)) " at a time" }))
@@ -86,8 +94,12 @@ fn group_list(groups: &[Wave]) -> Markup {
             @for group in groups {
                 @let badge = state::wave(&group.state);
                 li {
-                    span class=(badge.tone.class()) title=(badge.name) { (icon(badge.icon)) span.visually-hidden { (badge.name) } }
-                    span { (group.title.strip_prefix(name).and_then(|rest| rest.strip_prefix(", ")).unwrap_or("other clusters")) }
+                    span class=(badge.tone.class()) title=(badge.name) {
+                        (icon(badge.icon)) span.visually-hidden { (badge.name) }
+                    }
+                    span {
+                        (group.title.strip_prefix(name).and_then(|rest| rest.strip_prefix(", ")).unwrap_or("other clusters"))
+                    }
                     (bar(std::slice::from_ref(group)))
                     span.muted { (number(group.well)) " / " (number(group.clusters)) }
                 }

@@ -122,7 +122,8 @@ fn waiting_card(bundle: &str, waiting: &[Waiting]) -> Markup {
                 li data-key=(hold.kind) { div {
                     p.spread {
                         strong { (state::hold(hold.kind())) }
-                        a href={ (Location::of("bundles", bundle).with("hold", &hold.kind.to_string())) "#deployments" } {
+                        @let list = Location::of("bundles", bundle).with("hold", &hold.kind.to_string());
+                        a href={ (list) "#deployments" } {
                             (count(*clusters, "cluster"))
                         }
                     }

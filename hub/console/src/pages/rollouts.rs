@@ -26,9 +26,10 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     page.title = "Rollouts".into();
     page.follow(filter(at), &[ResourceKind::Rollout]);
     let options = STATES.iter().map(|(state, value)| (*value, state::rollout(*state).name));
+    let options: Vec<_> = [("", "Any state")].into_iter().chain(options).collect();
     let fields = html! {
         (view::text_field(at, "selector", "Label selector", "region=eu,tier!=dev"))
-        (view::select_field("state", "State", at.get("state"), &[("", "Any state")].into_iter().chain(options).collect::<Vec<_>>()))
+        (view::select_field("state", "State", at.get("state"), &options))
     };
     let subtitle = "The current rollout of each bundle, worst first";
     page.add(Slot::Top, "header", view::header("Rollouts", subtitle, view::filters(at, &[], fields)));
@@ -54,8 +55,12 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
         }
     };
     let content = html! {
-        @if !found.rollouts.is_empty() { (view::table(&["Bundle", "State", "Healthy clusters", "Commit", "Details"], rows)) }
-        @else if at.parameters().next().is_some() { (view::empty("No rollout matches", "Change or clear the filters.")) }
+        @if !found.rollouts.is_empty() {
+            (view::table(&["Bundle", "State", "Healthy clusters", "Commit", "Details"], rows))
+        }
+        @else if at.parameters().next().is_some() {
+            (view::empty("No rollout matches", "Change or clear the filters."))
+        }
         @else { (view::empty("No rollouts yet", "A rollout starts when a commit adds or changes a bundle.")) }
         (view::pager(at, &found.next_page_token))
     };

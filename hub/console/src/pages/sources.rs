@@ -38,14 +38,19 @@ fn source(source: &Source, commits: &Commits) -> Markup {
         @for defect in &source.defects {
             tr {
                 th scope="row" { (view::file_and_line(&defect.file, defect.line)) }
-                td { @if defect.note { (badge(Tone::Off, "absent", "Note")) } @else { (badge(Tone::Bad, "failing", "Error")) } }
+                td {
+                    @if defect.note { (badge(Tone::Off, "absent", "Note")) } @else {
+                        (badge(Tone::Bad, "failing", "Error"))
+                    }
+                }
                 td.text { (view::message(&defect.message)) }
                 td { @if !defect.bundle.is_empty() { (view::bundle_link("bundles", &defect.bundle)) } }
             }
         }
     };
     let approve = format!(
-        "The new head does not descend from the accepted one. Review it, then run `drover source approve {} --head {}`.",
+        "The new head does not descend from the accepted one. Review it, then run \
+         `drover source approve {} --head {}`.",
         source.source, source.rewind_commit
     );
     // Whole minutes, so that each poll of a repository does not update the page.
@@ -58,8 +63,12 @@ fn source(source: &Source, commits: &Commits) -> Markup {
             dt { "Head" } dd { (view::commit_in_full(&source.commit, commits)) }
             @if fetched > 0 { dt { "Last fetched" } dd data-precision="minute" { (view::time(fetched)) } }
         }
-        @if !source.error.is_empty() { (view::notice(Tone::Bad, "The last fetch failed", view::message(&source.error))) }
-        @if !source.rewind_commit.is_empty() { (view::notice(Tone::Wait, "History was rewritten", view::message(&approve))) }
+        @if !source.error.is_empty() {
+            (view::notice(Tone::Bad, "The last fetch failed", view::message(&source.error)))
+        }
+        @if !source.rewind_commit.is_empty() {
+            (view::notice(Tone::Wait, "History was rewritten", view::message(&approve)))
+        }
         @if !source.defects.is_empty() { (view::table(&["File", "Severity", "Message", "Bundle"], rows)) }
         @if source.defects_more > 0 { p.more { (count(source.defects_more, "more defect")) } }
     };

@@ -107,7 +107,8 @@ pub(crate) fn field(path: &str, before: Option<&str>, after: Option<&str>) -> Ma
             div.path { (path) }
             // The values are masked, or differ in a part that was cut.
             @if before == after {
-                (line(ChangeTag::Delete, before.unwrap_or_default())) (line(ChangeTag::Insert, after.unwrap_or_default()))
+                (line(ChangeTag::Delete, before.unwrap_or_default()))
+                (line(ChangeTag::Insert, after.unwrap_or_default()))
             }
             @for (at, hunk) in hunks.iter().enumerate() {
                 @if at > 0 { (line(ChangeTag::Equal, "⋯")) }

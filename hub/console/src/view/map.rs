@@ -145,7 +145,8 @@ fn tiles(group: &Group) -> Markup {
             @for (name, state) in &group.clusters {
                 @let badge = state::cluster(*state);
                 li data-key=(name) {
-                    a class=(badge.tone.class()) href=(Location::of("clusters", name)) title={ (name) ": " (badge.name) } {
+                    a class=(badge.tone.class()) href=(Location::of("clusters", name))
+                        title={ (name) ": " (badge.name) } {
                         (icon(badge.icon)) span { (name) } span.visually-hidden { ": " (badge.name) }
                     }
                 }
@@ -161,7 +162,9 @@ fn legend() -> Markup {
             @for (state, _) in CLUSTER_STATES {
                 @let badge = state::cluster(state);
                 @let shape = if state == ClusterState::Healthy { "cell" } else { badge.icon };
-                span class=(badge.tone.class()) data-state=(letter(state)) data-shape=(shape) { (icon(shape)) (badge.name) }
+                span class=(badge.tone.class()) data-state=(letter(state)) data-shape=(shape) {
+                    (icon(shape)) (badge.name)
+                }
             }
             span #map-keys .muted { "Arrow keys move, N finds the next failing cluster, Enter opens it." }
         }

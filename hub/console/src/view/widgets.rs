@@ -33,7 +33,9 @@ pub(crate) fn item_header(section: &str, name: &str, state: impl Render, details
 pub(crate) fn tabs(label: &str, tabs: impl IntoIterator<Item = (impl Render, Location, bool)>) -> Markup {
     html! {
         nav.tabs aria-label=(label) {
-            @for (name, link, is_current) in tabs { a href=(link) aria-current=[is_current.then_some("page")] { (name) } }
+            @for (name, link, is_current) in tabs {
+                a href=(link) aria-current=[is_current.then_some("page")] { (name) }
+            }
         }
     }
 }

@@ -11,7 +11,8 @@ use tests_tools::{browser, oidc};
 fn clusters_without_spokes() -> String {
     let cluster = |number: usize| {
         format!(
-            "---\napiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {{name: planned-{number}, labels: {{region: {}}}}}\n",
+            "---\napiVersion: drover.dev/v1alpha1\nkind: Cluster\n\
+             metadata: {{name: planned-{number}, labels: {{region: {}}}}}\n",
             ["eu", "us"][number % 2]
         )
     };
