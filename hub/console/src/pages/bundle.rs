@@ -43,9 +43,8 @@ async fn commits_by_group(client: &Client, at: &Location, overview: &Overview) -
                 td {
                     @for one in &counts.commits {
                         p.row {
-                            (view::commit(&one.commit, &overview.commits)) span.pill {
-                                (count(one.deployments, "cluster"))
-                            }
+                            (view::commit(&one.commit, &overview.commits))
+                            span.pill { (count(one.deployments, "cluster")) }
                         }
                     }
                     @if counts.commits.is_empty() { span.muted { "Not deployed yet" } }

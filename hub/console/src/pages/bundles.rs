@@ -53,7 +53,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
         }
         @else if at.parameters().next().is_some() { (view::empty("No bundle matches", "Change or clear the filter.")) }
         @else {
-            (view::empty("No bundles yet", "Commit a folder with manifests and a `drover.yaml` that declares a Bundle."))
+            (view::empty("No bundles yet", "Commit manifests with a `drover.yaml` that declares a Bundle."))
         }
         (view::pager(at, &found.next_page_token))
     };

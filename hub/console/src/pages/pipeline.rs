@@ -97,9 +97,8 @@ fn group_list(groups: &[Wave]) -> Markup {
                     span class=(badge.tone.class()) title=(badge.name) {
                         (icon(badge.icon)) span.visually-hidden { (badge.name) }
                     }
-                    span {
-                        (group.title.strip_prefix(name).and_then(|rest| rest.strip_prefix(", ")).unwrap_or("other clusters"))
-                    }
+                    @let value = group.title.strip_prefix(name).and_then(|rest| rest.strip_prefix(", "));
+                    span { (value.unwrap_or("other clusters")) }
                     (bar(std::slice::from_ref(group)))
                     span.muted { (number(group.well)) " / " (number(group.clusters)) }
                 }

@@ -39,9 +39,8 @@ fn source(source: &Source, commits: &Commits) -> Markup {
             tr {
                 th scope="row" { (view::file_and_line(&defect.file, defect.line)) }
                 td {
-                    @if defect.note { (badge(Tone::Off, "absent", "Note")) } @else {
-                        (badge(Tone::Bad, "failing", "Error"))
-                    }
+                    @if defect.note { (badge(Tone::Off, "absent", "Note")) }
+                    @else { (badge(Tone::Bad, "failing", "Error")) }
                 }
                 td.text { (view::message(&defect.message)) }
                 td { @if !defect.bundle.is_empty() { (view::bundle_link("bundles", &defect.bundle)) } }
