@@ -71,7 +71,8 @@ export async function visit(page, path) {
 export async function checkAccessibility(page) {
   await page.evaluate(axe.source);
   // The themes differ only in colours.
-  const themes = /** @type {const} */ ([["light", {}], ["dark", { runOnly: ["color-contrast", "link-in-text-block"] }]]);
+  const runOnly = ["color-contrast", "link-in-text-block"];
+  const themes = /** @type {const} */ ([["light", {}], ["dark", { runOnly }]]);
   for (const [colorScheme, options] of themes) {
     await page.emulateMedia({ colorScheme });
     const run = `axe.run(${JSON.stringify({ ...options, resultTypes: ["violations"], preload: false })})`;

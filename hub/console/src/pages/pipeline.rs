@@ -60,9 +60,7 @@ fn stage(overview: &Overview, groups: &[Wave], next_window: Option<&Timestamp>) 
                     }))
                 }
                 @if current.soaks_millis > 0 {
-                    (fact(Tone::Busy, "clock", html! {
-                        "Soak ends " (view::time(view::now_millis() + current.soaks_millis))
-                    }))
+                    (fact(Tone::Busy, "clock", html! { "Soak ends " (view::time(view::now_millis() + current.soaks_millis)) }))
                 }
                 @if current.state == "under way" && current.slots < current.clusters {
                     (fact(Tone::Off, "absent", html! { (number(current.slots)) " at a time" }))
