@@ -90,9 +90,10 @@ impl Driver {
 
     /// Restarts the spoke, optionally without its ledger.
     pub async fn restart(&mut self, loses_ledger: bool) {
-        // Drain in-flight responses, which the new agent would match to its own request IDs.
         self.run_for(500).await;
         self.execute_effect(Effect::Watch(BTreeMap::new()));
+        // Responses that are still in flight die with the old process. The new agent would take them for its own.
+        (self.sender, self.receiver) = unbounded_channel();
         if loses_ledger {
             self.records.clear();
             self.entries.clear();
