@@ -70,9 +70,9 @@ pub(crate) async fn serve(
     (headers, Body::from_stream(ReceiverStream::new(events))).into_response()
 }
 
-/// What the browser has.
+/// The version of the page that the browser shows.
 struct Shown {
-    /// Those of its regions.
+    /// The versions of the page's regions.
     versions: BTreeSet<String>,
     sent_at: Option<Instant>,
 }

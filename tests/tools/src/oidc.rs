@@ -80,7 +80,7 @@ impl Provider {
         ]
     }
 
-    /// Registers the redirect URI of the console at `url`. Gitea then replaces the secret, which the hub reads anew.
+    /// Registers the redirect URI of the console at `url`. Gitea then replaces the secret, which the hub rereads.
     pub fn allow(&self, url: &str) -> Result<()> {
         let path = format!("user/applications/oauth2/{}", self.application["id"]);
         self.save_secret(&self.gitea.api("PATCH", &path, &client(url))?)

@@ -25,7 +25,7 @@ pub struct Credential {
     pub name: String,
     /// "viewer", "operator" or "admin"; null if only role bindings apply.
     pub role: Option<&'static str>,
-    /// Who created it.
+    /// The creator of the credential.
     pub creator: String,
     /// When it was created.
     pub created: Option<String>,

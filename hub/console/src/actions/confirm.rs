@@ -12,7 +12,7 @@ use crate::location::Location;
 use crate::page::{Page, Slot};
 use crate::view::{self, Tone, count};
 
-/// What the user confirms.
+/// The content of a confirmation page.
 struct Review {
     /// Terms and their values.
     facts: Vec<(&'static str, Markup)>,

@@ -106,7 +106,7 @@ pub(crate) fn wave_name(groups: &[Wave]) -> &str {
     }
 }
 
-/// What a rollout changes, or what rolling it back would.
+/// The changes of a rollout, or of its rollback.
 pub(crate) async fn changes(
     client: &Client,
     rollout: &Rollout,

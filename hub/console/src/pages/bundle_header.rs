@@ -1,4 +1,4 @@
-//! What the Bundle and Rollout pages share: the bundle's rollout, the header and the tabs.
+//! The shared parts of the Bundle and Rollout pages: the bundle's rollout, the header and the tabs.
 
 use maud::{Markup, html};
 use proto_wire::control::Rollout;

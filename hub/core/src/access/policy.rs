@@ -6,7 +6,7 @@ use super::{Role, Subject};
 use crate::state::Fleet;
 use crate::state::rollout::State;
 
-/// What a request wants to do.
+/// The operation that a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action<'a> {
     /// Describe the caller, open a session for it, or use reflection.
@@ -129,7 +129,7 @@ impl Action<'_> {
         }
     }
 
-    /// What the action affects, unless `granted` covers it.
+    /// Names the scope that the action needs; `None` if `granted` covers it.
     fn uncovered(self, fleet: &Fleet, granted: &Visible) -> Option<String> {
         let unless = |is_covered: bool, needed: String| (!is_covered).then_some(needed);
         let rollout =

@@ -10,7 +10,7 @@ use crate::source::catalog::spec::{BindingSubject, BindingSubjectKind};
 use crate::source::selector::Selector;
 use crate::state::Access;
 
-/// What a verified certificate, API token or sign-in proves. Session tokens store it, under these short names.
+/// The identity from a verified certificate, API token or sign-in. Session tokens store it under short names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Principal {

@@ -19,7 +19,7 @@ const CONTEXT_BYTES: usize = 200;
 /// Reads a body by its digest; `None` if it is not stored.
 pub type ReadBody<'a> = &'a dyn Fn(&Digest) -> Option<Arc<[u8]>>;
 
-/// What one cluster has before and after. `None`: the bundle is not deployed there.
+/// One cluster's content before and after. `None`: the bundle is not deployed there.
 #[derive(Clone, Copy, Debug)]
 pub struct Transition {
     pub cluster: u32,

@@ -21,7 +21,7 @@ use crate::source::selector::Selector;
 pub struct RoleBindingSpec {
     /// The role to grant.
     pub role: Role,
-    /// Who gets the role.
+    /// The users, groups, operators and tokens that get the role.
     pub subjects: Vec<BindingSubject>,
     /// Limits the role to the bundles of these sources. Defaults to all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -47,7 +47,7 @@ pub enum Role {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BindingSubject {
-    /// What `name` refers to.
+    /// The kind of subject.
     pub kind: BindingSubjectKind,
     /// The exact name; case matters.
     pub name: String,

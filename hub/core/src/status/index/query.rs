@@ -27,7 +27,7 @@ pub struct Filter {
     pub connection: BTreeSet<ConnectionState>,
     pub holds: BTreeSet<HoldKind>,
     pub unhealthy: bool,
-    /// What the caller may see; `None` for everything. Pass the selected rows through [`super::ScopedIndex`].
+    /// The caller's scope; `None` for everything. Pass the selected rows through [`super::ScopedIndex`].
     pub scope: Option<Scope>,
 }
 

@@ -48,7 +48,7 @@ impl Caller {
         self.claims.principal.subject.actor()
     }
 
-    /// What the caller may read; `None` for everything.
+    /// The caller's read scope; `None` for everything.
     pub(crate) fn scope(&self) -> Option<Scope> {
         self.rights.scope(Role::Viewer)
     }

@@ -89,7 +89,7 @@ fn rollout_changes(
     if let Some(covered) = visible.map(|visible| visible.clusters_of(&name)) {
         transitions.retain(|transition| covered.contains(transition.cluster));
     }
-    // Not through the cache, which would ask other replicas for content that a recovery has lost for good.
+    // Not through the cache, which would ask other replicas for content that a recovery has lost permanently.
     let found = changes::compare(&transitions, &|digest| bodies.store().get(digest).ok().flatten());
     let variables = found.variables.into_iter().map(|(change, clusters)| wire::VariableChange {
         change: Some(field(change)),
