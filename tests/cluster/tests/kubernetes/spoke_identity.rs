@@ -175,8 +175,8 @@ fn lost_ledger_is_rebuilt_and_removed_objects_are_pruned() -> Result<()> {
     let after = site.kubectl(&["get", "configmaps", "-n", "web", "-o", "jsonpath={.items[*].metadata.uid}"])?;
     ensure!(after.split(' ').count() == 8, "{after}");
     ensure!(after.split(' ').all(|uid| before.contains(uid)), "the remaining objects were recreated");
-    let inventory = site.spoke(&["inventory"])?;
-    let inventory = String::from_utf8_lossy(&inventory.stdout).into_owned();
-    ensure!(inventory.matches("ConfigMap").count() == 8, "{inventory}");
-    Ok(())
+    // The spoke forgets an object only after it has seen the deletion, which kubectl can see first.
+    fleet::wait_for("the inventory lists the eight remaining objects", || {
+        Ok(String::from_utf8_lossy(&site.spoke(&["inventory"])?.stdout).matches("ConfigMap").count() == 8)
+    })
 }
