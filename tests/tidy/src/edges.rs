@@ -11,7 +11,7 @@ use crate::tree;
 /// From the bottom: shared types, I/O-free logic, I/O adapters, the web listener, binaries.
 const LAYERS: &[&[&str]] = &[
     &["proto-model"],
-    &["hub-core", "proto-wire", "spoke-core"],
+    &["hub-core", "proto-dial", "proto-wire", "spoke-core"],
     &["hub-git", "hub-render", "hub-store", "hub-raft", "hub-console", "spoke-kube", "spoke-memory"],
     &["hub-web"],
     &["hub-server", "hub-cli", "spoke-agent"],

@@ -1,0 +1,1 @@
+//! Opens connections to a hub, for spokes, the CLI and other replicas.
