@@ -15,6 +15,7 @@ pub mod generated;
 pub mod health_check;
 pub mod hook;
 pub mod identity;
+pub mod join;
 pub mod limits;
 pub mod live_diff;
 pub mod name;

@@ -14,6 +14,7 @@ mod identity;
 mod monitoring;
 mod runtime;
 
+pub use identity::secret::SecretError;
 pub use identity::state_dir::DirError;
 pub use runtime::event_loop::RunError;
 pub use runtime::{Config, run};

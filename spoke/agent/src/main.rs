@@ -13,12 +13,12 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser as _};
 use spoke_agent::Config;
 use spoke_core::port::Cluster;
-use spoke_kube::{Access, KubeCluster};
+use spoke_kube::{Access, IdentitySecret, KubeCluster};
 use spoke_memory::Memory;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-use cli::args::{Args, LogFormat, RunArgs};
+use cli::args::{Args, IdentityStore, LogFormat, RunArgs};
 
 /// Folder in the state directory for ledger data that cannot be stored in the cluster.
 const PACKS: &str = "packs";
@@ -77,7 +77,7 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let token = args.token()?;
-    let cluster = open_cluster(&args).await?;
+    let (cluster, identity_secret) = open_cluster(&args).await?;
     let stop = async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -88,22 +88,25 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
         ask: args.ask.into(),
         metrics: args.metrics.unwrap_or_default().0,
         lease_secs: args.lease_secs,
+        identity_secret,
         ..Config::new(args.dir, args.cluster, token)
     };
     Ok(spoke_agent::run(config, cluster, stop).await?)
 }
 
-async fn open_cluster(args: &RunArgs) -> anyhow::Result<Arc<dyn Cluster>> {
+async fn open_cluster(args: &RunArgs) -> anyhow::Result<(Arc<dyn Cluster>, Option<IdentitySecret>)> {
     if args.memory {
         let memory = Memory::open(&args.dir.join("cluster"), &args.cluster);
-        return Ok(Arc::new(memory.context("cannot open the in-memory cluster")?));
+        return Ok((Arc::new(memory.context("cannot open the in-memory cluster")?), None));
     }
     let access = match &args.kubeconfig {
         Some(path) => Access::Kubeconfig { path: path.clone(), context: args.context.clone() },
         None => Access::InCluster,
     };
     let cluster = KubeCluster::connect(&access, args.dir.join(PACKS)).await;
-    Ok(Arc::new(cluster.context("cannot connect to the cluster (use --memory to simulate one)")?))
+    let cluster = cluster.context("cannot connect to the cluster (use --memory to simulate one)")?;
+    let secret = (args.identity == IdentityStore::Secret).then(|| IdentitySecret::of(&cluster));
+    Ok((Arc::new(cluster), secret))
 }
 
 fn log_to_stderr(format: LogFormat) {

@@ -51,7 +51,7 @@ pub enum ConnectError {
 
 /// A real cluster. Dropping it stops its watches.
 pub struct KubeCluster {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
 }
 
 /// State shared by requests and watches.

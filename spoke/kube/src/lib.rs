@@ -13,6 +13,7 @@ mod cluster;
 mod contents;
 mod discovery;
 mod failure;
+mod identity;
 mod lease;
 mod ledger;
 mod ledger_spill;
@@ -24,3 +25,4 @@ mod volume;
 mod watch;
 
 pub use cluster::{Access, ConnectError, KubeCluster};
+pub use identity::{IdentitySecret, StoredFiles};

@@ -155,6 +155,12 @@ pub const EVENT_BATCH_MILLIS: u64 = 10_000;
 pub const EVENT_DEDUP_ENTRIES_MAX: usize = 500;
 /// Event writes in flight; further Events are dropped.
 pub const EVENTS_IN_FLIGHT_MAX: usize = 4;
+/// Failures in a row of the same step, after which `drover cluster join` stops waiting for it.
+pub const JOIN_ATTEMPTS_MAX: u32 = 4;
+/// How long `drover cluster join` lets new roles and service accounts take effect before it blames them.
+pub const JOIN_SETTLE_SECS: u64 = 10;
+/// How long `drover cluster join` waits for a node that can run the spoke; an autoscaler may be adding one.
+pub const JOIN_SCHEDULING_SECS: u64 = 90;
 /// Events that the in-memory cluster retains.
 pub const MEMORY_EVENTS_MAX: usize = 200;
 /// Total size of the data in the `drover-status` ConfigMap.

@@ -107,6 +107,9 @@ pub(crate) struct RunArgs {
     /// State directory: holds the spoke's key and certificates and, with --memory, the simulated cluster
     #[arg(long)]
     pub(crate) dir: PathBuf,
+    /// Where to keep the spoke's key and certificates
+    #[arg(long, value_enum, default_value_t = IdentityStore::Dir, conflicts_with = "memory")]
+    pub(crate) identity: IdentityStore,
     /// Name of the cluster
     #[arg(long)]
     pub(crate) cluster: String,
@@ -139,6 +142,15 @@ pub(crate) struct RunArgs {
     #[arg(long, hide = true, env = "DROVER_TEST_LEASE_SECS", default_value_t = proto_model::limits::LEASE_SECS)]
     #[arg(value_parser = clap::value_parser!(u32).range(5..))]
     pub(crate) lease_secs: u32,
+}
+
+/// The place of the spoke's identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum IdentityStore {
+    /// In --dir, which must outlast the Pod
+    Dir,
+    /// In the Secret drover-system/drover-identity; an identity in --dir is carried over
+    Secret,
 }
 
 /// The addresses to try for a listener, in order.
@@ -272,6 +284,7 @@ mod tests {
     #[test]
     fn memory_and_kubeconfig_are_exclusive() {
         assert!(parse("--dir d --cluster c --memory --kubeconfig f").is_err());
+        assert!(parse("--dir d --cluster c --memory --identity secret").is_err());
         assert!(parse("--dir d --cluster c --context x").is_err());
         let args = run("--dir d --cluster c --kubeconfig f --context x --die-with-parent=7");
         assert!(args.die_with_parent == Some(7) && args.log == LogFormat::Text && args.ask == AskMode::Diff);

@@ -42,6 +42,10 @@ impl Addresses {
         next
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.known.iter().collect::<std::collections::BTreeSet<_>>().len()
+    }
+
     /// Keeps using `address`, because the connection to it worked.
     pub(crate) fn stay(&mut self, address: &str) {
         if let Some(at) = self.known.iter().position(|one| one == address) {

@@ -12,12 +12,14 @@ use crate::hub::tls;
 use crate::identity::state_dir::DirError;
 use crate::identity::store::{Enrollment, Identity, Validity, certificates};
 
+pub(super) const REJECTED: &str = "the hub rejected enrollment";
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EnrollError {
     /// The hub is unreachable, or its CA is not the expected one.
     #[error("{address}: {}", chain(.source))]
     Connect { address: String, source: tonic::transport::Error },
-    #[error("the hub rejected enrollment: {}", .0.message())]
+    #[error("{REJECTED}: {}", .0.message())]
     Refused(Status),
     #[error("invalid enrollment response from the hub: {0}")]
     InvalidResponse(&'static str),

@@ -5,6 +5,7 @@ mod addresses;
 mod channel;
 pub(crate) mod connection;
 mod enroll;
+pub(crate) mod join_report;
 mod outbox;
 pub(crate) mod reconnect;
 mod stream;

@@ -16,6 +16,7 @@ use crate::hub::addresses::Addresses;
 use crate::hub::channel::{self, chain};
 use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
 use crate::hub::enroll::{self, EnrollError};
+use crate::hub::join_report::JoinReporter;
 use crate::hub::outbox::Outbox;
 use crate::hub::stream::{ConnectError, StreamEnd, SyncStream};
 use crate::hub::tls;
@@ -43,6 +44,7 @@ pub(crate) struct Reconnector {
     ready: watch::Receiver<bool>,
     addresses: Addresses,
     backoff: Backoff,
+    reporter: JoinReporter,
     /// The hub considers the certificate expired, whatever the local clock says.
     must_renew: bool,
     /// The hub rejects our identity. Joining with a newer token may help.
@@ -59,6 +61,7 @@ impl Reconnector {
         token: Option<JoinToken>,
         events: mpsc::Sender<HubEvent>,
         ready: watch::Receiver<bool>,
+        reporter: JoinReporter,
     ) -> Self {
         let known = identity.enrollment().map(|enrollment| enrollment.addresses.clone());
         let known = known.or_else(|| token.as_ref().map(|token| token.addresses.clone()));
@@ -69,6 +72,7 @@ impl Reconnector {
             events,
             ready,
             backoff: Backoff::default(),
+            reporter,
             must_renew: false,
             must_join: false,
             renewed_cert_failed: false,
@@ -96,6 +100,7 @@ impl Reconnector {
 
     async fn attempt(&mut self, address: &str) -> Result<StreamEnd, ConnectError> {
         self.ensure_enrolled(address).await?;
+        self.identity.flush_or_warn().await;
         if self.ready.wait_for(|ready| *ready).await.is_err() {
             return Err(ConnectError::new(SHUTTING_DOWN));
         }
@@ -107,7 +112,7 @@ impl Reconnector {
             return Err(ConnectError::new(SHUTTING_DOWN));
         }
         let (identity, events) = (&mut self.identity, &self.events);
-        let stream = SyncStream { identity, outbox: &outbox, events, validity, address };
+        let stream = SyncStream { identity, outbox: &outbox, events, validity, address, reporter: &mut self.reporter };
         let end = Box::pin(stream.run(channel)).await;
         outbox.close("the stream is closed");
         // Fails only if the event loop has stopped.
@@ -200,6 +205,9 @@ impl Reconnector {
                     info!("joining the hub again with the new token");
                     return self.backoff.next(rand::random());
                 }
+                if refusal != Refusal::Displaced {
+                    self.reporter.refused(refusal.message());
+                }
                 self.backoff.slow(rand::random())
             }
         }
@@ -211,6 +219,9 @@ impl Reconnector {
             warn!(address, "cannot connect to the hub: {}", error.reason);
         } else {
             debug!(address, "cannot connect to the hub: {}", error.reason);
+        }
+        if !self.must_join {
+            self.reporter.failed(address, &error.reason, error.is_permanent, self.addresses.count());
         }
         self.must_renew |= error.is_expired;
         self.renewed_cert_failed =

@@ -18,6 +18,7 @@ use tracing::info;
 
 use crate::hub::channel::{chain, is_expired};
 use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
+use crate::hub::join_report::JoinReporter;
 use crate::hub::outbox::{Outbox, Outgoing};
 use crate::identity::store::{Identity, Validity};
 
@@ -88,6 +89,7 @@ pub(super) struct SyncStream<'a> {
     /// Validity of the certificate that this connection uses.
     pub(super) validity: Validity,
     pub(super) address: &'a str,
+    pub(super) reporter: &'a mut JoinReporter,
 }
 
 impl SyncStream<'_> {
@@ -111,6 +113,8 @@ impl SyncStream<'_> {
                 () = sleep_until(tick), if is_established => {
                     tick = Instant::now() + Duration::from_secs(60);
                     self.renew(&mut renewal);
+                    self.identity.flush_or_warn().await;
+                    self.reporter.connected();
                     continue;
                 }
                 message = messages.message() => message,

@@ -1,4 +1,6 @@
-//! The spoke's private key and certificates, and the state directory that holds them.
+//! The spoke's private key and certificates, and the state directory or Secret that holds them.
 
+pub(crate) mod load;
+pub(crate) mod secret;
 pub(crate) mod state_dir;
 pub(crate) mod store;

@@ -1,9 +1,14 @@
-//! The spoke's state directory: locked by one process at a time, with atomic file writes.
+//! The spoke's state directory: locked by one process at a time, with atomic file writes. The identity's files can
+//! be redirected to a Secret.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+
+use proto_model::join::{ENROLLMENT_FILE, KEY_FILE};
+
+use crate::identity::secret::{SecretError, SecretFiles};
 
 /// The state directory or its content cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +33,8 @@ pub enum DirError {
     NoToken(PathBuf),
     #[error("cannot generate a key or signing request: {0}")]
     Key(#[from] rcgen::Error),
+    #[error(transparent)]
+    Secret(#[from] SecretError),
 }
 
 /// Holds the directory's lock until dropped.
@@ -35,6 +42,9 @@ pub enum DirError {
 pub(crate) struct StateDir {
     path: PathBuf,
     _lock: File,
+    secret: Option<SecretFiles>,
+    /// Files are still read from the directory, and copied to the Secret as they are read.
+    is_carried_over: bool,
 }
 
 impl StateDir {
@@ -51,9 +61,29 @@ impl StateDir {
             .open(&lock)
             .map_err(|source| DirError::File { path: lock.clone(), source })?;
         match handle.try_lock() {
-            Ok(()) => Ok(Self { path: path.to_owned(), _lock: handle }),
+            Ok(()) => Ok(Self { path: path.to_owned(), _lock: handle, secret: None, is_carried_over: false }),
             Err(TryLockError::WouldBlock) => Err(DirError::InUse(path.to_owned())),
             Err(TryLockError::Error(source)) => Err(DirError::File { path: lock, source }),
+        }
+    }
+
+    /// Redirects [`Self::read`] and [`Self::write`] to a Secret. An identity in the directory is carried over, unless
+    /// the Secret has an enrolled one. The directory's files are left unchanged.
+    pub(crate) fn with_secret(self, secret: SecretFiles) -> Result<Self, DirError> {
+        let is_needed = self.read_local(ENROLLMENT_FILE)?.is_some() || !secret.has_key();
+        let is_carried_over = !secret.is_enrolled() && is_needed && self.read_local(KEY_FILE)?.is_some();
+        Ok(Self { secret: Some(secret), is_carried_over, ..self })
+    }
+
+    pub(crate) fn is_carried_over(&self) -> bool {
+        self.is_carried_over
+    }
+
+    /// Makes earlier writes to the Secret durable. Writes to the directory already are.
+    pub(crate) async fn flush(&self) -> Result<(), SecretError> {
+        match &self.secret {
+            Some(secret) => secret.flush().await,
+            None => Ok(()),
         }
     }
 
@@ -63,6 +93,23 @@ impl StateDir {
 
     /// Returns `None` if the file does not exist.
     pub(crate) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, DirError> {
+        match &self.secret {
+            None => self.read_local(name),
+            Some(secret) if self.is_carried_over => {
+                Ok(self.read_local(name)?.inspect(|bytes| secret.write(name, bytes)))
+            }
+            Some(secret) => Ok(secret.read(name)),
+        }
+    }
+
+    pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DirError> {
+        let Some(secret) = &self.secret else { return self.write_local(name, bytes) };
+        secret.write(name, bytes);
+        Ok(())
+    }
+
+    /// Reads a file that is never in the Secret.
+    pub(crate) fn read_local(&self, name: &str) -> Result<Option<Vec<u8>>, DirError> {
         let path = self.path.join(name);
         match fs::read(&path) {
             Ok(bytes) => Ok(Some(bytes)),
@@ -72,7 +119,7 @@ impl StateDir {
     }
 
     /// Writes a file atomically and durably, readable only by the owner.
-    pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DirError> {
+    pub(crate) fn write_local(&self, name: &str, bytes: &[u8]) -> Result<(), DirError> {
         let path = self.path.join(name);
         let temp_path = self.path.join(format!("{name}.new"));
         self.replace(&temp_path, &path, bytes).map_err(|source| DirError::File { path, source })

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use proto_model::join::{ENROLLMENT_FILE, KEY_FILE};
 use proto_model::token::{JoinToken, is_address};
 use proto_model::{Digest, limits, name};
 use rand::Rng as _;
@@ -10,10 +11,9 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 
+use crate::identity::secret::SecretError;
 use crate::identity::state_dir::{DirError, StateDir};
 
-const KEY_FILE: &str = "key.pem";
-const ENROLLMENT_FILE: &str = "enrolment.json";
 const HOLDER_FILE: &str = "holder";
 
 /// The result of joining a hub. Stored as one file, so that it is written atomically.
@@ -164,16 +164,29 @@ impl Identity {
         })
     }
 
+    /// Stores earlier changes, if the identity is kept in a Secret.
+    pub(crate) async fn flush(&self) -> Result<(), SecretError> {
+        self.dir.flush().await
+    }
+
+    /// Like [`Self::flush`], for callers that continue either way and call it again later.
+    pub(crate) async fn flush_or_warn(&self) {
+        if let Err(error) = self.flush().await {
+            tracing::warn!("cannot store a change to the identity: {error}");
+        }
+    }
+
     /// The `holderIdentity` for the cluster's Lease. It survives restarts and is unique to the state directory.
+    /// It is never in the Secret: two Pods share that during a rolling update, and only one may hold the Lease.
     pub(crate) fn holder(&self) -> Result<String, DirError> {
-        if let Some(bytes) = self.dir.read(HOLDER_FILE)? {
+        if let Some(bytes) = self.dir.read_local(HOLDER_FILE)? {
             return String::from_utf8(bytes)
                 .ok()
                 .filter(|text| name::check_label("holder", text, 80).is_ok())
                 .ok_or_else(|| self.dir.corrupt(HOLDER_FILE, "not a valid lease holder name"));
         }
         let holder = format!("{}-{:016x}", self.cluster, rand::rng().random::<u64>());
-        self.dir.write(HOLDER_FILE, holder.as_bytes())?;
+        self.dir.write_local(HOLDER_FILE, holder.as_bytes())?;
         Ok(holder)
     }
 }

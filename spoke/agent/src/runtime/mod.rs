@@ -16,12 +16,15 @@ use proto_model::name::check_cluster;
 use proto_model::token::JoinToken;
 use spoke_core::agent::{Agent, DiffPolicy};
 use spoke_core::port::Cluster;
+use spoke_kube::IdentitySecret;
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
 use crate::admin::server::{AdminServer, AdminSocket};
 use crate::hub::connection::HubConnection;
+use crate::hub::join_report::{self, JoinReporter};
 use crate::hub::reconnect::Reconnector;
+use crate::identity::load;
 use crate::identity::state_dir::StateDir;
 use crate::identity::store::Identity;
 use crate::monitoring::{Monitor, Server};
@@ -34,6 +37,8 @@ use lease::Lease;
 pub struct Config {
     /// State directory for the key, certificates and hub addresses. Created if missing.
     pub dir: PathBuf,
+    /// Holds the key, certificates and hub addresses instead of `dir`.
+    pub identity_secret: Option<IdentitySecret>,
     /// The name of the cluster.
     pub cluster: String,
     /// Only needed to join the hub.
@@ -48,7 +53,15 @@ pub struct Config {
 impl Config {
     #[must_use]
     pub fn new(dir: PathBuf, cluster: String, token: Option<JoinToken>) -> Self {
-        Self { dir, cluster, token, lease_secs: limits::LEASE_SECS, ask: DiffPolicy::default(), metrics: Vec::new() }
+        Self {
+            dir,
+            identity_secret: None,
+            cluster,
+            token,
+            lease_secs: limits::LEASE_SECS,
+            ask: DiffPolicy::default(),
+            metrics: Vec::new(),
+        }
     }
 }
 
@@ -64,7 +77,15 @@ pub async fn run(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), RunError> {
     check_cluster(&config.cluster)?;
-    let identity = Identity::open(StateDir::open(&config.dir)?, &config.cluster, config.token.as_ref())?;
+    tokio::pin!(stop);
+    let token = config.token.as_ref();
+    let identity = match &config.identity_secret {
+        None => Identity::open(StateDir::open(&config.dir)?, &config.cluster, token)?,
+        Some(secret) => tokio::select! {
+            identity = Box::pin(load::from_secret(secret, &config.dir, &config.cluster, token)) => identity?,
+            () = &mut stop => return Ok(()),
+        },
+    };
     let lease = Lease::new(identity.holder()?, config.lease_secs);
 
     let (probe_sender, probes) = mpsc::channel(1);
@@ -88,7 +109,11 @@ pub async fn run(
     };
     let (event_sender, events) = mpsc::channel(limits::SPOKE_INBOX_MAX);
     let (ready, is_ready) = watch::channel(false);
-    let hub_task = tokio::spawn(Box::pin(Reconnector::new(identity, config.token, event_sender, is_ready).run()));
+    let reporter = JoinReporter::new(token.map(|token| token.id.clone()).unwrap_or_default());
+    let report_task =
+        config.identity_secret.map(|secret| tokio::spawn(join_report::publish(secret, reporter.subscribe())));
+    let reconnector = Reconnector::new(identity, config.token, event_sender, is_ready, reporter);
+    let hub_task = tokio::spawn(Box::pin(reconnector.run()));
 
     let mut agent = Agent::new(env!("CARGO_PKG_VERSION"));
     agent.set_diff_policy(config.ask);
@@ -99,7 +124,7 @@ pub async fn run(
     let result = Box::pin(event_loop.run(stop)).await;
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.
-    for task in admin_task.into_iter().chain(metrics_task).chain([hub_task]) {
+    for task in admin_task.into_iter().chain(metrics_task).chain(report_task).chain([hub_task]) {
         task.abort();
         let _ = task.await;
     }

@@ -289,7 +289,8 @@ fn split_below(fields: &Json, manifest: &Json, values: Option<(&Json, &Json)>, i
 /// previous owner.
 pub(crate) fn is_deployment_tool(manager: &str) -> bool {
     // The API server attributes fields that predate managedFields to `before-first-apply`.
-    const NAMES: [&str; 8] = [
+    const NAMES: [&str; 9] = [
+        proto_model::join::FIELD_MANAGER,
         "before-first-apply",
         "helm",
         "kustomize-controller",

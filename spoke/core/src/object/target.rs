@@ -178,6 +178,10 @@ pub fn desired_objects(
             }
             _ => continue,
         };
+        if is_spoke_identity(&identity) {
+            problem(Some(identity), "holds the spoke's identity; remove it from the bundle or rename it".into());
+            continue;
+        }
         let order = match order::parse_order(manifest) {
             Ok(order) => order,
             Err(message) => {
@@ -241,6 +245,11 @@ pub(crate) fn scopes_of(placed: &[Json]) -> Scopes {
 }
 
 /// Kind and version of a manifest.
+fn is_spoke_identity(identity: &Identity) -> bool {
+    use proto_model::join::{IDENTITY_SECRET, NAMESPACE};
+    identity.kind.is("", "Secret") && identity.namespace == NAMESPACE && identity.name == IDENTITY_SECRET
+}
+
 fn kind_of(manifest: &Json) -> Option<Kind> {
     let api_version = manifest.get("apiVersion")?.as_str()?;
     let version = api_version.rsplit('/').next().unwrap_or(api_version).to_owned();
@@ -366,6 +375,18 @@ mod tests {
         let bound = bind_all(&content, &Variables::from_iter([("store".to_owned(), value)]), &scopes()).unwrap();
         assert_eq!(bound[0]["data"], json!({"key": "c3RvcmUgMTQy", "other": "JHtvdGhlcn0="}));
         assert_eq!(bound[0].get("stringData"), None);
+    }
+
+    #[test]
+    fn rejects_the_secret_with_the_spokes_identity() {
+        let secret_in = |namespace: &str| {
+            let mut secret = manifest("v1", "Secret", "drover-identity");
+            secret["metadata"]["namespace"] = namespace.into();
+            desired_objects(&[secret], None, &scopes())
+        };
+        assert!(secret_in("shop").is_ok());
+        let problems = secret_in("drover-system").unwrap_err();
+        assert!(problems[0].message.contains("holds the spoke's identity"), "{problems:?}");
     }
 
     #[test]
