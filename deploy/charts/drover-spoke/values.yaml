@@ -1,0 +1,66 @@
+# The cluster's name in the fleet. Required, unless clusterVariable is set.
+cluster: ""
+# In a Drover bundle that lists the variable `cluster`: lets each spoke fill in its own name, so that all clusters share
+# one rendering.
+clusterVariable: false
+
+image:
+  # Required: there is no published image.
+  repository: ""
+  # Defaults to the chart's appVersion.
+  tag: ""
+  # Such as sha256:…
+  digest: ""
+  pullPolicy: IfNotPresent
+# Names of Secrets in drover-system.
+imagePullSecrets: []
+
+# A token from `drover cluster join-token`; the chart stores it in the Secret tokenSecret. It is needed only to join.
+token: ""
+# The Secret with the key `token`. It may be missing once the spoke has joined.
+tokenSecret: drover-join
+
+proxy:
+  # The HTTP proxy for the hub, without credentials.
+  url: ""
+  noProxy: ""
+  # A Secret with the keys HTTPS_PROXY and NO_PROXY, used for those of the two values above that are empty. Its URL may
+  # have credentials. It need not exist.
+  secret: drover-proxy
+
+rbac:
+  # cluster-admin; restricted, which applies each bundle as the bundle's serviceAccount; or none, to bring your own.
+  mode: cluster-admin
+  # With restricted: the names of the service accounts that the spoke may impersonate, in any namespace.
+  impersonate: []
+
+# A volume for the ledger content that does not go into Secrets. The identity is in a Secret either way.
+persistence:
+  enabled: false
+  existingClaim: ""
+  storageClass: ""
+  size: 1Gi
+  # Makes the volume writable. Left out on OpenShift, which assigns a group, or if it is null.
+  fsGroup: 65532
+
+podMonitor:
+  # Needs the Prometheus Operator.
+  enabled: false
+  labels: {}
+  interval: 60s
+
+# How long a new spoke must stay ready before the old one stops.
+minReadySeconds: 10
+# When a new spoke that is not ready counts as failed.
+progressDeadlineSeconds: 600
+priorityClassName: ""
+resources:
+  requests: {cpu: 20m, memory: 64Mi}
+  limits: {memory: 256Mi}
+tolerations: []
+nodeSelector: {}
+affinity: {}
+podAnnotations: {}
+podLabels: {}
+extraArgs: []
+extraEnv: []
