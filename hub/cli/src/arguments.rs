@@ -26,7 +26,7 @@ Exit codes:
   6  `plan --exit-code`: there are changes
   7  `plan --exit-code`: the deletion guard would block a change
   8  `diff`, `get objects`: the spoke is disconnected, declined the request or timed out
-  9  `wait`, `rollout watch`: --timeout passed before there was a result
+  9  `wait`, `rollout watch`, `cluster join`: --timeout passed before there was a result
 
 Environment:
   DROVER_API_TOKEN  An API token to use instead of the credential in the context file

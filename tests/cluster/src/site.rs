@@ -6,7 +6,7 @@ use std::process::Output;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value as Json, json};
 use tests_tools::fleet::{self, Backend, Fleet};
-use tests_tools::{Cluster, Options};
+use tests_tools::{Client, Cluster, Options};
 
 /// A fleet of one cluster.
 #[derive(Debug)]
@@ -176,7 +176,7 @@ pub fn connected(status: &Json, name: &str) -> bool {
 }
 
 /// Writes a kubeconfig for a service account in `drover-system`.
-pub fn kubeconfig_of(cluster: &Cluster, account: &str, to: &Path) -> Result<()> {
+pub fn kubeconfig_of(cluster: &Client, account: &str, to: &Path) -> Result<()> {
     let token = cluster.kubectl_text(["-n", "drover-system", "create", "token", account], "")?;
     let mut config = admin_config(cluster)?;
     for user in config["users"].as_array_mut().context("a kubeconfig without users")? {
@@ -185,7 +185,7 @@ pub fn kubeconfig_of(cluster: &Cluster, account: &str, to: &Path) -> Result<()> 
     std::fs::write(to, config.to_string()).context("write a kubeconfig")
 }
 
-pub fn admin_config(cluster: &Cluster) -> Result<Json> {
+pub fn admin_config(cluster: &Client) -> Result<Json> {
     let text = cluster.kubectl_text(["config", "view", "--raw", "--flatten", "-o", "json"], "")?;
     serde_json::from_str(&text).context("the kubeconfig is not valid JSON")
 }

@@ -38,7 +38,7 @@ pub struct Arguments {
     output: Output,
 }
 
-fn parse_label(text: &str) -> Result<(String, String)> {
+pub(super) fn parse_label(text: &str) -> Result<(String, String)> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => bail!("expected KEY=VALUE"),
@@ -77,7 +77,7 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
 
 /// A cluster may join without a declaration, but a misspelt name is more likely. The token exists already, so a failed
 /// check must not fail the command.
-async fn warn_of_undeclared(client: &mut Client, clusters: &[String]) {
+pub(super) async fn warn_of_undeclared(client: &mut Client, clusters: &[String]) {
     if clusters.is_empty() {
         return;
     }

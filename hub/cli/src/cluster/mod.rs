@@ -1,5 +1,6 @@
 //! `drover cluster`: adds, lists and removes clusters.
 
+pub mod join;
 pub mod join_token;
 pub mod membership;
 pub mod remove;
@@ -16,6 +17,11 @@ use crate::fleet::get;
 
 #[derive(Subcommand)]
 pub enum Action {
+    /// Install a spoke in a cluster, and wait until it is connected
+    ///
+    /// Needs neither Helm nor kubectl. A failure names its step, and the command is safe to repeat: it changes nothing
+    /// in a cluster that is connected. Exits 1 if the join fails, and 9 when --timeout passes.
+    Join(Box<join::Arguments>),
     /// Create a token that lets spokes join the fleet
     JoinToken(join_token::Arguments),
     /// List clusters
@@ -38,6 +44,7 @@ pub enum Action {
 
 pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
     match action {
+        Action::Join(arguments) => Box::pin(join::run(client, *arguments)).await,
         Action::JoinToken(arguments) => join_token::run(client, arguments).await,
         Action::List(arguments) => get::run(client, get::Resource::Clusters(arguments)).await,
         Action::Remove(arguments) => remove::run(client, arguments).await,

@@ -212,6 +212,13 @@ impl Cluster {
         }
     }
 
+    /// Adds the controllers to a bare cluster. Pods are then created, but neither scheduled nor run.
+    pub fn start_controllers(&mut self) -> Result<()> {
+        let (name, command) = ("kube-controller-manager", commands::controller_manager(&self.files)?);
+        self.others.push(Process::start(name, command, &self.files.log(name))?);
+        Ok(())
+    }
+
     fn start_workloads(&mut self) -> Result<()> {
         let programs: [(&str, CommandOf); 3] = [
             ("kube-controller-manager", commands::controller_manager),
