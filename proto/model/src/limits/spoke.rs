@@ -157,6 +157,8 @@ pub const EVENT_DEDUP_ENTRIES_MAX: usize = 500;
 pub const EVENTS_IN_FLIGHT_MAX: usize = 4;
 /// Failures in a row of the same step, after which `drover cluster join` stops waiting for it.
 pub const JOIN_ATTEMPTS_MAX: u32 = 4;
+/// When a spoke repeats its report on joining. By then, the Pod that it replaces has stopped.
+pub const JOIN_REPORT_REPEAT_SECS: u64 = 40;
 /// How long `drover cluster join` lets new roles and service accounts take effect before it blames them.
 pub const JOIN_SETTLE_SECS: u64 = 10;
 /// How long `drover cluster join` waits for a node that can run the spoke; an autoscaler may be adding one.

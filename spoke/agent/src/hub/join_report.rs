@@ -3,12 +3,14 @@
 //! Network failures are published only until the first connection, so that an unreliable link causes no writes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use proto_dial::Step;
 use proto_model::join::{JoinFailure, JoinReport};
 use proto_model::limits;
 use spoke_kube::IdentitySecret;
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use crate::backoff::Backoff;
@@ -82,16 +84,26 @@ impl JoinReporter {
 /// Writes each new report to the cluster, until the reporter is dropped.
 pub(crate) async fn publish(cluster: IdentitySecret, mut reports: watch::Receiver<Option<JoinReport>>) {
     while reports.changed().await.is_ok() {
-        let mut backoff = Backoff::default();
-        loop {
-            let Some(report) = reports.borrow_and_update().clone() else { break };
-            let Err(failure) = cluster.publish(&report).await else { break };
-            debug!(%failure, "cannot publish the result of joining");
-            if failure.reason.is_final() {
-                break;
-            }
-            tokio::time::sleep(backoff.next(rand::random())).await;
+        write(&cluster, &mut reports).await;
+        // During a rolling update, the Pod that is being replaced may overwrite the report, so it is repeated once.
+        match timeout(Duration::from_secs(limits::JOIN_REPORT_REPEAT_SECS), reports.changed()).await {
+            Ok(Ok(())) => reports.mark_changed(),
+            Ok(Err(_)) => return,
+            Err(_) => write(&cluster, &mut reports).await,
         }
+    }
+}
+
+async fn write(cluster: &IdentitySecret, reports: &mut watch::Receiver<Option<JoinReport>>) {
+    let mut backoff = Backoff::default();
+    loop {
+        let Some(report) = reports.borrow_and_update().clone() else { return };
+        let Err(failure) = cluster.publish(&report).await else { return };
+        debug!(%failure, "cannot publish the result of joining");
+        if failure.reason.is_final() {
+            return;
+        }
+        sleep(backoff.next(rand::random())).await;
     }
 }
 
