@@ -9,7 +9,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use proto_dial::{Dialer, Identity, Proxy, Tls, Trust};
 use proto_model::limits;
+use proto_wire::LEADERLESS;
 use proto_wire::access::GetCallerRequest;
 use proto_wire::access::access_service_client::AccessServiceClient;
 use proto_wire::control::control_client::ControlClient;
@@ -20,11 +22,10 @@ use proto_wire::control::{
     ExplainResponse, GetReplicas, GetRequest, GetResponse, StatusRequest, StatusResponse,
 };
 use proto_wire::status::status_service_client::StatusServiceClient;
-use proto_wire::{LEADERLESS, SERVER_NAME};
 use tokio_stream::{Stream, StreamExt};
 use tonic::codec::Streaming;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response};
 
 use crate::context::{Context, TOKEN_ENV_VAR};
@@ -38,6 +39,7 @@ pub use pages::Page;
 /// A connection that authenticates its requests.
 pub type Transport = InterceptedService<Channel, BearerHeader>;
 
+/// Applies to each step: DNS, TCP, proxy and TLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Keep this in sync with the help of `--request-timeout`.
 pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(20);
@@ -237,7 +239,7 @@ impl Client {
                 let channel = match self.connect(&address).await {
                     Ok(channel) => Transport::new(channel, header.clone()),
                     Err(reason) => {
-                        reasons.push(format!("{address}: {reason}"));
+                        reasons.push(reason);
                         continue;
                     }
                 };
@@ -329,28 +331,22 @@ impl Client {
         {
             return Ok(channel.clone());
         }
-        let endpoint = self.endpoint(address).map_err(|error| error_chain(&error))?;
-        // The endpoint's own timeout covers only TCP. A frozen host can accept the connection and never finish TLS.
-        let channel = tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect()).await;
-        let channel = channel
-            .map_err(|_| format!("connection or TLS handshake timed out after {} s", CONNECT_TIMEOUT.as_secs()))?;
-        let channel = channel.map_err(|error| error_chain(&error))?;
+        let tls = self.tls().map_err(|error| format!("{address}: cannot use the context's certificates: {error}"))?;
+        let dialer = Dialer::new(address, tls, CONNECT_TIMEOUT).with_proxy(Proxy::from_env(), |error| {
+            output::write_stderr(&format!("warning: connected to the hub without the proxy: {error}"));
+        });
+        let configure =
+            |endpoint: Endpoint| endpoint.http2_keep_alive_interval(KEEP_ALIVE).keep_alive_timeout(KEEP_ALIVE);
+        let channel = Box::pin(dialer.connect(configure)).await.map_err(|error| error.to_string())?;
         self.connection = Some((address.to_owned(), channel.clone()));
         self.has_discovered = false;
         Ok(channel)
     }
 
-    fn endpoint(&self, address: &str) -> Result<Endpoint, tonic::transport::Error> {
+    fn tls(&self) -> Result<Tls, rustls::Error> {
         let Context { ca, certificate, key, token, .. } = &self.context;
-        let mut tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca)).domain_name(SERVER_NAME);
-        if token.is_empty() && !certificate.is_empty() {
-            tls = tls.identity(Identity::from_pem(certificate, key));
-        }
-        Endpoint::from_shared(format!("https://{address}"))?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
-            .tls_config(tls)
+        let identity = (token.is_empty() && !certificate.is_empty()).then(|| Identity::from_pem(certificate, key));
+        Tls::new(Trust::Roots(ca), identity.transpose()?)
     }
 }
 

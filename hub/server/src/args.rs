@@ -185,6 +185,9 @@ pub struct Run {
     /// Raft timeouts, chosen by the distance between replicas. Use the same value on every replica.
     #[arg(long, value_enum, default_value_t)]
     pub timeouts: Timeouts,
+    /// The longest time that an idle connection goes without a ping. Keep it below a load balancer's idle timeout.
+    #[arg(long, value_name = "DURATION", default_value = "25s", value_parser = keepalive)]
+    pub keepalive: Duration,
     /// Address on which to serve /metrics, /healthz and /readyz over plain HTTP [default: disabled].
     #[arg(long, value_name = "ADDR")]
     pub metrics: Option<SocketAddr>,
@@ -226,6 +229,12 @@ fn poll(text: &str) -> Result<Duration, String> {
     interval
         .map(|interval| Duration::from_secs(interval.secs))
         .ok_or_else(|| format!("expected a duration from {min}s to {max}s, such as `5m`"))
+}
+
+fn keepalive(text: &str) -> Result<Duration, String> {
+    let secs = proto_model::time::parse_duration(text).ok().filter(|secs| *secs <= limits::KEEPALIVE_SECS_MAX);
+    secs.map(Duration::from_secs)
+        .ok_or_else(|| format!("expected a duration from 1s to {}s, such as `10s`", limits::KEEPALIVE_SECS_MAX))
 }
 
 fn retention(text: &str) -> Result<Duration, String> {

@@ -86,8 +86,12 @@ pub const SYNC_WINDOW_BYTES: u32 = 64 * 1024;
 /// This one is large because h2 charges 256 bytes for each unread small frame and closes the connection above half of
 /// it.
 pub const SYNC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// Interval between HTTP/2 pings on an idle connection, before jitter.
-pub const SYNC_PING_SECS: u64 = 30;
+/// Each idle connection is pinged at its own interval in this range, so that a fleet is not pinged all at once. The
+/// maximum is below the idle timeout of 30 seconds that some load balancers have.
+pub const SYNC_PING_SECS_MIN: u64 = 15;
+pub const SYNC_PING_SECS_MAX: u64 = 25;
+/// The largest value of the hub's `--keepalive`.
+pub const KEEPALIVE_SECS_MAX: u64 = 300;
 /// Time to wait for a ping response before the connection counts as lost.
 pub const SYNC_PING_TIMEOUT_SECS: u64 = 20;
 

@@ -17,9 +17,6 @@ pub use prost_types::Timestamp;
 /// The version of the sync protocol, sent in `Hello`.
 pub const PROTOCOL: u32 = 1;
 
-/// The name in every hub's certificate. Clients verify this name instead of the address, so addresses can change.
-pub const SERVER_NAME: &str = "drover-hub";
-
 /// Response metadata key: the replica has no leader, so the response may be stale.
 pub const LEADERLESS: &str = "drover-leaderless";
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, bail};
-use hub_server::identity::authority::Request;
+use hub_server::identity::authority::{Request, SERVER_NAME};
 use hub_server::identity::{Authority, Context, Identity, Name};
 use hub_server::storage::data_dir::DataDir;
 use hub_store::SealingKey;
@@ -236,8 +236,7 @@ pub fn ago(secs: u64) -> SystemTime {
 
 /// A lazily connected channel to one hub replica.
 pub fn channel(context: &Context, address: &str, credentials: Option<&Credentials>) -> Result<Channel> {
-    let mut tls =
-        ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&context.ca)).domain_name(proto_wire::SERVER_NAME);
+    let mut tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&context.ca)).domain_name(SERVER_NAME);
     if let Some(Credentials { certificate, key }) = credentials {
         tls = tls.identity(tonic::transport::Identity::from_pem(certificate, key));
     }

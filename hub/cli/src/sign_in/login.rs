@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use proto_dial::{Proxy, ProxyServer};
 use proto_model::time::{format_duration, utc};
 use proto_model::{limits, printable};
 use proto_wire::access::GetCallerRequest;
@@ -111,12 +112,20 @@ async fn authorize(arguments: &Arguments, challenge: &str) -> Result<String> {
 struct Console {
     url: Url,
     http: reqwest::Client,
+    proxy: Option<ProxyServer>,
 }
 
 impl Console {
     fn new(arguments: &Arguments, timeout: Duration) -> Result<Self> {
         let mut builder = reqwest::Client::builder().timeout(timeout).redirect(reqwest::redirect::Policy::none());
-        if is_loopback(&arguments.url) {
+        let (settings, destination) = (Proxy::from_env(), arguments.url.as_str().parse()?);
+        // reqwest's own reading of the environment remains for `ALL_PROXY` and https:// proxies.
+        let proxy = settings.server_for(&destination).ok().flatten();
+        if let Some(server) = &proxy {
+            let plain = reqwest::Proxy::all(server.uri().to_string())?;
+            builder = builder
+                .proxy(server.authorization().cloned().into_iter().fold(plain, reqwest::Proxy::custom_http_auth));
+        } else if settings.excludes(&destination) {
             builder = builder.no_proxy();
         }
         if let Some(path) = &arguments.ca_file {
@@ -128,7 +137,8 @@ impl Console {
             // Plain HTTP must also work on a machine without CA certificates.
             builder = builder.tls_certs_only([]);
         }
-        Ok(Self { url: arguments.url.clone(), http: builder.build().context("cannot set up TLS; pass --ca-file")? })
+        let http = builder.build().context("cannot set up TLS; pass --ca-file")?;
+        Ok(Self { url: arguments.url.clone(), http, proxy })
     }
 
     async fn redeem(&self, code: &str, verifier: &str) -> Result<Session> {
@@ -143,9 +153,10 @@ impl Console {
     }
 
     async fn send(&self, request: reqwest::RequestBuilder) -> Result<reqwest::Response> {
-        let response = request.send().await.map_err(|error| Error::ConsoleUnreachable {
-            url: self.url.to_string(),
-            reason: anyhow::Error::from(error).root_cause().to_string(),
+        let response = request.send().await.map_err(|error| {
+            let cause = anyhow::Error::from(error).root_cause().to_string();
+            let route = self.proxy.as_ref().map(|proxy| format!(" (through proxy {})", proxy.uri()));
+            Error::ConsoleUnreachable { url: self.url.to_string(), reason: cause + &route.unwrap_or_default() }
         })?;
         if !response.status().is_success() {
             bail!(

@@ -18,8 +18,7 @@ use zeroize::Zeroizing;
 use super::spiffe::Name;
 use super::{Error, Peer};
 
-/// Every server certificate contains this name. Clients verify it instead of the address, so addresses can change.
-pub const SERVER_NAME: &str = "drover-hub";
+pub use proto_dial::SERVER_NAME;
 
 pub struct Authority {
     hub_id: String,
@@ -108,6 +107,10 @@ impl Authority {
     pub fn server(&self, hosts: &[String], now: SystemTime) -> Result<ServerCertificate, Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = params(SERVER_NAME, now, limits::SERVER_CERTIFICATE_SECS);
+        // Valid since the CA is, so that a spoke whose clock is behind can connect and receive its time settings.
+        let roots = self.roots.iter().filter_map(|root| x509_parser::parse_x509_certificate(root).ok());
+        params.not_before =
+            roots.map(|(_, root)| root.validity().not_before.to_datetime()).fold(params.not_before, Ord::min);
         let names = [SERVER_NAME.to_owned(), "localhost".to_owned()];
         for host in names.iter().chain(hosts) {
             let name = match host.parse() {

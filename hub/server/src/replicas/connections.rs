@@ -7,11 +7,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use hub_raft::{Lane, Network, SendError};
 use parking_lot::Mutex;
+use proto_dial::{Dialer, Identity, Tls, Trust};
 use proto_model::limits;
-use proto_wire::SERVER_NAME;
 use proto_wire::peer::LogMessage;
 use proto_wire::peer::peer_client::PeerClient;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
 use crate::identity::{Authority, Name};
@@ -77,30 +77,26 @@ impl PeerConnections {
         Ok(PeerClient::new(channel).max_decoding_message_size(max).max_encoding_message_size(max))
     }
 
-    /// Connects lazily, and reconnects after a failure.
+    /// Connects lazily, and reconnects after a failure. Never uses a proxy: a hub's `HTTPS_PROXY` is meant for Git.
     fn connect(&self, address: &str, traffic: Traffic) -> Result<Channel, Status> {
         let own_id = *self.0.own_id.get().ok_or_else(|| Status::unavailable("this replica is still starting"))?;
         let authority = &self.0.authority;
         let issued = authority.issue(&Name::Replica(own_id), SystemTime::now());
         let (certificate, key) = issued.map_err(|error| Status::internal(error.to_string()))?;
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(authority.roots_pem()))
-            .identity(Identity::from_pem(certificate, key.as_bytes()))
-            .domain_name(SERVER_NAME);
+        let tls = Identity::from_pem(&certificate, &key)
+            .and_then(|identity| Tls::new(Trust::Roots(authority.roots_pem()), Some(identity)))
+            .map_err(|error| Status::internal(error.to_string()))?;
         let ping = Duration::from_millis(limits::REPLICA_PING_MILLIS);
-        let endpoint = Endpoint::from_shared(format!("https://{address}"))
-            .and_then(|endpoint| endpoint.tls_config(tls))
-            .map_err(|error| Status::unavailable(format!("{address}: {error}")))?;
-        let mut endpoint = endpoint
-            .connect_timeout(Duration::from_millis(limits::REPLICA_CONNECT_MILLIS_MAX))
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(ping)
-            .keep_alive_timeout(ping)
-            .keep_alive_while_idle(true);
-        if traffic == Traffic::Bodies {
-            endpoint = endpoint.initial_stream_window_size(limits::REPLICA_WINDOW_BYTES);
-        }
-        Ok(endpoint.connect_lazy())
+        let configure = |endpoint: Endpoint| {
+            let window = (traffic == Traffic::Bodies).then_some(limits::REPLICA_WINDOW_BYTES);
+            let endpoint = endpoint.initial_stream_window_size(window);
+            endpoint.http2_keep_alive_interval(ping).keep_alive_timeout(ping).keep_alive_while_idle(true)
+        };
+        Dialer::new(address, tls, Duration::from_millis(limits::REPLICA_CONNECT_MILLIS_MAX))
+            // A replica's handshake queues behind those of spokes when the whole fleet reconnects.
+            .with_handshake_timeout(Duration::from_secs(limits::TLS_HANDSHAKE_SECS_MAX))
+            .connect_lazy(configure)
+            .map_err(|error| Status::unavailable(error.to_string()))
     }
 }
 

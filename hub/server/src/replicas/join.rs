@@ -3,13 +3,12 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hub_store::SealingKey;
+use proto_dial::{Dialer, Tls, Trust};
 use proto_model::limits;
 use proto_model::token::is_address;
-use proto_wire::SERVER_NAME;
 use proto_wire::peer::admission_client::AdmissionClient;
 use proto_wire::peer::{JoinRequest, JoinResponse};
 use serde::{Deserialize, Serialize};
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 use tonic::{Response, Status};
 
 use crate::identity::{self, Error, Keys};
@@ -67,11 +66,11 @@ pub async fn join(dir: &DataDir, advertise: &[String], token: &ReplicaToken) -> 
 }
 
 async fn call_join(address: &str, token: &ReplicaToken, request: JoinRequest) -> Result<JoinResponse, Status> {
-    let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&token.ca)).domain_name(SERVER_NAME);
-    let unreachable = |error: tonic::transport::Error| Status::unavailable(error.to_string());
-    let endpoint = Endpoint::from_shared(format!("https://{address}")).and_then(|one| one.tls_config(tls));
-    let limit = std::time::Duration::from_secs(limits::RELAY_SECS_MAX);
-    let channel = endpoint.map_err(unreachable)?.connect_timeout(limit).connect().await.map_err(unreachable)?;
+    let tls = Tls::new(Trust::Roots(&token.ca), None).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let dialer = Dialer::new(address, tls, std::time::Duration::from_secs(limits::RELAY_SECS_MAX));
+    let channel = Box::pin(dialer.connect(|endpoint| endpoint)).await;
+    // The caller adds the address.
+    let channel = channel.map_err(|error| Status::unavailable(error.reason()))?;
     super::with_timeout(AdmissionClient::new(channel).join(request)).await.map(Response::into_inner)
 }
 

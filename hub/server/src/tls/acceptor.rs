@@ -35,6 +35,8 @@ pub struct Limits {
     pub handshakes: usize,
     /// Open connections, including those still in the handshake.
     pub connections: usize,
+    /// The longest time that an idle connection goes without a ping.
+    pub keepalive: Duration,
 }
 
 impl Default for Limits {
@@ -43,6 +45,7 @@ impl Default for Limits {
             handshake: Duration::from_secs(limits::TLS_HANDSHAKE_SECS_MAX),
             handshakes: limits::TLS_HANDSHAKES_MAX,
             connections: limits::CONNECTIONS_MAX,
+            keepalive: Duration::from_secs(limits::SYNC_PING_SECS_MAX),
         }
     }
 }
@@ -146,7 +149,7 @@ impl Acceptor {
         self.metrics.connections.inc();
         let remote = Remote { address, peer: self.peer(&stream) };
         let service = WithRemote { routes: self.routes.clone(), remote, has_request: Arc::default() };
-        if let Err(error) = serve_http(stream, service, self.limits.handshake, stop).await {
+        if let Err(error) = serve_http(stream, service, self.limits, stop).await {
             debug!(%address, %error, "connection ended");
         }
         self.metrics.connections.dec();
@@ -161,7 +164,7 @@ impl Acceptor {
 async fn serve_http(
     stream: TlsStream<TcpStream>,
     service: WithRemote,
-    request_timeout: Duration,
+    Limits { handshake: request_timeout, keepalive, .. }: Limits,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), hyper::Error> {
     let has_request = Arc::clone(&service.has_request);
@@ -178,7 +181,7 @@ async fn serve_http(
         .max_concurrent_streams(limits::STREAMS_PER_CONNECTION_MAX)
         .max_header_list_size(limits::HEADER_BYTES_MAX)
         .max_send_buf_size(send_buffer)
-        .keep_alive_interval(ping_interval())
+        .keep_alive_interval(ping_interval(keepalive))
         .keep_alive_timeout(Duration::from_secs(limits::SYNC_PING_TIMEOUT_SECS));
     let connection = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
@@ -206,10 +209,11 @@ async fn serve_http(
     connection.await
 }
 
-/// Between one and two times `limits::SYNC_PING_SECS`, so that connections are not all pinged at once.
-fn ping_interval() -> Duration {
-    let jitter = crate::rate_limit::jitter_millis(limits::SYNC_PING_SECS * 1000);
-    Duration::from_millis(limits::SYNC_PING_SECS * 1000 + jitter)
+/// At most `longest`. The jitter keeps connections from being pinged all at once.
+fn ping_interval(longest: Duration) -> Duration {
+    let range_millis = (limits::SYNC_PING_SECS_MAX - limits::SYNC_PING_SECS_MIN) * 1000;
+    let jitter = Duration::from_millis(crate::rate_limit::jitter_millis(range_millis));
+    longest.mul_f64(1.0 - jitter.as_secs_f64() / limits::SYNC_PING_SECS_MAX as f64)
 }
 
 #[derive(Clone)]
@@ -230,5 +234,21 @@ impl hyper::service::Service<hyper::Request<Incoming>> for WithRemote {
         request.extensions_mut().insert(self.remote.clone());
         let mut routes = self.routes.clone();
         Box::pin(async move { routes.call(request).await })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pings_are_spread_below_the_keepalive_setting() {
+        for (longest, range_millis) in
+            [(Limits::default().keepalive, 15_000..=25_000), (Duration::from_secs(5), 3_000..=5_000)]
+        {
+            let millis: Vec<u128> = (0..100).map(|_| ping_interval(longest).as_millis()).collect();
+            assert!(millis.iter().all(|one| range_millis.contains(one)), "{millis:?}");
+            assert!(millis.iter().any(|one| *one != millis[0]), "{millis:?}");
+        }
     }
 }

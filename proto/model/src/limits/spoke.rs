@@ -26,6 +26,10 @@ pub const API_KEEPALIVE_SECS: u64 = 30;
 pub const API_KEEPALIVE_INTERVAL_SECS: u64 = 10;
 /// Unanswered probes after which a connection counts as broken.
 pub const API_KEEPALIVES_MAX: u32 = 3;
+/// Minimum time between two reloads of rejected or expired API server credentials. A reload can run an exec plugin.
+pub const API_CREDENTIALS_RELOAD_SECS_MIN: u64 = 5;
+/// How long before its expiry a client certificate for the API server is reloaded.
+pub const API_CREDENTIALS_EXPIRY_MARGIN_SECS: i64 = 60;
 /// Delay before inventory recovery searches again in kinds that it was forbidden to list.
 pub const SEARCH_RETRY_MILLIS: u64 = 3_600_000;
 /// The same delay after a transient list failure.
@@ -103,8 +107,10 @@ pub const RECONNECT_MILLIS_MIN: u64 = 200;
 /// Maximum reconnect backoff, before jitter.
 pub const RECONNECT_MILLIS_MAX: u64 = 15_000;
 
-/// Timeout for connecting to the hub, including the TLS handshake.
+/// Timeout for each step of connecting to the hub: DNS, TCP, proxy and TLS.
 pub const CONNECT_SECS_MAX: u64 = 10;
+/// Time that one IP address of a name gets before the next is tried as well (RFC 8305).
+pub const CONNECT_HEAD_START_MILLIS: u64 = 250;
 /// Timeout for the hub's response to a Hello.
 pub const WELCOME_SECS_MAX: u64 = 30;
 /// Delay before an unanswered certificate renewal is requested again.

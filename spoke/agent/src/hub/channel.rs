@@ -1,40 +1,27 @@
 //! Opens gRPC channels to a hub replica: HTTP/2 over TLS, with small flow-control windows and keepalive pings.
 
 use std::error::Error as StdError;
-use std::sync::Arc;
 use std::time::Duration;
 
-use hyper_util::rt::TokioIo;
+use proto_dial::{Dialer, Proxy, Tls};
 use proto_model::limits;
-use proto_wire::SERVER_NAME;
-use rustls::{AlertDescription, ClientConfig};
-use rustls_pki_types::ServerName;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use rustls::AlertDescription;
 use tonic::transport::{Channel, Endpoint};
+use tracing::warn;
 
-pub(crate) async fn connect(address: &str, tls: Arc<ClientConfig>) -> Result<Channel, tonic::transport::Error> {
-    // Jitter keeps spokes that connected at the same time from pinging at the same time.
-    let ping = Duration::from_secs(limits::SYNC_PING_SECS).mul_f64(1.0 + rand::random::<f64>());
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(Duration::from_secs(limits::CONNECT_SECS_MAX))
-        .initial_stream_window_size(limits::SYNC_WINDOW_BYTES)
-        .initial_connection_window_size(limits::SYNC_CONNECTION_WINDOW_BYTES)
-        .http2_keep_alive_interval(ping)
-        .keep_alive_timeout(Duration::from_secs(limits::SYNC_PING_TIMEOUT_SECS))
-        .keep_alive_while_idle(true);
-    let address = address.to_owned();
-    let connector = tower::service_fn(move |_| {
-        let (address, tls) = (address.clone(), TlsConnector::from(Arc::clone(&tls)));
-        async move {
-            let tcp = TcpStream::connect(&address).await?;
-            tcp.set_nodelay(true)?;
-            // Every hub certificate has this server name, whatever address the hub is reached at.
-            let name = ServerName::try_from(SERVER_NAME).map_err(std::io::Error::other)?;
-            Ok::<_, std::io::Error>(TokioIo::new(tls.connect(name, tcp).await?))
-        }
-    });
-    endpoint.connect_with_connector(connector).await
+pub(crate) async fn connect(address: &str, tls: Tls) -> Result<Channel, proto_dial::Error> {
+    let ping_millis = rand::random_range(limits::SYNC_PING_SECS_MIN * 1000..limits::SYNC_PING_SECS_MAX * 1000);
+    let configure = |endpoint: Endpoint| {
+        endpoint
+            .initial_stream_window_size(limits::SYNC_WINDOW_BYTES)
+            .initial_connection_window_size(limits::SYNC_CONNECTION_WINDOW_BYTES)
+            .http2_keep_alive_interval(Duration::from_millis(ping_millis))
+            .keep_alive_timeout(Duration::from_secs(limits::SYNC_PING_TIMEOUT_SECS))
+            .keep_alive_while_idle(true)
+    };
+    let dialer = Dialer::new(address, tls, Duration::from_secs(limits::CONNECT_SECS_MAX));
+    let on_bypass = |error: &proto_dial::Error| warn!("connected to the hub without the proxy: {error}");
+    Box::pin(dialer.with_proxy(Proxy::from_env(), on_bypass).connect(configure)).await
 }
 
 /// Formats an error and all its causes on one line.

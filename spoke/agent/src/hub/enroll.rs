@@ -1,5 +1,6 @@
 //! Client of the hub's Enroll service: joins with a token and renews an expired certificate.
 
+use proto_dial::Tls;
 use proto_model::token::JoinToken;
 use proto_model::{Digest, limits};
 use proto_wire::enroll::enroll_client::EnrollClient;
@@ -7,7 +8,7 @@ use proto_wire::enroll::{JoinRequest, JoinResponse, RenewRequest};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::hub::channel::{chain, connect};
+use crate::hub::channel::connect;
 use crate::hub::tls;
 use crate::identity::state_dir::DirError;
 use crate::identity::store::{Enrollment, Identity, Validity, certificates};
@@ -15,8 +16,8 @@ use crate::identity::store::{Enrollment, Identity, Validity, certificates};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EnrollError {
     /// The hub is unreachable, or its CA is not the expected one.
-    #[error("{address}: {}", chain(.source))]
-    Connect { address: String, source: tonic::transport::Error },
+    #[error(transparent)]
+    Connect(#[from] proto_dial::Error),
     #[error("the hub rejected enrollment: {}", .0.message())]
     Refused(Status),
     #[error("invalid enrollment response from the hub: {0}")]
@@ -73,9 +74,8 @@ pub(crate) async fn renew(identity: &mut Identity, address: &str) -> Result<(), 
 
 type Client = EnrollClient<Channel>;
 
-async fn client(address: &str, tls: std::sync::Arc<rustls::ClientConfig>) -> Result<Client, EnrollError> {
-    let channel = connect(address, tls).await;
-    let channel = channel.map_err(|source| EnrollError::Connect { address: address.to_owned(), source })?;
+async fn client(address: &str, tls: Tls) -> Result<Client, EnrollError> {
+    let channel = connect(address, tls).await?;
     Ok(EnrollClient::new(channel).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
 }
 

@@ -4,16 +4,16 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use proto_dial::Tls;
 use proto_model::delta::Refusal;
 use proto_model::token::JoinToken;
-use rustls::ClientConfig;
 use tokio::sync::{mpsc, watch};
 use tonic::Code;
 use tracing::{debug, info, warn};
 
 use crate::backoff::Backoff;
 use crate::hub::addresses::Addresses;
-use crate::hub::channel::{self, chain};
+use crate::hub::channel;
 use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
 use crate::hub::enroll::{self, EnrollError};
 use crate::hub::outbox::Outbox;
@@ -28,7 +28,7 @@ impl From<EnrollError> for ConnectError {
                 status.code(),
                 Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded | Code::Unknown
             ),
-            EnrollError::Connect { .. } => false,
+            EnrollError::Connect(_) => false,
             _ => true,
         };
         Self { reason: error.to_string(), is_permanent, is_expired: false }
@@ -50,7 +50,7 @@ pub(crate) struct Reconnector {
     /// The last attempt with the renewed certificate failed, so the next one uses the previous certificate.
     renewed_cert_failed: bool,
     /// The TLS configuration and the chain that it presents. Cached because it holds the TLS session tickets.
-    tls: Option<(String, Arc<ClientConfig>)>,
+    tls: Option<(String, Tls)>,
 }
 
 impl Reconnector {
@@ -87,8 +87,9 @@ impl Reconnector {
                 }
                 Err(error) => (self.after_failure(&error, &address), error.reason),
             };
+            let reason = if reason.starts_with(&address) { reason } else { format!("{address}: {reason}") };
             // Fails only if the event loop has stopped.
-            let _ = self.events.send(HubEvent::Error(format!("{address}: {reason}"))).await;
+            let _ = self.events.send(HubEvent::Error(reason)).await;
             debug!(millis = wait.as_millis(), "waiting before reconnecting to the hub");
             tokio::time::sleep(wait).await;
         }
@@ -100,8 +101,7 @@ impl Reconnector {
             return Err(ConnectError::new(SHUTTING_DOWN));
         }
         let (tls, validity) = self.tls()?;
-        let channel =
-            channel::connect(address, tls).await.map_err(|error| ConnectError::caused_by(&error, chain(&error)))?;
+        let channel = channel::connect(address, tls).await.map_err(|error| ConnectError::new(error.to_string()))?;
         let outbox = Arc::new(Outbox::default());
         if self.events.send(HubEvent::Connected(Arc::clone(&outbox))).await.is_err() {
             return Err(ConnectError::new(SHUTTING_DOWN));
@@ -146,7 +146,7 @@ impl Reconnector {
         self.token.as_ref().is_some_and(|token| Some(token.id.as_str()) != joined_by)
     }
 
-    fn tls(&mut self) -> Result<(Arc<ClientConfig>, Validity), ConnectError> {
+    fn tls(&mut self) -> Result<(Tls, Validity), ConnectError> {
         let Some(enrollment) = self.identity.enrollment() else {
             return Err(ConnectError::new("this spoke has not joined a hub yet"));
         };
@@ -155,12 +155,12 @@ impl Reconnector {
         let validity =
             Validity::of(chain).ok_or_else(|| ConnectError::new("cannot parse the stored client certificate"))?;
         if let Some((_, tls)) = self.tls.as_ref().filter(|(cached, _)| cached == chain) {
-            return Ok((Arc::clone(tls), validity));
+            return Ok((tls.clone(), validity));
         }
         let client_auth = Some((chain.as_str(), self.identity.key_der()));
         let tls = tls::enrolled(&enrollment.roots, client_auth)
             .map_err(|error| ConnectError::new(format!("cannot use the stored certificates: {error}")))?;
-        self.tls = Some((chain.clone(), Arc::clone(&tls)));
+        self.tls = Some((chain.clone(), tls.clone()));
         Ok((tls, validity))
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
+use proto_dial::SERVER_NAME;
 use proto_model::Digest;
 use proto_model::delta::{Hello, ToHub, ToSpoke};
 use proto_model::token::JoinToken;
@@ -13,7 +14,7 @@ use proto_wire::enroll::enroll_server::{Enroll, EnrollServer};
 use proto_wire::enroll::{JoinRequest, JoinResponse, RenewRequest};
 use proto_wire::sync::sync_server::{Sync, SyncServer};
 use proto_wire::sync::{HubMessage, SpokeMessage};
-use proto_wire::{SERVER_NAME, to_hub, to_spoke};
+use proto_wire::{to_hub, to_spoke};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair,
