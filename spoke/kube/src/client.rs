@@ -3,22 +3,39 @@
 
 use std::time::Duration;
 
+use http::header::USER_AGENT;
+use http::{HeaderValue, Uri};
 use hyper_timeout::TimeoutConnector;
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use jiff::Timestamp;
 use kube::client::ConfigExt as _;
 use kube::{Client, Config, Error};
+use proto_dial::ProxyServer;
 use proto_model::limits;
-use tower::{BoxError, ServiceBuilder};
+use tokio::net::TcpStream;
+use tower::{BoxError, ServiceBuilder, ServiceExt as _};
+
+use crate::failure::Chain;
+
+const USER_AGENT_VALUE: &str = concat!("drover-spoke/", env!("CARGO_PKG_VERSION"));
+
+/// An API server, its credentials and the route to it.
+pub(crate) struct Target {
+    pub(crate) config: Config,
+    pub(crate) proxy: Option<ProxyServer>,
+}
 
 /// The client never retries: `spoke_core` knows what a request is for and decides when to retry. A retry here would
 /// hold a slot that other requests are waiting for.
-pub(crate) fn client(config: Config) -> Result<Client, Error> {
-    if let Some(proxy_url) = &config.proxy_url {
-        return Err(Error::ProxyProtocolUnsupported { proxy_url: Box::new(proxy_url.clone()) });
-    }
-    let mut connector = TimeoutConnector::new(config.rustls_https_connector_with_connector(connector())?);
+pub(crate) fn client(Target { mut config, proxy }: Target) -> Result<Client, Error> {
+    // Identifies the spoke in audit logs and managedFields.
+    config.headers.push((USER_AGENT, HeaderValue::from_static(USER_AGENT_VALUE)));
+    // Read first: each use of `config` runs an exec plugin again, and a later run can only give a newer certificate.
+    let valid_until = certificate_expiry(&config);
+    let tcp = tower::service_fn(move |uri| Box::pin(connect(uri, proxy.clone())));
+    let mut connector = TimeoutConnector::new(config.rustls_https_connector_with_connector(tcp)?);
     connector.set_connect_timeout(config.connect_timeout);
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
@@ -26,7 +43,21 @@ pub(crate) fn client(config: Config) -> Result<Client, Error> {
         .layer(config.extra_headers_layer()?)
         .map_err(BoxError::from)
         .service(legacy::Client::builder(TokioExecutor::new()).build(connector));
-    Ok(Client::new(service, config.default_namespace))
+    Ok(Client::new(service, config.default_namespace).with_valid_until(valid_until))
+}
+
+/// The end of the client certificate, whether it comes from the kubeconfig, a file or an exec plugin.
+fn certificate_expiry(config: &Config) -> Option<Timestamp> {
+    let key = config.rustls_client_config().ok()?.client_auth_cert_resolver.resolve(&[], &[])?;
+    let (_, certificate) = x509_parser::parse_x509_certificate(key.cert.first()?).ok()?;
+    Timestamp::from_second(certificate.validity().not_after.timestamp()).ok()
+}
+
+async fn connect(uri: Uri, proxy: Option<ProxyServer>) -> Result<TokioIo<TcpStream>, BoxError> {
+    let Some(proxy) = proxy else { return Ok(connector().oneshot(uri).await?) };
+    let stream = connector().oneshot(proxy.uri().clone()).await;
+    let stream = stream.map_err(|error| proxy.unreachable(&Chain(&error).to_string()))?;
+    Ok(TokioIo::new(proxy.tunnel(stream.into_inner()).await?))
 }
 
 fn connector() -> HttpConnector {

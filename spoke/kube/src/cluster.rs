@@ -5,26 +5,25 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use http::header::USER_AGENT;
-use http::{HeaderValue, Method};
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use http::Method;
 use kube::{Client, Config};
 use parking_lot::Mutex;
+use proto_dial::Proxy;
 use serde_json::{Value as Json, json};
 use spoke_core::port::{
     Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, Live, Op, Outcome, Reason, Sink, Write,
 };
 
 use crate::api::{Api, Call, JSON};
-use crate::client::client;
+use crate::client::Target;
+use crate::credentials::reloading_client;
 use crate::discovery::Discovery;
 use crate::failure::{Chain, Subject, new_failure};
+use crate::kubeconfig;
 use crate::lease::Lease;
 use crate::recorder::Recorder;
 use crate::secrets::Secrets;
 use crate::watch::Watches;
-
-const USER_AGENT_VALUE: &str = concat!("drover-spoke/", env!("CARGO_PKG_VERSION"));
 
 /// Where the API server's address and credentials come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +35,19 @@ pub enum Access {
     },
     /// The service account of the pod that this process runs in.
     InCluster,
+}
+
+impl Access {
+    fn load(&self) -> Result<Target, ConnectError> {
+        match self {
+            Self::Kubeconfig { path, context } => kubeconfig::read(path, context.as_deref(), &Proxy::from_env())
+                .map_err(|reason| ConnectError::Kubeconfig { path: path.clone(), reason }),
+            // A pod's `HTTPS_PROXY` leads out of the cluster, so it never applies to the cluster's own API server.
+            Self::InCluster => Config::incluster()
+                .map(|config| Target { config, proxy: None })
+                .map_err(|error| ConnectError::InCluster(Chain(&error).to_string())),
+        }
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -80,23 +92,9 @@ impl KubeCluster {
     /// # Errors
     /// The kubeconfig or service account is unusable.
     pub async fn connect(access: &Access, folder: PathBuf) -> Result<Self, ConnectError> {
-        let mut config = match access {
-            Access::Kubeconfig { path, context } => {
-                let invalid = |error: kube::config::KubeconfigError| ConnectError::Kubeconfig {
-                    path: path.clone(),
-                    reason: Chain(&error).to_string(),
-                };
-                let kubeconfig = Kubeconfig::read_from(path).map_err(invalid)?;
-                let options = KubeConfigOptions { context: context.clone(), ..KubeConfigOptions::default() };
-                Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(invalid)?
-            }
-            Access::InCluster => {
-                Config::incluster().map_err(|error| ConnectError::InCluster(Chain(&error).to_string()))?
-            }
-        };
-        // Identifies the spoke in audit logs and managedFields.
-        config.headers.push((USER_AGENT, HeaderValue::from_static(USER_AGENT_VALUE)));
-        let client = client(config).map_err(|error| ConnectError::Client(Chain(&error).to_string()))?;
+        let (first, access) = (access.load()?, access.clone());
+        let client = reloading_client(first, move || access.load().map_err(|error| error.to_string()));
+        let client = client.map_err(|error| ConnectError::Client(Chain(&error).to_string()))?;
         Ok(Self::with_client(client, folder))
     }
 
