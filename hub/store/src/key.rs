@@ -53,12 +53,17 @@ impl SealingKey {
         Self::from_bytes(&bytes).ok_or_else(|| KeyError::Malformed { path: path.to_owned() })
     }
 
-    /// Reads a key file. Fails if other users can read it.
+    /// Reads a key file, and removes its group's access. Fails if all users can read it.
     pub fn load(path: &Path) -> Result<Self, KeyError> {
         let io = |source| KeyError::Io { path: path.to_owned(), source };
         let mode = fs::metadata(path).map_err(io)?.permissions().mode() & 0o777;
-        if mode & 0o077 != 0 {
+        if mode & 0o007 != 0 {
             return Err(KeyError::Exposed { path: path.to_owned(), mode });
+        }
+        // With `fsGroup`, the kubelet adds group access at each start of a Pod. Only the owner can take it away again;
+        // a Pod that runs under another uid depends on it.
+        if mode & 0o070 != 0 {
+            let _ = fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o700));
         }
         let text = Zeroizing::new(fs::read(path).map_err(io)?);
         Self::parse(&text).ok_or_else(|| KeyError::Malformed { path: path.to_owned() })
@@ -115,9 +120,13 @@ mod tests {
         assert_eq!(key.open(b"a", &sealed).unwrap().as_slice(), b"plain");
         assert_eq!(key.open(b"b", &sealed).unwrap_err(), SealError::Open);
 
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o660)).unwrap();
+        SealingKey::load(&path).unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600, "as after fsGroup");
+
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
         let error = SealingKey::load(&path).unwrap_err().to_string();
-        assert!(error.contains("mode 640") && error.contains("chmod 600"), "{error}");
+        assert!(error.contains("mode 644") && error.contains("chmod 600"), "{error}");
     }
 
     #[test]
