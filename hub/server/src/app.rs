@@ -33,7 +33,8 @@ use tracing::{info, warn};
 use crate::api::status::{FleetQueries, HistoryQueries, ObjectQueries, RolloutQueries, StatusService};
 use crate::api::web::{WebBackend, WebListener, WebServer};
 use crate::api::{self, ControlService, EnrollService, LiveDiffs, PeerService, SyncService, WebhookServer, auth};
-use crate::args::Run;
+use crate::args::{Peers, Run};
+use crate::bootstrap::{Inviter, SharedSecret};
 use crate::identity::{Authority, Identity, hosts};
 use crate::leader::{LeaderHandle, LeaderLoop, MembershipManager, MetricGates};
 use crate::metrics::Metrics;
@@ -186,7 +187,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let options = Options { timeouts: args.timeouts.into(), ..Options::default() };
     let raft = Raft::open(&dir.raft(), fleet, peers.clone(), options).await?;
     sources::check_root(LogReader::new(&raft).state().fleet(), &args)?;
-    let replicas = Replicas::new(raft.clone(), peers, addresses);
+    let replicas = Replicas::new(raft.clone(), peers, addresses, args.peers.peer_address.clone());
     let bodies = Arc::new(BodyCache::new(Arc::new(store)));
     let status = Arc::new(StatusStore::new(Arc::clone(&bodies)));
     let indexer = Arc::new(Indexer::new(replicas.log(), Arc::clone(&status)));
@@ -231,6 +232,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     tasks.push(tokio::spawn(hub.history_sync().run()));
     tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
     tasks.push(tokio::spawn(hub.notifier(&args).run()));
+    tasks.extend(hub.serve_bootstrap(&args.peers).await?);
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
@@ -358,6 +360,15 @@ impl Hub {
         let Self { metrics, replicas, stop, .. } = self.clone();
         let serving = api::metrics::serve(address, metrics, replicas, services.body_sync.clone(), stop);
         Ok(Some(serving.await.with_context(|| format!("serve metrics on {address}"))?))
+    }
+
+    async fn serve_bootstrap(&self, args: &Peers) -> anyhow::Result<Option<JoinHandle<()>>> {
+        let Some((address, file)) = args.bootstrap_listen.zip(args.bootstrap_secret_file.as_ref()) else {
+            return Ok(None);
+        };
+        let Self { identity, replicas, status, leader, .. } = self.clone();
+        let serving = SharedSecret::read(file)?.serve(address, Inviter { identity, replicas, status, leader }).await?;
+        Ok(Some(tokio::spawn(serving)))
     }
 
     async fn serve_web(&self, listener: Option<WebListener>, routes: Routes) -> anyhow::Result<Option<WebServer>> {

@@ -11,12 +11,14 @@ use proto_model::limits;
 
 use crate::identity::Role;
 
+mod peers;
 mod web;
 
+pub use peers::{Bootstrap, Peers};
 pub use web::Web;
 
 /// Subcommand names. `run` is the default.
-const SUBCOMMANDS: &[&str] = &["init", "join", "run", "operator", "restore", "recover", "help"];
+const SUBCOMMANDS: &[&str] = &["init", "join", "bootstrap", "run", "operator", "restore", "recover", "help"];
 
 /// The hub of a Drover fleet: reads Git and streams the desired state to the spokes.
 #[derive(Debug, Parser)]
@@ -46,6 +48,9 @@ pub enum Command {
     Init(Init),
     /// Create the data directory of an additional replica, using a token from `drover hub add`.
     Join(Join),
+    /// Create or join a hub together with the other replicas, without tokens, unless the directory already has data.
+    /// Run it before each start; the Helm chart does.
+    Bootstrap(Bootstrap),
     /// Run the hub (the default).
     Run(Box<Run>),
     /// Issue a certificate and context file for another operator.
@@ -195,6 +200,8 @@ pub struct Run {
     #[arg(long)]
     pub print_ready: bool,
     #[command(flatten)]
+    pub peers: Peers,
+    #[command(flatten)]
     pub web: Web,
 }
 
@@ -209,7 +216,7 @@ pub struct Operator {
     /// The fleet-wide role: `admin`, `operator`, `viewer`, or `none` if only role bindings should apply.
     #[arg(long, default_value = "viewer")]
     pub role: Role,
-    /// Where to write the context file.
+    /// Where to write the context file, or `-` for stdout.
     #[arg(long, value_name = "FILE")]
     pub context: PathBuf,
 }

@@ -3,13 +3,15 @@
 //! All decisions are made in `hub_core`; this crate contains the I/O and the tasks around it. Every replica serves
 //! spokes and operators, but only the leader reads sources and proposes log entries.
 //!
-//! Each component imports only those listed after it: `app`, `api`, `backup`, `spokes`, `sources`, `rendering`,
-//! `notifications`, `leader`, `traces`, `replicas`, `status`, `tls`, `identity`, `storage`. The other modules are small helpers.
+//! Each component imports only those listed after it: `app`, `api`, `backup`, `bootstrap`, `spokes`, `sources`,
+//! `rendering`, `notifications`, `leader`, `traces`, `replicas`, `status`, `tls`, `identity`, `storage`. The other
+//! modules are small helpers.
 
 mod api;
 mod app;
 pub mod args;
 pub mod backup;
+pub mod bootstrap;
 mod fetch_limiter;
 mod http_client;
 pub mod identity;

@@ -51,7 +51,16 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Join(args) => {
             let text = if args.token == "-" { read_line()? } else { args.token };
             let hub_id =
-                replicas::join(&DataDir::new(&args.dir), &args.advertise, &ReplicaToken::parse(&text)?).await?;
+                replicas::join(&DataDir::new(&args.dir), &args.advertise, None, &ReplicaToken::parse(&text)?).await?;
+            print_line(&serde_json::json!({"hub_id": hub_id}));
+            Ok(())
+        }
+        Command::Bootstrap(args) => {
+            let hub_id = tokio::select! {
+                hub_id = hub_server::bootstrap::run(&args) => hub_id?,
+                // As PID 1 of an init container, the process would otherwise ignore the signal.
+                () = stop_requested()? => anyhow::bail!("stopped before the replica was initialized"),
+            };
             print_line(&serde_json::json!({"hub_id": hub_id}));
             Ok(())
         }
@@ -76,8 +85,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         }
         Command::Run(args) => {
             let print_ready = args.print_ready;
-            let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
-            let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
+            let stop = stop_requested()?;
             let mut hub = hub_server::start(*args).await?;
             if print_ready {
                 print_line(&serde_json::json!({
@@ -91,14 +99,25 @@ async fn run(command: Command) -> anyhow::Result<()> {
                 }));
             }
             let failure = tokio::select! {
-                _ = terminate.recv() => None,
-                _ = interrupt.recv() => None,
+                () = stop => None,
                 reason = hub.failed() => Some(reason),
             };
             hub.stop().await;
             failure.map_or(Ok(()), |reason| Err(anyhow::anyhow!(reason)))
         }
     }
+}
+
+/// Resolves at the first SIGTERM or SIGINT after this call.
+fn stop_requested() -> anyhow::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
 }
 
 fn print_summary(hub: RestoreSummary) -> anyhow::Result<()> {

@@ -102,7 +102,7 @@ impl From<wire::Replica> for Replica {
         };
         Self {
             replica: format!("{:016x}", replica.replica),
-            address: non_empty(&replica.address),
+            address: non_empty(&replica.peer_address).or_else(|| non_empty(&replica.address)),
             role: role.to_owned(),
             reachable: replica.answers,
             applied_index: Some(replica.applied_index).filter(|_| replica.answers),

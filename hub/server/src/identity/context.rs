@@ -1,6 +1,6 @@
 //! Defines an operator's context file: the hub's addresses and the client certificate.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -25,9 +25,10 @@ pub struct Context {
 }
 
 impl Context {
+    /// The path `-` is stdout, for a replica whose files are out of reach, as in a Pod.
     pub fn write(&self, path: &Path) -> io::Result<()> {
         let mut text = serde_json::to_vec_pretty(self)?;
         text.push(b'\n');
-        write_durably(path, &text)
+        if path.as_os_str() == "-" { io::stdout().write_all(&text) } else { write_durably(path, &text) }
     }
 }

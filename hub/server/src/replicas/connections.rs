@@ -56,8 +56,7 @@ impl PeerConnections {
     }
 
     pub(super) fn client(&self, to: u64, address: &str, traffic: Traffic) -> Result<PeerClient<Channel>, Status> {
-        // Replicas use the first address; the others are for spokes and operators.
-        let address = address.split(',').next().unwrap_or_default();
+        let address = super::address::for_peers(address);
         if address.is_empty() {
             return Err(Status::unavailable(format!("replica {to:016x} has not announced its address")));
         }

@@ -47,8 +47,14 @@ impl ReplicaToken {
 
 /// Creates the data directory of a joining replica and returns the hub id. After an interruption, remove the directory
 /// and use a new token.
-pub async fn join(dir: &DataDir, advertise: &[String], token: &ReplicaToken) -> Result<String, Error> {
-    let address = identity::begin(dir, advertise)?;
+pub async fn join(
+    dir: &DataDir,
+    advertise: &[String],
+    peer_address: Option<&str>,
+    token: &ReplicaToken,
+) -> Result<String, Error> {
+    let advertised = identity::begin(dir, advertise)?;
+    let address = peer_address.map_or(advertised, str::to_owned);
     let replica = crate::storage::state_machine::create_joining_log(dir).await?;
     let request = JoinRequest { token_id: token.id.clone(), secret: token.secret.clone(), replica, address };
     let mut reasons = Vec::new();

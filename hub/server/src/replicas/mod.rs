@@ -2,6 +2,7 @@
 //!
 //! The log itself is replicated by `hub_raft`, over the same connection pool.
 
+pub(crate) mod address;
 pub(crate) mod bodies;
 mod connections;
 pub(crate) mod consistency;
@@ -10,6 +11,7 @@ mod join;
 pub(crate) mod report_codec;
 mod status_sync;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,20 +44,27 @@ pub(crate) struct Replicas {
     peers: PeerConnections,
     /// This replica's advertised addresses.
     addresses: Vec<String>,
+    peer_address: Option<String>,
     digests: Arc<DigestHistory>,
     /// False while the leader does not accept the reports that this replica forwards.
     forwarding_ok: Arc<watch::Sender<bool>>,
 }
 
 impl Replicas {
-    pub(crate) fn new(raft: Raft, peers: PeerConnections, addresses: Vec<String>) -> Self {
+    pub(crate) fn new(
+        raft: Raft,
+        peers: PeerConnections,
+        addresses: Vec<String>,
+        peer_address: Option<String>,
+    ) -> Self {
         peers.identify(raft.id());
-        Self { raft, peers, addresses, digests: Arc::default(), forwarding_ok: Arc::new(watch::channel(true).0) }
+        let forwarding_ok = Arc::new(watch::channel(true).0);
+        Self { raft, peers, addresses, peer_address, digests: Arc::default(), forwarding_ok }
     }
 
     /// This replica's addresses as stored in the membership list.
     pub(crate) fn own_address(&self) -> String {
-        self.addresses.join(",")
+        address::encode(self.peer_address.as_deref(), &self.addresses)
     }
 
     pub(crate) fn own_id(&self) -> u64 {
@@ -108,7 +117,7 @@ impl Replicas {
 
     /// The advertised addresses of all replicas, this one's first.
     pub(crate) fn addresses(&self) -> Vec<String> {
-        let others = self.other_addresses();
+        let others = self.other_addresses().into_iter().filter(|address| !self.addresses.contains(address));
         let mut bytes = 0;
         let fits = |address: &String| {
             bytes += address.len();
@@ -119,9 +128,10 @@ impl Replicas {
     }
 
     pub(crate) fn other_addresses(&self) -> Vec<String> {
-        let others = self.others();
-        let addresses = others.iter().flat_map(|member| member.address.split(','));
-        addresses.filter(|address| !address.is_empty()).map(str::to_owned).collect()
+        let (others, mut seen) = (self.others(), BTreeSet::new());
+        let addresses = others.iter().flat_map(|member| address::for_clients(&member.address));
+        // Replicas behind one load balancer advertise the same address.
+        addresses.filter(|address| seen.insert(*address)).map(str::to_owned).collect()
     }
 
     /// Asks the leader to add a replica or update its address, or to remove it if `address` is `None`.

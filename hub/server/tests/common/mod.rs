@@ -90,6 +90,7 @@ impl World {
             kube_version: hub_render::KUBE_VERSION.into(),
             history_retention: Duration::from_secs(86_400),
             print_ready: false,
+            peers: Default::default(),
             web: Default::default(),
         };
         let fetcher = Fetcher::new(env!("CARGO_BIN_EXE_drover-hub"), [CHILD_ARG]);

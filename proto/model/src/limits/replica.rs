@@ -75,6 +75,11 @@ pub const LEADER_LOST_SECS: u64 = 5;
 pub const HUB_ADDRESSES_BYTES_MAX: usize = 3 * 1024;
 /// Default lifetime of a replica token.
 pub const REPLICA_TOKEN_SECS: u64 = 3_600;
+/// Lifetime of the replica token that `drover-hub bootstrap` obtains and uses at once.
+pub const BOOTSTRAP_TOKEN_SECS: u64 = 60;
+pub const BOOTSTRAP_RETRY_MILLIS: u64 = 1_000;
+/// The bootstrap listener's public key allows offline guessing, so the secret must be long and random.
+pub const BOOTSTRAP_SECRET_BYTES_MIN: usize = 32;
 
 const _: () = assert!(HUB_ADDRESSES_BYTES_MAX + SESSION_TOKEN_BYTES_MAX + 128 <= SYNC_MESSAGE_BYTES_MAX);
 const _: () = assert!(APPEND_BYTES_MAX + 2 * ENTRY_BYTES_MAX < REPLICA_MESSAGE_BYTES_MAX);

@@ -30,6 +30,8 @@ enum Needs {
     FleetAdmin,
     Cluster,
     Replica,
+    /// Not served on the port of spokes and operators.
+    OtherPort,
 }
 
 const RPCS: &[(&str, &str, Needs)] = &[
@@ -46,6 +48,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.sync.v1.Sync", "Connect", Cluster),
     ("drover.enroll.v1.Enroll", "Join Renew", Secret),
     ("drover.peer.v1.Admission", "Join", Secret),
+    ("drover.peer.v1.Bootstrap", "Invite", Needs::OtherPort),
     ("drover.peer.v1.Peer", "Log Lacks Put Fetch Ready Index Command Report Change Remember History", Replica),
     ("drover.peer.v1.Peer", "Hook Ask Objects", Replica),
     ("grpc.health.v1.Health", "Check Watch", Nothing),
@@ -107,6 +110,7 @@ fn refusal(caller: &str, needs: Needs) -> Option<Code> {
         Cluster if caller == "token" => return Some(Code::Unauthenticated),
         Cluster => &["cluster"],
         Replica => return Some(Code::Unauthenticated),
+        Needs::OtherPort => return Some(Code::Unimplemented),
     };
     let is_unknown = matches!(caller, "anonymous" | "invalid-token");
     (!allowed.contains(&caller)).then_some(if is_unknown { Code::Unauthenticated } else { Code::PermissionDenied })

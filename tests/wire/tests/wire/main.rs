@@ -6,6 +6,7 @@ mod access_credentials;
 mod access_scopes;
 mod access_walk;
 mod alert_rules;
+mod bootstrap;
 mod certificates;
 mod checkout;
 mod cli_reference;

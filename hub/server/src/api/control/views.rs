@@ -149,9 +149,11 @@ impl Views {
             let progress = self.status.remote().progress(member.id);
             let here = || (state.index, self.status.connected_count() as u64);
             let (applied_index, clusters) = if is_own { here() } else { progress.unwrap_or_default() };
+            let (peer_address, advertised) = crate::replicas::address::split(&member.address);
             wire::Replica {
                 replica: member.id,
-                address: member.address,
+                address: advertised.to_owned(),
+                peer_address: peer_address.unwrap_or_default().to_owned(),
                 votes: member.votes,
                 leads: leader == Leader::Other(member.id) || (is_own && self.replicas.is_leader()),
                 answers: is_own || progress.is_some(),
