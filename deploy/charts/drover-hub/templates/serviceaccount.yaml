@@ -1,0 +1,8 @@
+# The hub never calls the Kubernetes API.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ include "hub.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "hub.labels" . | nindent 4 }}
+automountServiceAccountToken: false

@@ -1,0 +1,115 @@
+image:
+  # Required. `make dist` builds the image; push it to your registry.
+  repository: ""
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# 1, 3 or 5. Before you lower it, remove the highest-numbered replicas with `drover hub remove`.
+replicas: 3
+
+# Where spokes and operators reach the hub, as HOST:PORT. Defaults to port 443 of passthrough.host, or else to the
+# Service's name, which works only inside this cluster.
+advertise: []
+
+source:
+  # Required. The https or ssh URL of the fleet's Git repository.
+  url: ""
+  ref: main
+  # The folder to read within the repository.
+  path: ""
+  # A name from `credentials`.
+  credentials: ""
+
+# Credentials for sources, charts, metric gates and notifications, as NAME: SECRET. A Secret has keys such as `token`, or
+# `ssh-key` and `known_hosts`. Changed Secrets need no restart.
+credentials: {}
+
+# The Service for spokes and operators. Whatever is in front of it must pass TLS through.
+service:
+  type: ClusterIP
+  port: 7443
+  nodePort: null
+  annotations: {}
+
+# Publishes the hub on port 443 of a shared router that chooses by TLS server name.
+passthrough:
+  host: ""
+  # Ingress (with ingress-nginx's --enable-ssl-passthrough, or HAProxy), TLSRoute (Gateway API) or Route (OpenShift).
+  kind: Ingress
+  className: ""
+  annotations: {}
+  # For a TLSRoute: the Gateway listeners, which must be in Passthrough mode.
+  parentRefs: []
+
+web:
+  enabled: true
+  # The host name of the console, behind a proxy that terminates TLS. If empty, the console listens on the Pod's loopback
+  # address, for `kubectl port-forward`.
+  host: ""
+  # An Ingress for the console, and for webhooks under /hooks.
+  ingress:
+    enabled: false
+    className: ""
+    annotations: {}
+    tlsSecret: ""
+  # Single sign-on.
+  oidc:
+    issuer: ""
+    clientId: ""
+    # A Secret with the key `client-secret`; empty for a public client.
+    secret: ""
+
+webhooks:
+  # A Secret with the key `webhook`. Setting it enables Git webhooks.
+  secret: ""
+
+bootstrap:
+  # A Secret with the key `secret`: 32 or more random bytes, with which replicas admit each other. If empty, the chart
+  # generates one. Set it if a tool renders the chart without access to the cluster, as Argo CD does.
+  existingSecret: ""
+  # Set to false to restore a backup instead of creating a new hub.
+  createHub: true
+
+persistence:
+  size: 10Gi
+  # Defaults to the cluster's default class.
+  storageClass: ""
+
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+
+podDisruptionBudget:
+  enabled: true
+
+# Whether replicas must run on different nodes: preferred or required. Use required in production.
+antiAffinity: preferred
+# Replaces the rules that antiAffinity generates.
+affinity: {}
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+
+# Helm and Kustomize run in this container too.
+resources:
+  requests: {cpu: 250m, memory: 512Mi}
+  limits: {memory: 2Gi}
+
+# Merged over the defaults: non-root, the runtime's seccomp profile, and fsGroup 65532 except on OpenShift.
+podSecurityContext: {}
+podAnnotations: {}
+podLabels: {}
+
+# Use "[::]" in an IPv6 cluster.
+listenAddress: 0.0.0.0
+
+# More arguments for `drover-hub run`, such as --poll=5m.
+extraArgs: []
+# Environment variables, such as HTTPS_PROXY for Git and charts.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
