@@ -1,4 +1,4 @@
-# All targets except spoke and bench use the dev profile, so that they share one build.
+# All targets except spoke, install, dist and bench use the dev profile, so that they share one build.
 
 CARGO ?= cargo
 CARGO_TARGET_DIR ?= target
@@ -16,9 +16,19 @@ endif
 # A nextest filterset, for example ONLY='package(hub-core) and test(rollout)'.
 ONLY ?=
 
+# `make install` writes to $(DESTDIR)$(PREFIX)/bin.
+PREFIX ?= $(HOME)/.local
+HOST = $(shell rustc -vV | sed -n 's/^host: //p')
+# The Rust target of release builds: x86_64-unknown-linux-gnu or aarch64-unknown-linux-gnu.
+TARGET ?= $(HOST)
+# The folder that `make dist` writes to.
+DIST ?= dist
+RELEASE = $(CARGO_TARGET_DIR)/$(TARGET)/release
+SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
+
 UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 
-.PHONY: help build spoke demo test test-upgrade test-full build-tests lint bench
+.PHONY: help build release spoke install dist demo test test-dist test-upgrade test-full build-tests lint bench
 
 help:
 	@echo 'make demo                 run a hub and six in-memory clusters on this machine'
@@ -26,20 +36,34 @@ help:
 	@echo 'make demo DIR=fleet       run the in-memory demo and keep its state in a folder'
 	@echo 'make build                build drover, drover-hub and drover-spoke in target/debug'
 	@echo 'make spoke                build the static release binary target/release/drover-spoke'
+	@echo 'make install              install the three programs in ~/.local/bin, or in PREFIX/bin'
+	@echo 'make dist                 build the archive, images and charts in dist; TARGET=aarch64-unknown-linux-gnu for arm64'
 	@echo 'make test                 run all tests, sampling the long sweeps; ONLY=FILTERSET selects tests'
+	@echo 'make test-dist            build the packages, and run the images with the charts in bubblewrap'
 	@echo 'make test-upgrade         test upgrading a running fleet from the baseline release'
-	@echo 'make test-full            run all tests with complete sweeps, and the upgrade test'
+	@echo 'make test-full            run all tests with complete sweeps, and the upgrade and package tests'
 	@echo 'make lint                 check formatting, clippy, scripts, the example declarations and licences'
 	@echo 'make bench                run the benchmarks (about an hour)'
 
 build:
 	$(CARGO) build -p hub-server -p hub-cli -p spoke-agent
 
+# Another architecture needs its Rust target and GNU cross compiler, such as Debian's gcc-aarch64-linux-gnu.
+CROSS = $(if $(filter $(TARGET),$(HOST)),,--config 'target.$(TARGET).linker="$(subst -unknown,,$(TARGET))-gcc"')
+
+release:
+	$(CARGO) build --locked --release --target $(TARGET) $(CROSS) -p hub-server -p hub-cli
+
 # With an explicit --target, static linking does not apply to build scripts and procedural macros.
-HOST = $(shell rustc -vV | sed -n 's/^host: //p')
 spoke:
-	RUSTFLAGS='-C target-feature=+crt-static' $(CARGO) build --profile spoke --target $(HOST) -p spoke-agent
-	install -D $(CARGO_TARGET_DIR)/$(HOST)/spoke/drover-spoke $(CARGO_TARGET_DIR)/release/drover-spoke
+	RUSTFLAGS='-C target-feature=+crt-static' $(CARGO) build --locked --profile spoke --target $(TARGET) $(CROSS) -p spoke-agent
+	$(if $(CROSS),,install -D $(SPOKE) $(CARGO_TARGET_DIR)/release/drover-spoke)
+
+install: release spoke
+	install -D -t '$(DESTDIR)$(PREFIX)/bin' $(RELEASE)/drover $(RELEASE)/drover-hub $(SPOKE)
+
+dist: release spoke
+	$(CARGO) run --locked --quiet -p deploy-dist -- --target $(TARGET) --programs $(RELEASE) --spoke $(SPOKE) --out '$(DIST)'
 
 demo: build
 ifeq ($(CLUSTERS),kube)
@@ -71,9 +95,12 @@ endif
 test-upgrade: build-tests
 	$(TESTKUBE) test --workspace --profile upgrade --no-capture
 
+test-dist: dist build-tests
+	DROVER_DIST='$(abspath $(DIST))' $(TESTKUBE) test --workspace --profile dist
+
 test-full:
 	DROVER_TEST_FULL=1 NEXTEST_PROFILE=full $(MAKE) test
-	$(MAKE) test-upgrade
+	$(MAKE) test-upgrade test-dist
 
 lint: build-tests
 	$(CARGO) fmt --all --check

@@ -4,6 +4,7 @@
 
 pub mod conformance;
 pub mod https_server;
+pub mod kubelet;
 pub mod proxy;
 pub mod shell;
 pub mod site;

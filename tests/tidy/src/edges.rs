@@ -16,8 +16,8 @@ const LAYERS: &[&[&str]] = &[
     &["hub-web"],
     &["hub-server", "hub-cli", "spoke-agent"],
 ];
-/// Test crates may use every layer.
-const TEST_PREFIX: &str = "tests-";
+/// Test and packaging crates may use every layer.
+const TOOL_PREFIXES: [&str; 2] = ["tests-", "deploy-"];
 
 /// The crates that perform no I/O.
 pub const PURE: &[&str] = &["proto-model", "hub-core", "spoke-core"];
@@ -121,7 +121,7 @@ pub fn violations(crates: &[Crate]) -> Vec<String> {
 }
 
 fn layer(name: &str) -> Option<usize> {
-    if name.starts_with(TEST_PREFIX) {
+    if TOOL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
         return Some(LAYERS.len());
     }
     LAYERS.iter().position(|layer| layer.contains(&name))

@@ -94,14 +94,9 @@ fn download_and_unpack(download: &[&str], work: &Path, folder: &Path) -> Result<
 }
 
 fn build_go(program: Program, module: &Module, package: &str, work: &Path, bin: &Path) -> Result<()> {
-    fs::write(work.join("go.mod"), module.go_mod)?;
-    fs::write(work.join("go.sum"), module.go_sum)?;
     let data = bin.join(DATA_DIR);
     fs::create_dir_all(&data)?;
-    let mut command = go(work);
-    command.args(["build", "-buildvcs=false", "-trimpath", "-tags", module.tags, "-ldflags", &module.ldflags()]);
-    command.arg("-o").arg(bin.join(program.file_name())).arg(package);
-    run(command).context("the Go build failed; modules come through the proxy that `go env GOPROXY` names")?;
+    compile_go(module, package, work, &bin.join(program.file_name()), &[])?;
     match program {
         Program::Kwok => {
             let (name, folder) = pins::STAGES;
@@ -117,6 +112,15 @@ fn build_go(program: Program, module: &Module, package: &str, work: &Path, bin: 
         }
         _ => Ok(()),
     }
+}
+
+pub(crate) fn compile_go(module: &Module, package: &str, work: &Path, out: &Path, env: &[(&str, &str)]) -> Result<()> {
+    fs::write(work.join("go.mod"), module.go_mod)?;
+    fs::write(work.join("go.sum"), module.go_sum)?;
+    let mut command = go(work);
+    command.args(["build", "-buildvcs=false", "-trimpath", "-tags", module.tags, "-ldflags", &module.ldflags()]);
+    command.arg("-o").arg(out).arg(package).envs(env.iter().copied());
+    run(command).map(drop).context("the Go build failed; modules come through the proxy that `go env GOPROXY` names")
 }
 
 /// Copies a tree. Folders become writable, unlike those in Go's cache, so that they can be removed.

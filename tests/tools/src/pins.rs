@@ -17,6 +17,7 @@ pub enum Program {
     Nginx,
     Ssh,
     Buf,
+    Bubblewrap,
     Prometheus,
     Promtool,
     Nextest,
@@ -60,6 +61,7 @@ impl Program {
             Self::Nginx => "nginx",
             Self::Ssh => "ssh",
             Self::Buf => "buf",
+            Self::Bubblewrap => "bwrap",
             Self::Prometheus => "prometheus",
             Self::Promtool => "promtool",
             Self::Nextest => "cargo-nextest",
@@ -72,11 +74,15 @@ impl Program {
     pub(crate) fn sources(self) -> &'static [Source] {
         use Source::{Cargo, Conda, Debian, Go, GoInstall, Path};
         const SERVER: Source = Conda("kubernetes-server=1.34.3");
+        const OLDEST_SERVER: Source = Conda("kubernetes-server=1.30.3");
         // Some releases package promtool separately.
         const PROMETHEUS_DEB: Source = Debian(&["prometheus", "promtool"]);
         match self {
             // The packaged etcd is 3.4.16, which is too old for streaming lists.
             Self::Etcd => &[Go(&KUBERNETES, "go.etcd.io/etcd/server/v3")],
+            Self::KubeApiserver | Self::KubeControllerManager | Self::KubeScheduler if wants_oldest_kubernetes() => {
+                &[OLDEST_SERVER]
+            }
             Self::KubeApiserver => &[SERVER, Go(&KUBERNETES, "k8s.io/kubernetes/cmd/kube-apiserver")],
             Self::KubeControllerManager => &[SERVER, Go(&KUBERNETES, "k8s.io/kubernetes/cmd/kube-controller-manager")],
             Self::KubeScheduler => &[SERVER, Go(&KUBERNETES, "k8s.io/kubernetes/cmd/kube-scheduler")],
@@ -88,6 +94,7 @@ impl Program {
             Self::Nginx => &[Path, Conda("nginx=1.30.0"), Debian(&["nginx"])],
             Self::Ssh => &[Path, Conda("openssh=10.2p1"), Debian(&["openssh-client"])],
             Self::Buf => &[Conda("buf=1.66.0"), GoInstall("github.com/bufbuild/buf/cmd/buf@v1.66.0")],
+            Self::Bubblewrap => &[Conda("bubblewrap=0.11.1"), Debian(&["bubblewrap"])],
             Self::Prometheus => &[
                 Conda("prometheus=2.34.0"),
                 PROMETHEUS_DEB,
@@ -100,6 +107,11 @@ impl Program {
             Self::Chromium => &[Path, Source::DebianChromium],
         }
     }
+}
+
+/// Whether `DROVER_TEST_KUBERNETES=oldest` asks for the oldest version that Drover supports.
+fn wants_oldest_kubernetes() -> bool {
+    std::env::var_os("DROVER_TEST_KUBERNETES").is_some_and(|value| value == "oldest")
 }
 
 impl Source {

@@ -36,6 +36,24 @@ pub fn program(program: Program) -> Result<PathBuf> {
     find_in(&folder, name).with_context(|| format!("{} has no {name}; check tests/tools/src/pins.rs", folder.display()))
 }
 
+/// Like [`program`], as a static Linux program for a Go architecture such as `arm64`. It is always built from the pinned
+/// source, so that images for all architectures contain the same version.
+///
+/// # Errors
+/// The program has no pinned Go module, or the build fails.
+pub fn program_for(program: Program, arch: &str) -> Result<PathBuf> {
+    let name = program.file_name();
+    let Some(&source @ Source::Go(module, package)) = program.sources().last() else {
+        bail!("{name} has no pinned Go module in tests/tools/src/pins.rs");
+    };
+    let env = [("GOOS", "linux"), ("GOARCH", arch), ("CGO_ENABLED", "0")];
+    let folder = cached(&format!("{}-linux-{arch}", source.cache_key(program)), |folder| {
+        let work = tempfile::tempdir().context("cannot create a folder to build in")?;
+        install::compile_go(module, package, work.path(), &folder.join(name), &env)
+    })?;
+    Ok(folder.join(name))
+}
+
 /// The folder of files that a source build keeps beside a program.
 pub(crate) fn data_dir(of: Program) -> Result<PathBuf> {
     Ok(program(of)?.with_file_name(install::DATA_DIR))

@@ -1,0 +1,108 @@
+//! Writes an image as an OCI layout in a tar file. It also has the `manifest.json` that `docker load` and crane read.
+
+use anyhow::Result;
+use serde_json::{Value, json};
+
+use crate::archive::{Archive, gzip, sha256};
+
+const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+
+/// `layers` are uncompressed tar files. The entry point is the program `name` in /usr/local/bin.
+pub(crate) fn build(name: &str, version: &str, arch: &str, layers: &[Vec<u8>]) -> Result<Vec<u8>> {
+    let mut layout = Archive::default();
+    let mut descriptors = Vec::new();
+    for layer in layers {
+        descriptors.push(add_blob(&mut layout, "application/vnd.oci.image.layer.v1.tar+gzip", &gzip(layer)?)?);
+    }
+    let config = json!({
+        "architecture": arch,
+        "os": "linux",
+        "config": {
+            "User": "65532:65532",
+            "Env": ["PATH=/usr/local/bin:/usr/bin"],
+            "Entrypoint": [format!("/usr/local/bin/{name}")],
+            "WorkingDir": "/",
+            "Labels": {
+                "org.opencontainers.image.title": name,
+                "org.opencontainers.image.version": version,
+                "org.opencontainers.image.licenses": env!("CARGO_PKG_LICENSE"),
+            },
+        },
+        "rootfs": {
+            "type": "layers",
+            "diff_ids": layers.iter().map(|layer| format!("sha256:{}", sha256(layer))).collect::<Vec<_>>(),
+        },
+    });
+    let config = add_blob(&mut layout, "application/vnd.oci.image.config.v1+json", config.to_string().as_bytes())?;
+    let docker = json!([{
+        "Config": blob_path(&config),
+        "RepoTags": [format!("{name}:{version}")],
+        "Layers": descriptors.iter().map(blob_path).collect::<Vec<_>>(),
+    }]);
+    let manifest = json!({"schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": descriptors});
+    let mut manifest = add_blob(&mut layout, MANIFEST, manifest.to_string().as_bytes())?;
+    manifest["platform"] = json!({"architecture": arch, "os": "linux"});
+    manifest["annotations"] = json!({
+        "org.opencontainers.image.ref.name": version,
+        // containerd imports the image under this name, which is how a Pod's `NAME:VERSION` is expanded.
+        "io.containerd.image.name": format!("docker.io/library/{name}:{version}"),
+    });
+    let index =
+        json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": [manifest]});
+    let marker = json!({"imageLayoutVersion": "1.0.0"});
+    for (path, content) in [("oci-layout", marker), ("index.json", index), ("manifest.json", docker)] {
+        layout.file(path, 0o644, content.to_string().as_bytes())?;
+    }
+    layout.finish()
+}
+
+/// Returns the blob's descriptor.
+fn add_blob(layout: &mut Archive, media_type: &str, bytes: &[u8]) -> Result<Value> {
+    let descriptor =
+        json!({"mediaType": media_type, "digest": format!("sha256:{}", sha256(bytes)), "size": bytes.len()});
+    layout.file(&blob_path(&descriptor), 0o644, bytes)?;
+    Ok(descriptor)
+}
+
+fn blob_path(descriptor: &Value) -> String {
+    format!("blobs/{}", descriptor["digest"].as_str().unwrap_or_default().replace(':', "/"))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::io::Read as _;
+
+    use super::*;
+
+    #[test]
+    fn descriptors_lead_from_the_index_to_the_program() {
+        let mut layer = Archive::default();
+        layer.file("usr/local/bin/drover-spoke", 0o755, b"program").unwrap();
+        let layers = [layer.finish().unwrap()];
+        let image = build("drover-spoke", "1.2.3", "arm64", &layers).unwrap();
+        assert_eq!(image, build("drover-spoke", "1.2.3", "arm64", &layers).unwrap());
+
+        let dir = tempfile::tempdir().unwrap();
+        tar::Archive::new(image.as_slice()).unpack(dir.path()).unwrap();
+        let blob = |descriptor: &Value| {
+            let bytes = std::fs::read(dir.path().join(blob_path(descriptor))).unwrap();
+            assert_eq!(descriptor["digest"], format!("sha256:{}", sha256(&bytes)));
+            assert_eq!(descriptor["size"], bytes.len());
+            bytes
+        };
+        let parse = |bytes: Vec<u8>| serde_json::from_slice::<Value>(&bytes).unwrap();
+        let index = parse(std::fs::read(dir.path().join("index.json")).unwrap());
+        let manifest = parse(blob(&index["manifests"][0]));
+        let config = parse(blob(&manifest["config"]));
+        let mut unpacked = Vec::new();
+        flate2::read::GzDecoder::new(blob(&manifest["layers"][0]).as_slice()).read_to_end(&mut unpacked).unwrap();
+        assert_eq!(config["rootfs"]["diff_ids"], json!([format!("sha256:{}", sha256(&unpacked))]));
+        assert_eq!((&config["architecture"], &config["config"]["User"]), (&json!("arm64"), &json!("65532:65532")));
+
+        tar::Archive::new(unpacked.as_slice()).unpack(dir.path().join("root")).unwrap();
+        let entry_point = config["config"]["Entrypoint"][0].as_str().unwrap();
+        assert_eq!(std::fs::read(dir.path().join(format!("root{entry_point}"))).unwrap(), b"program");
+    }
+}
