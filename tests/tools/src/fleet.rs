@@ -193,6 +193,7 @@ impl Fleet {
         init.args(["init", "--advertise", &address(&fleet.hub_dir())?, "--dir"]).arg(fleet.hub_dir());
         init.arg("--context").arg(fleet.context());
         run(init)?;
+        crate::ports::reserve_recorded(&fleet.hub_dir().join("port"))?;
         Ok(fleet)
     }
 

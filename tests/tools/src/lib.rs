@@ -20,6 +20,7 @@ mod install;
 pub mod nginx;
 pub mod oidc;
 mod pins;
+pub mod ports;
 pub mod preflight;
 pub mod process;
 pub mod prometheus;

@@ -90,6 +90,7 @@ impl Provider {
     pub fn start_hub(&self, fleet: &mut Fleet) -> Result<String> {
         let args = self.hub_args();
         fleet.hub_args(&args.iter().map(String::as_str).chain(["--web=127.0.0.1:0"]).collect::<Vec<_>>());
+        crate::ports::reserve_recorded(&fleet.hub_dir().join("web-port"))?;
         fleet.start_hub()?;
         let url = fleet.endpoint("web")?;
         self.allow(&url)?;

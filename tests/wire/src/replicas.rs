@@ -118,8 +118,8 @@ impl Replicas {
         run({
             join.env("DROVER_REPLICA_TOKEN", token);
             join
-        })
-        .map(drop)
+        })?;
+        tests_tools::ports::reserve_recorded(&self.dir(number).join("port"))
     }
 
     /// Starts or restarts a replica.

@@ -37,6 +37,8 @@ pub struct World {
     pub temp: tempfile::TempDir,
     pub hub: Option<Running>,
     pub context: Context,
+    /// Bound but not listening, so that no other test gets the port while the hub is stopped.
+    _port: tokio::net::TcpSocket,
 }
 
 impl World {
@@ -47,8 +49,11 @@ impl World {
         let dir = DataDir::new(temp.path().join("hub"));
         let open = ["127.0.0.1:0".to_owned()];
         let created = identity::init(&dir, &open, None, std::time::SystemTime::now()).await.unwrap();
-        let context = serde_json::from_slice(&std::fs::read(created.context).unwrap()).unwrap();
-        let mut world = Self { temp, hub: None, context };
+        let context: Context = serde_json::from_slice(&std::fs::read(created.context).unwrap()).unwrap();
+        let port = tokio::net::TcpSocket::new_v4().unwrap();
+        port.set_reuseaddr(true).unwrap();
+        port.bind(context.addresses[0].parse().unwrap()).unwrap();
+        let mut world = Self { temp, hub: None, context, _port: port };
         // Roll out in a single wave: these tests are not about rollouts.
         let at_once =
             "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\nspec: {waves: [{}]}\n";

@@ -1,7 +1,6 @@
 //! Runs every shell block of docs/getting-started.md, and checks the manifests and permissions in deploy/.
 
 use std::collections::VecDeque;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
@@ -30,7 +29,7 @@ impl PageRunner {
     fn start() -> Result<Self> {
         let cluster = Cluster::start(Options::bare("kitchen"))?;
         let home = tempfile::tempdir()?;
-        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port().to_string();
+        let port = tests_tools::cluster::free_port()?.to_string();
         let mut bash = Command::new("bash");
         bash.args(["--noprofile", "--norc"]);
         shell::environment(&mut bash, home.path())?;

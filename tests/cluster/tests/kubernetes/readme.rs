@@ -2,7 +2,6 @@
 //! and the port.
 
 use std::fs;
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -57,7 +56,7 @@ fn by_hand_section_works() -> Result<()> {
     for name in CLUSTERS {
         clusters.push(Cluster::start(Options::full(name))?);
     }
-    let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port().to_string();
+    let port = tests_tools::cluster::free_port()?.to_string();
     let ca = home.path().join("ca.pem");
     fs::write(&ca, gitea.ca())?;
 

@@ -6,7 +6,6 @@ mod commands;
 mod files;
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
@@ -280,7 +279,7 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
     fleet::run(command).map(drop)
 }
 
-/// A loopback port that is free right now.
+/// A free loopback port, which stays [reserved](crate::ports) until this process exits.
 pub fn free_port() -> std::io::Result<u16> {
-    Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
+    crate::ports::reserve(0)
 }
