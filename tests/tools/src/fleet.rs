@@ -464,6 +464,22 @@ pub fn bundle<'a>(status: &'a Json, cluster: &str, bundle: &str) -> Option<&'a J
     cluster["bundles"].as_array()?.iter().find(|one| one["bundle"] == bundle)
 }
 
+/// Reads a value until `condition` holds for it, and returns it. A timeout quotes the last value.
+pub fn wait_for_value<T: std::fmt::Debug>(
+    what: &str,
+    mut read: impl FnMut() -> Result<T>,
+    condition: impl Fn(&T) -> bool,
+) -> Result<T> {
+    let poller = Poller::new();
+    loop {
+        let value = read()?;
+        if condition(&value) {
+            return Ok(value);
+        }
+        ensure!(poller.wait(), "timed out waiting for {what}; last value: {value:#?}");
+    }
+}
+
 /// Polls until `condition` holds, for anything that the status does not show.
 pub fn wait_for(what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
     let poller = Poller::new();

@@ -82,10 +82,11 @@ fn dashboard_queries_parse() -> Result<()> {
     promtool(dir.path(), &["check", "rules", "queries.yaml"]).map(drop)
 }
 
-/// Each bundle, and the policy under which the second commit troubles it.
+/// Each bundle, and the policy under which the second commit troubles it. The canary must report Degraded before its
+/// deadline, because a failure records the last report.
 const BUNDLES: [(&str, &str); 4] = [
-    ("pauses", "waves: [{selector: {matchLabels: {canary: 'true'}}}, {}], deadline: 2s, onFailure: pause"),
-    ("reverts", "waves: [{selector: {matchLabels: {canary: 'true'}}}, {}], deadline: 2s, onFailure: rollback"),
+    ("pauses", "waves: [{selector: {matchLabels: {canary: 'true'}}}, {}], deadline: 9s, onFailure: pause"),
+    ("reverts", "waves: [{selector: {matchLabels: {canary: 'true'}}}, {}], deadline: 9s, onFailure: rollback"),
     ("gated", "waves: [{take: 1, approval: required}, {approval: required}]"),
     ("guarded", FIRST_POLICY),
 ];

@@ -84,6 +84,12 @@ async fn stale_session_token_is_a_duplicate_identity() -> Result<()> {
     let mut second = spoke.connect(&hub).await?;
     check_receives_commit(&hub, &mut spoke, &mut second, "the-new-session").await?;
     assert_ne!(spoke.hello.session_token, old);
+    // The previous token stays valid until the hub has received a message in the new session.
+    let generation = spoke.hello.fence.generation;
+    hub.status_until(|status| {
+        status.clusters.iter().any(|item| item.cluster == "a" && item.acked_generation == generation)
+    })
+    .await?;
     let current = std::mem::replace(&mut spoke.hello.session_token, old);
     assert_eq!(spoke.connect(&hub).await?.refusal().await?, Refusal::DuplicateIdentity);
     // The hub cannot tell which spoke is genuine, so it serves neither.

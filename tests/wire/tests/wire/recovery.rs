@@ -81,6 +81,14 @@ fn restore(fleet: &mut Fleet, backup: &str) -> Result<Json> {
     Ok(serde_json::from_str(&restored)?)
 }
 
+/// Waits until every spoke has stored its newest assignments. The status drops a removed bundle before that.
+fn wait_acknowledged(fleet: &Fleet) -> Result<()> {
+    let read = || -> Result<Json> { Ok(serde_json::from_str(&fleet.drover(&["get", "clusters", "-o", "json"])?)?) };
+    let is_current = |item: &Json| item["acked_generation"] == item["generation"];
+    let all_current = |list: &Json| list["clusters"].as_array().is_some_and(|items| items.iter().all(is_current));
+    fleet::wait_for_value("all spokes to acknowledge their assignments", read, all_current).map(drop)
+}
+
 /// Whether the hub sent only the new epoch's fence.
 fn sent_nothing(cluster: &Json) -> bool {
     cluster["sent_delta_bytes"].as_u64().is_some_and(|bytes| bytes < 400)
@@ -106,6 +114,9 @@ fn restore_from_old_backup_changes_nothing_until_resumed() -> Result<()> {
     fleet.wait("old is gone", |status| {
         fleet::is_settled(status, &second) && fleet::bundle(status, "a", "main/old").is_none()
     })?;
+    wait_acknowledged(&fleet)?;
+    // A running hub could deploy the next commit.
+    fleet.kill_hub();
     fleet.repo.write("web/web.yaml", &config_map("web", "three"))?;
     fleet.repo.git(&["rm", "-rq", "extra"])?;
     fleet.repo.write("drover.yaml", &declared(CLUSTERS.len()))?;

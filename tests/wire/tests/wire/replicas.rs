@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Backend, bundle};
+use tests_tools::fleet::{Backend, bundle, wait_for_value};
 use tests_tools::tools::{self, Program};
 use tests_wire::hub::{DECLARATIONS, config_map};
 use tests_wire::replicas::Replicas;
@@ -104,9 +104,13 @@ fn follower_accepts_webhooks() -> Result<()> {
     hub.leader()?;
     hub.start_replica(1)?;
     hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
+    let to = hub.fleet.hooks()?.trim_start_matches("http://").parse()?;
+    // A new leader knows the secret only once it has started the source's poller. A ping triggers no fetch.
+    let headers = webhook::signed_headers(SECRET, "ping", "{}");
+    let ping = || webhook::post(&mut webhook::connect(to)?, "/hooks/github", &headers, "{}");
+    wait_for_value("the new leader to accept a ping", ping, |response: &webhook::HookResponse| response.0 == 200)?;
     let head = commit(&hub, "two")?;
     let body = webhook::push_payload(&hub.fleet.repo.dir().display().to_string(), "main");
-    let to = hub.fleet.hooks()?.trim_start_matches("http://").parse()?;
     let send = |secret| {
         webhook::post(
             &mut webhook::connect(to)?,

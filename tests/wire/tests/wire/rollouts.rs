@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Backend, wait_for};
+use tests_tools::fleet::{Backend, wait_for, wait_for_value};
 use tests_wire::hub::config_map;
 use tests_wire::replicas::Replicas;
 
@@ -75,9 +75,11 @@ fn waves_stay_in_order_across_leader_failures() -> Result<()> {
         hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
     }
     hub.fleet.wait_settled(&second)?;
-    let rollout: Json = serde_json::from_str(&hub.fleet.drover(&["rollout", "describe", "web", "-o", "json"])?)?;
+    // The rollout ends in a later entry, once the new leader has seen that the last wave's spokes are connected.
+    let read = || Ok(describe(&hub).unwrap_or_default());
+    let rollout = wait_for_value("the rollout to end", read, |rollout: &Json| rollout["state"] == "done")?;
     let waves = rollout["waves"].as_array().context("a rollout has waves")?;
-    ensure!(rollout["state"] == "done" && waves.iter().all(|wave| wave["failed"] == 0), "{rollout:#}");
+    ensure!(waves.iter().all(|wave| wave["failed"] == 0), "{rollout:#}");
     hub.check_consistency(&[], WAVES.as_flattened(), &[])
 }
 
@@ -100,7 +102,9 @@ fn start_soaking() -> Result<Replicas> {
     for cluster in WAVES[0] {
         hub.fleet.join(cluster, Backend::Memory)?;
     }
-    wait_for("the first wave to soak", || Ok(remaining_soak(&hub).is_some()))?;
+    // The wave also soaks with one cluster, and stops doing so when the other joins.
+    let is_soaking = |rollout: &Json| rollout["well"] == 2 && rollout["waves"][0]["soaks_secs"].as_u64() > Some(0);
+    wait_for_value("both clusters of the first wave to soak", || Ok(describe(&hub).unwrap_or_default()), is_soaking)?;
     Ok(hub)
 }
 
@@ -109,7 +113,6 @@ fn start_soaking() -> Result<Replicas> {
 fn disconnect_during_replica_loss_holds_rollouts_until_reconnect() -> Result<()> {
     let mut hub = start_soaking()?;
     let is_impaired = |hub: &Replicas| describe(hub).and_then(|rollout| rollout["impaired"].as_bool());
-    wait_for("both clusters to be healthy", || Ok(describe(&hub).is_some_and(|rollout| rollout["well"] == 2)))?;
     hub.kill(hub.leader()? % 3 + 1);
     hub.fleet.kill_spoke("a");
     wait_for("the hub to report itself impaired", || Ok(is_impaired(&hub) == Some(true)))?;

@@ -129,8 +129,11 @@ fn additional_source_with_verification_accepts_only_signed_heads() -> Result<()>
     team.write("web/web.yaml", &config_map("web", "unsigned"))?;
     let unsigned = team.commit("not signed")?;
     wait_rejected(&fleet, "team", &first, &unsigned, "it is not signed")?;
+    // The hub must never see the valid commit on the branch, because it would accept it.
+    team.git(&["checkout", "--quiet", "--detach"])?;
     commit_signed(&team, &keys.key("ada"), "two")?;
     let changed = tamper_with_head(&team)?;
+    team.git(&["checkout", "--quiet", "-B", "main"])?;
     wait_rejected(&fleet, "team", &first, &changed, "its signature is invalid")?;
     let good = commit_signed(&team, &keys.key("ada"), "three")?;
     wait_accepted(&fleet, "team", &good)

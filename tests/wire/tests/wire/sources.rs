@@ -237,9 +237,11 @@ fn bad_root_head_does_not_block_other_sources_after_restart() -> Result<()> {
     fixture.hub.restart()?;
     let commit = fixture.write("app/app.yaml", &config_map("app", "two"))?;
     fixture.wait_applied(&commit)?;
-    let status = fixture.hub.fleet.status()?;
-    let root = status["sources"].as_array().into_iter().flatten().find(|item| item["source"] == "main");
-    ensure!(root.is_some_and(|root| root["error"].as_str().is_some_and(|error| error.contains("fleet"))), "{status:#}");
+    // Each source has its own poller, so the root source may not have been fetched yet.
+    fixture.hub.fleet.wait("the root source's error is shown", |status| {
+        let root = status["sources"].as_array().into_iter().flatten().find(|item| item["source"] == "main");
+        root.is_some_and(|root| root["error"].as_str().is_some_and(|error| error.contains("fleet")))
+    })?;
     Ok(())
 }
 
