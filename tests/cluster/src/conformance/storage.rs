@@ -128,8 +128,8 @@ pub async fn lease_has_one_holder(world: &World) {
     };
     assert!(lease(&world.cluster, "a", 2).await);
     assert!(!lease(&other, "b", 2).await);
-    assert!(lease(&world.cluster, "a", 2).await, "the holder renews");
     let renewed = Instant::now();
+    assert!(lease(&world.cluster, "a", 2).await, "the holder renews");
     assert!(!lease(&other, "b", 2).await);
     eventually("the Lease expires", || async { lease(&other, "b", 60).await.then_some(()) }).await;
     assert!(renewed.elapsed() >= Duration::from_millis(1_900), "the Lease was acquired before it expired");

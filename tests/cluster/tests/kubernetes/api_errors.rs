@@ -106,7 +106,8 @@ async fn watch_resumes_after_server_restart() {
     let error = failure(cluster.execute(Op::EnsureNamespace("default".into())).await);
     assert_eq!(error.reason, Reason::Unreachable, "{error}");
 
-    tokio::task::spawn_blocking(move || {
+    // Dropping the cluster would kill the server before the watch has retried.
+    let _real = tokio::task::spawn_blocking(move || {
         real.start_apiserver().unwrap();
         real
     })

@@ -11,6 +11,7 @@ use proto_model::limits;
 use tests_cluster::proxy::{Proxy, ProxyAction, ProxyPolicy, RequestHead, status};
 use tests_cluster::site::{Site, config_map};
 use tests_tools::Options;
+use tests_tools::fleet::wait_for_value;
 
 type Fault = Box<dyn Fn(&RequestHead) -> ProxyAction + Send + Sync>;
 
@@ -235,7 +236,9 @@ fn rejected_write_blocks_later_stages(proxied: &ProxiedSite) -> Result<()> {
     proxied.bundle("unrefused", 1, "1")?;
     site.fleet.repo.commit("another bundle")?;
     site.wait_sync("main/unrefused", "Applied")?;
-    let created = site.kubectl(&["get", "configmaps", "-n", "refused", "-l", "drover.dev/owner", "-o", "name"])?;
+    // A bundle is Failed from its first rejection on, while its other writes may be in flight.
+    let list = || site.kubectl(&["get", "configmaps", "-n", "refused", "-l", "drover.dev/owner", "-o", "name"]);
+    let created = wait_for_value("the other eleven objects", list, |names: &String| names.lines().count() >= 11)?;
     ensure!(created.lines().count() == 11 && !created.contains("/c3"), "{created}");
     ensure!(site.get("deployment", "web", "refused")?.is_none(), "the next stage did not wait");
     proxied.clear_fault();
@@ -312,7 +315,8 @@ fn waits_for_exhausted_quota(site: &Site) -> Result<()> {
     site.wait_explained("main/full", &["exceeded quota"])?;
     ensure!(site.wait_sync("main/full", "Waiting")?["sync"] == "Waiting");
     // Objects are created up to the quota, which also counts kube-root-ca.crt.
-    let names = site.kubectl(&["get", "configmaps", "-n", "full", "-o", "name"])?;
+    let list = || site.kubectl(&["get", "configmaps", "-n", "full", "-o", "name"]);
+    let names = wait_for_value("the quota to be used up", list, |names: &String| names.lines().count() >= 3)?;
     ensure!(names.lines().count() == 3, "{names}");
     site.kubectl(&["delete", "quota", "few", "-n", "full"])?;
     site.settle("remove the quota")

@@ -64,7 +64,10 @@ fn generated_values_differ_between_clusters_and_survive_commits_and_restarts() -
     site.write("db/values.yaml", "host: one\nunused: true\n")?;
     site.settle("a second cluster")?;
     ensure!(variant(&site, "first")? == installed, "an unrelated change altered the generated values");
-    ensure!(variant(&site, "second")?.is_string() && variant(&site, "second")? != installed);
+    // The first cluster is settled as soon as the commit is published. The second is assigned in a later entry.
+    let second =
+        fleet::wait_for_value("the second cluster's assignment", || variant(&site, "second"), Json::is_string)?;
+    ensure!(second != installed, "both clusters have the same generated values");
 
     site.fleet.kill_hub();
     site.write("db/values.yaml", "host: two\n")?;

@@ -12,6 +12,8 @@ fn reports_health_of_live_objects() -> Result<()> {
     let site = Site::joined(Options::full("health"))?;
     site.cluster.kubectl_text(["create", "-f", "-"], &definition("cert-manager.io", "Certificate"))?;
     site.cluster.kubectl_text(["create", "-f", "-"], &definition("example.com", "Database"))?;
+    let crds = ["crd/certificates.cert-manager.io", "crd/databases.example.com"];
+    site.kubectl(&["wait", "--for=condition=Established", "--timeout=240s", crds[0], crds[1]])?;
     assesses_kubectl_output(&site)?;
     health_checks_from_git_apply(&site)
 }

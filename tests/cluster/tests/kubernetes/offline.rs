@@ -42,12 +42,23 @@ fn enrolment(site: &Site) -> Result<Json> {
 
 /// Deletes one object, edits another, and waits until both are restored.
 fn check_drift_correction(site: &Site) -> Result<()> {
+    let audit_offset = site.cluster.audit()?.len();
     site.kubectl(&["delete", "configmap", "stays0", "-n", "web"])?;
     site.kubectl(&["patch", "configmap", "stays1", "-n", "web", "-p", r#"{"data":{"key":"theirs"}}"#])?;
     site.wait_object("the object is recreated", ("configmap", "stays0", "web"), |found| found.is_some())?;
     site.wait_object("drift is corrected", ("configmap", "stays1", "web"), |found| {
         found.is_some_and(|item| item["data"]["key"] == "1")
-    })
+    })?;
+    // A write is visible before it is in the audit log, where it would count towards the test's next step.
+    let written = || -> Result<BTreeSet<String>> {
+        let writes = site.cluster.audit()?.into_iter().skip(audit_offset).filter(|item| {
+            let is_write = item.verb == "patch" && item.code < 300 && !item.uri.contains("dryRun");
+            is_write && item.user_agent.starts_with("drover-spoke/") && item.namespace == "web"
+        });
+        Ok(writes.map(|item| item.name).collect())
+    };
+    let has_both = |names: &BTreeSet<String>| names.contains("stays0") && names.contains("stays1");
+    fleet::wait_for_value("both corrections in the audit log", written, has_both).map(drop)
 }
 
 #[test]
