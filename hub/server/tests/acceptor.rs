@@ -20,6 +20,8 @@ use tonic::service::Routes;
 
 const HUB: &str = "0123456789abcdef0123456789abcdef";
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// The handshake timeout of the tests that wait it out. Their well-behaved clients must meet it on a busy machine.
+const HANDSHAKE: Duration = Duration::from_secs(3);
 
 struct Server {
     authority: Authority,
@@ -96,7 +98,7 @@ async fn is_closed(mut socket: TcpStream) {
 
 #[tokio::test]
 async fn closes_idle_client_while_serving_others() {
-    let limits = Limits { handshake: Duration::from_millis(300), ..Limits::default() };
+    let limits = Limits { handshake: HANDSHAKE, ..Limits::default() };
     let server = server(limits).await;
     let silent = TcpStream::connect(server.address).await.unwrap();
     let mut other = connect(&client(&server.authority, None), server.address).await.unwrap();
@@ -107,7 +109,7 @@ async fn closes_idle_client_while_serving_others() {
 
 #[tokio::test]
 async fn idle_clients_release_handshake_slots_after_timeout() {
-    let limits = Limits { handshake: Duration::from_millis(300), handshakes: 2, ..Limits::default() };
+    let limits = Limits { handshake: HANDSHAKE, handshakes: 2, ..Limits::default() };
     let server = server(limits).await;
     let mut silent = Vec::new();
     for _ in 0..2 {
@@ -121,7 +123,7 @@ async fn idle_clients_release_handshake_slots_after_timeout() {
 
 #[tokio::test]
 async fn closes_connections_that_send_no_request() {
-    let limits = Limits { handshake: Duration::from_millis(300), ..Limits::default() };
+    let limits = Limits { handshake: HANDSHAKE, ..Limits::default() };
     let server = server(limits).await;
     let connector = client(&server.authority, None);
     let silent = connect(&connector, server.address).await.unwrap();

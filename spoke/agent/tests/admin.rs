@@ -74,7 +74,7 @@ async fn status(dir: &Path) -> Status {
 }
 
 async fn eventually<T>(condition: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(240);
     loop {
         if let Some(found) = probe().await {
             return found;

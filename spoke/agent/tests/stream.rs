@@ -204,8 +204,10 @@ async fn renews_expired_certificate_with_its_key() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s");
     let spoke = Spoke::start(path.clone(), Some(hub.token("t1")), cluster());
-    hub.accept().await;
+    // Keep the session open, or the spoke could reconnect and leave another one for the next `accept`.
+    let session = hub.accept().await;
     spoke.stop().await;
+    session.closed().await;
     age_certificate(&hub, &path, 9000, 0);
     let spoke = Spoke::start(path, None, cluster());
     hub.accept().await;

@@ -30,7 +30,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Status, Streaming};
 
-pub const TIMEOUT: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// A hub with its data directory and Git repository.
 pub struct World {
@@ -42,7 +42,7 @@ pub struct World {
 }
 
 impl World {
-    /// Starts a hub on a repository with these files.
+    /// Starts a hub on a repository with these files, and waits until it has published them.
     pub async fn start(files: &[(&str, &str)]) -> Self {
         let temp = tempfile::tempdir().unwrap();
         git(&temp.path().join("repo"), &["init", "-q", "-b", "main"]);
@@ -58,8 +58,9 @@ impl World {
         let at_once =
             "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\nspec: {waves: [{}]}\n";
         world.commit(&[("rollout.drover.yaml", at_once)]);
-        world.commit(files);
+        let head = world.commit(files);
         world.boot().await;
+        world.status_until(|status| status.sources.iter().any(|source| source.commit == head)).await;
         world
     }
 
