@@ -24,7 +24,7 @@ pub(crate) fn reserve(port: u16) -> io::Result<u16> {
     Ok(port)
 }
 
-/// Reserves the port in a port file of a hub that is not running. If there is no such file, writes one with a free port.
+/// Reserves the port in a stopped hub's port file. If there is no such file, writes one with a free port.
 pub fn reserve_recorded(file: &Path) -> Result<()> {
     if let Ok(text) = fs::read_to_string(file) {
         let port: u16 = text.trim().parse().with_context(|| format!("{} holds no port", file.display()))?;
