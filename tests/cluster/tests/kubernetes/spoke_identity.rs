@@ -100,7 +100,7 @@ fn standby_spoke_takes_over_the_lease() -> Result<()> {
     drop(second);
     let killed = Instant::now();
     let lease_duration = Duration::from_secs(u64::from(lease_secs()));
-    wait_status(&site.fleet.spoke_dir("two"), "1 bundle: 1 Applied and Healthy", fleet::WAIT)?;
+    wait_status(&site.fleet.spoke_dir("two"), "1 bundle: 1 Applied and Healthy", lease_duration * 2)?;
     ensure!(killed.elapsed() > lease_duration / 2, "the Lease was acquired before it expired");
     check_drift_correction(&site, "c1")
 }
