@@ -62,8 +62,10 @@ spoke:
 install: release spoke
 	install -D -t '$(DESTDIR)$(PREFIX)/bin' $(RELEASE)/drover $(RELEASE)/drover-hub $(SPOKE)
 
+# Unoptimised, compressing the images takes minutes.
 dist: release spoke
-	$(CARGO) run --locked --quiet -p deploy-dist -- --target $(TARGET) --programs $(RELEASE) --spoke $(SPOKE) --out '$(DIST)'
+	$(CARGO) run --locked --quiet --config profile.dev.package.zlib-rs.opt-level=3 -p deploy-dist -- \
+	  --target $(TARGET) --programs $(RELEASE) --spoke $(SPOKE) --out '$(DIST)'
 
 demo: build
 ifeq ($(CLUSTERS),kube)

@@ -178,6 +178,9 @@ fn private_charts_are_pinned_and_followed() -> Result<()> {
         ensure!(defect["file"] == "drover.lock", "{defect}");
     }
     registry.credentials("charts", registry.gitea.token())?;
+    // A cluster without bundles counts as settled too.
+    let has_both = |status: &Json| ["main/web", "main/api"].iter().all(|name| bundle(status, "a", name).is_some());
+    fleet.wait("the charts are rendered", has_both).with_context(|| fleet.hub_log())?;
     fleet.wait_settled(&commit).with_context(|| fleet.hub_log())?;
     let log = fleet.hub_log();
     ensure!(!log.contains(registry.gitea.token()) && !log.contains("of-no-use"), "the log shows a token");
