@@ -11,8 +11,8 @@ use tests_tools::fleet;
 use crate::archive::Archive;
 
 const SUITE: &str = "trixie";
-/// libnss-unknown gives every uid a passwd entry, without which ssh refuses to run.
-const PACKAGES: &str = "base-files,ca-certificates,coreutils,dash,git,libnss-unknown,openssh-client";
+/// With libnss-wrapper the hub gives any uid a passwd entry, without which ssh refuses to run.
+const PACKAGES: &str = "base-files,ca-certificates,coreutils,dash,git,libnss-wrapper,openssh-client";
 /// Dependencies that only package scripts and Git's Perl commands use, by the start of their name.
 const UNUSED_PACKAGES: &[&str] = &[
     "adduser",
@@ -37,7 +37,7 @@ const AUTHORITIES: &str = "usr/share/ca-certificates/mozilla/";
 const GENERATED: &[(&str, &str)] = &[
     ("etc/passwd", "root:x:0:0::/root:/bin/false\ndrover:x:65532:65532::/tmp:/bin/false\n"),
     ("etc/group", "root:x:0:\ndrover:x:65532:\n"),
-    ("etc/nsswitch.conf", "passwd: files unknown\ngroup: files\nhosts: files dns\n"),
+    ("etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files dns\n"),
 ];
 
 /// Fails if one of `programs` needs a newer C library than the layer has.

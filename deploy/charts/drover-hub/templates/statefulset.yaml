@@ -59,14 +59,14 @@ spec:
         - --peers={{ include "hub.peers" . }}
         - --index=$(POD_INDEX)
         - "--listen={{ $listen }}:7444"
-        - --secret-file=/etc/drover-hub/bootstrap/secret
+        - --secret-file=/run/drover-hub/bootstrap/secret
         {{- if not .Values.bootstrap.createHub }}
         - --no-create
         {{- end }}
         volumeMounts:
         - {name: data, mountPath: /var/lib/drover-hub}
         - {name: tmp, mountPath: /tmp}
-        - {name: bootstrap, mountPath: /etc/drover-hub/bootstrap, readOnly: true}
+        - {name: bootstrap, mountPath: /run/drover-hub/bootstrap, readOnly: true}
       containers:
       - name: hub
         {{- include "hub.container" . | nindent 8 }}
@@ -76,7 +76,7 @@ spec:
         - "--listen={{ $listen }}:7443"
         - --peer-address=$(POD_NAME).{{ include "hub.peerDomain" . }}:7443
         - "--bootstrap-listen={{ $listen }}:7444"
-        - --bootstrap-secret-file=/etc/drover-hub/bootstrap/secret
+        - --bootstrap-secret-file=/run/drover-hub/bootstrap/secret
         - "--metrics={{ $listen }}:9090"
         - {{ printf "--source=%s" $url | quote }}
         - {{ printf "--ref=%s" .Values.source.ref | quote }}
@@ -84,14 +84,14 @@ spec:
         - {{ printf "--path=%s" . | quote }}
         {{- end }}
         {{- if .Values.credentials }}
-        - --credentials-dir=/etc/drover-hub/credentials
+        - --credentials-dir=/run/drover-hub/credentials
         {{- end }}
         {{- with .Values.source.credentials }}
         - --credentials={{ . }}
         {{- end }}
         {{- if .Values.webhooks.secret }}
         - "--hooks={{ $listen }}:8081"
-        - --hook-secret-file=/etc/drover-hub/webhooks/webhook
+        - --hook-secret-file=/run/drover-hub/webhooks/webhook
         {{- end }}
         {{- if $web.enabled }}
         - "--web={{ empty $web.host | ternary "127.0.0.1" $listen }}:8080"
@@ -102,7 +102,7 @@ spec:
         - {{ printf "--oidc-issuer=%s" . | quote }}
         - {{ printf "--oidc-client-id=%s" (required "web.oidc.issuer needs web.oidc.clientId" $web.oidc.clientId) | quote }}
         {{- if $web.oidc.secret }}
-        - --oidc-client-secret-file=/etc/drover-hub/oidc/client-secret
+        - --oidc-client-secret-file=/run/drover-hub/oidc/client-secret
         {{- end }}
         {{- end }}
         {{- end }}
@@ -136,28 +136,29 @@ spec:
         volumeMounts:
         - {name: data, mountPath: /var/lib/drover-hub}
         - {name: tmp, mountPath: /tmp}
-        - {name: bootstrap, mountPath: /etc/drover-hub/bootstrap, readOnly: true}
+        - {name: bootstrap, mountPath: /run/drover-hub/bootstrap, readOnly: true}
         {{- range $folder, $_ := .Values.credentials }}
-        - {name: credentials-{{ $folder }}, mountPath: /etc/drover-hub/credentials/{{ $folder }}, readOnly: true}
+        - {name: credentials-{{ $folder }}, mountPath: /run/drover-hub/credentials/{{ $folder }}, readOnly: true}
         {{- end }}
         {{- if .Values.webhooks.secret }}
-        - {name: webhooks, mountPath: /etc/drover-hub/webhooks, readOnly: true}
+        - {name: webhooks, mountPath: /run/drover-hub/webhooks, readOnly: true}
         {{- end }}
         {{- if $web.oidc.secret }}
-        - {name: oidc, mountPath: /etc/drover-hub/oidc, readOnly: true}
+        - {name: oidc, mountPath: /run/drover-hub/oidc, readOnly: true}
         {{- end }}
         {{- with .Values.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
       volumes:
       - {name: tmp, emptyDir: {}}
+      # Secrets are mounted under /run, because sandboxed fetches may read /etc. The hub refuses those that every user can
+      # read, hence mode 0440 (288).
       {{- $secrets := dict "bootstrap" (include "hub.bootstrapSecret" .) "webhooks" .Values.webhooks.secret "oidc" $web.oidc.secret }}
       {{- range $folder, $secret := .Values.credentials }}
       {{- $_ := set $secrets (printf "credentials-%s" $folder) $secret }}
       {{- end }}
       {{- range $volume, $secret := $secrets }}
       {{- if $secret }}
-      # 288 is mode 0440: the hub refuses secrets that every user can read.
       - {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}, defaultMode: 288}}
       {{- end }}
       {{- end }}
