@@ -11,8 +11,8 @@ use anyhow::{Context as _, Result, ensure};
 use proto_model::Digest;
 use proto_model::token::JoinToken;
 use serde_json::Value as Json;
-use tests_cluster::kubelet::{Kubelet, TokenEdit};
 use tests_cluster::site::{admin_config, connected, kubeconfig_of};
+use tests_cluster::spoke_pods::{SpokePods, TokenEdit};
 use tests_tools::fleet::{self, Fleet};
 use tests_tools::{Cluster, Options, Program, process, tools};
 
@@ -41,11 +41,11 @@ fn start_hub() -> Result<Fleet> {
 }
 
 /// A cluster whose namespace for the spoke enforces the restricted Pod Security profile.
-fn start_cluster(name: &str) -> Result<(Cluster, Kubelet)> {
+fn start_cluster(name: &str) -> Result<(Cluster, SpokePods)> {
     let mut cluster = Cluster::start(Options::bare(name))?;
     cluster.start_controllers()?;
     cluster.kubectl_text(["create", "-f", "-"], NAMESPACE)?;
-    let kubelet = Kubelet::start(&cluster)?;
+    let kubelet = SpokePods::start(&cluster)?;
     Ok((cluster, kubelet))
 }
 
