@@ -210,6 +210,9 @@ impl Fleet {
     #[must_use]
     pub fn command(&self, name: &str) -> Command {
         let mut command = Command::new(self.programs.join(name));
+        for variable in ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY"] {
+            command.env_remove(variable).env_remove(variable.to_lowercase());
+        }
         command.envs(self.env.iter().cloned());
         command
     }

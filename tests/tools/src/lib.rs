@@ -23,6 +23,7 @@ mod pins;
 pub mod preflight;
 pub mod process;
 pub mod prometheus;
+pub mod proxies;
 pub mod sys;
 pub mod tools;
 pub mod web_client;

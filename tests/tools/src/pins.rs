@@ -15,6 +15,8 @@ pub enum Program {
     Helm,
     Gitea,
     Nginx,
+    Haproxy,
+    Tinyproxy,
     Ssh,
     Buf,
     Prometheus,
@@ -58,6 +60,8 @@ impl Program {
             Self::Helm => "helm",
             Self::Gitea => "gitea",
             Self::Nginx => "nginx",
+            Self::Haproxy => "haproxy",
+            Self::Tinyproxy => "tinyproxy",
             Self::Ssh => "ssh",
             Self::Buf => "buf",
             Self::Prometheus => "prometheus",
@@ -74,6 +78,16 @@ impl Program {
         const SERVER: Source = Conda("kubernetes-server=1.34.3");
         // Some releases package promtool separately.
         const PROMETHEUS_DEB: Source = Debian(&["prometheus", "promtool"]);
+        // With the libraries that a base system lacks, as Debian 12 and 13 name them.
+        const HAPROXY_DEB: Source = Debian(&[
+            "haproxy",
+            "liblua5.3-0",
+            "liblua5.4-0",
+            "libopentracing-c-wrapper0",
+            "libopentracing-c-wrapper0t64",
+            "libopentracing1",
+            "libjemalloc2",
+        ]);
         match self {
             // The packaged etcd is 3.4.16, which is too old for streaming lists.
             Self::Etcd => &[Go(&KUBERNETES, "go.etcd.io/etcd/server/v3")],
@@ -86,6 +100,8 @@ impl Program {
             Self::Helm => &[Conda("kubernetes-helm=4.2.0"), Go(&HELM, "helm.sh/helm/v4/cmd/helm")],
             Self::Gitea => &[Conda("gitea=1.25.5"), Go(&GITEA, "code.gitea.io/gitea")],
             Self::Nginx => &[Path, Conda("nginx=1.30.0"), Debian(&["nginx"])],
+            Self::Haproxy => &[Path, HAPROXY_DEB],
+            Self::Tinyproxy => &[Path, Debian(&["tinyproxy-bin"])],
             Self::Ssh => &[Path, Conda("openssh=10.2p1"), Debian(&["openssh-client"])],
             Self::Buf => &[Conda("buf=1.66.0"), GoInstall("github.com/bufbuild/buf/cmd/buf@v1.66.0")],
             Self::Prometheus => &[

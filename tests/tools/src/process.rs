@@ -118,7 +118,7 @@ impl Process {
                 return Ok(Listening::Yes);
             }
             if self.exit_status()?.is_some() {
-                if self.log_tail().contains("address already in use") {
+                if self.log_tail().to_lowercase().contains("address already in use") {
                     return Ok(Listening::PortTaken);
                 }
                 return Err(self.failure("exited before listening"));

@@ -1,12 +1,15 @@
-/* Injects disk and clock faults into a process that loads this library with LD_PRELOAD.
+/* Injects disk and clock faults, and host names, into a process that loads this library with LD_PRELOAD.
  *
  * The test writes the settings to a file that the process maps. The field order must match faults.rs. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <netdb.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -75,4 +78,19 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
         time->tv_sec += millis / 1000;
     }
     return result;
+}
+
+/* With DROVER_TEST_HOSTS="NAME=IP NAME=IP ...", a name under .test has the listed addresses, in order, and no DNS server
+ * is asked for it. glibc frees a list node by node, so two lists can be joined. */
+int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
+    const char *hosts = getenv("DROVER_TEST_HOSTS"), *suffix = name == NULL ? NULL : strrchr(name, '.');
+    if (hosts == NULL || suffix == NULL || strcmp(suffix, ".test") != 0) return NEXT(getaddrinfo)(name, service, hints, found);
+    struct addrinfo **end = found;
+    char host[256], ip[64];
+    *found = NULL;
+    for (int used; sscanf(hosts, " %255[^=]=%63s%n", host, ip, &used) == 2; hosts += used) {
+        if (strcmp(host, name) != 0 || NEXT(getaddrinfo)(ip, service, hints, end) != 0) continue;
+        while (*end != NULL) end = &(*end)->ai_next;
+    }
+    return *found == NULL ? EAI_NONAME : 0;
 }

@@ -1,4 +1,4 @@
-//! Injects disk errors, disk latency and clock jumps into one process.
+//! Injects disk errors, disk latency, clock jumps and host names into one process.
 //!
 //! An `LD_PRELOAD` library intercepts libc calls and reads its settings from a file that the test writes.
 
@@ -53,6 +53,12 @@ impl Faults {
         let library = library()?.display().to_string();
         Ok([("LD_PRELOAD".into(), library), ("DROVER_TEST_FAULTS".into(), self.path.display().to_string())])
     }
+}
+
+/// Environment variables that give a process its own names under `.test`, as `NAME=IP NAME=IP`. It can resolve no other
+/// name under `.test`.
+pub fn hosts(entries: &str) -> Result<[(String, String); 2]> {
+    Ok([("LD_PRELOAD".into(), library()?.display().to_string()), ("DROVER_TEST_HOSTS".into(), entries.into())])
 }
 
 /// Builds the library once per test process.

@@ -10,6 +10,7 @@
 
 mod admission;
 mod adoption;
+mod api_access;
 mod api_errors;
 mod bundle_settings;
 mod cluster_removal;

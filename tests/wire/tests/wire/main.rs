@@ -22,6 +22,7 @@ mod join_tokens;
 mod large_fleet;
 mod messages;
 mod metric_gates;
+mod networking;
 mod notifications;
 mod objects;
 mod partitions;
