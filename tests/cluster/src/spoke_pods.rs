@@ -1,7 +1,8 @@
 //! Plays the kubelet for the spoke's Pods in a cluster that has controllers but no nodes.
 //!
 //! Each Pod becomes a real `drover-spoke` process with the Pod's arguments and environment, an empty folder for its
-//! volume and a token of its service account. An image with the tag `missing` cannot be pulled.
+//! volume and a token of its service account. An image with the tag `missing` cannot be pulled, and one with the tag
+//! `mute` gets ready but does nothing. Unlike [`crate::kubelet`], this needs no image and can inject faults.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -140,7 +141,7 @@ impl Node {
         let container = &spec["containers"][0];
         let image = text(&container["image"]).to_owned();
         let mut pod = Pod { image, process: None, is_terminating: false, is_settled: false };
-        if pod.image.ends_with(":missing") {
+        if pod.image.ends_with(":missing") || pod.image.ends_with(":mute") {
             return Ok(pod);
         }
         let program = text(&container["command"][0]).strip_prefix("/usr/local/bin/").context("not in the image")?;
@@ -186,6 +187,12 @@ impl Node {
 impl Pod {
     /// `None` while the spoke is starting.
     fn status(&mut self) -> Result<Option<Json>> {
+        // Ready since long ago, so that no test waits out `minReadySeconds`.
+        let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"});
+        let running = json!({"phase": "Running", "conditions": [ready]});
+        if self.image.ends_with(":mute") {
+            return Ok(Some(running));
+        }
         let mut container =
             json!({"name": "spoke", "image": self.image, "imageID": "", "ready": false, "restartCount": 0});
         let Some(process) = &mut self.process else {
@@ -199,9 +206,7 @@ impl Pod {
             container["lastState"] = json!({"terminated": {"exitCode": exit.code(), "message": log}});
             return Ok(Some(json!({"phase": "Running", "containerStatuses": [container]})));
         }
-        // Ready since long ago, so that no test waits out `minReadySeconds`.
-        let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"});
-        Ok(is_ready(&log).then(|| json!({"phase": "Running", "conditions": [ready]})))
+        Ok(is_ready(&log).then_some(running))
     }
 }
 

@@ -24,6 +24,7 @@ pub mod ports;
 pub mod preflight;
 pub mod process;
 pub mod prometheus;
+pub mod proxies;
 pub mod sys;
 pub mod tools;
 pub mod web_client;

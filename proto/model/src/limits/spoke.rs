@@ -162,7 +162,7 @@ pub const EVENT_DEDUP_ENTRIES_MAX: usize = 500;
 /// Event writes in flight; further Events are dropped.
 pub const EVENTS_IN_FLIGHT_MAX: usize = 4;
 /// Failures in a row of the same step, after which `drover cluster join` stops waiting for it.
-pub const JOIN_ATTEMPTS_MAX: u32 = 4;
+pub const JOIN_ATTEMPTS_MAX: u32 = 6;
 /// When a spoke repeats its report on joining. By then, the Pod that it replaces has stopped.
 pub const JOIN_REPORT_REPEAT_SECS: u64 = 40;
 /// How long `drover cluster join` lets new roles and service accounts take effect before it blames them.

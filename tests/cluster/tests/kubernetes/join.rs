@@ -17,6 +17,7 @@ use tests_tools::fleet::{self, Fleet};
 use tests_tools::{Cluster, Options, Program, process, tools};
 
 const EXAMPLE: &str = include_str!("../../../../examples/spoke-upgrade/drover.yaml");
+const BUNDLE: &str = "main/drover-spoke";
 const IMAGE: &str = "registry.example.com/drover-spoke";
 const NAMESPACE: &str = "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: drover-system\n  labels:
     {pod-security.kubernetes.io/enforce: restricted, pod-security.kubernetes.io/warn: restricted}\n";
@@ -63,7 +64,6 @@ fn expect_failure(fleet: &Fleet, kubeconfig: &Path, args: &str, step: &str, part
     let (code, text) = join(fleet, kubeconfig, args)?;
     let failure = text.split_once(&format!("join failed at step \"{step}\": "));
     ensure!(code == 1 && failure.is_some_and(|(_, rest)| rest.contains(part)), "expected {step}, got {code}: {text}");
-    eprintln!("{text}");
     Ok(text)
 }
 
@@ -108,9 +108,10 @@ fn start_proxy() -> Result<String> {
     Ok(address)
 }
 
-/// Loopback is never proxied, so the hub gets a name that only the proxy knows.
+/// Loopback is never proxied, so the hub gets a name that only the proxy knows. The resolver rejects a label of this
+/// length without a query.
 fn behind_proxy(token: &mut JoinToken) {
-    token.addresses = vec![token.addresses[0].replace("127.0.0.1", "hub.test")];
+    token.addresses = vec![token.addresses[0].replace("127.0.0.1", &format!("{}.test", "x".repeat(64)))];
 }
 
 fn check_refusals_before_any_change(fleet: &mut Fleet, cluster: &Cluster) -> Result<()> {
@@ -158,8 +159,7 @@ fn join_names_the_failed_step_and_can_be_repeated() -> Result<()> {
     let wrong_password = format!("edge --proxy http://site:mistyped@{proxy}");
     let faults: [(TokenEdit, &str, &str, &str); 4] = [
         (behind_proxy, &wrong_password, "proxy", "check the user and password"),
-        // The resolver rejects a label of this length without a query.
-        (|token| token.addresses = vec![format!("{}.test:1", "x".repeat(64))], "edge", "DNS", "DNS lookup failed"),
+        (behind_proxy, "edge", "DNS", "DNS lookup failed"),
         (|token| token.ca = Digest::of(b"another hub"), "edge", "TLS", "TLS handshake failed"),
         (|token| token.secret = "wrong".into(), "edge", "token", "unknown or expired"),
     ];
@@ -236,8 +236,43 @@ fn commit_example(fleet: &Fleet, tag: &str, values: &str) -> Result<String> {
 
 fn wait_hold(fleet: &Fleet, cluster: &str, hold: &str) -> Result<()> {
     let has_hold = |bundle: &Json| bundle["hold"]["kind"] == hold;
-    let found = |status: &Json| fleet::bundle(status, cluster, "main/drover-spoke").is_some_and(has_hold);
+    let found = |status: &Json| fleet::bundle(status, cluster, BUNDLE).is_some_and(has_hold);
     fleet.wait(&format!("the hold {hold} in {cluster}"), found).map(drop)
+}
+
+fn image_of(cluster: &Cluster) -> Result<String> {
+    get(cluster, "deployment/drover-spoke", "{.spec.template.spec.containers[0].image}")
+}
+
+fn wait_settled(fleet: &Fleet, commit: &str) -> Result<()> {
+    let are_connected = |status: &Json| connected(status, "canary") && connected(status, "store");
+    fleet.wait("both spokes report", |status| are_connected(status) && fleet::is_settled(status, commit)).map(drop)
+}
+
+/// Follows the guide's recovery from both kinds of bad image.
+fn check_bad_images(fleet: &Fleet, canary: &Cluster) -> Result<()> {
+    // The old spoke keeps running beside the Pod that cannot start, so it can report that and apply the revert.
+    commit_example(fleet, "missing", "minReadySeconds: 0\n        progressDeadlineSeconds: 1")?;
+    let is_degraded = |bundle: &Json| bundle["health"] == "Degraded";
+    fleet.wait("the canary is Degraded", |status| fleet::bundle(status, "canary", BUNDLE).is_some_and(is_degraded))?;
+    wait_hold(fleet, "store", "wave")?;
+    wait_settled(fleet, &commit_example(fleet, "0.2.0", "")?)?;
+    fleet::wait_for("the revert is applied", || Ok(image_of(canary)?.ends_with(":0.2.0")))?;
+
+    commit_example(fleet, "mute", "")?;
+    let pods = || get(canary, "pods", "{.items[*].spec.containers[0].image}");
+    fleet::wait_for("the old spoke is stopped", || Ok(pods()? == format!("{IMAGE}:mute")))?;
+    fleet.wait("the canary is offline", |status| !connected(status, "canary"))?;
+    let revert = commit_example(fleet, "0.2.0", "")?;
+    let kubectl = |line: &str| canary.kubectl_text(["-n", "drover-system"].into_iter().chain(line.split(' ')), "");
+    kubectl("annotate deployment drover-spoke drover.dev/reconcile=disabled")?;
+    kubectl(&format!("set image deployment/drover-spoke spoke={IMAGE}:0.2.0"))?;
+    let is_reverted = |bundle: &Json| bundle["commit"] == revert;
+    fleet.wait("the revert is assigned", |status| fleet::bundle(status, "canary", BUNDLE).is_some_and(is_reverted))?;
+    let is_stored = |one: &Json| one["connected"] == true && one["acked_generation"] == one["generation"];
+    fleet::wait_for_value("the canary has stored the revert", || fleet.cluster("canary"), is_stored)?;
+    kubectl("annotate deployment drover-spoke drover.dev/reconcile-")?;
+    wait_settled(fleet, &revert)
 }
 
 #[test]
@@ -257,7 +292,6 @@ fn bundle_upgrades_spokes_in_waves() -> Result<()> {
         let uid = |cluster| get(cluster, "deployment/drover-spoke", "{.metadata.uid}");
         anyhow::Ok([key(&canary)?, key(&store)?, uid(&canary)?, uid(&store)?])
     };
-    let image_of = |cluster| get(cluster, "deployment/drover-spoke", "{.spec.template.spec.containers[0].image}");
     let before = identities()?;
 
     fleet::run(copy(&chart(), &fleet.repo.dir().join("spoke/chart"))?)?;
@@ -267,16 +301,11 @@ fn bundle_upgrades_spokes_in_waves() -> Result<()> {
     ensure!(image_of(&store)?.ends_with(":0.1.0"), "the second wave did not wait");
     fleet.drover(&["rollout", "approve", "drover-spoke"])?;
     store_node.wait_running("0.2.0")?;
-    let are_connected = |status: &Json| connected(status, "canary") && connected(status, "store");
-    fleet.wait("both new spokes report", |status| are_connected(status) && fleet::is_settled(status, &commit))?;
+    wait_settled(&fleet, &commit)?;
 
-    // The old spoke keeps running beside the Pod that cannot start, so it can report the failure and roll back.
-    commit_example(&fleet, "missing", "minReadySeconds: 0\n        progressDeadlineSeconds: 1")?;
-    wait_hold(&fleet, "canary", "aborted")?;
-    fleet::wait_for("the canary is rolled back", || Ok(image_of(&canary)?.ends_with(":0.2.0")))?;
-    ensure!(
-        get(&store, "replicasets", "{.items[*].spec.template.spec.containers[0].image}")?.find("missing").is_none()
-    );
+    check_bad_images(&fleet, &canary)?;
+    let images = get(&store, "replicasets", "{.items[*].spec.template.spec.containers[0].image}")?;
+    ensure!(!images.contains("missing") && !images.contains("mute"), "a bad image passed the canary: {images}");
 
     // The spoke of a bundle is given a new token without a change to its Deployment.
     fleet.drover(&["cluster", "revoke", "store"])?;
@@ -290,7 +319,8 @@ fn bundle_upgrades_spokes_in_waves() -> Result<()> {
         let owner = || get(cluster, "deployment/drover-spoke", r"{.metadata.labels.drover\.dev/owner}");
         fleet::wait_for("the Deployment is released", || Ok(owner()?.is_empty()))?;
     }
-    let is_gone = |status: &Json, cluster| fleet::bundle(status, cluster, "main/drover-spoke").is_none();
+    let are_connected = |status: &Json| connected(status, "canary") && connected(status, "store");
+    let is_gone = |status: &Json, cluster| fleet::bundle(status, cluster, BUNDLE).is_none();
     fleet.wait("the bundle is gone", |status| {
         are_connected(status) && is_gone(status, "canary") && is_gone(status, "store")
     })?;

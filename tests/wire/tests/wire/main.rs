@@ -23,6 +23,7 @@ mod join_tokens;
 mod large_fleet;
 mod messages;
 mod metric_gates;
+mod networking;
 mod notifications;
 mod objects;
 mod partitions;

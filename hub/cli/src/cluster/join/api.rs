@@ -5,12 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use http::{Method, Request};
-use kube::config::{KubeConfigOptions, Kubeconfig};
 use proto_model::join::{FIELD_MANAGER, NAMESPACE};
 use proto_model::limits;
 use serde_json::{Value as Json, json};
 
 use super::failure::Failure;
+use super::kubeconfig;
 use super::manifests::NAME;
 
 const JSON: &str = "application/json";
@@ -23,22 +23,11 @@ pub(super) struct Api {
 }
 
 impl Api {
-    /// Without a file, reads $KUBECONFIG or ~/.kube/config.
-    pub(super) async fn new(file: Option<&Path>, context: Option<String>) -> Result<Self, Failure> {
-        let invalid = |error: &(dyn StdError + 'static)| {
-            Failure::new("kubeconfig", &format!("{}; check --kubeconfig and --kube-context", causes(error)))
-        };
-        let kubeconfig = file.map_or_else(Kubeconfig::read, Kubeconfig::read_from).map_err(|error| invalid(&error))?;
-        let has_own_proxy = has_proxy(&kubeconfig, context.as_ref());
-        let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
-        let config = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await;
-        let mut config = config.map_err(|error| invalid(&error))?;
-        // kube compares NO_PROXY with the proxy's host instead of the server's.
-        if !has_own_proxy && matches!(proto_dial::Proxy::from_env().server_for(&config.cluster_url), Ok(None)) {
-            config.proxy_url = None;
-        }
-        let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
-        Ok(Self { client: kube::Client::try_from(config).map_err(|error| invalid(&error))?, server })
+    pub(super) fn new(file: Option<&Path>, context: Option<&str>) -> Result<Self, Failure> {
+        let (client, server) = kubeconfig::client(file, context).map_err(|error| {
+            Failure::new("kubeconfig", &format!("{}; check --kubeconfig and --kube-context", causes(&*error)))
+        })?;
+        Ok(Self { client, server })
     }
 
     /// Reads an object in the spoke's namespace; null if it does not exist.
@@ -130,20 +119,17 @@ pub(super) fn path_of(object: &Json) -> String {
     format!("/{prefix}/{version}{}/{kind}s/{name}", namespace.unwrap_or_default())
 }
 
-fn has_proxy(kubeconfig: &Kubeconfig, context: Option<&String>) -> bool {
-    let name = context.or(kubeconfig.current_context.as_ref());
-    let context = kubeconfig.contexts.iter().find(|named| Some(&named.name) == name);
-    let name = context.and_then(|named| named.context.as_ref()).map(|context| &context.cluster);
-    let cluster = kubeconfig.clusters.iter().find(|named| Some(&named.name) == name);
-    cluster.and_then(|named| named.cluster.as_ref()).is_some_and(|cluster| cluster.proxy_url.is_some())
-}
-
 /// Keeps the first line of each cause: further lines of a parse error quote the kubeconfig, which holds credentials.
+/// So may the environment and output of a credential plugin.
 fn causes(error: &(dyn StdError + 'static)) -> String {
     let mut text = String::new();
     for cause in std::iter::successors(Some(error), |&cause| cause.source()) {
         let cause = cause.to_string();
         let line = cause.lines().next().unwrap_or_default();
+        let line = match line.contains("auth exec command") {
+            true => "the kubeconfig's credential plugin failed; run it yourself to see why",
+            false => line.trim_start_matches("ServiceError: "),
+        };
         if !text.contains(line) {
             text.push_str(if text.is_empty() { "" } else { ": " });
             text.push_str(line);
