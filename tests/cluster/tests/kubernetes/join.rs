@@ -315,6 +315,9 @@ fn bundle_upgrades_spokes_in_waves() -> Result<()> {
 
     fleet.repo.git(&["rm", "-rq", "spoke"])?;
     fleet.repo.commit("remove the bundle")?;
+    fleet.wait("the canary has dropped the bundle", |status| fleet::bundle(status, "canary", BUNDLE).is_none())?;
+    wait_hold(&fleet, "store", "approval")?;
+    fleet.drover(&["rollout", "approve", "drover-spoke"])?;
     for cluster in [&canary, &store] {
         let owner = || get(cluster, "deployment/drover-spoke", r"{.metadata.labels.drover\.dev/owner}");
         fleet::wait_for("the Deployment is released", || Ok(owner()?.is_empty()))?;
