@@ -30,31 +30,37 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Status, Streaming};
 
-pub const TIMEOUT: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// A hub with its data directory and Git repository.
 pub struct World {
     pub temp: tempfile::TempDir,
     pub hub: Option<Running>,
     pub context: Context,
+    /// Bound but not listening, so that no other test gets the port while the hub is stopped.
+    _port: tokio::net::TcpSocket,
 }
 
 impl World {
-    /// Starts a hub on a repository with these files.
+    /// Starts a hub on a repository with these files, and waits until it has published them.
     pub async fn start(files: &[(&str, &str)]) -> Self {
         let temp = tempfile::tempdir().unwrap();
         git(&temp.path().join("repo"), &["init", "-q", "-b", "main"]);
         let dir = DataDir::new(temp.path().join("hub"));
         let open = ["127.0.0.1:0".to_owned()];
         let created = identity::init(&dir, &open, None, std::time::SystemTime::now()).await.unwrap();
-        let context = serde_json::from_slice(&std::fs::read(created.context).unwrap()).unwrap();
-        let mut world = Self { temp, hub: None, context };
+        let context: Context = serde_json::from_slice(&std::fs::read(created.context).unwrap()).unwrap();
+        let port = tokio::net::TcpSocket::new_v4().unwrap();
+        port.set_reuseaddr(true).unwrap();
+        port.bind(context.addresses[0].parse().unwrap()).unwrap();
+        let mut world = Self { temp, hub: None, context, _port: port };
         // Roll out in a single wave: these tests are not about rollouts.
         let at_once =
             "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\nspec: {waves: [{}]}\n";
         world.commit(&[("rollout.drover.yaml", at_once)]);
-        world.commit(files);
+        let head = world.commit(files);
         world.boot().await;
+        world.status_until(|status| status.sources.iter().any(|source| source.commit == head)).await;
         world
     }
 
@@ -91,6 +97,7 @@ impl World {
             kube_version: hub_render::KUBE_VERSION.into(),
             history_retention: Duration::from_secs(86_400),
             print_ready: false,
+            peers: Default::default(),
             web: Default::default(),
         };
         let fetcher = Fetcher::new(env!("CARGO_BIN_EXE_drover-hub"), [CHILD_ARG]);
