@@ -225,8 +225,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let (tls, renewal) = certificates(&hub.identity)?;
     let (routes, metrics) = (hub.routes(&services, web.as_ref().map(WebListener::url))?, Arc::clone(&hub.metrics));
     let web = hub.serve_web(web, routes.clone()).await?;
-    let tls_limits = tls::Limits { keepalive: args.keepalive, ..tls::Limits::default() };
-    let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes, tls_limits, metrics);
+    let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes, tls::Limits::new(args.keepalive), metrics);
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services));
     tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));

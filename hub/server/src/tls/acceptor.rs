@@ -39,6 +39,12 @@ pub struct Limits {
     pub keepalive: Duration,
 }
 
+impl Limits {
+    pub fn new(keepalive: Duration) -> Self {
+        Self { keepalive, ..Self::default() }
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
