@@ -440,6 +440,23 @@ tests:
 
 - interval: 1m
   input_series:
+  - {series: 'drover_hub_clusters_on_old_ca{job="drover-hub", instance="a"}', values: 2x150}
+  - {series: 'drover_hub_ca_overlap_end_timestamp_seconds{job="drover-hub", instance="a"}', values: 2592000x40 86400x50 0x60}
+  alert_rule_test:
+  - {alertname: DroverCaOverlapEnding, eval_time: 39m, exp_alerts: []}
+  - alertname: DroverCaOverlapEnding
+    eval_time: 80m
+    exp_alerts:
+    - exp_labels: {job: drover-hub, severity: warning}
+      exp_annotations:
+        summary: The end of a CA rotation is about to cut clusters off
+        description: >-
+          Clusters that still use the old CA: 2. Its overlap ends within 7 days. Run
+          `drover hub rotate-ca --status`, and --extend if they need more time.
+  - {alertname: DroverCaOverlapEnding, eval_time: 140m, exp_alerts: []}
+
+- interval: 1m
+  input_series:
   - {series: 'drover_spoke_connected{job="drover-spoke", instance="a"}', values: 0x5 1x1 0x20}
   - {series: 'drover_spoke_connected{job="drover-spoke", instance="b"}', values: 1x30}
   alert_rule_test:

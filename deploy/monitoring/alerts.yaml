@@ -235,6 +235,18 @@ groups:
       summary: Receiver {{ $labels.receiver }} does not accept notifications
       description: Deployments are not affected. Search the leader's log for the receiver's name to find the cause.
 
+  - alert: DroverCaOverlapEnding
+    expr: >-
+      max by (job) (drover_hub_clusters_on_old_ca
+      and drover_hub_ca_overlap_end_timestamp_seconds > 0 and drover_hub_ca_overlap_end_timestamp_seconds - time() < 7 * 86400) > 0
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: The end of a CA rotation is about to cut clusters off
+      description: >-
+        Clusters that still use the old CA: {{ $value }}. Its overlap ends within 7 days. Run
+        `drover hub rotate-ca --status`, and --extend if they need more time.
+
 - name: drover-spoke
   rules:
   - alert: DroverSpokeDisconnected

@@ -1,5 +1,6 @@
 //! Client for the hub's operator APIs. Authenticates with a certificate or token, and fails over between replicas.
 
+mod ca;
 mod credential;
 mod discovery;
 mod pages;
@@ -76,6 +77,7 @@ pub struct Client {
     /// Whether the connected replica has been asked for the addresses of the others.
     has_discovered: bool,
     has_warned_of_expiry: bool,
+    has_followed_ca: bool,
     request_timeout: Duration,
     connection: Option<(String, Channel)>,
     /// The highest applied index seen so far. It is sent with reads so that another replica never returns older state.
@@ -90,6 +92,7 @@ impl Client {
             discovered: Discovered::load(&context),
             has_discovered: false,
             has_warned_of_expiry: false,
+            has_followed_ca: false,
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
             context,
             connection: None,
@@ -253,7 +256,10 @@ impl Client {
                         stale.get_or_insert((address, response));
                     }
                     Ok(response) => {
-                        Box::pin(self.discover(channel)).await;
+                        Box::pin(self.discover(channel.clone())).await;
+                        if let Some(current) = proto_wire::current_ca(response.metadata()) {
+                            Box::pin(self.follow_ca(channel, current)).await;
+                        }
                         return Ok(response.into_inner());
                     }
                     Err(status) if can_retry(&status) => {

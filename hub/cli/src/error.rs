@@ -11,7 +11,8 @@ pub enum Error {
     /// None of the addresses in the context responded.
     #[error(
         "cannot reach the hub: {reasons}\ncheck that drover-hub is running and that {context} is its context \
-         file, or select another with --context"
+         file, or select another with --context{}",
+        ca_hint(.reasons)
     )]
     Unreachable {
         /// The error for each address.
@@ -74,6 +75,16 @@ impl Error {
             Self::NotFound(_) => 5,
             Self::SpokeUnavailable(_) => 8,
         })
+    }
+}
+
+fn ca_hint(reasons: &str) -> &'static str {
+    match proto_wire::mentions_unknown_ca(reasons) {
+        true => {
+            "\nif the hub has rotated its CA, this context missed the overlap; ask an admin for a new one (`drover \
+             operator create`), sign in again with `drover login`, or run `drover-hub operator` on a replica's host"
+        }
+        false => "",
     }
 }
 

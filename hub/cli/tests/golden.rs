@@ -458,6 +458,7 @@ fn schemas_are_up_to_date() {
         ("hub-status", schemars::schema_for!(record::Replicas)),
         ("hub-restore", schemars::schema_for!(record::HubRestored)),
         ("hub-add", schemars::schema_for!(document::ReplicaToken)),
+        ("hub-rotate-ca", schemars::schema_for!(hub_cli::hub::rotate_ca::CaRotation)),
         ("up-event", schemars::schema_for!(event::Event)),
         ("rollouts", schemars::schema_for!(rollout::Rollouts)),
         ("rollout", schemars::schema_for!(rollout::Rollout)),

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use futures::future::select_all;
@@ -34,8 +34,8 @@ use crate::api::status::{FleetQueries, HistoryQueries, ObjectQueries, RolloutQue
 use crate::api::web::{WebBackend, WebListener, WebServer};
 use crate::api::{self, ControlService, EnrollService, LiveDiffs, PeerService, SyncService, WebhookServer, auth};
 use crate::args::Run;
-use crate::identity::{Authority, Identity, hosts};
-use crate::leader::{LeaderHandle, LeaderLoop, MembershipManager, MetricGates};
+use crate::identity::{Identity, hosts};
+use crate::leader::{CaRotator, LeaderHandle, LeaderLoop, MembershipManager, MetricGates};
 use crate::metrics::Metrics;
 use crate::notifications::Notifier;
 use crate::rendering::RenderService;
@@ -46,7 +46,7 @@ use crate::spokes::{SpokeCaller, SpokeServer};
 use crate::status::{FleetGauges, Indexer, StatusStore};
 use crate::storage::history::History;
 use crate::storage::{BodyCache, DataDir, FleetMachine, LogReader, Raft, gc, write_durably};
-use crate::tls::{self, Acceptor, Certificate};
+use crate::tls::{self, Acceptor, Trust};
 use crate::traces::Tracer;
 
 /// The handles from which the services are built. Each service receives only the ones it uses.
@@ -182,7 +182,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let address = listener.local_addr()?;
     let addresses = advertised(&identity.hub.advertise, address);
     let fleet = FleetMachine::new(Fleet::new(&identity.hub.hub_id));
-    let peers = PeerConnections::new(Arc::clone(&identity.authority));
+    let peers = PeerConnections::new(identity.authorities());
     let options = Options { timeouts: args.timeouts.into(), ..Options::default() };
     let raft = Raft::open(&dir.raft(), fleet, peers.clone(), options).await?;
     sources::check_root(LogReader::new(&raft).state().fleet(), &args)?;
@@ -221,13 +221,14 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         None => None,
     };
     let leader = tokio::spawn(leader_loop.run());
-    let (tls, renewal) = certificates(&hub.identity)?;
+    let (trust, renewal) = Trust::follow(hub.identity.authorities(), hosts(&hub.identity.hub.advertise)?)?;
     let (routes, metrics) = (hub.routes(&services, web.as_ref().map(WebListener::url))?, Arc::clone(&hub.metrics));
     let web = hub.serve_web(web, routes.clone()).await?;
-    let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes, tls::Limits::default(), metrics);
+    let acceptor = Acceptor::new(trust, routes, tls::Limits::default(), metrics);
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services));
     tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
+    tasks.push(tokio::spawn(hub.ca_rotator(&dir).run()));
     tasks.push(tokio::spawn(hub.history_sync().run()));
     tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
     tasks.push(tokio::spawn(hub.notifier(&args).run()));
@@ -307,16 +308,6 @@ fn advertised(addresses: &[String], bound: SocketAddr) -> Vec<String> {
         .collect()
 }
 
-type Renewal = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
-
-fn certificates(identity: &Identity) -> anyhow::Result<(Arc<rustls::ServerConfig>, Renewal)> {
-    let authority: &Arc<Authority> = &identity.authority;
-    let hosts = hosts(&identity.hub.advertise)?;
-    let (certificate, renew_at) = Certificate::make(authority, &hosts, SystemTime::now())?;
-    let tls = tls::config(authority, Arc::clone(&certificate))?;
-    Ok((tls, Box::pin(certificate.keep_current(Arc::clone(authority), hosts, renew_at))))
-}
-
 impl Hub {
     fn services(&self, renderer: Renderer, tracer: Tracer) -> Services {
         let Self { replicas, bodies, metrics, stop, .. } = self.clone();
@@ -334,6 +325,11 @@ impl Hub {
     fn metric_gates(&self, args: &Run) -> MetricGates {
         let Self { replicas, status, leader, .. } = self.clone();
         MetricGates { log: replicas.log(), status, leader, credentials_dir: args.credentials_dir.clone() }
+    }
+
+    fn ca_rotator(&self, dir: &DataDir) -> CaRotator {
+        let Self { identity, replicas, leader, metrics, .. } = self.clone();
+        CaRotator { identity, dir: dir.clone(), replicas, leader, metrics }
     }
 
     fn history_sync(&self) -> HistorySync {
@@ -395,7 +391,7 @@ impl Hub {
         let syncs = (body_sync, status_sync, self.history_sync());
         let peer = PeerService::new(replicas, bodies, leader, syncs, spokes.clone(), sources.triggers());
         let Self { auth, identity, replicas, leader, .. } = self.clone();
-        let access = api::AccessService::new(auth, identity, replicas.log(), leader).with_web_url(web_url);
+        let access = api::AccessService::new(auth, identity, replicas, leader).with_web_url(web_url);
         let access = AccessServiceServer::new(access);
         let status = StatusService {
             auth: self.auth.clone(),

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use hub_server::identity::{Authority, Name, Role};
 use hub_server::metrics::Metrics;
-use hub_server::tls::{self, Acceptor, Certificate, Limits};
+use hub_server::tls::{self, Acceptor, Certificate, Limits, Trust};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
@@ -22,7 +22,7 @@ const HUB: &str = "0123456789abcdef0123456789abcdef";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Server {
-    authority: Authority,
+    authority: Arc<Authority>,
     certificate: Arc<Certificate>,
     address: SocketAddr,
     metrics: Arc<Metrics>,
@@ -31,14 +31,15 @@ struct Server {
 
 async fn server(limits: Limits) -> Server {
     let now = SystemTime::now();
-    let (authority, _) = Authority::create(HUB, now).unwrap();
+    let authority = Arc::new(Authority::create(HUB, now).unwrap().0);
     let (certificate, _) = Certificate::make(&authority, &[], now).unwrap();
     let config = tls::config(&authority, Arc::clone(&certificate)).unwrap();
     let metrics = Arc::new(Metrics::default());
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let address = listener.local_addr().unwrap();
     let (stop, stopped) = watch::channel(false);
-    let acceptor = Acceptor::new(config, HUB, Routes::default(), limits, Arc::clone(&metrics));
+    let (_, trust) = watch::channel(Trust { config, authority: Arc::clone(&authority) });
+    let acceptor = Acceptor::new(trust, Routes::default(), limits, Arc::clone(&metrics));
     tokio::spawn(acceptor.serve(listener, stopped));
     Server { authority, certificate, address, metrics, stop }
 }

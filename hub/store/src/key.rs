@@ -71,7 +71,8 @@ impl SealingKey {
         Self::from_bytes(&bytes)
     }
 
-    fn from_bytes(bytes: &[u8; KEY_BYTES]) -> Option<Self> {
+    /// A key that is derived from another secret instead of stored in a file.
+    pub fn from_bytes(bytes: &[u8; KEY_BYTES]) -> Option<Self> {
         Some(Self { key: RandomizedNonceKey::new(&AES_256_GCM, bytes).ok()? })
     }
 

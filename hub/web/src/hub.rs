@@ -19,7 +19,7 @@ pub trait Hub: Send + Sync + 'static {
     /// The gRPC addresses of all replicas, as `HOST:PORT`.
     fn addresses(&self) -> Vec<String>;
     /// The CA certificates of the gRPC port, in PEM.
-    fn ca(&self) -> &str;
+    fn ca(&self) -> String;
     /// A secret of 32 bytes that is the same on every replica.
     fn sign_in_key(&self) -> Vec<u8>;
     /// Starts a session for a user whom the provider has authenticated.

@@ -6,6 +6,10 @@ mod access;
 
 pub use access::*;
 
+mod ca;
+
+pub use ca::*;
+
 mod source;
 
 pub use source::*;

@@ -59,6 +59,19 @@ struct Stored {
 }
 
 impl JoinToken {
+    /// A secret that names its hub. After a CA rotation, this lets a spoke that knows only the old CA recognize its own
+    /// hub's token. It is not a field of its own, because earlier releases reject unknown fields.
+    #[must_use]
+    pub fn secret_of_hub(secret: &str, hub_id: &str) -> String {
+        format!("{secret}@{hub_id}")
+    }
+
+    /// `None` unless the secret is from [`Self::secret_of_hub`].
+    #[must_use]
+    pub fn hub_id(&self) -> Option<&str> {
+        self.secret.split_once('@').map(|(_, hub_id)| hub_id)
+    }
+
     /// The token as one string.
     #[must_use]
     pub fn encode(&self) -> String {

@@ -23,6 +23,21 @@ pub const SERVER_NAME: &str = "drover-hub";
 /// Response metadata key: the replica has no leader, so the response may be stale.
 pub const LEADERLESS: &str = "drover-leaderless";
 
+/// Response metadata key, sent once a hub has rotated its CA: SHA-256 of the current CA certificate, in hexadecimal.
+pub const CURRENT_CA: &str = "drover-ca";
+
+/// The value of [`CURRENT_CA`].
+#[must_use]
+pub fn current_ca(metadata: &tonic::metadata::MetadataMap) -> Option<proto_model::Digest> {
+    metadata.get(CURRENT_CA)?.to_str().ok()?.parse().ok()
+}
+
+/// Whether an error message quotes rustls rejecting a certificate's CA, on either side of a connection.
+#[must_use]
+pub fn mentions_unknown_ca(message: &str) -> bool {
+    message.contains("UnknownIssuer") || message.contains("UnknownCA")
+}
+
 /// The descriptors of every service, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 

@@ -35,7 +35,7 @@ const TOKEN_CONTEXT: &str = "token-context.json";
 /// A valid API token and a revoked one, on a line each.
 const TOKENS: &str = "api-tokens";
 const CLUSTER: &str = "edge";
-const COMMANDS: [&str; 15] = [
+const COMMANDS: [&str; 16] = [
     "status",
     "get clusters",
     "get bundles",
@@ -48,6 +48,7 @@ const COMMANDS: [&str; 15] = [
     "rollout describe web",
     "history web",
     "hub status",
+    "hub rotate-ca --status",
     "whoami",
     "operator list",
     "token list",
@@ -70,6 +71,7 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
     fleet.repo.write("web/more.yaml", &tests_wire::hub::config_map("more", "one"))?;
     fleet.wait_settled(&fleet.repo.commit("second")?)?;
     fleet::wait_for("the rollout to end", || Ok(drover_json(&fleet, "rollout describe web")?["state"] == "done"))?;
+    rotate_ca(&fleet)?;
     let mut samples = vec![
         (Format::JoinToken, fleet.drover(&["cluster", "join-token", "--cluster", "offline"])?.trim().into()),
         (Format::ReplicaToken, fleet.drover(&["hub", "add"])?.trim().into()),
@@ -121,6 +123,18 @@ pub fn check(folder: &Path) -> Result<()> {
     let restored = read_state(&fleet.dir().join("restored"))?;
     ensure!(goals(&restored) == expected["goals"], "the backup restores to other goals");
     Ok(())
+}
+
+/// Finishes one rotation and leaves a second one running, so that the files have every part of their format.
+fn rotate_ca(fleet: &Fleet) -> Result<()> {
+    let rotate = || {
+        fleet.drover(&["hub", "rotate-ca"])?;
+        let has_moved = || Ok(drover_json(fleet, "hub rotate-ca --status")?["old_clusters"] == json!([]));
+        fleet::wait_for("the spoke to move to the new CA", has_moved)
+    };
+    rotate()?;
+    fleet.drover(&["hub", "rotate-ca", "--finish"])?;
+    rotate()
 }
 
 fn issue_api_tokens(fleet: &Fleet) -> Result<()> {

@@ -8,7 +8,11 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use ciborium::Value;
 use hub_core::source::catalog::spec::EventType;
-use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, Pair};
+use hub_core::state::SessionId;
+use hub_core::state::command::{
+    CaAction, CaEvent, CaKeys, Command, Entry, MovedOperator, OperatorAction, OperatorRequest, Pair, PreviousCa,
+    SealedCa,
+};
 use hub_core::state::notifications::{
     Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
 };
@@ -103,6 +107,32 @@ fn metric_gate_commands() -> Result<Log> {
     Ok(log)
 }
 
+/// Raises the level, then runs one rotation that expires, and one that is extended and finished.
+fn ca_rotation(cluster: &str, session: SessionId, operator: impl Fn(OperatorAction) -> Command) -> Vec<Command> {
+    let ca = |name: &str| SealedCa { certificate: name.into(), sealed_key: "00".into() };
+    let previous = PreviousCa { ca: ca("old"), cross_certificate: "cross".into() };
+    let keys = |serial| Box::new(CaKeys { serial, current: ca("new"), previous: Some(previous.clone()) });
+    let change = |action| operator(OperatorAction::Ca(action));
+    let SessionId { incarnation, number: session } = session;
+    vec![
+        Command::Level(hub_core::state::LEVEL),
+        change(CaAction::Start { keys: keys(1), overlap_secs: 0 }),
+        Command::Ca(CaEvent::Expired { serial: 1 }),
+        change(CaAction::Start { keys: keys(2), overlap_secs: 60 }),
+        Command::Ca(CaEvent::Replica { id: 7, serial: 2 }),
+        Command::Ca(CaEvent::Cluster { cluster: cluster.into(), incarnation, session, serial: 2 }),
+        change(CaAction::MoveOperator(MovedOperator {
+            id: "ab".into(),
+            subject: hub_core::access::Subject::from_actor("ann"),
+            role: None,
+            issued_unix_millis: 1,
+            expires_unix_millis: u64::MAX,
+        })),
+        change(CaAction::Extend { overlap_secs: 120 }),
+        change(CaAction::Finish { force: true }),
+    ]
+}
+
 fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
     let name = fleet.sources.keys().next().context("no source")?.clone();
     let cluster = fleet.clusters.keys().next().context("no cluster")?.clone();
@@ -123,8 +153,8 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
     };
     let (digest, commit) = (Digest::of(b"fixture"), "0".repeat(40));
     let session = fleet.clusters[&cluster].session_id();
+    let rotation = ca_rotation(&cluster, session, operator);
     let commands = [
-        Command::Level(hub_core::state::LEVEL),
         Command::SpokeRules {
             cluster: cluster.clone(),
             incarnation: session.incarnation,
@@ -150,7 +180,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         Command::Forget { source: "other".into() },
     ];
     let mut log = Log::new(&fleet);
-    for command in commands {
+    for command in rotation.into_iter().chain(commands) {
         let entry = Entry { parent: fleet.revision, at_unix_millis: fleet.at_unix_millis, commands: vec![command] };
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);

@@ -66,6 +66,46 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout() -> Result<()> {
     upgrade.ensure_audit_contains(&audit)
 }
 
+#[test]
+fn old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves_once_upgraded() -> Result<()> {
+    let (old, new) = (tests_compat::baseline::programs()?, fleet::programs_dir()?);
+    let mut fleet = Fleet::with_programs(&old)?;
+    fleet.repo.write("drover.yaml", tests_wire::hub::DECLARATIONS)?;
+    fleet.repo.write("web/web.yaml", &config_map("web", "one"))?;
+    fleet.repo.commit("one")?;
+    fleet.use_programs(&new);
+    fleet.start_hub()?;
+    fleet.use_programs(&old);
+    fleet.join_all(&["a"])?;
+    let old_context = std::fs::read(fleet.context())?;
+    fleet.use_programs(&new);
+    fleet::wait_for("the hub to reach level 6", || Ok(fleet.drover(&["hub", "rotate-ca"]).is_ok()))?;
+
+    std::fs::write(fleet.context(), old_context)?;
+    fleet.use_programs(&old);
+    fleet.kill_spoke("a");
+    fleet.start_spoke("a")?;
+    fleet.join_all(&["b"])?;
+    fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
+    let commit = fleet.repo.commit("two")?;
+    let is_applied = |one: &Json| one["commit"] == commit && one["sync"] == "Applied";
+    fleet.wait("the old spoke to deploy", |status| fleet::bundle(status, "a", "main/web").is_some_and(is_applied))?;
+
+    fleet.use_programs(&new);
+    let refused = fleet.drover(&["hub", "rotate-ca", "--finish"]).err().context("the old spoke was cut off")?;
+    ensure!(refused.to_string().contains("old CA: a;"), "{refused}");
+    fleet.kill_spoke("a");
+    fleet.start_spoke("a")?;
+    fleet::wait_for("the upgraded spoke to move", || Ok(fleet.drover(&["hub", "rotate-ca", "--finish"]).is_ok()))?;
+    // An old spoke that joined during the overlap has the new CA.
+    fleet.repo.write("web/web.yaml", &config_map("web", "three"))?;
+    let commit = fleet.repo.commit("three")?;
+    let has_commit = |status: &Json, name| {
+        fleet::bundle(status, name, "main/web").is_some_and(|one| one["commit"] == commit && one["sync"] == "Applied")
+    };
+    fleet.wait("both spokes to deploy", |status| has_commit(status, "a") && has_commit(status, "b")).map(drop)
+}
+
 impl Upgrade {
     fn start_old_fleet() -> Result<Self> {
         let (old, new) = (tests_compat::baseline::programs()?, fleet::programs_dir()?);

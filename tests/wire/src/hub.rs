@@ -210,7 +210,7 @@ impl Hub {
 
     /// Signs a certificate for `key` with the hub's CA, as if issued at time `at`.
     pub fn sign(&self, key: &KeyPair, name: &Name, at: SystemTime) -> Result<String> {
-        Ok(self.identity.authority.sign(&Request::parse(&csr(key)?)?, name, at)?)
+        Ok(self.identity.authority().sign(&Request::parse(&csr(key)?)?, name, at)?)
     }
 
     /// Loads this hub's CA with a different hub id.

@@ -145,6 +145,9 @@ fn mismatch(existing: &Path, restored: &Context) -> Option<&'static str> {
     if existing.hub_id != restored.hub_id {
         return Some("belongs to another hub");
     }
+    if existing.ca != restored.ca {
+        return Some("trusts another CA than the one in the backup");
+    }
     let is_listed = restored.addresses.iter().any(|address| existing.addresses.contains(address));
     (!is_listed).then_some("lists none of the addresses in --advertise")
 }

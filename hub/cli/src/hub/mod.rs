@@ -4,6 +4,7 @@ pub mod backup;
 mod bootstrap;
 pub mod init;
 pub mod replicas;
+pub mod rotate_ca;
 
 use std::process::ExitCode;
 
@@ -16,7 +17,7 @@ use crate::client::Settings;
 pub enum Action {
     /// Create a hub: its id, its keys and the first admin context
     Init(init::Arguments),
-    /// Show the hub's replicas, the leader and replication lag
+    /// Show the hub's replicas, the leader, replication lag and a running CA rotation
     ///
     /// Exits 1 if a replica is unreachable or there is no leader.
     Status(replicas::Status),
@@ -30,6 +31,11 @@ pub enum Action {
     Restore(backup::Restore),
     /// Let a restored or recovered hub start deploying again
     Resume(backup::Resume),
+    /// Replace the hub's certificate authority (CA), with an overlap in which both are trusted
+    ///
+    /// Spokes, replicas and context files move to the new CA by themselves when they connect during the overlap. Those
+    /// that miss it are cut off until they get a new token or context.
+    RotateCa(rotate_ca::Arguments),
 }
 
 pub async fn run(action: Action, settings: &Settings) -> Result<ExitCode> {
@@ -42,5 +48,6 @@ pub async fn run(action: Action, settings: &Settings) -> Result<ExitCode> {
         Action::Backup(arguments) => backup::backup(client()?, arguments).await,
         Action::Restore(arguments) => backup::restore(&arguments, context),
         Action::Resume(arguments) => backup::resume(client()?, arguments).await,
+        Action::RotateCa(arguments) => rotate_ca::run(client()?, arguments).await,
     }
 }

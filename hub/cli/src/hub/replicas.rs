@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::output::record::{Replica, Replicas};
 use crate::output::table::{Cell, Table, Tone};
 use crate::output::time::parse_duration;
-use crate::output::{self, Output, document};
+use crate::output::{self, Format, Output, document};
 use crate::programs::Program;
 
 #[derive(clap::Args)]
@@ -54,10 +54,12 @@ fn parse_id(text: &str) -> Result<u64> {
 pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
     let response = client.get(What::Replicas(GetReplicas {})).await?;
     let replicas: Vec<Replica> = response.replicas.into_iter().map(Replica::from).collect();
-    let is_healthy =
-        replicas.iter().all(|replica| replica.reachable) && replicas.iter().any(|replica| replica.role == "leader");
+    let has_leader = replicas.iter().any(|replica| replica.role == "leader");
+    let is_healthy = has_leader && replicas.iter().all(|replica| replica.reachable);
     let document = Replicas { applied_index: response.applied_index, replicas };
-    arguments.output.show(&document, |display| table(&document.replicas).text(display))?;
+    let is_text = matches!(arguments.output.format, Format::Table | Format::Wide);
+    let rotation = if is_text && has_leader { super::rotate_ca::summary(&mut client).await } else { String::new() };
+    arguments.output.show(&document, |display| table(&document.replicas).text(display) + &rotation)?;
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

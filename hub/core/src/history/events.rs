@@ -132,6 +132,7 @@ fn subject(action: &OperatorAction) -> Event {
         | OperatorAction::RemoveReplica(_)
         | OperatorAction::Backup
         | OperatorAction::Access(_)
+        | OperatorAction::Ca(_)
         | OperatorAction::ResumeHub => Event::default(),
     }
 }

@@ -229,6 +229,7 @@ impl ProposalQueue {
                 OperatorAction::CreateToken(_)
                 | OperatorAction::Backup
                 | OperatorAction::Access(_)
+                | OperatorAction::Ca(_)
                 | OperatorAction::CreateReplicaToken { .. }
                 | OperatorAction::RemoveReplica(_)
                 | OperatorAction::RevokeCluster(_)

@@ -42,7 +42,7 @@ impl Access {
         self.credentials.is_empty() && self.revoked.is_empty() && self.bindings.is_empty()
     }
 
-    fn issue(&mut self, id: &str, credential: Credential) -> Result<String, Refused> {
+    pub(super) fn issue(&mut self, id: &str, credential: Credential) -> Result<String, Refused> {
         let now = credential.created_unix_millis;
         if credential.subject.kind == SubjectKind::Operator && credential.subject.name == stored_text::HUB {
             return Err(Refused::Invalid(format!("the name {} is reserved; choose another", stored_text::HUB)));

@@ -120,6 +120,7 @@ impl Fleet {
             Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
                 self.set_spoke_rules(cluster, SessionId { incarnation: *incarnation, number: *session }, *apply_rules)?;
             }
+            Command::Ca(event) => self.record_ca_event(event)?,
             Command::Pass(millis) => self.clock_millis += millis,
             Command::MetricGate(result) => self.record_gate_result(result),
             Command::Skipped { source, head, commits } => self.record_skipped(source, head, commits)?,

@@ -16,9 +16,11 @@ use crate::state::GateResult;
 use crate::state::rollout::Step;
 
 mod access;
+mod ca;
 mod operator;
 
 pub use access::{AccessAction, Subject, SubjectKind};
+pub use ca::{CaAction, CaEvent, CaKeys, CaStage, MovedOperator, PreviousCa, SealedCa};
 pub use operator::{OperatorAction, OperatorRequest, RolloutAction};
 
 pub const FORMAT: u8 = 1;
@@ -200,6 +202,8 @@ pub enum Command {
         name: String,
         spec: Option<RoleBindingSpec>,
     },
+    /// Records the progress of a CA rotation. From level 6.
+    Ca(CaEvent),
 }
 
 impl Command {

@@ -7,7 +7,8 @@
 //! - sync and health bitmaps, which rollouts depend on;
 //! - join tokens, cluster keys, operator requests and guard holds;
 //! - notifications that were reported or await delivery;
-//! - credentials, revocations and role bindings.
+//! - credentials, revocations and role bindings;
+//! - the CA, encrypted, once it has been rotated.
 //!
 //! **Not stored:** connections, report details and the reasons why a cluster waits. These are derived or kept in a
 //! replica's memory.
@@ -17,6 +18,7 @@
 mod access;
 mod apply;
 mod bundle;
+mod ca;
 mod cluster_removal;
 pub mod command;
 mod history;
@@ -50,6 +52,7 @@ use serde::{Deserialize, Serialize};
 pub use access::{ACCESS_LEVEL, Access, Credential};
 pub use apply::{CommandOutput, Refused};
 pub use bundle::Bundle;
+pub use ca::{CA_ROTATION_LEVEL, CaRotation};
 pub use cluster_removal::Leaving;
 pub use history::{FAILED_NAMED_MAX, FailedCluster, Release, RolloutRecord, WaveRecord};
 pub use identities::Identities;
@@ -66,7 +69,7 @@ use crate::state::command::{GoalPart, HeadsPart, Pair, Quarantine, Token, Unrend
 
 pub const FORMAT: u8 = 1;
 /// The highest behaviour level of [`Fleet::apply`] that this version supports.
-pub const LEVEL: u32 = 5;
+pub const LEVEL: u32 = 6;
 /// The level at which every log starts. It must not follow [`LEVEL`]: a replica without a snapshot replays the log from
 /// the first entry and must reach the same state as older replicas did.
 const FIRST_LEVEL: u32 = 3;
@@ -134,6 +137,9 @@ pub struct Fleet {
     /// Replaced on each change, so comparing pointers detects one.
     #[serde(default, skip_serializing_if = "Access::is_empty")]
     pub access: Arc<Access>,
+    /// `None` while the hub has the CA from `init`. From level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<Arc<CaRotation>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -347,6 +353,7 @@ impl Fleet {
             lost: OrdMap::new(),
             notifications: notifications::Notifications::default(),
             access: Arc::default(),
+            ca: None,
         }
     }
 

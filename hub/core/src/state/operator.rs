@@ -94,11 +94,14 @@ impl Fleet {
                      `drover cluster replace {cluster}`, then join again"
             )));
         }
+        // Losing its labels would take the bundles away from a cluster that only returns for a certificate of the new CA.
+        if !(known.key.is_some() && self.is_on_old_ca(&known) && state.token.labels.is_empty()) {
+            known.token_labels = state.token.labels.clone();
+        }
         known.key = Some(key);
         // The cluster may still have assignments from before this enrollment.
         known.resynced_in = 0;
         known.token = Some(token_id.into());
-        known.token_labels = state.token.labels.clone();
         known.revoked = false;
         self.clusters.insert(cluster.into(), known);
         if let Some(state) = self.tokens.get_mut(token_id) {
@@ -169,6 +172,7 @@ impl Fleet {
             }
             OperatorAction::Resume { cluster, bundle } => self.resume(cluster, bundle.as_deref()),
             OperatorAction::Access(action) => self.change_access(action, &request.actor),
+            OperatorAction::Ca(action) => self.change_ca(action),
             OperatorAction::Backup => Ok(stored_text::BACKUP_STARTED.into()),
             OperatorAction::ResumeHub => self.resume_after_recovery(),
             OperatorAction::ReplaceCluster(name) => self.replace_cluster(name, moved),

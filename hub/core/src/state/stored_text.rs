@@ -10,7 +10,7 @@ use proto_model::{Digest, limits, time};
 
 use super::Fleet;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{AccessAction, OperatorAction, RolloutAction, Subject, SubjectKind};
+use crate::state::command::{AccessAction, CaAction, OperatorAction, RolloutAction, Subject, SubjectKind};
 use crate::state::rollout::WaveGroup;
 
 /// The author of audit lines that no operator caused.
@@ -75,6 +75,7 @@ fn describe_action(action: &OperatorAction) -> String {
             )
         }
         OperatorAction::Access(action) => access_action(action),
+        OperatorAction::Ca(action) => ca_action(action),
         OperatorAction::Backup => "took a backup of the hub".into(),
         OperatorAction::ResumeHub => "let the hub go on after its recovery".into(),
         OperatorAction::Resume { cluster, bundle } => format!("resumed {}", target(cluster, bundle.as_deref())),
@@ -114,6 +115,40 @@ fn access_action(action: &AccessAction) -> String {
         AccessAction::Revoke { subject, id: Some(id) } => format!("revoked {subject} ({id})"),
         AccessAction::Revoke { subject, id: None } => format!("revoked {subject}"),
     }
+}
+
+fn ca_action(action: &CaAction) -> String {
+    match action {
+        CaAction::Start { overlap_secs, .. } => {
+            format!("started a CA rotation with an overlap of {}", time::format_duration(*overlap_secs))
+        }
+        CaAction::Extend { overlap_secs } => {
+            format!("extended the CA overlap to {} from now", time::format_duration(*overlap_secs))
+        }
+        CaAction::Finish { force: false } => "finished the CA rotation".into(),
+        CaAction::Finish { force: true } => "finished the CA rotation with --force".into(),
+        CaAction::MoveOperator(operator) => operator_moved(&operator.subject, &operator.id),
+    }
+}
+
+pub(super) fn ca_rotation_started(ends_unix_millis: u64) -> String {
+    format!("created a new CA; the old one is trusted until {}", time::utc(ends_unix_millis))
+}
+
+pub(super) fn ca_overlap_extended(ends_unix_millis: u64) -> String {
+    format!("the old CA is trusted until {}", time::utc(ends_unix_millis))
+}
+
+pub(super) fn ca_overlap_ended(cut_off: usize) -> String {
+    match cut_off {
+        0 => "ended the CA overlap".into(),
+        1 => "ended the CA overlap; 1 cluster must join again".into(),
+        _ => format!("ended the CA overlap; {cut_off} clusters must join again"),
+    }
+}
+
+pub(super) fn operator_moved(subject: &Subject, id: &str) -> String {
+    format!("moved {subject} ({id}) to the new CA")
 }
 
 pub(super) fn credential_issued(subject: &Subject, expires_unix_millis: u64) -> String {

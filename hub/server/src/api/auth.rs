@@ -110,20 +110,28 @@ impl Authenticator {
         Err(CommandError::NoLeader.into())
     }
 
+    /// API tokens are recorded and revocable, so unlike sessions they outlive a CA.
+    fn verify(&self, token: &str) -> Option<Bearer> {
+        let api_token = Bearer::verify(&self.identity.mac, token).filter(|one| matches!(one, Bearer::ApiToken(..)));
+        let session = || Bearer::verify(&self.identity.session_mac(), token);
+        api_token.or_else(|| session().filter(|one| matches!(one, Bearer::Session(_))))
+    }
+
     /// A token takes precedence, and an invalid one is not replaced by the certificate.
     fn presented<T>(&self, request: &Request<T>) -> Result<Presented, Status> {
         if let Some(header) = request.metadata().get("authorization") {
             let parts = header.to_str().ok().and_then(|text| text.split_once(' '));
             let token =
                 parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, token)| token.trim());
-            return token
-                .and_then(|token| Bearer::verify(&self.identity.mac, token))
-                .map(Presented::Bearer)
-                .ok_or_else(|| {
-                    Status::unauthenticated(
-                        "invalid bearer token; check that it was copied completely and belongs to this hub",
-                    )
-                });
+            return token.and_then(|token| self.verify(token)).map(Presented::Bearer).ok_or_else(|| {
+                let hint = match self.identity.authority().sealed() {
+                    Some(_) => ". Sessions end with the overlap of a CA rotation; sign in again",
+                    None => "",
+                };
+                Status::unauthenticated(format!(
+                    "invalid bearer token; check that it was copied completely and belongs to this hub{hint}"
+                ))
+            });
         }
         let Some(peer) = certificate(request) else {
             return Err(Status::unauthenticated(
@@ -184,7 +192,7 @@ impl Presented {
     }
 }
 
-fn certificate<T>(request: &Request<T>) -> Option<&Arc<Peer>> {
+pub(super) fn certificate<T>(request: &Request<T>) -> Option<&Arc<Peer>> {
     request.extensions().get::<Remote>()?.peer.as_ref()
 }
 

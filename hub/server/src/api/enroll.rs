@@ -1,4 +1,4 @@
-//! Enrolls spokes and new replicas, and renews expired spoke certificates.
+//! Enrolls spokes and new replicas, and renews spoke certificates that have expired or are from the old CA.
 //!
 //! These calls need no client certificate: the caller proves itself with a token or with its enrolled key.
 
@@ -63,18 +63,19 @@ impl EnrollService {
         }
     }
 
-    fn sign(&self, request: &SigningRequest, cluster: &str) -> Result<Response<JoinResponse>, Status> {
-        let authority = &self.identity.authority;
+    async fn sign(&self, request: &SigningRequest, cluster: &str) -> Result<Response<JoinResponse>, Status> {
+        let state = self.log.state();
+        let authority = self.identity.authority_at(state.fleet()).await?;
         let name = Name::Cluster(cluster.to_owned());
         let pem = authority
             .sign(request, &name, SystemTime::now())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let state = self.log.state();
         let known = state.fleet().clusters.get(cluster);
         self.metrics.enrolments.inc();
         Ok(Response::new(JoinResponse {
             certificates: pem.into_bytes().into(),
-            roots: authority.roots_pem().as_bytes().to_vec().into(),
+            // With the old CA, because a spoke expects the CA of its token among them.
+            roots: authority.trusted_pem().into_bytes().into(),
             hub_id: authority.hub_id().to_owned(),
             incarnation: known.map_or(0, |known| known.incarnation),
         }))
@@ -98,14 +99,17 @@ impl Enroll for EnrollService {
         let command = Command::Enrol { cluster: cluster.clone(), token: token_id, key: request.key() };
         self.leader.command(command).await?;
         info!(cluster, "cluster joined");
-        self.sign(&request, &cluster)
+        self.sign(&request, &cluster).await
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<JoinResponse>, Status> {
         self.check_rate()?;
         let RenewRequest { certificate, csr } = request.into_inner();
-        let peer =
-            self.identity.authority.read(&certificate).map_err(|error| Status::permission_denied(error.to_string()))?;
+        let peer = self
+            .identity
+            .authority()
+            .read(&certificate)
+            .map_err(|error| Status::permission_denied(error.to_string()))?;
         let Name::Cluster(cluster) = &peer.name else {
             return Err(Status::permission_denied(
                 "only cluster certificates can be renewed; issue an operator certificate with `drover-hub \
@@ -126,7 +130,7 @@ impl Enroll for EnrollService {
         check_identity(state.fleet(), cluster, peer.key)
             .map_err(|refusal| Status::permission_denied(refusal.message()))?;
         info!(cluster, "cluster renewed its certificate");
-        self.sign(&request, cluster)
+        self.sign(&request, cluster).await
     }
 }
 
@@ -150,12 +154,15 @@ impl admission_server::Admission for EnrollService {
         self.leader.command(command).await?;
         self.replicas.change_membership(replica, Some(&address)).await?;
         info!(replica = %ReplicaId(replica), address, "a replica joined the hub");
-        let identity = &self.identity;
+        let (identity, state) = (&self.identity, self.log.state());
+        let authority = identity.authority_at(state.fleet()).await?;
+        let (keys, rotated_ca) = (identity.keys(&authority), authority.sealed().map(serde_json::to_vec).transpose());
         Ok(Response::new(peer::JoinResponse {
             hub_id: identity.hub.hub_id.clone(),
-            roots: identity.authority.roots_pem().as_bytes().to_vec().into(),
-            authority_key: identity.keys.authority.to_vec().into(),
-            mac_key: identity.keys.mac.to_vec().into(),
+            roots: authority.roots_pem().as_bytes().to_vec().into(),
+            authority_key: keys.authority.to_vec().into(),
+            mac_key: keys.mac.to_vec().into(),
+            rotated_ca: rotated_ca.map_err(|error| Status::internal(error.to_string()))?.unwrap_or_default().into(),
         }))
     }
 }

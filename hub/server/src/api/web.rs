@@ -82,8 +82,8 @@ impl hub_web::Hub for WebBackend {
         self.replicas.addresses()
     }
 
-    fn ca(&self) -> &str {
-        self.identity.authority.roots_pem()
+    fn ca(&self) -> String {
+        self.identity.authority().roots_pem().to_owned()
     }
 
     fn sign_in_key(&self) -> Vec<u8> {

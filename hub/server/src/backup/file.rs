@@ -36,6 +36,12 @@ impl BackupWriter {
             missing.iter().for_each(|digest| self.bodies.mark_missing(*digest));
             return Err(Error::MissingBodies(missing.len()));
         }
+        // A restore takes a rotated CA from `fleet`, and any other from the files.
+        let authority = self.identity.authority();
+        if authority.stage().serial != state.fleet().ca_serial() {
+            return Err(Error::CaChanged);
+        }
+        let keys = self.identity.keys(&authority);
         let about = About {
             version: VERSION,
             hub_id: self.identity.hub.hub_id.clone(),
@@ -49,9 +55,9 @@ impl BackupWriter {
         encoder.include_checksum(true).map_err(failed)?;
         let mut archive = Archive(tar::Builder::new(encoder));
         archive.add(ABOUT, &serde_json::to_vec_pretty(&about).unwrap_or_default()).map_err(failed)?;
-        archive.add(AUTHORITY, self.identity.authority.roots_pem().as_bytes()).map_err(failed)?;
-        archive.add(AUTHORITY_KEY, &self.identity.keys.authority).map_err(failed)?;
-        archive.add(MAC_KEY, &self.identity.keys.mac).map_err(failed)?;
+        archive.add(AUTHORITY, authority.roots_pem().as_bytes()).map_err(failed)?;
+        archive.add(AUTHORITY_KEY, &keys.authority).map_err(failed)?;
+        archive.add(MAC_KEY, &keys.mac).map_err(failed)?;
         archive.add(FLEET, &state.fleet().encode()).map_err(failed)?;
         let needed = gc::needed(state.fleet(), store)?;
         for digest in &needed {

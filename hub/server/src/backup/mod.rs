@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! about.json           format version, hub id and time
-//! ca.pem ca.key        the CA
+//! ca.pem ca.key        the current CA; a rotation is part of `fleet`
 //! mac.key              the MAC key for fences and session tokens
 //! fleet                Fleet, encoded as in a Raft snapshot
 //! bodies/KIND/DIGEST   every body that Fleet references; Secrets are not encrypted
@@ -57,6 +57,8 @@ pub enum Error {
     Io { what: String, source: std::io::Error },
     #[error("this replica is still fetching {0} bodies that the backup needs; try again, or use another replica")]
     MissingBodies(usize),
+    #[error("this replica is switching to a new CA; try again")]
+    CaChanged,
     #[error(transparent)]
     Store(#[from] hub_store::StoreError),
     #[error("the replica in {} has an empty log; recover from another replica, or restore a backup", .0.display())]

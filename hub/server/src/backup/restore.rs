@@ -38,6 +38,9 @@ pub fn restore(
     let fleet = fleet.recovered(unix_millis());
     let index = about.applied_index.saturating_add(limits::RECOVERY_ENTRIES_SKIPPED);
     hub_raft::bootstrap_from(&dir.raft(), &fleet.encode(), (fleet.epoch, index), replicas)?;
+    if let Some(ca) = &fleet.ca {
+        identity::rotated::write(dir, &ca.keys)?;
+    }
     let keys = Keys { authority: parts.authority_key, mac: parts.mac_key };
     let restored = identity::Restored { hub_id: &about.hub_id, roots: &parts.roots, keys: &keys };
     let context = identity::restore(dir, advertise, &restored, &sealing, context, SystemTime::now())?;

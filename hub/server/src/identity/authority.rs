@@ -1,8 +1,11 @@
 //! The hub's certificate authority. Issues P-256 certificates for spokes, operators, replicas and the server.
 
+mod rotation;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use hub_core::state::command::CaKeys;
 use proto_model::{Digest, limits};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
@@ -24,8 +27,15 @@ pub const SERVER_NAME: &str = "drover-hub";
 pub struct Authority {
     hub_id: String,
     issuer: Issuer<'static, KeyPair>,
+    key_pem: Zeroizing<String>,
     roots_pem: String,
+    /// All trusted CAs; the first one signs.
     roots: Vec<CertificateDer<'static>>,
+    /// The number of rotations before this CA.
+    serial: u32,
+    /// Set during the overlap of a rotation.
+    previous: Option<Box<rotation::Previous>>,
+    sealed: Option<CaKeys>,
 }
 
 #[derive(Clone, Debug)]
@@ -39,17 +49,8 @@ impl Authority {
     pub fn create(hub_id: &str, now: SystemTime) -> Result<(Self, Zeroizing<String>), Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let key_pem = Zeroizing::new(key.serialize_pem());
-        let mut params = params(&format!("Drover hub {hub_id}"), now, limits::AUTHORITY_CERTIFICATE_SECS);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let certificate = params.self_signed(&key)?;
-        let authority = Self {
-            hub_id: hub_id.to_owned(),
-            roots_pem: certificate.pem(),
-            roots: vec![certificate.der().clone()],
-            issuer: Issuer::new(params, key),
-        };
-        Ok((authority, key_pem))
+        let certificate = ca_params(&format!("Drover hub {hub_id}"), now).self_signed(&key)?;
+        Ok((Self::load(hub_id, certificate.pem(), &key_pem)?, key_pem))
     }
 
     /// `roots_pem` may contain several certificates; the first one signs.
@@ -59,13 +60,19 @@ impl Authority {
             .map_err(|error| Error::BadPem("the CA certificates", error.to_string()))?;
         let first = roots.first().ok_or_else(|| Error::BadPem("the CA certificates", "no certificate found".into()))?;
         let issuer = Issuer::from_ca_cert_der(first, KeyPair::from_pem(key_pem)?)?;
-        Ok(Self { hub_id: hub_id.to_owned(), issuer, roots_pem, roots })
+        let (hub_id, key_pem) = (hub_id.to_owned(), Zeroizing::new(key_pem.to_owned()));
+        Ok(Self { hub_id, issuer, key_pem, roots_pem, roots, serial: 0, previous: None, sealed: None })
     }
 
     pub fn hub_id(&self) -> &str {
         &self.hub_id
     }
 
+    pub(super) fn key_pem(&self) -> &str {
+        &self.key_pem
+    }
+
+    /// The CA that new clients should trust.
     pub fn roots_pem(&self) -> &str {
         &self.roots_pem
     }
@@ -101,7 +108,10 @@ impl Authority {
     pub fn issue(&self, name: &Name, now: SystemTime) -> Result<(String, Zeroizing<String>), Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let certificate = self.client_params(name, now)?.signed_by(&key, &self.issuer)?;
-        Ok((certificate.pem(), Zeroizing::new(key.serialize_pem())))
+        // The leader must reach a replica that does not know the new CA yet, to send it the log.
+        let previous = self.previous.as_ref().filter(|_| matches!(name, Name::Replica(_)));
+        let chain = certificate.pem() + previous.map_or("", |previous| &previous.cross_pem);
+        Ok((chain, Zeroizing::new(key.serialize_pem())))
     }
 
     /// Issues a server certificate for `hosts` (DNS names or IP addresses) and [`SERVER_NAME`].
@@ -123,7 +133,7 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&key, &self.issuer)?;
         Ok(ServerCertificate {
-            key: certified(&certificate, self.roots.first(), &key)?,
+            key: certified(&certificate, self.issuers(), &key)?,
             not_after: now + Duration::from_secs(limits::SERVER_CERTIFICATE_SECS),
         })
     }
@@ -132,15 +142,16 @@ impl Authority {
     pub fn read(&self, pem: &[u8]) -> Result<Peer, Error> {
         let bad = |reason: String| Error::BadPem("the certificate", reason);
         let der = CertificateDer::from_pem_slice(pem).map_err(|error| bad(error.to_string()))?;
-        let (_, certificate) = x509_parser::parse_x509_certificate(&der).map_err(|error| bad(error.to_string()))?;
-        let signed = self.roots.iter().any(|root| {
-            x509_parser::parse_x509_certificate(root)
-                .is_ok_and(|(_, root)| certificate.verify_signature(Some(root.public_key())).is_ok())
-        });
-        if !signed {
-            return Err(bad("it was signed by a different CA".into()));
-        }
-        Peer::of(&[der], &self.hub_id).ok_or_else(|| bad("it has no identity in this hub".into()))
+        x509_parser::parse_x509_certificate(&der).map_err(|error| bad(error.to_string()))?;
+        let ca_serial = self.issuer_of(&der).ok_or_else(|| bad("it was signed by a different CA".into()))?;
+        let peer = Peer::of(&[der], &self.hub_id).ok_or_else(|| bad("it has no identity in this hub".into()))?;
+        Ok(Peer { ca_serial, ..peer })
+    }
+
+    /// The certificates that follow the server's in its chain.
+    fn issuers(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
+        let old = self.previous.iter().flat_map(|old| std::iter::once(&old.cross).chain(old.authority.roots.first()));
+        old.chain(self.roots.first())
     }
 
     fn client_params(&self, name: &Name, now: SystemTime) -> Result<CertificateParams, Error> {
@@ -201,15 +212,23 @@ fn params(common_name: &str, now: SystemTime, secs: u64) -> CertificateParams {
     params
 }
 
+fn ca_params(common_name: &str, now: SystemTime) -> CertificateParams {
+    let mut params = params(common_name, now, limits::AUTHORITY_CERTIFICATE_SECS);
+    // The one intermediate is the cross-certificate of a rotation.
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
 // The chain includes the CA certificate, because a joining spoke knows only its digest.
-fn certified(
+fn certified<'a>(
     certificate: &Certificate,
-    root: Option<&CertificateDer<'static>>,
+    issuers: impl Iterator<Item = &'a CertificateDer<'static>>,
     key: &KeyPair,
 ) -> Result<Arc<CertifiedKey>, Error> {
     let der = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let signer = any_supported_type(&der).map_err(|error| Error::Tls(error.to_string()))?;
-    let chain = std::iter::once(certificate.der()).chain(root).cloned().collect();
+    let chain = std::iter::once(certificate.der().clone()).chain(issuers.cloned()).collect();
     Ok(Arc::new(CertifiedKey::new(chain, signer)))
 }
 

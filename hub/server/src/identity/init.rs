@@ -6,8 +6,8 @@ use std::time::SystemTime;
 use hub_store::SealingKey;
 
 use super::{
-    AUTHORITY_KEY, Authority, Context, DIR_VERSION, Error, HubFile, Identity, Keys, MAC_KEY, Name, Role, damaged, file,
-    hosts, mac, random, random_hex,
+    AUTHORITY_KEY, Authority, Context, DIR_VERSION, Error, FIRST_DIR_VERSION, HubFile, Identity, Keys, MAC_KEY, Name,
+    Role, damaged, file, hosts, mac, random, random_hex,
 };
 use crate::storage::data_dir::{DataDir, State, sync_dir, write_durably};
 
@@ -64,7 +64,8 @@ pub fn finish(
     write(&dir.authority_certificate(), roots)?;
     write(&dir.authority_key(), &sealing.seal(AUTHORITY_KEY, &keys.authority)?)?;
     write(&dir.mac_key(), &sealing.seal(MAC_KEY, &keys.mac)?)?;
-    let hub = HubFile { version: DIR_VERSION, hub_id: hub_id.to_owned(), advertise: advertise.to_vec() };
+    let version = if dir.rotated_authority().exists() { DIR_VERSION } else { FIRST_DIR_VERSION };
+    let hub = HubFile { version, hub_id: hub_id.to_owned(), advertise: advertise.to_vec() };
     let text = serde_json::to_vec_pretty(&hub).map_err(|error| damaged(dir.hub_file(), error.to_string()))?;
     write(&dir.hub_file(), &text)?;
     std::fs::remove_file(dir.init_marker()).map_err(|source| file(&dir.init_marker(), source))?;
@@ -102,7 +103,8 @@ pub fn restore(
 pub fn operator(dir: &DataDir, name: &str, role: Role, context: &Path, now: SystemTime) -> Result<(), Error> {
     HubFile::load(dir)?;
     let sealing = SealingKey::load(&dir.sealing_key())?;
-    let Identity { hub, authority, .. } = Identity::load(dir, &sealing)?;
+    let identity = Identity::load(dir, &sealing)?;
+    let (hub, authority) = (&identity.hub, identity.authority());
     let name = Name::Operator { role, name: name.to_owned() };
     let addresses = addresses(dir, &hub.advertise)?;
     write_context(&authority, &hub.hub_id, &name, addresses, context, now)
@@ -180,7 +182,7 @@ mod tests {
         assert_eq!(identity.hub.hub_id, created.hub_id);
         assert_eq!(identity.hub.advertise, advertise());
         let context: Context = serde_json::from_slice(&std::fs::read(&created.context).unwrap()).unwrap();
-        assert_eq!(context.ca, identity.authority.roots_pem());
+        assert_eq!(context.ca, identity.authority().roots_pem());
 
         let again = init(&dir, &advertise(), None, now).await;
         assert!(matches!(again, Err(Error::AlreadyInitialised(_))));
@@ -229,7 +231,7 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::new(temp.path());
         init(&dir, &advertise(), None, SystemTime::now()).await.unwrap();
-        std::fs::write(dir.hub_file(), br#"{"version": 2, "later": true}"#).unwrap();
-        assert!(matches!(HubFile::load(&dir), Err(Error::TooNew { found: 2, .. })));
+        std::fs::write(dir.hub_file(), br#"{"version": 3, "later": true}"#).unwrap();
+        assert!(matches!(HubFile::load(&dir), Err(Error::TooNew { found: 3, .. })));
     }
 }

@@ -2,11 +2,15 @@
 
 use aws_lc_rs::hmac;
 use hub_core::sync::admission::MacVerifier;
+use hub_store::{SealError, SealingKey};
 use proto_model::Fence;
 use zeroize::Zeroizing;
 
+use super::Error;
+
 pub const KEY_BYTES: usize = 32;
 
+#[derive(Clone)]
 pub struct Mac {
     key: hmac::Key,
 }
@@ -31,6 +35,12 @@ impl Mac {
     /// The key that encrypts the state of a browser's sign-in.
     pub fn sign_in_key(&self) -> Vec<u8> {
         hmac::sign(&self.key, b"web sign-in key\0").as_ref().to_vec()
+    }
+
+    /// The key that encrypts CA keys in the log. Each replica's own sealing key is unknown to the others.
+    pub fn sealing_key(&self) -> Result<SealingKey, Error> {
+        let tag = hmac::sign(&self.key, b"ca sealing key\0");
+        Ok(tag.as_ref().first_chunk().and_then(SealingKey::from_bytes).ok_or(SealError::Seal)?)
     }
 
     /// Derives a join token's id and secret. They are unpredictable without the key, and the same for a retried

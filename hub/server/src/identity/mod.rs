@@ -6,14 +6,21 @@ pub mod context;
 mod init;
 pub mod mac;
 pub mod peer;
+pub(crate) mod rotated;
 pub mod spiffe;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fs, io};
 
+use hub_core::state::Fleet;
+use hub_core::state::command::CaKeys;
 use hub_store::SealingKey;
+use proto_model::limits;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tonic::Status;
 use zeroize::Zeroizing;
 
 use crate::storage::data_dir::{DataDir, State};
@@ -29,8 +36,10 @@ pub use spiffe::{Name, Role};
 const AUTHORITY_KEY: &[u8] = b"drover ca key";
 /// Purpose label for encrypting the MAC key.
 const MAC_KEY: &[u8] = b"drover mac key";
-/// The directory format that this build writes.
-pub const DIR_VERSION: u32 = 1;
+/// The newest directory format, which has a rotated CA.
+pub const DIR_VERSION: u32 = 2;
+/// The format of a directory whose CA was never rotated.
+const FIRST_DIR_VERSION: u32 = 1;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -100,25 +109,66 @@ pub struct Keys {
 
 pub struct Identity {
     pub hub: HubFile,
-    pub authority: Arc<Authority>,
     pub mac: Mac,
-    /// The raw keys, for backups and joining replicas.
-    pub keys: Keys,
+    mac_key: Zeroizing<Vec<u8>>,
+    authority: watch::Sender<Arc<Authority>>,
 }
 
 impl Identity {
     pub fn load(dir: &DataDir, sealing: &SealingKey) -> Result<Self, Error> {
         let hub = HubFile::load(dir)?;
-        let roots = text(dir.authority_certificate())?;
-        let keys = Keys {
-            authority: read_sealed(dir.authority_key(), sealing, AUTHORITY_KEY)?,
-            mac: read_sealed(dir.mac_key(), sealing, MAC_KEY)?,
+        let mac_key = read_sealed(dir.mac_key(), sealing, MAC_KEY)?;
+        let mac = Mac::new(&mac_key);
+        let authority = match rotated::load(dir)? {
+            Some(keys) => Authority::unseal(&hub.hub_id, &keys, &mac.sealing_key()?)
+                .map_err(|error| damaged(dir.rotated_authority(), error.to_string()))?,
+            None => {
+                let roots = text(dir.authority_certificate())?;
+                let key = read_sealed(dir.authority_key(), sealing, AUTHORITY_KEY)?;
+                let key = std::str::from_utf8(&key).map_err(|error| damaged(dir.authority_key(), error.to_string()))?;
+                Authority::load(&hub.hub_id, roots, key)?
+            }
         };
-        let key = std::str::from_utf8(&keys.authority);
-        let key = key.map_err(|error| damaged(dir.authority_key(), error.to_string()))?;
-        let authority = Arc::new(Authority::load(&hub.hub_id, roots, key)?);
-        let mac = Mac::new(&keys.mac);
-        Ok(Self { hub, authority, mac, keys })
+        Ok(Self { hub, mac, mac_key, authority: watch::Sender::new(Arc::new(authority)) })
+    }
+
+    /// The current CA. A rotation replaces it, so do not keep the result.
+    pub fn authority(&self) -> Arc<Authority> {
+        Arc::clone(&self.authority.borrow())
+    }
+
+    pub(crate) fn authorities(&self) -> watch::Receiver<Arc<Authority>> {
+        self.authority.subscribe()
+    }
+
+    /// The current CA, once it is at least as new as that of `fleet`.
+    pub(crate) async fn authority_at(&self, fleet: &Fleet) -> Result<Arc<Authority>, Status> {
+        let (wanted, mut authorities) = (fleet.ca.as_ref().map(|ca| ca.keys.stage()), self.authorities());
+        let current = authorities.wait_for(|authority| Some(authority.stage()) >= wanted);
+        match tokio::time::timeout(Duration::from_secs(limits::MIN_APPLIED_WAIT_SECS_MAX), current).await {
+            Ok(Ok(authority)) => Ok(Arc::clone(&authority)),
+            _ => Err(Status::unavailable("this replica has not switched to the new CA yet; try again")),
+        }
+    }
+
+    /// Switches to a CA from the log, and returns whether it did. Earlier CAs are ignored, because a replica that
+    /// replays the log passes them.
+    pub(crate) fn adopt(&self, keys: &CaKeys) -> Result<bool, Error> {
+        if keys.stage() <= self.authority().stage() {
+            return Ok(false);
+        }
+        self.authority.send_replace(Arc::new(Authority::unseal(&self.hub.hub_id, keys, &self.mac.sealing_key()?)?));
+        Ok(true)
+    }
+
+    /// The raw keys with the signing key of `authority`, for backups and joining replicas.
+    pub fn keys(&self, authority: &Authority) -> Keys {
+        Keys { authority: authority.key_pem().as_bytes().to_vec().into(), mac: self.mac_key.clone() }
+    }
+
+    /// The key of sessions and sign-in codes. It changes when the overlap of a CA rotation ends.
+    pub(crate) fn session_mac(&self) -> Mac {
+        self.authority().session_mac().unwrap_or_else(|| self.mac.clone())
     }
 }
 

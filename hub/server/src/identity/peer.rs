@@ -17,6 +17,8 @@ pub struct Peer {
     pub not_before: SystemTime,
     /// A resumed TLS session skips certificate verification, so every request must check this again.
     pub not_after: SystemTime,
+    /// The serial of the CA that issued it. [`Self::of`] leaves this to the caller.
+    pub ca_serial: u32,
 }
 
 impl Peer {
@@ -37,6 +39,7 @@ impl Peer {
             key: Digest::of(leaf.tbs_certificate.subject_pki.raw),
             not_before: time_of(leaf.validity().not_before.timestamp()),
             not_after: time_of(leaf.validity().not_after.timestamp()),
+            ca_serial: 0,
         })
     }
 

@@ -3,6 +3,7 @@
 //! The loop runs on every replica. On the leader it runs a [`LeaderTerm`]; on a follower it forwards commands and
 //! reports to the leader.
 
+mod ca_rotation;
 mod forward;
 mod handle;
 mod membership;
@@ -28,6 +29,7 @@ use handle::{LeaderRequest, ReportQueue};
 use publisher::MissingRenderings;
 use term::LeaderTerm;
 
+pub(crate) use ca_rotation::CaRotator;
 pub(crate) use handle::{CommandError, CommandOutput, LeaderHandle};
 pub(crate) use membership::MembershipManager;
 pub(crate) use metric_gates::MetricGates;

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
+use hub_core::state::command::CaStage;
 use hub_raft::{Lane, Network, SendError};
 use parking_lot::Mutex;
 use proto_model::limits;
 use proto_wire::SERVER_NAME;
 use proto_wire::peer::LogMessage;
 use proto_wire::peer::peer_client::PeerClient;
+use tokio::sync::watch;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Status};
 
@@ -24,7 +26,7 @@ pub(crate) const REMOVED: &str = "this replica was removed from the hub";
 pub(crate) struct PeerConnections(Arc<Inner>);
 
 struct Inner {
-    authority: Arc<Authority>,
+    authority: watch::Receiver<Arc<Authority>>,
     /// Set once the log is open.
     own_id: OnceLock<u64>,
     pool: Mutex<BTreeMap<(u64, Traffic), Pooled>>,
@@ -42,10 +44,12 @@ struct Pooled {
     address: String,
     channel: Channel,
     since: Instant,
+    /// A channel keeps the certificate and roots that it was created with.
+    ca: CaStage,
 }
 
 impl PeerConnections {
-    pub(crate) fn new(authority: Arc<Authority>) -> Self {
+    pub(crate) fn new(authority: watch::Receiver<Arc<Authority>>) -> Self {
         Self(Arc::new(Inner { authority, own_id: OnceLock::new(), pool: Mutex::default() }))
     }
 
@@ -63,13 +67,15 @@ impl PeerConnections {
         }
         let mut pool = self.0.pool.lock();
         let max_age = Duration::from_secs(limits::REPLICA_CONNECTION_SECS_MAX);
-        let is_reusable = |pooled: &&Pooled| pooled.address == address && pooled.since.elapsed() < max_age;
+        let ca = self.0.authority.borrow().stage();
+        let is_reusable =
+            |pooled: &&Pooled| pooled.address == address && pooled.ca == ca && pooled.since.elapsed() < max_age;
         let channel = match pool.get(&(to, traffic)).filter(is_reusable) {
             Some(pooled) => pooled.channel.clone(),
             None => {
                 let channel = self.connect(address, traffic)?;
                 let (address, since) = (address.to_owned(), Instant::now());
-                pool.insert((to, traffic), Pooled { address, channel: channel.clone(), since });
+                pool.insert((to, traffic), Pooled { address, channel: channel.clone(), since, ca });
                 channel
             }
         };
@@ -80,11 +86,11 @@ impl PeerConnections {
     /// Connects lazily, and reconnects after a failure.
     fn connect(&self, address: &str, traffic: Traffic) -> Result<Channel, Status> {
         let own_id = *self.0.own_id.get().ok_or_else(|| Status::unavailable("this replica is still starting"))?;
-        let authority = &self.0.authority;
+        let authority = Arc::clone(&self.0.authority.borrow());
         let issued = authority.issue(&Name::Replica(own_id), SystemTime::now());
         let (certificate, key) = issued.map_err(|error| Status::internal(error.to_string()))?;
         let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(authority.roots_pem()))
+            .ca_certificate(Certificate::from_pem(authority.trusted_pem()))
             .identity(Identity::from_pem(certificate, key.as_bytes()))
             .domain_name(SERVER_NAME);
         let ping = Duration::from_millis(limits::REPLICA_PING_MILLIS);

@@ -55,7 +55,12 @@ pub async fn join(dir: &DataDir, advertise: &[String], token: &ReplicaToken) -> 
     for address in &token.addresses {
         match call_join(address, token, request.clone()).await {
             Ok(response) => {
-                let JoinResponse { hub_id, roots, authority_key, mac_key } = response;
+                let JoinResponse { hub_id, roots, authority_key, mac_key, rotated_ca } = response;
+                if !rotated_ca.is_empty() {
+                    let unreadable =
+                        |error: serde_json::Error| Error::BadPem("the hub's rotated CA", error.to_string());
+                    identity::rotated::write(dir, &serde_json::from_slice(&rotated_ca).map_err(unreadable)?)?;
+                }
                 let keys = Keys { authority: authority_key.to_vec().into(), mac: mac_key.to_vec().into() };
                 identity::finish(dir, &hub_id, advertise, &roots, &keys, &SealingKey::create(&dir.sealing_key())?)?;
                 return Ok(hub_id);

@@ -84,6 +84,10 @@ impl Replicas {
         self.raft.members()
     }
 
+    pub(crate) fn voters(&self) -> Vec<u64> {
+        self.members().iter().filter(|member| member.votes).map(|member| member.id).collect()
+    }
+
     pub(crate) fn others(&self) -> Vec<Member> {
         let own_id = self.own_id();
         self.members().into_iter().filter(|member| member.id != own_id).collect()

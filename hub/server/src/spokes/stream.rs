@@ -244,6 +244,7 @@ impl<'a> SpokeStream<'a> {
                 return end;
             }
             self.store_spoke_rules().await;
+            self.store_ca().await;
             self.complete_removal().await;
             let stream = Arc::clone(&self.stream);
             let step = tokio::select! {
@@ -321,6 +322,16 @@ impl<'a> SpokeStream<'a> {
             && let Err(error) = self.server.leader.command(command).await
         {
             debug!(cluster = self.cluster, %error, "cannot store the spoke's apply rules; will retry");
+        }
+    }
+
+    /// Records which CA the spoke uses, once the hub has rotated its CA.
+    async fn store_ca(&mut self) {
+        let command = self.server.log.state().fleet().ca_of_spoke(self.cluster, self.id, self.peer.ca_serial);
+        if let Some(command) = command
+            && let Err(error) = self.server.leader.command(command).await
+        {
+            debug!(cluster = self.cluster, %error, "cannot store the spoke's CA; will retry");
         }
     }
 
@@ -450,8 +461,9 @@ impl<'a> SpokeStream<'a> {
             return Err(End::ProtocolError("a renewal must be for the enrolled key".into()));
         }
         let name = Name::Cluster(self.cluster.to_owned());
-        let signed = self.server.identity.authority.sign(&request, &name, SystemTime::now());
-        let pem = signed.map_err(|error| End::ProtocolError(error.to_string()))?;
+        // Only the Enroll service delivers a new CA, so a certificate of that CA proves that the spoke trusts it.
+        let signed = self.server.identity.authority().sign_as(self.peer.ca_serial, &request, &name, SystemTime::now());
+        let pem = signed.ok_or(End::Refused(Refusal::Retry))?.map_err(|error| End::ProtocolError(error.to_string()))?;
         self.certificate = Some(pem.into_bytes());
         Ok(())
     }

@@ -54,6 +54,11 @@ impl DataDir {
         self.root.join("ca.key.sealed")
     }
 
+    /// The CAs after a rotation, with encrypted keys. It takes the place of the two files above.
+    pub fn rotated_authority(&self) -> PathBuf {
+        self.root.join("ca.rotated.json")
+    }
+
     /// The encrypted MAC key for fences and session tokens.
     pub fn mac_key(&self) -> PathBuf {
         self.root.join("mac.key.sealed")

@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hyper::body::Incoming;
+use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use proto_model::limits;
-use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -24,8 +24,10 @@ use tonic::service::Routes;
 use tower::Service as _;
 use tracing::debug;
 
+use super::trust::{Trust, outdated};
 use crate::identity::{Name, Peer};
 use crate::metrics::Metrics;
+use crate::runtime::stopping;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -56,16 +58,15 @@ pub struct Remote {
 }
 
 pub struct Acceptor {
-    tls: Arc<ServerConfig>,
-    hub_id: Arc<str>,
+    trust: watch::Receiver<Trust>,
     routes: Routes,
     limits: Limits,
     metrics: Arc<Metrics>,
 }
 
 impl Acceptor {
-    pub fn new(tls: Arc<ServerConfig>, hub_id: &str, routes: Routes, limits: Limits, metrics: Arc<Metrics>) -> Self {
-        Self { tls, hub_id: hub_id.into(), routes: routes.prepare(), limits, metrics }
+    pub fn new(trust: watch::Receiver<Trust>, routes: Routes, limits: Limits, metrics: Arc<Metrics>) -> Self {
+        Self { trust, routes: routes.prepare(), limits, metrics }
     }
 
     /// Accepts until `stop` becomes true, then drains connections for at most `limits::DRAIN_SECS_MAX`.
@@ -128,7 +129,9 @@ impl Acceptor {
         stop: watch::Receiver<bool>,
     ) {
         let _ = socket.set_nodelay(true);
-        let accept = TlsAcceptor::from(Arc::clone(&self.tls)).accept(socket);
+        let mut changes = self.trust.clone();
+        let trust = changes.borrow_and_update().clone();
+        let accept = TlsAcceptor::from(Arc::clone(&trust.config)).accept(socket);
         let stream = match tokio::time::timeout(self.limits.handshake, accept).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => {
@@ -144,25 +147,37 @@ impl Acceptor {
         };
         drop(handshake);
         self.metrics.connections.inc();
-        let remote = Remote { address, peer: self.peer(&stream) };
-        let service = WithRemote { routes: self.routes.clone(), remote, has_request: Arc::default() };
-        if let Err(error) = serve_http(stream, service, self.limits.handshake, stop).await {
-            debug!(%address, %error, "connection ended");
+        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
+        let peer = leaf.as_ref().and_then(|leaf| {
+            let peer = Peer::of(std::slice::from_ref(leaf), trust.authority.hub_id())?;
+            Some(Arc::new(Peer { ca_serial: trust.serial_of(leaf), ..peer }))
+        });
+        let is_spoke = peer.as_ref().is_some_and(|peer| matches!(peer.name, Name::Cluster(_)));
+        let ca = trust.authority.sealed().and_then(|_| trust.authority.digest().to_string().parse().ok());
+        let remote = Remote { address, peer };
+        let service = WithRemote { routes: self.routes.clone(), remote, ca, has_request: Arc::default() };
+        let (close, closing) = watch::channel(false);
+        let cut_off = async {
+            let drain = outdated(changes, leaf, is_spoke, &self.metrics).await;
+            close.send_replace(true);
+            tokio::time::sleep(drain).await;
+        };
+        tokio::select! {
+            ended = serve_http(stream, service, self.limits.handshake, [stop, closing]) => if let Err(error) = ended {
+                debug!(%address, %error, "connection ended");
+            },
+            () = cut_off => debug!(%address, "closed a connection after a change of the CA"),
         }
         self.metrics.connections.dec();
     }
-
-    fn peer(&self, stream: &TlsStream<TcpStream>) -> Option<Arc<Peer>> {
-        let chain = stream.get_ref().1.peer_certificates()?;
-        Peer::of(chain, &self.hub_id).map(Arc::new)
-    }
 }
 
+/// Either of the `stop` signals shuts the connection down gracefully.
 async fn serve_http(
     stream: TlsStream<TcpStream>,
     service: WithRemote,
     request_timeout: Duration,
-    mut stop: watch::Receiver<bool>,
+    mut stop: [watch::Receiver<bool>; 2],
 ) -> Result<(), hyper::Error> {
     let has_request = Arc::clone(&service.has_request);
     let is_replica = service.remote.peer.as_ref().is_some_and(|peer| matches!(peer.name, Name::Replica(_)));
@@ -184,7 +199,11 @@ async fn serve_http(
     let mut connection = std::pin::pin!(connection);
     let stopped = async {
         // A dropped sender also means that the hub stopped.
-        let _ = stop.wait_for(|stop| *stop).await;
+        let [hub, own] = &mut stop;
+        tokio::select! {
+            () = stopping(hub) => {}
+            () = stopping(own) => {}
+        }
     };
     let mut stopped = std::pin::pin!(stopped);
     tokio::select! {
@@ -216,6 +235,8 @@ fn ping_interval() -> Duration {
 struct WithRemote {
     routes: Routes,
     remote: Remote,
+    /// The value of [`proto_wire::CURRENT_CA`], as of the handshake.
+    ca: Option<HeaderValue>,
     has_request: Arc<AtomicBool>,
 }
 
@@ -228,7 +249,13 @@ impl hyper::service::Service<hyper::Request<Incoming>> for WithRemote {
         self.has_request.store(true, Ordering::Relaxed);
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(self.remote.clone());
-        let mut routes = self.routes.clone();
-        Box::pin(async move { routes.call(request).await })
+        let (mut routes, ca) = (self.routes.clone(), self.ca.clone());
+        Box::pin(async move {
+            let mut response = routes.call(request).await?;
+            if let Some(ca) = ca {
+                response.headers_mut().insert(proto_wire::CURRENT_CA, ca);
+            }
+            Ok(response)
+        })
     }
 }

@@ -2,6 +2,8 @@
 
 mod acceptor;
 mod certificate;
+mod trust;
 
 pub use acceptor::{Acceptor, Limits, Remote};
 pub use certificate::{Certificate, config};
+pub use trust::Trust;

@@ -9,6 +9,7 @@ use tonic::transport::Channel;
 
 use crate::hub::channel::{chain, connect};
 use crate::hub::tls;
+use crate::identity::roots;
 use crate::identity::state_dir::DirError;
 use crate::identity::store::{Enrollment, Identity, Validity, certificates};
 
@@ -42,8 +43,14 @@ pub(crate) async fn join(identity: &mut Identity, token: &JoinToken, address: &s
     if !certificates(&response.roots).iter().any(|root| Digest::of(root) == token.ca) {
         return Err(EnrollError::InvalidResponse("its roots do not include the token's CA"));
     }
+    let before = identity.enrollment();
+    if before.is_some_and(|before| before.hub_id != response.hub_id) {
+        return Err(EnrollError::InvalidResponse("it comes from a different hub"));
+    }
+    let roots = roots::updated(before.map_or("", |before| &before.roots), &response.roots, &response.certificates);
     identity.save(Enrollment {
         cluster: identity.cluster().to_owned(),
+        roots,
         addresses: token.addresses.clone(),
         token_id: token.id.clone(),
         ..response
@@ -51,7 +58,7 @@ pub(crate) async fn join(identity: &mut Identity, token: &JoinToken, address: &s
     Ok(())
 }
 
-/// Renews an expired certificate by proving possession of its key.
+/// Renews a certificate that has expired or is from the old CA, by proving possession of its key.
 pub(crate) async fn renew(identity: &mut Identity, address: &str) -> Result<(), EnrollError> {
     let Some(current) = identity.enrollment().cloned() else {
         return Err(EnrollError::InvalidResponse("there is no certificate to renew"));
@@ -67,6 +74,7 @@ pub(crate) async fn renew(identity: &mut Identity, address: &str) -> Result<(), 
         return Err(EnrollError::InvalidResponse("it comes from a different hub"));
     }
     let Enrollment { certificates, roots, incarnation, .. } = response;
+    let roots = roots::updated(&current.roots, &roots, &certificates);
     identity.save(Enrollment { certificates, roots, incarnation, next: None, ..current })?;
     Ok(())
 }

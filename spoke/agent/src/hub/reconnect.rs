@@ -19,6 +19,7 @@ use crate::hub::enroll::{self, EnrollError};
 use crate::hub::outbox::Outbox;
 use crate::hub::stream::{ConnectError, StreamEnd, SyncStream};
 use crate::hub::tls;
+use crate::identity::roots;
 use crate::identity::store::{Identity, Validity};
 
 impl From<EnrollError> for ConnectError {
@@ -49,6 +50,7 @@ pub(crate) struct Reconnector {
     must_join: bool,
     /// The last attempt with the renewed certificate failed, so the next one uses the previous certificate.
     renewed_cert_failed: bool,
+    has_warned_of_ca: bool,
     /// The TLS configuration and the chain that it presents. Cached because it holds the TLS session tickets.
     tls: Option<(String, Arc<ClientConfig>)>,
 }
@@ -72,6 +74,7 @@ impl Reconnector {
             must_renew: false,
             must_join: false,
             renewed_cert_failed: false,
+            has_warned_of_ca: false,
             tls: None,
         }
     }
@@ -85,7 +88,10 @@ impl Reconnector {
                     let reason = end.reason();
                     (self.after_stream(end, &address), reason)
                 }
-                Err(error) => (self.after_failure(&error, &address), error.reason),
+                Err(mut error) => {
+                    self.explain_unknown_ca(&mut error);
+                    (self.after_failure(&error, &address), error.reason)
+                }
             };
             // Fails only if the event loop has stopped.
             let _ = self.events.send(HubEvent::Error(format!("{address}: {reason}"))).await;
@@ -95,6 +101,7 @@ impl Reconnector {
     }
 
     async fn attempt(&mut self, address: &str) -> Result<StreamEnd, ConnectError> {
+        self.join_after_missed_rotation(address).await;
         self.ensure_enrolled(address).await?;
         if self.ready.wait_for(|ready| *ready).await.is_err() {
             return Err(ConnectError::new(SHUTTING_DOWN));
@@ -141,6 +148,34 @@ impl Reconnector {
         Ok(())
     }
 
+    /// Joins again if the token pins a CA that this spoke has never had. After a failure the old CA may still work.
+    async fn join_after_missed_rotation(&mut self, address: &str) {
+        let has_missed =
+            |token: &&JoinToken| self.identity.enrollment().is_some_and(|own| !roots::knows_ca(own, token));
+        let Some(token) = self.token.as_ref().filter(has_missed).filter(|_| self.has_new_token()) else { return };
+        match Box::pin(enroll::join(&mut self.identity, token, address)).await {
+            Ok(()) => info!(address, "joined the hub again, with its new CA"),
+            Err(error @ EnrollError::Connect { .. }) => debug!(address, "cannot join the hub again: {error}"),
+            Err(error) => warn!(address, "cannot join the hub again with the new token: {error}"),
+        }
+    }
+
+    /// Adds the next step to the error of a spoke that may have missed a CA rotation, and logs it once per outage.
+    fn explain_unknown_ca(&mut self, error: &mut ConnectError) {
+        if self.identity.enrollment().is_none() || !proto_wire::mentions_unknown_ca(&error.reason) {
+            return;
+        }
+        let hint = format!(
+            "if the hub has rotated its CA and the overlap has ended, restart this spoke with a new token from `drover \
+             cluster join-token --cluster {}`",
+            self.identity.cluster()
+        );
+        if !std::mem::replace(&mut self.has_warned_of_ca, true) {
+            warn!("the hub uses another CA than this spoke; {hint}");
+        }
+        error.reason = format!("{}; {hint}", error.reason);
+    }
+
     fn has_new_token(&self) -> bool {
         let joined_by = self.identity.enrollment().map(|enrollment| enrollment.token_id.as_str());
         self.token.as_ref().is_some_and(|token| Some(token.id.as_str()) != joined_by)
@@ -167,6 +202,7 @@ impl Reconnector {
     /// Picks the next address after an established stream has ended, and returns the delay before reconnecting.
     fn after_stream(&mut self, end: StreamEnd, address: &str) -> Duration {
         self.renewed_cert_failed = false;
+        self.has_warned_of_ca = false;
         self.backoff.reset();
         if let Some(enrollment) = self.identity.enrollment() {
             self.addresses.update(&enrollment.addresses);

@@ -7,18 +7,21 @@ use std::time::{Duration, SystemTime};
 use proto_model::delta::{Refusal, ToHub, ToSpoke};
 use proto_model::limits;
 use proto_wire::WireError;
+use proto_wire::sync::HubMessage;
 use proto_wire::sync::sync_client::SyncClient;
 use proto_wire::to_spoke::{FromHub, Reader};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
-use tonic::Status;
 use tonic::codec::Streaming;
 use tonic::transport::Channel;
-use tracing::info;
+use tonic::{Response, Status};
+use tracing::{info, warn};
 
 use crate::hub::channel::{chain, is_expired};
 use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
+use crate::hub::enroll;
 use crate::hub::outbox::{Outbox, Outgoing};
+use crate::identity::roots;
 use crate::identity::store::{Identity, Validity};
 
 /// A failed attempt to establish a stream.
@@ -94,11 +97,14 @@ impl SyncStream<'_> {
     /// Runs the stream until it ends. Ending before the hub's Welcome is an error.
     pub(super) async fn run(mut self, channel: Channel) -> Result<StreamEnd, ConnectError> {
         let welcome_deadline = Instant::now() + Duration::from_secs(limits::WELCOME_SECS_MAX);
-        let mut messages = tokio::select! {
+        let response = tokio::select! {
             opened = open(channel, self.outbox) => opened?,
             reason = self.outbox.closed() => return Err(ConnectError::new(reason)),
             () = sleep_until(welcome_deadline) => return Err(welcome_timeout()),
         };
+        let is_behind = |ca| self.identity.enrollment().is_some_and(|own| !roots::is_only(&own.roots, ca));
+        let must_move = proto_wire::current_ca(response.metadata()).is_some_and(is_behind);
+        let (mut messages, mut move_at) = (response.into_inner(), Instant::now());
         let mut reader = Reader::default();
         let mut renewal = Renewal { at: self.validity.renew_at(rand::random()) };
         let mut is_established = false;
@@ -111,6 +117,14 @@ impl SyncStream<'_> {
                 () = sleep_until(tick), if is_established => {
                     tick = Instant::now() + Duration::from_secs(60);
                     self.renew(&mut renewal);
+                    continue;
+                }
+                () = sleep_until(move_at), if is_established && must_move => {
+                    if self.move_to_new_ca().await {
+                        return Ok(StreamEnd::Renewed);
+                    }
+                    let retry = Duration::from_secs(limits::CA_MOVE_RETRY_SECS);
+                    move_at = Instant::now() + retry.mul_f64(1.0 + rand::random::<f64>());
                     continue;
                 }
                 message = messages.message() => message,
@@ -160,6 +174,18 @@ impl SyncStream<'_> {
         Ok(refusal)
     }
 
+    /// Gets the hub's new CA and a certificate from it. After a failure the stream goes on with the old one.
+    async fn move_to_new_ca(&mut self) -> bool {
+        let renewal = Box::pin(enroll::renew(self.identity, self.address));
+        let renewed = tokio::time::timeout(Duration::from_secs(limits::CA_MOVE_SECS_MAX), renewal).await;
+        let renewed = renewed.map_or_else(|_| Err("timed out".into()), |one| one.map_err(|error| error.to_string()));
+        match &renewed {
+            Ok(()) => info!("moved to the hub's new CA"),
+            Err(reason) => warn!("cannot move to the hub's new CA; will retry: {reason}"),
+        }
+        renewed.is_ok()
+    }
+
     fn uses_renewed_certificate(&self) -> bool {
         let next = self.identity.enrollment().and_then(|enrollment| enrollment.next.as_deref());
         next.and_then(Validity::of) == Some(self.validity)
@@ -190,10 +216,10 @@ impl SyncStream<'_> {
     }
 }
 
-async fn open(channel: Channel, outbox: &Arc<Outbox>) -> Result<Streaming<proto_wire::sync::HubMessage>, ConnectError> {
+async fn open(channel: Channel, outbox: &Arc<Outbox>) -> Result<Response<Streaming<HubMessage>>, ConnectError> {
     let mut client = SyncClient::new(channel).max_decoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX);
     let opened = client.connect(Outgoing(Arc::clone(outbox))).await;
-    opened.map(tonic::Response::into_inner).map_err(|status| ConnectError::caused_by(&status, status_reason(&status)))
+    opened.map_err(|status| ConnectError::caused_by(&status, status_reason(&status)))
 }
 
 fn closed(is_established: bool, reason: String) -> Result<StreamEnd, ConnectError> {

@@ -3,13 +3,14 @@
 use std::time::{Duration, SystemTime};
 
 use proto_model::token::{JoinToken, is_address};
-use proto_model::{Digest, limits, name};
+use proto_model::{limits, name};
 use rand::Rng as _;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData as _};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 
+use crate::identity::roots::is_same_hub;
 use crate::identity::state_dir::{DirError, StateDir};
 
 const KEY_FILE: &str = "key.pem";
@@ -83,7 +84,7 @@ impl Identity {
             return Err(DirError::OtherCluster { dir: dir(), found, wanted });
         }
         let Some(token) = token else { return Ok(()) };
-        if !certificates(&enrollment.roots).iter().any(|root| Digest::of(root) == token.ca) {
+        if !is_same_hub(&enrollment, token) {
             return Err(DirError::OtherHub(dir()));
         }
         // Keep the addresses learned from the hub as well.
@@ -230,6 +231,8 @@ mod tests {
 
     use std::path::Path;
 
+    use proto_model::Digest;
+
     use super::*;
 
     fn token(ca: Digest) -> JoinToken {
@@ -302,6 +305,9 @@ mod tests {
         let identity = open(root_dir.path(), "edge-1", Some(&moved)).unwrap();
         assert_eq!(identity.enrollment().unwrap().addresses, ["hub:2", "hub:1"]);
         drop(identity);
+        let rotated = |hub_id| JoinToken { secret: JoinToken::secret_of_hub("s", hub_id), ..token(Digest::of(b"new")) };
+        assert!(open(root_dir.path(), "edge-1", Some(&rotated("h"))).is_ok());
+        assert!(matches!(open(root_dir.path(), "edge-1", Some(&rotated("x"))), Err(DirError::OtherHub(_))));
         let other = token(Digest::of(b"other"));
         assert!(matches!(open(root_dir.path(), "edge-1", Some(&other)), Err(DirError::OtherHub(_))));
         assert!(matches!(open(root_dir.path(), "edge-2", None), Err(DirError::OtherCluster { .. })));

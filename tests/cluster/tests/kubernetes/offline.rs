@@ -27,7 +27,7 @@ fn age_certificate(site: &Site) -> Result<String> {
     let key = KeyPair::from_pem(&std::fs::read_to_string(folder.join("key.pem"))?)?;
     let request = Request::parse(CertificateParams::default().serialize_request(&key)?.pem()?.as_bytes())?;
     let signed = SystemTime::now() - Duration::from_secs(AWAY_SECS + limits::CERTIFICATE_SECS);
-    let old = identity.authority.sign(&request, &Name::Cluster(site.name().into()), signed)?;
+    let old = identity.authority().sign(&request, &Name::Cluster(site.name().into()), signed)?;
     let mut enrolment = enrolment(site)?;
     enrolment["certificates"] = old.clone().into();
     enrolment["next"] = Json::Null;

@@ -36,6 +36,9 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.access.v1.AccessService", "GetCaller CreateSignInCode", AnyCredential),
     ("drover.access.v1.AccessService", "CreateSession", Secret),
     ("drover.access.v1.AccessService", "CreateOperator CreateApiToken ListCredentials RevokeCredentials", FleetAdmin),
+    ("drover.access.v1.AccessService", "MoveToCurrentCa", AnyCredential),
+    ("drover.access.v1.AccessService", "GetCaRotation", FleetViewer),
+    ("drover.access.v1.AccessService", "RotateCa", FleetAdmin),
     ("drover.control.v1.Control", "Status Watch Explain Get Diff", Viewer),
     // `Execute` without a command; each command is listed below.
     ("drover.control.v1.Control", "Execute Backup", FleetAdmin),

@@ -119,7 +119,7 @@ async fn expired_certificate_can_only_be_renewed() -> Result<()> {
     spoke.certificate = hub.sign(&spoke.key, &name, ago(limits::CERTIFICATE_SECS + 60))?;
     assert!(is_refused_by_tls(&hub, &spoke.credentials()).await);
     let admin = Name::Operator { role: Role::Admin, name: "ann".into() };
-    let expired = issue(&hub.identity.authority, &admin, ago(limits::OPERATOR_CERTIFICATE_SECS + 60))?;
+    let expired = issue(&hub.identity.authority(), &admin, ago(limits::OPERATOR_CERTIFICATE_SECS + 60))?;
     assert!(is_refused_by_tls(&hub, &expired).await);
 
     // Only the enrolled key can renew it, and only within the grace period.

@@ -6,6 +6,7 @@ mod access_credentials;
 mod access_scopes;
 mod access_walk;
 mod alert_rules;
+mod ca_rotation;
 mod certificates;
 mod checkout;
 mod cli_reference;

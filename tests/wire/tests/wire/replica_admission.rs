@@ -85,7 +85,7 @@ async fn outdated_replica_exits_and_logs_the_cause() -> Result<()> {
     hub.fleet.join("a", Backend::Memory)?;
     let head = hub.head()?;
     hub.fleet.wait_settled(&head)?;
-    let newer = issue(&hub.identity.authority, &Name::Replica(7), SystemTime::now())?;
+    let newer = issue(&hub.identity.authority(), &Name::Replica(7), SystemTime::now())?;
     let entry = Entry { parent: 0, at_unix_millis: 0, commands: vec![Change::Level(LEVEL + 1)] };
     let mut peer = PeerClient::new(hub.channel(Some(&newer))?);
     // The replica exits before it can respond.

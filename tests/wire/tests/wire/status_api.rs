@@ -269,7 +269,7 @@ async fn invalid_requests_fail_with_their_cause() -> Result<()> {
 async fn only_operators_may_read() -> Result<()> {
     let hub = Hub::start()?;
     let name = Name::Operator { role: Role::Viewer, name: "eve".into() };
-    let viewer = issue(&hub.identity.authority, &name, SystemTime::now())?;
+    let viewer = issue(&hub.identity.authority(), &name, SystemTime::now())?;
     let spoke = Spoke::join(&hub, "a").await?.credentials();
     for (credentials, expected) in
         [(Some(&viewer), None), (Some(&spoke), Some(Code::PermissionDenied)), (None, Some(Code::Unauthenticated))]

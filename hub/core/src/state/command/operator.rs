@@ -3,7 +3,7 @@
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
-use super::{AccessAction, Token};
+use super::{AccessAction, CaAction, Token};
 
 /// An audited request from an operator.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -78,6 +78,8 @@ pub enum OperatorAction {
         shown: Digest,
     },
     Access(AccessAction),
+    /// From level 6.
+    Ca(CaAction),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

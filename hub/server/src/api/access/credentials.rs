@@ -47,7 +47,9 @@ impl Credentials {
         let name = Name::Operator { role: Role::granting(record.role), name: record.subject.name.clone() };
         let [start, end] = [record.created_unix_millis, record.expires_unix_millis]
             .map(|millis| SystemTime::UNIX_EPOCH + Duration::from_millis(millis));
-        let certificate = self.identity.authority.sign_until(&signing_request, &name, start, end);
+        let state = self.log.state();
+        let authority = self.identity.authority_at(state.fleet()).await?;
+        let certificate = authority.sign_until(&signing_request, &name, start, end);
         let certificate = certificate.map_err(|error| Status::internal(error.to_string()))?;
         Ok(wire::CreateOperatorResponse { credential: Some(convert::credential(&id, &record)), certificate })
     }

@@ -1,5 +1,6 @@
 //! Implements `AccessService`: authorizes each call, describes the caller and exchanges sign-in codes.
 
+mod ca;
 mod convert;
 mod credentials;
 
@@ -10,12 +11,13 @@ use proto_model::limits;
 use proto_wire::{access as wire, timestamp};
 use tonic::{Request, Response, Status};
 
-use super::auth::{Action, Authenticator, Caller, Session};
-use super::read::read;
+use super::auth::{Action, Authenticator, Caller, Session, certificate};
+use super::read::{read, respond};
 use crate::identity::Identity;
 use crate::leader::LeaderHandle;
-use crate::storage::LogReader;
+use crate::replicas::Replicas;
 
+use ca::CaRotations;
 use credentials::Credentials;
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -23,13 +25,15 @@ type Reply<T> = Result<Response<T>, Status>;
 pub(crate) struct AccessService {
     auth: Authenticator,
     credentials: Credentials,
+    ca: CaRotations,
     /// Empty without `--web`.
     web_url: String,
 }
 
 impl AccessService {
-    pub(crate) fn new(auth: Authenticator, identity: Arc<Identity>, log: LogReader, leader: LeaderHandle) -> Self {
-        Self { auth, credentials: Credentials { identity, log, leader }, web_url: String::new() }
+    pub(crate) fn new(auth: Authenticator, identity: Arc<Identity>, replicas: Replicas, leader: LeaderHandle) -> Self {
+        let credentials = Credentials { identity: Arc::clone(&identity), log: replicas.log(), leader: leader.clone() };
+        Self { auth, credentials, ca: CaRotations { identity, replicas, leader }, web_url: String::new() }
     }
 
     pub(crate) fn with_web_url(self, url: Option<&str>) -> Self {
@@ -98,6 +102,30 @@ impl wire::access_service_server::AccessService for AccessService {
     ) -> Reply<wire::RevokeCredentialsResponse> {
         let caller = self.auth.require(&request, Action::ManageHub).await?;
         self.credentials.revoke(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn get_ca_rotation(
+        &self,
+        request: Request<wire::GetCaRotationRequest>,
+    ) -> Reply<wire::GetCaRotationResponse> {
+        let caller = self.auth.require(&request, Action::ReadFleet).await?;
+        let rotation = Some(self.ca.describe(caller.state.fleet()).await?);
+        Ok(respond(wire::GetCaRotationResponse { rotation }, caller.is_stale))
+    }
+
+    async fn rotate_ca(&self, request: Request<wire::RotateCaRequest>) -> Reply<wire::RotateCaResponse> {
+        let caller = self.auth.require(&request, Action::ManageHub).await?;
+        let own = certificate(&request).filter(|_| caller.authentication == wire::Authentication::Certificate);
+        let own_serial = own.map(|peer| peer.ca_serial);
+        self.ca.rotate(&caller, own_serial, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn move_to_current_ca(
+        &self,
+        request: Request<wire::MoveToCurrentCaRequest>,
+    ) -> Reply<wire::MoveToCurrentCaResponse> {
+        let caller = self.auth.require(&request, Action::Identify).await?;
+        self.ca.move_caller(&caller, request.into_inner()).await.map(Response::new)
     }
 }
 

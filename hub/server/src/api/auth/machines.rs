@@ -57,8 +57,13 @@ mod tests {
 
     /// The status codes for a spoke's call and a replica's call.
     fn codes(name: Option<Name>, not_after: SystemTime) -> [Code; 2] {
-        let peer =
-            name.map(|name| Peer { name, key: Digest::default(), not_before: SystemTime::UNIX_EPOCH, not_after });
+        let peer = name.map(|name| Peer {
+            name,
+            key: Digest::default(),
+            not_before: SystemTime::UNIX_EPOCH,
+            not_after,
+            ca_serial: 0,
+        });
         let mut request = Request::new(());
         request.extensions_mut().insert(Remote { address: ([127, 0, 0, 1], 0).into(), peer: peer.map(Arc::new) });
         [require_cluster(&request).err(), require_replica(&request).err()]

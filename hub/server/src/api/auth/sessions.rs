@@ -58,11 +58,14 @@ impl Authenticator {
     pub(crate) fn issue_sign_in_code(&self, caller: &Caller, lifetime_secs: u64) -> Session {
         let expires_unix_millis = caller.claims.expires_unix_millis;
         let claims = claims(Principal { expires_unix_millis, ..caller.claims.principal.clone() }, lifetime_secs);
-        Session { token: claims.to_sign_in_code(&self.identity.mac), expires_unix_millis: claims.expires_unix_millis }
+        Session {
+            token: claims.to_sign_in_code(&self.identity.session_mac()),
+            expires_unix_millis: claims.expires_unix_millis,
+        }
     }
 
     pub(crate) async fn redeem_sign_in_code(&self, code: &str) -> Result<Session, Status> {
-        let code = Claims::from_sign_in_code(&self.identity.mac, code).ok_or_else(|| {
+        let code = Claims::from_sign_in_code(&self.identity.session_mac(), code).ok_or_else(|| {
             Status::unauthenticated("invalid sign-in code; check that it was copied completely and belongs to this hub")
         })?;
         if code.expires_unix_millis <= unix_millis() {
@@ -76,7 +79,7 @@ impl Authenticator {
 
     fn session(&self, claims: Claims) -> Result<Session, Status> {
         let expires_unix_millis = claims.expires_unix_millis;
-        let token = Bearer::Session(claims).encode(&self.identity.mac);
+        let token = Bearer::Session(claims).encode(&self.identity.session_mac());
         if token.len() > limits::BEARER_TOKEN_BYTES_MAX {
             return Err(Status::invalid_argument(format!(
                 "the user's groups do not fit into a session of {} bytes; name fewer of them in role bindings",

@@ -164,7 +164,11 @@ impl Commands {
     /// Derives the token from the operator and the request id, so a retry returns the same token although the secret is
     /// not stored.
     fn join_token(&self, operator: &str, request_id: &str, args: CreateJoinToken) -> (Token, String) {
-        let (id, secret) = self.identity.mac.join_token(operator, request_id);
+        let (id, mut secret) = self.identity.mac.join_token(operator, request_id);
+        let authority = self.identity.authority();
+        if authority.sealed().is_some() {
+            secret = JoinToken::secret_of_hub(&secret, authority.hub_id());
+        }
         let ttl = if args.ttl_secs == 0 { TTL_SECS } else { args.ttl_secs };
         let token = Token {
             id: id.clone(),
@@ -174,7 +178,7 @@ impl Commands {
             uses: args.uses.max(1),
             expires_unix_millis: unix_millis().saturating_add(ttl.saturating_mul(1000)),
         };
-        let text = JoinToken { addresses: self.replicas.addresses(), ca: self.identity.authority.digest(), id, secret };
+        let text = JoinToken { addresses: self.replicas.addresses(), ca: authority.digest(), id, secret };
         (token, text.encode())
     }
 
@@ -188,7 +192,7 @@ impl Commands {
             secret: Digest::of(secret.as_bytes()),
             expires_unix_millis,
         };
-        let ca = self.identity.authority.roots_pem().to_owned();
+        let ca = self.identity.authority().roots_pem().to_owned();
         (action, ReplicaToken { addresses: self.replicas.addresses(), ca, id, secret })
     }
 
