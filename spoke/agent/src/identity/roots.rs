@@ -43,7 +43,7 @@ pub(crate) fn knows_ca(enrollment: &Enrollment, token: &JoinToken) -> bool {
 
 /// Whether the hub of this enrollment issued the token, possibly after a rotation that the spoke missed.
 pub(crate) fn is_same_hub(enrollment: &Enrollment, token: &JoinToken) -> bool {
-    knows_ca(enrollment, token) || token.hub_id() == Some(&enrollment.hub_id)
+    knows_ca(enrollment, token) || token.hub_id() == Some(enrollment.hub_id.as_str())
 }
 
 fn known(roots: &str) -> impl Iterator<Item = Digest> {

@@ -4,11 +4,14 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
+use hub_server::identity::Context;
+use proto_wire::access::access_service_client::AccessServiceClient;
+use proto_wire::access::{CreateSessionRequest, CreateSignInCodeRequest};
 use serde_json::{Value as Json, json};
 use tests_tools::fleet::{self, Fleet, run, wait_for};
 use tests_tools::process::{self, Process};
 use tests_wire::faults::{FaultConfig, Faults};
-use tests_wire::hub::config_map;
+use tests_wire::hub::{Credentials, channel, config_map};
 use tests_wire::replicas::Replicas;
 
 const BUNDLE: &str = "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {name: web}\n\
@@ -152,6 +155,15 @@ fn fleet_moves_to_a_new_ca_and_the_old_one_is_dropped() -> Result<()> {
     ensure_keys_are_hidden(&hub)
 }
 
+#[tokio::main]
+async fn admin_session(fleet: &Fleet) -> Result<String> {
+    let context: Context = serde_json::from_value(read_json(&fleet.context())?)?;
+    let own = Credentials { certificate: context.certificate.clone(), key: context.key.clone() };
+    let mut hub = AccessServiceClient::new(channel(&context, &context.addresses[0], Some(&own))?);
+    let code = hub.create_sign_in_code(CreateSignInCodeRequest::default()).await?.into_inner().code;
+    Ok(hub.create_session(CreateSessionRequest { code }).await?.into_inner().token)
+}
+
 /// Replaces the hub with one that is restored from a new backup, at the same address.
 fn back_up_and_restore(fleet: &mut Fleet) -> Result<()> {
     fleet.drover(&["hub", "backup", &fleet.dir().join("backup").to_string_lossy()])?;
@@ -173,7 +185,7 @@ fn rotation_survives_restores_and_its_overlap_ends_on_time() -> Result<()> {
     fleet.hub_env(clock.environment()?);
     fleet.repo.write("drover.yaml", BUNDLE)?;
     fleet.repo.write("web/web.yaml", &config_map("web", "zero"))?;
-    let mut hub = Replicas::start_in(fleet, 1, &["--metrics", "127.0.0.1:0"])?;
+    let mut hub = Replicas::start_in(fleet, 1, &[])?;
     let (fleet, admin) = (&mut hub.fleet, ("context.json", ""));
     let token = join_token(fleet, "late")?;
     let spoke = start_spoke(fleet, "late", &token)?;
@@ -194,10 +206,13 @@ fn rotation_survives_restores_and_its_overlap_ends_on_time() -> Result<()> {
     mixed["ca"] = rotation["ca"].clone();
     fs::write(fleet.dir().join("mixed.json"), mixed.to_string())?;
     wait_for_output(fleet, ("mixed.json", ""), "hub rotate-ca --finish", false, "would lock you out")?;
+    let session = admin_session(fleet)?;
+    wait_for_output(fleet, ("context.json", &session), "whoami", true, "admin")?;
 
     clock.set(FaultConfig { clock_millis: 3 * 3_600_000, ..FaultConfig::default() })?;
     wait_for_rotation(fleet, "state", &json!("finished"))?;
     wait_for_output(fleet, ("mixed.json", ""), "whoami", false, "drover operator create")?;
+    wait_for_output(fleet, ("context.json", &session), "whoami", false, "Sessions end with the overlap")?;
     wait_for_output(fleet, admin, "get audit -o wide", true, "ended the CA overlap")?;
 
     back_up_and_restore(fleet)?;
