@@ -11,8 +11,11 @@ mod api;
 mod client;
 mod cluster;
 mod contents;
+mod credentials;
 mod discovery;
 mod failure;
+mod identity;
+mod kubeconfig;
 mod lease;
 mod ledger;
 mod ledger_spill;
@@ -24,3 +27,4 @@ mod volume;
 mod watch;
 
 pub use cluster::{Access, ConnectError, KubeCluster};
+pub use identity::{IdentitySecret, StoredFiles};

@@ -4,18 +4,19 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use proto_dial::Tls;
 use proto_model::delta::Refusal;
 use proto_model::token::JoinToken;
-use rustls::ClientConfig;
 use tokio::sync::{mpsc, watch};
 use tonic::Code;
 use tracing::{debug, info, warn};
 
 use crate::backoff::Backoff;
 use crate::hub::addresses::Addresses;
-use crate::hub::channel::{self, chain};
+use crate::hub::channel;
 use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
 use crate::hub::enroll::{self, EnrollError};
+use crate::hub::join_report::JoinReporter;
 use crate::hub::outbox::Outbox;
 use crate::hub::stream::{ConnectError, StreamEnd, SyncStream};
 use crate::hub::tls;
@@ -29,7 +30,7 @@ impl From<EnrollError> for ConnectError {
                 status.code(),
                 Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded | Code::Unknown
             ),
-            EnrollError::Connect { .. } => false,
+            EnrollError::Connect(_) => false,
             _ => true,
         };
         Self { reason: error.to_string(), is_permanent, is_expired: false }
@@ -44,6 +45,7 @@ pub(crate) struct Reconnector {
     ready: watch::Receiver<bool>,
     addresses: Addresses,
     backoff: Backoff,
+    reporter: JoinReporter,
     /// The hub considers the certificate expired, whatever the local clock says.
     must_renew: bool,
     /// The hub rejects our identity. Joining with a newer token may help.
@@ -52,7 +54,7 @@ pub(crate) struct Reconnector {
     renewed_cert_failed: bool,
     has_warned_of_ca: bool,
     /// The TLS configuration and the chain that it presents. Cached because it holds the TLS session tickets.
-    tls: Option<(String, Arc<ClientConfig>)>,
+    tls: Option<(String, Tls)>,
 }
 
 impl Reconnector {
@@ -61,6 +63,7 @@ impl Reconnector {
         token: Option<JoinToken>,
         events: mpsc::Sender<HubEvent>,
         ready: watch::Receiver<bool>,
+        reporter: JoinReporter,
     ) -> Self {
         let known = identity.enrollment().map(|enrollment| enrollment.addresses.clone());
         let known = known.or_else(|| token.as_ref().map(|token| token.addresses.clone()));
@@ -71,6 +74,7 @@ impl Reconnector {
             events,
             ready,
             backoff: Backoff::default(),
+            reporter,
             must_renew: false,
             must_join: false,
             renewed_cert_failed: false,
@@ -93,8 +97,9 @@ impl Reconnector {
                     (self.after_failure(&error, &address), error.reason)
                 }
             };
+            let reason = if reason.starts_with(&address) { reason } else { format!("{address}: {reason}") };
             // Fails only if the event loop has stopped.
-            let _ = self.events.send(HubEvent::Error(format!("{address}: {reason}"))).await;
+            let _ = self.events.send(HubEvent::Error(reason)).await;
             debug!(millis = wait.as_millis(), "waiting before reconnecting to the hub");
             tokio::time::sleep(wait).await;
         }
@@ -103,18 +108,18 @@ impl Reconnector {
     async fn attempt(&mut self, address: &str) -> Result<StreamEnd, ConnectError> {
         self.join_after_missed_rotation(address).await;
         self.ensure_enrolled(address).await?;
+        self.identity.flush_or_warn().await;
         if self.ready.wait_for(|ready| *ready).await.is_err() {
             return Err(ConnectError::new(SHUTTING_DOWN));
         }
         let (tls, validity) = self.tls()?;
-        let channel =
-            channel::connect(address, tls).await.map_err(|error| ConnectError::caused_by(&error, chain(&error)))?;
+        let channel = channel::connect(address, tls).await.map_err(|error| ConnectError::new(error.to_string()))?;
         let outbox = Arc::new(Outbox::default());
         if self.events.send(HubEvent::Connected(Arc::clone(&outbox))).await.is_err() {
             return Err(ConnectError::new(SHUTTING_DOWN));
         }
         let (identity, events) = (&mut self.identity, &self.events);
-        let stream = SyncStream { identity, outbox: &outbox, events, validity, address };
+        let stream = SyncStream { identity, outbox: &outbox, events, validity, address, reporter: &mut self.reporter };
         let end = Box::pin(stream.run(channel)).await;
         outbox.close("the stream is closed");
         // Fails only if the event loop has stopped.
@@ -181,7 +186,7 @@ impl Reconnector {
         self.token.as_ref().is_some_and(|token| Some(token.id.as_str()) != joined_by)
     }
 
-    fn tls(&mut self) -> Result<(Arc<ClientConfig>, Validity), ConnectError> {
+    fn tls(&mut self) -> Result<(Tls, Validity), ConnectError> {
         let Some(enrollment) = self.identity.enrollment() else {
             return Err(ConnectError::new("this spoke has not joined a hub yet"));
         };
@@ -190,12 +195,12 @@ impl Reconnector {
         let validity =
             Validity::of(chain).ok_or_else(|| ConnectError::new("cannot parse the stored client certificate"))?;
         if let Some((_, tls)) = self.tls.as_ref().filter(|(cached, _)| cached == chain) {
-            return Ok((Arc::clone(tls), validity));
+            return Ok((tls.clone(), validity));
         }
         let client_auth = Some((chain.as_str(), self.identity.key_der()));
         let tls = tls::enrolled(&enrollment.roots, client_auth)
             .map_err(|error| ConnectError::new(format!("cannot use the stored certificates: {error}")))?;
-        self.tls = Some((chain.clone(), Arc::clone(&tls)));
+        self.tls = Some((chain.clone(), tls.clone()));
         Ok((tls, validity))
     }
 
@@ -236,6 +241,9 @@ impl Reconnector {
                     info!("joining the hub again with the new token");
                     return self.backoff.next(rand::random());
                 }
+                if refusal != Refusal::Displaced {
+                    self.reporter.refused(refusal.message());
+                }
                 self.backoff.slow(rand::random())
             }
         }
@@ -247,6 +255,9 @@ impl Reconnector {
             warn!(address, "cannot connect to the hub: {}", error.reason);
         } else {
             debug!(address, "cannot connect to the hub: {}", error.reason);
+        }
+        if !self.must_join {
+            self.reporter.failed(address, &error.reason, error.is_permanent, self.addresses.count());
         }
         self.must_renew |= error.is_expired;
         self.renewed_cert_failed =
