@@ -17,6 +17,9 @@ use tests_wire::replicas::Replicas;
 const BUNDLE: &str = "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {name: web}\n\
                       spec: {path: web, namespace: shop, targets: [{selector: {matchLabels: {site: edge}}}]}\n";
 
+/// A context file, and the token to use with it.
+const ADMIN: (&str, &str) = ("context.json", "");
+
 fn join_token(fleet: &Fleet, cluster: &str) -> Result<String> {
     fleet.drover(&["cluster", "join-token", "--cluster", cluster, "--label", "site=edge"])
 }
@@ -55,6 +58,17 @@ fn wait_for_rotation(fleet: &Fleet, field: &str, expected: &Json) -> Result<Json
         Ok(last[field] == *expected)
     });
     found.with_context(|| format!("{last:#}")).map(|()| last)
+}
+
+/// During an election a command can fail after it has taken effect, so only the resulting state counts.
+fn take_step(fleet: &Fleet, flags: &[&str], state: &str) -> Result<()> {
+    let mut last = Ok(String::new());
+    let taken = wait_for(state, || {
+        last = fleet.drover(&[&["hub", "rotate-ca"], flags].concat());
+        let status = fleet.drover(&["hub", "rotate-ca", "--status", "-o", "json"]).unwrap_or_default();
+        Ok(serde_json::from_str::<Json>(&status).is_ok_and(|status| status["state"] == state))
+    });
+    taken.with_context(|| format!("{last:?}"))
 }
 
 fn deploy(fleet: &Fleet, value: &str, clusters: &[&str]) -> Result<()> {
@@ -98,7 +112,7 @@ fn fleet_moves_to_a_new_ca_and_the_old_one_is_dropped() -> Result<()> {
     let absent = [start_spoke(&hub.fleet, "late", &late)?, start_spoke(&hub.fleet, "missed", &missed)?];
     deploy(&hub.fleet, "one", &["online", "late", "missed"])?;
     drop(absent);
-    wait_for_output(&hub.fleet, ("context.json", ""), "operator create ann", true, "Created")?;
+    wait_for_output(&hub.fleet, ADMIN, "operator create ann", true, "Created")?;
     let ci =
         hub.fleet.drover(&["token", "create", "ci", "--file", &hub.fleet.dir().join("ci.json").to_string_lossy()])?;
     fs::copy(hub.fleet.dir().join("ann.json"), hub.fleet.dir().join("ann-copy.json"))?;
@@ -107,17 +121,12 @@ fn fleet_moves_to_a_new_ca_and_the_old_one_is_dropped() -> Result<()> {
     // One replica is down at the start.
     let follower = if hub.leader()? == 3 { 2 } else { 3 };
     hub.kill(follower);
-    wait_for_output(
-        &hub.fleet,
-        ("context.json", ""),
-        "hub rotate-ca --reason yearly",
-        true,
-        "1 replica on the old CA",
-    )?;
+    take_step(&hub.fleet, &["--reason", "yearly"], "overlap")?;
+    wait_for_output(&hub.fleet, ADMIN, "hub rotate-ca --status", true, "1 replica on the old CA")?;
     let rotation = wait_for_rotation(&hub.fleet, "old_clusters", &json!(["late", "missed"]))?;
     ensure!(rotation["state"] == "overlap" && rotation["old_operators"] == json!(["ann"]), "{rotation:#}");
     ensure!(trusted_by(&hub.fleet, "online")? == rotation["ca"] && trusted_by(&hub.fleet, "late")? != rotation["ca"]);
-    wait_for_output(&hub.fleet, ("context.json", ""), "hub status", false, "2 clusters on the old CA: late, missed")?;
+    wait_for_output(&hub.fleet, ADMIN, "hub status", false, "2 clusters on the old CA: late, missed")?;
     hub.start_replica(follower)?;
     wait_for_rotation(&hub.fleet, "old_replicas", &json!([]))?;
 
@@ -130,8 +139,8 @@ fn fleet_moves_to_a_new_ca_and_the_old_one_is_dropped() -> Result<()> {
     for context in [("ann.json", ""), ("ci.json", ci.as_str())] {
         wait_for_output(&hub.fleet, context, "whoami", true, "The hub has rotated its CA. Updated")?;
     }
-    wait_for_output(&hub.fleet, ("context.json", ""), "hub rotate-ca --finish", false, "old CA: missed;")?;
-    wait_for_output(&hub.fleet, ("context.json", ""), "hub rotate-ca --finish --force", true, "Cut off")?;
+    wait_for_output(&hub.fleet, ADMIN, "hub rotate-ca --finish", false, "old CA: missed;")?;
+    take_step(&hub.fleet, &["--finish", "--force"], "finished")?;
     hub.start_replica(leader)?;
     hub.wait_converged()?;
 
@@ -186,16 +195,16 @@ fn rotation_survives_restores_and_its_overlap_ends_on_time() -> Result<()> {
     fleet.repo.write("drover.yaml", BUNDLE)?;
     fleet.repo.write("web/web.yaml", &config_map("web", "zero"))?;
     let mut hub = Replicas::start_in(fleet, 1, &[])?;
-    let (fleet, admin) = (&mut hub.fleet, ("context.json", ""));
+    let fleet = &mut hub.fleet;
     let token = join_token(fleet, "late")?;
     let spoke = start_spoke(fleet, "late", &token)?;
     deploy(fleet, "one", &["late"])?;
     drop(spoke);
     let before = read_json(&fleet.context())?;
-    wait_for_output(fleet, admin, "hub rotate-ca --overlap 400d", false, "limit of 365d")?;
-    wait_for_output(fleet, admin, "hub rotate-ca --overlap 1h", true, "1 cluster on the old CA: late")?;
-    wait_for_output(fleet, admin, "hub rotate-ca", false, "already running")?;
-    wait_for_output(fleet, admin, "hub rotate-ca --extend 2h", true, "CA rotation: running")?;
+    wait_for_output(fleet, ADMIN, "hub rotate-ca --overlap 400d", false, "limit of 365d")?;
+    wait_for_output(fleet, ADMIN, "hub rotate-ca --overlap 1h", true, "1 cluster on the old CA: late")?;
+    wait_for_output(fleet, ADMIN, "hub rotate-ca", false, "already running")?;
+    wait_for_output(fleet, ADMIN, "hub rotate-ca --extend 2h", true, "CA rotation: running")?;
     wait_for_rotation(fleet, "state", &json!("overlap"))?;
 
     back_up_and_restore(fleet)?;
@@ -213,7 +222,7 @@ fn rotation_survives_restores_and_its_overlap_ends_on_time() -> Result<()> {
     wait_for_rotation(fleet, "state", &json!("finished"))?;
     wait_for_output(fleet, ("mixed.json", ""), "whoami", false, "drover operator create")?;
     wait_for_output(fleet, ("context.json", &session), "whoami", false, "Sessions end with the overlap")?;
-    wait_for_output(fleet, admin, "get audit -o wide", true, "ended the CA overlap")?;
+    wait_for_output(fleet, ADMIN, "get audit -o wide", true, "ended the CA overlap")?;
 
     back_up_and_restore(fleet)?;
     let mut operator = fleet.command("drover-hub");
