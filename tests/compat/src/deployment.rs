@@ -98,9 +98,9 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
     }
     archive.into_inner()?.finish()?;
 
-    let fleet = resume(folder)?.0;
-    crate::save_list(&folder.join(JSON_FIELDS), &json_fields(&fleet)?)?;
+    let mut fleet = resume(folder)?.0;
     crate::save_list(&folder.join(METRICS), &metrics(&fleet)?)?;
+    crate::save_list(&folder.join(JSON_FIELDS), &json_fields(&mut fleet)?)?;
     Ok(samples)
 }
 
@@ -110,10 +110,9 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
 /// Stored data is unreadable or changes, or a JSON field or metric is gone.
 pub fn check(folder: &Path) -> Result<()> {
     let (mut fleet, expected) = resume(folder)?;
-    crate::check_list(&folder.join(JSON_FIELDS), &json_fields(&fleet)?)?;
     crate::check_list(&folder.join(METRICS), &metrics(&fleet)?)?;
     check_api_tokens(&fleet)?;
-    fleet.kill_spoke(CLUSTER);
+    crate::check_list(&folder.join(JSON_FIELDS), &json_fields(&mut fleet)?)?;
     fleet.kill_hub();
     let after = stored(&fleet)?;
     for key in ["goals", "assignmentRoot", "objects"] {
@@ -302,7 +301,8 @@ fn drover_json(fleet: &Fleet, arguments: &str) -> Result<Json> {
         .with_context(|| format!("drover {arguments}: {}", String::from_utf8_lossy(&output.stderr)))
 }
 
-fn json_fields(fleet: &Fleet) -> Result<BTreeSet<String>> {
+/// Stops the spoke.
+fn json_fields(fleet: &mut Fleet) -> Result<BTreeSet<String>> {
     fn walk(path: String, value: &Json, found: &mut BTreeSet<String>) {
         match value {
             Json::Object(fields) => fields.iter().for_each(|(key, value)| walk(format!("{path}.{key}"), value, found)),
@@ -314,6 +314,15 @@ fn json_fields(fleet: &Fleet) -> Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     for command in COMMANDS {
         walk(format!("drover {command}: $"), &drover_json(fleet, command)?, &mut found);
+    }
+    // A wave lists a cluster under `troubles` only while the leader counts it as disconnected.
+    fleet.kill_spoke(CLUSTER);
+    for command in ["rollout list", "rollout describe web"] {
+        let root = format!("drover {command}: $");
+        fleet::wait_for("the rollout to list the stopped spoke", || {
+            walk(root.clone(), &drover_json(fleet, command)?, &mut found);
+            Ok(found.iter().any(|path| path.starts_with(&root) && path.ends_with(".troubles[]")))
+        })?;
     }
     Ok(found)
 }
