@@ -40,7 +40,7 @@ persistence:
   existingClaim: ""
   storageClass: ""
   size: 1Gi
-  # Makes the volume writable. Left out on OpenShift, which assigns a group, or if it is null.
+  # Makes the volume writable. Set it to null on OpenShift, which assigns a group.
   fsGroup: 65532
 
 podMonitor:

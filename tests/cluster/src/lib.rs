@@ -8,3 +8,4 @@ pub mod kubelet;
 pub mod proxy;
 pub mod shell;
 pub mod site;
+pub mod spoke_pods;

@@ -54,7 +54,7 @@ spec:
       securityContext:
         runAsNonRoot: true
         seccompProfile: {type: RuntimeDefault}
-        {{- if and $persistence.enabled $persistence.fsGroup (not (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+        {{- if and $persistence.enabled $persistence.fsGroup }}
         fsGroup: {{ int64 $persistence.fsGroup }}
         {{- end }}
       containers:

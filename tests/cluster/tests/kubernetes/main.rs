@@ -10,6 +10,7 @@
 
 mod admission;
 mod adoption;
+mod api_access;
 mod api_errors;
 mod bundle_settings;
 mod cluster_removal;
@@ -21,6 +22,7 @@ mod getting_started;
 mod git_server;
 mod gitea;
 mod health;
+mod hub_chart;
 mod identity_secret;
 mod immutable;
 mod join;
@@ -28,6 +30,7 @@ mod large;
 mod ledger_volume;
 mod offline;
 mod order;
+mod packages;
 mod private_charts;
 mod public_layouts;
 mod rbac;

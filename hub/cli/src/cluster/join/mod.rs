@@ -5,6 +5,7 @@
 
 mod api;
 mod failure;
+mod kubeconfig;
 mod manifests;
 mod pods;
 mod preflight;
@@ -74,7 +75,7 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     if arguments.print {
         return print(&mut client, &arguments, hub).await;
     }
-    let api = Api::new(arguments.kubeconfig.as_deref(), arguments.kube_context.clone()).await?;
+    let api = Api::new(arguments.kubeconfig.as_deref(), arguments.kube_context.as_deref())?;
     let installed = progress::installed(&api).await?;
     let attempt = match preflight::decide(name, &client.context().hub_id, hub, &installed)? {
         Decision::AlreadyJoined => {

@@ -80,7 +80,8 @@ impl Observer<'_> {
             return Err(failure);
         }
         if let Some(failure) = report.as_ref().and_then(|report| report.failure.as_ref()) {
-            return Err(Failure::new(&failure.step, &failure.message).final_if(failure.is_final));
+            let message = format!("the spoke reports: {}", failure.message);
+            return Err(Failure::new(&failure.step, &message).final_if(failure.is_final));
         }
         // A spoke without permissions cannot report that itself. The review is optional, so its own failure is ignored.
         if !self.has_permissions
