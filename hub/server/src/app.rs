@@ -225,12 +225,10 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let (trust, renewal) = Trust::follow(hub.identity.authorities(), hosts(&hub.identity.hub.advertise)?)?;
     let (routes, metrics) = (hub.routes(&services, web.as_ref().map(WebListener::url))?, Arc::clone(&hub.metrics));
     let web = hub.serve_web(web, routes.clone()).await?;
-    let tls_limits = tls::Limits { keepalive: args.keepalive, ..tls::Limits::default() };
-    let acceptor = Acceptor::new(trust, routes, tls_limits, metrics);
+    let acceptor = Acceptor::new(trust, routes, tls::Limits::new(args.keepalive), metrics);
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
-    tasks.extend(hub.spawn_tasks(&services));
+    tasks.extend(hub.spawn_tasks(&services, &dir));
     tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
-    tasks.push(tokio::spawn(hub.ca_rotator(&dir).run()));
     tasks.push(tokio::spawn(hub.history_sync().run()));
     tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
     tasks.push(tokio::spawn(hub.notifier(&args).run()));
@@ -375,7 +373,7 @@ impl Hub {
     }
 
     /// Starts the tasks that every replica runs, whether or not it is the leader.
-    fn spawn_tasks(&self, services: &Services) -> [JoinHandle<()>; 6] {
+    fn spawn_tasks(&self, services: &Services, dir: &DataDir) -> [JoinHandle<()>; 7] {
         let Self { raft, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
         let membership = MembershipManager::new(raft, replicas, status, bodies, leader, metrics, stop);
         let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
@@ -386,6 +384,7 @@ impl Hub {
             tokio::spawn(services.body_sync.clone().run(move || registry.wake_all())),
             tokio::spawn(services.status_sync.clone().run()),
             tokio::spawn(membership.run()),
+            tokio::spawn(self.ca_rotator(dir).run()),
             tokio::spawn(consistency::run(replicas, status, metrics, stop)),
         ]
     }
