@@ -35,7 +35,7 @@ const TOKEN_CONTEXT: &str = "token-context.json";
 /// A valid API token and a revoked one, on a line each.
 const TOKENS: &str = "api-tokens";
 const CLUSTER: &str = "edge";
-const COMMANDS: [&str; 15] = [
+const COMMANDS: [&str; 16] = [
     "status",
     "get clusters",
     "get bundles",
@@ -48,6 +48,7 @@ const COMMANDS: [&str; 15] = [
     "rollout describe web",
     "history web",
     "hub status",
+    "hub rotate-ca --status",
     "whoami",
     "operator list",
     "token list",
@@ -70,6 +71,7 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
     fleet.repo.write("web/more.yaml", &tests_wire::hub::config_map("more", "one"))?;
     fleet.wait_settled(&fleet.repo.commit("second")?)?;
     fleet::wait_for("the rollout to end", || Ok(drover_json(&fleet, "rollout describe web")?["state"] == "done"))?;
+    rotate_ca(&fleet)?;
     let mut samples = vec![
         (Format::JoinToken, fleet.drover(&["cluster", "join-token", "--cluster", "offline"])?.trim().into()),
         (Format::ReplicaToken, fleet.drover(&["hub", "add"])?.trim().into()),
@@ -96,9 +98,9 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
     }
     archive.into_inner()?.finish()?;
 
-    let fleet = resume(folder)?.0;
-    crate::save_list(&folder.join(JSON_FIELDS), &json_fields(&fleet)?)?;
+    let mut fleet = resume(folder)?.0;
     crate::save_list(&folder.join(METRICS), &metrics(&fleet)?)?;
+    crate::save_list(&folder.join(JSON_FIELDS), &json_fields(&mut fleet)?)?;
     Ok(samples)
 }
 
@@ -108,10 +110,9 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
 /// Stored data is unreadable or changes, or a JSON field or metric is gone.
 pub fn check(folder: &Path) -> Result<()> {
     let (mut fleet, expected) = resume(folder)?;
-    crate::check_list(&folder.join(JSON_FIELDS), &json_fields(&fleet)?)?;
     crate::check_list(&folder.join(METRICS), &metrics(&fleet)?)?;
     check_api_tokens(&fleet)?;
-    fleet.kill_spoke(CLUSTER);
+    crate::check_list(&folder.join(JSON_FIELDS), &json_fields(&mut fleet)?)?;
     fleet.kill_hub();
     let after = stored(&fleet)?;
     for key in ["goals", "assignmentRoot", "objects"] {
@@ -121,6 +122,18 @@ pub fn check(folder: &Path) -> Result<()> {
     let restored = read_state(&fleet.dir().join("restored"))?;
     ensure!(goals(&restored) == expected["goals"], "the backup restores to other goals");
     Ok(())
+}
+
+/// Finishes one rotation and leaves a second one running, so that the files have every part of their format.
+fn rotate_ca(fleet: &Fleet) -> Result<()> {
+    let rotate = || {
+        fleet.drover(&["hub", "rotate-ca"])?;
+        let has_moved = || Ok(drover_json(fleet, "hub rotate-ca --status")?["old_clusters"] == json!([]));
+        fleet::wait_for("the spoke to move to the new CA", has_moved)
+    };
+    rotate()?;
+    fleet.drover(&["hub", "rotate-ca", "--finish"])?;
+    rotate()
 }
 
 fn issue_api_tokens(fleet: &Fleet) -> Result<()> {
@@ -288,7 +301,8 @@ fn drover_json(fleet: &Fleet, arguments: &str) -> Result<Json> {
         .with_context(|| format!("drover {arguments}: {}", String::from_utf8_lossy(&output.stderr)))
 }
 
-fn json_fields(fleet: &Fleet) -> Result<BTreeSet<String>> {
+/// Stops the spoke.
+fn json_fields(fleet: &mut Fleet) -> Result<BTreeSet<String>> {
     fn walk(path: String, value: &Json, found: &mut BTreeSet<String>) {
         match value {
             Json::Object(fields) => fields.iter().for_each(|(key, value)| walk(format!("{path}.{key}"), value, found)),
@@ -300,6 +314,15 @@ fn json_fields(fleet: &Fleet) -> Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     for command in COMMANDS {
         walk(format!("drover {command}: $"), &drover_json(fleet, command)?, &mut found);
+    }
+    // A wave lists a cluster under `troubles` only while the leader counts it as disconnected.
+    fleet.kill_spoke(CLUSTER);
+    for command in ["rollout list", "rollout describe web"] {
+        let root = format!("drover {command}: $");
+        fleet::wait_for("the rollout to list the stopped spoke", || {
+            walk(root.clone(), &drover_json(fleet, command)?, &mut found);
+            Ok(found.iter().any(|path| path.starts_with(&root) && path.ends_with(".troubles[]")))
+        })?;
     }
     Ok(found)
 }

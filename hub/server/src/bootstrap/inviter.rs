@@ -74,7 +74,7 @@ impl Bootstrap for Inviter {
         };
         self.audit(action, format!("for {peer_address}")).await?;
         let addresses = vec![address::for_peers(&self.replicas.own_address()).to_owned()];
-        let token = ReplicaToken { addresses, ca: self.identity.authority.roots_pem().to_owned(), id, secret };
+        let token = ReplicaToken { addresses, ca: self.identity.authority().roots_pem().to_owned(), id, secret };
         Ok(Response::new(InviteResponse { token: token.encode() }))
     }
 }

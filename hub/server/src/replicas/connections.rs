@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
+use hub_core::state::command::CaStage;
 use hub_raft::{Lane, Network, SendError};
 use parking_lot::Mutex;
 use proto_dial::{Dialer, Identity, Tls, Trust};
 use proto_model::limits;
 use proto_wire::peer::LogMessage;
 use proto_wire::peer::peer_client::PeerClient;
+use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
@@ -24,7 +26,7 @@ pub(crate) const REMOVED: &str = "this replica was removed from the hub";
 pub(crate) struct PeerConnections(Arc<Inner>);
 
 struct Inner {
-    authority: Arc<Authority>,
+    authority: watch::Receiver<Arc<Authority>>,
     /// Set once the log is open.
     own_id: OnceLock<u64>,
     pool: Mutex<BTreeMap<(u64, Traffic), Pooled>>,
@@ -42,10 +44,12 @@ struct Pooled {
     address: String,
     channel: Channel,
     since: Instant,
+    /// A channel keeps the certificate and roots that it was created with.
+    ca: CaStage,
 }
 
 impl PeerConnections {
-    pub(crate) fn new(authority: Arc<Authority>) -> Self {
+    pub(crate) fn new(authority: watch::Receiver<Arc<Authority>>) -> Self {
         Self(Arc::new(Inner { authority, own_id: OnceLock::new(), pool: Mutex::default() }))
     }
 
@@ -62,13 +66,15 @@ impl PeerConnections {
         }
         let mut pool = self.0.pool.lock();
         let max_age = Duration::from_secs(limits::REPLICA_CONNECTION_SECS_MAX);
-        let is_reusable = |pooled: &&Pooled| pooled.address == address && pooled.since.elapsed() < max_age;
+        let ca = self.0.authority.borrow().stage();
+        let is_reusable =
+            |pooled: &&Pooled| pooled.address == address && pooled.ca == ca && pooled.since.elapsed() < max_age;
         let channel = match pool.get(&(to, traffic)).filter(is_reusable) {
             Some(pooled) => pooled.channel.clone(),
             None => {
                 let channel = self.connect(address, traffic)?;
                 let (address, since) = (address.to_owned(), Instant::now());
-                pool.insert((to, traffic), Pooled { address, channel: channel.clone(), since });
+                pool.insert((to, traffic), Pooled { address, channel: channel.clone(), since, ca });
                 channel
             }
         };
@@ -79,11 +85,11 @@ impl PeerConnections {
     /// Connects lazily, and reconnects after a failure. Never uses a proxy: a hub's `HTTPS_PROXY` is meant for Git.
     fn connect(&self, address: &str, traffic: Traffic) -> Result<Channel, Status> {
         let own_id = *self.0.own_id.get().ok_or_else(|| Status::unavailable("this replica is still starting"))?;
-        let authority = &self.0.authority;
+        let authority = Arc::clone(&self.0.authority.borrow());
         let issued = authority.issue(&Name::Replica(own_id), SystemTime::now());
         let (certificate, key) = issued.map_err(|error| Status::internal(error.to_string()))?;
         let tls = Identity::from_pem(&certificate, &key)
-            .and_then(|identity| Tls::new(Trust::Roots(authority.roots_pem()), Some(identity)))
+            .and_then(|identity| Tls::new(Trust::Roots(&authority.trusted_pem()), Some(identity)))
             .map_err(|error| Status::internal(error.to_string()))?;
         let ping = Duration::from_millis(limits::REPLICA_PING_MILLIS);
         let configure = |endpoint: Endpoint| {

@@ -7,6 +7,7 @@ mod access_scopes;
 mod access_walk;
 mod alert_rules;
 mod bootstrap;
+mod ca_rotation;
 mod certificates;
 mod checkout;
 mod cli_reference;
