@@ -114,3 +114,13 @@ async fn a_refused_token_names_the_users_that_bitbucket_requires() {
     mirror.folder(&[("token", "s3cret"), ("username", "x-token-auth")]);
     follow(&mut mirror, &head).await;
 }
+
+#[tokio::test]
+async fn an_azure_devops_url_keeps_its_encoded_spaces() {
+    let repo = Repo::new();
+    let head = repo.commit("a.yaml", "one");
+    // The test server does not decode paths.
+    repo.git(&["clone", "-q", "--bare", ".", "acme/Web%20Shop/_git/fleet"]);
+    let address = serve(Behavior::Host { root: repo.path().to_owned(), host: Host::V0WithoutDeepenRelative });
+    follow(&mut Mirror::of(&format!("http://{address}/acme/Web%20Shop/_git/fleet"), "main"), &head).await;
+}

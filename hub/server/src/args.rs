@@ -151,7 +151,8 @@ pub struct Run {
     /// How often to poll the repository, such as `30s` or `5m` [default: 1s for a path, 1m for a URL].
     #[arg(long, value_name = "DURATION", value_parser = poll)]
     pub poll: Option<Duration>,
-    /// Address on which to accept Git webhooks, at /hooks/github, /hooks/gitlab and /hooks/gitea [default: disabled].
+    /// Address on which to accept Git webhooks, at /hooks/github, /hooks/gitlab, /hooks/gitea, /hooks/bitbucket and
+    /// /hooks/azure-devops [default: disabled].
     /// Serves plain HTTP, for use behind a proxy, unless --hooks-tls is set.
     #[arg(long, value_name = "ADDR")]
     pub hooks: Option<SocketAddr>,

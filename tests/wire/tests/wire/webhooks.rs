@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use proto_model::limits;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -74,6 +76,51 @@ fn push_triggers_a_fetch_before_the_next_poll() -> Result<()> {
     let unmatched = send(&hub, &signed_headers(SECRET, "push", &other), &other)?;
     ensure!(unmatched.0 == 202 && unmatched.1["outcome"] == "unmatched", "{unmatched:?}");
     ensure!(unmatched.1["message"].as_str().is_some_and(|message| message.contains("ref")), "{unmatched:?}");
+    Ok(())
+}
+
+#[test]
+fn bitbucket_and_azure_devops_trigger_a_fetch() -> Result<()> {
+    let (hub, _dir) = start(&[])?;
+    let post = |provider: &str, headers: &str, body: &str| -> Result<(u16, String)> {
+        let mut stream = connect(address(&hub, "hooks")?)?;
+        let (status, response) = webhook::post(&mut stream, &format!("/hooks/{provider}"), headers, body)?;
+        Ok((status, response["outcome"].as_str().unwrap_or_default().to_owned()))
+    };
+    let bitbucket = |secret: &str, key: &str, body: &str| {
+        let headers = signed_headers(secret, key, body).replace("X-GitHub-Event", "X-Event-Key");
+        post("bitbucket", &headers.replace("Signature-256", "Signature"), body)
+    };
+    let azure = |secret: &str, _: &str, body: &str| {
+        post("azure-devops", &format!("Authorization: Basic {}\r\n", STANDARD.encode(format!("drover:{secret}"))), body)
+    };
+    // The last two folders of the local source stand for the project and the repository.
+    let url = url(&hub);
+    let names: Vec<&str> = url.rsplit('/').collect();
+    let data_center = json!({"repository": {"slug": names[0], "project": {"key": names[1].to_uppercase()}},
+        "changes": [{"refId": "refs/heads/main"}]});
+    let service_hook = json!({"eventType": "git.push",
+        "resource": {"refUpdates": [{"name": "refs/heads/main"}], "repository": {"remoteUrl": url}}});
+    type Sender<'a> = &'a dyn Fn(&str, &str, &str) -> Result<(u16, String)>;
+    let senders: [(Sender<'_>, _, _); 2] = [(&bitbucket, "bitbucket", data_center), (&azure, "azure", service_hook)];
+    for (send, name, body) in senders {
+        let commit = hub.commit("web/web.yaml", &config_map("web", name))?;
+        ensure!(send("a guess", "repo:refs_changed", &body.to_string())? == (401, "refused".into()), "{name}");
+        ensure!(send(SECRET, "repo:refs_changed", &body.to_string())? == (202, "poked".into()), "{name}");
+        wait_for_commit(&hub, &commit)?;
+    }
+    let cloud = json!({"repository": {"full_name": "acme/other"},
+        "push": {"changes": [{"new": {"type": "branch", "name": "main"}}]}});
+    ensure!(bitbucket(SECRET, "repo:push", &cloud.to_string())? == (202, "unmatched".into()));
+
+    // Only the connection test may lack a signature, and a wrong one is still refused.
+    let test = r#"{"test": true}"#;
+    ensure!(bitbucket(SECRET, "diagnostics:ping", test)? == (200, "ping".into()));
+    ensure!(bitbucket("a guess", "diagnostics:ping", test)? == (401, "refused".into()));
+    ensure!(post("bitbucket", "X-Event-Key: diagnostics:ping\r\n", "")? == (200, "ping".into()));
+    ensure!(post("bitbucket", "X-Event-Key: repo:push\r\n", "")? == (401, "refused".into()));
+    ensure!(post("azure-devops", "X-Event-Key: diagnostics:ping\r\n", "")? == (401, "refused".into()));
+    ensure!(!hub.fleet.hub_log().contains(SECRET), "the secret is in the log");
     Ok(())
 }
 

@@ -108,6 +108,15 @@ impl Reply {
     }
 }
 
+/// The response to a request without a signature. Bitbucket Data Center does not always sign its connection test.
+pub(super) fn unsigned(provider: Provider, headers: &HeaderMap) -> Reply {
+    if provider == Provider::Bitbucket && payload::bitbucket::is_ping(headers) {
+        let message = "the hub is reachable; this test was not signed, so the secret was not checked";
+        return Reply::new(StatusCode::OK, Outcome::Ping, message);
+    }
+    Reply::refused()
+}
+
 /// A secret authorizes only the sources that are configured with it.
 pub(super) fn decide(provider: Provider, headers: &HeaderMap, body: &[u8], candidates: &[Candidate]) -> Reply {
     let Some(signature) = Signature::of(provider, headers) else { return Reply::refused() };
@@ -134,11 +143,11 @@ pub(super) fn decide(provider: Provider, headers: &HeaderMap, body: &[u8], candi
 }
 
 fn pushed(push: &Push, authorized: &[&Candidate]) -> Reply {
-    let of_repository =
-        |one: &&&Candidate| Repository::of(&one.url).is_some_and(|url| push.repositories.contains(&url));
+    let of_repository = |one: &&&Candidate| Repository::of(&one.url).is_some_and(|url| push.is_to(&url));
     let same: Vec<_> = authorized.iter().filter(of_repository).collect();
     let branch = push.default_branch.as_deref();
-    let is_followed = |one: &Candidate| push.refs.iter().any(|pushed| follows(&one.reference, pushed, branch));
+    let is_followed =
+        |one: &Candidate| push.omits_refs || push.refs.iter().any(|pushed| follows(&one.reference, pushed, branch));
     let sources: Vec<String> = same.iter().filter(|one| is_followed(one)).map(|one| one.name.clone()).collect();
     let message = match (same.is_empty(), sources.is_empty()) {
         (true, _) => {

@@ -160,7 +160,8 @@ impl WebhookServer {
         let reply = match provider {
             Some(provider) => self.hook(provider, request).await.unwrap_or_else(|refusal| refusal),
             None => {
-                let message = "unknown path; use /hooks/github, /hooks/gitlab or /hooks/gitea";
+                let message = "unknown path; use /hooks/github, /hooks/gitlab, /hooks/gitea, /hooks/bitbucket or \
+                     /hooks/azure-devops";
                 Reply::new(StatusCode::NOT_FOUND, Outcome::Invalid, message)
             }
         };
@@ -185,7 +186,7 @@ impl WebhookServer {
         }
         // Do not read the body of a request without a signature header.
         if Signature::of(provider, request.headers()).is_none() {
-            return Err(Reply::refused());
+            return Err(decide::unsigned(provider, request.headers()));
         }
         // Only requests with a signature count against the rate limit, so that junk traffic does not block real
         // webhooks.

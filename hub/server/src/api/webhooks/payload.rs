@@ -1,7 +1,11 @@
 //! Parses the repository and refs out of a webhook payload, without I/O.
 
+mod azure_devops;
+pub(super) mod bitbucket;
+
 use hyper::HeaderMap;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::repository::Repository;
 use super::verify::Provider;
@@ -18,9 +22,19 @@ pub(super) enum Event {
 pub(super) struct Push {
     /// The repository under each of its URLs.
     pub(super) repositories: Vec<Repository>,
+    /// The end of the repository's path on any host, from a server that may not send its URLs.
+    pub(super) path_suffix: Option<String>,
     /// Full ref names, starting with `refs/`.
     pub(super) refs: Vec<String>,
+    /// More refs changed than the server lists.
+    pub(super) omits_refs: bool,
     pub(super) default_branch: Option<String>,
+}
+
+impl Push {
+    pub(super) fn is_to(&self, repository: &Repository) -> bool {
+        self.repositories.contains(repository) || self.path_suffix.as_ref().is_some_and(|end| repository.ends_with(end))
+    }
 }
 
 #[derive(Deserialize)]
@@ -77,17 +91,16 @@ pub(super) fn read(provider: Provider, headers: &HeaderMap, body: &[u8]) -> Resu
         Provider::Github => header("x-github-event"),
         Provider::Gitea => header("x-gitea-event").or_else(|| header("x-forgejo-event")),
         Provider::Gitlab => None,
+        Provider::Bitbucket => return bitbucket::read(headers, body),
+        Provider::AzureDevops => return azure_devops::read(body),
     };
     if event_header.as_deref() == Some("ping") {
         return Ok(Event::Ping);
     }
-    let payload: Payload = serde_json::from_slice(body).map_err(|error| {
-        let (line, column) = (error.line(), error.column());
-        format!("invalid JSON for a push event (line {line}, column {column})")
-    })?;
+    let payload: Payload = parse(body)?;
     let kind = match provider {
         Provider::Gitlab => payload.object_kind.clone().or_else(|| payload.event_name.clone()),
-        Provider::Github | Provider::Gitea => event_header,
+        _ => event_header,
     };
     let kind = kind.ok_or("the event type is missing from the headers and the body")?;
     let refs = match (kind.as_str(), payload.ref_type.as_deref(), payload.reference) {
@@ -107,7 +120,14 @@ pub(super) fn read(provider: Provider, headers: &HeaderMap, body: &[u8]) -> Resu
         return Err("the push event has no repository URL".into());
     }
     let default_branch = payload.repository.default_branch.or(payload.project.default_branch);
-    Ok(Event::Push(Push { repositories, refs, default_branch }))
+    Ok(Event::Push(Push { repositories, refs, default_branch, ..Push::default() }))
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(body).map_err(|error| {
+        let (line, column) = (error.line(), error.column());
+        format!("invalid JSON for a push event (line {line}, column {column})")
+    })
 }
 
 #[cfg(test)]
@@ -121,6 +141,7 @@ mod tests {
             Provider::Github => "x-github-event",
             Provider::Gitea => "x-gitea-event",
             Provider::Gitlab => "x-gitlab-event",
+            Provider::Bitbucket | Provider::AzureDevops => panic!("{provider:?} has its own tests"),
         };
         headers.insert(header, name.parse().unwrap());
         read(provider, &headers, body.as_bytes())

@@ -1,5 +1,9 @@
 //! Normalizes repository URLs, so that a webhook matches a source however the URL is written.
 
+use percent_encoding::percent_decode_str;
+
+const AZURE: &str = "dev.azure.com";
+
 /// A normalized repository URL.
 ///
 /// Scheme, user and port are dropped, because a server offers one repository over both https and ssh. Case is ignored,
@@ -25,7 +29,35 @@ impl Repository {
         let path = path.split(['?', '#']).next().unwrap_or_default().trim_matches('/');
         let path = path.strip_suffix(".git").unwrap_or(path).trim_end_matches('/');
         let host = host(authority).to_ascii_lowercase();
-        (!path.is_empty()).then(|| Self { host, path: path.to_ascii_lowercase() })
+        let path = percent_decode_str(path).decode_utf8_lossy().to_lowercase();
+        (!path.is_empty()).then(|| Self::of_azure(&host, &path).unwrap_or(Self { host, path }))
+    }
+
+    /// Unifies the URL forms of Azure DevOps. `None` for other servers.
+    fn of_azure(host: &str, path: &str) -> Option<Self> {
+        let mut parts: Vec<&str> = path.split('/').collect();
+        let host = match (host, host.strip_suffix(".visualstudio.com")) {
+            ("ssh.dev.azure.com" | "vs-ssh.visualstudio.com", _) => {
+                parts = path.strip_prefix("v3/")?.split('/').collect();
+                AZURE
+            }
+            _ if !parts.contains(&"_git") => return None,
+            (_, Some(organization)) => {
+                parts.retain(|part| *part != "defaultcollection");
+                parts.insert(0, organization);
+                AZURE
+            }
+            (_, None) => host,
+        };
+        parts.retain(|part| !matches!(*part, "_git" | "_optimized" | "_full"));
+        // A URL may omit the project if the repository has the same name.
+        parts.dedup();
+        Some(Self { host: host.to_owned(), path: parts.join("/") })
+    }
+
+    /// Whether the path ends with these whole segments.
+    pub(super) fn ends_with(&self, segments: &str) -> bool {
+        format!("/{}", self.path).ends_with(&format!("/{}", segments.to_lowercase()))
     }
 }
 
@@ -36,7 +68,7 @@ fn host(authority: &str) -> &str {
         Some(rest) => rest.split(']').next().unwrap_or_default(),
         None => host.split(':').next().unwrap_or_default(),
     };
-    ["ssh.github.com", "altssh.gitlab.com"]
+    ["ssh.github.com", "altssh.gitlab.com", "altssh.bitbucket.org"]
         .iter()
         .find(|alias| host.eq_ignore_ascii_case(alias))
         .and_then(|alias| alias.split_once('.'))
@@ -84,6 +116,35 @@ mod tests {
         }
         assert_eq!(Repository::of("/srv/git/fleet.git"), Repository::of("file:///srv/git/fleet"));
         assert_eq!(Repository::of("https://[::1]:3000/a/b"), Repository::of("ssh://git@[::1]:22/a/b"));
+    }
+
+    #[test]
+    fn the_url_forms_of_azure_devops_are_equal() {
+        let groups = [
+            &[
+                "https://dev.azure.com/Acme/Web%20Shop/_git/fleet",
+                "https://acme@dev.azure.com/acme/Web Shop/_git/_optimized/fleet",
+                "https://acme.visualstudio.com/Web%20Shop/_git/fleet",
+                "https://acme.visualstudio.com/DefaultCollection/Web%20Shop/_git/fleet",
+                "git@ssh.dev.azure.com:v3/acme/Web%20Shop/fleet",
+                "ssh://git@ssh.dev.azure.com/v3/acme/Web%20Shop/fleet",
+                "acme@vs-ssh.visualstudio.com:v3/acme/Web%20Shop/fleet",
+            ][..],
+            &[
+                "https://dev.azure.com/acme/fleet/_git/fleet",
+                "https://dev.azure.com/acme/_git/fleet",
+                "https://acme.visualstudio.com/_git/fleet",
+                "git@ssh.dev.azure.com:v3/acme/fleet/fleet",
+            ],
+            &["https://dev.azure.com/other/fleet/_git/fleet"],
+            &["https://tfs.example.com/tfs/Acme/Shop/_git/fleet", "ssh://tfs.example.com:22/tfs/Acme/Shop/_git/fleet"],
+        ];
+        for (index, group) in groups.iter().enumerate() {
+            for url in *group {
+                let equal: Vec<_> = (0..4).filter(|at| Repository::of(groups[*at][0]) == Repository::of(url)).collect();
+                assert_eq!(equal, [index], "{url}");
+            }
+        }
     }
 
     #[test]

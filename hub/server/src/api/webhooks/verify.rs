@@ -1,4 +1,4 @@
-//! Verifies the webhook signatures of GitHub, GitLab and Gitea, without I/O.
+//! Verifies the webhook signatures and passwords of Git servers, without I/O.
 
 use aws_lc_rs::{constant_time, hmac};
 use base64::Engine as _;
@@ -15,11 +15,17 @@ pub(super) enum Provider {
     Gitlab,
     /// Gitea and Forgejo.
     Gitea,
+    /// Bitbucket Cloud and Data Center.
+    Bitbucket,
+    /// Azure DevOps Services and Server.
+    AzureDevops,
 }
 
 impl Provider {
     pub(super) fn of(name: &str) -> Option<Self> {
-        [Self::Github, Self::Gitlab, Self::Gitea].into_iter().find(|one| one.name() == name)
+        [Self::Github, Self::Gitlab, Self::Gitea, Self::Bitbucket, Self::AzureDevops]
+            .into_iter()
+            .find(|one| one.name() == name)
     }
 
     /// The value used in the URL path and in metrics.
@@ -28,6 +34,8 @@ impl Provider {
             Self::Github => "github",
             Self::Gitlab => "gitlab",
             Self::Gitea => "gitea",
+            Self::Bitbucket => "bitbucket",
+            Self::AzureDevops => "azure-devops",
         }
     }
 }
@@ -56,6 +64,14 @@ impl Signature {
         match provider {
             Provider::Github => hex(text("x-hub-signature-256")?.strip_prefix("sha256=")?),
             Provider::Gitea => hex(text("x-gitea-signature").or_else(|| text("x-forgejo-signature"))?),
+            Provider::Bitbucket => hex(text("x-hub-signature")?.strip_prefix("sha256=")?),
+            // Azure DevOps does not sign. The user name is ignored.
+            Provider::AzureDevops => {
+                let (scheme, encoded) = text("authorization")?.split_once(' ')?;
+                let pair = Zeroizing::new(STANDARD.decode(encoded.trim()).ok()?);
+                let (_, password) = str::from_utf8(&pair).ok()?.split_once(':')?;
+                scheme.eq_ignore_ascii_case("basic").then(|| Self::Plain(password.to_owned().into()))
+            }
             Provider::Gitlab => match text("webhook-signature") {
                 Some(all) => {
                     let prefix = format!("{}.{}.", text("webhook-id")?, text("webhook-timestamp")?);
@@ -145,12 +161,35 @@ mod tests {
     }
 
     #[test]
+    fn accepts_atlassians_documented_example() {
+        let tag = "sha256=a4771c39fbe90f317c7824e83ddef3caae9cb3d976c214ace1f2937e133263c9";
+        let signature = signature(Provider::Bitbucket, &[("x-hub-signature", tag)]).unwrap();
+        assert!(signature.verify("It's a Secret to Everybody", b"Hello World!"));
+        assert!(!signature.verify("It's a Secret to Everybody", b"Hello World?"));
+    }
+
+    #[test]
+    fn accepts_the_basic_password_of_azure_devops() {
+        let basic = |pair: &str| {
+            signature(Provider::AzureDevops, &[("authorization", &format!("Basic {}", STANDARD.encode(pair)))])
+        };
+        for pair in ["drover:s3:cret", ":s3:cret"] {
+            assert!(basic(pair).unwrap().verify("s3:cret", b""), "{pair}");
+        }
+        assert!(!basic("s3cret:other").unwrap().verify("s3cret", b"") && !basic("drover:").unwrap().verify("", b""));
+        assert_eq!(basic("s3cret"), None);
+    }
+
+    #[test]
     fn rejects_malformed_signatures() {
         for (provider, headers) in [
             (Provider::Github, vec![]),
             (Provider::Github, vec![("x-hub-signature-256", "757107ea")]),
             (Provider::Github, vec![("x-hub-signature-256", "sha256=zz")]),
             (Provider::Github, vec![("x-hub-signature", "sha1=757107ea")]),
+            (Provider::Bitbucket, vec![("x-hub-signature", "sha1=757107ea")]),
+            (Provider::AzureDevops, vec![("authorization", "Bearer YTpi")]),
+            (Provider::AzureDevops, vec![("authorization", "Basic !")]),
             (Provider::Gitea, vec![("x-gitlab-token", "s")]),
             (Provider::Gitlab, vec![("x-gitea-signature", "00")]),
         ] {
