@@ -7,6 +7,19 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
+/// The files and folders in which Linux distributions keep the system's CAs. Many are symbolic links to other trees,
+/// so a sandbox must allow each of them and not only their parents.
+pub const SYSTEM_CA_PATHS: [&str; 8] = [
+    "/etc/ssl/certs",
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/ssl/cert.pem",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/pki/tls/certs",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/pki/tls/cacert.pem",
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+];
+
 /// HTTP authentication.
 #[derive(Clone)]
 pub enum Login {

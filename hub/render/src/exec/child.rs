@@ -1,6 +1,6 @@
 //! The child process, which enters the sandbox and then executes Helm or Kustomize.
 //!
-//! The kernel kills it when the thread that started it exits, so [`super::spawn`] starts it from a thread that lives as
+//! On Linux, the kernel kills it when the thread that started it exits, so [`super::spawn`] starts it from a thread that lives as
 //! long as the parent process.
 
 use std::io::Write as _;
@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
-use rustix::process::{Resource, Rlimit, Signal, getppid, set_parent_process_death_signal, setrlimit};
+use rustix::process::{Resource, Rlimit, getppid, setrlimit};
 use serde::{Deserialize, Serialize};
 
 use super::sandbox;
@@ -56,6 +56,25 @@ pub(super) struct Enforced {
     pub(super) files: bool,
     /// Whether the network is blocked.
     pub(super) network: bool,
+    /// Whether Landlock blocks TCP, which is only a part of the network.
+    pub(super) tcp: bool,
+}
+
+impl Enforced {
+    pub(super) fn warnings(self) -> Vec<&'static str> {
+        let files = (!self.files).then_some(
+            "sandbox incomplete: helm and kustomize can read every file that this process can, because Landlock \
+             (Linux 5.13 or newer) is missing, disabled or blocked by the container runtime",
+        );
+        let network = (!self.network).then_some(if self.tcp {
+            "sandbox incomplete: helm and kustomize cannot use TCP but can send UDP, because neither network \
+             namespaces nor seccomp filters are available"
+        } else {
+            "sandbox incomplete: helm and kustomize can reach the network, because neither network namespaces, seccomp \
+             filters nor Landlock's TCP rules (Linux 6.7 or newer) are available"
+        });
+        files.into_iter().chain(network).collect()
+    }
 }
 
 /// Executes Helm or Kustomize if this process was started as the child; returns `None` otherwise. Call it first in
@@ -83,6 +102,8 @@ fn exec_program(request: &Request) -> Result<std::convert::Infallible, String> {
         (Resource::Core, 0),
         (Resource::Cpu, request.cpu_secs),
         (Resource::Fsize, request.file_bytes),
+        // macOS reserves far more address space for a process than this limit.
+        #[cfg(target_os = "linux")]
         (Resource::As, request.address_bytes),
         (Resource::Nofile, request.files_open),
     ] {
@@ -90,9 +111,9 @@ fn exec_program(request: &Request) -> Result<std::convert::Infallible, String> {
     }
     let mut read = request.read.clone();
     read.extend(request.online.iter().flat_map(|online| online.read.clone()));
-    let files = sandbox::restrict(&read, &request.write, request.online.is_some())?;
+    let landlock = sandbox::restrict(&read, &request.write, request.online.is_some())?;
     let Some(program) = &request.program else {
-        let enforced = Enforced { files: files.files, network: network || files.network };
+        let enforced = Enforced { network, ..landlock };
         let line = serde_json::to_string(&enforced).map_err(|error| error.to_string())?;
         writeln!(std::io::stdout(), "{line}").map_err(|error| error.to_string())?;
         std::process::exit(0);
@@ -102,7 +123,8 @@ fn exec_program(request: &Request) -> Result<std::convert::Infallible, String> {
 }
 
 fn exit_with_parent(parent: u32) -> Result<(), String> {
-    set_parent_process_death_signal(Some(Signal::KILL))
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .map_err(|error| format!("cannot set the parent-death signal: {error}"))?;
     // If the parent exited before the call above, the signal would never be sent.
     let now = getppid().map(|pid| pid.as_raw_nonzero().get().unsigned_abs());
@@ -115,4 +137,19 @@ fn set_limit(resource: Resource, limit: u64) -> Result<(), String> {
     let limit = Some(before.map_or(limit, |before| before.min(limit)));
     setrlimit(resource, Rlimit { current: limit, maximum: limit })
         .map_err(|error| format!("cannot set resource limit {resource:?}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warns_only_about_missing_restrictions() {
+        let warnings = |files, network, tcp| Enforced { files, network, tcp }.warnings().join("\n");
+        assert_eq!(warnings(true, true, false), "");
+        assert!(warnings(true, false, true).contains("cannot use TCP but can send UDP"));
+        assert!(warnings(true, false, false).contains("can reach the network"));
+        let without_landlock = warnings(false, true, false);
+        assert!(without_landlock.contains("can read every file") && !without_landlock.contains("network"));
+    }
 }

@@ -3,11 +3,13 @@
 //! Each run re-executes this binary as a child ([`child`]), which drops file and network access ([`sandbox`]) before it
 //! executes the program. The parent enforces the limits on time, memory and output ([`run`]).
 //!
-//! **Invariant:** a program can read only its work directory, its own executable and the system libraries.
+//! **Invariant:** on Linux, a program can read only its work directory, its own executable and the system libraries.
+//! Other systems run only the CLI, and have no sandbox.
 
 mod child;
 mod pull;
 mod run;
+#[cfg_attr(not(target_os = "linux"), path = "no_sandbox.rs")]
 mod sandbox;
 mod scratch;
 mod spawn;
@@ -169,16 +171,7 @@ impl Programs {
     /// Warnings about sandbox restrictions that this system cannot enforce, to be logged once.
     #[must_use]
     pub fn sandbox_warnings(&self) -> Vec<&'static str> {
-        let Enforced { files, network } = self.enforced();
-        let files = (!files).then_some(
-            "sandbox incomplete: helm and kustomize can read every file that this process can, because the \
-                 kernel lacks Landlock (Linux 5.13 or newer)",
-        );
-        let network = (!network).then_some(
-            "sandbox incomplete: helm and kustomize can reach the network, because neither network \
-                 namespaces nor Landlock's TCP rules (Linux 6.7 or newer) are available",
-        );
-        files.into_iter().chain(network).collect()
+        self.enforced().warnings()
     }
 
     /// Creates an empty work directory for one rendering.
@@ -240,8 +233,7 @@ impl Programs {
             address_bytes: limits::RENDER_ADDRESS_BYTES_MAX,
             files_open: limits::RENDER_FILES_OPEN_MAX,
         };
-        // The running executable itself, even if an upgrade has replaced the file at its path.
-        let child = Path::new("/proc/self/exe");
+        let child = &sandbox::own_executable().map_err(|error| Failure::Start(error.to_string()))?;
         run(Job { request, folder: work_dir.input(), env, stdin, limits: run_limits, child, is_wanted })
     }
 
@@ -276,11 +268,12 @@ impl Programs {
     fn query_version(&self, tool: Tool, path: &Path) -> Result<Result<String, String>, String> {
         let args = version::version_args(tool).iter().map(|arg| (*arg).to_owned()).collect();
         let with_path = |reason: String| format!("{} {reason}", path.display());
+        let explain = |reason: String| with_path(version::wrapper_problem(tool, path, reason));
         match self.work_dir().and_then(|work_dir| self.run_file(Some(path), &work_dir, args)) {
             Ok(stdout) => Ok(version::check(tool, &String::from_utf8_lossy(&stdout)).map_err(with_path)),
             Err(failure) => {
-                let reason = with_path(format!("failed to report its version: {failure}"));
-                if failure.is_transient() { Err(reason) } else { Ok(Err(reason)) }
+                let reason = format!("failed to report its version: {failure}");
+                if failure.is_transient() { Err(with_path(reason)) } else { Ok(Err(explain(reason))) }
             }
         }
     }

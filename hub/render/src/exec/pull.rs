@@ -4,11 +4,12 @@
 //! **Invariant:** a secret reaches Helm only through a pipe or a file in this run's work directory. It never appears in
 //! an argument, an environment variable or an error.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use hub_core::desired::lock::Origin;
-use hub_core::source::credentials::{Access, Login, basic_auth};
+use hub_core::source::credentials::{Access, Login, SYSTEM_CA_PATHS, basic_auth};
 use proto_model::limits;
 use serde_json::{Map, json};
 use zeroize::Zeroizing;
@@ -163,8 +164,18 @@ fn network_access() -> NetworkAccess {
     let variables = NETWORK_VARIABLES.iter();
     let variables: Vec<(String, String)> =
         variables.filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?))).collect();
-    let read = NETWORK_FILES.iter().map(PathBuf::from).chain(ca_paths(&variables)).collect();
+    let authorities: Vec<PathBuf> = SYSTEM_CA_PATHS.iter().map(PathBuf::from).chain(ca_paths(&variables)).collect();
+    let mut read: Vec<PathBuf> = NETWORK_FILES.iter().map(PathBuf::from).chain(authorities.clone()).collect();
+    read.extend(linked_files(&authorities, &read));
     NetworkAccess { read, variables }
+}
+
+/// The files outside `allowed` that entries of `folders` link to.
+fn linked_files(folders: &[PathBuf], allowed: &[PathBuf]) -> BTreeSet<PathBuf> {
+    let allowed: Vec<PathBuf> = allowed.iter().filter_map(|path| path.canonicalize().ok()).collect();
+    let entries = folders.iter().filter_map(|folder| std::fs::read_dir(folder).ok()).flatten().flatten();
+    let targets = entries.filter_map(|entry| entry.path().canonicalize().ok());
+    targets.filter(|target| target.is_file() && !allowed.iter().any(|path| target.starts_with(path))).collect()
 }
 
 /// The CA paths in the environment. `SSL_CERT_DIR` may be a list.
@@ -301,6 +312,25 @@ mod tests {
         assert!(ca_advice(&repo, Some(&access())).ends_with("ca.pem of credentials charts (/c/charts)"));
         let redacted = without_secret("said hunter2 and YWRhOmh1bnRlcjI=".into(), Some(&access()));
         assert_eq!(redacted, "said *** and ***");
+    }
+
+    #[test]
+    fn allows_the_files_that_ca_folders_link_to() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().canonicalize().unwrap();
+        let certs = root.join("certs");
+        std::fs::create_dir(&certs).unwrap();
+        for file in ["certs/own.pem", "outside.pem", "unrelated.key"] {
+            std::fs::write(root.join(file), "").unwrap();
+        }
+        for (link, target) in [("a.0", "own.pem"), ("b.0", "../outside.pem"), ("c.0", "missing"), ("up", "..")] {
+            std::os::unix::fs::symlink(target, certs.join(link)).unwrap();
+        }
+        let folders = [certs];
+        assert_eq!(linked_files(&folders, &folders), BTreeSet::from([root.join("outside.pem")]));
+        // SUSE links these two to /var/lib.
+        let read = network_access().read;
+        assert!(read.contains(&"/etc/ssl/ca-bundle.pem".into()) && read.contains(&"/etc/ssl/certs".into()));
     }
 
     #[test]

@@ -174,7 +174,7 @@ fn supervise(child: &Child, events: &Receiver<PipeEvent>, job: &Job<'_>) -> Resu
     }
 }
 
-/// The resident memory of a process; 0 if it has exited.
+/// The resident memory of a process; 0 if it has exited, or on a system without `/proc`.
 fn resident_bytes(pid: u32) -> u64 {
     let pages = std::fs::read_to_string(format!("/proc/{pid}/statm"))
         .ok()

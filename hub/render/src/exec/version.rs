@@ -1,5 +1,9 @@
 //! Parses the versions of Helm and Kustomize, and checks that they are supported.
 
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
 use super::Tool;
 
 /// The oldest supported (major, minor) version, and the newest supported major version.
@@ -32,6 +36,21 @@ pub(super) fn check(tool: Tool, output: &str) -> Result<String, String> {
         return Err(format!("is version {text}, which is newer than any tested version; install {supported}"));
     }
     Ok(text)
+}
+
+/// Explains why a program failed if it only starts the real one, as the shims of version managers and snap do. The
+/// sandbox allows one executable. `path` has no symbolic links.
+pub(super) fn wrapper_problem(tool: Tool, path: &Path, reason: String) -> String {
+    let mut start = [0; 2];
+    let is_script = File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == *b"#!";
+    let advice = format!("pass the real executable with --{tool} FILE");
+    if is_script {
+        return format!(
+            "is a wrapper script, which cannot run in the sandbox; {advice} (with asdf, see `asdf which {tool}`)"
+        );
+    }
+    let is_named_so = path.file_name().is_some_and(|name| name.to_string_lossy().contains(tool.name()));
+    if is_named_so { reason } else { format!("{reason}; if it is a launcher such as mise or snap, {advice}") }
 }
 
 /// Reads `v4.3.1+g1234567` as `4.3.1`, 4 and 3.

@@ -94,6 +94,7 @@ impl Registry {
         let mut lock = Command::new(program("drover")?);
         lock.arg("lock").arg(source).arg("--helm").arg(tools::program(Program::Helm)?);
         lock.env("XDG_CACHE_HOME", self.dir.path().join("cache"));
+        lock.env("SSL_CERT_DIR", self.dir.path().join("certs"));
         if with_credentials {
             lock.arg("--credentials-dir").arg(self.credentials_dir());
         }
@@ -226,4 +227,20 @@ fn additional_source_uses_only_permitted_credentials() -> Result<()> {
         })
     })?;
     Ok(())
+}
+
+/// SUSE and Arch keep only links in their CA folders.
+#[test]
+fn a_system_ca_may_be_a_link_out_of_its_folder() -> Result<()> {
+    let registry = Registry::start()?;
+    let [certs, store, source] = ["certs", "store", "source"].map(|name| registry.dir.path().join(name));
+    for folder in [&certs, &store, &source] {
+        fs::create_dir(folder)?;
+    }
+    fs::rename(registry.folder("charts").join("ca.pem"), store.join("ca.pem"))?;
+    fs::write(source.join("drover.yaml"), format!("{CLUSTER}{}", registry.bundles("credentials: charts")))?;
+    let error = registry.lock_error(&source, true)?;
+    ensure!(error.contains("x509"), "{error}");
+    std::os::unix::fs::symlink(store.join("ca.pem"), certs.join("0123abcd.0"))?;
+    ensure_success(&registry.lock(&source, true)?)
 }

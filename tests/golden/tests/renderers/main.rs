@@ -61,7 +61,8 @@ fn main() -> ExitCode {
         repositories: too_many_bundles_for_a_cluster, helm_charts_equal_kustomize;
         sandbox:
             program_can_access_only_its_input, killing_the_hub_kills_helm, reports_missing_program,
-            reports_unsupported_version, detects_replaced_program, removes_work_directories;
+            reports_unsupported_version, detects_replaced_program, removes_work_directories,
+            sandbox_is_complete_without_namespaces, reports_wrapper_script;
     };
     trials.extend(repositories::trials());
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()

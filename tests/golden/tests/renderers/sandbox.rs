@@ -2,6 +2,7 @@
 
 use std::io::{ErrorKind, Write as _};
 use std::net::{TcpStream, UdpSocket};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use hub_render::exec::Limits;
 use hub_render::{Options, Programs, Tool};
+use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use tests_tools::process::Process;
 use tests_tools::sys;
 
@@ -16,6 +18,8 @@ use crate::case::{Case, programs, programs_with};
 
 /// Makes this binary act as the hub in [`killing_the_hub_kills_helm`].
 const HUB_ARG: &str = "__hub";
+/// Makes this binary act as the hub in [`sandbox_is_complete_without_namespaces`].
+const CONTAINER_ARG: &str = "__container";
 
 /// Acts as a fake Helm. When asked for its version, it tries forbidden operations and prints those that succeed.
 pub(crate) fn fake_helm_main() -> Option<ExitCode> {
@@ -29,6 +33,13 @@ pub(crate) fn fake_helm_main() -> Option<ExitCode> {
             Some(if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
         HUB_ARG => Some(hub_main()),
+        CONTAINER_ARG => Some(container_main().map_or_else(
+            |error| {
+                let _ = writeln!(std::io::stderr(), "{error:#}");
+                ExitCode::FAILURE
+            },
+            |()| ExitCode::SUCCESS,
+        )),
         _ => None,
     }
 }
@@ -75,6 +86,47 @@ pub(crate) fn program_can_access_only_its_input() -> Result<()> {
     ensure!(programs.sandbox_warnings().is_empty(), "{:?}", programs.sandbox_warnings());
     ensure!(programs.problem(Tool::Helm).is_none(), "{:?}", programs.problem(Tool::Helm));
     ensure!(programs.helm_version().as_deref() == Some("4.0.0"));
+    Ok(())
+}
+
+/// Forbids `unshare`, as the default seccomp profiles of container runtimes do.
+fn container_main() -> Result<()> {
+    let denied = SeccompAction::Errno(libc::EPERM.unsigned_abs());
+    let rules = [(libc::SYS_unshare, Vec::new())].into();
+    let filter = SeccompFilter::new(rules, SeccompAction::Allow, denied, std::env::consts::ARCH.try_into()?)?;
+    seccompiler::apply_filter(&BpfProgram::try_from(filter)?)?;
+    program_can_access_only_its_input()?;
+    let (programs, object) = (programs()?, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\n");
+    let kustomization = Case::of(&[("kustomization.yaml", "resources: [x.yaml]\n"), ("x.yaml", object)]).kustomize("");
+    for case in [Case::template(object), kustomization] {
+        let rendered = case.render(&programs).map_err(crate::case::to_error)?;
+        ensure!(crate::case::manifests(&rendered).iter().any(|one| one["metadata"]["name"] == "x"));
+    }
+    Ok(())
+}
+
+pub(crate) fn sandbox_is_complete_without_namespaces() -> Result<()> {
+    // Installs the programs, which may need the restricted call.
+    programs()?;
+    let output = Command::new(std::env::current_exe()?).arg(CONTAINER_ARG).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}
+
+pub(crate) fn reports_wrapper_script() -> Result<()> {
+    let temporary = tempfile::tempdir()?;
+    let (shim, helm) = (temporary.path().join("helm"), tests_tools::tools::program(tests_tools::Program::Helm)?);
+    std::fs::write(&shim, format!("#!/bin/sh\nexec '{}' \"$@\"\n", helm.display()))?;
+    std::fs::set_permissions(&shim, std::fs::Permissions::from_mode(0o755))?;
+    let programs = Programs::new(Options { helm: Some(shim), ..Options::default() });
+    let expected = "is a wrapper script, which cannot run in the sandbox; pass the real executable with --helm FILE";
+    Case::template("a: b").assert_defect(&programs, "app", 0, expected)?;
+    // mise and snap link each program's name to one launcher.
+    let link = temporary.path().join("kustomize");
+    std::os::unix::fs::symlink("/bin/false", &link)?;
+    let problem = Programs::new(Options { kustomize: Some(link), ..Options::default() }).problem(Tool::Kustomize);
+    let expected = "launcher such as mise or snap, pass the real executable with --kustomize FILE";
+    ensure!(problem.as_ref().is_some_and(|problem| problem.contains(expected)), "{problem:?}");
     Ok(())
 }
 
