@@ -27,6 +27,11 @@ const CLIENT_CERTIFICATE: &[&str] = &["client.pem", "tls.crt", "tlsClientCertDat
 /// The file that holds webhook secrets. The hub's webhook receiver reads it.
 pub const WEBHOOK: &str = "webhook";
 const CLIENT_KEY: &[&str] = &["client.key", "tls.key", "tlsClientCertKey"];
+const APP_KEY: &str = "githubAppPrivateKey";
+const APP_ID: &[&str] = &["githubAppID"];
+const APP_CLIENT_ID: &[&str] = &["githubAppClientID"];
+const APP_INSTALLATION: &[&str] = &["githubAppInstallationID"];
+const APP_API: &[&str] = &["githubAppBaseURL", "githubAppEnterpriseBaseUrl"];
 
 /// Returns the folder of the named credentials, or an error if the name is invalid.
 pub fn credentials_folder(dir: &Path, name: &str) -> Result<PathBuf, FetchError> {
@@ -93,6 +98,40 @@ pub fn receiver_credentials(dir: &Path, name: &str) -> Result<ReceiverCredential
 
 type Secret = Zeroizing<Vec<u8>>;
 
+/// The files of a GitHub App, with the TLS settings of their folder.
+pub(crate) struct AppFiles {
+    /// The app ID or the client ID.
+    pub(crate) issuer: String,
+    pub(crate) key_path: PathBuf,
+    pub(crate) key: Secret,
+    pub(crate) installation: Option<String>,
+    pub(crate) api: Option<String>,
+    pub(crate) authorities: Option<Vec<Certificate>>,
+    pub(crate) identity: Option<Identity>,
+}
+
+impl AppFiles {
+    /// `None` if `path` has no app, or also has a token or password, which takes precedence.
+    pub(crate) fn load(path: &Path) -> Result<Option<Self>, FetchError> {
+        let folder = Folder(path);
+        if !folder.has_app() || folder.login()?.is_some() {
+            return Ok(None);
+        }
+        let missing = |file: &str| invalid_credentials(path, format!("the GitHub App has no file {file}: add it"));
+        let issuer = folder.setting(APP_ID)?.or(folder.setting(APP_CLIENT_ID)?).ok_or_else(|| missing(APP_ID[0]))?;
+        let (key_path, key) = folder.read_any(&[APP_KEY], true)?.ok_or_else(|| missing(APP_KEY))?;
+        Ok(Some(Self {
+            issuer,
+            key_path,
+            key,
+            installation: folder.setting(APP_INSTALLATION)?,
+            api: folder.setting(APP_API)?,
+            authorities: folder.read_any(CA, false)?.map(|(path, bytes)| authorities(&path, &bytes)).transpose()?,
+            identity: folder.identity()?,
+        }))
+    }
+}
+
 /// A source's login, keys and trusted CAs.
 #[derive(Default)]
 pub(crate) struct Credentials {
@@ -105,9 +144,18 @@ pub(crate) struct Credentials {
     /// If set, the only CAs trusted for this source.
     pub(crate) authorities: Option<Vec<Certificate>>,
     pub(crate) identity: Option<Identity>,
+    /// Whether the folder has the files of a GitHub App.
+    pub(crate) has_app: bool,
+    /// Whether `login` is that app's installation token.
+    pub(crate) uses_app: bool,
 }
 
 impl Credentials {
+    pub(crate) fn use_app_token(&mut self, token: &str) {
+        self.login = Some(Login::Basic { user: TOKEN_USER.to_owned(), password: Zeroizing::new(token.to_owned()) });
+        self.uses_app = true;
+    }
+
     pub(crate) fn load(path: &Path) -> Result<Self, FetchError> {
         if path.is_dir() { Folder(path).load() } else { Self::token(path) }
     }
@@ -139,15 +187,30 @@ impl Folder<'_> {
             known_hosts: self.read_any(KNOWN_HOSTS, false)?.map(|(_, bytes)| bytes),
             authorities: self.read_any(CA, false)?.map(|(path, bytes)| authorities(&path, &bytes)).transpose()?,
             identity: self.identity()?,
+            has_app: self.has_app(),
+            uses_app: false,
         };
         let is_empty =
             found.login.is_none() && found.ssh_key.is_none() && found.authorities.is_none() && found.identity.is_none();
         // A public source may have only a webhook secret.
-        if is_empty && !self.0.join(WEBHOOK).exists() {
-            let reason = "contains none of token, username and password, bearerToken, ssh-key, ca.pem, client.pem";
+        if is_empty && !found.has_app && !self.0.join(WEBHOOK).exists() {
+            let reason = "contains none of token, username and password, bearerToken, githubAppPrivateKey, ssh-key, \
+                 ca.pem, client.pem";
             return Err(invalid_credentials(self.0, reason));
         }
         Ok(found)
+    }
+
+    fn has_app(&self) -> bool {
+        // Templates write an empty file for a key that is not set.
+        let is_set = |name: &&str| fs::metadata(self.0.join(name)).is_ok_and(|found| found.len() > 0);
+        [APP_KEY].iter().chain(APP_ID).chain(APP_CLIENT_ID).any(is_set)
+    }
+
+    /// Reads a one-line file that is not secret. A blank file counts as missing.
+    fn setting(&self, names: &[&str]) -> Result<Option<String>, FetchError> {
+        let found = self.read_any(names, false)?.filter(|(_, bytes)| !bytes.trim_ascii().is_empty());
+        found.map(|(path, bytes)| Ok(line(&path, &bytes)?.to_string())).transpose()
     }
 
     fn login(&self) -> Result<Option<Login>, FetchError> {

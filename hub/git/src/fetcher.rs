@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use crate::child::{CHILD_ARG, RESPONSE, WARNING};
 use crate::error::{FetchError, STDERR_CHARS_MAX, printable};
+use crate::github_app::{AppTokens, GitHubApp, Permission};
 use crate::local;
 use crate::source::{Fetched, Limits, Location, Reference, Request, Signers, Source};
 use crate::ssh;
@@ -35,6 +36,7 @@ pub struct Fetcher {
     deadline: Duration,
     limits: Limits,
     private: Option<PathBuf>,
+    app_tokens: AppTokens,
 }
 
 impl Default for Fetcher {
@@ -56,7 +58,15 @@ impl Fetcher {
         let args = args.into_iter().map(Into::into).collect();
         let deadline = Duration::from_secs(limits::FETCH_SECS_MAX);
         let (limits, private) = (Limits::default(), None);
-        Self { program: program.into(), args, env: Vec::new(), deadline, limits, private }
+        Self {
+            program: program.into(),
+            args,
+            env: Vec::new(),
+            deadline,
+            limits,
+            private,
+            app_tokens: AppTokens::default(),
+        }
     }
 
     /// Overrides the timeout.
@@ -106,6 +116,10 @@ impl Fetcher {
     /// after an error.
     pub async fn fetch(&self, source: &Source) -> Result<Fetched, FetchError> {
         let location = Location::parse(&source.url)?;
+        if cfg!(not(target_os = "linux")) {
+            let reason = "fetching needs the sandbox of Linux: run the hub there".to_owned();
+            return Err(FetchError::Unsupported { url: location.url(), reason });
+        }
         let reference = Reference::parse(&location.url(), &source.reference)?;
         // The mirror's head may have failed signature verification, so signed sources always go through the child.
         if let Location::Local(path) = &location
@@ -128,10 +142,30 @@ impl Fetcher {
             _ => source,
         };
         prepare(&source.dir, &location).await?;
-        let mut child = self.start(&source, &location)?;
+        let Some((app, repository)) = github_app(&source, &location).await? else {
+            return self.run_child(&source, &location, None).await;
+        };
+        let token = self.app_tokens.get(&app, &repository, Permission::ReadContents).await?;
+        match self.run_child(&source, &location, Some(token.secret.to_string())).await {
+            // The token may have been revoked, or be for a deleted repository of the same name.
+            Err(FetchError::AccessDenied { .. } | FetchError::NotARepository { .. }) if token.is_cached => {
+                let token = self.app_tokens.renew(&app, &repository, Permission::ReadContents).await?;
+                self.run_child(&source, &location, Some(token.secret.to_string())).await
+            }
+            result => result,
+        }
+    }
+
+    async fn run_child(
+        &self,
+        source: &Source,
+        location: &Location,
+        app_token: Option<String>,
+    ) -> Result<Fetched, FetchError> {
+        let mut child = self.start(source, location)?;
         let private = self.private.as_deref().map(absolute).transpose()?;
-        let request = Request { source, limits: self.limits, private };
-        match timeout(self.deadline, exchange(&mut child.0, &request, &location)).await {
+        let request = Request { source: source.clone(), limits: self.limits, private, app_token };
+        match timeout(self.deadline, exchange(&mut child.0, &request, location)).await {
             Ok(response) => response,
             Err(_) => {
                 // Wait, so that the child is gone before the next fetch starts.
@@ -163,6 +197,16 @@ impl Fetcher {
             .stderr(Stdio::piped());
         command.spawn().map(ProcessGroup).map_err(|error| failed(source, &format!("cannot start it: {error}")))
     }
+}
+
+/// The GitHub App in the credentials of an HTTP source, and the source's repository as `OWNER/NAME`.
+async fn github_app(source: &Source, location: &Location) -> Result<Option<(GitHubApp, String)>, FetchError> {
+    let (Location::Http { url, .. }, Some(folder)) = (location, source.credentials.clone()) else { return Ok(None) };
+    let server = url.clone();
+    let app = spawn_blocking(move || GitHubApp::load(&folder, &server)).await;
+    let app = app.map_err(|error| failed(source, &error.to_string()))??;
+    let path = url.splitn(4, '/').nth(3).unwrap_or_default().trim_end_matches('/');
+    Ok(app.map(|app| (app, path.strip_suffix(".git").unwrap_or(path).to_owned())))
 }
 
 /// A child and its subprocesses (ssh or git-upload-pack). Dropping it kills the process group.

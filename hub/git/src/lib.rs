@@ -16,18 +16,21 @@
 //! ```
 //!
 //! Reads use the mirror, a bare repository in the hub's directory. Nothing is checked out, and user and system Git
-//! configuration is ignored.
+//! configuration is ignored. Reads work on any Unix; fetches need Linux for their sandbox.
 
 mod child;
 mod copy;
 mod credentials;
 mod error;
 mod fetcher;
+mod github_app;
 mod history;
 mod local;
+mod memory_file;
 mod mirror;
 mod read;
 mod remote;
+#[cfg(target_os = "linux")]
 mod sandbox;
 mod schedule;
 mod source;
@@ -40,6 +43,7 @@ pub use child::{CHILD_ARG, child_main, child_run};
 pub use credentials::{ReceiverCredentials, WEBHOOK, access, credentials_folder, receiver_credentials};
 pub use error::{FetchError, ReadError, SignatureError};
 pub use fetcher::{Fetcher, fetch};
+pub use github_app::{AppTokens, GitHubApp, Permission};
 pub use history::{CommitInfo, commit_info, commits_between, is_descendant, resolve};
 pub use read::{Tree, fill, read, sizes};
 pub use schedule::{Failure, Locality, Schedule};

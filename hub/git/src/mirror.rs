@@ -21,7 +21,7 @@ use crate::remote::{Remote, Target};
 use crate::source::{Fetched, Limits, Location, Reference, Request, Source};
 use crate::verify::{self, Keys};
 use crate::watchdog::PartialResult;
-use crate::{child, copy, sandbox};
+use crate::{child, copy};
 
 const NAME: &str = "mirror.git";
 /// The replacement mirror while it is being fetched.
@@ -81,7 +81,10 @@ pub(crate) fn fetch(request: &Request, partial: &PartialResult) -> Result<Fetche
     let source = &request.source;
     let location = Location::parse(&source.url)?;
     let reference = Reference::parse(&location.url(), &source.reference)?;
-    let credentials = source.credentials.as_deref().map(Credentials::load).transpose()?;
+    let mut credentials = source.credentials.as_deref().map(Credentials::load).transpose()?;
+    if let (Some(credentials), Some(token)) = (&mut credentials, &request.app_token) {
+        credentials.use_app_token(token);
+    }
     let keys = source.signers.as_ref().map(Keys::load).transpose()?;
     let remote = Remote::new(&location, credentials.as_ref())?;
     if let Location::Local(path) = &location
@@ -94,7 +97,8 @@ pub(crate) fn fetch(request: &Request, partial: &PartialResult) -> Result<Fetche
     }
     let git = recover_replacement(&source.dir)?;
     // Untrusted data is parsed from here on.
-    sandbox::enter(&source.dir, &location, request.private.as_deref());
+    #[cfg(target_os = "linux")]
+    crate::sandbox::enter(&source.dir, &location, request.private.as_deref());
     let job = FetchJob { source, reference, remote, keys };
     let (fetched, target) = job.fetch(&git, &request.limits)?;
     partial.set(&fetched);

@@ -215,6 +215,9 @@ impl<'a> Remote<'a> {
             || contains_any(&all, &["status 401", "status 403", "No credentials"])
         {
             let reason = match self.credentials {
+                Some(Credentials { uses_app: true, .. }) => {
+                    " with the GitHub App's token (check that the app belongs to this server and owner)".to_owned()
+                }
                 Some(Credentials { login: Some(Login::Basic { user, .. }), .. }) if user == TOKEN_USER => format!(
                     " with the credentials given (username {TOKEN_USER}; on Bitbucket Cloud, set it to x-token-auth \
                      for an access token or x-bitbucket-api-token-auth for an API token)"

@@ -4,6 +4,7 @@ use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use hub_core::source::credentials::SYSTEM_CA_PATHS;
 use landlock::{
     ABI, Access as _, AccessFs, PathBeneath, PathFd, Ruleset, RulesetAttr as _, RulesetCreatedAttr as _, RulesetError,
     path_beneath_rules,
@@ -18,14 +19,7 @@ use crate::source::Location;
 const SYSTEM: [&str; 11] =
     ["/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/opt", "/nix", "/etc", "/proc", "/dev"];
 /// Files in `/etc` that are often symlinks. Their targets are readable too.
-const LINKS: [&str; 6] = [
-    "/etc/resolv.conf",
-    "/etc/hosts",
-    "/etc/ssl/certs",
-    "/etc/ssl/cert.pem",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-];
+const LINKS: [&str; 2] = ["/etc/resolv.conf", "/etc/hosts"];
 const ACCESS: ABI = ABI::V5;
 
 /// Limits the address space, and restricts this thread and its children to writing in `dir`. For a remote source, reads
@@ -45,7 +39,7 @@ fn restrict(dir: &Path, location: &Location, private: Option<&Path>) -> Result<(
         Location::Http { .. } | Location::Ssh { .. } => {
             let programs = env::var_os("PATH").unwrap_or_default();
             let programs = env::split_paths(&programs).filter(|path| path.is_absolute());
-            SYSTEM.iter().chain(&LINKS).map(PathBuf::from).chain(programs).collect()
+            SYSTEM.iter().chain(&LINKS).chain(&SYSTEM_CA_PATHS).map(PathBuf::from).chain(programs).collect()
         }
     };
     if let Some(private) = private.and_then(|private| private.canonicalize().ok()) {
@@ -60,7 +54,12 @@ fn restrict(dir: &Path, location: &Location, private: Option<&Path>) -> Result<(
     }
     let file = env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let folders = env::var_os("SSL_CERT_DIR").map(|all| env::split_paths(&all).collect::<Vec<_>>());
-    read.extend(file.into_iter().chain(folders.into_iter().flatten()).filter(|path| path.is_absolute()));
+    let authorities = file.into_iter().chain(folders.into_iter().flatten()).filter(|path| path.is_absolute());
+    for path in authorities {
+        // A folder's certificates may be links to other folders.
+        let entries = fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path());
+        read.extend(entries.filter(|entry| entry.is_symlink() && entry.is_file()).chain([path]));
+    }
     let mut rules = Ruleset::default()
         .handle_access(AccessFs::from_all(ACCESS))?
         .create()?

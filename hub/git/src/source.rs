@@ -26,13 +26,15 @@ pub struct Source {
     pub accepted: Option<String>,
 }
 
-/// The request sent to the fetch child.
-#[derive(Debug, Serialize, Deserialize)]
+/// The request sent to the fetch child, through a pipe.
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
     pub(crate) source: Source,
     pub(crate) limits: Limits,
     /// A directory that the child may not read, except for the source's mirror.
     pub(crate) private: Option<PathBuf>,
+    /// The installation token of a GitHub App. The child never loads the app's key.
+    pub(crate) app_token: Option<String>,
 }
 
 /// Resource limits of one fetch.

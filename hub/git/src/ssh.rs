@@ -1,21 +1,54 @@
 //! Builds the ssh command for a fetch and classifies ssh's errors.
 
-use std::fs::File;
-use std::io::{self, Write as _};
-use std::os::fd::AsRawFd as _;
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use proto_model::limits;
-use rustix::fs::{MemfdFlags, Mode, fchmod, memfd_create};
-use rustix::thread::gettid;
+use rustix::process::{getgid, getuid};
 
 use crate::credentials::{Credentials, invalid_credentials};
 use crate::error::{FetchError, STDERR_CHARS_MAX, printable};
+use crate::memory_file::MemoryFile;
 
-/// Holds the key and known hosts in memfds, so that they never appear on disk, in arguments or in the environment.
+/// Holds the key and known hosts in memory, so that they never appear on disk, in arguments or in the environment.
 pub(crate) struct Ssh {
-    key: File,
-    known_hosts: File,
+    key: MemoryFile,
+    known_hosts: MemoryFile,
+    user: Option<SubstituteUser>,
+}
+
+/// A passwd entry that ssh gets through nss_wrapper. OpenSSH refuses to run under a uid without one, as is common in
+/// containers.
+struct SubstituteUser {
+    library: PathBuf,
+    passwd: MemoryFile,
+    group: MemoryFile,
+}
+
+impl SubstituteUser {
+    /// `None` if `passwd` lists this process's uid, or if none of the `folders` has the library.
+    fn new(passwd: &str, folders: &[&str]) -> std::io::Result<Option<Self>> {
+        let (uid, gid) = (getuid().as_raw().to_string(), getgid().as_raw());
+        if passwd.lines().any(|line| line.split(':').nth(2) == Some(uid.as_str())) {
+            return Ok(None);
+        }
+        let mut libraries = folders.iter().map(|folder| Path::new(folder).join("libnss_wrapper.so"));
+        let Some(library) = libraries.find(|library| library.is_file()) else { return Ok(None) };
+        let passwd = MemoryFile::new("passwd", format!("drover:x:{uid}:{gid}::/nonexistent:/bin/sh\n").as_bytes())?;
+        let group = MemoryFile::new("group", format!("drover:x:{gid}:\n").as_bytes())?;
+        Ok(Some(Self { library, passwd, group }))
+    }
+
+    fn of_this_system() -> std::io::Result<Option<Self>> {
+        let multiarch = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+        Self::new(&fs::read_to_string("/etc/passwd").unwrap_or_default(), &[&multiarch, "/usr/lib64", "/usr/lib"])
+    }
+
+    /// The variables to put before a shell command.
+    fn variables(&self) -> String {
+        let (library, passwd, group) = (self.library.display(), self.passwd.path(), self.group.path());
+        format!("LD_PRELOAD={library} NSS_WRAPPER_PASSWD={passwd} NSS_WRAPPER_GROUP={group} ")
+    }
 }
 
 impl Ssh {
@@ -26,7 +59,11 @@ impl Ssh {
         };
         let path = &credentials.path;
         let Some(key) = &credentials.ssh_key else {
-            return Err(invalid_credentials(path, "SSH requires a private key: add it as ssh-key"));
+            let reason = match credentials.has_app {
+                true => "a GitHub App works only over HTTPS: use the repository's https:// URL",
+                false => "SSH requires a private key: add it as ssh-key",
+            };
+            return Err(invalid_credentials(path, reason));
         };
         let Some(known_hosts) = &credentials.known_hosts else {
             let host = keyscan_args(url);
@@ -37,32 +74,24 @@ impl Ssh {
             return Err(invalid_credentials(path, reason));
         };
         let known_hosts = [known_hosts.as_slice(), b"\n"].concat();
-        let memfd = |name, bytes| in_memory(name, bytes).map_err(|error| invalid_credentials(path, error));
-        Ok(Self { key: memfd("key", key)?, known_hosts: memfd("known_hosts", &known_hosts)? })
+        let memfd = |name, bytes| MemoryFile::new(name, bytes).map_err(|error| invalid_credentials(path, error));
+        let user = SubstituteUser::of_this_system().map_err(|error| invalid_credentials(path, error))?;
+        Ok(Self { key: memfd("key", key)?, known_hosts: memfd("known_hosts", &known_hosts)?, user })
     }
 
     /// The value for `core.sshCommand`. It reads no configuration, never prompts, and trusts only the known hosts.
     pub(crate) fn command(&self) -> String {
-        // Uses this thread's /proc entry: under Landlock, ssh can inspect only tasks in the same sandbox.
-        let fd_dir = format!("/proc/{}/task/{}/fd", std::process::id(), gettid());
-        let (key, known_hosts) = (self.key.as_raw_fd(), self.known_hosts.as_raw_fd());
+        let (key, known_hosts) = (self.key.path(), self.known_hosts.path());
+        let variables = self.user.as_ref().map(SubstituteUser::variables).unwrap_or_default();
         let connect_secs = limits::SSH_CONNECT_SECS_MAX;
         format!(
-            "ssh -F none -T -a -x -i {fd_dir}/{key} -o UserKnownHostsFile={fd_dir}/{known_hosts} \
+            "{variables}ssh -F none -T -a -x -i {key} -o UserKnownHostsFile={known_hosts} \
              -o GlobalKnownHostsFile=none -o StrictHostKeyChecking=yes -o UpdateHostKeys=no -o BatchMode=yes \
              -o IdentitiesOnly=yes -o IdentityAgent=none -o PreferredAuthentications=publickey \
              -o ClearAllForwardings=yes -o ConnectTimeout={connect_secs} -o ServerAliveInterval={connect_secs} \
              -o ServerAliveCountMax=3"
         )
     }
-}
-
-fn in_memory(name: &str, bytes: &[u8]) -> io::Result<File> {
-    let mut file = File::from(memfd_create(name, MemfdFlags::CLOEXEC)?);
-    // ssh rejects a key that others can read.
-    fchmod(&file, Mode::RUSR | Mode::WUSR)?;
-    file.write_all(bytes)?;
-    Ok(file)
 }
 
 /// Returns the ssh-keyscan arguments for a URL.
@@ -95,6 +124,18 @@ pub(crate) fn refine(error: FetchError, credentials: Option<&Path>, stderr: &str
     let output = format!("{stderr}\n{reason}");
     let contains_any = |parts: &[&str]| parts.iter().any(|part| output.contains(part));
     let details = printable_details(stderr, reason);
+    if contains_any(&["No user exists for uid"]) {
+        let reason = format!(
+            "ssh refuses to run because the hub's uid {} has no entry in /etc/passwd: add one, install nss_wrapper \
+             (libnss-wrapper on Debian), or use an https:// URL",
+            getuid().as_raw()
+        );
+        return FetchError::Failed { url, reason };
+    }
+    if contains_any(&["ssh: not found", "ssh: command not found"]) {
+        let reason = "ssh is not in the hub's PATH: install the OpenSSH client, or use an https:// URL".to_owned();
+        return FetchError::Failed { url, reason };
+    }
     if contains_any(&["IDENTIFICATION HAS CHANGED", "Host key verification failed", "host key is known for"]) {
         let host = keyscan_args(&url);
         let reason = format!(
@@ -168,7 +209,8 @@ mod tests {
                 "is not a Git repository (ERROR: Repository not found. fatal: x)",
             ),
             ("", "cannot be fetched: the line ended"),
-            ("No user exists for uid 1000", "cannot be fetched: No user exists"),
+            ("No user exists for uid 1000", "has no entry in /etc/passwd: add one, install nss_wrapper"),
+            ("sh: 1: ssh: not found", "install the OpenSSH client"),
         ] {
             let error = classify(stderr);
             assert!(error.contains(expected), "{error}");
@@ -184,9 +226,31 @@ mod tests {
         let mut credentials = Credentials { path: "/c/x".into(), ..Credentials::default() };
         let error = Ssh::new("git@example.com:a", Some(&credentials)).err().unwrap().to_string();
         assert!(error.contains("/c/x") && error.contains("private key"), "{error}");
+        credentials.has_app = true;
+        let error = Ssh::new("git@example.com:a", Some(&credentials)).err().unwrap().to_string();
+        assert!(error.contains("GitHub App works only over HTTPS"), "{error}");
         credentials.ssh_key = Some(b"key".to_vec().into());
         let error = Ssh::new("git@example.com:a", Some(&credentials)).err().unwrap().to_string();
         assert!(error.contains("`ssh-keyscan example.com`"), "{error}");
+    }
+
+    #[test]
+    fn a_uid_without_a_passwd_entry_gets_one_from_nss_wrapper() {
+        let dir = tempfile::tempdir().unwrap();
+        let folders = [dir.path().to_str().unwrap()];
+        let uid = getuid().as_raw();
+        let others = format!("other:x:{}:{uid}::/:/bin/sh\n", uid + 1);
+        assert!(SubstituteUser::new(&others, &folders).unwrap().is_none(), "the library is not installed");
+        fs::write(dir.path().join("libnss_wrapper.so"), "").unwrap();
+        assert!(SubstituteUser::new(&format!("{others}me:x:{uid}:1::/:/bin/sh"), &folders).unwrap().is_none());
+        let user = SubstituteUser::new(&others, &folders).unwrap().unwrap();
+        let script = format!("{}/bin/sh -c 'cat $NSS_WRAPPER_PASSWD; echo $LD_PRELOAD'", user.variables());
+        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+        let output = String::from_utf8(output.stdout).unwrap();
+        assert!(
+            output.starts_with(&format!("drover:x:{uid}:")) && output.ends_with("/libnss_wrapper.so\n"),
+            "{output}"
+        );
     }
 
     #[test]
@@ -199,7 +263,7 @@ mod tests {
         let ssh = Ssh::new("git@example.com:a", Some(&credentials)).unwrap();
         let command = ssh.command();
         let after = |prefix: &str| command.split(prefix).nth(1).unwrap().split(' ').next().unwrap();
-        assert_eq!(std::fs::read(after("-i ")).unwrap(), b"key");
-        assert_eq!(std::fs::read(after("UserKnownHostsFile=")).unwrap(), b"example.com k v\n");
+        assert_eq!(fs::read(after("-i ")).unwrap(), b"key");
+        assert_eq!(fs::read(after("UserKnownHostsFile=")).unwrap(), b"example.com k v\n");
     }
 }

@@ -107,6 +107,11 @@ async fn https_with_a_token_and_a_private_ca() {
     let folders = std::env::join_paths([mirror.dir.path().join("none"), folder]).unwrap();
     let trusting = fetcher().env("SSL_CERT_DIR", &folders);
     assert_eq!(trusting.fetch(&mirror.source).await.unwrap().commit, head);
+    // The certificate may be a link out of its folder.
+    let link = mirror.dir.path().join("certificates/0123abcd.0");
+    fs::remove_file(&link).unwrap();
+    std::os::unix::fs::symlink(&file, link).unwrap();
+    assert_eq!(trusting.fetch(&mirror.source).await.unwrap().commit, head);
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod faults;
+pub mod github;
 pub mod history;
 pub mod hub;
 pub mod network;

@@ -18,6 +18,8 @@ pub struct Request {
     /// To append to the receiver's address; empty or starting with a slash.
     pub path: String,
     pub body: String,
+    /// The repository of a commit status.
+    pub repository: Option<String>,
 }
 
 /// The same for each attempt, on any replica.
@@ -37,13 +39,14 @@ pub fn request(fleet: &Fleet, receiver: &ReceiverSpec, queued: &QueuedMessage) -
             let repository = receiver.repository.clone().or_else(|| repository(url, receiver)).ok_or_else(|| {
                 format!("the URL of source {} names no repository; set repository in the Receiver", message.source)
             })?;
-            status(protocol, &repository, message, (*state, context))
+            let (path, body) = status(protocol, &repository, message, (*state, context));
+            return Ok(Request { path, body: body.to_string(), repository: Some(repository) });
         }
         (Subject::Rollout { .. } | Subject::Defects, ReceiverType::Webhook) => (String::new(), webhook(fleet, queued)),
         (Subject::Rollout { .. } | Subject::Defects, ReceiverType::Slack) => (String::new(), slack(message)),
         _ => return Err("the receiver's type changed after the message was queued".into()),
     };
-    Ok(Request { path, body: body.to_string() })
+    Ok(Request { path, body: body.to_string(), repository: None })
 }
 
 fn webhook(fleet: &Fleet, QueuedMessage { at_unix_millis, message, .. }: &QueuedMessage) -> Json {

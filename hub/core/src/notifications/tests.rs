@@ -107,7 +107,8 @@ fn build(receiver: Json, url: &str, subject: Subject, text: &str) -> Result<(Str
     fleet.sources.insert("main".into(), Source { url: url.into(), ..Source::default() });
     let message = Message { source: "main".into(), commit: "c0ffee".into(), subject, text: text.into() };
     let receiver: ReceiverSpec = serde_json::from_value(receiver).unwrap();
-    let Request { path, body } = request(&fleet, &receiver, &QueuedMessage { number: 1, at_unix_millis: 0, message })?;
+    let Request { path, body, .. } =
+        request(&fleet, &receiver, &QueuedMessage { number: 1, at_unix_millis: 0, message })?;
     Ok((path, serde_json::from_str(&body).unwrap()))
 }
 

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::hmac;
-use hub_core::notifications::{Request, Response};
+use hub_core::notifications::{Request, Response, Verdict};
 use hub_core::source::catalog::spec::{ReceiverSpec, ReceiverType};
-use hub_git::ReceiverCredentials;
+use hub_git::{AppTokens, FetchError, GitHubApp, Permission, ReceiverCredentials};
 use proto_model::limits;
 use reqwest::Url;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER};
@@ -22,6 +22,8 @@ pub(super) struct Client {
     http: reqwest::Client,
     address: Zeroizing<String>,
     authorization: Option<HeaderValue>,
+    /// Supplies the token instead of `authorization`.
+    app: Option<GitHubApp>,
     /// Empty unless the receiver is a webhook.
     keys: Vec<hmac::Key>,
 }
@@ -41,7 +43,14 @@ impl Client {
                 .map_err(|reason| format!("{}/signing-secret: {reason}", access.location))?,
             _ => Vec::new(),
         };
+        let app = match spec.protocol {
+            ReceiverType::Github => hub_git::credentials_folder(dir, &spec.credentials)
+                .and_then(|folder| GitHubApp::load(&folder, &address))
+                .map_err(|error| error.to_string())?,
+            _ => None,
+        };
         let authorization = match (&access.login, spec.protocol.is_commit_status()) {
+            (None, true) if app.is_some() => None,
             (None, true) => return Err(missing("token")),
             // The APIs of all three Git servers accept an access token in this form.
             (Some(login), true) => Some(Zeroizing::new(format!("Bearer {}", login.secret()))),
@@ -54,22 +63,46 @@ impl Client {
         let http =
             http_client::builder(&url, &access, limits::NOTIFICATION_REQUEST_SECS_MAX).and_then(|http| http.build());
         let http = http.map_err(|error| format!("cannot set up TLS: {}", describe(error)))?;
-        Ok(Self { http, address, authorization, keys })
+        Ok(Self { http, address, authorization, app, keys })
     }
 
-    pub(super) async fn send(&self, id: &str, Request { path, body }: Request) -> Result<Response, String> {
+    /// `Err` is the verdict on a request that got no response.
+    pub(super) async fn send(&self, id: &str, request: &Request, tokens: &AppTokens) -> Result<Response, Verdict> {
+        let retry = |reason| Verdict::Retry { reason, after_secs: None };
+        let (Some(app), Some(repository)) = (&self.app, &request.repository) else {
+            return self.post(id, request, None).await.map_err(retry);
+        };
+        // A repository on which the app is not installed must not block the statuses of the others.
+        let verdict = |error: FetchError| match error {
+            FetchError::Credentials { .. } => Verdict::Rejected(error.to_string()),
+            _ => retry(error.to_string()),
+        };
+        let token = tokens.get(app, repository, Permission::WriteStatuses).await.map_err(verdict)?;
+        let response = self.post(id, request, Some(&token.secret)).await.map_err(retry)?;
+        if !(token.is_cached && matches!(response.status, 401 | 404)) {
+            return Ok(response);
+        }
+        let token = tokens.renew(app, repository, Permission::WriteStatuses).await.map_err(verdict)?;
+        self.post(id, request, Some(&token.secret)).await.map_err(retry)
+    }
+
+    async fn post(&self, id: &str, request: &Request, app_token: Option<&str>) -> Result<Response, String> {
+        let Request { path, body, .. } = request;
         let base = if path.is_empty() { &self.address } else { self.address.trim_end_matches('/') };
         let mut request = self.http.post(format!("{base}{path}")).header(CONTENT_TYPE, "application/json");
         if let Some(value) = &self.authorization {
             request = request.header(AUTHORIZATION, value);
         }
+        if let Some(token) = app_token {
+            request = request.bearer_auth(token);
+        }
         if !self.keys.is_empty() {
             let now = unix_millis() / 1_000;
-            let signature = signature::sign(&self.keys, id, now, &body);
+            let signature = signature::sign(&self.keys, id, now, body);
             request = request.header("webhook-id", id).header("webhook-timestamp", now);
             request = request.header("webhook-signature", signature);
         }
-        let mut response = request.body(body).send().await.map_err(describe)?;
+        let mut response = request.body(body.clone()).send().await.map_err(describe)?;
         let (status, retry_after_secs) = (response.status(), retry_after_secs(response.headers(), SystemTime::now()));
         let mut body = Vec::new();
         // Only a client error's body can change the verdict, and the status stands even if the body breaks off.

@@ -7,6 +7,7 @@ use hub_core::notifications::{self, Verdict};
 use hub_core::source::catalog::spec::ReceiverSpec;
 use hub_core::state::Fleet;
 use hub_core::state::notifications::{Notify, QueuedMessage};
+use hub_git::AppTokens;
 use proto_model::limits;
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
@@ -22,6 +23,7 @@ pub(super) struct Delivery {
     receiver: String,
     spec: ReceiverSpec,
     credentials_dir: Option<PathBuf>,
+    app_tokens: AppTokens,
     queues: Queues,
     /// Attempts since the receiver last gave a final answer.
     failures: u32,
@@ -32,7 +34,15 @@ pub(super) struct Delivery {
 impl Delivery {
     pub(super) fn new(receiver: &str, spec: &ReceiverSpec, credentials_dir: Option<PathBuf>, queues: Queues) -> Self {
         queues.metrics.notifications.add(receiver);
-        Self { receiver: receiver.into(), spec: spec.clone(), credentials_dir, queues, failures: 0, problem: None }
+        Self {
+            receiver: receiver.into(),
+            spec: spec.clone(),
+            credentials_dir,
+            app_tokens: AppTokens::default(),
+            queues,
+            failures: 0,
+            problem: None,
+        }
     }
 
     /// Runs until the log stops.
@@ -96,12 +106,12 @@ impl Delivery {
             Err(reason) => return Verdict::Rejected(reason),
         };
         let response = match client {
-            Ok(client) => client.send(&notifications::delivery_id(fleet, queued), request).await,
-            Err(reason) => Err(reason.clone()),
+            Ok(client) => client.send(&notifications::delivery_id(fleet, queued), &request, &self.app_tokens).await,
+            Err(reason) => Err(Verdict::Retry { reason: reason.clone(), after_secs: None }),
         };
         match response {
             Ok(response) => notifications::verdict(self.spec.protocol, &response),
-            Err(reason) => Verdict::Retry { reason, after_secs: None },
+            Err(verdict) => verdict,
         }
     }
 

@@ -6,6 +6,11 @@ pub const FETCH_SECS_MAX: u64 = 300;
 /// SSH connect timeout and keepalive interval.
 pub const SSH_CONNECT_SECS_MAX: u64 = 20;
 pub const CREDENTIAL_BYTES_MAX: usize = 64 * 1024;
+/// One request to GitHub's API for an app's installation or token.
+pub const GITHUB_REQUEST_SECS_MAX: u64 = 20;
+pub const GITHUB_RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+/// An installation token is renewed when less than this remains, so that it outlasts the longest fetch.
+pub const GITHUB_TOKEN_REMAINING_SECS_MIN: u64 = 2 * FETCH_SECS_MAX;
 /// Largest file of allowed signing keys.
 pub const SIGNERS_BYTES_MAX: usize = 1024 * 1024;
 /// Commits walked to decide whether one head descends from another.

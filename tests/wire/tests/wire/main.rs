@@ -15,6 +15,7 @@ mod failure_budget;
 mod fences;
 mod fleet_status;
 mod git;
+mod github_app;
 mod handshake;
 mod history;
 mod holds;
