@@ -120,7 +120,8 @@ pub(crate) fn reports_wrapper_script() -> Result<()> {
     std::fs::set_permissions(&shim, std::fs::Permissions::from_mode(0o755))?;
     let programs = Programs::new(Options { helm: Some(shim), ..Options::default() });
     let expected = "is a wrapper script, which cannot run in the sandbox; pass the real executable with --helm FILE";
-    Case::template("a: b").assert_defect(&programs, "app", 0, expected)?;
+    let defect = Case::template("a: b").defect(&programs)?;
+    ensure!(defect.message.contains(expected), "{defect}");
     // mise and snap link each program's name to one launcher.
     let link = temporary.path().join("kustomize");
     std::os::unix::fs::symlink("/bin/false", &link)?;

@@ -90,7 +90,7 @@ impl Site {
 }
 
 fn source<'a>(status: &'a Json, name: &str) -> &'a Json {
-    status["sources"].as_array().into_iter().flatten().find(|one| one["name"] == name).unwrap_or(&Json::Null)
+    status["sources"].as_array().into_iter().flatten().find(|one| one["source"] == name).unwrap_or(&Json::Null)
 }
 
 #[test]
