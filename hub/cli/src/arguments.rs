@@ -11,6 +11,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::client::Settings;
 use crate::output::Output;
 use crate::output::time::parse_duration;
+use crate::scaffold::{import, init};
 use crate::{access, checkout, cluster, completion, context, fleet, hub, names, rollout, sign_in, source, up, wait};
 
 const AFTER_HELP: &str = "\
@@ -67,6 +68,16 @@ enum Command {
     /// The browser must run on this machine, or reach it through a forwarded --port. A context file that holds a
     /// certificate or an API token is never replaced.
     Login(sign_in::login::Arguments),
+    /// Start a new repository with two clusters, a bundle and a rollout policy
+    ///
+    /// Never changes a file. Try the result with `drover up --source DIR`.
+    Init(init::Arguments),
+    /// Write declarations for a repository that Argo CD, Flux or Rancher Fleet deploys
+    ///
+    /// Creates files in PATH/drover/ and never changes one. Lists everything that it could not translate as `FILE:LINE:
+    /// LEVEL: MESSAGE`. A bundle that would deploy something else than the old tool does is written as a comment. Exits
+    /// 1, and writes nothing, if there is nothing to import or a file is in the way.
+    Import(import::Arguments),
     /// Check a working tree for defects
     ///
     /// Runs the same checks as the hub and prints one `FILE:LINE: defect|note: MESSAGE` line per finding. Exits 1 if
@@ -191,6 +202,8 @@ impl Arguments {
             Command::Up(arguments) => block_on(up::run(arguments)),
             Command::Ui(arguments) => block_on(sign_in::ui::run(client()?, arguments)),
             Command::Login(arguments) => block_on(sign_in::login::run(arguments, settings)),
+            Command::Init(arguments) => init::run(&arguments),
+            Command::Import(arguments) => import::run(&arguments),
             Command::Lint(arguments) => checkout::lint::run(&arguments),
             Command::Render(arguments) => checkout::render::run(&arguments),
             Command::Lock(arguments) => checkout::lock::run(&arguments),

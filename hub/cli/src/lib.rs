@@ -18,6 +18,7 @@ pub mod names;
 pub mod output;
 pub mod programs;
 pub mod rollout;
+pub mod scaffold;
 pub mod sign_in;
 pub mod source;
 pub mod up;

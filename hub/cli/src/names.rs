@@ -17,7 +17,7 @@ use crate::fleet::qualify_bundle;
 /// Names are only a convenience, so a slow hub must not delay a command or a shell for long.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Commands whose names come from a checkout. They never contact a hub.
-pub const OFFLINE_COMMANDS: [&str; 6] = ["up", "lint", "render", "lock", "plan", "simulate"];
+pub const OFFLINE_COMMANDS: [&str; 8] = ["up", "init", "import", "lint", "render", "lock", "plan", "simulate"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {

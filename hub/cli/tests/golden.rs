@@ -453,6 +453,8 @@ fn schemas_are_up_to_date() {
         ("done", schemars::schema_for!(document::Done)),
         ("join-token", schemars::schema_for!(document::JoinToken)),
         ("lint", schemars::schema_for!(document::Lint)),
+        ("import", schemars::schema_for!(output::scaffold::Imported)),
+        ("init", schemars::schema_for!(output::scaffold::Initialized)),
         ("plan", schemars::schema_for!(plan::Plan)),
         ("hub-init", schemars::schema_for!(document::HubInitialized)),
         ("hub-status", schemars::schema_for!(record::Replicas)),

@@ -7,7 +7,7 @@ mod ignored;
 pub mod lock;
 pub mod plan;
 mod source_role;
-mod tree;
+pub mod tree;
 mod variable_notes;
 
 use std::collections::{BTreeMap, BTreeSet};

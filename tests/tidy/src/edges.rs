@@ -12,7 +12,7 @@ use crate::tree;
 const LAYERS: &[&[&str]] = &[
     &["proto-model"],
     &["hub-core", "proto-dial", "proto-wire", "spoke-core"],
-    &["hub-git", "hub-render", "hub-store", "hub-raft", "hub-console", "spoke-kube", "spoke-memory"],
+    &["hub-git", "hub-import", "hub-render", "hub-store", "hub-raft", "hub-console", "spoke-kube", "spoke-memory"],
     &["hub-web"],
     &["hub-server", "hub-cli", "spoke-agent"],
 ];
@@ -20,11 +20,12 @@ const LAYERS: &[&[&str]] = &[
 const TEST_PREFIX: &str = "tests-";
 
 /// The crates that perform no I/O.
-pub const PURE: &[&str] = &["proto-model", "hub-core", "spoke-core"];
+pub const PURE: &[&str] = &["proto-model", "hub-core", "hub-import", "spoke-core"];
 
 /// The dependencies allowed in a pure crate. None reads a clock, file, socket or random source.
 const PURE_USES: &[&str] = &[
     "proto-model",
+    "hub-core",
     "base64",
     "bytes",
     "cel",

@@ -12,6 +12,7 @@ pub mod ranking;
 pub mod record;
 pub mod reword;
 pub mod rollout;
+pub mod scaffold;
 pub mod screen;
 pub mod summary;
 pub mod table;

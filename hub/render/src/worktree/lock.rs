@@ -55,6 +55,12 @@ pub fn lock(root: &Path, update: bool, renderer: &Renderer) -> Result<Outcome, S
     Ok(locker.outcome)
 }
 
+/// The version that Helm picks from the range that `origin` names. Downloads the chart.
+pub fn newest_version(origin: &Origin, credentials: Option<&str>, renderer: &Renderer) -> Result<String, String> {
+    let archive = renderer.charts.fetch(&renderer.programs, origin, credentials)?;
+    version_of(&archive).ok_or_else(|| format!("{} has no version in its Chart.yaml", origin.describe()))
+}
+
 struct Locker<'a> {
     root: &'a Path,
     update: bool,

@@ -19,7 +19,7 @@ pub enum TreeError {
 
 /// Lists the paths below a folder, without content. Each path serves as its file's id, which is enough within one
 /// snapshot.
-pub(super) fn paths(root: &Path) -> Result<Snapshot, TreeError> {
+pub fn paths(root: &Path) -> Result<Snapshot, TreeError> {
     if !root.is_dir() {
         return Err(TreeError::NotAFolder(root.into()));
     }
@@ -77,7 +77,7 @@ fn modules(root: &Path) -> Submodules {
 }
 
 /// Reads the content of `paths`. As in the hub, files over the size limit get none.
-pub(super) fn read(root: &Path, snapshot: &mut Snapshot, paths: BTreeSet<String>) -> Result<(), TreeError> {
+pub fn read(root: &Path, snapshot: &mut Snapshot, paths: BTreeSet<String>) -> Result<(), TreeError> {
     for path in &paths {
         let Some(file) = snapshot.files.get_mut(path).filter(|file| file.mode.is_file()) else {
             continue;

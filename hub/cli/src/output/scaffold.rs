@@ -1,0 +1,164 @@
+//! The output of `drover import` and `drover init`.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::table::{DisplayOptions, Tone};
+use super::{count, defect_line, non_zero, push_line};
+
+/// Output of `drover import`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Imported {
+    /// Whether the new files were created. False for a dry run, and if any file has a conflict.
+    pub written: bool,
+    /// The files of the result, sorted by path.
+    pub files: Vec<NewFile>,
+    /// Everything that was not translated or that behaves differently, most serious first.
+    pub findings: Vec<Finding>,
+    /// What to do next, in order.
+    pub next_steps: Vec<String>,
+}
+
+/// Output of `drover init`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Initialized {
+    /// The files of the new repository.
+    pub files: Vec<NewFile>,
+    /// What to do next, in order.
+    pub next_steps: Vec<String>,
+}
+
+/// A file that the command writes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct NewFile {
+    /// Path within the directory.
+    pub path: String,
+    /// Kind of its content, such as Bundle or Cluster.
+    pub kind: String,
+    /// Whether the declaration is commented out.
+    pub disabled: bool,
+    /// What was at the path before.
+    pub state: FileState,
+}
+
+/// What was at a file's path before the command ran.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FileState {
+    /// Nothing.
+    New,
+    /// A file with the same content.
+    Unchanged,
+    /// Something else, which is kept.
+    Conflict,
+}
+
+/// Configuration that was not translated, or that behaves differently in Drover.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Finding {
+    /// Effect on the result.
+    pub level: Level,
+    /// Path within the directory.
+    pub file: String,
+    /// Line number; null for the whole file.
+    pub line: Option<u32>,
+    /// The cause, and what to do instead.
+    pub message: String,
+}
+
+/// Effect of a finding on the result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Level {
+    /// Nothing was written for the object or file.
+    Skipped,
+    /// The bundle was written as a comment.
+    Disabled,
+    /// The bundle was written without this setting.
+    Untranslated,
+    /// For information.
+    Note,
+}
+
+impl From<&hub_import::Finding> for Finding {
+    fn from(finding: &hub_import::Finding) -> Self {
+        let level = match finding.level {
+            hub_import::Level::Skipped => Level::Skipped,
+            hub_import::Level::Disabled => Level::Disabled,
+            hub_import::Level::Untranslated => Level::Untranslated,
+            hub_import::Level::Note => Level::Note,
+        };
+        let (file, line) = (finding.place.file.clone(), non_zero(finding.place.line));
+        Self { level, file, line, message: finding.message.clone() }
+    }
+}
+
+impl Imported {
+    /// The most serious findings come last, where a terminal leaves them visible.
+    #[must_use]
+    pub fn text(&self, display: DisplayOptions) -> String {
+        let mut text = files_text(&self.files, self.written);
+        if !(self.files.is_empty() || self.findings.is_empty()) {
+            text.push('\n');
+        }
+        for (level, label, tone) in [
+            (Level::Note, "note", Tone::Faint),
+            (Level::Untranslated, "untranslated", Tone::Busy),
+            (Level::Disabled, "disabled", Tone::Bad),
+            (Level::Skipped, "skipped", Tone::Bad),
+        ] {
+            for finding in self.findings.iter().filter(|finding| finding.level == level) {
+                let message = proto_model::printable::line(&finding.message);
+                let message = format!("{}: {message}", tone.paint(label, display.has_colour));
+                text += &(defect_line(&finding.file, finding.line, &message) + "\n");
+            }
+        }
+        text + &steps_text(&self.next_steps)
+    }
+
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let files = |kind: &str, disabled: bool| {
+            self.files.iter().filter(|file| file.kind == kind && file.disabled == disabled).count() as u64
+        };
+        let findings = |level: Level| self.findings.iter().filter(|finding| finding.level == level).count();
+        format!(
+            "{} and {} disabled, {}; {} skipped, {} untranslated{}",
+            count(files("Bundle", false), "bundle"),
+            files("Bundle", true),
+            count(files("Cluster", false), "cluster"),
+            findings(Level::Skipped),
+            findings(Level::Untranslated),
+            if self.written { "" } else { "; nothing was written" }
+        )
+    }
+}
+
+impl Initialized {
+    #[must_use]
+    pub fn text(&self) -> String {
+        files_text(&self.files, true) + &steps_text(&self.next_steps)
+    }
+}
+
+fn files_text(files: &[NewFile], is_written: bool) -> String {
+    let mut text = String::new();
+    for file in files {
+        let state = match file.state {
+            FileState::New if is_written => "created",
+            FileState::New => "would create",
+            FileState::Unchanged => "unchanged",
+            FileState::Conflict => "conflict:",
+        };
+        push_line(&mut text, &format!("{state} {}{}", file.path, if file.disabled { " (disabled)" } else { "" }));
+    }
+    text
+}
+
+fn steps_text(steps: &[String]) -> String {
+    let mut text = "\nNext steps:\n".to_owned();
+    for (number, step) in (1..).zip(steps) {
+        push_line(&mut text, &format!("  {number}. {step}"));
+    }
+    text
+}

@@ -1,0 +1,61 @@
+//! Runs Helm and Kustomize for an import, with the hub's own code and sandbox.
+
+use std::path::Path;
+
+use hub_core::desired::lock::Origin;
+use hub_core::source::catalog::Defect;
+use hub_core::source::tree::Snapshot;
+use hub_render::Renderer;
+use hub_render::worktree::{SourceRole, Worktree, WorktreeError, tree};
+use serde_json::Value as Json;
+
+use crate::output::defect_line;
+
+pub(super) struct Programs<'a> {
+    pub(super) root: &'a Path,
+    pub(super) renderer: Renderer,
+    pub(super) is_offline: bool,
+}
+
+impl Programs<'_> {
+    /// Reads the remaining input files from disk, and renders.
+    fn evaluate(&self, mut snapshot: Snapshot) -> Result<Worktree, String> {
+        let role = SourceRole::default();
+        loop {
+            let needed = Worktree::needed_files(&snapshot, &role, None, &self.renderer);
+            if needed.is_empty() {
+                return Ok(Worktree::from_snapshot(&snapshot, &role, None, &self.renderer));
+            }
+            tree::read(self.root, &mut snapshot, needed).map_err(|error| error.to_string())?;
+        }
+    }
+}
+
+impl hub_import::Programs for Programs<'_> {
+    fn render(&self, snapshot: Snapshot, bundle: &str, cluster: &str) -> Result<Vec<Json>, String> {
+        let worktree = self.evaluate(snapshot)?;
+        worktree.render(bundle, cluster).map_err(|error: WorktreeError| {
+            let first = worktree.lint().into_iter().find(|defect| !defect.note);
+            first.map_or_else(
+                || error.to_string(),
+                |defect| match (&*defect.file, defect.line) {
+                    // This declaration exists only in memory.
+                    ("drover.yaml", _) => defect.message,
+                    (file, line) => defect_line(file, (line != 0).then_some(line), &defect.message),
+                },
+            )
+        })
+    }
+
+    fn lint(&self, snapshot: Snapshot) -> Vec<Defect> {
+        // `drover lint`, the next step, reports a file that cannot be read.
+        self.evaluate(snapshot).map(|worktree| worktree.lint()).unwrap_or_default()
+    }
+
+    fn newest_version(&self, origin: &Origin, credentials: Option<&str>) -> Result<String, String> {
+        if self.is_offline {
+            return Err("--offline is set".into());
+        }
+        hub_render::worktree::lock::newest_version(origin, credentials, &self.renderer)
+    }
+}

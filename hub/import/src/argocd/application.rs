@@ -1,0 +1,163 @@
+//! Translates an Application's destination, sync policy and ignored differences.
+
+use hub_core::source::selector::Selector;
+
+use super::clusters::Clusters;
+use super::source;
+use crate::context::Context;
+use crate::finding::Finding;
+use crate::finding::Level::{self, Disabled, Note, Untranslated};
+use crate::object::{Field, Object, Rule};
+use crate::paths::base_name;
+use crate::unit::Unit;
+
+const RULES: &[Rule] = &[
+    Rule(
+        &["spec.info", "spec.revisionHistoryLimit", "syncPolicy.retry", "operation", "helm.version"],
+        Note,
+        "not needed",
+    ),
+    Rule(&["kustomize.version"], Note, "the hub uses one version of Kustomize; compare the output"),
+    Rule(&["helm.skipTests", "helm.passCredentials"], Note, "not needed"),
+    Rule(&["automated.allowEmpty"], Note, "a release that empties a bundle waits for approval"),
+    Rule(&["managedNamespaceMetadata"], Untranslated, "add a Namespace with this metadata to the bundle's manifests"),
+    Rule(&["jqPathExpressions"], Disabled, "write these fields as JSON pointers in `ignore`; * matches all list items"),
+    Rule(
+        &["managedFieldsManagers"],
+        Untranslated,
+        "if that manager changes fields that Git sets, list them in `ignore`",
+    ),
+    Rule(&["helm.skipCrds"], Disabled, "Drover applies a chart's CRDs; remove them with a `$patch: delete` patch"),
+    Rule(
+        &["helm.skipSchemaValidation"],
+        Untranslated,
+        "values are always validated; correct them if `drover lint` fails",
+    ),
+    Rule(&["helm.fileParameters"], Disabled, "put the content of these files into `render.helm.values`"),
+    Rule(&["helm.namespace"], Disabled, "a chart is rendered for the bundle's `namespace`; change that"),
+    Rule(&["directory.jsonnet"], Disabled, "Jsonnet is not supported; commit the rendered manifests"),
+    Rule(&["kustomize.commonAnnotationsEnvsubst"], Disabled, "list the names in the bundle's `variables`"),
+    Rule(&["kustomize.forceCommonLabels", "kustomize.forceCommonAnnotations"], Note, "not needed"),
+];
+
+/// The effect of each annotation with this prefix.
+const ANNOTATIONS: [(&str, &str); 4] = [
+    ("argocd.argoproj.io/sync-wave", "waves do not order bundles; add `dependsOn`"),
+    ("argocd.argoproj.io/compare-options", "not needed; if a field is reported as drift, list it in `ignore`"),
+    ("notifications.argoproj.io/", "declare a Receiver and a Notification"),
+    ("argocd-image-updater.argoproj.io/", "image updates are not translated; commit new tags from CI"),
+];
+
+/// `selector` replaces the destination's cluster, for the Application of a cluster generator.
+pub(super) fn read(
+    context: &Context<'_>,
+    clusters: &Clusters,
+    application: &Object,
+    selector: Option<&Selector>,
+) -> Result<Vec<Unit>, Finding> {
+    let spec = application.get("spec");
+    if application.name().is_empty() {
+        return Err(application.get("metadata").skip("it has no name; add one and import again"));
+    }
+    if spec.get("sourceHydrator").exists() {
+        return Err(spec.get("sourceHydrator").skip("Drover renders by itself; write a bundle for its drySource"));
+    }
+    let (destination, name) = (spec.get("destination"), application.name().to_owned());
+    let mut base = Unit { name, origin: application.root().place(), ..Unit::default() };
+    base.settings.namespace = destination.get("namespace").text();
+    sync_policy(context, application, &mut base);
+    for rule in spec.get("ignoreDifferences").items() {
+        base.ignore(&rule, rule.get("group").text(), rule.get("jsonPointers").texts());
+    }
+    let mut units = sources(context, &spec, &base)?;
+    let (variant, selector) = match selector {
+        Some(selector) => {
+            destination.get("server").take();
+            destination.get("name").take();
+            (String::new(), selector.clone())
+        }
+        None => clusters.destination(context, &destination)?,
+    };
+    if spec.get("project").text().is_some_and(|project| project != "default") {
+        context.note(&spec.get("project"), Untranslated, "the project's limits do not apply; use a Source with `may`");
+    }
+    let annotations = application.get("metadata.annotations");
+    for key in annotations.map().keys() {
+        if let Some((_, advice)) = ANNOTATIONS.iter().find(|(prefix, _)| key.starts_with(prefix)) {
+            context.note(&annotations.key(key), Untranslated, advice);
+        }
+    }
+    let blockers = context.unread(application, RULES);
+    for unit in &mut units {
+        (unit.variant, unit.selectors) = (variant.clone(), vec![selector.clone()]);
+        unit.blockers.extend_from_slice(&blockers);
+    }
+    Ok(units)
+}
+
+/// One unit for each source that has objects.
+fn sources(context: &Context<'_>, spec: &Field<'_>, base: &Unit) -> Result<Vec<Unit>, Finding> {
+    let mut all = spec.get("sources").items();
+    if all.is_empty() {
+        all.push(spec.get("source"));
+    } else if spec.get("source").exists() {
+        context.note(&spec.get("source"), Note, "ignored, as in Argo CD, because `sources` is set");
+    }
+    let is_only_values = |source: &Field<'_>| {
+        ["path", "chart"].iter().all(|key| source.get(key).text().is_none()) && source.get("ref").exists()
+    };
+    let (values_only, deployed): (Vec<_>, Vec<_>) = all.iter().partition(|source| is_only_values(source));
+    for source in values_only {
+        for key in ["ref", "repoURL", "targetRevision", "name"] {
+            source.get(key).text();
+        }
+    }
+    let mut units = Vec::new();
+    for source in &deployed {
+        let mut unit = base.clone();
+        source::read(context, source, &all, &mut unit)?;
+        let own_name = source.get("name").text().or(source.get("chart").text()).or(source.get("path").text());
+        if !units.is_empty() {
+            unit.name = format!("{}-{}", unit.name, base_name(own_name.unwrap_or_default().trim_end_matches('/')));
+        }
+        units.push(unit);
+    }
+    Ok(units)
+}
+
+fn sync_policy(context: &Context<'_>, application: &Object, unit: &mut Unit) {
+    let automated = application.get("spec.syncPolicy.automated");
+    let is_automated = automated.peek().is_object() && automated.get("enabled").flag() != Some(false);
+    let settings = &mut unit.settings;
+    settings.needs_approval = !is_automated;
+    settings.never_prunes = !(automated.get("prune").is_true() && is_automated);
+    settings.only_reports_drift = !(automated.get("selfHeal").is_true() && is_automated);
+    let finalizers = application.get("metadata.finalizers").texts();
+    settings.orphans = !finalizers.iter().any(|name| name.starts_with("resources-finalizer.argocd.argoproj.io"));
+    let paused = application.get("metadata.annotations").key("argocd.argoproj.io/skip-reconcile");
+    if paused.peek() == "true" {
+        unit.block(&paused, "the Application is not reconciled; enable the bundle when it should be deployed");
+    }
+    for option in application.get("spec.syncPolicy.syncOptions").items() {
+        let text = option.text().unwrap_or_default();
+        let (level, advice): (Level, &str) = match text.split_once('=').unwrap_or((&text, "")) {
+            // Drover always behaves like this.
+            ("CreateNamespace" | "ServerSideApply" | "PruneLast" | "ApplyOutOfSyncOnly", "true")
+            | ("RespectIgnoreDifferences" | "SkipDryRunOnMissingResource" | "FailOnSharedResource", "true") => continue,
+            ("Prune", "false" | "confirm") => {
+                unit.settings.never_prunes = true;
+                continue;
+            }
+            ("Delete", "false" | "confirm") => {
+                unit.settings.orphans = true;
+                continue;
+            }
+            ("CreateNamespace", _) => (Note, "the bundle's namespace is created if it is missing"),
+            ("Force", "true") => (Untranslated, "annotate the objects to recreate with drover.dev/replace: recreate"),
+            _ => {
+                (Untranslated, "Drover always validates, uses server-side apply and prunes last; check that this suits")
+            }
+        };
+        context.note(&option, level, &format!("{text}: {advice}"));
+    }
+}

@@ -1,0 +1,238 @@
+//! Translates one source of an Application: a directory, a chart or a kustomization.
+
+use globset::Glob;
+use serde_json::{Value as Json, json};
+
+use crate::bundles::compact;
+use crate::context::Context;
+use crate::finding::{Finding, Level};
+use crate::object::Field;
+use crate::paths::{child, join};
+use crate::repository::is_manifest_name;
+use crate::unit::{Chart, Engine, Unit};
+use crate::{inspect, overlay, values};
+
+/// `all` are the Application's sources, to which values files can refer.
+pub(super) fn read(
+    context: &Context<'_>,
+    source: &Field<'_>,
+    all: &[Field<'_>],
+    unit: &mut Unit,
+) -> Result<(), Finding> {
+    let (url_field, revision) = (source.get("repoURL"), source.get("targetRevision"));
+    let url = url_field.text().ok_or_else(|| source.skip("it has no repoURL; add one and import again"))?;
+    source.get("ref").text();
+    if source.get("plugin").exists() {
+        return Err(source
+            .get("plugin")
+            .skip("plugins are not supported; commit their output, and deploy that folder"));
+    }
+    if let Some(name) = source.get("chart").text() {
+        if name == "argocd-apps" {
+            return Err(source.get("chart").skip("it creates Applications; save its output here and import again"));
+        }
+        source.get("path").text();
+        let url = if url.contains("://") { url } else { format!("oci://{url}") };
+        let chart = Chart::Published { url, name, version: revision.text().unwrap_or_default(), credentials: None };
+        let chart = context.published(unit, &revision, chart);
+        helm(context, &source.get("helm"), all, chart, unit);
+        return Ok(());
+    }
+    if url.starts_with("oci://") {
+        return Err(
+            url_field.skip("OCI sources are not translated; for a chart, write a bundle with `render.helm.oci`")
+        );
+    }
+    context.check_repository(&url_field, &url)?;
+    unit.blockers.extend(context.check_revision(&revision));
+    let (path, repository) = (source.get("path"), &context.repository);
+    let folder = context.folder(&path, &path.text().unwrap_or_default())?;
+    let is_set = |key: &str| source.get(key).peek().as_object().is_some_and(|map| !map.is_empty());
+    let has_kustomization = repository.kustomization(&folder).is_some();
+    let own_file = child(&folder, &format!(".argocd-source-{}.yaml", unit.name));
+    for file in [child(&folder, ".argocd-source.yaml"), own_file].iter().filter(|file| repository.has_file(file)) {
+        let advice = "this file overrides the Application's source; move its settings into the bundle";
+        unit.blockers.push(Finding::at(Level::Disabled, file, 1, advice));
+    }
+    if is_set("directory")
+        || !(is_set("helm") || is_set("kustomize") || has_kustomization || repository.has_chart(&folder))
+    {
+        directory(context, source, &folder, unit)?;
+    } else if is_set("helm") || !(is_set("kustomize") || has_kustomization) {
+        helm(context, &source.get("helm"), all, Chart::Folder(folder), unit);
+    } else {
+        kustomize(context, &source.get("kustomize"), &folder, unit);
+    }
+    Ok(())
+}
+
+fn directory(context: &Context<'_>, source: &Field<'_>, folder: &str, unit: &mut Unit) -> Result<(), Finding> {
+    let (repository, options) = (&context.repository, source.get("directory"));
+    let is_recursive = options.get("recurse").is_true();
+    let [included, excluded] = ["include", "exclude"].map(|key| options.get(key).text());
+    // In Argo CD's globs, `*` also matches `/`.
+    let matches =
+        |pattern: &String, name: &str| Glob::new(pattern).is_ok_and(|glob| glob.compile_matcher().is_match(name));
+    let mut files = repository.below(folder);
+    files.retain(|(_, name)| {
+        (is_recursive || !name.contains('/'))
+            && included.as_ref().is_none_or(|pattern| matches(pattern, name))
+            && !excluded.as_ref().is_some_and(|pattern| matches(pattern, name))
+    });
+    if let Some((file, _)) = files.iter().find(|(_, name)| name.ends_with(".jsonnet")) {
+        let advice = format!("{file} is Jsonnet, which is not supported; commit its output, and deploy that folder");
+        return Err(source.get("path").skip(&advice));
+    }
+    files.retain(|(path, name)| is_manifest_name(name) && !hub_core::source::tree::is_declaration(path));
+    let deep = |pattern: &String| match pattern.strip_suffix("/*") {
+        Some(folder) => format!("{folder}/**"),
+        None if is_recursive && pattern.starts_with('*') => format!("**/{pattern}"),
+        None => pattern.clone(),
+    };
+    let mut include: Vec<String> = included.iter().map(deep).collect();
+    if include.is_empty() && !is_recursive {
+        include.push("*.{yaml,yml,json}".into());
+    }
+    let exclude = excluded.iter().map(deep).collect();
+    unit.engine = Engine::Manifests { folder: folder.to_owned(), include, exclude };
+    if !inspect::files(context, unit).iter().eq(files.iter().map(|(path, _)| path)) {
+        if files.is_empty() {
+            return Err(options.skip("it selects no manifest; correct it and import again"));
+        }
+        context.note(
+            &options,
+            Level::Note,
+            "Drover's globs differ, so `include` lists today's files; add new ones to it",
+        );
+        let include = files.iter().map(|(_, name)| globset::escape(name)).collect();
+        unit.engine = Engine::Manifests { folder: folder.to_owned(), include, exclude: Vec::new() };
+    }
+    for (path, _) in files.iter().filter(|(path, _)| repository.text(path).contains("+argocd:skip-file-rendering")) {
+        inspect::exclude(unit, path);
+    }
+    inspect::exclude_other_yaml(context, unit);
+    Ok(())
+}
+
+fn capabilities(options: &Field<'_>, unit: &mut Unit) {
+    unit.settings.kube_version = options.get("kubeVersion").text();
+    unit.settings.api_versions = options.get("apiVersions").texts();
+}
+
+fn helm(context: &Context<'_>, options: &Field<'_>, all: &[Field<'_>], chart: Chart, unit: &mut Unit) {
+    let release = options.get("releaseName").text().unwrap_or_else(|| unit.name.clone());
+    unit.engine = Engine::Helm { chart, release };
+    capabilities(options, unit);
+    let may_be_missing = options.get("ignoreMissingValueFiles").is_true();
+    for field in options.get("valueFiles").items() {
+        match values_file(context, &field, all, unit) {
+            Ok(Some(file)) if context.repository.has_file(&file) => unit.values_files.push(file),
+            Ok(None) => {}
+            Ok(Some(file)) if may_be_missing => {
+                context.note(
+                    &field,
+                    Level::Note,
+                    &format!("{file} does not exist; list it in `valuesFiles` once it does"),
+                );
+            }
+            Ok(Some(file)) => {
+                unit.block(&field, &format!("{file} does not exist; add it, and list it in `valuesFiles`"))
+            }
+            Err(finding) => unit.blockers.push(Finding { level: Level::Disabled, ..finding }),
+        }
+    }
+    let (text, object) = (options.get("values"), options.get("valuesObject"));
+    match values::parse(&text.text().unwrap_or_default()) {
+        _ if object.exists() => unit.values = object.map(),
+        Some(values) => unit.values = values,
+        None => unit.block(&text, "it is not a YAML map; correct it, and add it to `render.helm.values`"),
+    }
+    for parameter in options.get("parameters").items() {
+        let [name, value] = ["name", "value"].map(|key| parameter.get(key).text().unwrap_or_default());
+        let typed = values::typed(&value, parameter.get("forceString").is_true());
+        if value.contains("$ARGOCD_") || value.contains("${ARGOCD_") {
+            unit.block(&parameter, "Argo CD's build variables do not exist; set the value in `render.helm.values`");
+        } else if name.contains('[') && !unit.values_files.is_empty() {
+            unit.block(&parameter, "values replace a list from a file; set the whole list in `render.helm.values`");
+        } else if values::set(&mut unit.values, &name, typed).is_none() {
+            unit.block(&parameter, "the name is not a valid path; set the value in `render.helm.values`");
+        }
+    }
+}
+
+/// `None` for the values that the chart uses anyway.
+fn values_file(
+    context: &Context<'_>,
+    field: &Field<'_>,
+    all: &[Field<'_>],
+    unit: &mut Unit,
+) -> Result<Option<String>, Finding> {
+    let text = field.text().unwrap_or_default();
+    let path = if let Some((name, path)) = text.strip_prefix('$').and_then(|rest| rest.split_once('/')) {
+        let source = all.iter().find(|source| source.get("ref").peek() == name);
+        let source = source
+            .ok_or_else(|| field.skip(&format!("no source has `ref: {name}`; list the file in `valuesFiles`")))?;
+        context.check_repository(&source.get("repoURL"), &source.get("repoURL").text().unwrap_or_default())?;
+        unit.blockers.extend(context.check_revision(&source.get("targetRevision")));
+        context.path(path)
+    } else {
+        match unit.engine.folder() {
+            _ if text.contains("://") => {
+                return Err(
+                    field.skip("values cannot be downloaded or decrypted; commit them, and list them in `valuesFiles`")
+                );
+            }
+            Some(_) if text.starts_with('/') => context.path(&text),
+            Some(folder) => join(folder, &text),
+            None if text == "values.yaml" && unit.values_files.is_empty() => return Ok(None),
+            None => return Err(field.skip("the file is inside the chart; copy it here, and list it in `valuesFiles`")),
+        }
+    };
+    path.map(Some)
+        .ok_or_else(|| field.skip("the file is outside the imported folder; import the root of the repository"))
+}
+
+fn kustomize(context: &Context<'_>, options: &Field<'_>, folder: &str, unit: &mut Unit) {
+    unit.engine = Engine::Kustomize { folder: folder.to_owned() };
+    capabilities(options, unit);
+    let mut fields = json!({});
+    for key in ["namePrefix", "nameSuffix", "namespace"] {
+        fields[key] = options.get(key).text().into();
+    }
+    fields["commonAnnotations"] = options.get("commonAnnotations").map().into();
+    let labels = options.get("commonLabels").map();
+    let has_selectors = !options.get("labelWithoutSelector").is_true();
+    let has_templates = options.get("labelIncludeTemplates").is_true();
+    if !labels.is_empty() {
+        fields["labels"] =
+            json!([{"pairs": labels, "includeSelectors": has_selectors, "includeTemplates": has_templates}]);
+    }
+    fields["images"] = options.get("images").texts().iter().map(|text| image(text)).collect();
+    let replicas = |entry: &Field<'_>| {
+        let count = entry.get("count").text().and_then(|count| count.parse::<u32>().ok());
+        json!({"name": entry.get("name").text(), "count": count})
+    };
+    fields["replicas"] = options.get("replicas").items().iter().map(replicas).collect();
+    let mut patches = options.get("patches").list();
+    for patch in patches.iter_mut().filter_map(Json::as_object_mut) {
+        if let Some(Json::String(path)) = patch.remove("path") {
+            patch.insert("patch".into(), context.repository.text(&join(folder, &path).unwrap_or_default()).into());
+        }
+    }
+    fields["patches"] = patches.into();
+    let may_be_missing = options.get("ignoreMissingComponents").is_true();
+    fields["components"] = overlay::components(context, unit, &options.get("components"), may_be_missing);
+    if fields.to_string().contains("ARGOCD_") {
+        unit.block(options, "Argo CD's build variables do not exist; write their values into the new kustomization");
+    }
+    overlay::apply(context, unit, options, compact(fields));
+}
+
+/// Parses `[OLD=]NAME[:TAG][@DIGEST]`, as `kustomize edit set image` does.
+fn image(text: &str) -> Json {
+    let (old, new) = text.split_once('=').map_or((None, text), |(old, new)| (Some(old), new));
+    let (new, digest) = new.split_once('@').map_or((new, None), |(name, digest)| (name, Some(digest)));
+    let tagged = new.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
+    let (name, tag) = tagged.map_or((new, None), |(name, tag)| (name, Some(tag)));
+    compact(json!({"name": old.unwrap_or(name), "newName": old.map(|_| name), "newTag": tag, "digest": digest})).into()
+}

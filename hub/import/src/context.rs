@@ -1,0 +1,204 @@
+//! The inputs of one import, and the units and findings that it has produced so far.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use hub_core::desired::lock::Origin;
+use hub_core::source::catalog::spec::HelmSpec;
+use hub_core::source::catalog::{self, Cache, Catalog, Defect};
+use hub_core::source::selector::Selector;
+use hub_core::source::tree::{File, Mode, Snapshot};
+use serde_json::Value as Json;
+
+use crate::finding::{Finding, Level};
+use crate::object::{Field, Object, Rule};
+use crate::paths::{join, label, public_url, repository_id, within};
+use crate::repository::Repository;
+use crate::selectors::{NAME_LABEL, labelled};
+use crate::unit::{Chart, Unit};
+
+/// Describes the Git repository that the imported folder is in.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// If there is none, every URL is taken for this repository.
+    pub urls: Vec<String>,
+    /// The branches or tags that count as the checked-out content.
+    pub refs: Vec<String>,
+    /// The folder's path within the repository.
+    pub folder: String,
+}
+
+/// Helm and Kustomize. A snapshot that is passed here can lack the content of files that are not YAML.
+pub trait Programs {
+    /// The objects of a bundle for a cluster.
+    fn render(&self, snapshot: Snapshot, bundle: &str, cluster: &str) -> Result<Vec<Json>, String>;
+    /// The defects and notes that `drover lint` would report.
+    fn lint(&self, snapshot: Snapshot) -> Vec<Defect>;
+    /// The newest version of a chart within the range that `origin` names.
+    fn newest_version(&self, origin: &Origin, credentials: Option<&str>) -> Result<String, String>;
+}
+
+pub(crate) type Labels = BTreeMap<String, String>;
+
+pub(crate) struct Context<'a> {
+    pub(crate) repository: Repository<'a>,
+    pub(crate) options: &'a Options,
+    pub(crate) programs: &'a dyn Programs,
+    /// The declarations that the tree already has.
+    pub(crate) catalog: Catalog,
+    pub(crate) units: RefCell<Vec<Unit>>,
+    pub(crate) clusters: RefCell<BTreeMap<String, Labels>>,
+    /// The text of new kustomizations, by folder.
+    pub(crate) overlays: RefCell<BTreeMap<String, String>>,
+    pub(crate) findings: RefCell<BTreeSet<Finding>>,
+    /// The files that the old tool reads.
+    pub(crate) reached: RefCell<BTreeSet<String>>,
+    versions: RefCell<BTreeMap<Origin, Result<String, String>>>,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn new(snapshot: &'a Snapshot, options: &'a Options, programs: &'a dyn Programs) -> Self {
+        Self {
+            repository: Repository::new(snapshot),
+            options,
+            programs,
+            catalog: catalog::parse(snapshot, "main", None, &mut Cache::default()).catalog,
+            units: RefCell::default(),
+            clusters: RefCell::default(),
+            overlays: RefCell::default(),
+            findings: RefCell::default(),
+            reached: RefCell::default(),
+            versions: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn report(&self, findings: impl IntoIterator<Item = Finding>) {
+        self.findings.borrow_mut().extend(findings);
+    }
+
+    pub(crate) fn note(&self, field: &Field<'_>, level: Level, text: &str) {
+        self.report([field.finding(level, text)]);
+    }
+
+    /// Reports the unread fields of an object, and returns those that disable its bundles.
+    pub(crate) fn unread(&self, object: &Object, rules: &[Rule]) -> Vec<Finding> {
+        let (blockers, others): (Vec<_>, Vec<_>) =
+            object.unread(rules).into_iter().partition(|finding| finding.level == Level::Disabled);
+        self.report(others);
+        blockers
+    }
+
+    pub(crate) fn add(&self, units: impl IntoIterator<Item = Unit>, blockers: &[Finding]) {
+        for mut unit in units {
+            unit.blockers.extend_from_slice(blockers);
+            self.units.borrow_mut().push(unit);
+        }
+    }
+
+    /// Declares a cluster, and returns the selector for it alone.
+    pub(crate) fn cluster(&self, name: &str, labels: Labels) -> Selector {
+        let name = label(name);
+        let labels = labels.into_iter().chain([(NAME_LABEL.to_owned(), name.clone())]);
+        self.clusters.borrow_mut().entry(name.clone()).or_default().extend(labels);
+        labelled(NAME_LABEL, &name)
+    }
+
+    /// Fails if `url` is another repository than the imported one.
+    pub(crate) fn check_repository(&self, field: &Field<'_>, url: &str) -> Result<(), Finding> {
+        let urls = &self.options.urls;
+        if urls.is_empty() {
+            let message = format!(
+                "the folder has no Git remote, so {} is taken to be this repository; if it is not, pass --repo",
+                public_url(url)
+            );
+            self.report([Finding::at(Level::Note, ".", 0, message)]);
+        } else if !urls.iter().any(|own| repository_id(own) == repository_id(url)) {
+            return Err(field.skip(&format!(
+                "{} is another repository; copy this file into a checkout of it, import there and declare it as a \
+                 Source, or pass --repo if it is this repository",
+                public_url(url)
+            )));
+        }
+        Ok(())
+    }
+
+    /// A blocker if the field names another revision than the one that the hub will follow.
+    pub(crate) fn check_revision(&self, field: &Field<'_>) -> Option<Finding> {
+        let revision = field.text()?;
+        let short = revision.trim_start_matches("refs/heads/");
+        let advice = format!(
+            "{revision} can differ from the files here, and all bundles of a source follow one ref; pass --ref if \
+             the hub will follow it, or move the bundle to a Source with that `ref`"
+        );
+        let is_own = short == "HEAD" || self.options.refs.iter().any(|own| own == short);
+        (!is_own).then(|| field.finding(Level::Disabled, &advice))
+    }
+
+    /// Converts a path from the root of the repository. `None` if it leaves the imported folder.
+    pub(crate) fn path(&self, path: &str) -> Option<String> {
+        within(&self.options.folder, &join("", path)?).map(str::to_owned)
+    }
+
+    /// Like [`Self::path`], for a folder that must exist.
+    pub(crate) fn folder(&self, field: &Field<'_>, path: &str) -> Result<String, Finding> {
+        let outside = format!("{path} is outside the imported folder; import the root of the repository");
+        let folder = self.path(path).ok_or_else(|| field.skip(&outside))?;
+        if self.repository.folders.contains(&*folder) {
+            return Ok(folder);
+        }
+        Err(field.skip(&format!("{path} is not a folder here; correct the path, or import the checkout that has it")))
+    }
+
+    /// A published chart. A version range becomes the version that the old tool would install now.
+    pub(crate) fn published(&self, unit: &mut Unit, at: &Field<'_>, chart: Chart) -> Chart {
+        let Chart::Published { url: full_url, name, mut version, credentials } = chart else { return chart };
+        let url = public_url(&full_url);
+        let (repo, oci) = if url.starts_with("oci://") { (None, Some(url.clone())) } else { (Some(url.clone()), None) };
+        let spec = HelmSpec { repo, oci, chart: name.clone(), version: Some("0".into()), ..HelmSpec::default() };
+        match Origin::of(&spec) {
+            _ if url != full_url => {
+                unit.block(at, "the chart's URL has credentials, which were left out; set `render.helm.credentials`");
+            }
+            Err((_, message)) => unit.block(at, &format!("{message}; correct it in `render.helm`")),
+            Ok(Some(origin)) if is_range(&version) => {
+                let range = if version.is_empty() { "*".to_owned() } else { version.clone() };
+                let origin = Origin { version: range.clone(), ..origin };
+                let newest = || self.programs.newest_version(&origin, credentials.as_deref());
+                match self.versions.borrow_mut().entry(origin.clone()).or_insert_with(newest).clone() {
+                    Ok(newest) => {
+                        let text = format!("{range} is now pinned to {newest}; upgrade by editing `version`");
+                        self.note(at, Level::Note, &text);
+                        version = newest;
+                    }
+                    Err(error) => {
+                        unit.block(at, &format!("cannot resolve {range}: {error}; set the installed `version`"));
+                    }
+                }
+            }
+            Ok(_) => {}
+        }
+        Chart::Published { url, name, version, credentials }
+    }
+
+    /// The tree with the new kustomizations.
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        let mut snapshot = self.repository.snapshot.clone();
+        for (folder, text) in self.overlays.borrow().iter() {
+            put(&mut snapshot, &format!("{folder}/kustomization.yaml"), text);
+        }
+        snapshot
+    }
+}
+
+pub(crate) fn put(snapshot: &mut Snapshot, path: &str, text: &str) {
+    let file = File { id: path.to_owned(), mode: Mode::Regular, bytes: Some(text.as_bytes().into()) };
+    snapshot.files.insert(path.to_owned(), file);
+    snapshot.requested.insert(path.to_owned());
+}
+
+fn is_range(version: &str) -> bool {
+    let numbers = version.trim_start_matches('v').split(['-', '+']).next().unwrap_or_default();
+    version.contains(' ')
+        || numbers.split('.').count() != 3
+        || numbers.split('.').any(|part| part.parse::<u64>().is_err())
+}

@@ -1,0 +1,54 @@
+//! Translates the configuration of Argo CD, Flux and Rancher Fleet into declarations, for `drover import`.
+//!
+//! It does no I/O: a file tree goes in, and new files and findings come out. Helm and Kustomize are reached through
+//! [`Programs`]. `argocd`, `flux` and `fleet` each read their tool's objects into units, `bundles` merges the units of
+//! an application, and `declarations` writes them.
+//!
+//! **Invariant:** a field is either read through `object::Field` or reported. A bundle that would differ from what the
+//! old tool deploys is written as a comment.
+
+mod argocd;
+mod bundles;
+mod context;
+mod declarations;
+mod finding;
+mod fleet;
+mod flux;
+mod ignore_file;
+mod inspect;
+mod object;
+mod overlay;
+mod paths;
+mod repository;
+mod selectors;
+mod unit;
+mod values;
+mod yaml_text;
+
+use hub_core::source::tree::Snapshot;
+
+pub use context::{Options, Programs};
+pub use declarations::{Import, NewFile};
+pub use finding::{Finding, Level, Place};
+pub use paths::OUTPUT_FOLDER;
+pub use repository::is_input;
+
+/// The tool to import from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tool {
+    ArgoCd,
+    Flux,
+    Fleet,
+}
+
+/// Translates a tree. `snapshot` must have the content of the files that [`is_input`] accepts.
+#[must_use]
+pub fn translate(tool: Tool, snapshot: &Snapshot, options: &Options, programs: &dyn Programs) -> Import {
+    let context = context::Context::new(snapshot, options, programs);
+    match tool {
+        Tool::ArgoCd => argocd::read(&context),
+        Tool::Flux => flux::read(&context),
+        Tool::Fleet => fleet::read(&context),
+    }
+    declarations::write(&context)
+}

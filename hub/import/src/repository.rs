@@ -1,0 +1,153 @@
+//! The imported tree with its YAML files parsed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use hub_core::desired::{base_files, sops};
+use hub_core::source::tree::{Mode, Snapshot, is_declaration, is_vendored};
+use hub_core::source::yaml::{self, Node};
+use proto_model::limits;
+use serde_json::Value as Json;
+
+use crate::finding::{Finding, Level};
+use crate::object::Document;
+use crate::paths::{OUTPUT_FOLDER, base_name, child, parent, within};
+
+const KUSTOMIZATIONS: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
+
+/// Whether the translation needs a file's content.
+#[must_use]
+pub fn is_input(path: &str) -> bool {
+    is_manifest_name(path) || matches!(base_name(path), "Kustomization" | ".fleetignore" | ".sourceignore")
+}
+
+pub(crate) fn is_manifest_name(path: &str) -> bool {
+    [".yaml", ".yml", ".json"].iter().any(|end| path.ends_with(end))
+}
+
+pub(crate) fn is_kustomization(path: &str) -> bool {
+    KUSTOMIZATIONS.contains(&base_name(path))
+}
+
+pub(crate) struct Repository<'a> {
+    pub(crate) snapshot: &'a Snapshot,
+    /// Without chart templates, which are not YAML, and without Drover's own files.
+    parsed: BTreeMap<&'a str, Result<Vec<Rc<Document>>, yaml::Error>>,
+    pub(crate) folders: BTreeSet<&'a str>,
+}
+
+impl<'a> Repository<'a> {
+    pub(crate) fn new(snapshot: &'a Snapshot) -> Self {
+        let mut repository = Self { snapshot, parsed: BTreeMap::new(), folders: BTreeSet::from([""]) };
+        for (path, file) in &snapshot.files {
+            repository.folders.extend(path.match_indices('/').map(|(end, _)| &path[..end]));
+            let is_own =
+                is_declaration(path) || is_vendored(path) || within(&child(OUTPUT_FOLDER, "kustomize"), path).is_some();
+            let is_yaml = is_manifest_name(path) || is_kustomization(path);
+            if let Some(bytes) = &file.bytes
+                && is_yaml
+                && !is_own
+                && repository.chart_of_template(path).is_none()
+            {
+                repository.parsed.insert(path, parse(path, bytes));
+            }
+        }
+        repository
+    }
+
+    /// The folder of the chart that has this file among its templates.
+    pub(crate) fn chart_of_template<'p>(&self, path: &'p str) -> Option<&'p str> {
+        let folders = path.match_indices('/').map(|(end, _)| &path[..end]);
+        folders.filter(|folder| base_name(folder) == "templates").map(parent).find(|chart| self.has_chart(chart))
+    }
+
+    pub(crate) fn has_file(&self, path: &str) -> bool {
+        self.snapshot.files.contains_key(path)
+    }
+
+    pub(crate) fn has_chart(&self, folder: &str) -> bool {
+        self.has_file(&child(folder, "Chart.yaml"))
+    }
+
+    pub(crate) fn kustomization(&self, folder: &str) -> Option<String> {
+        KUSTOMIZATIONS.iter().map(|name| child(folder, name)).find(|file| self.has_file(file))
+    }
+
+    /// The files that the kustomization in a folder reads, directly or not.
+    pub(crate) fn kustomization_files(&self, folder: &str) -> BTreeSet<String> {
+        base_files(folder, self.snapshot)
+    }
+
+    /// The files in a folder and its subfolders, each also relative to the folder.
+    pub(crate) fn below(&self, folder: &str) -> Vec<(&'a str, &'a str)> {
+        let prefix = child(folder, "");
+        let paths = self.snapshot.files.range(prefix.clone()..).map(|(path, _)| path.as_str());
+        paths.map_while(|path| Some((path, path.strip_prefix(&prefix)?))).collect()
+    }
+
+    pub(crate) fn text(&self, path: &str) -> String {
+        self.snapshot.read(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned()).unwrap_or_default()
+    }
+
+    pub(crate) fn is_parsed(&self, path: &str) -> bool {
+        self.parsed.get(path).is_some_and(Result::is_ok)
+    }
+
+    pub(crate) fn is_encrypted(&self, path: &str) -> bool {
+        self.snapshot.read(path).is_some_and(|bytes| sops::in_yaml(bytes))
+    }
+
+    /// Empty if the file is missing or invalid.
+    pub(crate) fn documents(&self, path: &str) -> &[Rc<Document>] {
+        self.parsed.get(path).and_then(|parsed| parsed.as_deref().ok()).unwrap_or_default()
+    }
+
+    pub(crate) fn all_documents(&self) -> impl Iterator<Item = &Rc<Document>> {
+        self.parsed.values().flatten().flatten()
+    }
+
+    /// The first document of a file, or null.
+    pub(crate) fn json(&self, path: &str) -> Json {
+        self.documents(path).first().map_or(Json::Null, |document| document.node.to_json())
+    }
+
+    /// Reports the files that may configure the tool and cannot be read. `is_relevant` gets a file's path and text.
+    pub(crate) fn unreadable(&self, is_relevant: impl Fn(&str, &str) -> bool) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for (path, file) in &self.snapshot.files {
+            let (line, message) = match (file.mode, self.parsed.get(path.as_str())) {
+                (_, Some(Err(error))) if is_relevant(path, &self.text(path).replace('\0', "")) => {
+                    (error.line, format!("invalid YAML: {error}; correct the file and import again"))
+                }
+                (Mode::Symlink, _) if is_input(path) || !base_name(path).contains('.') => {
+                    (0, "Drover does not follow symbolic links; if this one leads to manifests, copy them".into())
+                }
+                (Mode::Submodule, _) => (0, "Drover does not read Git submodules; import it separately".into()),
+                (Mode::InvalidName, _) => (0, "the name is not UTF-8 or has control characters; rename it".into()),
+                (Mode::Regular | Mode::Executable, _) if is_input(path) && file.bytes.is_none() => {
+                    (0, format!("the file is larger than {} bytes; split it", limits::FILE_BYTES_MAX))
+                }
+                _ => continue,
+            };
+            findings.push(Finding::at(Level::Skipped, path, line, message));
+        }
+        findings
+    }
+}
+
+fn parse(path: &str, bytes: &[u8]) -> Result<Vec<Rc<Document>>, yaml::Error> {
+    let mut documents = Vec::new();
+    for document in yaml::read(bytes)? {
+        add(path, document.root, &mut documents);
+    }
+    Ok(documents)
+}
+
+fn add(path: &str, node: Node, documents: &mut Vec<Rc<Document>>) {
+    let is_list = node.get("kind").and_then(Node::text).is_some_and(|kind| kind.ends_with("List"));
+    if is_list && node.get("items").is_some() {
+        node.list("items").iter().for_each(|item| add(path, item.clone(), documents));
+    } else if !node.is_null() {
+        documents.push(Rc::new(Document { file: path.to_owned(), node }));
+    }
+}

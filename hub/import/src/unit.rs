@@ -1,0 +1,128 @@
+//! The result of reading one application for one set of clusters, independent of the tool that it came from.
+
+use std::collections::BTreeMap;
+
+use hub_core::source::selector::Selector;
+use serde_json::{Value as Json, json};
+
+use crate::finding::{Finding, Level, Place};
+use crate::object::Field;
+use crate::values::Values;
+
+/// All paths are from the root of the tree.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Unit {
+    /// Units with the same name become one bundle, if overrides can express their differences.
+    pub(crate) name: String,
+    /// The name of the cluster or customization; tells units of the same name apart.
+    pub(crate) variant: String,
+    pub(crate) origin: Place,
+    /// Disjoint.
+    pub(crate) selectors: Vec<Selector>,
+    pub(crate) engine: Engine,
+    pub(crate) settings: Settings,
+    pub(crate) values_files: Vec<String>,
+    /// They win over `values_files`.
+    pub(crate) values: Values,
+    pub(crate) patches: Vec<Json>,
+    pub(crate) variables: BTreeMap<String, String>,
+    /// The variables that appear in names or namespaces.
+    pub(crate) identity_variables: Vec<String>,
+    /// The names under which other units can depend on this one.
+    pub(crate) provides: Vec<String>,
+    pub(crate) needs: Vec<Dependency>,
+    /// The reasons why its bundle must not be deployed as it is.
+    pub(crate) blockers: Vec<Finding>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Dependency {
+    pub(crate) name: String,
+    /// Reported if no imported bundle provides it.
+    pub(crate) if_missing: Finding,
+}
+
+impl Dependency {
+    pub(crate) fn new(name: String, field: &Field<'_>) -> Self {
+        let advice = format!("{name} has no enabled bundle for the same clusters; add `dependsOn` once it has one");
+        Self { name, if_missing: field.finding(Level::Untranslated, &advice) }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Engine {
+    /// The globs are relative to the folder. Without `include`, every manifest in it or below it is read.
+    Manifests {
+        folder: String,
+        include: Vec<String>,
+        exclude: Vec<String>,
+    },
+    Kustomize {
+        folder: String,
+    },
+    Helm {
+        chart: Chart,
+        release: String,
+    },
+}
+
+impl Default for Engine {
+    fn default() -> Self {
+        Self::manifests("")
+    }
+}
+
+impl Engine {
+    pub(crate) fn manifests(folder: &str) -> Self {
+        Self::Manifests { folder: folder.to_owned(), include: Vec::new(), exclude: Vec::new() }
+    }
+
+    /// `None` for a published chart.
+    pub(crate) fn folder(&self) -> Option<&str> {
+        match self {
+            Self::Manifests { folder, .. }
+            | Self::Kustomize { folder }
+            | Self::Helm { chart: Chart::Folder(folder), .. } => Some(folder),
+            Self::Helm { .. } => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Chart {
+    Folder(String),
+    Published { url: String, name: String, version: String, credentials: Option<String> },
+}
+
+/// The settings that are the same for all clusters of a bundle.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Settings {
+    pub(crate) namespace: Option<String>,
+    pub(crate) service_account: Option<String>,
+    pub(crate) kube_version: Option<String>,
+    pub(crate) api_versions: Vec<String>,
+    pub(crate) ignore: Vec<Json>,
+    pub(crate) needs_approval: bool,
+    /// The old tool does not delete objects that leave Git.
+    pub(crate) never_prunes: bool,
+    pub(crate) orphans: bool,
+    pub(crate) only_reports_drift: bool,
+    pub(crate) has_flux_syntax: bool,
+}
+
+impl Unit {
+    pub(crate) fn block(&mut self, field: &Field<'_>, text: &str) {
+        self.blockers.push(field.finding(Level::Disabled, text));
+    }
+
+    /// Adds an entry of `ignore` for the objects that `target` selects by group, kind, namespace and name.
+    pub(crate) fn ignore(&mut self, target: &Field<'_>, group: Option<String>, fields: Vec<String>) {
+        let named = ["kind", "namespace", "name"].map(|key| (key, target.get(key).text()));
+        let named = named.into_iter().chain([("group", group)]).filter_map(|(key, text)| Some((key, text?)));
+        let target: Values =
+            named.filter(|(_, text)| text != "*").map(|(key, text)| (key.to_owned(), text.into())).collect();
+        if !fields.is_empty() {
+            self.settings.ignore.push(json!({"target": target, "fields": fields}));
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Writes YAML for people to edit. Each string is read back with the hub's parser, which follows YAML 1.1, and is
+//! quoted unless it comes back the same.
+
+use hub_core::source::yaml;
+use proto_model::printable;
+use serde_json::{Map, Value as Json};
+
+/// These keys come first, in this order. Others follow by name.
+const ORDER: &str = "apiVersion kind metadata spec name path include exclude namespace render repo oci chart version \
+    releaseName valuesFiles selector target key operator resources bundle op";
+/// These keys come last.
+const LAST: [&str; 2] = ["targets", "overrides"];
+
+pub(crate) fn write(value: &Json) -> String {
+    lines(value).iter().map(|line| format!("{line}\n")).collect()
+}
+
+fn lines(value: &Json) -> Vec<String> {
+    match value {
+        Json::Object(map) if !map.is_empty() => entries(map).flat_map(|(key, value)| entry(key, value)).collect(),
+        Json::Array(items) if !items.is_empty() => items.iter().flat_map(|item| hang("- ", lines(item))).collect(),
+        Json::String(text) => block(text).unwrap_or_else(|| vec![scalar(text)]),
+        _ => vec![value.to_string()],
+    }
+}
+
+fn entries(map: &Map<String, Json>) -> impl Iterator<Item = (&String, &Json)> {
+    let mut entries: Vec<_> = map.iter().collect();
+    entries.sort_by_key(|(key, _)| {
+        let first = ORDER.split(' ').position(|known| known == *key);
+        (LAST.iter().position(|known| known == key), first.unwrap_or(usize::MAX))
+    });
+    entries.into_iter()
+}
+
+fn entry(key: &str, value: &Json) -> Vec<String> {
+    let (key, below) = (scalar(key), lines(value));
+    match value {
+        Json::Object(map) if !map.is_empty() => hang("", [format!("{key}:")].into_iter().chain(below).collect()),
+        Json::Array(items) if !items.is_empty() => [format!("{key}:")].into_iter().chain(below).collect(),
+        _ => hang(&format!("{key}: "), below),
+    }
+}
+
+/// Prefixes the first line and indents the others.
+fn hang(prefix: &str, lines: Vec<String>) -> Vec<String> {
+    let indent = |(index, line): (usize, String)| match index {
+        0 => format!("{prefix}{line}"),
+        _ if line.is_empty() => line,
+        _ => format!("  {line}"),
+    };
+    lines.into_iter().enumerate().map(indent).collect()
+}
+
+fn reads_as(written: &str, text: &str) -> bool {
+    let documents = yaml::read(format!("key: {written}\n").as_bytes()).unwrap_or_default();
+    documents.first().and_then(|document| document.root.get("key")?.text()) == Some(text)
+}
+
+fn block(text: &str) -> Option<Vec<String>> {
+    if !text.contains('\n') || printable::lines(text) != text {
+        return None;
+    }
+    let header = if text.ends_with('\n') { "|" } else { "|-" };
+    let lines: Vec<String> = [header].into_iter().chain(text.lines()).map(str::to_owned).collect();
+    reads_as(&hang("", lines.clone()).join("\n"), text).then_some(lines)
+}
+
+fn scalar(text: &str) -> String {
+    let is_simple = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@+=".contains(letter);
+    if text.chars().all(is_simple) && !text.starts_with(['-', '=']) && reads_as(text, text) {
+        return text.to_owned();
+    }
+    let escape = |letter: char| {
+        let is_hidden = printable::is_control(letter) || matches!(letter, '\u{feff}' | '\u{fffe}' | '\u{ffff}');
+        if is_hidden { format!("\\u{:04x}", u32::from(letter)) } else { letter.to_string() }
+    };
+    Json::from(text).to_string().chars().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_hub_reads_back_what_was_written() {
+        let texts = [
+            "",
+            "yes",
+            "0644",
+            "1_000",
+            "1e3",
+            "null",
+            "a: b",
+            "a:",
+            "@a",
+            "<<",
+            "# a",
+            "a\nb",
+            "a\n\nb\n",
+            " a\nb",
+            "a\n\n",
+            "\n",
+            "a\r\nb",
+            "a\n  \n",
+            "\u{85}\u{2028}\u{7f}\u{feff}",
+            "ü\t",
+            "${x}",
+            "---",
+            "a\n---\nb\n",
+        ];
+        for text in texts {
+            let value = json!({"list": [text, [text], {"a": text, "b": {}}], "map": {text: text}, "z": text});
+            let written = write(&value);
+            assert_eq!(yaml::read(written.as_bytes()).unwrap()[0].root.to_json(), value, "{written}");
+        }
+    }
+}
