@@ -18,6 +18,7 @@ mod git;
 mod handshake;
 mod history;
 mod holds;
+mod import;
 mod join_tokens;
 mod large_fleet;
 mod messages;

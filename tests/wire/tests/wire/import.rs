@@ -1,0 +1,168 @@
+//! Runs `drover import` and `drover init` with the real Helm and Kustomize.
+//!
+//! A case is `import/TOOL.in`, whose files each start with `-- PATH --`. `TOOL.out` has the command's output, the new
+//! files, and the objects that each cluster then gets.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value as Json;
+use tempfile::TempDir;
+use tests_tools::fleet::{Repo, program};
+use tests_tools::process;
+use tests_tools::tools::{Program, path_with};
+
+const SECRET: &str = "hunter2";
+
+struct Checkout {
+    repo: Repo,
+    dir: TempDir,
+}
+
+impl Checkout {
+    fn new(case: &str, encode: impl Fn(&str) -> String) -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        let repo = Repo::new(dir.path().join("repo"))?;
+        repo.git(&["remote", "add", "origin", "https://git.example.com/acme/fleet.git"])?;
+        let mut files: Vec<(&str, String)> = Vec::new();
+        for line in case.lines() {
+            match line.strip_prefix("-- ").and_then(|rest| rest.strip_suffix(" --")) {
+                Some(path) => files.push((path, String::new())),
+                None => files.last_mut().context("the case starts without a path")?.1 += &format!("{line}\n"),
+            }
+        }
+        for (path, text) in files {
+            repo.write(path, &if path.contains("/templates/") { text } else { encode(&text) })?;
+        }
+        repo.commit("before the import")?;
+        Ok(Self { repo, dir })
+    }
+
+    /// The exit code, and stdout followed by stderr.
+    fn drover(&self, arguments: &str) -> Result<(Option<i32>, String)> {
+        let mut command = Command::new(program("drover")?);
+        command.env("PATH", path_with(&[Program::Helm, Program::Kustomize])?).env("XDG_CACHE_HOME", self.dir.path());
+        command.current_dir(self.repo.dir()).args(arguments.split(' '));
+        let output = process::output(command)?;
+        Ok((output.status.code(), String::from_utf8([output.stdout, output.stderr].concat())?))
+    }
+
+    fn json(&self, arguments: &str) -> Result<Json> {
+        let (_, text) = self.drover(&format!("{arguments} -o json"))?;
+        let first = serde_json::Deserializer::from_str(&text).into_iter().next();
+        first.context("no output")?.with_context(|| text.clone())
+    }
+
+    /// The new files. Fails if a committed file has changed.
+    fn new_files(&self) -> Result<BTreeMap<String, String>> {
+        let read = |line: &str| {
+            let path = line.strip_prefix("?? ").with_context(|| format!("a file was changed: {line}"))?;
+            Ok((path.to_owned(), fs::read_to_string(self.repo.dir().join(path))?))
+        };
+        self.repo.git(&["status", "--porcelain", "--untracked-files=all"])?.lines().map(read).collect()
+    }
+}
+
+fn case(tool: &str, extension: &str) -> std::path::PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/wire/import/{tool}.{extension}"))
+}
+
+fn matches_golden_file(tool: &str) -> Result<()> {
+    let checkout = Checkout::new(&fs::read_to_string(case(tool, "in"))?, str::to_owned)?;
+    let (code, mut actual) = checkout.drover(&format!("import --from {tool} --offline"))?;
+    ensure!(code == Some(0) && !actual.contains(SECRET), "{actual}");
+    let files = checkout.new_files()?;
+    let names = |folder: &'static str| {
+        files.keys().filter_map(move |path| path.strip_prefix(folder)?.strip_suffix(".drover.yaml"))
+    };
+    files.iter().for_each(|(path, text)| actual += &format!("-- {path} --\n{text}"));
+    for defect in checkout.json("lint")?["defects"].as_array().context("no findings")? {
+        ensure!(defect["note"] == true || defect["message"].to_string().contains("run `drover lock`"), "{defect}");
+    }
+    for cluster in names("drover/clusters/") {
+        for bundle in names("drover/bundles/") {
+            // A bundle that is disabled, not pinned or for other clusters has no objects.
+            let Ok(list) = checkout.json(&format!("render {bundle} --cluster {cluster}")) else { continue };
+            actual += &format!("-- {bundle} in {cluster} --\n");
+            list["items"].as_array().into_iter().flatten().for_each(|object| actual += &format!("{object}\n"));
+        }
+    }
+    if std::env::var_os("UPDATE").is_some() {
+        fs::write(case(tool, "out"), &actual)?;
+    }
+    assert_eq!(actual, fs::read_to_string(case(tool, "out"))?, "rerun with UPDATE=1 to rewrite {tool}.out");
+    Ok(())
+}
+
+#[test]
+fn imports_argocd() -> Result<()> {
+    matches_golden_file("argocd")
+}
+
+#[test]
+fn imports_flux() -> Result<()> {
+    matches_golden_file("flux")
+}
+
+#[test]
+fn imports_fleet() -> Result<()> {
+    matches_golden_file("fleet")
+}
+
+#[test]
+fn import_never_changes_a_file_or_leaves_the_directory() -> Result<()> {
+    let case = "-- web/fleet.yaml --\ndefaultNamespace: web\n\
+                -- web/map.yaml --\n{apiVersion: v1, kind: ConfigMap, metadata: {name: web}}\n";
+    let checkout = Checkout::new(case, |text| format!("\u{feff}{}", text.replace('\n', "\r\n")))?;
+    let (import, root) = ("import --from fleet", checkout.repo.dir());
+    ensure!(checkout.drover("import --from flux")?.0 == Some(1), "there is nothing to import");
+    let dry_run = checkout.json(&format!("{import} --dry-run"))?;
+    ensure!(dry_run["written"] == false && dry_run["files"][0]["state"] == "new", "{dry_run}");
+    ensure!(checkout.new_files()?.is_empty());
+
+    let outside = checkout.dir.path().join("outside");
+    fs::create_dir(&outside)?;
+    std::os::unix::fs::symlink(&outside, root.join("drover"))?;
+    let (code, text) = checkout.drover(import)?;
+    ensure!(code == Some(1) && text.contains("drover: skipped: Drover does not follow symbolic links"), "{text}");
+    ensure!(fs::read_dir(&outside)?.next().is_none());
+    fs::remove_file(root.join("drover"))?;
+
+    ensure!(checkout.json(import)?["written"] == true);
+    let path = "drover/bundles/web.drover.yaml";
+    let written = checkout.new_files()?.remove(path).context("no bundle")?;
+    ensure!(written.contains("  namespace: web\n"), "{written}");
+    ensure!(checkout.json(import)?["files"][0]["state"] == "unchanged");
+
+    checkout.repo.write(path, &written.replace("namespace: web", "namespace: edited"))?;
+    checkout.repo.write("api/fleet.yaml", "")?;
+    checkout.repo.write("api/map.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: api}}")?;
+    let before = checkout.new_files()?;
+    let (code, text) = checkout.drover(import)?;
+    ensure!(code == Some(1) && text.contains(&format!("conflict: {path}")), "{text}");
+    ensure!(checkout.new_files()? == before);
+    Ok(())
+}
+
+#[test]
+fn init_writes_a_fleet_that_settles() -> Result<()> {
+    let checkout = Checkout::new("-- taken/hello/deployment.yaml --\nmine\n", str::to_owned)?;
+    let (code, text) = checkout.drover("init taken")?;
+    ensure!(code == Some(1) && text.contains("deployment.yaml is in the way"), "{text}");
+    ensure!(checkout.new_files()?.is_empty());
+
+    ensure!(checkout.drover("init ../new")?.0 == Some(0));
+    let lint = checkout.json("lint ../new")?;
+    ensure!(lint == serde_json::json!({"bundles": 1, "clusters": 2, "defects": []}), "{lint}");
+    let schema = fs::read_to_string(checkout.dir.path().join("new/.drover/schema.json"))?;
+    let parsed: Json = serde_json::from_str(&schema)?;
+    for reference in schema.split("\"$ref\": \"#").skip(1).filter_map(|rest| rest.split('"').next()) {
+        ensure!(parsed.pointer(reference).is_some(), "{reference} is not defined");
+    }
+    let (code, text) = checkout.drover("up --source ../new --until-settled 300s")?;
+    ensure!(code == Some(0), "{text}");
+    Ok(())
+}
