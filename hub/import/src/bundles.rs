@@ -225,6 +225,9 @@ fn variables(units: &[&Unit]) -> Json {
         let fields = json!({"default": if is_shared { value } else { "" }, "identity": is_identity.then_some(true)});
         listed[name] = compact(fields).into();
     }
+    for name in units.iter().flat_map(|unit| &unit.unknown_variables) {
+        listed[name] = json!({});
+    }
     if units.iter().any(|unit| json!([unit.values, unit.patches]).to_string().contains("${cluster.")) {
         listed["cluster"] = json!({});
     }

@@ -222,10 +222,10 @@ fn policy(settings: &Settings) -> Option<(&'static str, String)> {
         (false, true) => "no-prune",
         (false, false) => return None,
     };
-    let (mut text, mut spec) = (String::new(), json!({}));
+    let (mut text, mut spec) = (String::new(), json!({"waves": [{"name": "all"}]}));
     if settings.needs_approval {
         text += "# Each release waits for `drover rollout approve BUNDLE`.\n";
-        spec["waves"] = json!([{"name": "all", "approval": "required"}]);
+        spec["waves"][0]["approval"] = "required".into();
     }
     if settings.never_prunes {
         text += "# A release that deletes an object waits for `drover rollout approve BUNDLE --deletions`.\n";

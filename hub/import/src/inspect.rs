@@ -14,12 +14,19 @@ use crate::bundles;
 use crate::context::{Context, put};
 use crate::finding::{Finding, Level};
 use crate::object::{Document, Object};
-use crate::paths::{glob, parent, within};
+use crate::paths::{OUTPUT_FOLDER, glob, parent, within};
 use crate::repository::{is_kustomization, is_manifest_name};
 use crate::unit::{Engine, Unit};
 use crate::yaml_text;
 
 const PROBE: &str = "import";
+
+/// Selects the old tool's own objects, also with the regular expressions of a patch's target.
+pub(crate) struct OwnObjects {
+    pub(crate) matches: fn(&Object) -> bool,
+    pub(crate) group: &'static str,
+    pub(crate) kind: &'static str,
+}
 
 /// The files that a unit's engine reads.
 pub(crate) fn files(context: &Context<'_>, unit: &Unit) -> Vec<String> {
@@ -47,8 +54,18 @@ pub(crate) fn exclude(unit: &mut Unit, file: &str) {
     }
 }
 
-/// Excludes the YAML files that the old tools pass over and that Drover would reject.
+/// Excludes the import's own files, and the YAML files that the old tools pass over and that Drover would reject.
 pub(crate) fn exclude_other_yaml(context: &Context<'_>, unit: &mut Unit) {
+    if let Engine::Manifests { folder, include, exclude } = &mut unit.engine
+        && folder.is_empty()
+        && (include.is_empty() || include.iter().any(|glob| glob.starts_with("**")))
+    {
+        exclude.push(format!("{OUTPUT_FOLDER}/**"));
+        let text = format!(
+            "the old tool applies all manifests in the repository; make it ignore {OUTPUT_FOLDER}/ before you commit"
+        );
+        context.report([Finding::at(Level::Untranslated, &unit.origin.file, unit.origin.line, text)]);
+    }
     for file in files(context, unit) {
         let documents = context.repository.documents(&file);
         if !documents.is_empty() && documents.iter().all(|document| document.text("kind").is_empty()) {
@@ -155,12 +172,8 @@ pub(crate) fn deletion(target: &Json) -> Json {
 }
 
 /// Removes the old tool's objects and the encrypted ones from a unit. Returns whether it still deploys something.
-pub(crate) fn strip(
-    context: &Context<'_>,
-    unit: &mut Unit,
-    objects: &[Object],
-    is_own: impl Fn(&Object) -> bool,
-) -> bool {
+pub(crate) fn strip(context: &Context<'_>, unit: &mut Unit, objects: &[Object], own: &OwnObjects) -> bool {
+    let is_own = own.matches;
     let (repository, files) = (&context.repository, files(context, unit));
     let is_plain = matches!(unit.engine, Engine::Manifests { .. });
     let mut kinds = BTreeSet::new();
@@ -173,16 +186,25 @@ pub(crate) fn strip(
             if is_plain { repository.documents(file).iter().map(Object::of).collect() } else { Vec::new() };
         if repository.is_encrypted(file) {
             strip_encrypted(context, unit, file);
-        } else if !written.is_empty() && written.iter().all(&is_own) {
+        } else if !written.is_empty() && written.iter().all(is_own) {
             exclude(unit, file);
         } else {
             kinds.extend(written.iter().filter(|object| is_own(object)).map(kind_of));
         }
     }
     unit.patches.extend(kinds.iter().map(|(group, kind)| deletion(&json!({"group": group, "kind": kind}))));
+    let is_incomplete = has_remote_bases(context, &files);
+    if is_incomplete {
+        unit.patches.push(deletion(&json!({"group": own.group, "kind": own.kind})));
+        let text = format!(
+            "{}: remote bases were not read; if they have objects of the old tool, write their bundles",
+            unit.name
+        );
+        context.report([Finding::at(Level::Note, &unit.origin.file, unit.origin.line, text)]);
+    }
     // An unreadable file keeps the unit, so that its defect is reported.
     let is_unreadable = |file: &String| is_plain && !repository.is_parsed(file);
-    !objects.iter().all(is_own) || has_remote_bases(context, &files) || files.iter().any(is_unreadable)
+    !objects.iter().all(is_own) || is_incomplete || files.iter().any(is_unreadable)
 }
 
 fn strip_encrypted(context: &Context<'_>, unit: &mut Unit, file: &str) {

@@ -165,7 +165,8 @@ impl<'a> Field<'a> {
     /// `None` for an empty string too.
     pub(crate) fn text(&self) -> Option<String> {
         match self.value {
-            Json::String(_) => self.take().as_str().filter(|text| !text.is_empty()).map(str::to_owned),
+            // Reading a missing field shows that its parent is known.
+            Json::String(_) | Json::Null => self.take().as_str().filter(|text| !text.is_empty()).map(str::to_owned),
             Json::Number(_) => Some(self.take().to_string()),
             _ => None,
         }

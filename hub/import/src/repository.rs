@@ -117,7 +117,7 @@ impl<'a> Repository<'a> {
         for (path, file) in &self.snapshot.files {
             let (line, message) = match (file.mode, self.parsed.get(path.as_str())) {
                 (_, Some(Err(error))) if is_relevant(path, &self.text(path).replace('\0', "")) => {
-                    (error.line, format!("invalid YAML: {error}; correct the file and import again"))
+                    (error.line, format!("{error}; correct the file and import again"))
                 }
                 (Mode::Symlink, _) if is_input(path) || !base_name(path).contains('.') => {
                     (0, "Drover does not follow symbolic links; if this one leads to manifests, copy them".into())

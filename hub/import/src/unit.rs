@@ -26,6 +26,8 @@ pub(crate) struct Unit {
     pub(crate) values: Values,
     pub(crate) patches: Vec<Json>,
     pub(crate) variables: BTreeMap<String, String>,
+    /// The variables whose values the user must add.
+    pub(crate) unknown_variables: Vec<String>,
     /// The variables that appear in names or namespaces.
     pub(crate) identity_variables: Vec<String>,
     /// The names under which other units can depend on this one.

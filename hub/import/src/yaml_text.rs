@@ -6,8 +6,8 @@ use proto_model::printable;
 use serde_json::{Map, Value as Json};
 
 /// These keys come first, in this order. Others follow by name.
-const ORDER: &str = "apiVersion kind metadata spec name path include exclude namespace render repo oci chart version \
-    releaseName valuesFiles selector target key operator resources bundle op";
+const ORDER: &str = "apiVersion kind metadata spec name op path include exclude namespace render repo oci chart version \
+    releaseName valuesFiles selector target key operator resources bundle matchLabels";
 /// These keys come last.
 const LAST: [&str; 2] = ["targets", "overrides"];
 

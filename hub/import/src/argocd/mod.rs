@@ -15,7 +15,7 @@ use proto_model::limits;
 
 use crate::context::Context;
 use crate::finding::{Finding, Level, Place};
-use crate::inspect;
+use crate::inspect::{self, OwnObjects};
 use crate::object::Object;
 use crate::paths::parent;
 use crate::repository::is_kustomization;
@@ -23,6 +23,9 @@ use crate::unit::{Chart, Engine, Unit};
 use clusters::Clusters;
 
 const API_VERSION: &str = "argoproj.io/v1alpha1";
+
+const OWN: OwnObjects =
+    OwnObjects { matches: is_own, group: "argoproj.io", kind: "Application|ApplicationSet|AppProject" };
 
 /// Argo Rollouts and Workflows share the group, and their objects are deployed.
 fn is_own(object: &Object) -> bool {
@@ -93,6 +96,10 @@ impl Reader<'_> {
     }
 
     fn object(&mut self, object: &Object, depth: usize) {
+        let looks_own = ["destination", "generators"].iter().any(|key| object.json["spec"].get(key).is_some());
+        if object.group() == "argoproj.io" && looks_own && !is_own(object) {
+            self.context.report([object.get("kind").skip("expected Application or ApplicationSet; correct it")]);
+        }
         if !is_own(object) || !self.seen.insert(format!("{} {}", object.subject, object.json["spec"])) {
             return;
         }
@@ -121,13 +128,13 @@ impl Reader<'_> {
         let place = unit.origin.clone();
         let finding = |level, text: String| Finding::at(level, &place.file, place.line, text);
         if !self.may_deploy_own(&unit) {
-            inspect::strip(context, &mut unit, &[], is_own);
+            inspect::strip(context, &mut unit, &[], &OWN);
             return context.add([unit], &[]);
         }
         self.searched.extend(unit.engine.folder().map(str::to_owned));
         match inspect::objects(context, &unit) {
             Ok(objects) => {
-                if inspect::strip(context, &mut unit, &objects, is_own) {
+                if inspect::strip(context, &mut unit, &objects, &OWN) {
                     context.add([unit], &[]);
                 } else {
                     let text = format!("{} deploys only Argo CD's own objects, so it needs no bundle", unit.name);

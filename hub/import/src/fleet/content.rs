@@ -13,6 +13,9 @@ use crate::repository::is_manifest_name;
 use crate::unit::{Engine, Unit};
 use crate::{ignore_file, inspect, yaml_text};
 
+const OWN: inspect::OwnObjects =
+    inspect::OwnObjects { matches: |object| object.group() == GROUP, group: GROUP, kind: ".*" };
+
 pub(super) struct Reader<'a> {
     pub(super) context: &'a Context<'a>,
     pub(super) folder: &'a str,
@@ -51,8 +54,14 @@ impl Reader<'_> {
         overlays.iter().for_each(|overlay| self.overlay(overlay, &mut unit));
         // A rendering that fails here is reported with the defects of the finished bundle.
         let objects = unit.engine.folder().and_then(|_| inspect::objects(context, &unit).ok());
-        let Some(objects) = objects else { return Some(unit) };
-        let has_content = inspect::strip(context, &mut unit, &objects, |object| object.group() == GROUP);
+        let Some(objects) = objects else {
+            if forced_namespace.is_some() {
+                let text = "it is now only a default; check that `drover render` shows no other namespace";
+                context.note(&last(layers, "namespace").1, Level::Note, text);
+            }
+            return Some(unit);
+        };
+        let has_content = inspect::strip(context, &mut unit, &objects, &OWN);
         if let Some(forced) = forced_namespace {
             let others: BTreeSet<&str> = objects.iter().map(Object::namespace).collect();
             let patch = yaml_text::write(&json!([{"op": "replace", "path": "/metadata/namespace", "value": forced}]));

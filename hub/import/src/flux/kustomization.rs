@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 
 use super::sources::{Pool, key_at, key_of};
 use super::substitute::Substitution;
-use super::{SYSTEM, is_own};
+use super::{OWN, SYSTEM, is_own};
 use crate::bundles::compact;
 use crate::context::Context;
 use crate::finding::Finding;
@@ -82,7 +82,7 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, object: &Object, parent: 
             }
         };
         let is_installation = |one: &Object| one.text("/metadata/labels/app.kubernetes.io~1part-of") == "flux";
-        let has_content = inspect::strip(context, &mut unit, &objects, is_own);
+        let has_content = inspect::strip(context, &mut unit, &objects, &OWN);
         if objects.iter().any(is_installation) {
             unit.patches.push(inspect::deletion(&json!({"labelSelector": "app.kubernetes.io/part-of=flux"})));
         }

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::context::{Context, Labels};
 use crate::finding::{Finding, Level};
-use crate::inspect;
+use crate::inspect::{self, OwnObjects};
 use crate::object::Object;
 use crate::paths::{base_name, child, label, parent, within};
 use crate::unit::{Engine, Unit};
@@ -20,6 +20,8 @@ use sources::Pool;
 
 /// The namespace, folder, GitRepository and Kustomization that `flux bootstrap` creates.
 const SYSTEM: &str = "flux-system";
+
+const OWN: OwnObjects = OwnObjects { matches: is_own, group: ".*[.]fluxcd[.]io", kind: ".*" };
 
 fn is_own_group(group: &str) -> bool {
     group.ends_with(".fluxcd.io") || group == "fluxcd.controlplane.io"
@@ -47,7 +49,10 @@ struct Reader<'a> {
 pub(crate) fn read(context: &Context<'_>) {
     let repository = &context.repository;
     context.report(repository.unreadable(|_, text| text.contains(".fluxcd.io/")));
-    let own: Vec<_> = repository.all_documents().filter(|document| is_own_group(document.group())).collect();
+    let own: Vec<_> = repository
+        .all_documents()
+        .filter(|one| is_own_group(one.group()) && one.node.get("metadata").is_some())
+        .collect();
     if own.is_empty() {
         return;
     }
@@ -130,6 +135,9 @@ impl<'a> Reader<'a> {
             return;
         }
         let advice = match (object.group().split('.').next().unwrap_or_default(), object.kind()) {
+            (_, "Kustomization" | "HelmRelease") if object.name().is_empty() => {
+                "it has no name; add one and import again"
+            }
             (_, "Kustomization") => return self.kustomizations.push(Pending { object, parent: parent.clone() }),
             (_, "HelmRelease") => return self.releases.push(Pending { object, parent: parent.clone() }),
             ("source" | "", _) => return self.pool.add(object),

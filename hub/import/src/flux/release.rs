@@ -54,6 +54,10 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, object: &Object, parent: 
     unit.settings.namespace = Some(target.unwrap_or_else(|| own_namespace.to_owned()));
     let chart = chart(context, pool, object, &mut unit)?;
     unit.engine = Engine::Helm { chart, release };
+    let has_flux_objects = |file: &String| context.repository.text(file).contains(".toolkit.fluxcd.io/v");
+    if let Some(file) = crate::inspect::files(context, &unit).into_iter().find(has_flux_objects) {
+        unit.block(&spec.get("chart"), &format!("{file} has objects of Flux; remove them, and write their bundles"));
+    }
     read_values(context, pool, object, &mut unit);
     for renderer in spec.get("postRenderers").items() {
         unit.patches.extend(renderer.get("kustomize.patches").list());

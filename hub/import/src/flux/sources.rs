@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::SYSTEM;
 use crate::context::Context;
 use crate::finding::Finding;
-use crate::finding::Level::{Disabled, Note, Untranslated};
+use crate::finding::Level::{Disabled, Note, Skipped, Untranslated};
 use crate::object::{Field, Object, Rule};
 use crate::paths::{join, repository_id, within};
 use crate::unit::Unit;
@@ -94,7 +94,9 @@ impl Pool {
         } else {
             self.check_git(context, reference, owner, unit)?;
         }
-        context.folder(path_field, &path)
+        // Another branch can be the reason why the folder is missing.
+        let causes = unit.blockers.iter().map(|finding| Finding { level: Skipped, ..finding.clone() });
+        context.folder(path_field, &path).inspect_err(|_| context.report(causes))
     }
 
     /// The ArtifactGenerator that produces an ExternalArtifact, and its entry for it.

@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use super::sources::{Pool, key_at};
 use crate::context::Context;
-use crate::finding::Level;
+use crate::finding::{Finding, Level};
 use crate::object::Object;
 use crate::unit::Unit;
 use crate::values::visit_strings;
@@ -140,6 +140,9 @@ impl Substitution {
         for name in found.names.iter().chain(&found.unset) {
             unit.variables.insert(name.clone(), self.values.get(name).cloned().unwrap_or_default());
         }
+        if !self.unknown_sources.is_empty() {
+            unit.unknown_variables.extend(found.unset.iter().cloned());
+        }
         unit.settings.has_flux_syntax = true;
         self.check(kustomization, &found, unit);
     }
@@ -173,7 +176,7 @@ impl Substitution {
         let list = |names: &BTreeSet<String>| names.iter().cloned().collect::<Vec<_>>().join(", ");
         let field = kustomization.get("spec.postBuild");
         let mut block = |text: String| {
-            unit.blockers.push(crate::finding::Finding {
+            unit.blockers.push(Finding {
                 place: field.place(),
                 ..kustomization.finding(Level::Disabled, &format!("spec.postBuild: {text}"))
             })

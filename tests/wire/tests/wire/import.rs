@@ -73,12 +73,13 @@ fn case(tool: &str, extension: &str) -> std::path::PathBuf {
 fn matches_golden_file(tool: &str) -> Result<()> {
     let checkout = Checkout::new(&fs::read_to_string(case(tool, "in"))?, str::to_owned)?;
     let (code, mut actual) = checkout.drover(&format!("import --from {tool} --offline"))?;
-    ensure!(code == Some(0) && !actual.contains(SECRET), "{actual}");
+    ensure!(code == Some(0), "{actual}");
     let files = checkout.new_files()?;
     let names = |folder: &'static str| {
         files.keys().filter_map(move |path| path.strip_prefix(folder)?.strip_suffix(".drover.yaml"))
     };
     files.iter().for_each(|(path, text)| actual += &format!("-- {path} --\n{text}"));
+    ensure!(!actual.contains(SECRET), "{actual}");
     for defect in checkout.json("lint")?["defects"].as_array().context("no findings")? {
         ensure!(defect["note"] == true || defect["message"].to_string().contains("run `drover lock`"), "{defect}");
     }
