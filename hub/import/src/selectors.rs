@@ -106,6 +106,8 @@ pub(crate) fn subtract(selectors: &[Selector], removed: &Selector) -> Vec<Select
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
     use serde_json::json;
 
     use super::*;

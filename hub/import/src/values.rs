@@ -117,6 +117,8 @@ pub(crate) fn set(values: &mut Values, path: &str, value: Json) -> Option<()> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
     use serde_json::json;
 
     use super::*;

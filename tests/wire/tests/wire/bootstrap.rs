@@ -105,7 +105,7 @@ fn wait_for_log(process: &Process, text: &str) -> Result<()> {
 }
 
 #[test]
-fn replicas_form_a_hub_and_replace_a_lost_disk() -> Result<()> {
+fn replicas_form_a_hub_and_replace_lost_disks() -> Result<()> {
     let all = Replicas::new()?;
     let first = all.start("first", all.bootstrap(0, "secret")?)?;
     let second = all.start("second", all.bootstrap(1, "secret")?)?;
@@ -134,13 +134,33 @@ fn replicas_form_a_hub_and_replace_a_lost_disk() -> Result<()> {
     fs::remove_dir_all(all.path("hub-0"))?;
     let again = all.start("again", all.bootstrap(0, "secret")?)?;
     wait_for_log(&again, "waiting for the other replicas")?;
-    let _others = [1, 2].map(|index| all.run_after(index, all.start("restart", all.bootstrap(index, "secret")?)?));
-    let _replacement = all.run_after(0, again)?;
+    let restart = |index| all.run_after(index, all.start("restart", all.bootstrap(index, "secret")?)?);
+    let hubs = [restart(1)?, restart(2)?, all.run_after(0, again)?];
     let after = all.voters()?;
     assert_eq!(after.intersection(&before).count(), 2, "{before:?} became {after:?}");
     wait_for("the removal in the audit log", || {
         Ok(all.drover(&["get", "audit"]).is_ok_and(|audit| audit.to_string().contains("lost its data")))
-    })
+    })?;
+
+    // Every disk is lost, and the replicas wait for a backup.
+    wait_for("a backup", || Ok(all.drover(&["hub", "backup", &all.path("backup").display().to_string()]).is_ok()))?;
+    drop(hubs);
+    let wait = |index| {
+        fs::remove_dir_all(all.path(&format!("hub-{index}")))?;
+        let mut command = all.bootstrap(index, "secret")?;
+        command.arg("--no-create");
+        all.start(&format!("waiting-{index}"), command)
+    };
+    let (first, second, third) = (wait(0)?, wait(1)?, wait(2)?);
+    wait_for_log(&first, "waiting for `drover-hub restore`")?;
+    let mut restore = Command::new(fleet::program("drover-hub")?);
+    restore.current_dir(all.path("")).args(["restore", "backup", "--dir=hub-0", "--advertise", "old.example.com:1"]);
+    fleet::run(restore)?;
+    let _hubs = [all.run_after(0, first)?, all.run_after(1, second)?, all.run_after(2, third)?];
+    // The old context works only with the same hub.
+    assert!(all.voters()?.is_disjoint(&after));
+    ensure!(!fs::read_to_string(all.path("hub-0/hub.json"))?.contains("old.example.com"));
+    Ok(())
 }
 
 #[test]
