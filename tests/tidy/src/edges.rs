@@ -22,10 +22,8 @@ const TOOL_PREFIXES: [&str; 2] = ["tests-", "deploy-"];
 /// The crates that perform no I/O.
 pub const PURE: &[&str] = &["proto-model", "hub-core", "hub-import", "spoke-core"];
 
-/// The dependencies allowed in a pure crate. None reads a clock, file, socket or random source.
+/// The dependencies allowed in a pure crate, besides the pure crates below it. None reads a clock, file, socket or random source.
 const PURE_USES: &[&str] = &[
-    "proto-model",
-    "hub-core",
     "base64",
     "bytes",
     "cel",
@@ -113,8 +111,8 @@ pub fn violations(crates: &[Crate]) -> Vec<String> {
             }
         }
         if PURE.contains(&name.as_str()) {
-            let impure =
-                one.uses.iter().filter(|(used, only_tests)| !**only_tests && !PURE_USES.contains(&used.as_str()));
+            let is_pure = |used: &str| PURE_USES.contains(&used) || (PURE.contains(&used) && layer(used) < Some(own));
+            let impure = one.uses.iter().filter(|(used, only_tests)| !**only_tests && !is_pure(used));
             violations.extend(impure.map(|(used, _)| format!("{name} is pure and uses {used}")));
         }
     }

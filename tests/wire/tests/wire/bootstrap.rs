@@ -76,11 +76,15 @@ impl Replicas {
         self.run(index)
     }
 
-    fn drover(&self, arguments: &[&str]) -> Result<Json> {
+    fn cli(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(fleet::program("drover")?);
-        command.env("XDG_CACHE_HOME", self.path("cache")).arg("--context").arg(self.path("context.json"));
-        command.args(arguments).args(["-o", "json"]);
-        Ok(serde_json::from_str(&fleet::run(command)?)?)
+        command.current_dir(self.dir.path()).env("XDG_CACHE_HOME", self.path("cache"));
+        command.arg("--context=context.json").args(arguments);
+        fleet::run(command)
+    }
+
+    fn drover(&self, arguments: &[&str]) -> Result<Json> {
+        Ok(serde_json::from_str(&self.cli(&[arguments, &["-o", "json"]].concat())?)?)
     }
 
     /// Waits for three reachable voters at their peer addresses, and returns their ids.
@@ -143,7 +147,7 @@ fn replicas_form_a_hub_and_replace_lost_disks() -> Result<()> {
     })?;
 
     // Every disk is lost, and the replicas wait for a backup.
-    wait_for("a backup", || Ok(all.drover(&["hub", "backup", &all.path("backup").display().to_string()]).is_ok()))?;
+    fleet::wait_for_value("a backup", || Ok(all.cli(&["hub", "backup", "backup"])), Result::is_ok)??;
     drop(hubs);
     let wait = |index| {
         fs::remove_dir_all(all.path(&format!("hub-{index}")))?;
