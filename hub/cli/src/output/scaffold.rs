@@ -15,7 +15,7 @@ pub struct Imported {
     pub files: Vec<NewFile>,
     /// Everything that was not translated or that behaves differently, most serious first.
     pub findings: Vec<Finding>,
-    /// What to do next, in order.
+    /// The next steps, in order.
     pub next_steps: Vec<String>,
 }
 
@@ -24,7 +24,7 @@ pub struct Imported {
 pub struct Initialized {
     /// The files of the new repository.
     pub files: Vec<NewFile>,
-    /// What to do next, in order.
+    /// The next steps, in order.
     pub next_steps: Vec<String>,
 }
 
@@ -37,11 +37,11 @@ pub struct NewFile {
     pub kind: String,
     /// Whether the declaration is commented out.
     pub disabled: bool,
-    /// What was at the path before.
+    /// The previous state of the path.
     pub state: FileState,
 }
 
-/// What was at a file's path before the command ran.
+/// The state of a file's path before the command ran.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FileState {

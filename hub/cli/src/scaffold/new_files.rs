@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 
 use crate::output::scaffold::FileState;
 
-/// What creating `path` below `root` would do.
+/// The effect that creating `path` below `root` would have.
 pub(super) fn check(root: &Path, path: &str, text: &str) -> Result<FileState> {
     let mut full_path = root.to_owned();
     let mut parts = path.split('/').peekable();
