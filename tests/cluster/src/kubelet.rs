@@ -201,7 +201,11 @@ impl Kubelet {
         let (mut command, env) = self.sandbox(pod, container)?;
         let entry_point = &self.images[text(&container["image"])].1["Entrypoint"];
         let program = if container["command"].is_null() { entry_point } else { &container["command"] };
-        command.args(items(program).chain(items(&container["args"])).map(|argument| expand(text(argument), &env)));
+        for argument in items(program).chain(items(&container["args"])) {
+            // `:PORT` means all of the Pod's addresses, and would take the port from the other Pods here.
+            let host = if text(argument).starts_with(':') { self.address(name) } else { String::new() };
+            command.arg(host + &expand(text(argument), &env));
+        }
         Process::start(name, command, &self.dir.path().join(format!("{name}.log")))
     }
 
