@@ -196,7 +196,8 @@ fn the_images_run_the_charts_and_survive_restarts() -> Result<()> {
     let account = "system:serviceaccount:drover-system:drover-spoke";
     let audit = site.cluster.audit()?;
     ensure!(audit.iter().any(|entry| entry.user == account && entry.uri.contains("/shop/configmaps/chart")));
-    for program in [&["git", "--version"][..], &["ssh", "-V"], &["helm", "version"], &["kustomize", "version"]] {
+    // The source is fetched with ssh, which runs under this uid only with the passwd entry that the hub gives it.
+    for program in [&["git", "--version"][..], &["helm", "version"], &["kustomize", "version"]] {
         fleet::run(site.kubelet.exec("drover-hub-1", program)?)?;
     }
     ensure!(fleet::run(site.kubelet.exec("drover-hub-1", &["touch", "/usr/local/bin/file"])?).is_err());
