@@ -81,7 +81,7 @@ pub struct Settings {
 
 /// The newest apply rules that this build supports. Raise it for every setting or annotation that older spokes would reject or
 /// ignore, and require the new version only of variants that use the feature. `docs/upgrading.md` lists the versions.
-pub const APPLY_RULES: u32 = 2;
+pub const APPLY_RULES: u32 = 3;
 /// The apply rules that every released spoke supports: the annotations of [`crate::ObjectPolicy`].
 pub const BASELINE_APPLY_RULES: u32 = 1;
 

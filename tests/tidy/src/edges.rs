@@ -11,8 +11,20 @@ use crate::tree;
 /// From the bottom: shared types, I/O-free logic, I/O adapters, the web listener, binaries.
 const LAYERS: &[&[&str]] = &[
     &["proto-model"],
+    &["proto-sops"],
     &["hub-core", "proto-dial", "proto-wire", "spoke-core"],
-    &["hub-git", "hub-import", "hub-render", "hub-store", "hub-raft", "hub-console", "spoke-kube", "spoke-memory"],
+    &[
+        "hub-git",
+        "hub-import",
+        "hub-registry",
+        "hub-render",
+        "hub-store",
+        "hub-raft",
+        "hub-console",
+        "spoke-ansible",
+        "spoke-kube",
+        "spoke-memory",
+    ],
     &["hub-web"],
     &["hub-server", "hub-cli", "spoke-agent"],
 ];
@@ -20,10 +32,13 @@ const LAYERS: &[&[&str]] = &[
 const TOOL_PREFIXES: [&str; 2] = ["tests-", "deploy-"];
 
 /// The crates that perform no I/O.
-pub const PURE: &[&str] = &["proto-model", "hub-core", "hub-import", "spoke-core"];
+pub const PURE: &[&str] = &["proto-model", "proto-sops", "hub-core", "hub-import", "spoke-core"];
 
 /// The dependencies allowed in a pure crate, besides the pure crates below it. None reads a clock, file, socket or random source.
 const PURE_USES: &[&str] = &[
+    "aes-gcm",
+    // Only its decryption, which needs no randomness.
+    "age",
     "base64",
     "bytes",
     "cel",
@@ -35,6 +50,8 @@ const PURE_USES: &[&str] = &[
     "imbl",
     // With its bundled time zone database.
     "jiff",
+    "nodejs-semver",
+    "regex",
     "roaring",
     "schemars",
     "serde",

@@ -25,6 +25,13 @@ pub enum Program {
     Nextest,
     Node,
     Chromium,
+    Sops,
+    AgeKeygen,
+    Registry,
+    Crane,
+    Cosign,
+    AnsiblePlaybook,
+    Sshd,
 }
 
 /// One way to obtain a program.
@@ -71,6 +78,13 @@ impl Program {
             Self::Nextest => "cargo-nextest",
             Self::Node => "node",
             Self::Chromium => "chromium",
+            Self::Sops => "sops",
+            Self::AgeKeygen => "age-keygen",
+            Self::Registry => "docker-registry",
+            Self::Crane => "crane",
+            Self::Cosign => "cosign",
+            Self::AnsiblePlaybook => "ansible-playbook",
+            Self::Sshd => "sshd",
         }
     }
 
@@ -121,6 +135,15 @@ impl Program {
             Self::Nextest => &[Conda("cargo-nextest=0.9.132"), Cargo("cargo-nextest@0.9.132")],
             Self::Node => &[Path, Conda("nodejs=22.22.3")],
             Self::Chromium => &[Path, Source::DebianChromium],
+            Self::Sops => &[Conda("go-sops=3.13.1"), GoInstall("github.com/getsops/sops/v3/cmd/sops@v3.13.1")],
+            Self::AgeKeygen => &[Conda("age=1.3.1"), Debian(&["age"])],
+            Self::Registry => &[Debian(&["docker-registry"])],
+            Self::Crane => {
+                &[Conda("crane=0.21.6"), GoInstall("github.com/google/go-containerregistry/cmd/crane@v0.21.6")]
+            }
+            Self::Cosign => &[Conda("cosign=3.0.4"), GoInstall("github.com/sigstore/cosign/v3/cmd/cosign@v3.0.4")],
+            Self::AnsiblePlaybook => &[Conda("ansible-core=2.20.3")],
+            Self::Sshd => &[Conda("openssh=10.2p1"), Debian(&["openssh-server"])],
         }
     }
 }

@@ -69,7 +69,7 @@ use crate::state::command::{GoalPart, HeadsPart, Pair, Quarantine, Token, Unrend
 
 pub const FORMAT: u8 = 1;
 /// The highest behaviour level of [`Fleet::apply`] that this version supports.
-pub const LEVEL: u32 = 6;
+pub const LEVEL: u32 = 7;
 /// The level at which every log starts. It must not follow [`LEVEL`]: a replica without a snapshot replays the log from
 /// the first entry and must reach the same state as older replicas did.
 const FIRST_LEVEL: u32 = 3;

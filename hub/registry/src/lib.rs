@@ -1,0 +1,1 @@
+//! A client for OCI registries: tags, digests and cosign signatures.

@@ -1,0 +1,1 @@
+//! Decrypts documents that SOPS encrypted with age.

@@ -1,0 +1,1 @@
+//! Runs `ansible-playbook` for the host backend.
