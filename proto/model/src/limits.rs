@@ -21,6 +21,10 @@ pub use rendering::*;
 mod notifications;
 
 pub use notifications::*;
+mod images;
+
+pub use images::*;
+
 mod console;
 
 pub use console::*;

@@ -4,6 +4,7 @@
 
 pub mod catalog;
 pub mod credentials;
+pub mod image;
 pub mod kind_scope;
 pub mod selector;
 pub mod tree;

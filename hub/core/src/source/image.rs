@@ -1,0 +1,10 @@
+//! The values of an image policy: repository names, the choice of a tag, and cosign public keys.
+
+mod key;
+mod range;
+mod repository;
+mod tags;
+
+pub use key::{KeyType, PublicKey};
+pub use repository::{Repository, is_tag};
+pub use tags::{Order, RuleError, TagRule, TagSelection};
