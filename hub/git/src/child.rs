@@ -11,8 +11,8 @@ use rustix::process::{Signal, getpgrp, getpid, kill_current_process_group};
 
 use crate::error::FetchError;
 use crate::mirror;
-use crate::source::{Fetched, Request};
-use crate::watchdog;
+use crate::source::Request;
+use crate::{update, watchdog};
 
 /// The first argument that makes the program run as the fetch child.
 pub const CHILD_ARG: &str = "__git-fetch";
@@ -41,12 +41,16 @@ pub fn child_run() -> ExitCode {
     exit_with_parent();
     let Ok(request) = serde_json::from_str::<Request>(&request) else { return ExitCode::FAILURE };
     let partial = watchdog::start(&request);
-    let response = mirror::fetch(&request, &partial);
-    if respond(&response) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let is_sent = match request.update.clone().map(serde_json::from_value) {
+        Some(Ok(job)) => respond(&update::run(&request, &job)),
+        Some(Err(_)) => false,
+        None => respond(&mirror::fetch(&request, &partial)),
+    };
+    if is_sent { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Writes the response. If there are two, the parent uses the first.
-pub(crate) fn respond(response: &Result<Fetched, FetchError>) -> bool {
+pub(crate) fn respond(response: &Result<impl serde::Serialize, FetchError>) -> bool {
     let Ok(line) = serde_json::to_string(response) else { return false };
     let mut out = std::io::stdout().lock();
     writeln!(out, "\n{RESPONSE}{line}").and_then(|()| out.flush()).is_ok()

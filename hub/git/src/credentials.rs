@@ -27,6 +27,7 @@ const CLIENT_CERTIFICATE: &[&str] = &["client.pem", "tls.crt", "tlsClientCertDat
 /// The file that holds webhook secrets. The hub's webhook receiver reads it.
 pub const WEBHOOK: &str = "webhook";
 const CLIENT_KEY: &[&str] = &["client.key", "tls.key", "tlsClientCertKey"];
+const SIGNING_KEY: &[&str] = &["signing-key", "git.asc"];
 const APP_KEY: &str = "githubAppPrivateKey";
 const APP_ID: &[&str] = &["githubAppID"];
 const APP_CLIENT_ID: &[&str] = &["githubAppClientID"];
@@ -97,6 +98,24 @@ pub fn receiver_credentials(dir: &Path, name: &str) -> Result<ReceiverCredential
 }
 
 type Secret = Zeroizing<Vec<u8>>;
+
+/// The path and content of the key that signs commits, and its passphrase.
+pub(crate) fn signing_key(path: &Path) -> Result<(PathBuf, Secret, Option<Zeroizing<String>>), FetchError> {
+    let folder = Folder(path);
+    let key = match folder.read_any(SIGNING_KEY, true)? {
+        Some(key) => Some(key),
+        // Flux's name for an SSH signing key.
+        None => folder.read_any(&["identity"], true)?,
+    };
+    let (key_path, key) = key.ok_or_else(|| invalid_credentials(path, "no file signing-key: add the private key"))?;
+    let passphrase = folder.read_any(&["passphrase"], true)?.filter(|(_, bytes)| !bytes.trim_ascii().is_empty());
+    Ok((key_path, key, passphrase.map(|(path, bytes)| line(&path, &bytes)).transpose()?))
+}
+
+/// The URL of the pull request API, if the credentials name one.
+pub(crate) fn api_url(path: &Path) -> Result<Option<String>, FetchError> {
+    if path.is_dir() { Folder(path).setting(&["apiURL"]) } else { Ok(None) }
+}
 
 /// The files of a GitHub App, with the TLS settings of their folder.
 pub(crate) struct AppFiles {

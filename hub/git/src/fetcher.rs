@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use proto_model::limits;
 use rustix::process::{Pid, Signal, kill_process_group};
+use serde::de::DeserializeOwned;
 use tokio::fs;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
@@ -131,40 +132,46 @@ impl Fetcher {
                 return Ok(Fetched { commit, unchanged: true });
             }
         }
-        // The child runs in the mirror's directory, so all paths must be absolute.
-        let source = Source { url: location.url(), dir: absolute(&source.dir)?, ..source.clone() };
-        let source = match &source.credentials {
-            Some(path) => Source { credentials: Some(absolute(path)?), ..source },
-            None => source,
+        let source = prepare_source(source, &location).await?;
+        self.run_with_token(&source, &location, Permission::ReadContents, None).await
+    }
+
+    pub(crate) fn app_tokens(&self) -> &AppTokens {
+        &self.app_tokens
+    }
+
+    /// Runs a child, with a token that has the permission if the credentials are those of a GitHub App.
+    pub(crate) async fn run_with_token<T: DeserializeOwned>(
+        &self,
+        source: &Source,
+        location: &Location,
+        permission: Permission,
+        update: Option<serde_json::Value>,
+    ) -> Result<T, FetchError> {
+        let Some((app, repository)) = github_app(source, location).await? else {
+            return self.run_child(source, location, None, update).await;
         };
-        let source = match &source.signers {
-            Some(Signers::File(path)) => Source { signers: Some(Signers::File(absolute(path)?)), ..source },
-            _ => source,
-        };
-        prepare(&source.dir, &location).await?;
-        let Some((app, repository)) = github_app(&source, &location).await? else {
-            return self.run_child(&source, &location, None).await;
-        };
-        let token = self.app_tokens.get(&app, &repository, Permission::ReadContents).await?;
-        match self.run_child(&source, &location, Some(token.secret.to_string())).await {
+        let token = self.app_tokens.get(&app, &repository, permission).await?;
+        match self.run_child(source, location, Some(token.secret.to_string()), update.clone()).await {
             // The token may have been revoked, or be for a deleted repository of the same name.
             Err(FetchError::AccessDenied { .. } | FetchError::NotARepository { .. }) if token.is_cached => {
-                let token = self.app_tokens.renew(&app, &repository, Permission::ReadContents).await?;
-                self.run_child(&source, &location, Some(token.secret.to_string())).await
+                let token = self.app_tokens.renew(&app, &repository, permission).await?;
+                self.run_child(source, location, Some(token.secret.to_string()), update).await
             }
             result => result,
         }
     }
 
-    async fn run_child(
+    async fn run_child<T: DeserializeOwned>(
         &self,
         source: &Source,
         location: &Location,
         app_token: Option<String>,
-    ) -> Result<Fetched, FetchError> {
+        update: Option<serde_json::Value>,
+    ) -> Result<T, FetchError> {
         let mut child = self.start(source, location)?;
         let private = self.private.as_deref().map(absolute).transpose()?;
-        let request = Request { source: source.clone(), limits: self.limits, private, app_token };
+        let request = Request { source: source.clone(), limits: self.limits, private, app_token, update };
         match timeout(self.deadline, exchange(&mut child.0, &request, location)).await {
             Ok(response) => response,
             Err(_) => {
@@ -199,8 +206,27 @@ impl Fetcher {
     }
 }
 
+/// Creates the mirror's directory, and returns the source as the child needs it.
+pub(crate) async fn prepare_source(source: &Source, location: &Location) -> Result<Source, FetchError> {
+    // The child runs in the mirror's directory, so all paths must be absolute.
+    let source = Source { url: location.url(), dir: absolute(&source.dir)?, ..source.clone() };
+    let source = match &source.credentials {
+        Some(path) => Source { credentials: Some(absolute(path)?), ..source },
+        None => source,
+    };
+    let source = match &source.signers {
+        Some(Signers::File(path)) => Source { signers: Some(Signers::File(absolute(path)?)), ..source },
+        _ => source,
+    };
+    prepare(&source.dir, location).await?;
+    Ok(source)
+}
+
 /// The GitHub App in the credentials of an HTTP source, and the source's repository as `OWNER/NAME`.
-async fn github_app(source: &Source, location: &Location) -> Result<Option<(GitHubApp, String)>, FetchError> {
+pub(crate) async fn github_app(
+    source: &Source,
+    location: &Location,
+) -> Result<Option<(GitHubApp, String)>, FetchError> {
     let (Location::Http { url, .. }, Some(folder)) = (location, source.credentials.clone()) else { return Ok(None) };
     let server = url.clone();
     let app = spawn_blocking(move || GitHubApp::load(&folder, &server)).await;
@@ -231,18 +257,26 @@ impl Drop for ProcessGroup {
 const GIT_CONFIG: &str = "git.config";
 
 /// Creates the mirror's directory and the configuration for `git-upload-pack`. Git would refuse a local repository
-/// owned by another user, but the operator chose this source, so it is marked safe.
+/// owned by another user, but the operator chose this source, so it is marked safe. A push to the branch that is
+/// checked out also updates the work tree, and fails if that has uncommitted changes.
 async fn prepare(dir: &Path, location: &Location) -> Result<(), FetchError> {
     let mirror = |error: std::io::Error| FetchError::Mirror { dir: dir.to_owned(), reason: error.to_string() };
     fs::create_dir_all(dir).await.map_err(mirror)?;
     let config = match location {
-        Location::Local(_) => "[safe]\n\tdirectory = *\n",
+        Location::Local(_) => {
+            "[safe]\n\tdirectory = *\n[receive]\n\tdenyCurrentBranch = updateInstead\n\tautoGc = false\n"
+        }
         Location::Http { .. } | Location::Ssh { .. } => "",
     };
     fs::write(dir.join(GIT_CONFIG), config).await.map_err(mirror)
 }
 
-async fn exchange(child: &mut Child, request: &Request, location: &Location) -> Result<Fetched, FetchError> {
+async fn exchange<T: DeserializeOwned>(
+    child: &mut Child,
+    request: &Request,
+    location: &Location,
+) -> Result<T, FetchError> {
+    let bytes_max = if request.update.is_some() { limits::IMAGE_REPORT_BYTES_MAX } else { OUTPUT_BYTES_MAX };
     let source = &request.source;
     let mut request = serde_json::to_vec(request).map_err(|error| failed(source, &error.to_string()))?;
     request.push(b'\n');
@@ -252,7 +286,7 @@ async fn exchange(child: &mut Child, request: &Request, location: &Location) -> 
     };
     // If the child exited early, its exit status reports that.
     let _ = stdin.write_all(&request).await;
-    let (out, stderr_text) = tokio::join!(read_all(stdout), read_all(stderr));
+    let (out, stderr_text) = tokio::join!(read_all(stdout, bytes_max), read_all(stderr, OUTPUT_BYTES_MAX));
     let status = child.wait().await.map_err(|error| failed(source, &error.to_string()))?;
     drop(stdin);
     let out = String::from_utf8_lossy(&out);
@@ -261,7 +295,7 @@ async fn exchange(child: &mut Child, request: &Request, location: &Location) -> 
         tracing::warn!(dir = %source.dir.display(), "{warning}");
     }
     if let Some(response) = out.lines().find_map(|line| line.strip_prefix(RESPONSE)) {
-        let response: Result<Fetched, FetchError> =
+        let response: Result<T, FetchError> =
             serde_json::from_str(response).map_err(|error| failed(source, &error.to_string()))?;
         return match location {
             Location::Ssh { .. } => {
@@ -275,11 +309,11 @@ async fn exchange(child: &mut Child, request: &Request, location: &Location) -> 
 }
 
 /// Reads to the end so that the child never blocks, and keeps only the beginning.
-async fn read_all(mut from: impl AsyncRead + Unpin) -> Vec<u8> {
+async fn read_all(mut from: impl AsyncRead + Unpin, bytes_max: usize) -> Vec<u8> {
     let mut kept = Vec::new();
     let mut buffer = [0; 4096];
     while let Ok(count @ 1..) = from.read(&mut buffer).await {
-        let length = OUTPUT_BYTES_MAX.saturating_sub(kept.len()).min(count);
+        let length = bytes_max.saturating_sub(kept.len()).min(count);
         kept.extend_from_slice(&buffer[..length]);
     }
     kept
@@ -289,6 +323,6 @@ fn failed(source: &Source, reason: &str) -> FetchError {
     FetchError::Child { url: source.url.clone(), reason: reason.to_owned() }
 }
 
-fn absolute(path: &Path) -> Result<PathBuf, FetchError> {
+pub(crate) fn absolute(path: &Path) -> Result<PathBuf, FetchError> {
     std::path::absolute(path).map_err(|error| FetchError::Mirror { dir: path.to_owned(), reason: error.to_string() })
 }

@@ -38,6 +38,9 @@ const JWT_VALID_SECS: i64 = 8 * 60;
 pub enum Permission {
     ReadContents,
     WriteStatuses,
+    WriteContents,
+    /// Includes reading contents, without which GitHub cannot compare the branches.
+    WritePullRequests,
 }
 
 /// The credentials of a GitHub App.
@@ -79,6 +82,10 @@ impl GitHubApp {
             authorities: files.authorities,
             identity: files.identity,
         }))
+    }
+
+    pub(crate) fn api(&self) -> &str {
+        &self.api
     }
 
     /// Changes with every setting that decides which tokens the app gets.

@@ -1,4 +1,4 @@
-//! Git for the hub: fetches into a mirror, reads commits as values and schedules polls.
+//! Git for the hub: fetches into a mirror, reads commits as values, schedules polls and pushes new images.
 //!
 //! Servers and pack files are untrusted, so each fetch runs in a child process of the same binary. The child has a
 //! timeout, size and memory limits, a clean environment and access to little more than the mirror. It follows no
@@ -36,6 +36,7 @@ mod schedule;
 mod source;
 mod ssh;
 mod transport;
+mod update;
 mod verify;
 mod watchdog;
 
@@ -48,3 +49,4 @@ pub use history::{CommitInfo, commit_info, commits_between, is_descendant, resol
 pub use read::{Tree, fill, read, sizes};
 pub use schedule::{Failure, Locality, Schedule};
 pub use source::{Fetched, Signers, Source, host, locality};
+pub use update::{ImageUpdate, PolicyUpdate, UpdateReport, WriteOptions};

@@ -78,6 +78,22 @@ fn head_object(repository: &gix::Repository) -> Option<ObjectId> {
 
 /// Fetches a source into its mirror. Runs in the child.
 pub(crate) fn fetch(request: &Request, partial: &PartialResult) -> Result<Fetched, FetchError> {
+    sandboxed(request, &[], |job, git| {
+        let (fetched, target) = job.fetch(git, &request.limits)?;
+        partial.set(&fetched);
+        job.fetch_ancestry(git, &target, &fetched.commit)?;
+        Ok(fetched)
+    })
+}
+
+/// Loads the credentials, enters the sandbox and calls `work` with the mirror's path. `writable` adds to the folders
+/// that the sandbox can write to.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "only Linux has the sandbox"))]
+pub(crate) fn sandboxed<T>(
+    request: &Request,
+    writable: &[PathBuf],
+    work: impl FnOnce(&FetchJob<'_>, &Path) -> Result<T, FetchError>,
+) -> Result<T, FetchError> {
     let source = &request.source;
     let location = Location::parse(&source.url)?;
     let reference = Reference::parse(&location.url(), &source.reference)?;
@@ -98,20 +114,16 @@ pub(crate) fn fetch(request: &Request, partial: &PartialResult) -> Result<Fetche
     let git = recover_replacement(&source.dir)?;
     // Untrusted data is parsed from here on.
     #[cfg(target_os = "linux")]
-    crate::sandbox::enter(&source.dir, &location, request.private.as_deref());
-    let job = FetchJob { source, reference, remote, keys };
-    let (fetched, target) = job.fetch(&git, &request.limits)?;
-    partial.set(&fetched);
-    job.fetch_ancestry(&git, &target, &fetched.commit)?;
-    Ok(fetched)
+    crate::sandbox::enter(&source.dir, writable, &location, request.private.as_deref());
+    work(&FetchJob { source, reference, remote, keys }, &git)
 }
 
 /// One fetch of a source.
-struct FetchJob<'a> {
-    source: &'a Source,
-    reference: Reference,
-    remote: Remote<'a>,
-    keys: Option<Keys>,
+pub(crate) struct FetchJob<'a> {
+    pub(crate) source: &'a Source,
+    pub(crate) reference: Reference,
+    pub(crate) remote: Remote<'a>,
+    pub(crate) keys: Option<Keys>,
 }
 
 impl FetchJob<'_> {
@@ -253,7 +265,13 @@ impl FetchJob<'_> {
         gix::open_opts(git, options).map_err(|error| unusable(git, explain(&error)))
     }
 
-    fn open_or_create(&self, git: &Path) -> Result<gix::Repository, FetchError> {
+    /// For a mirror that has no accepted head to keep.
+    pub(crate) fn discard_if_large(&self, git: &Path, limits: &Limits) -> Result<(), FetchError> {
+        let (packs, bytes) = size(git);
+        if packs > limits.mirror_packs_max || bytes > limits.mirror_bytes_max { remove(git) } else { Ok(()) }
+    }
+
+    pub(crate) fn open_or_create(&self, git: &Path) -> Result<gix::Repository, FetchError> {
         let io_error = |error: io::Error| unusable(git, error);
         if git.exists() {
             remove_leftovers(git).map_err(io_error)?;
@@ -309,7 +327,7 @@ fn recover_replacement(dir: &Path) -> Result<PathBuf, FetchError> {
     Ok(git)
 }
 
-fn remove(path: &Path) -> Result<(), FetchError> {
+pub(crate) fn remove(path: &Path) -> Result<(), FetchError> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unusable(path, error)),
         _ => Ok(()),

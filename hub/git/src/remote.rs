@@ -7,8 +7,10 @@ use gix::ObjectId;
 use gix::credentials::helper::{Action, NextAction};
 use gix::credentials::protocol::{Context, Outcome};
 use gix::progress::Discard;
-use gix::protocol::transport::client::blocking_io::http;
+use gix::protocol::handshake::Ref;
+use gix::protocol::transport::Protocol;
 use gix::protocol::transport::client::blocking_io::http::options::FollowRedirects;
+use gix::protocol::transport::client::blocking_io::{Transport, connect, http};
 use gix::remote::fetch::{RefMap, Shallow, Tags};
 use gix::remote::{Connection, Direction, ref_map};
 use gix::sec::identity::Account;
@@ -86,6 +88,32 @@ impl<'a> Remote<'a> {
             }
         }
         Err(self.missing(repository, requested))
+    }
+
+    /// Looks up a full ref name. For a symbolic ref, the result names the ref that it points to.
+    pub(crate) fn lookup(&self, repository: &gix::Repository, name: &str) -> Result<Option<Target>, FetchError> {
+        let specs = [format!("+{name}:refs/drover/seen/0")];
+        let refs = self.list(repository, &specs, true).map_err(|error| self.classify_error(&error))?;
+        let Some(found) = refs.remote_refs.iter().find(|found| found.unpack().0 == name) else { return Ok(None) };
+        let spec = match found {
+            Ref::Symbolic { target, .. } => target.to_string(),
+            _ => name.to_owned(),
+        };
+        Ok(found.unpack().1.map(|id| Target { spec, id: id.to_owned() }))
+    }
+
+    /// A transport for `git-receive-pack`, which has no protocol v2 and always needs the login.
+    pub(crate) fn push_transport(&self, repository: &gix::Repository) -> Result<Box<dyn Transport + Send>, FetchError> {
+        let open = || -> gix::Result<Box<dyn Transport + Send>> {
+            let (url, _) = self.remote(repository, &[])?.sanitized_url_and_version(Direction::Fetch)?;
+            let ssh = repository.ssh_connect_options()?;
+            let mut transport = connect::connect(url, connect::Options { version: Protocol::V1, ssh, trace: false })?;
+            let login = self.credentials.and_then(|credentials| credentials.login.clone());
+            let (backend, follow_redirects) = (Some(self.backend(login)), FollowRedirects::None);
+            transport.configure(&http::Options { backend, follow_redirects, ..http::Options::default() })?;
+            Ok(transport)
+        };
+        open().map_err(|error| self.classify_error(&error))
     }
 
     /// Builds the error for a ref that was not found.
@@ -206,7 +234,7 @@ impl<'a> Remote<'a> {
     }
 
     /// Maps a gix error to an error that tells the operator what to fix.
-    fn classify_error(&self, error: &gix::Error) -> FetchError {
+    pub(crate) fn classify_error(&self, error: &gix::Error) -> FetchError {
         let url = self.location.url();
         let reason = explain(error);
         let all = causes(error).join(": ");

@@ -22,17 +22,17 @@ const SYSTEM: [&str; 11] =
 const LINKS: [&str; 2] = ["/etc/resolv.conf", "/etc/hosts"];
 const ACCESS: ABI = ABI::V5;
 
-/// Limits the address space, and restricts this thread and its children to writing in `dir`. For a remote source, reads
-/// are limited to `dir` and system files. Inside `private`, only `dir` is ever readable. Older kernels enforce less,
+/// Limits the address space, and restricts this thread and its children to writing in `dir` and `writable`. For a remote
+/// source, reads are limited to `dir` and system files. Inside `private`, only `dir` is ever readable. Older kernels enforce less,
 /// and the hub still runs on them.
-pub(crate) fn enter(dir: &Path, location: &Location, private: Option<&Path>) {
+pub(crate) fn enter(dir: &Path, writable: &[PathBuf], location: &Location, private: Option<&Path>) {
     let max = limits::FETCH_ADDRESS_BYTES_MAX;
     let hard = getrlimit(Resource::As).maximum;
     let _ = setrlimit(Resource::As, Rlimit { current: Some(hard.map_or(max, |hard| hard.min(max))), maximum: hard });
-    let _ = restrict(dir, location, private);
+    let _ = restrict(dir, writable, location, private);
 }
 
-fn restrict(dir: &Path, location: &Location, private: Option<&Path>) -> Result<(), RulesetError> {
+fn restrict(dir: &Path, writable: &[PathBuf], location: &Location, private: Option<&Path>) -> Result<(), RulesetError> {
     let mut read: Vec<PathBuf> = match location {
         // Worktrees and alternates can point to any directory.
         Location::Local(_) => vec!["/".into()],
@@ -60,10 +60,20 @@ fn restrict(dir: &Path, location: &Location, private: Option<&Path>) -> Result<(
         let entries = fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path());
         read.extend(entries.filter(|entry| entry.is_symlink() && entry.is_file()).chain([path]));
     }
+    // A work tree can contain the private directory, whose files must stay hidden.
+    let writable = match private.and_then(|private| private.canonicalize().ok()) {
+        Some(private) => {
+            let is_inside = |path: &PathBuf| path.canonicalize().is_ok_and(|path| path.starts_with(&private));
+            let (inside, outside): (Vec<_>, Vec<_>) = writable.iter().cloned().partition(is_inside);
+            [inside, excluding(outside, &private)].concat()
+        }
+        None => writable.to_vec(),
+    };
     let mut rules = Ruleset::default()
         .handle_access(AccessFs::from_all(ACCESS))?
         .create()?
         .add_rules(path_beneath_rules(read, AccessFs::from_read(ACCESS)))?
+        .add_rules(path_beneath_rules(writable, AccessFs::from_all(ACCESS)))?
         .add_rules(path_beneath_rules([dir], AccessFs::from_all(ACCESS)))?;
     if let Ok(null) = PathFd::new("/dev/null") {
         rules = rules.add_rule(PathBeneath::new(null, AccessFs::from_file(ACCESS)))?;

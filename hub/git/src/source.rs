@@ -35,6 +35,8 @@ pub(crate) struct Request {
     pub(crate) private: Option<PathBuf>,
     /// The installation token of a GitHub App. The child never loads the app's key.
     pub(crate) app_token: Option<String>,
+    /// If set, the child updates images instead of only fetching.
+    pub(crate) update: Option<serde_json::Value>,
 }
 
 /// Resource limits of one fetch.

@@ -231,6 +231,11 @@ pub(crate) fn verify_head(
     Err(unreadable(id, "it does not point to a commit"))
 }
 
+/// Verifies a commit that is not stored yet.
+pub(crate) fn verify_commit(raw: &[u8], keys: &Keys, now: i64) -> Result<(), SignatureError> {
+    keys.verify(&Signed::commit(raw)?, now)
+}
+
 fn unreadable(id: ObjectId, reason: &str) -> FetchError {
     FetchError::Unverified { object: format!("object {id}"), reason: SignatureError::Invalid(reason.to_owned()) }
 }

@@ -4,6 +4,7 @@ mod access;
 mod common;
 mod faults;
 mod hosts;
+mod images;
 mod local;
 mod read;
 mod remote;

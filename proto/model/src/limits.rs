@@ -14,6 +14,10 @@ mod source;
 
 pub use source::*;
 
+mod image_updates;
+
+pub use image_updates::*;
+
 mod rendering;
 
 pub use rendering::*;

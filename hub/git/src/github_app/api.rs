@@ -54,6 +54,8 @@ pub(super) async fn create_token(
     let permissions = match permission {
         Permission::ReadContents => json!({"contents": "read"}),
         Permission::WriteStatuses => json!({"statuses": "write"}),
+        Permission::WriteContents => json!({"contents": "write"}),
+        Permission::WritePullRequests => json!({"contents": "read", "pull_requests": "write"}),
     };
     let request = http.post(format!("{}/app/installations/{installation}/access_tokens", app.api));
     let body = json!({"repositories": [name], "permissions": permissions}).to_string();
@@ -128,6 +130,8 @@ impl Session<'_> {
         let permission = match self.permission {
             Permission::ReadContents => "\"Contents: read\"",
             Permission::WriteStatuses => "\"Commit statuses: write\"",
+            Permission::WriteContents => "\"Contents: write\"",
+            Permission::WritePullRequests => "\"Pull requests: write\"",
         };
         let next_step = match status {
             408 | 429 | 500.. => return self.unreachable(&answer),

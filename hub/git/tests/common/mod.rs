@@ -168,6 +168,8 @@ pub(crate) enum Behavior {
     Redirect(String),
     /// Always responds 401, and records each `Authorization` header (empty if missing).
     RecordLogins(Arc<Mutex<Vec<String>>>),
+    /// Responds with the bytes that a function returns.
+    Custom(Arc<dyn Fn(&Request) -> Vec<u8> + Send + Sync>),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -273,6 +275,7 @@ fn respond(stream: &mut dyn Stream, behavior: &Behavior) {
             thread::park();
         },
         Behavior::Host { root, host } => host.respond(request, root),
+        Behavior::Custom(respond) => respond(&request),
         Behavior::Bytes(bytes) => bytes.to_vec(),
         Behavior::Redirect(base) => {
             // The query imitates a signed URL.
@@ -301,12 +304,12 @@ fn respond(stream: &mut dyn Stream, behavior: &Behavior) {
     let _ = stream.flush();
 }
 
-struct Request {
-    method: String,
-    path: String,
-    query: String,
-    headers: BTreeMap<String, String>,
-    body: Vec<u8>,
+pub(crate) struct Request {
+    pub(crate) method: String,
+    pub(crate) path: String,
+    pub(crate) query: String,
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) body: Vec<u8>,
 }
 
 impl Request {
@@ -343,7 +346,7 @@ impl Request {
         Some(Self { method, path: path.to_owned(), query: query.to_owned(), headers, body })
     }
 
-    fn run_backend(&self, root: &Path) -> Vec<u8> {
+    pub(crate) fn run_backend(&self, root: &Path) -> Vec<u8> {
         let header = |name: &str| self.headers.get(name).cloned().unwrap_or_default();
         let mut child = Command::new("git")
             .arg("http-backend")

@@ -1,0 +1,99 @@
+//! Walks the fetched history, and finds the images that people reverted.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet};
+
+use gix::ObjectId;
+use gix::bstr::ByteSlice as _;
+use hub_core::image_updates::message::{self, Images};
+use hub_core::image_updates::reverts::{self, Effect};
+use proto_model::limits;
+
+use super::marked::{File, Scanner};
+use super::objects::{self, unreadable};
+
+pub(super) struct Commit {
+    pub(super) id: ObjectId,
+    /// Only those that were fetched.
+    pub(super) parents: Vec<ObjectId>,
+    /// From its trailers, so it is empty for a person's commit.
+    pub(super) images: Images,
+}
+
+/// The newest commits from `tip`, without those in `hidden` and their ancestors. All parents are followed, because a
+/// `git pull` moves the commits of the server to a second parent.
+pub(super) fn walk(repository: &gix::Repository, tip: ObjectId, hidden: &[Commit]) -> Result<Vec<Commit>, String> {
+    let mut seen: HashSet<ObjectId> = hidden.iter().map(|commit| commit.id).collect();
+    let (mut found, mut queue) = (Vec::new(), BinaryHeap::new());
+    if seen.insert(tip) {
+        queue.push((0, Reverse(0), tip));
+    }
+    while let Some((_, _, id)) = queue.pop()
+        && found.len() < limits::IMAGE_HISTORY_COMMITS_MAX as usize
+    {
+        let commit = repository.find_commit(id).map_err(unreadable)?;
+        let parents: Vec<ObjectId> =
+            commit.parent_ids().map(gix::Id::detach).filter(|parent| repository.has_object(parent)).collect();
+        for parent in &parents {
+            if seen.insert(*parent) {
+                let time = repository.find_commit(*parent).map_err(unreadable)?.time().map_or(0, |time| time.seconds);
+                queue.push((time, Reverse(seen.len()), *parent));
+            }
+        }
+        found.push(Commit { id, parents, images: message::images_in(&commit.message_raw_sloppy().to_str_lossy()) });
+    }
+    Ok(found)
+}
+
+/// The newest commit of `tracked` that is a parent of one of the commits in `own`.
+pub(super) fn merge_base(tracked: &[Commit], own: &[Commit]) -> Option<ObjectId> {
+    let parents: HashSet<ObjectId> = own.iter().flat_map(|commit| commit.parents.iter().copied()).collect();
+    let candidates: Vec<ObjectId> = tracked.iter().map(|commit| commit.id).filter(|id| parents.contains(id)).collect();
+    // Commit times can be equal or wrong, so the order of the walk does not exclude an ancestor.
+    let parents_of: HashMap<ObjectId, &[ObjectId]> = tracked.iter().map(|one| (one.id, &one.parents[..])).collect();
+    let (mut older, mut pending) = (HashSet::new(), candidates.clone());
+    while let Some(id) = pending.pop() {
+        pending.extend(parents_of.get(&id).copied().unwrap_or_default().iter().filter(|parent| older.insert(**parent)));
+    }
+    candidates.into_iter().find(|id| !older.contains(id))
+}
+
+/// For each of the images that a person replaced and nobody applied again, the commit that replaced it.
+pub(super) fn reverted(
+    scanner: &Scanner<'_>,
+    commits: &[Commit],
+    images: &Images,
+) -> Result<BTreeMap<String, ObjectId>, String> {
+    let (mut undecided, mut reverted) = (images.clone(), BTreeMap::new());
+    for (commit, parent) in commits.iter().flat_map(|commit| commit.parents.iter().map(move |parent| (commit, parent)))
+    {
+        if undecided.is_empty() {
+            break;
+        }
+        let (before, after) = changed_files(scanner, *parent, commit.id)?;
+        undecided.retain(|policy, image| {
+            let [before, after] = [&before, &after]
+                .map(|files| files.iter().flat_map(|file| scanner.marks(file, policy)).collect::<Vec<_>>());
+            match reverts::effect(&before, &after, image) {
+                Some(Effect::Replaced) if commit.images.is_empty() => {
+                    reverted.insert(policy.clone(), commit.id);
+                    false
+                }
+                Some(Effect::Applied) => false,
+                Some(Effect::Replaced) | None => true,
+            }
+        });
+    }
+    Ok(reverted)
+}
+
+/// The old and the new versions of the marked files that differ between two commits.
+fn changed_files(scanner: &Scanner<'_>, old: ObjectId, new: ObjectId) -> Result<(Vec<File>, Vec<File>), String> {
+    let folder = |commit| objects::folder(scanner.repository, commit, &scanner.folder);
+    let (mut before, mut after) = (Vec::new(), Vec::new());
+    for change in objects::diff(scanner.repository, folder(old)?, folder(new)?)? {
+        before.extend(scanner.file(&change.path, change.old)?);
+        after.extend(scanner.file(&change.path, change.new)?);
+    }
+    Ok((before, after))
+}

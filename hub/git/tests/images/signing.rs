@@ -1,0 +1,94 @@
+//! Signed commits, checked by Git and by the source's own verification.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use hub_git::Signers;
+use pgp::composed::{ArmorOptions, KeyType, SecretKeyParamsBuilder, SubkeyParamsBuilder};
+use ssh_key::rand_core::OsRng;
+use tests_tools::tools::{self, Program};
+
+use super::*;
+use crate::common::fetch;
+
+fn run(command: &mut Command) {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn put(folder: &Path, name: &str, text: &str) {
+    fs::write(folder.join(name), text).unwrap();
+    fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o600)).unwrap();
+}
+
+#[tokio::test]
+async fn ssh_signatures_satisfy_git_and_a_source_that_requires_them() {
+    let (repo, dir) = (fleet(), tempfile::tempdir().unwrap());
+    let keygen = tools::program(Program::Ssh).unwrap().with_file_name("ssh-keygen");
+    let (mut mirror, mut signers) = (Mirror::main(&repo), Vec::new());
+    let mut key = |kind: &str, bits: &str| {
+        let folder = dir.path().join(kind);
+        fs::create_dir(&folder).unwrap();
+        run(Command::new(&keygen).args(["-q", "-N", "", "-t", kind, "-b", bits, "-f"]).arg(folder.join("signing-key")));
+        signers.push(format!("drover@localhost {}", fs::read_to_string(folder.join("signing-key.pub")).unwrap()));
+        WriteOptions { signing_key: Some(folder), ..WriteOptions::default() }
+    };
+    let writes = [key("ed25519", "256"), key("ecdsa", "256"), key("rsa", "2048")];
+    put(dir.path(), "allowed", &signers.concat());
+    repo.git(&["config", "gpg.ssh.allowedSignersFile", dir.path().join("allowed").to_str().unwrap()]);
+    repo.git(&["config", "gpg.ssh.program", keygen.to_str().unwrap()]);
+    let unverified = mirror.source.clone();
+    mirror.source.signers = Some(Signers::Keys(signers.clone()));
+
+    assert_fails(&update(&mirror.source, "1.1.0", &writes[0]).await, "it is not signed");
+    assert_eq!(update(&unverified, "1.1.0", &writes[0]).await, Outcome::Committed { commit: repo.head() });
+    assert_fails(&update(&mirror.source, "1.2.0", &WriteOptions::default()).await, "set `git.signingKey`");
+    let narrow = Source { signers: Some(Signers::Keys(signers[..1].to_vec())), ..mirror.source.clone() };
+    assert_fails(&update(&narrow, "1.2.0", &writes[1]).await, "unknown key");
+    for (index, write) in writes.iter().enumerate() {
+        assert_eq!(
+            update(&mirror.source, &format!("2.{index}"), write).await,
+            Outcome::Committed { commit: repo.head() }
+        );
+        repo.git(&["verify-commit", "HEAD"]);
+        assert_eq!(fetch(&mirror.source).await.unwrap().commit, repo.head());
+    }
+}
+
+#[tokio::test]
+async fn an_openpgp_subkey_with_a_passphrase_signs() {
+    let (repo, dir) = (fleet(), tempfile::tempdir().unwrap());
+    let mut subkey = SubkeyParamsBuilder::default();
+    subkey.key_type(KeyType::Ed25519Legacy).can_sign(true).passphrase(Some("open sesame".to_owned()));
+    let mut params = SecretKeyParamsBuilder::default();
+    params.key_type(KeyType::Ed25519Legacy).can_certify(true).primary_user_id("Drover <drover@localhost>".into());
+    // The default derivation of the passphrase's key takes seconds in a debug build.
+    let pgp::types::S2kParams::Cfb { sym_alg, iv, .. } =
+        pgp::types::S2kParams::new_default(OsRng, pgp::types::KeyVersion::V4)
+    else {
+        panic!("another default for v4 keys")
+    };
+    let s2k = pgp::types::StringToKey::new_iterated(OsRng, pgp::crypto::hash::HashAlgorithm::Sha256, 96);
+    subkey.s2k(Some(pgp::types::S2kParams::Cfb { sym_alg, s2k, iv }));
+    let key = params.subkey(subkey.build().unwrap()).build().unwrap().generate(OsRng).unwrap();
+    let public = key.to_public_key().to_armored_string(ArmorOptions::default()).unwrap();
+    put(dir.path(), "git.asc", &key.to_armored_string(ArmorOptions::default()).unwrap());
+    put(dir.path(), "public.asc", &public);
+    let mut mirror = Mirror::main(&repo);
+    let write = WriteOptions { signing_key: Some(dir.path().to_owned()), ..WriteOptions::default() };
+
+    assert_fails(&update(&mirror.source, "1.1.0", &write).await, "`passphrase`");
+    put(dir.path(), "passphrase", "open sesame\n");
+    assert_eq!(update(&mirror.source, "1.1.0", &write).await, Outcome::Committed { commit: repo.head() });
+    mirror.source.signers = Some(Signers::Keys(vec![public]));
+    assert_eq!(fetch(&mirror.source).await.unwrap().commit, repo.head());
+    // GnuPG is not a prerequisite of the tests.
+    if Command::new("gpg").arg("--version").output().is_ok() {
+        put(dir.path(), "gpg.conf", "no-autostart\n");
+        run(Command::new("gpg").env("GNUPGHOME", dir.path()).arg("--import").arg(dir.path().join("public.asc")));
+        let mut verify = Command::new("git");
+        verify.env("GNUPGHOME", dir.path()).env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(repo.path());
+        run(verify.args(["verify-commit", "HEAD"]));
+    }
+}
