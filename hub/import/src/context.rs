@@ -11,6 +11,7 @@ use hub_core::source::tree::{File, Mode, Snapshot};
 use serde_json::Value as Json;
 
 use crate::finding::{Finding, Level};
+use crate::image_policies::ImagePolicy;
 use crate::object::{Field, Object, Rule};
 use crate::paths::{join, label, public_url, repository_id, within};
 use crate::repository::Repository;
@@ -47,6 +48,7 @@ pub(crate) struct Context<'a> {
     /// The declarations that the tree already has.
     pub(crate) catalog: Catalog,
     pub(crate) units: RefCell<Vec<Unit>>,
+    pub(crate) image_policies: RefCell<Vec<ImagePolicy>>,
     pub(crate) clusters: RefCell<BTreeMap<String, Labels>>,
     /// The text of new kustomizations, by folder.
     pub(crate) overlays: RefCell<BTreeMap<String, String>>,
@@ -64,6 +66,7 @@ impl<'a> Context<'a> {
             programs,
             catalog: catalog::parse(snapshot, "main", None, &mut Cache::default()).catalog,
             units: RefCell::default(),
+            image_policies: RefCell::default(),
             clusters: RefCell::default(),
             overlays: RefCell::default(),
             findings: RefCell::default(),

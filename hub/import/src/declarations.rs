@@ -9,6 +9,7 @@ use serde_json::{Value as Json, json};
 use crate::bundles::{self, Bundle, compact, declaration};
 use crate::context::{Context, put};
 use crate::finding::{Finding, Level};
+use crate::image_policies::{self, ImagePolicy};
 use crate::inspect;
 use crate::paths::{OUTPUT_FOLDER, within};
 use crate::unit::{Engine, Settings};
@@ -41,6 +42,7 @@ struct Writer<'a> {
     bundles: Vec<Bundle<'a>>,
     /// For each bundle, the reasons to disable it.
     blockers: Vec<BTreeSet<Finding>>,
+    images: BTreeMap<String, ImagePolicy>,
 }
 
 pub(crate) fn write(context: &Context<'_>) -> Import {
@@ -48,7 +50,8 @@ pub(crate) fn write(context: &Context<'_>) -> Import {
     let (bundles, missing) = bundles::group(&units);
     context.report(missing);
     let blockers = |bundle: &Bundle<'_>| bundle.units.iter().flat_map(|unit| unit.blockers.clone()).collect();
-    let mut writer = Writer { context, blockers: bundles.iter().map(blockers).collect(), bundles };
+    let images = image_policies::merge(&context.repository, context.image_policies.take());
+    let mut writer = Writer { context, blockers: bundles.iter().map(blockers).collect(), bundles, images };
     writer.check_names();
     writer.check_folders();
     let (files, defects) = loop {
@@ -116,7 +119,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns whether a bundle was disabled.
+    /// Returns whether a declaration was disabled.
     fn disable_defective(&mut self, defects: &[Defect]) -> bool {
         let mut found = Vec::new();
         for (index, bundle) in self.enabled() {
@@ -134,11 +137,19 @@ impl Writer<'_> {
             }
         }
         found.iter().for_each(|(index, text)| self.block(*index, text));
-        !found.is_empty()
+        let mut has_changed = !found.is_empty();
+        for (name, policy) in self.images.iter_mut().filter(|(_, policy)| policy.blockers.is_empty()) {
+            for defect in defects.iter().filter(|defect| defect.file == path("images", name)) {
+                policy.block(&defect.message);
+                has_changed = true;
+            }
+        }
+        has_changed
     }
 
     fn report(&self) {
         self.context.report(self.blockers.iter().flatten().cloned());
+        self.context.report(self.images.values().flat_map(|policy| policy.blockers.clone()));
         for (_, bundle) in self.enabled() {
             let dropped = bundle.needs.iter().filter(|(other, _)| !self.blockers[**other].is_empty());
             self.context.report(dropped.map(|(_, finding)| (*finding).clone()));
@@ -178,6 +189,11 @@ impl Writer<'_> {
                 add(path("clusters", name), "Cluster", false, format!("# Join the cluster under this name.\n{text}"));
             }
         }
+        for (name, ImagePolicy { origin, spec, blockers, .. }) in &self.images {
+            let body = yaml_text::write(&declaration("ImagePolicy", name, spec.clone()));
+            let text = annotated(&[origin.file.as_str()].into(), blockers, &body);
+            add(path("images", name), "ImagePolicy", !blockers.is_empty(), text);
+        }
         files.into_values().collect()
     }
 
@@ -198,16 +214,21 @@ impl Writer<'_> {
         })));
         let body = yaml_text::write(&declaration("Bundle", &bundle.name, spec.into()));
         let origins: BTreeSet<&str> = bundle.units.iter().map(|unit| unit.origin.file.as_str()).collect();
-        let mut text: String = origins.iter().map(|file| comment(&format!("Imported from {file}"))).collect();
-        if blockers.is_empty() {
-            return text + &body;
-        }
-        text += &comment("Disabled. Resolve the following, then uncomment the declaration.");
-        for Finding { place, message, .. } in blockers {
-            text += &comment(&format!("- {}:{}: {message}", place.file, place.line));
-        }
-        text + "\n" + &body.lines().map(comment).collect::<String>()
+        annotated(&origins, blockers, &body)
     }
+}
+
+/// A declaration with its origins, commented out if there are blockers.
+fn annotated(origins: &BTreeSet<&str>, blockers: &BTreeSet<Finding>, body: &str) -> String {
+    let mut text: String = origins.iter().map(|file| comment(&format!("Imported from {file}"))).collect();
+    if blockers.is_empty() {
+        return text + body;
+    }
+    text += &comment("Disabled. Resolve the following, then uncomment the declaration.");
+    for Finding { place, message, .. } in blockers {
+        text += &comment(&format!("- {}:{}: {message}", place.file, place.line));
+    }
+    text + "\n" + &body.lines().map(comment).collect::<String>()
 }
 
 fn comment(line: &str) -> String {

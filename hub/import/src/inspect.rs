@@ -171,12 +171,12 @@ pub(crate) fn deletion(target: &Json) -> Json {
     json!({"target": target, "patch": "{$patch: delete, kind: Any, metadata: {name: any}}"})
 }
 
-/// Removes the old tool's objects and the encrypted ones from a unit. Returns whether it still deploys something.
+/// Removes the old tool's objects, and encrypted ones other than Secrets, from a unit. Returns whether it still deploys something.
 pub(crate) fn strip(context: &Context<'_>, unit: &mut Unit, objects: &[Object], own: &OwnObjects) -> bool {
     let is_own = own.matches;
     let (repository, files) = (&context.repository, files(context, unit));
     let is_plain = matches!(unit.engine, Engine::Manifests { .. });
-    let mut kinds = BTreeSet::new();
+    let (mut kinds, mut has_encrypted) = (BTreeSet::new(), false);
     let kind_of = |object: &Object| (object.group().to_owned(), object.kind().to_owned());
     if !is_plain {
         kinds.extend(objects.iter().filter(|object| is_own(object)).map(kind_of));
@@ -185,7 +185,7 @@ pub(crate) fn strip(context: &Context<'_>, unit: &mut Unit, objects: &[Object], 
         let written: Vec<Object> =
             if is_plain { repository.documents(file).iter().map(Object::of).collect() } else { Vec::new() };
         if repository.is_encrypted(file) {
-            strip_encrypted(context, unit, file);
+            has_encrypted |= keep_encrypted(context, unit, file);
         } else if !written.is_empty() && written.iter().all(is_own) {
             exclude(unit, file);
         } else {
@@ -204,19 +204,32 @@ pub(crate) fn strip(context: &Context<'_>, unit: &mut Unit, objects: &[Object], 
     }
     // An unreadable file keeps the unit, so that its defect is reported.
     let is_unreadable = |file: &String| is_plain && !repository.is_parsed(file);
-    !objects.iter().all(is_own) || is_incomplete || files.iter().any(is_unreadable)
+    !objects.iter().all(is_own) || has_encrypted || is_incomplete || files.iter().any(is_unreadable)
 }
 
-fn strip_encrypted(context: &Context<'_>, unit: &mut Unit, file: &str) {
-    let advice = "SOPS is not translated, so these objects are left out; keep them in the cluster, or replace them \
-                  with a SealedSecret or an ExternalSecret";
+/// Returns whether the file stays in the unit.
+fn keep_encrypted(context: &Context<'_>, unit: &mut Unit, file: &str) -> bool {
     let documents = context.repository.documents(file);
     let line = documents.first().map_or(0, |document| document.node.line_at(["sops"]));
-    context.report([Finding::at(Level::Skipped, file, line, advice)]);
-    if matches!(unit.engine, Engine::Manifests { .. }) {
-        return exclude(unit, file);
+    let report = |level, text: &str| context.report([Finding::at(level, file, line, text)]);
+    let objects: Vec<_> = documents.iter().filter(|document| !document.text("kind").is_empty()).collect();
+    if objects.is_empty() {
+        report(Level::Note, "the hub decrypts this file; give it the age key with --decryption-key");
+        return true;
     }
-    for document in documents.iter().filter(|document| !document.text("kind").is_empty()) {
+    if objects.iter().all(|document| document.text("kind") == "Secret") {
+        report(Level::Note, "the spoke decrypts this file; give it the age key with --age-key-secret");
+        return true;
+    }
+    let advice = "only Secret manifests can be encrypted, so these objects are left out; move the encrypted values to a \
+                  Secret in a file of its own";
+    report(Level::Skipped, advice);
+    if matches!(unit.engine, Engine::Manifests { .. }) {
+        exclude(unit, file);
+        return false;
+    }
+    for document in objects {
         unit.patches.push(deletion(&json!({"kind": document.text("kind"), "name": document.text("metadata.name")})));
     }
+    false
 }

@@ -15,6 +15,7 @@ mod finding;
 mod fleet;
 mod flux;
 mod ignore_file;
+mod image_policies;
 mod inspect;
 mod object;
 mod overlay;

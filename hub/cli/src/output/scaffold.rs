@@ -122,8 +122,13 @@ impl Imported {
             self.files.iter().filter(|file| file.kind == kind && file.disabled == disabled).count() as u64
         };
         let findings = |level: Level| self.findings.iter().filter(|finding| finding.level == level).count();
+        let images = match (files("ImagePolicy", false), files("ImagePolicy", true)) {
+            (0, 0) => String::new(),
+            (1, disabled) => format!(", 1 image policy and {disabled} disabled"),
+            (enabled, disabled) => format!(", {enabled} image policies and {disabled} disabled"),
+        };
         format!(
-            "{} and {} disabled, {}; {} skipped, {} untranslated{}",
+            "{} and {} disabled, {}{images}; {} skipped, {} untranslated{}",
             count(files("Bundle", false), "bundle"),
             files("Bundle", true),
             count(files("Cluster", false), "cluster"),

@@ -112,8 +112,9 @@ fn remotes(repository: &Path) -> Vec<String> {
 
 fn next_steps(arguments: &Arguments, import: &Import) -> Vec<String> {
     let (path, mut steps) = (shell_quote(&arguments.path), Vec::new());
-    if import.files.iter().any(|file| file.is_disabled) {
-        steps.push("Complete the disabled bundles and uncomment them; each file lists what is missing".to_owned());
+    if let Some(file) = import.files.iter().rfind(|file| file.is_disabled) {
+        let kind = if file.kind == "Bundle" { "bundles" } else { "declarations" };
+        steps.push(format!("Complete the disabled {kind} and uncomment them; each file lists what is missing"));
     }
     if !import.has_clusters {
         steps.push("Declare each Cluster with the labels that the bundles' targets select".to_owned());

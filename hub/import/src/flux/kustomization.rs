@@ -22,7 +22,6 @@ const RULES: &[Rule] = &[
     Rule(&["spec.healthCheckExprs"], Untranslated, "write them as `health.checks`, with object.status for status"),
     Rule(&["readyExpr"], Untranslated, "the bundle waits until its dependency is Healthy"),
     Rule(&["spec.force"], Untranslated, "annotate the objects to recreate with drover.dev/replace: recreate"),
-    Rule(&["spec.decryption"], Untranslated, "SOPS is not translated; use a SealedSecret or an ExternalSecret"),
     Rule(&["spec.kubeConfig"], Disabled, "it deploys to another cluster; join that cluster, and correct `targets`"),
     Rule(&["spec.patchesStrategicMerge", "spec.patchesJson6902"], Disabled, "write them as `patches`"),
 ];
@@ -66,6 +65,7 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, object: &Object, parent: 
     let substitution = Substitution::read(context, pool, object);
     let mut units = parts(context, &base, &folder);
     units.iter_mut().for_each(|unit| customize(context, object, &folder, unit));
+    report_decryption(context, object);
     let blockers = context.unread(object, RULES);
     // Its children take over its dependencies and its reasons to be disabled.
     let mut inherited =
@@ -105,6 +105,24 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, object: &Object, parent: 
     }
     context.report(inherited.blockers);
     Ok(applied)
+}
+
+fn report_decryption(context: &Context<'_>, object: &Object) {
+    let decryption = object.get("spec.decryption");
+    if !decryption.exists() {
+        return;
+    }
+    let Some(secret) = decryption.get("secretRef.name").text() else {
+        let advice = "Drover decrypts only with age keys; add the recipients that `drover secret recipients` lists to \
+                      .sops.yaml, and run `sops updatekeys`";
+        return context.note(&decryption, Untranslated, advice);
+    };
+    let advice = format!(
+        "start the spoke with --age-key-secret {}/{secret} to decrypt Secrets; encrypted generator inputs and Helm \
+         values also need that key on the hub, with --decryption-key",
+        object.namespace()
+    );
+    context.note(&decryption, Note, &advice);
 }
 
 /// Without a kustomization, Flux applies all manifests below the folder, and builds the subfolders that have one.

@@ -1,5 +1,6 @@
 //! Follows Flux's Kustomizations from each cluster's folder, as its controllers would.
 
+mod images;
 mod kustomization;
 mod release;
 mod sources;
@@ -43,6 +44,7 @@ struct Reader<'a> {
     pool: Pool,
     kustomizations: Vec<Pending>,
     releases: Vec<Pending>,
+    images: Vec<images::Applied>,
     seen: BTreeSet<String>,
 }
 
@@ -105,8 +107,8 @@ impl<'a> Reader<'a> {
     /// Also returns the unit that the cluster's first objects inherit from.
     fn new(context: &'a Context<'a>, cluster: &str) -> (Self, Unit) {
         let selectors = vec![context.cluster(cluster, Labels::new())];
-        let (kustomizations, releases) = (Vec::new(), Vec::new());
-        let reader = Self { context, pool: Pool::default(), kustomizations, releases, seen: BTreeSet::new() };
+        let (kustomizations, releases, images) = (Vec::new(), Vec::new(), Vec::new());
+        let reader = Self { context, pool: Pool::default(), kustomizations, releases, images, seen: BTreeSet::new() };
         (reader, Unit { variant: cluster.to_owned(), selectors, ..Unit::default() })
     }
 
@@ -141,7 +143,9 @@ impl<'a> Reader<'a> {
             (_, "Kustomization") => return self.kustomizations.push(Pending { object, parent: parent.clone() }),
             (_, "HelmRelease") => return self.releases.push(Pending { object, parent: parent.clone() }),
             ("source" | "", _) => return self.pool.add(object),
-            ("image", _) => "image automation is not translated; commit new tags from CI",
+            ("image", "ImagePolicy" | "ImageRepository" | "ImageUpdateAutomation") => {
+                return self.images.push((object, parent.blockers.clone()));
+            }
             ("notification", "Receiver") => "give the hub a webhook with --hooks",
             ("notification", _) => "declare a Receiver and a Notification",
             _ => "it has no equivalent; write bundles for anything that it deploys",
@@ -168,6 +172,7 @@ impl<'a> Reader<'a> {
         for Pending { object, parent } in &self.releases {
             self.context.report(release::read(self.context, &self.pool, object, parent).err());
         }
+        images::read(self.context, &self.pool, &self.images);
         self.pool.report_unused(self.context);
     }
 }

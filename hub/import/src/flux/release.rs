@@ -162,7 +162,8 @@ fn read_values(context: &Context<'_>, pool: &Pool, release: &Object, unit: &mut 
         let path = reference.get("targetPath").text();
         let Some(text) = pool.get(&key).and_then(|config_map| config_map.json["data"][&entry].as_str()) else {
             let advice = if key.starts_with("Secret ") {
-                "Secrets are not read; make the chart refer to the Secret in the cluster, as with existingSecret"
+                "Secrets are not read; make the chart refer to the Secret in the cluster, as with existingSecret, \
+                 or list a SOPS-encrypted file in `valuesFiles` and give the hub its key"
             } else if is_optional {
                 "it is not in Git; if the cluster has it, add its values to `render.helm.values`"
             } else {

@@ -82,7 +82,7 @@ impl Pool {
         unit: &mut Unit,
     ) -> Result<String, Finding> {
         let [reference, path_field] = at;
-        let (key, mut path) = (key_at(reference, "", owner), path_field.text().unwrap_or_default());
+        let (key, mut path) = (key_at(reference, "GitRepository", owner), path_field.text().unwrap_or_default());
         if let Some((generator, artifact)) = self.artifact(&key) {
             let unknown = || path_field.skip("it is not a folder that the ArtifactGenerator copies; write its bundle");
             let (alias, original) = copied_from(&artifact, &path).ok_or_else(unknown)?;
@@ -118,7 +118,7 @@ impl Pool {
         owner: &Object,
         unit: &mut Unit,
     ) -> Result<(), Finding> {
-        let (key, root) = (key_at(reference, "", owner), self.objects.get(&root_key()));
+        let (key, root) = (key_at(reference, "GitRepository", owner), self.objects.get(&root_key()));
         if !key.starts_with("GitRepository ") {
             return Err(
                 reference.skip(&format!("{key} is not in a Git repository; commit its manifests, and write a bundle"))

@@ -1,6 +1,6 @@
 //! Runs `drover import` and `drover init` with the real Helm and Kustomize.
 //!
-//! A case is `import/TOOL.in`, whose files each start with `-- PATH --`. `TOOL.out` has the command's output, the new
+//! A case is `import/TOOL[-TOPIC].in`, whose files each start with `-- PATH --`. `TOOL.out` has the command's output, the new
 //! files, and the objects that each cluster then gets.
 
 use std::collections::BTreeMap;
@@ -72,7 +72,8 @@ fn case(tool: &str, extension: &str) -> std::path::PathBuf {
 
 fn matches_golden_file(tool: &str) -> Result<()> {
     let checkout = Checkout::new(&fs::read_to_string(case(tool, "in"))?, str::to_owned)?;
-    let (code, mut actual) = checkout.drover(&format!("import --from {tool} --offline"))?;
+    let from = tool.split('-').next().unwrap_or_default();
+    let (code, mut actual) = checkout.drover(&format!("import --from {from} --offline"))?;
     ensure!(code == Some(0), "{actual}");
     let files = checkout.new_files()?;
     let names = |folder: &'static str| {
@@ -106,6 +107,11 @@ fn imports_argocd() -> Result<()> {
 #[test]
 fn imports_flux() -> Result<()> {
     matches_golden_file("flux")
+}
+
+#[test]
+fn imports_flux_image_automation() -> Result<()> {
+    matches_golden_file("flux-images")
 }
 
 #[test]
