@@ -155,6 +155,32 @@ async fn a_reverted_image_is_skipped_and_a_newer_one_is_not() {
 }
 
 #[tokio::test]
+async fn merging_an_old_branch_neither_hides_nor_causes_a_revert() {
+    let (repo, direct) = (fleet(), WriteOptions::default());
+    let mirror = Mirror::main(&repo);
+    let commit_on = |branch: &str, path: &str, text: &str| {
+        repo.git(&["checkout", "-q", branch]);
+        let commit = repo.commit(path, text);
+        repo.git(&["checkout", "-q", "main"]);
+        repo.git(&["merge", "-q", "--no-ff", "--no-edit", branch]);
+        commit
+    };
+    repo.commit("apps/job.yaml", &manifest("web", "1.0.0"));
+    repo.git(&["branch", "oldest"]);
+    assert_eq!(update(&mirror.source, "1.1.0", &direct).await, Outcome::Committed { commit: repo.head() });
+    repo.git(&["branch", "revert"]);
+    let commit = commit_on("revert", "apps/job.yaml", &manifest("web", "1.0.0"));
+    commit_on("oldest", "apps/a.yaml", "a: 1");
+    assert_eq!(update(&mirror.source, "1.1.0", &direct).await, Outcome::Reverted { commit });
+
+    assert_eq!(update(&mirror.source, "1.2.0", &direct).await, Outcome::Committed { commit: repo.head() });
+    repo.git(&["branch", "old"]);
+    assert_eq!(update(&mirror.source, "1.3.0", &direct).await, Outcome::Committed { commit: repo.head() });
+    commit_on("old", "apps/b.yaml", "a: 1");
+    assert_eq!(update(&mirror.source, "1.2.0", &direct).await, Outcome::Committed { commit: repo.head() });
+}
+
+#[tokio::test]
 async fn a_revert_counts_within_the_fetched_history() {
     let (repo, direct) = (fleet(), WriteOptions::default());
     let mirror = Mirror::of(&server(&repo, |_| None), "main");
@@ -224,8 +250,10 @@ async fn a_read_only_token_fails_and_still_reports_the_current_image() {
 async fn a_branch_keeps_the_changes_of_people_and_stays_mergeable() {
     let repo = fleet();
     repo.commit("apps/db.yaml", &manifest("db", "1.0.0"));
-    let (mirror, write) =
-        (Mirror::main(&repo), WriteOptions { branch: Some("images".into()), ..WriteOptions::default() });
+    let (mirror, write) = (
+        Mirror::of(&server(&repo, |_| None), "main"),
+        WriteOptions { branch: Some("images".into()), ..WriteOptions::default() },
+    );
     let propose = async |web: &str, db: Option<&str>| {
         let db = PolicyUpdate { image: db.map(|tag| image("db", tag)), ..policy("db", "", &write) };
         update_all(&mirror.source, vec![policy("web", web, &write), db]).await.policies["web"].outcome.clone()
@@ -261,6 +289,8 @@ async fn a_branch_keeps_the_changes_of_people_and_stays_mergeable() {
     assert_eq!(propose("1.3.0", None).await, tip());
     repo.git(&["merge", "-q", "--no-ff", "--no-edit", "images"]);
     assert_eq!(repo.git(&["show", "main:apps/web/pod.yaml"]), manifest("web", "1.3.0").replace("Pod", "Job"));
+    // A new mirror gets the merged branch's commits with the tracked one.
+    fs::remove_dir_all(&mirror.source.dir).unwrap();
     assert_eq!(propose("1.4.0", None).await, tip());
     assert_eq!(repo.git(&["rev-parse", "images^@"]), repo.head());
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet};
 
 use gix::ObjectId;
 use gix::bstr::ByteSlice as _;
+use hub_core::image_updates::Image;
 use hub_core::image_updates::message::{self, Images};
 use hub_core::image_updates::reverts::{self, Effect};
 use proto_model::limits;
@@ -42,20 +43,30 @@ pub(super) fn walk(repository: &gix::Repository, tip: ObjectId, hidden: &[Commit
         }
         found.push(Commit { id, parents, images: message::images_in(&commit.message_raw_sloppy().to_str_lossy()) });
     }
-    Ok(found)
+    Ok(children_first(found))
+}
+
+/// Keeps the order, except that no commit precedes one of its children. Commit times can be equal or wrong.
+fn children_first(commits: Vec<Commit>) -> Vec<Commit> {
+    let mut children: HashMap<ObjectId, usize> = HashMap::new();
+    for parent in commits.iter().flat_map(|commit| &commit.parents) {
+        *children.entry(*parent).or_default() += 1;
+    }
+    let (mut waiting, mut sorted) = (commits, Vec::new());
+    while let Some(index) = waiting.iter().position(|commit| children.get(&commit.id).is_none_or(|count| *count == 0)) {
+        let commit = waiting.remove(index);
+        for parent in &commit.parents {
+            children.entry(*parent).and_modify(|count| *count -= 1);
+        }
+        sorted.push(commit);
+    }
+    sorted
 }
 
 /// The newest commit of `tracked` that is a parent of one of the commits in `own`.
 pub(super) fn merge_base(tracked: &[Commit], own: &[Commit]) -> Option<ObjectId> {
     let parents: HashSet<ObjectId> = own.iter().flat_map(|commit| commit.parents.iter().copied()).collect();
-    let candidates: Vec<ObjectId> = tracked.iter().map(|commit| commit.id).filter(|id| parents.contains(id)).collect();
-    // Commit times can be equal or wrong, so the order of the walk does not exclude an ancestor.
-    let parents_of: HashMap<ObjectId, &[ObjectId]> = tracked.iter().map(|one| (one.id, &one.parents[..])).collect();
-    let (mut older, mut pending) = (HashSet::new(), candidates.clone());
-    while let Some(id) = pending.pop() {
-        pending.extend(parents_of.get(&id).copied().unwrap_or_default().iter().filter(|parent| older.insert(**parent)));
-    }
-    candidates.into_iter().find(|id| !older.contains(id))
+    tracked.iter().map(|commit| commit.id).find(|id| parents.contains(id))
 }
 
 /// For each of the images that a person replaced and nobody applied again, the commit that replaced it.
@@ -65,26 +76,36 @@ pub(super) fn reverted(
     images: &Images,
 ) -> Result<BTreeMap<String, ObjectId>, String> {
     let (mut undecided, mut reverted) = (images.clone(), BTreeMap::new());
-    for (commit, parent) in commits.iter().flat_map(|commit| commit.parents.iter().map(move |parent| (commit, parent)))
-    {
-        if undecided.is_empty() {
+    for commit in commits {
+        for (policy, effect) in effects(scanner, commit, &undecided)? {
+            if effect == Effect::Applied {
+                undecided.remove(&policy);
+            } else if commit.images.is_empty() {
+                undecided.remove(&policy);
+                reverted.insert(policy, commit.id);
+            }
+        }
+    }
+    Ok(reverted)
+}
+
+/// A merge has only the effects that it has on every parent. Any other belongs to one of the merged commits.
+fn effects(scanner: &Scanner<'_>, commit: &Commit, images: &Images) -> Result<BTreeMap<String, Effect>, String> {
+    let mut common: Option<BTreeMap<String, Effect>> = None;
+    for parent in &commit.parents {
+        if images.is_empty() || common.as_ref().is_some_and(BTreeMap::is_empty) {
             break;
         }
         let (before, after) = changed_files(scanner, *parent, commit.id)?;
-        undecided.retain(|policy, image| {
+        let effect = |(policy, image): (&String, &Image)| {
             let [before, after] = [&before, &after]
                 .map(|files| files.iter().flat_map(|file| scanner.marks(file, policy)).collect::<Vec<_>>());
-            match reverts::effect(&before, &after, image) {
-                Some(Effect::Replaced) if commit.images.is_empty() => {
-                    reverted.insert(policy.clone(), commit.id);
-                    false
-                }
-                Some(Effect::Applied) => false,
-                Some(Effect::Replaced) | None => true,
-            }
-        });
+            let effect = reverts::effect(&before, &after, image)?;
+            common.as_ref().is_none_or(|common| common.get(policy) == Some(&effect)).then(|| (policy.clone(), effect))
+        };
+        common = Some(images.iter().filter_map(effect).collect());
     }
-    Ok(reverted)
+    Ok(common.unwrap_or_default())
 }
 
 /// The old and the new versions of the marked files that differ between two commits.
