@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::annotations::Prune;
+use crate::ansible::Backend;
 use crate::assign::{Entry, Fence};
 use crate::live_diff::LiveDiffResponse;
 use crate::object_list::{ObjectListResponse, ObjectQuery};
@@ -30,7 +31,7 @@ pub struct Hello {
     pub reports_digest: Digest,
     /// The token of the previous session; empty on the first connection.
     pub session_token: Vec<u8>,
-    /// uid of the namespace `kube-system`.
+    /// uid of the namespace `kube-system`. A host spoke sends a random id that it keeps in its state folder.
     pub cluster_uid: String,
     /// The rule versions that the spoke supports.
     pub rules: RuleVersions,
@@ -48,6 +49,7 @@ pub struct Hello {
     pub apply_rules: u32,
     /// The supported [`crate::object_list::VERSION`], or 0 if the spoke cannot list objects.
     pub object_list_version: u32,
+    pub backend: Backend,
 }
 
 /// From the hub to a spoke.

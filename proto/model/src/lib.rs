@@ -4,6 +4,7 @@
 //! Plain types and pure functions only: no I/O, no clock, no randomness.
 
 pub mod annotations;
+pub mod ansible;
 pub mod apply_order;
 pub mod assign;
 pub mod backoff;

@@ -6,6 +6,10 @@ mod access;
 
 pub use access::*;
 
+mod ansible;
+
+pub use ansible::*;
+
 mod ca;
 
 pub use ca::*;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+use crate::ansible::{Backend, Playbooks};
 use crate::health_check::{LabelRule, glob_matches};
 use crate::{Digest, HealthCheck, Identity};
 
@@ -77,6 +78,17 @@ pub struct Settings {
     /// A Helm release in the bundle's namespace whose objects are adopted although the release still exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub helm_release: Option<String>,
+    /// Set for an Ansible bundle, whose objects are files. Of the other settings, a host spoke reads only `depends_on` and `drift`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ansible: Option<Box<Playbooks>>,
+}
+
+impl Settings {
+    /// The kind of spoke that can run the variant.
+    #[must_use]
+    pub fn backend(&self) -> Backend {
+        if self.ansible.is_some() { Backend::Ansible } else { Backend::Kubernetes }
+    }
 }
 
 /// The newest apply rules that this build supports. Raise it for every setting or annotation that older spokes would reject or

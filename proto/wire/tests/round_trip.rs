@@ -165,6 +165,11 @@ fn hello() -> impl Strategy<Value = Hello> {
             recount_version: features.3,
             apply_rules: features.3 / 2,
             object_list_version: features.0 / 2,
+            backend: if features.0 % 2 == 0 {
+                proto_model::ansible::Backend::Kubernetes
+            } else {
+                proto_model::ansible::Backend::Ansible
+            },
         })
 }
 

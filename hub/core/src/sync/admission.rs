@@ -220,6 +220,7 @@ mod tests {
             version: "1".into(),
             live_diff_version: 0,
             object_list_version: 0,
+            backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: 0,
             suspended: false,
             recount_version: 0,

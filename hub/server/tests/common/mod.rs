@@ -266,6 +266,7 @@ impl Spoke {
             version: "test".into(),
             live_diff_version: self.asks,
             object_list_version: 0,
+            backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: 0,
             recount_version: 0,
             apply_rules: 0,

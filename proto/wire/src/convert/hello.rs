@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use proto_model::ansible::Backend;
 use proto_model::delta::{HeldEntry, Hello, Refusal};
 use proto_model::limits;
 use proto_model::name::check_full_bundle;
@@ -28,6 +29,7 @@ impl From<&Hello> for msg::Hello {
             recounts: hello.recount_version,
             object_lists: hello.object_list_version,
             apply_rules: hello.apply_rules,
+            ansible: hello.backend == Backend::Ansible,
         }
     }
 }
@@ -59,6 +61,7 @@ impl TryFrom<msg::Hello> for Hello {
             recount_version: hello.recounts,
             object_list_version: hello.object_lists,
             apply_rules: hello.apply_rules,
+            backend: if hello.ansible { Backend::Ansible } else { Backend::Kubernetes },
         })
     }
 }

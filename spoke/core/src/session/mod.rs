@@ -128,6 +128,7 @@ impl HubSession {
             recount_version: delta::RECOUNT_VERSION,
             apply_rules: APPLY_RULES,
             object_list_version: object_list::VERSION,
+            backend: proto_model::ansible::Backend::Kubernetes,
         };
         let sent_reports =
             reports.map(|report| (report.bundle.clone(), SentReport { digest: report.digest(), last: None }));

@@ -57,6 +57,7 @@ fn hello(fence: Fence, root: Digest) -> Hello {
         version: "0".into(),
         live_diff_version: 0,
         object_list_version: 0,
+        backend: proto_model::ansible::Backend::Kubernetes,
         suspend_version: 0,
         suspended: false,
         recount_version: 1,
