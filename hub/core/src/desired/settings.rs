@@ -23,7 +23,6 @@ pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
         spec.depends_on.iter().map(|on| Dependency { bundle: full_name(&item.source, &on.bundle), until: on.until });
     let needs_rules_2 = flux || spec.drift == Drift::Strict || spec.take_over_helm_release.is_some();
     Settings {
-        ansible: None,
         namespace: spec.namespace.clone(),
         binds,
         depends_on: depends_on.collect(),
