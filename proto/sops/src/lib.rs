@@ -1,1 +1,20 @@
-//! Decrypts documents that SOPS encrypted with age.
+//! Decrypts files that SOPS encrypted with age, and verifies their MAC. It performs no I/O.
+//!
+//! The hub parses a file into an [`EncryptedFile`], which keeps the order of the values because the MAC depends on it.
+//! That form is serializable, so a spoke decrypts it with its [`KeyRing`] and needs no YAML parser.
+
+mod decrypt;
+mod error;
+mod file;
+mod flat;
+mod keys;
+mod metadata;
+mod node;
+mod plaintext;
+mod rules;
+
+pub use error::Error;
+pub use file::EncryptedFile;
+pub use keys::{KeyError, KeyRing, is_recipient};
+pub use node::Node;
+pub use plaintext::Plaintext;

@@ -4,6 +4,7 @@
 
 pub mod catalog;
 pub mod credentials;
+pub mod encrypted;
 pub mod kind_scope;
 pub mod selector;
 pub mod tree;

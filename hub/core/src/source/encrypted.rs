@@ -1,0 +1,52 @@
+//! Recognizes a file that SOPS encrypted, by its content, and parses it. It needs no key.
+
+use proto_sops::{EncryptedFile, Error, Node};
+
+use super::yaml::{self, Data, Document};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    Yaml,
+    /// Also a binary file, which SOPS stores as JSON with the single key `data`. Only the file's name tells them apart.
+    Json,
+    Dotenv,
+    Ini,
+}
+
+/// `None` if the file has no SOPS metadata.
+#[must_use]
+pub fn read(bytes: &[u8]) -> Option<Result<(Format, EncryptedFile), Error>> {
+    let text = std::str::from_utf8(bytes).ok().filter(|text| text.contains("ENC[AES256_GCM,"))?;
+    let (format, file) = if let Some(file) = yaml::read(bytes).ok().and_then(|documents| from_documents(&documents)) {
+        let is_json = text.trim_start_matches('\u{feff}').trim_start().starts_with('{');
+        (if is_json { Format::Json } else { Format::Yaml }, file)
+    } else if text.lines().any(|line| line.starts_with("sops_mac=")) {
+        (Format::Dotenv, EncryptedFile::from_dotenv(text))
+    } else if text.lines().any(|line| line.trim_end() == "[sops]") {
+        (Format::Ini, EncryptedFile::from_ini(text))
+    } else {
+        return None;
+    };
+    Some(file.map(|file| (format, file)))
+}
+
+/// Converts all documents of a parsed YAML or JSON file, keeping their indexes. `None` if none has SOPS metadata.
+#[must_use]
+pub fn from_documents(documents: &[Document]) -> Option<Result<EncryptedFile, Error>> {
+    let is_encrypted = documents.iter().any(|document| document.root.at(["sops", "mac"]).is_some());
+    is_encrypted.then(|| EncryptedFile::new(documents.iter().map(|document| convert(&document.root)).collect()))
+}
+
+fn convert(node: &yaml::Node) -> Node {
+    match &node.data {
+        Data::Null => Node::Null,
+        Data::Bool(value, written) if written.eq_ignore_ascii_case(&value.to_string()) => Node::Bool(*value),
+        // SOPS reads YAML 1.2, in which `yes` and `on` are strings.
+        Data::Bool(_, text) | Data::Text(text) => Node::Text(text.clone()),
+        Data::Number(number, _) => Node::number(number),
+        Data::List(items) => Node::List(items.iter().map(convert).collect()),
+        Data::Map(entries) => {
+            Node::Map(entries.iter().map(|(key, node)| (key.written.clone(), convert(node))).collect())
+        }
+    }
+}

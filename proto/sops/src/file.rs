@@ -1,0 +1,111 @@
+//! An encrypted file, independent of its format.
+
+use std::convert::Infallible;
+
+use serde::{Deserialize, Serialize};
+
+use crate::metadata::{self, Flat, Metadata};
+use crate::node::PREFIX;
+use crate::rules::Rule;
+use crate::{Error, KeyRing, Node, Plaintext, decrypt, flat};
+
+/// One MAC covers all documents of a file, so they stay together.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EncryptedFile {
+    documents: Vec<Node>,
+    sops: Metadata,
+}
+
+impl EncryptedFile {
+    /// Takes the documents of a YAML, JSON or binary file, with their `sops` sections.
+    pub fn new(mut documents: Vec<Node>) -> Result<Self, Error> {
+        let section = documents.iter().find_map(|document| document.get("sops"));
+        let flat = metadata::flatten(section.ok_or_else(|| Error::Malformed("it has no sops section".into()))?);
+        for document in &mut documents {
+            if document.get("sops").is_some_and(|own| metadata::flatten(own).get("mac") != flat.get("mac")) {
+                let cause = "its documents were encrypted separately; decrypt them and encrypt the file as a whole";
+                return Err(Error::Malformed(cause.into()));
+            }
+            if let Node::Map(entries) = document {
+                entries.retain(|(key, _)| key != "sops");
+            }
+        }
+        Self::assemble(documents, &flat)
+    }
+
+    pub fn from_dotenv(text: &str) -> Result<Self, Error> {
+        let (document, flat) = flat::read_dotenv(text)?;
+        Self::assemble(vec![document], &flat)
+    }
+
+    pub fn from_ini(text: &str) -> Result<Self, Error> {
+        Self::new(vec![flat::read_ini(text)?])
+    }
+
+    fn assemble(mut documents: Vec<Node>, flat: &Flat) -> Result<Self, Error> {
+        let sops = Metadata::read(flat)?;
+        let rule = Rule::read(flat);
+        for document in &mut documents {
+            document.remove_comments();
+            document.visit(&mut Vec::new(), &mut |path, node| {
+                let is_ciphertext = node.text().is_some_and(|text| text.starts_with(PREFIX));
+                // SOPS leaves nulls and empty strings as they are.
+                if *node == Node::Null || node.text() == Some("") || !rule.encrypts(path).unwrap_or(is_ciphertext) {
+                    return Ok(());
+                }
+                if !is_ciphertext {
+                    return Err(Error::Altered(format!("the value of {:?} is not encrypted", path.join("."))));
+                }
+                *node = Node::Encrypted(node.scalar());
+                Ok(())
+            })?;
+        }
+        Ok(Self { documents, sops })
+    }
+
+    /// The documents without their `sops` sections and comments.
+    #[must_use]
+    pub fn documents(&self) -> &[Node] {
+        &self.documents
+    }
+
+    /// The age public keys that can decrypt the file, sorted.
+    pub fn recipients(&self) -> impl Iterator<Item = &str> {
+        self.sops.age.keys().map(String::as_str)
+    }
+
+    /// Fails if no age key can decrypt the file. It needs no key.
+    pub fn check_supported(&self) -> Result<(), Error> {
+        if self.recipients().any(|recipient| recipient.starts_with("age1")) {
+            return Ok(());
+        }
+        let ssh = (!self.sops.age.is_empty()).then_some("an SSH key");
+        let services: Vec<&str> = self.sops.other_services.iter().map(String::as_str).chain(ssh).collect();
+        Err(Error::UnsupportedKeyService(services.join(" and ")))
+    }
+
+    /// Decrypts every value and verifies the MAC.
+    pub fn decrypt(&self, keys: &KeyRing) -> Result<Plaintext, Error> {
+        self.check_supported()?;
+        decrypt::file(self.documents.clone(), &self.sops, keys)
+    }
+
+    /// The file's structure without a key: an encrypted string becomes `text`, a number 0 and a boolean false.
+    #[must_use]
+    pub fn with_placeholders(&self, text: &str) -> Plaintext {
+        let mut documents = self.documents.clone();
+        for document in &mut documents {
+            let Ok(()) = document.visit::<Infallible>(&mut Vec::new(), &mut |_, node| {
+                if let Node::Encrypted(ciphertext) = node {
+                    *node = match ciphertext.rsplit_once(",type:").map(|(_, kind)| kind) {
+                        Some("int]" | "float]") => Node::Number("0".into()),
+                        Some("bool]") => Node::Bool(false),
+                        _ => Node::Text(text.into()),
+                    };
+                }
+                Ok(())
+            });
+        }
+        Plaintext::new(documents, Vec::new())
+    }
+}

@@ -1,0 +1,112 @@
+//! A document tree that keeps the order of map entries.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+pub(crate) const PREFIX: &str = "ENC[AES256_GCM,data:";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Node {
+    Null,
+    Bool(bool),
+    /// In decimal notation without an exponent, which is the form that the MAC covers.
+    Number(String),
+    Text(String),
+    /// A decrypted value that is not UTF-8.
+    Bytes(Vec<u8>),
+    /// `ENC[AES256_GCM,...]`. Parsers produce [`Node::Text`]; `EncryptedFile::new` tells the two apart.
+    Encrypted(String),
+    List(Vec<Node>),
+    Map(Vec<(String, Node)>),
+}
+
+impl Node {
+    #[must_use]
+    pub fn number(number: &serde_json::Number) -> Self {
+        match number.as_f64() {
+            Some(float) if number.is_f64() => Self::Number(float.to_string()),
+            _ => Self::Number(number.to_string()),
+        }
+    }
+
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&Self> {
+        self.entries().iter().find(|(name, _)| name == key).map(|(_, node)| node)
+    }
+
+    /// The entries of a map; empty for any other node.
+    #[must_use]
+    pub fn entries(&self) -> &[(String, Self)] {
+        match self {
+            Self::Map(entries) => entries,
+            _ => &[],
+        }
+    }
+
+    #[must_use]
+    pub fn text(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Ciphertext becomes a string, and bytes become base64.
+    #[must_use]
+    pub fn to_json(&self) -> Json {
+        match self {
+            Self::Null => Json::Null,
+            Self::Bool(value) => Json::Bool(*value),
+            Self::Number(text) => text.parse().map_or_else(|_| Json::String(text.clone()), Json::Number),
+            Self::Text(text) | Self::Encrypted(text) => Json::String(text.clone()),
+            Self::Bytes(bytes) => Json::String(STANDARD.encode(bytes)),
+            Self::List(items) => items.iter().map(Self::to_json).collect(),
+            Self::Map(entries) => entries.iter().map(|(key, value)| (key.clone(), value.to_json())).collect(),
+        }
+    }
+
+    /// A scalar as text; empty for null, a list or a map.
+    pub(crate) fn scalar(&self) -> String {
+        match self {
+            Self::Bool(value) => value.to_string(),
+            Self::Number(text) | Self::Text(text) | Self::Encrypted(text) => text.clone(),
+            Self::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+            Self::Null | Self::List(_) | Self::Map(_) => String::new(),
+        }
+    }
+
+    /// Visits the scalars in file order, each with the map keys that lead to it. As in SOPS, a path has no list indexes.
+    pub(crate) fn visit<E>(
+        &mut self,
+        path: &mut Vec<String>,
+        on_scalar: &mut dyn FnMut(&[String], &mut Self) -> Result<(), E>,
+    ) -> Result<(), E> {
+        match self {
+            Self::List(items) => items.iter_mut().try_for_each(|item| item.visit(path, on_scalar)),
+            Self::Map(entries) => entries.iter_mut().try_for_each(|(key, value)| {
+                path.push(key.clone());
+                value.visit(path, on_scalar)?;
+                path.pop();
+                Ok(())
+            }),
+            _ => on_scalar(path, self),
+        }
+    }
+
+    /// SOPS writes a comment in a list as an encrypted item. The MAC does not cover comments.
+    pub(crate) fn remove_comments(&mut self) {
+        let is_comment =
+            |item: &Self| item.text().is_some_and(|t| t.starts_with(PREFIX) && t.ends_with(",type:comment]"));
+        match self {
+            Self::List(items) => {
+                items.retain(|item| !is_comment(item));
+                items.iter_mut().for_each(Self::remove_comments);
+            }
+            Self::Map(entries) => entries.iter_mut().for_each(|(_, value)| value.remove_comments()),
+            _ => {}
+        }
+    }
+}

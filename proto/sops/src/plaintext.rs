@@ -1,0 +1,161 @@
+//! A decrypted file, and its text in each format of SOPS. Comments are not restored.
+
+use std::convert::Infallible;
+use std::fmt;
+
+use serde_json::Value as Json;
+use zeroize::Zeroize as _;
+
+use crate::Node;
+use crate::flat::DEFAULT_SECTION;
+
+/// Overwrites its values when dropped. `Debug` shows none of them.
+pub struct Plaintext {
+    documents: Vec<Node>,
+    secrets: Vec<Node>,
+}
+
+impl Plaintext {
+    pub(crate) fn new(documents: Vec<Node>, secrets: Vec<Node>) -> Self {
+        Self { documents, secrets }
+    }
+
+    #[must_use]
+    pub fn documents(&self) -> &[Node] {
+        &self.documents
+    }
+
+    /// The scalars that were encrypted, for masking.
+    #[must_use]
+    pub fn secrets(&self) -> &[Node] {
+        &self.secrets
+    }
+
+    fn entries(&self) -> &[(String, Node)] {
+        self.documents.first().map_or(&[], Node::entries)
+    }
+
+    /// The content of a file that SOPS encrypted as binary; `None` if the file has another structure.
+    #[must_use]
+    pub fn to_binary(&self) -> Option<Vec<u8>> {
+        match self.entries() {
+            [(key, Node::Text(text))] if key == "data" => Some(text.clone().into_bytes()),
+            [(key, Node::Bytes(bytes))] if key == "data" => Some(bytes.clone()),
+            _ => None,
+        }
+    }
+
+    #[must_use]
+    pub fn to_dotenv(&self) -> String {
+        let line = |(key, value): &(String, Node)| format!("{key}={}\n", value.scalar().replace('\n', "\\n"));
+        self.entries().iter().map(line).collect()
+    }
+
+    #[must_use]
+    pub fn to_ini(&self) -> String {
+        let mut sections = Vec::new();
+        for (index, (name, section)) in self.entries().iter().enumerate() {
+            let mut text = if index == 0 && name == DEFAULT_SECTION { String::new() } else { format!("[{name}]\n") };
+            let width = section.entries().iter().map(|(key, _)| key.len()).max().unwrap_or(0);
+            for (key, value) in section.entries() {
+                let value = value.scalar();
+                let key = if key.contains(['"', '=', ':']) { format!("`{key}`") } else { key.clone() };
+                let quote = match &value {
+                    value if value.contains(['\n', '`']) => "\"\"\"",
+                    value if value.contains(['#', ';']) => "`",
+                    value if value.trim() != value => "\"",
+                    _ => "",
+                };
+                text.push_str(&format!("{key:width$} = {quote}{value}{quote}\n"));
+            }
+            sections.extend((!text.is_empty()).then_some(text));
+        }
+        sections.join("\n")
+    }
+
+    /// The first document as JSON, in the file's order.
+    #[must_use]
+    pub fn to_json_text(&self) -> String {
+        self.documents.first().map(|document| json(document, 0) + "\n").unwrap_or_default()
+    }
+
+    /// All documents in block style, with every string value quoted.
+    #[must_use]
+    pub fn to_yaml(&self) -> String {
+        let text = |document| yaml(document, 0).trim_start().to_owned();
+        self.documents.iter().map(text).collect::<Vec<_>>().join("---\n")
+    }
+}
+
+fn json(node: &Node, depth: usize) -> String {
+    let indent = "\t".repeat(depth);
+    let block = |open, lines: Vec<String>, close| {
+        format!("{open}\n{indent}\t{}\n{indent}{close}", lines.join(&format!(",\n{indent}\t")))
+    };
+    match node {
+        Node::List(items) if !items.is_empty() => {
+            block('[', items.iter().map(|item| json(item, depth + 1)).collect(), ']')
+        }
+        Node::Map(entries) if !entries.is_empty() => {
+            let entry = |(key, value): &(String, Node)| format!("{}: {}", Json::from(&**key), json(value, depth + 1));
+            block('{', entries.iter().map(entry).collect(), '}')
+        }
+        _ => node.to_json().to_string(),
+    }
+}
+
+/// The text that follows a key's colon or an item's dash.
+fn yaml(node: &Node, depth: usize) -> String {
+    let indent = "  ".repeat(depth);
+    let lines: String = match node {
+        Node::List(items) if !items.is_empty() => {
+            items.iter().map(|item| format!("{indent}-{}", yaml(item, depth + 1))).collect()
+        }
+        Node::Map(entries) if !entries.is_empty() => {
+            entries.iter().map(|(key, value)| format!("{indent}{}:{}", yaml_key(key), yaml(value, depth + 1))).collect()
+        }
+        Node::Bytes(_) => return format!(" !!binary {}\n", node.to_json()),
+        _ => return format!(" {}\n", yaml_escaped(&node.to_json())),
+    };
+    format!("\n{lines}")
+}
+
+/// YAML forbids or folds some characters that JSON leaves unescaped.
+fn yaml_escaped(value: &Json) -> String {
+    let escape = |c: char| match c {
+        '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
+            format!("\\u{:04x}", u32::from(c))
+        }
+        _ => c.to_string(),
+    };
+    value.to_string().chars().map(escape).collect()
+}
+
+fn yaml_key(key: &str) -> String {
+    const RESERVED: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
+    let is_plain = key.starts_with(|c: char| c.is_ascii_alphabetic())
+        && key.chars().all(|c| c.is_ascii_alphanumeric() || "_-./".contains(c))
+        && !RESERVED.iter().any(|word| key.eq_ignore_ascii_case(word));
+    if is_plain { key.into() } else { yaml_escaped(&key.into()) }
+}
+
+impl fmt::Debug for Plaintext {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Plaintext").finish_non_exhaustive()
+    }
+}
+
+impl Drop for Plaintext {
+    fn drop(&mut self) {
+        for node in self.documents.iter_mut().chain(&mut self.secrets) {
+            let Ok(()) = node.visit::<Infallible>(&mut Vec::new(), &mut |_, scalar| {
+                match scalar {
+                    Node::Text(text) | Node::Number(text) => text.zeroize(),
+                    Node::Bytes(bytes) => bytes.zeroize(),
+                    _ => {}
+                }
+                Ok(())
+            });
+        }
+    }
+}

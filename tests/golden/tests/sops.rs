@@ -1,0 +1,165 @@
+//! Compares Drover's decryption with the real `sops`, on files that it encrypts during the test.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use hub_core::source::encrypted::{self, Format};
+use hub_core::source::yaml;
+use proto_sops::{EncryptedFile, Error, KeyError, KeyRing, Plaintext};
+use serde_json::Value as Json;
+use tests_tools::sops::{self, AgeKey};
+
+const YAML: &str = r#"# A comment
+zebra: hunter2 # inline
+data:
+  # public
+  on: "yes"
+  empty: ""
+  nothing: null
+  lines: |
+    first
+    "second" ${VARIABLE} ü
+  numbers: [1, -7, 2.5, 1.0, 1e21, 0.0000001, 9007199254740993]
+  flags: [true, false]
+list:
+  # before an item
+  - one
+  - nested: [[a, b], {}, []]
+    at: 2026-01-02T03:04:05Z
+plain_unencrypted:
+  day: 2026-01-02
+  values: [1, 2.5, 1e21, true, yes, "0644", 0644, "", null]
+token_secret: abc
+---
+second: {data: {key: value}, 'a:b': c}
+"#;
+
+fn read(text: &str) -> Result<EncryptedFile, Error> {
+    let (_, file) = encrypted::read(text.as_bytes()).unwrap()?;
+    // The spoke receives the file as canonical JSON, which sorts keys.
+    Ok(serde_json::from_value(serde_json::to_value(file).unwrap()).unwrap())
+}
+
+fn decrypt(text: &str, key: &AgeKey) -> Result<Plaintext, Error> {
+    read(text)?.decrypt(&KeyRing::parse(&key.file).unwrap())
+}
+
+fn parsed(bytes: &[u8]) -> Vec<Json> {
+    yaml::read(bytes).unwrap().iter().map(|document| document.root.to_json()).collect()
+}
+
+#[test]
+fn yaml_decrypts_as_sops_does_under_every_rule() {
+    let key = AgeKey::generate().unwrap();
+    let rules = [
+        "",
+        "encrypted_regex: '^(data|stringData)$'",
+        "encrypted_regex: '(?i)^DATA\\w*$'",
+        "unencrypted_regex: '^(list|zebra)$'",
+        "encrypted_suffix: _secret",
+        "unencrypted_suffix: ta",
+        "encrypted_comment_regex: public",
+        "unencrypted_comment_regex: public",
+        "mac_only_encrypted: true",
+    ];
+    for rule in rules {
+        let config = format!("creation_rules:\n- key_groups: [{{age: [{}]}}]\n  {rule}\n", key.recipient);
+        let text = sops::encrypt_with_config("file.yaml", YAML, &config).unwrap();
+        let ours = decrypt(&text, &key).expect(rule).to_yaml();
+        // sops cannot always verify its own files with a comment in a list, so the original is the reference.
+        let original = YAML.replace("day: 2026-01-02", "day: 2026-01-02T00:00:00Z").replace("  on:", "  'on':");
+        assert_eq!(parsed(ours.as_bytes()), parsed(original.replace(" yes,", " 'yes',").as_bytes()), "{rule}");
+        assert!(decrypt(&text.replace('\n', "\r\n"), &key).is_ok(), "{rule}");
+    }
+}
+
+#[test]
+fn other_formats_decrypt_to_the_bytes_that_sops_prints() {
+    let key = AgeKey::generate().unwrap();
+    let json = r#"{"z": "x", "a": [1, 2.5, true, null, "", {"k": "ü\n"}], "e": {}, "n_unencrypted": [3, 0.25]}"#;
+    let ini = "top = 1\n[db]\npassword = `a#b`\nu = \" x \"\nempty =\nn_unencrypted = `c;d`\n\
+               m_unencrypted = \"\"\"a\nb\"\"\"\n[other]\nk = v\n";
+    let cases: [(&str, &[u8], Format); 5] = [
+        ("file.json", json.as_bytes(), Format::Json),
+        ("file.env", b"Z=a=b\nEMPTY=\nLINES=one\\ntwo\nX_unencrypted=\"q\"\n", Format::Dotenv),
+        ("file.ini", ini.as_bytes(), Format::Ini),
+        ("file.bin", b"\x00\xff\xfe binary\n", Format::Json),
+        ("file.pem", b"-----BEGIN\ntext\n", Format::Json),
+    ];
+    for (name, content, format) in cases {
+        let text = sops::encrypt(name, content, &key.recipient, &[]).unwrap();
+        assert_eq!(encrypted::read(text.as_bytes()).unwrap().unwrap().0, format);
+        let plaintext = decrypt(&text, &key).expect(name);
+        let ours = match name {
+            "file.json" => plaintext.to_json_text().into_bytes(),
+            "file.env" => plaintext.to_dotenv().into_bytes(),
+            "file.ini" => plaintext.to_ini().into_bytes(),
+            _ => plaintext.to_binary().unwrap(),
+        };
+        assert_eq!(ours.escape_ascii().to_string(), key.decrypt(name, &text).unwrap().escape_ascii().to_string());
+    }
+    let commented = sops::encrypt("file.env", "# note\nA=b\n", &key.recipient, &[]).unwrap();
+    assert_eq!(decrypt(&commented, &key).unwrap().to_dotenv(), "A=b\n");
+    assert!(encrypted::read(b"a: b\n# ENC[AES256_GCM,data:x]\n").is_none());
+}
+
+#[test]
+fn every_alteration_is_detected_without_showing_plaintext() {
+    let key = AgeKey::generate().unwrap();
+    let plain = "name: login\ndata:\n  a: hunter2\n  b: hunter3\n";
+    let text = sops::encrypt_secrets(plain, &key.recipient).unwrap();
+    let other = sops::encrypt_secrets(plain, &key.recipient).unwrap();
+    let line = |text: &str, start: &str| text.lines().find(|l| l.trim().starts_with(start)).unwrap().to_owned() + "\n";
+    let (a, b) = (line(&text, "a: "), line(&text, "b: "));
+    let altered = [
+        text.replace("name: login", "name: other"),
+        text.replace(&b, ""),
+        text.replace(&format!("{a}{b}"), &format!("{b}{a}")),
+        text.replace(" b: ", " c: "),
+        text.replace(&a, &line(&other, "a: ")),
+        text.replace(&a, "    a: hunter2\n"),
+        text.replace(&a, &a.replace("type:str", "type:int")),
+        text.replace("lastmodified: \"2", "lastmodified: \"1"),
+        text.replace("    mac: ", "    mac_only_encrypted: true\n    mac: "),
+        format!("{text}---\nadded: document\n"),
+    ];
+    for (index, text) in altered.iter().enumerate() {
+        let error = decrypt(text, &key).unwrap_err();
+        assert!(matches!(error, Error::Altered(_)), "{index}: {error}");
+        assert!(!format!("{error} {error:?}").contains("hunter"), "{error}");
+    }
+    assert!(matches!(read(&format!("{text}---\n{other}")), Err(Error::Malformed(_))));
+
+    let arguments = ["--mac-only-encrypted", "--encrypted-regex", "^data$"];
+    let lenient = sops::encrypt("file.yaml", plain, &key.recipient, &arguments).unwrap();
+    assert!(decrypt(&lenient.replace("name: login", "name: other"), &key).is_ok());
+    assert!(matches!(decrypt(&lenient.replace("data:\n", "data:\n    c: added\n"), &key), Err(Error::Altered(_))));
+}
+
+#[test]
+fn keys_and_key_services_have_distinct_errors() {
+    let (key, other) = (AgeKey::generate().unwrap(), AgeKey::generate().unwrap());
+    let quantum = AgeKey::generate_with(&["-pq"]).unwrap();
+    let text = sops::encrypt("file.yaml", "a: b\n", &format!("{},{}", key.recipient, quantum.recipient), &[]).unwrap();
+    assert!(decrypt(&text, &quantum).is_ok());
+    assert_eq!(read(&text).unwrap().decrypt(&KeyRing::default()).unwrap_err(), Error::NoKey);
+    assert_eq!(decrypt(&text, &other).unwrap_err(), Error::NotARecipient { keys: vec![other.recipient.clone()] });
+
+    let ring = KeyRing::parse(&format!("\u{feff}{}\r\n\n{}", other.file, key.file)).unwrap();
+    assert!(read(&text).unwrap().decrypt(&ring).is_ok());
+    assert!(ring.recipients().iter().all(|recipient| proto_sops::is_recipient(recipient)));
+    assert!(!format!("{ring:?}").contains("SECRET"));
+    assert_eq!(KeyRing::parse("# nothing\n"), Err(KeyError::Empty));
+    assert_eq!(KeyRing::parse(&format!("#\n{}", key.recipient)), Err(KeyError::Invalid(2)));
+    assert_eq!(KeyRing::parse("AGE-PLUGIN-YUBIKEY-1X"), Err(KeyError::Unsupported(1)));
+
+    for (section, service) in [("kms", "AWS KMS"), ("pgp", "PGP"), ("hc_vault", "HashiCorp Vault")] {
+        let only = text.replace("    age:\n", &format!("    {section}:\n"));
+        assert_eq!(decrypt(&only, &key).unwrap_err(), Error::UnsupportedKeyService(service.into()));
+        let beside = text.replace("    age:\n", &format!("    {section}:\n        - enc: x\n    age:\n"));
+        assert!(decrypt(&beside, &key).is_ok());
+    }
+    let groups =
+        format!("creation_rules:\n- key_groups: [{{age: [{}]}}, {{age: [{}]}}]\n", key.recipient, other.recipient);
+    let shared = sops::encrypt_with_config("file.yaml", "a: b\n", &groups).unwrap();
+    assert!(decrypt(&shared, &key).unwrap_err().to_string().contains("Shamir"));
+}
