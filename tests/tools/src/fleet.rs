@@ -135,6 +135,8 @@ pub enum Backend {
     Memory,
     /// The API server in this kubeconfig.
     Kube(PathBuf),
+    /// Hosts, with the pinned `ansible-playbook` unless these further arguments name another.
+    Ansible(Vec<String>),
 }
 
 /// A hub and its spokes. All processes are killed on drop.
@@ -361,6 +363,9 @@ impl Fleet {
         match backend {
             Backend::Memory => command.arg("--memory"),
             Backend::Kube(kubeconfig) => command.arg("--kubeconfig").arg(kubeconfig),
+            Backend::Ansible(args) => {
+                command.arg("--ansible").args(args).env("PATH", tools::path_with(&[Program::AnsiblePlaybook])?)
+            }
         };
         if let Some(token) = token {
             command.env("DROVER_TOKEN", token);

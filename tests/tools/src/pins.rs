@@ -32,6 +32,8 @@ pub enum Program {
     Cosign,
     AnsiblePlaybook,
     Sshd,
+    Ruff,
+    Mypy,
 }
 
 /// One way to obtain a program.
@@ -85,6 +87,8 @@ impl Program {
             Self::Cosign => "cosign",
             Self::AnsiblePlaybook => "ansible-playbook",
             Self::Sshd => "sshd",
+            Self::Ruff => "ruff",
+            Self::Mypy => "mypy",
         }
     }
 
@@ -144,6 +148,8 @@ impl Program {
             Self::Cosign => &[Conda("cosign=3.0.4"), GoInstall("github.com/sigstore/cosign/v3/cmd/cosign@v3.0.4")],
             Self::AnsiblePlaybook => &[Conda("ansible-core=2.20.3")],
             Self::Sshd => &[Conda("openssh=10.2p1"), Debian(&["openssh-server"])],
+            Self::Ruff => &[Conda("ruff=0.16.9")],
+            Self::Mypy => &[Conda("mypy=2.3.0")],
         }
     }
 }

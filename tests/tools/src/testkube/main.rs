@@ -33,7 +33,7 @@ enum Action {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<std::ffi::OsString>,
     },
-    /// Check the console's script and the browser tests with TypeScript and ESLint
+    /// Check the console's script and the browser tests with TypeScript and ESLint, and the Ansible plugin with Ruff and mypy
     LintScripts,
     /// Start clusters, run a command, stop the clusters, and exit with the code of the command
     Run(run::Arguments),
@@ -44,7 +44,7 @@ fn main() -> ExitCode {
         Action::Preflight => list_prerequisites(),
         Action::Build { programs } => build(&programs),
         Action::Test { arguments } => test::run(&arguments),
-        Action::LintScripts => tests_tools::browser::lint().map(|()| ExitCode::SUCCESS),
+        Action::LintScripts => tests_tools::browser::lint().and_then(|()| tests_tools::python::lint()).map(|()| ExitCode::SUCCESS),
         Action::Run(arguments) => run::run(arguments),
     };
     result.unwrap_or_else(|error| {
