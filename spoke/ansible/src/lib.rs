@@ -1,1 +1,25 @@
-//! Runs `ansible-playbook` for the host backend.
+//! The I/O of a host spoke: runs `ansible-playbook` and keeps the ledger on disk. The decisions are in `spoke_core`.
+//!
+//! ```text
+//! drover-spoke ─► drover-spoke --supervise-ansible ─► ansible-playbook ─► workers, ssh
+//! ```
+//!
+//! | In `--dir` | Content |
+//! |---|---|
+//! | `host-id`, `ledger/` | the [`StateFolder`] |
+//! | `ansible/bundles/` | each bundle's files |
+//! | `ansible/lock` | locked until the last process of a run has exited |
+//! | `ansible/tmp/` | Ansible's temporary files and ssh's control sockets; deleted after each run |
+//! | `ansible/home/`, `ansible/callback/` | `ANSIBLE_HOME`, and the plugin that reports events |
+
+mod command;
+mod events;
+mod files;
+mod layout;
+mod runner;
+mod state_folder;
+pub mod supervisor;
+mod sys;
+
+pub use runner::Runner;
+pub use state_folder::StateFolder;
