@@ -20,6 +20,10 @@ token: ""
 # The Secret with the key `token`. It may be missing once the spoke has joined.
 tokenSecret: drover-join
 
+# A Secret with age keys for SOPS that several clusters share, as NAME in drover-system or as NAMESPACE/NAME. The spoke
+# has a key of its own either way.
+ageKeySecret: ""
+
 proxy:
   # The HTTP proxy for the hub, without credentials.
   url: ""

@@ -132,6 +132,9 @@ enum Command {
     /// List Git sources and approve rewritten history
     #[command(subcommand)]
     Source(source::Action),
+    /// List the clusters' age keys, and re-encrypt SOPS files for them
+    #[command(subcommand)]
+    Secret(crate::secret::Action),
     /// Inspect and control rollouts
     #[command(subcommand)]
     Rollout(rollout::Action),
@@ -220,6 +223,7 @@ impl Arguments {
             Command::Resume(arguments) => block_on(fleet::suspend::resume(client()?, arguments)),
             Command::Cluster(command) => block_on(cluster::run(client()?, command)),
             Command::Source(command) => block_on(source::run(client()?, command)),
+            Command::Secret(command) => block_on(crate::secret::run(command, settings)),
             Command::Rollout(command) => block_on(rollout::run(client()?, command)),
             Command::Wait(arguments) => block_on(wait::run(client()?, arguments)),
             Command::Rollback(arguments) => block_on(rollout::actions::rollback(client()?, arguments)),

@@ -19,6 +19,7 @@ pub mod output;
 pub mod programs;
 pub mod rollout;
 pub mod scaffold;
+pub mod secret;
 pub mod sign_in;
 pub mod source;
 pub mod up;

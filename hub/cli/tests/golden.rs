@@ -443,6 +443,8 @@ fn schemas_are_up_to_date() {
         ("credentials", schemars::schema_for!(output::access::Credentials)),
         ("credential-create", schemars::schema_for!(output::access::Created)),
         ("credential-revoke", schemars::schema_for!(output::access::Revoked)),
+        ("secret-recipients", schemars::schema_for!(hub_cli::secret::recipients::Recipients)),
+        ("secret-rekey", schemars::schema_for!(hub_cli::secret::rekey::Rekeyed)),
         ("whoami", schemars::schema_for!(output::access::Caller)),
         ("audit", schemars::schema_for!(record::AuditLog)),
         ("events", schemars::schema_for!(output::history::Events)),

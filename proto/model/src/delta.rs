@@ -42,6 +42,8 @@ pub struct Hello {
     pub suspend_version: u32,
     /// Whether the spoke has stored suspensions from the hub. If so, the hub must send its list even when it is empty.
     pub suspended: bool,
+    /// Its age public keys; empty from a spoke that cannot decrypt.
+    pub age_recipients: crate::encrypted::AgeRecipients,
     /// The supported [`RECOUNT_VERSION`], or 0 if the spoke cannot send recounts.
     pub recount_version: u32,
     /// The newest [`APPLY_RULES`](crate::variant::APPLY_RULES) that it supports; 0 from a spoke that predates this field.

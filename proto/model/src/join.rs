@@ -10,6 +10,8 @@ pub const NAMESPACE: &str = "drover-system";
 pub const IDENTITY_SECRET: &str = "drover-identity";
 /// The spoke's private key.
 pub const KEY_FILE: &str = "key.pem";
+/// The spoke's own age key, in the format of `age-keygen`.
+pub const AGE_KEY_FILE: &str = "identity.agekey";
 /// The spoke's certificates and hub. It exists once the spoke has joined.
 pub const ENROLLMENT_FILE: &str = "enrolment.json";
 /// The ConfigMap that holds a [`JoinReport`].

@@ -11,6 +11,7 @@ pub mod bind;
 pub mod delta;
 pub mod difference;
 pub mod digest;
+pub mod encrypted;
 pub mod generated;
 pub mod health_check;
 pub mod hook;

@@ -10,6 +10,10 @@ mod ca;
 
 pub use ca::*;
 
+mod secrets;
+
+pub use secrets::*;
+
 mod source;
 
 pub use source::*;

@@ -69,6 +69,19 @@ impl EncryptedFile {
         &self.documents
     }
 
+    /// The encrypted values, in the order of [`Plaintext::secrets`].
+    #[must_use]
+    pub fn ciphertexts(&self) -> Vec<&str> {
+        fn of(node: &Node) -> Vec<&str> {
+            match node {
+                Node::Encrypted(text) => vec![text.as_str()],
+                Node::List(items) => items.iter().flat_map(of).collect(),
+                _ => node.entries().iter().flat_map(|(_, value)| of(value)).collect(),
+            }
+        }
+        self.documents.iter().flat_map(of).collect()
+    }
+
     /// The age public keys that can decrypt the file, sorted.
     pub fn recipients(&self) -> impl Iterator<Item = &str> {
         self.sops.age.keys().map(String::as_str)

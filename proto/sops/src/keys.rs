@@ -82,6 +82,7 @@ impl KeyRing {
 
 /// Whether a text is a public key of a type that a [`KeyRing`] can hold.
 #[must_use]
+#[allow(deprecated, reason = "classic keys are what age-keygen makes by default")]
 pub fn is_recipient(text: &str) -> bool {
     text.parse::<age::x25519::Recipient>().is_ok() || text.parse::<age::pq::Recipient>().is_ok()
 }

@@ -16,5 +16,5 @@ mod rules;
 pub use error::Error;
 pub use file::EncryptedFile;
 pub use keys::{KeyError, KeyRing, is_recipient};
-pub use node::Node;
+pub use node::{Node, is_ciphertext};
 pub use plaintext::Plaintext;

@@ -7,6 +7,12 @@ use serde_json::Value as Json;
 
 pub(crate) const PREFIX: &str = "ENC[AES256_GCM,data:";
 
+/// Whether a whole value is SOPS ciphertext.
+#[must_use]
+pub fn is_ciphertext(text: &str) -> bool {
+    text.starts_with(PREFIX)
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Node {

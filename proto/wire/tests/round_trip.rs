@@ -162,6 +162,10 @@ fn hello() -> impl Strategy<Value = Hello> {
             live_diff_version: features.0,
             suspend_version: features.1,
             suspended: features.2,
+            age_recipients: proto_model::encrypted::AgeRecipients {
+                own: features.2.then(|| format!("age1{}", "q".repeat(58))),
+                shared: vec![format!("age1{}", "p".repeat(58)); features.1 as usize % 17],
+            },
             recount_version: features.3,
             apply_rules: features.3 / 2,
             object_list_version: features.0 / 2,

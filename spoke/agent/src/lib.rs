@@ -16,5 +16,6 @@ mod runtime;
 
 pub use identity::secret::SecretError;
 pub use identity::state_dir::DirError;
+pub use runtime::age_keys::SharedKeys;
 pub use runtime::event_loop::RunError;
 pub use runtime::{Config, run};

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser as _};
-use spoke_agent::Config;
+use spoke_agent::{Config, SharedKeys};
 use spoke_core::port::Cluster;
-use spoke_kube::{Access, IdentitySecret, KubeCluster};
+use spoke_kube::{Access, IdentitySecret, KeySecret, KubeCluster};
 use spoke_memory::Memory;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -77,7 +77,8 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let token = args.token()?;
-    let (cluster, identity_secret) = open_cluster(&args).await?;
+    let mut shared_keys = SharedKeys { files: args.age_key_file.clone(), ..SharedKeys::default() };
+    let (cluster, identity_secret) = open_cluster(&args, &mut shared_keys).await?;
     let stop = async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -89,12 +90,16 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
         metrics: args.metrics.unwrap_or_default().0,
         lease_secs: args.lease_secs,
         identity_secret,
+        shared_keys,
         ..Config::new(args.dir, args.cluster, token)
     };
     Ok(spoke_agent::run(config, cluster, stop).await?)
 }
 
-async fn open_cluster(args: &RunArgs) -> anyhow::Result<(Arc<dyn Cluster>, Option<IdentitySecret>)> {
+async fn open_cluster(
+    args: &RunArgs,
+    keys: &mut SharedKeys,
+) -> anyhow::Result<(Arc<dyn Cluster>, Option<IdentitySecret>)> {
     if args.memory {
         let memory = Memory::open(&args.dir.join("cluster"), &args.cluster);
         return Ok((Arc::new(memory.context("cannot open the in-memory cluster")?), None));
@@ -105,6 +110,7 @@ async fn open_cluster(args: &RunArgs) -> anyhow::Result<(Arc<dyn Cluster>, Optio
     };
     let cluster = KubeCluster::connect(&access, args.dir.join(PACKS)).await;
     let cluster = cluster.context("cannot connect to the cluster (use --memory to simulate one)")?;
+    keys.secrets = args.age_key_secret.iter().map(|name| KeySecret::new(&cluster, name.clone())).collect();
     let secret = (args.identity == IdentityStore::Secret).then(|| IdentitySecret::of(&cluster));
     Ok((Arc::new(cluster), secret))
 }

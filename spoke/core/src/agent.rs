@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use proto_model::delta::{Refusal, ToSpoke};
 use proto_model::{limits, suspend};
 
+use crate::age_keys::AgeKeys;
 use crate::backend::Env;
 use crate::context::Context;
 pub use crate::effect::{Effect, Event, Now};
@@ -174,6 +175,7 @@ impl Agent {
             _ if self.lifecycle.is_halted() => {}
             Event::Lease(is_held) => self.on_lease(is_held),
             Event::LedgerLoaded { id, records, cluster_uid } => self.on_ledger_loaded(id, &records, cluster_uid),
+            Event::AgeKeys(keys) => self.on_age_keys(keys),
             Event::Connected => self.session.set_connected(true),
             Event::Disconnected => self.session.set_connected(false),
             Event::Hub(message) => self.on_hub_message(message),
@@ -248,6 +250,14 @@ impl Agent {
             self.suspensions.on_lease_lost(&mut self.cx);
         }
         self.load_ledger_if_needed();
+    }
+
+    fn on_age_keys(&mut self, keys: AgeKeys) {
+        if keys.recipients() != self.cx.age_keys().recipients() {
+            self.session.end(&mut self.cx, "the age keys have changed; reconnecting to report them");
+        }
+        self.cx.set_age_keys(keys);
+        self.reconciler.on_age_keys_changed(&self.store);
     }
 
     fn load_ledger_if_needed(&mut self) {

@@ -1,10 +1,12 @@
-//! The current time, the effect buffer and the id counter that all components share.
+//! The current time, the age keys, the effect buffer and the id counter that all components share.
 
+use crate::age_keys::AgeKeys;
 use crate::effect::{Effect, Now};
 
 #[derive(Debug, Default)]
 pub(crate) struct Context {
     now: Now,
+    age_keys: AgeKeys,
     effects: Vec<Effect>,
     last_id: u64,
 }
@@ -21,6 +23,14 @@ impl Context {
     /// Milliseconds on the monotonic clock, which all deadlines in this crate use.
     pub(crate) fn now(&self) -> u64 {
         self.now.mono_millis
+    }
+
+    pub(crate) fn set_age_keys(&mut self, keys: AgeKeys) {
+        self.age_keys = keys;
+    }
+
+    pub(crate) fn age_keys(&self) -> &AgeKeys {
+        &self.age_keys
     }
 
     /// An id for a request, session or live diff. Ids are never reused, even after a ledger reload, so a late response matches

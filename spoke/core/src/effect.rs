@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::delta::{ToHub, ToSpoke};
 
+use crate::age_keys::AgeKeys;
 use crate::ledger::suspension::{Suspended, SuspensionRequest};
 use crate::port::{Depth, Failure, Kind, KubeEvent, Marked, Observation, Op, Outcome, Write};
 
@@ -35,6 +36,8 @@ pub enum Event {
         /// UID of the `kube-system` namespace.
         cluster_uid: String,
     },
+    /// The keys for SOPS files: before the ledger is loaded, and after each change.
+    AgeKeys(AgeKeys),
     Connected,
     Disconnected,
     /// A message from the hub. `Certificate` is handled by the runtime and ignored here.

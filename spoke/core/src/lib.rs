@@ -2,6 +2,7 @@
 //!
 //! The crate does no I/O and uses no async runtime, clock or randomness. Time is passed in as a value. Start with [`agent`].
 
+mod age_keys;
 pub mod agent;
 mod backend;
 mod context;
@@ -18,4 +19,5 @@ pub mod session;
 pub mod status;
 mod suspension;
 
+pub use age_keys::AgeKeys;
 pub use agent::{Agent, Effect, Event, Now};

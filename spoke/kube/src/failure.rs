@@ -173,6 +173,10 @@ fn redacted_message(subject: &Subject, refusal: &Refusal) -> String {
     if is_secret && let Some(webhook) = redact::webhook(refusal.message()) {
         return webhook;
     }
+    // The message of a ValidatingAdmissionPolicy can be computed from the Secret.
+    if is_secret && let Some((policy, _)) = refusal.message().split_once(" denied request: ") {
+        return format!("{policy} denied the request");
+    }
     // Omit the byte offset into the value that ends the original message.
     if is_secret && refusal.message().contains("illegal base64 data") {
         return "data: illegal base64 data; encode it, or put the text under stringData".into();

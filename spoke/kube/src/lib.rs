@@ -15,6 +15,7 @@ mod credentials;
 mod discovery;
 mod failure;
 mod identity;
+mod key_secret;
 mod kubeconfig;
 mod lease;
 mod ledger;
@@ -28,3 +29,4 @@ mod watch;
 
 pub use cluster::{Access, ConnectError, KubeCluster};
 pub use identity::{IdentitySecret, StoredFiles};
+pub use key_secret::KeySecret;

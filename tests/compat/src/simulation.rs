@@ -161,6 +161,15 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
             session: session.number,
             apply_rules: 2,
         },
+        Command::AgeRecipients {
+            cluster: cluster.clone(),
+            incarnation: session.incarnation,
+            session: session.number,
+            recipients: proto_model::encrypted::AgeRecipients {
+                own: Some(format!("age1{}", "q".repeat(58))),
+                shared: vec![format!("age1{}", "p".repeat(58))],
+            },
+        },
         Command::Notify(Notify::Record { version: 0, changes: notification_changes(&name, &commit) }),
         Command::Notify(Notify::Dequeue { receiver: "chat".into(), through: 1 }),
         operator(OperatorAction::CreateReplicaToken { id: "r1".into(), secret: digest, expires_unix_millis: u64::MAX }),

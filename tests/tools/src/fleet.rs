@@ -148,6 +148,7 @@ pub struct Fleet {
     url: Option<String>,
     hub_args: Vec<String>,
     hub_env: Vec<(String, String)>,
+    spoke_args: Vec<String>,
     renderers: Vec<String>,
     programs: PathBuf,
     env: Vec<(String, String)>,
@@ -183,6 +184,7 @@ impl Fleet {
             url: None,
             hub_args: Vec::new(),
             hub_env: Vec::new(),
+            spoke_args: Vec::new(),
             renderers: Vec::new(),
             programs: programs.to_owned(),
             env: Vec::new(),
@@ -231,6 +233,11 @@ impl Fleet {
     /// Sets extra environment variables for `drover-hub run`.
     pub fn hub_env(&mut self, env: impl IntoIterator<Item = (String, String)>) {
         self.hub_env = env.into_iter().collect();
+    }
+
+    /// Sets extra arguments for the spokes that start from now on.
+    pub fn spoke_args(&mut self, args: &[&str]) {
+        self.spoke_args = args.iter().map(|arg| (*arg).to_owned()).collect();
     }
 
     /// Gives the hub the pinned Kustomize and Helm from its next start.
@@ -362,6 +369,7 @@ impl Fleet {
             Backend::Memory => command.arg("--memory"),
             Backend::Kube(kubeconfig) => command.arg("--kubeconfig").arg(kubeconfig),
         };
+        command.args(&self.spoke_args);
         if let Some(token) = token {
             command.env("DROVER_TOKEN", token);
         }

@@ -69,6 +69,7 @@ impl Spoke {
             live_diff_version: live_diff::VERSION,
             object_list_version: 0,
             suspend_version: suspend::VERSION,
+            age_recipients: Default::default(),
             recount_version: 0,
             apply_rules: 0,
             suspended: false,

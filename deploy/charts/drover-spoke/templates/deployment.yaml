@@ -71,6 +71,10 @@ spec:
         - /var/lib/drover-spoke/state
         - --metrics
         - ":9090"
+        {{- with .Values.ageKeySecret }}
+        - --age-key-secret
+        - {{ . | quote }}
+        {{- end }}
         {{- range .Values.extraArgs }}
         - {{ . | quote }}
         {{- end }}

@@ -25,6 +25,7 @@ macro_rules! pages {
 
 pages!(
     GetSummaryResponse,
+    ListAgeRecipientsResponse,
     ListClustersResponse,
     ListBundlesResponse,
     ListBundleDeploymentsResponse,

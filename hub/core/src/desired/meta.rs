@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::bind::{self, BindError, Use};
+use proto_model::encrypted;
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::hook::{DELETE_HOOK_RULES, Hook};
 use proto_model::object::{InvalidObject, annotation, identity};
@@ -42,6 +43,8 @@ pub struct ObjectMeta {
     pub policy: ObjectPolicy,
     /// Whether it is a hook that runs only when its bundle is removed.
     pub is_delete_hook: bool,
+    /// Whether it is a Secret that the spoke decrypts.
+    pub is_encrypted: bool,
     /// Whether it has placeholders for generated values.
     pub is_template: bool,
 }
@@ -135,11 +138,15 @@ impl ObjectMeta {
         let policy = ObjectPolicy::read_live(&manifest);
         let is_delete_hook = Hook::of(&manifest).is_some_and(Hook::is_delete_only);
         let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
+        let is_encrypted = manifest.get(encrypted::FILES_FIELD).is_some();
         let uses = bind::uses(&manifest, &settings.binds)?;
-        Ok(Self { digest, identity, api_version, labels, uses, policy, is_delete_hook, is_template })
+        Ok(Self { digest, identity, api_version, labels, uses, policy, is_delete_hook, is_encrypted, is_template })
     }
 
     fn required_rules(&self) -> u32 {
+        if self.is_encrypted {
+            return encrypted::APPLY_RULES;
+        }
         if self.is_delete_hook {
             return DELETE_HOOK_RULES;
         }

@@ -116,6 +116,13 @@ impl Fleet {
             Command::Left { cluster } => self.finish_cluster_removal(cluster)?,
             Command::JoinReplica { token, replica } => self.join_replica(token, *replica)?,
             Command::Notify(command) => self.apply_notify(command)?,
+            Command::AgeRecipients { cluster, incarnation, session, recipients } => {
+                self.set_age_recipients(
+                    cluster,
+                    SessionId { incarnation: *incarnation, number: *session },
+                    recipients,
+                )?;
+            }
             Command::Level(level) => self.raise_level(*level)?,
             Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
                 self.set_spoke_rules(cluster, SessionId { incarnation: *incarnation, number: *session }, *apply_rules)?;
@@ -433,6 +440,7 @@ impl Fleet {
             quarantine: None,
             since_unix_millis: self.at_unix_millis,
             leaving: None,
+            age_recipients: None,
             resynced_in: 0,
             apply_rules: None,
         })

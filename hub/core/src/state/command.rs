@@ -187,6 +187,13 @@ pub enum Command {
         /// The newest apply rules that the spoke supports.
         apply_rules: u32,
     },
+    /// Stores the age public keys of a spoke that connected with different ones. From level 7.
+    AgeRecipients {
+        cluster: String,
+        incarnation: u64,
+        session: u64,
+        recipients: proto_model::encrypted::AgeRecipients,
+    },
     /// Records a changed verdict of a wave's metric gates. From level 5.
     MetricGate(GateResult),
     /// Records the commits between the accepted head and a newly fetched `head`, oldest first. From level 5.

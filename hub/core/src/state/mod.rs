@@ -16,6 +16,7 @@
 //! All collections are persistent data structures, so a snapshot is a cheap clone.
 
 mod access;
+mod age_recipients;
 mod apply;
 mod bundle;
 mod ca;
@@ -50,6 +51,7 @@ use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
 pub use access::{ACCESS_LEVEL, Access, Credential};
+pub use age_recipients::AGE_RECIPIENTS_LEVEL;
 pub use apply::{CommandOutput, Refused};
 pub use bundle::Bundle;
 pub use ca::{CA_ROTATION_LEVEL, CaRotation};
@@ -224,6 +226,9 @@ pub struct Cluster {
     pub since_unix_millis: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<Leaving>,
+    /// The age public keys that its spoke last reported. From level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age_recipients: Option<Arc<proto_model::encrypted::AgeRecipients>>,
     /// The epoch in which its spoke last resynchronized. This happens once after each hub recovery.
     #[serde(default)]
     #[serde(rename = "counted_in")]

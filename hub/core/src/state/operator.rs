@@ -237,6 +237,7 @@ impl Fleet {
         cluster.incarnation += 1;
         cluster.key = None;
         cluster.token = None;
+        cluster.age_recipients = None;
         cluster.uid = None;
         cluster.apply_rules = None;
         // Session tokens include the incarnation, so the counter can restart.

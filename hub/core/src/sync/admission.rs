@@ -203,6 +203,7 @@ mod tests {
             quarantine: None,
             since_unix_millis: 0,
             leaving: None,
+            age_recipients: None,
             resynced_in: 0,
             apply_rules: None,
         }
@@ -222,6 +223,7 @@ mod tests {
             object_list_version: 0,
             suspend_version: 0,
             suspended: false,
+            age_recipients: Default::default(),
             recount_version: 0,
             apply_rules: 0,
         }

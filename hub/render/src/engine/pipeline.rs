@@ -34,6 +34,10 @@ impl Programs {
             }
             patches::apply(runner, input, objects)
         });
+        let objects = objects.map(|mut objects| {
+            super::encrypted_secrets::attach(input, &read, &mut objects, &mut defects);
+            objects
+        });
         match objects {
             Ok(objects) => Ok(Rendered { generated, ..manifests::finish(input, objects, defects, notes)? }),
             Err(error) => {

@@ -4,7 +4,7 @@ use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{self, Data, Key, Node};
 use proto_model::object::identity;
 
-use crate::manifest::hooks;
+use crate::manifest::{ciphertext, hooks};
 
 /// A manifest and its location.
 #[derive(Clone, Debug)]
@@ -69,6 +69,9 @@ fn exclude_advice(file: &str) -> String {
 }
 
 fn flatten(mut manifest: Manifest, manifests: &mut Vec<Manifest>, defects: &mut Vec<Defect>) {
+    if ciphertext::hides_identity(&manifest.node) {
+        return defects.push(manifest.defect(["kind"], ciphertext::FULLY_ENCRYPTED));
+    }
     let text = |field| manifest.node.get(field).and_then(Node::text).unwrap_or_default();
     let (kind, version) = (text("kind"), text("apiVersion"));
     // kubectl accepts a `List` without an apiVersion.

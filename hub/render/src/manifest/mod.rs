@@ -1,5 +1,6 @@
 //! Parses and validates rendered manifests, whichever engine produced them.
 
+pub(crate) mod ciphertext;
 pub mod document;
 pub(crate) mod hooks;
 pub(crate) mod list_keys;

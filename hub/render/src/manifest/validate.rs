@@ -1,7 +1,6 @@
 //! Validates a manifest: rejects duplicate list keys, non-string labels and annotations, SOPS ciphertext, and
 //! annotations that are unknown or do not belong in Git.
 
-use hub_core::desired::sops;
 use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{Data, Node};
 use proto_model::annotations::{self, RECONCILE, REPLACE};
@@ -12,7 +11,7 @@ use proto_model::{GroupKind, ObjectPolicy};
 
 use crate::manifest::document::Manifest;
 use crate::manifest::hooks::{HOOK, ORDER, SYNC_WAVE};
-use crate::manifest::list_keys;
+use crate::manifest::{ciphertext, list_keys};
 
 /// Changing this annotation on an object replaces the bundle's generated certificates.
 pub(crate) const CERTIFICATE_REVISION: &str = "drover.dev/certificate-revision";
@@ -33,13 +32,8 @@ pub(crate) fn check(manifest: &Manifest, kind: &GroupKind, defects: &mut Vec<Def
         }
     }
     check_policy(manifest, kind, defects);
-    if let Some(sops) = manifest.node.get("sops")
-        && sops.get("mac").is_some()
-    {
-        let message = format!("{} {}", manifest.display_name(), sops::REFUSAL);
-        defects.push(manifest.defect(["sops"], message));
-    } else if let Some(field) = sops::find(&manifest.node.to_json()) {
-        let message = format!("{}: {field} {}", manifest.display_name(), sops::REFUSAL);
+    if let Some(field) = ciphertext::find(&manifest.node) {
+        let message = format!("{}: {field} {}", manifest.display_name(), ciphertext::MISPLACED);
         defects.push(manifest.defect(field.split('/').skip(1), message));
     }
     for duplicate in list_keys::duplicates(kind, &manifest.node) {

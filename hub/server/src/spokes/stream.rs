@@ -152,6 +152,7 @@ struct SpokeStream<'a> {
     departure_recorded: bool,
     /// The generation in the spoke's Hello.
     hello_generation: u64,
+    age_recipients: proto_model::encrypted::AgeRecipients,
     resync: Resync,
     /// The apply rules from the spoke's Hello.
     apply_rules: u32,
@@ -227,6 +228,7 @@ impl<'a> SpokeStream<'a> {
             departure_recorded: false,
             // Without a hub id, the generation is not covered by a MAC.
             hello_generation: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
+            age_recipients: hello.age_recipients.clone(),
             resync: Resync::default(),
             apply_rules: hello.apply_rules,
         })
@@ -245,6 +247,7 @@ impl<'a> SpokeStream<'a> {
             }
             self.store_spoke_rules().await;
             self.store_ca().await;
+            self.store_age_recipients().await;
             self.complete_removal().await;
             let stream = Arc::clone(&self.stream);
             let step = tokio::select! {
@@ -332,6 +335,16 @@ impl<'a> SpokeStream<'a> {
             && let Err(error) = self.server.leader.command(command).await
         {
             debug!(cluster = self.cluster, %error, "cannot store the spoke's CA; will retry");
+        }
+    }
+
+    async fn store_age_recipients(&mut self) {
+        let command =
+            self.server.log.state().fleet().age_recipients_of_spoke(self.cluster, self.id, &self.age_recipients);
+        if let Some(command) = command
+            && let Err(error) = self.server.leader.command(command).await
+        {
+            debug!(cluster = self.cluster, %error, "cannot store the spoke's age public keys; will retry");
         }
     }
 

@@ -267,6 +267,7 @@ impl Spoke {
             live_diff_version: self.asks,
             object_list_version: 0,
             suspend_version: 0,
+            age_recipients: Default::default(),
             recount_version: 0,
             apply_rules: 0,
             suspended: false,

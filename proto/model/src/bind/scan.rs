@@ -154,6 +154,10 @@ impl Walk<'_> {
         if pointer == "/apiVersion" || pointer == "/kind" {
             return Ok(None);
         }
+        // Binding would invalidate the MAC of these files.
+        if self.is_secret && pointer.strip_prefix('/') == Some(crate::encrypted::FILES_FIELD) {
+            return Ok(None);
+        }
         let in_data = pointer.strip_prefix("/data/").is_some_and(|key| !key.contains('/'));
         let encoded = self.is_secret && in_data;
         let scanned = if encoded {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proto_model::delta::{HeldEntry, Hello, Refusal};
+use proto_model::encrypted::{AgeRecipients, is_classic_recipient};
 use proto_model::limits;
 use proto_model::name::check_full_bundle;
 
@@ -25,6 +26,10 @@ impl From<&Hello> for msg::Hello {
             asks: hello.live_diff_version,
             suspends: hello.suspend_version,
             suspended: hello.suspended,
+            age_recipients: (!hello.age_recipients.is_empty()).then(|| msg::AgeRecipients {
+                own: hello.age_recipients.own.clone().unwrap_or_default(),
+                shared: hello.age_recipients.shared.clone(),
+            }),
             recounts: hello.recount_version,
             object_lists: hello.object_list_version,
             apply_rules: hello.apply_rules,
@@ -56,10 +61,20 @@ impl TryFrom<msg::Hello> for Hello {
             live_diff_version: hello.asks,
             suspend_version: hello.suspends,
             suspended: hello.suspended,
+            age_recipients: read_age_recipients(hello.age_recipients.unwrap_or_default()),
             recount_version: hello.recounts,
             object_list_version: hello.object_lists,
             apply_rules: hello.apply_rules,
         })
+    }
+}
+
+/// Skips keys of another type, which a newer spoke may have.
+fn read_age_recipients(keys: msg::AgeRecipients) -> AgeRecipients {
+    let shared = keys.shared.into_iter().filter(|key| is_classic_recipient(key));
+    AgeRecipients {
+        own: Some(keys.own).filter(|key| is_classic_recipient(key)),
+        shared: shared.take(limits::SHARED_RECIPIENTS_MAX).collect(),
     }
 }
 

@@ -110,6 +110,13 @@ pub(crate) struct RunArgs {
     /// Where to keep the spoke's key and certificates
     #[arg(long, value_enum, default_value_t = IdentityStore::Dir, conflicts_with = "memory")]
     pub(crate) identity: IdentityStore,
+    /// Secret with shared age keys in entries named *.agekey, such as flux-system/sops-age; the default namespace is
+    /// drover-system. Changes take effect without a restart (repeatable)
+    #[arg(long, value_name = "[NAMESPACE/]NAME", conflicts_with = "memory")]
+    pub(crate) age_key_secret: Vec<proto_model::encrypted::SecretName>,
+    /// File with shared age keys, as written by age-keygen. Changes take effect without a restart (repeatable)
+    #[arg(long, value_name = "FILE")]
+    pub(crate) age_key_file: Vec<PathBuf>,
     /// Name of the cluster
     #[arg(long)]
     pub(crate) cluster: String,

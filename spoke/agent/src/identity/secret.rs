@@ -97,6 +97,11 @@ impl SecretFiles {
         state.is_dirty = true;
     }
 
+    /// Adds a file that is already in the Secret.
+    pub(crate) fn remember(&self, name: &str, bytes: Vec<u8>) {
+        self.state.lock().files.insert(name.to_owned(), bytes);
+    }
+
     /// Stores the files if any has changed. Recreates a Secret that was deleted.
     pub(crate) async fn flush(&self) -> Result<(), SecretError> {
         let (files, loaded_key) = {

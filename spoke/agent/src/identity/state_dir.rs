@@ -75,6 +75,10 @@ impl StateDir {
         Ok(Self { secret: Some(secret), is_carried_over, ..self })
     }
 
+    pub(crate) fn secret_files(&self) -> Option<SecretFiles> {
+        self.secret.clone()
+    }
+
     pub(crate) fn is_carried_over(&self) -> bool {
         self.is_carried_over
     }

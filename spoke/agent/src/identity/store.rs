@@ -96,6 +96,10 @@ impl Identity {
         Ok(())
     }
 
+    pub(crate) fn dir(&self) -> &StateDir {
+        &self.dir
+    }
+
     pub(crate) fn cluster(&self) -> &str {
         &self.cluster
     }

@@ -9,10 +9,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proto_model::limits;
 use proto_model::name::InvalidName;
+use spoke_core::AgeKeys;
 use spoke_core::agent::{Agent, Effect, Event, Now, RuntimeErrors};
 use spoke_core::ledger::suspension::SuspensionRequest;
 use spoke_core::port::{Outcome, marked};
 use spoke_core::status::local::{AdminRequest, AdminResponse};
+use tokio::sync::mpsc;
 use tokio::task::JoinError;
 use tokio::time::sleep;
 use tracing::info;
@@ -58,6 +60,7 @@ pub(crate) struct EventLoop {
     monitor: Monitor,
     recorder: Recorder,
     watches: Arc<WatchQueue>,
+    age_keys: mpsc::Receiver<AgeKeys>,
 }
 
 impl EventLoop {
@@ -71,11 +74,18 @@ impl EventLoop {
         monitor: Monitor,
     ) -> Self {
         let (recorder, watches) = (Recorder::default(), Arc::default());
-        Self { agent, clock, wake_at: None, executor, lease, hub, admin, monitor, recorder, watches }
+        let (_, age_keys) = mpsc::channel(1);
+        Self { agent, clock, wake_at: None, executor, lease, hub, admin, monitor, recorder, watches, age_keys }
+    }
+
+    pub(crate) fn with_age_keys(self, age_keys: mpsc::Receiver<AgeKeys>) -> Self {
+        Self { age_keys, ..self }
     }
 
     pub(crate) async fn run(mut self, stop: impl Future<Output = ()> + Send) -> Result<(), RunError> {
         tokio::pin!(stop);
+        let first_keys = self.age_keys.try_recv().ok();
+        self.step_if_some(first_keys.map(Event::AgeKeys))?;
         loop {
             self.poll_lease()?;
             self.poll_timer()?;
@@ -90,6 +100,7 @@ impl EventLoop {
                     let event = self.hub.handle(event);
                     self.step_if_some(event)?;
                 }
+                Some(keys) = self.age_keys.recv() => self.step([Event::AgeKeys(keys)])?,
                 Some(call) = self.admin.next_call() => self.on_admin_call(call)?,
                 Some(probe) = self.monitor.next_probe() => drop(probe.send(self.snapshot())),
                 observations = self.watches.next(limits::OBSERVATIONS_PER_TURN_MAX) => {

@@ -1,5 +1,6 @@
 //! Starts and stops a spoke: wires the event loop to its components and spawns the background tasks.
 
+pub(crate) mod age_keys;
 mod clock;
 pub(crate) mod event_loop;
 mod executor;
@@ -28,6 +29,7 @@ use crate::identity::load;
 use crate::identity::state_dir::StateDir;
 use crate::identity::store::Identity;
 use crate::monitoring::{Monitor, Server};
+use age_keys::{KeyLoader, SharedKeys};
 use clock::Clock;
 use event_loop::{EventLoop, RunError};
 use executor::Executor;
@@ -39,6 +41,8 @@ pub struct Config {
     pub dir: PathBuf,
     /// Holds the key, certificates and hub addresses instead of `dir`.
     pub identity_secret: Option<IdentitySecret>,
+    /// Age keys to use beside the spoke's own.
+    pub shared_keys: SharedKeys,
     /// The name of the cluster.
     pub cluster: String,
     /// Only needed to join the hub.
@@ -56,6 +60,7 @@ impl Config {
         Self {
             dir,
             identity_secret: None,
+            shared_keys: SharedKeys::default(),
             cluster,
             token,
             lease_secs: limits::LEASE_SECS,
@@ -87,6 +92,11 @@ pub async fn run(
         },
     };
     let lease = Lease::new(identity.holder()?, config.lease_secs);
+    let loader = KeyLoader::new(&identity, config.identity_secret.clone(), config.shared_keys)?;
+    let (key_task, age_keys) = tokio::select! {
+        started = Box::pin(loader.start()) => started,
+        () = &mut stop => return Ok(()),
+    };
 
     let (probe_sender, probes) = mpsc::channel(1);
     let metrics_task = match config.metrics.last() {
@@ -121,10 +131,10 @@ pub async fn run(
     let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));
     let event_loop =
         EventLoop::new(agent, Clock::new(), Executor::new(cluster), lease, hub, admin, Monitor::new(probes));
-    let result = Box::pin(event_loop.run(stop)).await;
+    let result = Box::pin(event_loop.with_age_keys(age_keys).run(stop)).await;
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.
-    for task in admin_task.into_iter().chain(metrics_task).chain(report_task).chain([hub_task]) {
+    for task in admin_task.into_iter().chain(metrics_task).chain(report_task).chain([hub_task, key_task]) {
         task.abort();
         let _ = task.await;
     }

@@ -3,6 +3,7 @@
 pub(crate) mod competing_manager;
 pub mod contents;
 pub mod diff;
+pub(crate) mod encrypted;
 pub(crate) mod foreign_owner;
 pub mod health;
 pub mod hook_run;

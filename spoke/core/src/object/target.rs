@@ -8,7 +8,9 @@ use proto_model::variant::{Drift, Settings};
 use proto_model::{Digest, GroupKind, Identity, Object, ObjectPolicy, Variables, bind, object};
 use serde_json::Value as Json;
 
+use crate::age_keys::AgeKeys;
 use crate::ledger::pack::Content;
+use crate::object::encrypted::Decryptor;
 use crate::object::hook_run::Role;
 use crate::object::live::Kind;
 use crate::object::order::{self, Stage};
@@ -65,9 +67,14 @@ pub struct DesiredObjects {
     pub scales: BTreeSet<Identity>,
 }
 
-/// Binds all objects of a bundle in variant order, fills in namespaces, stamps pod templates and encodes `stringData`.
-/// Fails with one problem per object that cannot be bound.
-pub fn bind_all(content: &Content, variables: &Variables, scopes: &Scopes) -> Result<Vec<Json>, Vec<ObjectProblem>> {
+/// Binds all objects of a bundle in variant order, fills in namespaces, decrypts Secrets, stamps pod templates and
+/// encodes `stringData`. Fails with one problem per object that cannot be bound or decrypted.
+pub fn bind_all(
+    content: &Content,
+    variables: &Variables,
+    scopes: &Scopes,
+    keys: &AgeKeys,
+) -> Result<Vec<Json>, Vec<ObjectProblem>> {
     let variant = content.variant();
     let mut bound = Vec::with_capacity(variant.objects.len());
     let mut was_bound = Vec::with_capacity(variant.objects.len());
@@ -101,11 +108,32 @@ pub fn bind_all(content: &Content, variables: &Variables, scopes: &Scopes) -> Re
             set_namespace(manifest, namespaced, variant.settings.namespace.as_deref());
         }
     }
+    // After binding, so that `${name}` in a password stays as it is.
+    let decrypted = decrypt_all(&mut bound, keys)?;
+    decrypted.iter().for_each(|(index, _)| was_bound[*index] = true);
     if !variant.settings.keeps_pods {
         bind::stamp(&mut bound, &was_bound);
     }
+    decrypted.into_iter().for_each(|(index, data)| bound[index]["data"] = data);
     bound.iter_mut().for_each(secret::encode);
     Ok(bound)
+}
+
+/// The plaintext `data` of each encrypted Secret, with its index.
+fn decrypt_all(manifests: &mut [Json], keys: &AgeKeys) -> Result<Vec<(usize, Json)>, Vec<ObjectProblem>> {
+    let mut decryptor = Decryptor::new(keys);
+    let (mut decrypted, mut problems) = (Vec::new(), Vec::new());
+    for (index, manifest) in manifests.iter_mut().enumerate() {
+        match decryptor.take_data(manifest) {
+            Ok(data) => decrypted.extend(data.map(|data| (index, data))),
+            Err(message) => problems.push(ObjectProblem {
+                object: object::identity(manifest).ok(),
+                is_final: true,
+                message: truncate_message(&message),
+            }),
+        }
+    }
+    if problems.is_empty() { Ok(decrypted) } else { Err(problems) }
 }
 
 /// The objects of a variant that fails to bind, as far as they are known: their kinds, and any names without variables.
@@ -323,7 +351,7 @@ mod tests {
     }
 
     fn plan(manifests: &[Json], namespace: Option<&str>) -> Result<DesiredObjects, Vec<ObjectProblem>> {
-        let bound = bind_all(&content(manifests, namespace), &Variables::default(), &scopes())?;
+        let bound = bind_all(&content(manifests, namespace), &Variables::default(), &scopes(), &AgeKeys::default())?;
         desired_objects(&bound, namespace, &scopes())
     }
 
@@ -372,7 +400,9 @@ mod tests {
         let variant = Variant { settings: Settings { binds, ..Settings::default() }, objects: vec![object.digest] };
         let content = Content::new(variant, |_| Some(Arc::clone(&object.body))).unwrap();
         let value = proto_model::variable::Value::Number("142".into());
-        let bound = bind_all(&content, &Variables::from_iter([("store".to_owned(), value)]), &scopes()).unwrap();
+        let bound =
+            bind_all(&content, &Variables::from_iter([("store".to_owned(), value)]), &scopes(), &AgeKeys::default())
+                .unwrap();
         assert_eq!(bound[0]["data"], json!({"key": "c3RvcmUgMTQy", "other": "JHtvdGhlcn0="}));
         assert_eq!(bound[0].get("stringData"), None);
     }

@@ -163,7 +163,7 @@ impl LiveDiff {
                 if let Some(conflict) = conflict.filter(|_| !bundles.tracks(&name, &identity, &live.uid)) {
                     diff.push(identity, Change::Unknown(conflict));
                 } else if let Some(manifest) =
-                    manifest::for_update(bundles, env.store, discovery.scopes(), &name, &identity, &live)
+                    manifest::for_update(bundles, env, discovery.scopes(), &name, &identity, &live)
                 {
                     let op = Op::Apply { manifest, manager: names::field_manager(&name), dry_run: true };
                     let comparison = Comparison { diff_token, bundle: name, identity, live: live.object };

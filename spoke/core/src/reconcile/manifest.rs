@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::bundle_state::{Bundles, Plan};
 use super::ownership::Owners;
-use crate::ledger_store::LedgerStore;
+use crate::backend::Env;
 use crate::object::ignore::{self, REPLICAS};
 use crate::object::owner;
 use crate::object::target::{self, Scopes};
@@ -15,17 +15,18 @@ use crate::port::Live;
 /// The bound manifest with its owner marks. Binds the whole bundle again if its cached manifests were released.
 pub(super) fn desired(
     bundles: &mut Bundles,
-    store: &LedgerStore,
+    env: &Env<'_>,
     scopes: &Scopes,
     name: &str,
     identity: &Identity,
 ) -> Option<Json> {
-    let bundle = bundles.get_mut(name)?;
+    let (bundle, store) = (bundles.get_mut(name)?, env.store);
     let index = bundle.objects.get(identity)?.target.as_ref()?.index;
     let Plan::Ready(desired) = &mut bundle.plan else { return None };
     if desired.manifests.is_none() {
         let Entry::Run(assignment) = store.ledger().entries.get(name)? else { return None };
-        desired.manifests = target::bind_all(store.contents().get(name)?, &assignment.variables, scopes).ok();
+        desired.manifests =
+            target::bind_all(store.contents().get(name)?, &assignment.variables, scopes, env.cx.age_keys()).ok();
         if let Some((run, manifests)) = bundle.hooks.run.as_ref().zip(desired.manifests.as_mut()) {
             run.annotate(manifests);
         }
@@ -39,14 +40,14 @@ pub(super) fn desired(
 /// The desired manifest, adjusted so that applying it keeps the live values of ignored fields and autoscaled replicas.
 pub(super) fn for_update(
     bundles: &mut Bundles,
-    store: &LedgerStore,
+    env: &Env<'_>,
     scopes: &Scopes,
     name: &str,
     identity: &Identity,
     live: &Live,
 ) -> Option<Json> {
-    let mut manifest = desired(bundles, store, scopes, name, identity)?;
-    let (Some(body), Some(settings)) = (&live.object, store.settings(name)) else { return Some(manifest) };
+    let mut manifest = desired(bundles, env, scopes, name, identity)?;
+    let (Some(body), Some(settings)) = (&live.object, env.store.settings(name)) else { return Some(manifest) };
     // Unlike an ignored field, a generated key is created when the live Secret lacks it.
     let generated: Vec<String> =
         ignore::kept_data(&manifest).filter(|pointer| body.pointer(pointer).is_some()).collect();

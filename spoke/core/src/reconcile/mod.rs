@@ -28,6 +28,7 @@ mod watches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::annotations::Prune;
+use proto_model::assign::Entry;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::{Identity, Report};
 
@@ -36,8 +37,9 @@ use crate::context::Context;
 use crate::ledger::Ledger;
 use crate::ledger::inventory::{Inventory, PermitUsage};
 use crate::ledger::suspension::CLUSTER;
-use crate::ledger_store::Commit;
+use crate::ledger_store::{Commit, LedgerStore};
 use crate::object::diff::LiveState;
+use crate::object::encrypted::has_encrypted;
 use crate::port::{Failure, Marked, Observation, Outcome, Write};
 use bundle::BundleReconciler;
 use bundle_state::{Bundle, Bundles};
@@ -116,6 +118,17 @@ impl Reconciler {
             }
         }
         self.queue.release_commit_waiters();
+    }
+
+    /// Plans the bundles with encrypted Secrets again.
+    pub(crate) fn on_age_keys_changed(&mut self, store: &LedgerStore) {
+        for (name, content) in store.contents() {
+            let is_assigned = matches!(store.ledger().entries.get(name), Some(Entry::Run(_)));
+            if let Some(bundle) = self.bundles.get_mut(name).filter(|_| is_assigned && has_encrypted(content)) {
+                bundle.invalidate_plan();
+                self.queue.push(name);
+            }
+        }
     }
 
     pub(crate) fn on_change_rejected(&mut self) {

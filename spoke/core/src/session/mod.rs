@@ -125,6 +125,7 @@ impl HubSession {
             live_diff_version: live_diff::VERSION,
             suspend_version: suspend::VERSION,
             suspended: !ledger.hub_suspensions.is_empty(),
+            age_recipients: cx.age_keys().recipients().clone(),
             recount_version: delta::RECOUNT_VERSION,
             apply_rules: APPLY_RULES,
             object_list_version: object_list::VERSION,

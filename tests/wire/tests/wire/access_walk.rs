@@ -45,6 +45,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     // `Execute` without a command; each command is listed below.
     ("drover.control.v1.Control", "Execute Backup", FleetAdmin),
     ("drover.status.v1.StatusService", "GetSummary ListClusters ListBundles ListBundleDeployments", Viewer),
+    ("drover.status.v1.StatusService", "ListAgeRecipients", Viewer),
     ("drover.status.v1.StatusService", "ListRollouts GetCommitStatus ListEvents ListAssignments", Viewer),
     ("drover.status.v1.StatusService", "ListObjects Watch", Viewer),
     ("drover.status.v1.StatusService", "GetClusterMap GetRolloutChanges GetCommits", Viewer),

@@ -39,6 +39,9 @@ pub(super) struct SpokeOptions {
     /// Name of a service account that a restricted spoke may impersonate, in any namespace (repeatable)
     #[arg(long, value_name = "NAME", requires = "restricted", value_delimiter = ',', value_parser = parse_name)]
     impersonate: Vec<String>,
+    /// Secret with shared age keys for SOPS, such as flux-system/sops-age; the default namespace is drover-system
+    #[arg(long, value_name = "[NAMESPACE/]NAME")]
+    age_key_secret: Option<proto_model::encrypted::SecretName>,
     /// Priority class of the spoke's Pod, such as system-cluster-critical
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     priority_class: Option<String>,
@@ -115,6 +118,9 @@ impl SpokeOptions {
         let pod = &mut template["spec"];
         pod["containers"][0]["image"] = self.image.as_str().into();
         pod["containers"][0]["args"][1] = cluster.into();
+        if let Some((secret, args)) = self.age_key_secret.as_ref().zip(pod["containers"][0]["args"].as_array_mut()) {
+            args.extend([json!("--age-key-secret"), json!(secret.to_string())]);
+        }
         if !self.image_pull_secrets.is_empty() {
             pod["imagePullSecrets"] = self.image_pull_secrets.iter().map(|name| json!({"name": name})).collect();
         }

@@ -59,6 +59,7 @@ fn hello(fence: Fence, root: Digest) -> Hello {
         object_list_version: 0,
         suspend_version: 0,
         suspended: false,
+        age_recipients: Default::default(),
         recount_version: 1,
         apply_rules: 0,
     }

@@ -1,8 +1,11 @@
 //! Parses the kustomizations of an input, and finds the file and line of a name in them.
 
+use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{self, Data, Node};
 
-use crate::engine::input::Files;
+use crate::engine::input::{Files, resolve};
+use crate::error::{at_file, ok_if_empty};
+use crate::manifest::ciphertext;
 
 /// The file names that Kustomize accepts.
 const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
@@ -32,6 +35,19 @@ pub(super) fn kustomizations(files: &Files, root: &str) -> Vec<Kustomization> {
 /// The kustomization file in `root`.
 pub(super) fn file_of(files: &Files, root: &str) -> Option<String> {
     NAMES.iter().map(|name| crate::engine::input::join(root, name)).find(|path| files.contains_key(path))
+}
+
+/// Refuses resources whose kind or name is encrypted, which names them better than the check of the output.
+pub(super) fn reject_fully_encrypted(all: &[Kustomization], files: &Files) -> Result<(), Vec<Defect>> {
+    let is_hidden = |path: &String| {
+        let text = files.get(path).and_then(|bytes| std::str::from_utf8(bytes).ok());
+        let documents = text.filter(|text| text.contains("ENC[")).and_then(|text| yaml::read(text.as_bytes()).ok());
+        documents.iter().flatten().any(|document| ciphertext::hides_identity(&document.root))
+    };
+    let resources = all.iter().flat_map(|entry| {
+        entry.root.list("resources").iter().filter_map(move |node| resolve(&entry.folder, node.text()?))
+    });
+    ok_if_empty(resources.filter(is_hidden).map(|path| at_file(&path, ciphertext::FULLY_ENCRYPTED)).collect())
 }
 
 /// The first location of `name` as a key or value, searching kustomizations before other files.

@@ -34,6 +34,7 @@ pub(crate) fn objects(
     };
     runner.programs.require(Tool::Kustomize, &file)?;
     let all = graph::kustomizations(&files, root);
+    graph::reject_fully_encrypted(&all, &files)?;
     localize::verify_bases(input, &files)?;
     generators::reject_ciphertext(&all, &files)?;
     if !input.early.0.is_empty() && !is_flux(&input.settings.binds) {

@@ -107,6 +107,27 @@ impl FleetQueries {
         .await
     }
 
+    pub(super) async fn list_age_recipients(
+        &self,
+        caller: Caller,
+        mut request: wire::ListAgeRecipientsRequest,
+    ) -> Reply<wire::ListAgeRecipientsResponse> {
+        let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
+        let page = Page::<String>::new(size, &token, &request)?;
+        self.query(caller, request.filter, move |index, filter, _| {
+            // Sorted by name and not by severity, so that a change of health moves no cluster between pages.
+            let mut names: Vec<String> = index.select(&filter).clusters(None).map(|row| row.name.to_string()).collect();
+            names.retain(|name| Some(name) > page.after.as_ref());
+            names.sort();
+            let (clusters, next_page_token) = page.fill(names.into_iter().filter_map(|name| {
+                let keys = super::age_recipients::of(&name, index.fleet().clusters.get(&name)?);
+                Some((name, keys))
+            }));
+            Ok(wire::ListAgeRecipientsResponse { clusters, next_page_token })
+        })
+        .await
+    }
+
     pub(super) async fn get_cluster_map(
         &self,
         caller: Caller,

@@ -1,5 +1,6 @@
 //! Implements `StatusService`: authorizes each call and passes it to the component that answers it.
 
+mod age_recipients;
 mod changes;
 mod cluster_map;
 mod fleet;
@@ -49,6 +50,13 @@ impl wire::status_service_server::StatusService for StatusService {
 
     async fn list_clusters(&self, request: Request<wire::ListClustersRequest>) -> Reply<wire::ListClustersResponse> {
         self.fleet.list_clusters(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn list_age_recipients(
+        &self,
+        request: Request<wire::ListAgeRecipientsRequest>,
+    ) -> Reply<wire::ListAgeRecipientsResponse> {
+        self.fleet.list_age_recipients(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn list_bundles(&self, request: Request<wire::ListBundlesRequest>) -> Reply<wire::ListBundlesResponse> {

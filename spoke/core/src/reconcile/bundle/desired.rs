@@ -33,7 +33,8 @@ impl BundleReconciler<'_> {
             bundle.account.clone_from(&settings.service_account);
             bundle.mark_unsaved(self.now);
         }
-        let result = target::bind_all(content, &assignment.variables, scopes).and_then(|mut manifests| {
+        let keys = self.env.cx.age_keys();
+        let result = target::bind_all(content, &assignment.variables, scopes, keys).and_then(|mut manifests| {
             hooks::choose_run(bundle, content, &manifests, self.now);
             bundle.hooks.run.iter().for_each(|run| run.annotate(&mut manifests));
             let mut objects = target::desired_objects(&manifests, settings.namespace.as_deref(), scopes)?;
@@ -106,11 +107,11 @@ impl BundleReconciler<'_> {
     }
 
     pub(super) fn manifest(&mut self, identity: &Identity) -> Option<Json> {
-        manifest::desired(self.bundles, self.env.store, self.discovery.scopes(), self.name, identity)
+        manifest::desired(self.bundles, &self.env, self.discovery.scopes(), self.name, identity)
     }
 
     pub(super) fn manifest_for_update(&mut self, identity: &Identity, live: &Live) -> Option<Json> {
-        manifest::for_update(self.bundles, self.env.store, self.discovery.scopes(), self.name, identity, live)
+        manifest::for_update(self.bundles, &self.env, self.discovery.scopes(), self.name, identity, live)
     }
 }
 
