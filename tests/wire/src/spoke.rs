@@ -70,6 +70,7 @@ impl Spoke {
             object_list_version: 0,
             backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: suspend::VERSION,
+            age_recipients: Default::default(),
             recount_version: 0,
             apply_rules: 0,
             suspended: false,

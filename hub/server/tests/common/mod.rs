@@ -268,6 +268,7 @@ impl Spoke {
             object_list_version: 0,
             backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: 0,
+            age_recipients: Default::default(),
             recount_version: 0,
             apply_rules: 0,
             suspended: false,

@@ -60,6 +60,7 @@ fn hello(fence: Fence, root: Digest) -> Hello {
         backend: proto_model::ansible::Backend::Kubernetes,
         suspend_version: 0,
         suspended: false,
+        age_recipients: Default::default(),
         recount_version: 1,
         apply_rules: 0,
     }
