@@ -75,7 +75,11 @@ fn programs(files: &[(&str, &[u8])]) -> Result<Vec<u8>> {
     for (name, bytes) in files {
         archive.file(&format!("drover-{VERSION}/{name}"), 0o755, bytes)?;
     }
-    for (name, path) in [("LICENSE", "LICENSE"), ("drover-hub.service", "deploy/systemd/drover-hub.service")] {
+    for (name, path) in [
+        ("LICENSE", "LICENSE"),
+        ("drover-hub.service", "deploy/systemd/drover-hub.service"),
+        ("drover-spoke.service", "deploy/systemd/drover-spoke.service"),
+    ] {
         archive.file(&format!("drover-{VERSION}/{name}"), 0o644, &read(Path::new(path))?)?;
     }
     archive::gzip(&archive.finish()?)

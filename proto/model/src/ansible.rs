@@ -58,7 +58,8 @@ pub struct Playbooks {
     /// 0 disables drift checks. The default is [`limits::ANSIBLE_CHECK_INTERVAL_SECS`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check_interval_secs: Option<u64>,
-    /// SOPS-encrypted YAML or JSON files, which the spoke decrypts into extra vars. A later file overrides an earlier one, and
+    /// Files whose content is a serialized `EncryptedFile`, which the spoke decrypts into extra vars.
+    /// A later file overrides an earlier one, and
     /// all override the assignment's variables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub encrypted_vars: Vec<String>,

@@ -133,7 +133,9 @@ impl Comparison {
     }
 }
 
-fn truncate(mut text: String, max: usize) -> String {
+/// Shortens text to `max` bytes, including a final `…`.
+#[must_use]
+pub fn truncate(mut text: String, max: usize) -> String {
     if text.len() > max {
         let end = (0..=max - "…".len()).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         text.truncate(end);

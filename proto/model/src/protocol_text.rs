@@ -15,6 +15,8 @@ pub const WAITS_FOR_BUNDLE: &str = "waits for bundle ";
 pub const OWNED_BY_BUNDLE: &str = "belongs to bundle ";
 /// Starts the problem of an existing object that may not be adopted.
 pub const NOT_OWNED: &str = "exists, not ours";
+/// Part of the error for a live diff that a host spoke is still computing. A later request gets the result.
+pub const DIFF_PENDING: &str = "the playbook has not finished in check mode yet";
 
 #[cfg(test)]
 mod tests {

@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser as _};
 use spoke_agent::{Config, SharedKeys};
+use spoke_ansible::{Runner, StateFolder, supervisor};
 use spoke_core::port::Cluster;
 use spoke_kube::{Access, IdentitySecret, KeySecret, KubeCluster};
 use spoke_memory::Memory;
@@ -24,6 +25,12 @@ use cli::args::{Args, IdentityStore, LogFormat, RunArgs};
 const PACKS: &str = "packs";
 
 fn main() -> ExitCode {
+    let raw: Vec<_> = std::env::args_os().skip(1).collect();
+    if let [flag, arguments @ ..] = &raw[..]
+        && flag == supervisor::FLAG
+    {
+        return supervisor::run(arguments);
+    }
     let args = Args::parse();
     let result = match (args.command, args.run) {
         (Some(command), _) => cli::run(command),
@@ -86,6 +93,7 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
         }
     };
     let config = Config {
+        ansible: args.ansible.then(|| playbook_runner(&args)).transpose()?,
         ask: args.ask.into(),
         metrics: args.metrics.unwrap_or_default().0,
         lease_secs: args.lease_secs,
@@ -100,6 +108,9 @@ async fn open_cluster(
     args: &RunArgs,
     keys: &mut SharedKeys,
 ) -> anyhow::Result<(Arc<dyn Cluster>, Option<IdentitySecret>)> {
+    if args.ansible {
+        return Ok((Arc::new(StateFolder::new(&args.dir)), None));
+    }
     if args.memory {
         let memory = Memory::open(&args.dir.join("cluster"), &args.cluster);
         return Ok((Arc::new(memory.context("cannot open the in-memory cluster")?), None));
@@ -113,6 +124,14 @@ async fn open_cluster(
     keys.secrets = args.age_key_secret.iter().map(|name| KeySecret::new(&cluster, name.clone())).collect();
     let secret = (args.identity == IdentityStore::Secret).then(|| IdentitySecret::of(&cluster));
     Ok((Arc::new(cluster), secret))
+}
+
+fn playbook_runner(args: &RunArgs) -> anyhow::Result<Runner> {
+    if let Some(inventory) = &args.inventory {
+        std::fs::metadata(inventory).with_context(|| format!("cannot read --inventory {}", inventory.display()))?;
+    }
+    let program = args.ansible_playbook.as_deref().unwrap_or("ansible-playbook".as_ref());
+    Runner::new(&args.dir, program, args.inventory.as_deref()).context("cannot find the current directory")
 }
 
 fn log_to_stderr(format: LogFormat) {

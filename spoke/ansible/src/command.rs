@@ -31,7 +31,13 @@ pub(crate) fn write_support_files(layout: &Layout) -> io::Result<()> {
 }
 
 /// The supervisor, with `program` and its arguments.
-pub(crate) fn build(layout: &Layout, program: &Path, inventory: Option<&Path>, run: &PlaybookRun, vars: &File) -> Command {
+pub(crate) fn build(
+    layout: &Layout,
+    program: &Path,
+    inventory: Option<&Path>,
+    run: &PlaybookRun,
+    vars: &File,
+) -> Command {
     // This path still names the running version after an upgrade has replaced the file.
     let mut command = Command::new("/proc/self/exe");
     command.arg0("drover-spoke").arg(supervisor::FLAG).arg(&layout.dir).arg(&run.bundle).arg(program);

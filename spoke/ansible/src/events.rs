@@ -72,9 +72,10 @@ impl Events {
             CallbackEvent::Host { mut host, changed, failures, unreachable } => {
                 let mut output = self.pending.remove(&host).unwrap_or_default();
                 let unknown = || TaskFailure { message: "its message is too long".into(), ..TaskFailure::default() };
-                let failure = TaskFailure { is_unreachable: failures == 0, ..output.failure.take().unwrap_or_else(unknown) };
+                let failure =
+                    TaskFailure { is_unreachable: failures == 0, ..output.failure.take().unwrap_or_else(unknown) };
                 output.failure = (failures > 0 || unreachable > 0).then_some(failure);
-                host.truncate(host.floor_char_boundary(limits::OBJECT_LIST_NAME_BYTES_MAX));
+                host.truncate(host.floor_char_boundary(limits::ANSIBLE_HOST_NAME_BYTES_MAX));
                 self.output.hosts.insert(host, HostOutput { changed, ..output });
             }
             CallbackEvent::Finished => self.is_finished = true,
@@ -101,7 +102,9 @@ impl Events {
             (Some(reason), _) => reason,
             // Ansible exits with 99 after SIGINT, and the supervisor adds 128 to a signal.
             (None, None | Some(99 | 129..=192)) => End::Killed,
-            (None, Some(code)) if error.is_empty() => End::Error(format!("ansible-playbook exited with code {code} and no recap")),
+            (None, Some(code)) if error.is_empty() => {
+                End::Error(format!("ansible-playbook exited with code {code} and no recap"))
+            }
             (None, Some(_)) => End::Error(error),
         };
         self.output

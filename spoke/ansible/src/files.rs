@@ -80,7 +80,8 @@ mod tests {
 
     fn files(paths: &[&str]) -> Files {
         let manifests = paths.iter().flat_map(|path| file::manifests(path, false, path.as_bytes()).unwrap());
-        Files::decode(&manifests.map(|manifest| Arc::from(manifest.to_string().into_bytes())).collect::<Vec<_>>()).unwrap()
+        Files::decode(&manifests.map(|manifest| Arc::from(manifest.to_string().into_bytes())).collect::<Vec<_>>())
+            .unwrap()
     }
 
     #[test]

@@ -19,7 +19,6 @@ mod layout;
 mod runner;
 mod state_folder;
 pub mod supervisor;
-mod sys;
 
 pub use runner::Runner;
 pub use state_folder::StateFolder;

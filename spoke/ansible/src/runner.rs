@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use proto_model::limits;
+use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal, kill_process_group};
 use spoke_core::port::playbook::{End, PlaybookOutput, PlaybookRun};
@@ -14,10 +15,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 use tokio::process::Child;
 use tokio::time::sleep;
 
+use crate::command;
 use crate::events::{Errors, Events};
 use crate::files::Files;
 use crate::layout::Layout;
-use crate::{command, sys};
 
 const LOCK_POLL: Duration = Duration::from_millis(100);
 /// A process that the supervisor may not kill can keep the output pipes open.
@@ -87,7 +88,8 @@ impl Runner {
     fn spawn(&self, run: &PlaybookRun, files: &Files) -> io::Result<Child> {
         files.write_to(&self.layout.bundle(&run.bundle))?;
         command::write_support_files(&self.layout)?;
-        let mut vars = sys::memory_file()?;
+        // The variables are never on disk or on a command line. Ansible inherits this descriptor.
+        let mut vars = File::from(memfd_create("extra-vars", MemfdFlags::empty())?);
         vars.write_all(run.extra_vars.as_bytes())?;
         command::build(&self.layout, &self.program, self.inventory.as_deref(), run, &vars).spawn()
     }

@@ -5,10 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use spoke_core::ledger::hosts::RunRecord;
-use spoke_core::port::{Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, Live, Op, Outcome, Reason, Sink, Write};
+use spoke_core::port::{
+    Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, Live, Op, Outcome, Reason, Sink, Write,
+};
 use tracing::{info, warn};
 
 use crate::layout::{self, Layout};
@@ -40,7 +43,11 @@ impl StateFolder {
             result.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
                 let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
                 let message = format!("{}: {error}", self.layout.dir.display());
-                Failure { reason: if is_full { Reason::NoRoom } else { Reason::Server }, message, retry_after_millis: None }
+                Failure {
+                    reason: if is_full { Reason::NoRoom } else { Reason::Server },
+                    message,
+                    retry_after_millis: None,
+                }
             })
         })
     }
@@ -120,7 +127,6 @@ impl Cluster for StateFolder {
 
 /// Replaces a file atomically and durably. The error is about space only if the old file is certainly unchanged.
 fn put(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    use std::os::unix::fs::OpenOptionsExt as _;
     let temp = folder.join(TEMP_FILE);
     let mut file = File::options().create(true).truncate(true).write(true).mode(0o600).open(&temp)?;
     file.write_all(bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&temp)))?;

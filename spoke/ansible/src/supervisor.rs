@@ -15,11 +15,10 @@ use std::{fs, thread};
 
 use proto_model::limits;
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, setsid, wait};
+use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, setsid, wait};
 use serde_json::json;
 
 use crate::layout::Layout;
-use crate::sys;
 
 /// The first argument of a `drover-spoke` that is a supervisor. The state folder, the bundle and Ansible's command follow.
 pub const FLAG: &str = "--supervise-ansible";
@@ -61,7 +60,7 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
 fn supervise(mut command: Command, layout: &Layout) -> io::Result<u8> {
     // Without a terminal, ssh fails instead of asking about a host key.
     setsid()?;
-    sys::adopt_orphans()?;
+    set_child_subreaper(Some(getpid()))?;
     std::env::set_current_dir(layout.tmp())?;
     let (sender, messages) = mpsc::channel();
     let on_close = sender.clone();

@@ -6,10 +6,10 @@
 //! | `HubSession` | the stream to the hub |
 //! | `LedgerStore` | the ledger and its writes |
 //! | `SuspensionManager` | suspension deadlines and unconfirmed requests |
-//! | `Reconciler` | the Kubernetes objects of all bundles |
+//! | `Reconciler` or `HostReconciler` | the Kubernetes objects or the playbook runs of all bundles |
 //! | `EventRecorder`, `StatusPublisher` | Kubernetes Events and the status ConfigMap |
 //!
-//! Only this module knows the `Reconciler`. [`Event`] and [`Effect`] define the contract with the runtime.
+//! Only this module knows the two backends. [`Event`] and [`Effect`] define the contract with the runtime.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,16 @@ use proto_model::delta::{Refusal, ToSpoke};
 use proto_model::{limits, suspend};
 
 use crate::age_keys::AgeKeys;
-use crate::backend::Env;
+pub use crate::backend::DiffPolicy;
+use crate::backend::{Backend, Env, Loaded};
 use crate::context::Context;
 pub use crate::effect::{Effect, Event, Now};
+use crate::hosts::HostReconciler;
 use crate::ledger::suspension::{CLUSTER, SuspensionRequest};
 use crate::ledger_store::{LedgerStore, WriteKind, WriteResult};
 use crate::lifecycle::Lifecycle;
 use crate::port::event::EventSubject;
 use crate::port::{Failure, Write};
-pub use crate::reconcile::DiffPolicy;
 use crate::reconcile::Reconciler;
 use crate::session::HubSession;
 use crate::status::local::{Explanation, Owned, Status};
@@ -47,9 +48,15 @@ pub struct Agent {
     session: HubSession,
     store: LedgerStore,
     suspensions: SuspensionManager,
-    reconciler: Reconciler,
+    reconciler: Box<dyn Backend>,
     recorder: EventRecorder,
     publisher: StatusPublisher,
+}
+
+impl Default for Box<dyn Backend> {
+    fn default() -> Self {
+        Box::new(Reconciler::default())
+    }
 }
 
 impl std::fmt::Debug for Agent {
@@ -65,6 +72,12 @@ impl Agent {
     #[must_use]
     pub fn new(version: impl Into<String>) -> Self {
         Self { version: version.into(), ..Self::default() }
+    }
+
+    /// Like [`Agent::new`], for a spoke that manages hosts with Ansible.
+    #[must_use]
+    pub fn for_hosts(version: impl Into<String>) -> Self {
+        Self { reconciler: Box::new(HostReconciler::default()), ..Self::new(version) }
     }
 
     /// Sets the cluster name shown in status output.
@@ -122,7 +135,7 @@ impl Agent {
             ..Statistics::default()
         };
         if self.lifecycle.owns_ledger() {
-            self.reconciler.reports().for_each(|report| statistics.count(report));
+            self.reconciler.reports().into_iter().for_each(|report| statistics.count(report));
         }
         statistics
     }
@@ -130,19 +143,19 @@ impl Agent {
     /// Explains every object of one bundle or, without a name, the objects of all bundles that need attention.
     pub fn explain(&self, bundle: Option<&str>, now: Now) -> Result<Vec<Explanation>, String> {
         let names = self.select_bundles(bundle)?;
-        Ok(self.reconciler.inspect(self.store.ledger()).explain(&names, bundle.is_some(), now.mono_millis))
+        Ok(self.reconciler.explain(&self.store, &names, bundle.is_some(), now.mono_millis))
     }
 
     /// Lists the objects that one bundle or all bundles own.
     pub fn inventory(&self, bundle: Option<&str>) -> Result<Vec<Owned>, String> {
-        Ok(self.reconciler.inspect(self.store.ledger()).inventories(self.select_bundles(bundle)?))
+        Ok(self.reconciler.inventories(self.store.ledger(), self.select_bundles(bundle)?))
     }
 
     fn select_bundles(&self, bundle: Option<&str>) -> Result<Vec<String>, String> {
         if !self.lifecycle.is_ready() {
             return Err("the ledger has not been loaded yet; run `drover-spoke status` for the cause".into());
         }
-        let names = self.reconciler.inspect(self.store.ledger()).bundle_names();
+        let names = self.reconciler.bundle_names(self.store.ledger());
         match bundle {
             Some(name) => Ok(vec![resolve_bundle_name(&names, name)?]),
             None => Ok(names),
@@ -152,22 +165,22 @@ impl Agent {
     /// The part of the status that is published in the ConfigMap.
     fn stable_status(&self) -> Status {
         let ledger = self.store.ledger();
-        let inspector = self.reconciler.inspect(ledger);
-        let names = inspector.bundle_names();
+        let names = self.reconciler.bundle_names(ledger);
+        let shown = names.iter().take(limits::LOCAL_BUNDLES_MAX);
         Status {
             cluster: self.cluster_name.clone(),
             version: self.version.clone(),
             search_trouble: self.reconciler.recovery_error(),
             suspended: suspension::list(ledger),
-            bundles: names.iter().take(limits::LOCAL_BUNDLES_MAX).map(|name| inspector.bundle_status(name)).collect(),
+            bundles: shown.map(|name| self.reconciler.bundle_status(ledger, name)).collect(),
             bundles_more: names.len().saturating_sub(limits::LOCAL_BUNDLES_MAX) as u64,
             ..overview::stable(&self.lifecycle, ledger, &self.publisher)
         }
     }
 
-    fn with_backend<T>(&mut self, call: impl FnOnce(&mut Reconciler, &mut Env<'_>) -> T) -> T {
+    fn with_backend<T>(&mut self, call: impl FnOnce(&mut dyn Backend, &mut Env<'_>) -> T) -> T {
         let Self { cx, lifecycle, store, recorder, publisher, reconciler, .. } = self;
-        call(reconciler, &mut Env { cx, lifecycle, store, recorder, publisher })
+        call(reconciler.as_mut(), &mut Env { cx, lifecycle, store, recorder, publisher })
     }
 
     fn dispatch(&mut self, event: Event) {
@@ -182,6 +195,7 @@ impl Agent {
             Event::Stored { token, result } => self.on_stored(token, result),
             Event::Done { id, outcome } => self.with_backend(|backend, env| backend.on_response(env, id, outcome)),
             Event::Observed(event) => self.with_backend(|backend, env| backend.on_watch_event(env, event)),
+            Event::PlaybookEnded(output) => self.with_backend(|backend, env| backend.on_playbook_ended(env, &output)),
             Event::SuspensionRequest { id, request } => self.on_suspension_request(id, request),
             Event::Published(result) => self.publisher.on_published(result, self.cx.now()),
             Event::Recovered(result) => {
@@ -200,17 +214,18 @@ impl Agent {
     fn settle(&mut self) {
         let expired = self.suspensions.expire(&mut self.store, self.cx.time());
         self.on_suspensions_changed(expired);
-        self.with_backend(Reconciler::reconcile);
+        self.with_backend(|backend, env| backend.reconcile(env));
         self.session.request_missing_parts(&mut self.cx);
         self.write_ledger();
         self.reconciler.update_watches(&mut self.cx);
 
-        self.session.open(&mut self.cx, &self.lifecycle, &self.store, &self.version, self.reconciler.reports());
+        self.session.open(&mut self.cx, &self.lifecycle, &self.store, &self.version, self.reconciler.as_ref());
         self.session.queue_reports(self.reconciler.take_changed_reports());
         self.session.send_reports(&mut self.cx, &self.store, |name| self.reconciler.report(name));
         let diff_request = self.session.take_diff_request(&self.store);
         self.with_backend(|backend, env| backend.poll_diff(env, diff_request));
-        self.session.send_object_list(&mut self.cx, &self.store, |query| self.reconciler.list_objects(query));
+        let ledger = self.store.ledger();
+        self.session.send_object_list(&mut self.cx, &self.store, |query| self.reconciler.list_objects(ledger, query));
 
         let is_connected = self.session.is_established();
         if let Some((reason, message)) =
@@ -257,7 +272,7 @@ impl Agent {
             self.session.end(&mut self.cx, "the age keys have changed; reconnecting to report them");
         }
         self.cx.set_age_keys(keys);
-        self.reconciler.on_age_keys_changed(&self.store);
+        self.reconciler.on_age_keys_changed(&self.store, self.cx.time());
     }
 
     fn load_ledger_if_needed(&mut self) {
@@ -274,12 +289,14 @@ impl Agent {
         if !self.lifecycle.expects_load(id) {
             return;
         }
-        match self.store.load(records) {
-            Ok(inventories) => {
+        let loaded = self.store.load(records).and_then(|inventories| {
+            self.reconciler.on_ledger_loaded(Loaded { store: &self.store, inventories, records, now: self.cx.time() })
+        });
+        match loaded {
+            Ok(()) => {
                 self.lifecycle.finish_load(cluster_uid, &self.store.ledger().cluster_uid);
                 self.session.on_ledger_loaded();
                 self.suspensions = SuspensionManager::default();
-                self.reconciler.on_ledger_loaded(self.store.ledger(), inventories);
             }
             Err(error) => {
                 self.lifecycle.halt();
@@ -297,7 +314,7 @@ impl Agent {
                     self.reconciler.enqueue_all();
                 }
                 self.session.on_welcome(want_holding, want_reports, want_recount);
-                self.session.queue_reports(self.reconciler.reports().map(|report| report.bundle.clone()));
+                self.session.queue_reports(self.reconciler.reports().into_iter().map(|report| report.bundle.clone()));
                 self.resume_session();
             }
             ToSpoke::Refused(refusal) => {
@@ -372,7 +389,7 @@ impl Agent {
     }
 
     fn on_suspension_request(&mut self, id: u64, request: SuspensionRequest) {
-        let names = self.reconciler.inspect(self.store.ledger()).bundle_names();
+        let names = self.reconciler.bundle_names(self.store.ledger());
         let resolve = |name: &str| resolve_bundle_name(&names, name);
         let change =
             self.suspensions.handle_request(&mut self.cx, &self.lifecycle, &mut self.store, id, request, resolve);

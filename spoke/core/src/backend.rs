@@ -1,11 +1,119 @@
-//! The parts of the spoke that a backend may use. The only backend is the Kubernetes [`Reconciler`](crate::reconcile::Reconciler).
+//! The boundary between the agent and its backend: `reconcile` for a Kubernetes cluster, or `hosts` for Ansible.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::annotations::Prune;
+use proto_model::object_list::{ObjectPage, ObjectQuery};
+use proto_model::{Identity, Report, ansible};
 
 use crate::context::Context;
-use crate::ledger_store::LedgerStore;
+use crate::effect::Now;
+use crate::ledger::inventory::Inventory;
+use crate::ledger::{Ledger, UnreadableRecord};
+use crate::ledger_store::{Commit, LedgerStore};
 use crate::lifecycle::Lifecycle;
 use crate::port::event::EventSubject;
+use crate::port::playbook::PlaybookOutput;
+use crate::port::{Failure, Marked, Observation, Outcome, Write};
+use crate::status::local::{self, Explanation, Owned};
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
+
+/// The on-demand requests from the hub that the spoke answers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DiffPolicy {
+    None,
+    /// Live diffs and object lists.
+    #[default]
+    Diff,
+}
+
+/// A ledger that has just been read.
+pub(crate) struct Loaded<'a> {
+    pub(crate) store: &'a LedgerStore,
+    pub(crate) inventories: BTreeMap<String, Inventory>,
+    /// All records, including those that only one backend knows.
+    pub(crate) records: &'a BTreeMap<String, Vec<u8>>,
+    pub(crate) now: Now,
+}
+
+/// Brings a cluster or hosts to the state that the ledger assigns. A method with a default serves only one of the two.
+///
+/// "Inventories" are the backend's own ledger records, which it hands to the agent to write.
+pub(crate) trait Backend: Send + Sync {
+    fn kind(&self) -> ansible::Backend;
+
+    // Changes of the desired state.
+    fn on_ledger_loaded(&mut self, loaded: Loaded<'_>) -> Result<(), UnreadableRecord>;
+    /// `ledger` is the state after the commit.
+    fn on_commit(&mut self, ledger: &Ledger, commit: &Commit, now: u64);
+    fn on_change_rejected(&mut self) {}
+    /// `scope` is a full bundle name or [`CLUSTER`](crate::ledger::suspension::CLUSTER).
+    fn on_suspension_changed(&mut self, scope: &str, now: u64);
+    fn on_age_keys_changed(&mut self, store: &LedgerStore, now: Now);
+    fn enqueue_all(&mut self) {}
+
+    // Reconciliation, and responses from the runtime.
+    fn reconcile(&mut self, env: &mut Env<'_>);
+    fn on_response(&mut self, _env: &mut Env<'_>, _id: u64, _outcome: Outcome) {}
+    fn on_watch_event(&mut self, _env: &mut Env<'_>, _event: Observation) {}
+    /// Returns whether the inventories are now known to be complete.
+    fn on_scan_result(&mut self, _env: &mut Env<'_>, _result: Result<Marked, Failure>) -> bool {
+        false
+    }
+    fn on_playbook_ended(&mut self, _env: &mut Env<'_>, _output: &PlaybookOutput) {}
+    fn update_watches(&mut self, _cx: &mut Context) {}
+    fn stop_watches(&mut self, _cx: &mut Context) {}
+    fn next_wake(&self, ledger: &Ledger) -> Option<u64>;
+
+    // Persistence of inventories.
+    /// Whether a change may be written now.
+    fn allows_commit(&self) -> bool {
+        true
+    }
+    fn owns_objects(&self, _name: &str) -> bool {
+        false
+    }
+    /// `None` if no write is being delayed.
+    fn inventories_due_at(&self) -> Option<u64> {
+        None
+    }
+    fn take_due_inventories(&mut self, ledger: &Ledger, now: u64) -> Write;
+    fn take_all_inventories(&mut self) -> Write;
+    fn on_inventories_written(&mut self, is_durable: bool, now: u64);
+
+    // Status and live diffs.
+    fn report(&self, name: &str) -> Option<&Report>;
+    fn reports(&self) -> Vec<&Report>;
+    fn take_changed_reports(&mut self) -> BTreeSet<String>;
+    /// The objects in a bundle's inventory, each with its prune policy.
+    fn prune_policies(&self, _name: &str) -> BTreeMap<Identity, Prune> {
+        BTreeMap::new()
+    }
+    /// All bundles that have a ledger entry or an inventory, sorted.
+    fn bundle_names(&self, ledger: &Ledger) -> Vec<String>;
+    fn bundle_status(&self, ledger: &Ledger, name: &str) -> local::Bundle;
+    /// Unless `show_all` is set, omits objects and bundles that need no attention.
+    fn explain(&self, store: &LedgerStore, names: &[String], show_all: bool, now: u64) -> Vec<Explanation>;
+    fn inventories(&self, ledger: &Ledger, names: Vec<String>) -> Vec<Owned>;
+    /// Why the inventories are incomplete; empty if no scan has failed.
+    fn recovery_error(&self) -> String {
+        String::new()
+    }
+    fn set_diff_policy(&mut self, policy: DiffPolicy);
+    /// Answers a diff that has run out of time, then starts the one with the given id and bundle.
+    fn poll_diff(&mut self, env: &mut Env<'_>, request: Option<(u64, String)>);
+    fn cancel_diff(&mut self);
+    fn list_objects(&self, ledger: &Ledger, query: &ObjectQuery) -> Result<ObjectPage, String>;
+
+    /// The number of entries in the Kubernetes backend's collections, for leak checks.
+    #[cfg(test)]
+    fn size(&self) -> usize {
+        0
+    }
+    #[cfg(test)]
+    fn insert_object(&mut self, _name: &str, _identity: Identity) {}
+}
 
 /// Borrowed for one call. A backend can emit effects and status, but cannot change the ledger or the lifecycle.
 pub(crate) struct Env<'a> {

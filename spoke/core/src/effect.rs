@@ -15,6 +15,7 @@ use proto_model::delta::{ToHub, ToSpoke};
 
 use crate::age_keys::AgeKeys;
 use crate::ledger::suspension::{Suspended, SuspensionRequest};
+use crate::port::playbook::{PlaybookOutput, PlaybookRun};
 use crate::port::{Depth, Failure, Kind, KubeEvent, Marked, Observation, Op, Outcome, Write};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,6 +53,8 @@ pub enum Event {
         id: u64,
         outcome: Outcome,
     },
+    /// Response to [`Effect::RunPlaybook`], once no process of the run is left.
+    PlaybookEnded(PlaybookOutput),
     /// A watch event.
     Observed(Observation),
     /// A local operator asks to suspend or resume reconciliation.
@@ -79,6 +82,10 @@ pub enum Effect {
     Store { token: u64, write: Write },
     /// Send a request to the API server.
     Execute { id: u64, op: Op },
+    /// Run `ansible-playbook`. At most one run is in flight.
+    RunPlaybook(Box<PlaybookRun>),
+    /// Stop the run in flight. It still ends with [`Event::PlaybookEnded`].
+    CancelPlaybook,
     /// Response to [`Event::SuspensionRequest`]: all suspensions once the change is durable, or the reason it was rejected.
     SuspensionResponse { id: u64, result: Result<Vec<Suspended>, String> },
     /// Create a Kubernetes Event. Best effort, with no response.

@@ -5,6 +5,7 @@
 //! by the core, because a request that waited in a backend would hold up other bundles.
 
 pub mod event;
+pub mod playbook;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

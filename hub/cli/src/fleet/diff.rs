@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use proto_model::protocol_text::DIFF_PENDING;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -25,10 +26,14 @@ pub struct Arguments {
 /// Prints the diff. Exit code 1 means that something differs, so a refused request gets its own exit code.
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let bundle = qualify_bundle(&arguments.bundle);
-    let response = client.diff(&arguments.cluster, &bundle).await.map_err(|error| match error {
-        Error::Refused(reason) => Error::SpokeUnavailable(reason),
-        other => other,
-    })?;
+    let response = loop {
+        match client.diff(&arguments.cluster, &bundle).await {
+            // The spoke waits before it gives this answer, and the bundle's timeout ends the run.
+            Err(Error::Refused(reason)) if reason.contains(DIFF_PENDING) => {}
+            Err(Error::Refused(reason)) => return Err(Error::SpokeUnavailable(reason).into()),
+            result => break result?,
+        }
+    };
     let document = Diff::new(arguments.cluster, bundle, response);
     arguments.output.show(&document, |display| text(&document, display))?;
     let is_clean = document.objects.is_empty() && document.unseen == 0;

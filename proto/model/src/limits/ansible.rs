@@ -10,5 +10,21 @@ pub const ANSIBLE_CHECK_INTERVAL_SECS: u64 = 1_800;
 pub const ANSIBLE_DURATION_SECS_MAX: u64 = 30 * 24 * 3600;
 /// Encrypted variable files of one bundle.
 pub const ANSIBLE_ENCRYPTED_FILES_MAX: usize = 32;
+/// Runs of the same content before a host spoke stops retrying a failed playbook.
+pub const ANSIBLE_ATTEMPTS_MAX: u32 = 5;
+/// Delay before the second run; doubles each time.
+pub const ANSIBLE_RETRY_MILLIS_MIN: u64 = 10_000;
+/// Time between SIGTERM and SIGKILL for the processes of a run.
+pub const ANSIBLE_STOP_SECS_MAX: u64 = 2;
+/// How long a diff that came too late for its request is kept for the next one.
+pub const ANSIBLE_DIFF_KEPT_MILLIS: u64 = 60_000;
+/// Length of a host's name in reports.
+pub const ANSIBLE_HOST_NAME_BYTES_MAX: usize = 253;
+/// Largest event from the callback plugin.
+pub const ANSIBLE_EVENT_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Text that is kept of one message or one side of a diff, before it is masked and shortened for the hub.
+pub const ANSIBLE_TEXT_BYTES_MAX: usize = 16 * 1024;
+/// Total size of the changes that are kept of one run; the rest are only counted.
+pub const ANSIBLE_CHANGES_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 const _: () = assert!(ANSIBLE_PART_BYTES_MAX / 3 * 4 + 16 * super::TREE_PATH_BYTES_MAX < super::OBJECT_BYTES_MAX);

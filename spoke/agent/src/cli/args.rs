@@ -126,6 +126,15 @@ pub(crate) struct RunArgs {
     /// Simulate a cluster in memory, persisted in --dir, instead of using a real one
     #[arg(long, conflicts_with_all = ["kubeconfig", "context"])]
     pub(crate) memory: bool,
+    /// Manage hosts with Ansible instead of a Kubernetes cluster. The hub can then run any command as this user
+    #[arg(long, conflicts_with_all = ["memory", "kubeconfig", "context", "identity", "age_key_secret"])]
+    pub(crate) ansible: bool,
+    /// With --ansible, the program to run. Default: ansible-playbook on PATH
+    #[arg(long, value_name = "PATH", requires = "ansible")]
+    pub(crate) ansible_playbook: Option<PathBuf>,
+    /// With --ansible, the inventory file or folder for bundles that have none. Default: this host
+    #[arg(long, value_name = "PATH", requires = "ansible")]
+    pub(crate) inventory: Option<PathBuf>,
     /// Kubeconfig of the cluster. Default: the pod's service account
     #[arg(long)]
     pub(crate) kubeconfig: Option<PathBuf>,

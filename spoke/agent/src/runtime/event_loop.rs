@@ -27,6 +27,7 @@ use crate::monitoring::{self, Monitor, Snapshot};
 use crate::runtime::clock::Clock;
 use crate::runtime::executor::{Completion, Executor};
 use crate::runtime::lease::Lease;
+use crate::runtime::playbooks::Playbooks;
 use crate::runtime::recorder::Recorder;
 use crate::runtime::watch_queue::WatchQueue;
 
@@ -59,6 +60,7 @@ pub(crate) struct EventLoop {
     admin: AdminServer,
     monitor: Monitor,
     recorder: Recorder,
+    playbooks: Playbooks,
     watches: Arc<WatchQueue>,
     age_keys: mpsc::Receiver<AgeKeys>,
 }
@@ -73,13 +75,30 @@ impl EventLoop {
         admin: AdminServer,
         monitor: Monitor,
     ) -> Self {
-        let (recorder, watches) = (Recorder::default(), Arc::default());
+        let (recorder, playbooks, watches) = (Recorder::default(), Playbooks::default(), Arc::default());
         let (_, age_keys) = mpsc::channel(1);
-        Self { agent, clock, wake_at: None, executor, lease, hub, admin, monitor, recorder, watches, age_keys }
+        Self {
+            agent,
+            clock,
+            wake_at: None,
+            executor,
+            lease,
+            hub,
+            admin,
+            monitor,
+            recorder,
+            playbooks,
+            watches,
+            age_keys,
+        }
     }
 
     pub(crate) fn with_age_keys(self, age_keys: mpsc::Receiver<AgeKeys>) -> Self {
         Self { age_keys, ..self }
+    }
+
+    pub(crate) fn with_playbooks(self, playbooks: Playbooks) -> Self {
+        Self { playbooks, ..self }
     }
 
     pub(crate) async fn run(mut self, stop: impl Future<Output = ()> + Send) -> Result<(), RunError> {
@@ -272,6 +291,8 @@ impl EventLoop {
                         .spawn(|cluster| async move { Completion::EventRecorded(cluster.record_event(event).await) });
                 }
             }
+            Effect::RunPlaybook(run) => self.playbooks.start(executor, *run),
+            Effect::CancelPlaybook => self.playbooks.cancel(),
             Effect::Watch(kinds) => executor.watch(kinds, self.watches.sink()),
             Effect::Send(message) => self.hub.send(message),
             Effect::EndSession { reason } => self.hub.close_session(&reason),
@@ -286,6 +307,7 @@ impl EventLoop {
     async fn shut_down(mut self) {
         info!("shutting down");
         self.hub.shut_down();
+        self.playbooks.cancel();
         self.executor.watch(BTreeMap::new(), self.watches.sink());
         self.executor.shut_down(self.lease.held_as()).await;
     }

@@ -5,6 +5,7 @@ mod clock;
 pub(crate) mod event_loop;
 mod executor;
 mod lease;
+mod playbooks;
 mod recorder;
 mod watch_queue;
 
@@ -34,6 +35,7 @@ use clock::Clock;
 use event_loop::{EventLoop, RunError};
 use executor::Executor;
 use lease::Lease;
+use playbooks::Playbooks;
 
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -52,6 +54,8 @@ pub struct Config {
     pub ask: DiffPolicy,
     /// Metrics and probes are served on the first of these addresses that can be bound. Empty disables them.
     pub metrics: Vec<SocketAddr>,
+    /// Makes this a host spoke. Its cluster must then be a [`spoke_ansible::StateFolder`].
+    pub ansible: Option<spoke_ansible::Runner>,
 }
 
 impl Config {
@@ -66,6 +70,7 @@ impl Config {
             lease_secs: limits::LEASE_SECS,
             ask: DiffPolicy::default(),
             metrics: Vec::new(),
+            ansible: None,
         }
     }
 }
@@ -125,12 +130,14 @@ pub async fn run(
     let reconnector = Reconnector::new(identity, config.token, event_sender, is_ready, reporter);
     let hub_task = tokio::spawn(Box::pin(reconnector.run()));
 
-    let mut agent = Agent::new(env!("CARGO_PKG_VERSION"));
+    let version = env!("CARGO_PKG_VERSION");
+    let mut agent = if config.ansible.is_some() { Agent::for_hosts(version) } else { Agent::new(version) };
     agent.set_diff_policy(config.ask);
     agent.set_cluster_name(config.cluster);
     let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));
     let event_loop =
         EventLoop::new(agent, Clock::new(), Executor::new(cluster), lease, hub, admin, Monitor::new(probes));
+    let event_loop = event_loop.with_playbooks(Playbooks::new(config.ansible));
     let result = Box::pin(event_loop.with_age_keys(age_keys).run(stop)).await;
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.

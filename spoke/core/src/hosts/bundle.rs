@@ -132,7 +132,8 @@ impl HostBundle {
             record.next_run = retry_millis(record.attempts, &result, policy).map(|delay| Deadline::after(delay, now));
         }
         // A failed correction is repeated only if the next check still finds drift.
-        record.next_check = policy.check_millis.filter(|_| record.has_succeeded).map(|delay| Deadline::after(delay, now));
+        record.next_check =
+            policy.check_millis.filter(|_| record.has_succeeded).map(|delay| Deadline::after(delay, now));
         record.run = Some(result);
     }
 
@@ -149,7 +150,8 @@ impl HostBundle {
 
     fn finish_health(&mut self, result: RunResult, policy: Policy, now: Now) {
         let record = &mut self.record;
-        let delay = backoff::exponential(limits::ANSIBLE_RETRY_MILLIS_MIN, record.health_failures, policy.retry_millis_max());
+        let delay =
+            backoff::exponential(limits::ANSIBLE_RETRY_MILLIS_MIN, record.health_failures, policy.retry_millis_max());
         record.next_health = (!result.is_ok()).then(|| Deadline::after(delay, now));
         record.health_failures = if result.is_ok() { 0 } else { record.health_failures.saturating_add(1) };
         record.health = Some(result);
@@ -208,6 +210,7 @@ fn retry_millis(attempts: u32, result: &RunResult, policy: Policy) -> Option<u64
     if attempts < limits::ANSIBLE_ATTEMPTS_MAX {
         return Some(backoff::exponential(limits::ANSIBLE_RETRY_MILLIS_MIN, attempts.saturating_sub(1), u64::MAX));
     }
-    let is_external = |failure: &RunFailure| !matches!(failure.cause, FailureCause::Playbook | FailureCause::Interrupted);
+    let is_external =
+        |failure: &RunFailure| !matches!(failure.cause, FailureCause::Playbook | FailureCause::Interrupted);
     result.failures().all(is_external).then(|| policy.retry_millis_max())
 }

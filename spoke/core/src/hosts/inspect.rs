@@ -28,7 +28,8 @@ pub(super) fn list(bundle: &HostBundle, ledger: &Ledger, query: &ObjectQuery) ->
 
 pub(super) fn explain(bundle: &HostBundle, ledger: &Ledger, name: &str, now: u64) -> Vec<Object> {
     let record = &bundle.record;
-    let retry_secs = record.next_run.or(record.next_check).map_or(0, |at| at.mono_millis().saturating_sub(now).div_ceil(1_000));
+    let retry_secs =
+        record.next_run.or(record.next_check).map_or(0, |at| at.mono_millis().saturating_sub(now).div_ceil(1_000));
     let explain = |host: &ObjectSummary<'_>| Object {
         object: host.identity.to_string(),
         state: match host {

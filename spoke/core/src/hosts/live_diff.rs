@@ -88,8 +88,10 @@ pub(super) fn compare(mut diff: BundleDiff, output: &PlaybookOutput, run: &Inter
         let changed = (!fields.is_empty()).then_some(Change::Fields { fields, more: host.changes_more });
         let failure = result.hosts.remove(name).and_then(|host| host.failure);
         // A task often fails in check mode because an earlier one did not make its change, so a host can have both.
-        let changes: Vec<_> = changed.into_iter().chain(failure.map(|failure| Change::Unknown(failure.message))).collect();
-        let objects: Vec<_> = changes.into_iter().map(|change| ObjectDiff { object: ansible::host(name), change }).collect();
+        let changes: Vec<_> =
+            changed.into_iter().chain(failure.map(|failure| Change::Unknown(failure.message))).collect();
+        let objects: Vec<_> =
+            changes.into_iter().map(|change| ObjectDiff { object: ansible::host(name), change }).collect();
         let size: usize = objects.iter().map(ObjectDiff::bytes).sum();
         let is_full = bytes + size > limits::LIVE_DIFF_BYTES_MAX
             || diff.objects.len() + objects.len() > limits::LIVE_DIFF_OBJECTS_MAX;
@@ -111,7 +113,15 @@ fn field(TaskChange { task, path, before, after }: &TaskChange, mask: &Mask) -> 
     };
     // Lines that a secret replaces probably hold its previous value, which the mask does not know.
     let live = if !before.is_empty() && mask.is_in(after) { MASK.to_owned() } else { mask.apply(before) };
-    let bound = if before.is_empty() && after.is_empty() { "(changed; the task shows no diff)".into() } else { mask.apply(after) };
+    let bound = if before.is_empty() && after.is_empty() {
+        "(changed; the task shows no diff)".into()
+    } else {
+        mask.apply(after)
+    };
     let pointer = if path.is_empty() { mask.apply(task) } else { mask.apply(&format!("{task}: {path}")) };
-    FieldDiff { pointer: truncate(pointer, limits::LIVE_DIFF_VALUE_BYTES_MAX), live: value(&live), bound: value(&bound) }
+    FieldDiff {
+        pointer: truncate(pointer, limits::LIVE_DIFF_VALUE_BYTES_MAX),
+        live: value(&live),
+        bound: value(&bound),
+    }
 }

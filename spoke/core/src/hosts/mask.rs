@@ -62,6 +62,9 @@ mod tests {
         }
         mask.add(&Node::Number("4711".into()));
         mask.add(&Node::Bool(true));
-        assert_eq!(mask.apply("ü abcdef YWJjZA== first sec\"ond sec\\\"ond 4711 true"), "ü *** *** *** *** *** *** true");
+        assert_eq!(
+            mask.apply("ü abcdef YWJjZA== first sec\"ond sec\\\"ond 4711 true"),
+            "ü *** *** *** *** *** *** true"
+        );
     }
 }

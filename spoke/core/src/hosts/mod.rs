@@ -79,11 +79,14 @@ impl Backend for HostReconciler {
         let is_first = !std::mem::replace(&mut self.is_loaded, true);
         for (key, bytes) in records.iter().filter(|_| is_first) {
             let Some(name) = RunRecord::bundle_of(key) else { continue };
-            let removal = records.get(&RunRecord::removal_key(name)).map(|pack| Content::decode(pack, name)).transpose()?;
+            let removal =
+                records.get(&RunRecord::removal_key(name)).map(|pack| Content::decode(pack, name)).transpose()?;
             // The assigned content usually is the same, and sharing its bodies halves the memory.
             let assigned = store.contents().get(name);
-            let removal = removal.map(|own| assigned.filter(|one| one.digest() == own.digest()).cloned().unwrap_or(own));
-            let mut bundle = HostBundle { record: RunRecord::decode(bytes, name, now)?, removal, ..HostBundle::default() };
+            let removal =
+                removal.map(|own| assigned.filter(|one| one.digest() == own.digest()).cloned().unwrap_or(own));
+            let mut bundle =
+                HostBundle { record: RunRecord::decode(bytes, name, now)?, removal, ..HostBundle::default() };
             bundle.on_restart(store.settings(name).map(Policy::of).unwrap_or_default(), now);
             self.bundles.insert(name.to_owned(), bundle);
         }
@@ -110,7 +113,7 @@ impl Backend for HostReconciler {
         }
     }
 
-    fn on_keys_changed(&mut self, now: Now) {
+    fn on_age_keys_changed(&mut self, _store: &LedgerStore, now: Now) {
         self.bundles.values_mut().for_each(|bundle| bundle.on_setup_changed(now));
     }
 
@@ -142,7 +145,9 @@ impl Backend for HostReconciler {
         let mut write = Write::default();
         self.dropping = std::mem::take(&mut self.dropped);
         // Deletes follow the puts, so they must spare a bundle that has been started again.
-        for name in self.dropping.iter().filter(|name| self.bundles.get(*name).is_none_or(|new| new.record.variant.is_none())) {
+        for name in
+            self.dropping.iter().filter(|name| self.bundles.get(*name).is_none_or(|new| new.record.variant.is_none()))
+        {
             write.deletes.extend([RunRecord::removal_key(name), RunRecord::key(name)]);
         }
         for (name, bundle) in self.bundles.iter_mut().filter(|(_, bundle)| bundle.is_record_dirty) {
@@ -197,13 +202,18 @@ impl Backend for HostReconciler {
     fn explain(&self, store: &LedgerStore, names: &[String], show_all: bool, now: u64) -> Vec<Explanation> {
         let (ledger, mut budget) = (store.ledger(), limits::LOCAL_OBJECTS_MAX);
         let explain = |name: &String| {
-            let hosts = self.bundles.get(name).into_iter().flat_map(|bundle| inspect::explain(bundle, ledger, name, now));
+            let hosts =
+                self.bundles.get(name).into_iter().flat_map(|bundle| inspect::explain(bundle, ledger, name, now));
             let shown = hosts.filter(|host| show_all || host.state != State::Applied || host.health != "Healthy");
             let (objects, objects_more) = take_within(shown, &mut budget);
             let stopped_by = report::problems(&self.bundles, store, name).iter().map(describe).collect();
             Explanation { bundle: self.bundle_status(ledger, name), stopped_by, objects, objects_more }
         };
-        names.iter().map(explain).filter(|one| show_all || !one.objects.is_empty() || !one.bundle.problem.is_empty()).collect()
+        names
+            .iter()
+            .map(explain)
+            .filter(|one| show_all || !one.objects.is_empty() || !one.bundle.problem.is_empty())
+            .collect()
     }
 
     fn inventories(&self, ledger: &Ledger, names: Vec<String>) -> Vec<Owned> {

@@ -40,7 +40,10 @@ impl Interpreter {
             End::NotStarted(message) => (FailureCause::Setup, message.clone()),
             End::TimedOut => {
                 let limit = format_duration(self.timeout_secs);
-                (FailureCause::Playbook, format!("timed out after {limit} {place}; fix it or raise the bundle's timeout"))
+                (
+                    FailureCause::Playbook,
+                    format!("timed out after {limit} {place}; fix it or raise the bundle's timeout"),
+                )
             }
             End::Killed => (FailureCause::Interrupted, format!("ansible-playbook was killed {place}")),
         };

@@ -69,7 +69,9 @@ pub(super) fn problems(bundles: &Bundles, store: &LedgerStore, name: &str) -> Ve
         return vec![problem(true, WRONG_BACKEND)];
     }
     let mut problems = Vec::new();
-    if let Some(error) = bundle.record.run.as_ref().and_then(|run| run.error.as_ref()).filter(|_| bundle.has_started(entry)) {
+    if let Some(error) =
+        bundle.record.run.as_ref().and_then(|run| run.error.as_ref()).filter(|_| bundle.has_started(entry))
+    {
         problems.push(problem(is_final(bundle, error), &error.message));
     }
     if let Some(error) = store.write_error().filter(|_| !bundle.is_saved()) {
@@ -119,7 +121,8 @@ pub(super) fn refresh(env: &mut Env<'_>, bundles: &mut Bundles, name: &str, is_r
         }
     };
     // The hub already knows its own suspensions.
-    let local = ledger.longest_suspension_from(Origin::Cluster, name).map(|one| suspension::problem(Origin::Cluster, one));
+    let local =
+        ledger.longest_suspension_from(Origin::Cluster, name).map(|one| suspension::problem(Origin::Cluster, one));
     let has_space = summary.problems.len() < limits::PROBLEMS_PER_REPORT_MAX;
     let local = local.filter(|problem| has_space && !summary.problems.contains(problem));
     summary.problems.extend(local);
@@ -146,7 +149,8 @@ pub(super) fn refresh(env: &mut Env<'_>, bundles: &mut Bundles, name: &str, is_r
 
 /// Records the first failure of a run as an Event, which a host spoke writes to its log.
 pub(super) fn record_failure(env: &mut Env<'_>, name: &str, result: &RunResult) {
-    let of_host = || result.hosts.iter().find_map(|(host, one)| Some(format!("{host}: {}", one.failure.as_ref()?.message)));
+    let of_host =
+        || result.hosts.iter().find_map(|(host, one)| Some(format!("{host}: {}", one.failure.as_ref()?.message)));
     if let Some(message) = result.error.as_ref().map(|error| error.message.clone()).or_else(of_host) {
         env.record_event(EventSubject::Status, name, EventReason::FAILED, &format!("{name}: {message}"));
     }

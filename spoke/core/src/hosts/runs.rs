@@ -63,9 +63,18 @@ impl Runs {
     }
 
     /// Returns `false` if the run failed before it could start, so that another may.
-    fn start(&mut self, env: &mut Env<'_>, bundles: &mut Bundles, diffs: &mut LiveDiffs, name: &str, purpose: Purpose) -> bool {
+    fn start(
+        &mut self,
+        env: &mut Env<'_>,
+        bundles: &mut Bundles,
+        diffs: &mut LiveDiffs,
+        name: &str,
+        purpose: Purpose,
+    ) -> bool {
         let (store, now) = (env.store, env.cx.time());
-        let (Some(bundle), Some(entry)) = (bundles.get_mut(name), store.ledger().entries.get(name)) else { return true };
+        let (Some(bundle), Some(entry)) = (bundles.get_mut(name), store.ledger().entries.get(name)) else {
+            return true;
+        };
         let assigned = store.contents().get(name);
         if purpose.changes_hosts() {
             if !bundle.record.is_running || !bundle.has_started(entry) {
@@ -85,12 +94,15 @@ impl Runs {
             }
         };
         // No checks follow a removal.
-        let policy = if purpose == Purpose::Remove { Policy::default() } else { Policy::of(&content.variant().settings) };
-        let subject = BundleDiff { generation: bundle.generation, variant: Some(content.digest()), ..BundleDiff::default() };
-        match plan::plan(name, purpose, content, variables, env.keys) {
+        let policy =
+            if purpose == Purpose::Remove { Policy::default() } else { Policy::of(&content.variant().settings) };
+        let subject =
+            BundleDiff { generation: bundle.generation, variant: Some(content.digest()), ..BundleDiff::default() };
+        match plan::plan(name, purpose, content, variables, env.cx.age_keys().ring()) {
             Ok((run, mask)) => {
                 let interpreter = Interpreter { purpose, timeout_secs: run.timeout_secs, mask };
-                self.active = Some(ActiveRun { bundle: name.to_owned(), subject, policy, interpreter, is_cancelled: false });
+                self.active =
+                    Some(ActiveRun { bundle: name.to_owned(), subject, policy, interpreter, is_cancelled: false });
                 env.cx.emit(Effect::RunPlaybook(Box::new(run)));
                 return true;
             }
@@ -104,7 +116,13 @@ impl Runs {
         false
     }
 
-    pub(super) fn on_ended(&mut self, env: &mut Env<'_>, bundles: &mut Bundles, diffs: &mut LiveDiffs, output: &PlaybookOutput) {
+    pub(super) fn on_ended(
+        &mut self,
+        env: &mut Env<'_>,
+        bundles: &mut Bundles,
+        diffs: &mut LiveDiffs,
+        output: &PlaybookOutput,
+    ) {
         // A cancelled run is still due, and starts again later.
         let Some(run) = self.active.take().filter(|run| !run.is_cancelled) else { return };
         let (name, purpose) = (&run.bundle, run.interpreter.purpose);
@@ -120,7 +138,8 @@ impl Runs {
         if purpose.changes_hosts() && result.is_ok() {
             let reason = if purpose == Purpose::Correct { EventReason::DRIFT_CORRECTED } else { EventReason::APPLIED };
             let changed = output.hosts.values().filter(|host| host.changed > 0).count();
-            let message = format!("{name}: the playbook succeeded and changed {changed} of {} hosts", output.hosts.len());
+            let message =
+                format!("{name}: the playbook succeeded and changed {changed} of {} hosts", output.hosts.len());
             env.record_event(EventSubject::Status, name, reason, &message);
         }
         bundle.finish(purpose, result, run.policy, env.cx.time());

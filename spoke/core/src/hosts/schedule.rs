@@ -25,7 +25,8 @@ pub(super) fn compute(bundles: &Bundles, diffs: &LiveDiffs, store: &LedgerStore,
         if is_foreign || store.ledger().is_suspended(name) {
             continue;
         }
-        let may_start = |purpose: Purpose| !purpose.changes_hosts() || dependencies::blockers(bundles, store, name).is_empty();
+        let may_start =
+            |purpose: Purpose| !purpose.changes_hosts() || dependencies::blockers(bundles, store, name).is_empty();
         let scheduled = bundle.scheduled_runs(entry).into_iter().filter(|(purpose, _)| may_start(*purpose));
         runs.extend(scheduled.map(|(purpose, at)| (name, purpose, at)));
     }
@@ -34,7 +35,8 @@ pub(super) fn compute(bundles: &Bundles, diffs: &LiveDiffs, store: &LedgerStore,
     // When one commit changes a bundle and its dependency, the dependency goes first even if it was already installed.
     let follows_another = |name: &str| {
         let dependencies = store.settings(name).into_iter().flat_map(|settings| &settings.depends_on);
-        let is_due = |name: &String| runs.iter().any(|(other, purpose, _)| *other == name && *purpose == Purpose::Apply);
+        let is_due =
+            |name: &String| runs.iter().any(|(other, purpose, _)| *other == name && *purpose == Purpose::Apply);
         dependencies.map(|dependency| &dependency.bundle).any(is_due)
     };
     let next = runs.iter().min_by_key(|&&(name, purpose, at)| {

@@ -16,6 +16,9 @@ use crate::object::live::Kind;
 use crate::object::order::{self, Stage};
 use crate::object::{scaler, secret};
 
+const WRONG_BACKEND: &str =
+    "is an Ansible bundle, but this spoke manages a Kubernetes cluster; exclude this cluster from the bundle's targets";
+
 /// The known scopes of kinds: `true` if namespaced.
 pub type Scopes = BTreeMap<Kind, bool>;
 
@@ -76,6 +79,9 @@ pub fn bind_all(
     keys: &AgeKeys,
 ) -> Result<Vec<Json>, Vec<ObjectProblem>> {
     let variant = content.variant();
+    if variant.settings.ansible.is_some() {
+        return Err(vec![ObjectProblem { object: None, is_final: true, message: WRONG_BACKEND.into() }]);
+    }
     let mut bound = Vec::with_capacity(variant.objects.len());
     let mut was_bound = Vec::with_capacity(variant.objects.len());
     let mut problems = Vec::new();

@@ -6,13 +6,14 @@ use proto_model::{Health, Identity, limits};
 
 use super::bundle_state::{Bundle, Bundles};
 use super::object_state::ObjectState;
-use super::report::{CONTESTED, describe};
+use super::report::CONTESTED;
 use super::watches::Watches;
-use crate::ledger::{self, Ledger};
+use crate::ledger::Ledger;
 use crate::object::diff::{LiveState, SyncAction};
 use crate::object::prune;
 use crate::status::local::{self, Explanation, Line, Object, Owned, State};
-use crate::status::overview::retry_status;
+use crate::status::overview::{self, retry_status, take_within};
+use crate::status::report::describe;
 
 pub(crate) struct Inspector<'a> {
     bundles: &'a Bundles,
@@ -33,41 +34,12 @@ impl<'a> Inspector<'a> {
     }
 
     pub(crate) fn bundle_status(&self, name: &str) -> local::Bundle {
-        let (entry, bundle) = (self.ledger.entries.get(name), self.bundles.get(name));
-        let mut status = local::Bundle {
-            bundle: name.to_owned(),
-            health: Health::Unknown.to_string(),
-            suspended_until_unix_millis: self
-                .ledger
-                .longest_suspension(name)
-                .map(|(_, longest)| longest.until_unix_millis),
+        let bundle = self.bundles.get(name);
+        local::Bundle {
             installed: bundle.is_some_and(|bundle| bundle.installed),
             objects: bundle.map_or(0, Bundle::existing_count),
-            variant: entry.and_then(ledger::variant).map_or_else(String::new, |digest| digest.short().to_string()),
-            ..local::Bundle::default()
-        };
-        match (entry, bundle.and_then(|bundle| bundle.report.as_ref())) {
-            (Some(_), Some(report)) => {
-                status.sync = report.sync.to_string();
-                status.health = report.health.to_string();
-                status.drifted = report.drifted;
-                status.since_unix_millis = report.since_unix_millis;
-                status.problem = report.problems.first().map(describe).unwrap_or_default();
-                status.problems_more = report.problems_more + (report.problems.len() as u64).saturating_sub(1);
-            }
-            (Some(_), None) => status.sync = "Pending".into(),
-            (None, _) if self.ledger.lost.contains_key(name) => {
-                status.sync = "Lost".into();
-                status.problem =
-                    "its content is missing from the ledger; its objects are unchanged until the hub resends it".into();
-            }
-            (None, _) => {
-                status.sync = "Unassigned".into();
-                status.problem =
-                    "the hub has no assignment for it; its objects are neither reconciled nor deleted".into();
-            }
+            ..overview::bundle_status(self.ledger, name, bundle.and_then(|bundle| bundle.report.as_ref()))
         }
-        status
     }
 
     /// Unless `show_all` is set, omits objects and bundles that need no attention.
@@ -126,13 +98,6 @@ impl<'a> Inspector<'a> {
             objects_more,
         }
     }
-}
-
-/// Returns the items that fit in the budget and the number that do not.
-fn take_within<T>(mut items: impl Iterator<Item = T>, budget: &mut usize) -> (Vec<T>, u64) {
-    let taken: Vec<T> = items.by_ref().take(*budget).collect();
-    *budget -= taken.len();
-    (taken, items.count() as u64)
 }
 
 /// Maps each unapplied object to the object of an earlier stage that it waits for.

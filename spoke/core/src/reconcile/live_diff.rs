@@ -16,21 +16,12 @@ use super::object_state::ObjectState;
 use super::ownership::Owners;
 use super::request::{Comparison, Request, into_failure};
 use super::scheduler::RequestScheduler;
-use crate::backend::Env;
+use crate::backend::{DiffPolicy, Env};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::ledger;
 use crate::object::owner;
 use crate::port::{Live, Op, Outcome};
-
-/// The on-demand requests from the hub that the spoke answers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DiffPolicy {
-    None,
-    /// Live diffs and object lists.
-    #[default]
-    Diff,
-}
 
 #[derive(Debug, Default)]
 pub(super) struct LiveDiff {

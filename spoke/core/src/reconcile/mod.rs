@@ -1,8 +1,5 @@
 //! The Kubernetes backend: brings the cluster's objects to the state that the ledger assigns.
 //!
-//! The methods of [`Reconciler`] are the whole boundary between the backend and the rest of the spoke. A backend for other targets,
-//! such as hosts, would offer the same groups of methods and reuse the lifecycle, session, ledger store and suspensions.
-//!
 //! Every response leads either to a different next step or to a wait, never to the same request again at once.
 
 mod bundle;
@@ -30,23 +27,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::annotations::Prune;
 use proto_model::assign::Entry;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
-use proto_model::{Identity, Report};
+use proto_model::{Identity, Report, ansible};
 
-use crate::backend::Env;
+use crate::backend::{Backend, DiffPolicy, Env, Loaded};
 use crate::context::Context;
-use crate::ledger::Ledger;
-use crate::ledger::inventory::{Inventory, PermitUsage};
+use crate::effect::Now;
+use crate::ledger::inventory::PermitUsage;
 use crate::ledger::suspension::CLUSTER;
+use crate::ledger::{Ledger, UnreadableRecord};
 use crate::ledger_store::{Commit, LedgerStore};
 use crate::object::diff::LiveState;
 use crate::object::encrypted::has_encrypted;
 use crate::port::{Failure, Marked, Observation, Outcome, Write};
+use crate::status::local::{self, Explanation, Owned};
 use bundle::BundleReconciler;
 use bundle_state::{Bundle, Bundles};
 use discovery::Discovery;
 use inspect::Inspector;
 use inventories::InventoryWriter;
-pub use live_diff::DiffPolicy;
 use live_diff::LiveDiff;
 use ownership::Owners;
 use queue::WorkQueue;
@@ -68,11 +66,14 @@ pub(crate) struct Reconciler {
     changed_reports: BTreeSet<String>,
 }
 
-/// Changes of the desired state.
-impl Reconciler {
+impl Backend for Reconciler {
+    fn kind(&self) -> ansible::Backend {
+        ansible::Backend::Kubernetes
+    }
+
     /// Starts over from the stored inventories. Only the diff policy is kept; responses to earlier requests will be ignored.
-    pub(crate) fn on_ledger_loaded(&mut self, ledger: &Ledger, inventories: BTreeMap<String, Inventory>) {
-        let mut bundles = Bundles::default();
+    fn on_ledger_loaded(&mut self, Loaded { store, inventories, .. }: Loaded<'_>) -> Result<(), UnreadableRecord> {
+        let (ledger, mut bundles) = (store.ledger(), Bundles::default());
         bundles.extend(inventories.into_iter().map(|(name, inventory)| (name, Bundle::from_inventory(inventory))));
         for name in ledger.entries.keys() {
             bundles.entry(name.clone()).or_default().generation = ledger.fence.generation;
@@ -81,10 +82,10 @@ impl Reconciler {
         *self = Self { bundles, discovery, live_diff, ..Self::default() };
         self.watches.invalidate();
         self.enqueue_all();
+        Ok(())
     }
 
-    /// `ledger` is the state after the commit.
-    pub(crate) fn on_commit(&mut self, ledger: &Ledger, commit: &Commit, now: u64) {
+    fn on_commit(&mut self, ledger: &Ledger, commit: &Commit, now: u64) {
         for name in &commit.forgotten {
             match self.bundles.get_mut(name) {
                 // The hub never knew about these objects: the cluster left the fleet and rejoined.
@@ -121,7 +122,7 @@ impl Reconciler {
     }
 
     /// Plans the bundles with encrypted Secrets again.
-    pub(crate) fn on_age_keys_changed(&mut self, store: &LedgerStore) {
+    fn on_age_keys_changed(&mut self, store: &LedgerStore, _now: Now) {
         for (name, content) in store.contents() {
             let is_assigned = matches!(store.ledger().entries.get(name), Some(Entry::Run(_)));
             if let Some(bundle) = self.bundles.get_mut(name).filter(|_| is_assigned && has_encrypted(content)) {
@@ -131,12 +132,11 @@ impl Reconciler {
         }
     }
 
-    pub(crate) fn on_change_rejected(&mut self) {
+    fn on_change_rejected(&mut self) {
         self.queue.release_commit_waiters();
     }
 
-    /// `scope` is a full bundle name or [`CLUSTER`].
-    pub(crate) fn on_suspension_changed(&mut self, scope: &str, now: u64) {
+    fn on_suspension_changed(&mut self, scope: &str, now: u64) {
         // A suspended bundle does not hand its objects over.
         ownership::invalidate_transfers(&mut self.bundles, &mut self.queue, now);
         for (_, bundle) in self.bundles.iter_mut().filter(|(name, _)| scope == CLUSTER || *name == scope) {
@@ -146,15 +146,12 @@ impl Reconciler {
         if scope == CLUSTER { self.enqueue_all() } else { self.queue.push(scope) }
     }
 
-    pub(crate) fn enqueue_all(&mut self) {
+    fn enqueue_all(&mut self) {
         self.queue.push_all(self.bundles.keys());
     }
-}
 
-/// Reconciliation, and responses from the cluster.
-impl Reconciler {
     /// Reconciles all bundles that are due, until each is finished, waiting or throttled.
-    pub(crate) fn reconcile(&mut self, env: &mut Env<'_>) {
+    fn reconcile(&mut self, env: &mut Env<'_>) {
         while let Some((id, outcome)) = self.requests.next_withheld() {
             self.on_response(env, id, outcome);
         }
@@ -177,7 +174,7 @@ impl Reconciler {
         }
     }
 
-    pub(crate) fn on_response(&mut self, env: &mut Env<'_>, id: u64, outcome: Outcome) {
+    fn on_response(&mut self, env: &mut Env<'_>, id: u64, outcome: Outcome) {
         let Some(request) = self.requests.finish(id) else { return };
         if let Some(name) = request.bundle().filter(|_| !request.is_diff()) {
             let has_queued_steps = self.bundles.get(name).is_some_and(|bundle| !bundle.queued_steps.is_empty());
@@ -201,7 +198,7 @@ impl Reconciler {
         }
     }
 
-    pub(crate) fn on_watch_event(&mut self, env: &mut Env<'_>, event: Observation) {
+    fn on_watch_event(&mut self, env: &mut Env<'_>, event: Observation) {
         if env.lifecycle.is_ready()
             && let Some(healthy) = self.watches.on_event(env, &mut self.bundles, &mut self.queue, event)
         {
@@ -209,8 +206,7 @@ impl Reconciler {
         }
     }
 
-    /// Returns whether the inventories are now known to be complete.
-    pub(crate) fn on_scan_result(&mut self, env: &mut Env<'_>, result: Result<Marked, Failure>) -> bool {
+    fn on_scan_result(&mut self, env: &mut Env<'_>, result: Result<Marked, Failure>) -> bool {
         let Some(is_complete) = self.recovery.on_result(env, &mut self.bundles, &mut self.queue, result) else {
             return false;
         };
@@ -218,17 +214,113 @@ impl Reconciler {
         is_complete
     }
 
-    pub(crate) fn update_watches(&mut self, cx: &mut Context) {
+    fn update_watches(&mut self, cx: &mut Context) {
         self.watches.update(cx, &self.bundles);
     }
 
-    pub(crate) fn stop_watches(&mut self, cx: &mut Context) {
+    fn stop_watches(&mut self, cx: &mut Context) {
         self.watches.stop(cx);
     }
 
-    pub(crate) fn next_wake(&self, ledger: &Ledger) -> Option<u64> {
+    fn next_wake(&self, ledger: &Ledger) -> Option<u64> {
         let bundles = self.bundles.values().filter_map(|bundle| bundle.timer.deadline());
         bundles.chain(self.live_diff.deadline()).chain(self.recovery.next_wake(ledger)).min()
+    }
+
+    /// Whether a change may be written now. It may assign an object again that a request in flight deletes or takes from its bundle.
+    fn allows_commit(&self) -> bool {
+        !self.requests.deletes_in_flight() && !self.requests.transfers_in_flight(&self.bundles)
+    }
+
+    fn owns_objects(&self, name: &str) -> bool {
+        self.bundles.get(name).is_some_and(|bundle| !bundle.objects.is_empty())
+    }
+
+    fn inventories_due_at(&self) -> Option<u64> {
+        self.bundles.values().filter_map(inventories::deadline).min()
+    }
+
+    fn take_due_inventories(&mut self, ledger: &Ledger, now: u64) -> Write {
+        self.inventories.take_due(&mut self.bundles, &self.requests, ledger, now)
+    }
+
+    fn take_all_inventories(&mut self) -> Write {
+        self.inventories.take_all(&mut self.bundles)
+    }
+
+    fn on_inventories_written(&mut self, is_durable: bool, now: u64) {
+        self.inventories.on_written(&mut self.bundles, &mut self.queue, is_durable, now);
+    }
+
+    fn report(&self, name: &str) -> Option<&Report> {
+        self.bundles.get(name)?.report.as_ref()
+    }
+
+    fn reports(&self) -> Vec<&Report> {
+        self.bundles.values().filter_map(|bundle| bundle.report.as_ref()).collect()
+    }
+
+    fn take_changed_reports(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.changed_reports)
+    }
+
+    fn prune_policies(&self, name: &str) -> BTreeMap<Identity, Prune> {
+        let objects = self.bundles.get(name).into_iter().flat_map(|bundle| &bundle.objects);
+        objects.map(|(identity, object)| (identity.clone(), object.policy().prune)).collect()
+    }
+
+    fn bundle_names(&self, ledger: &Ledger) -> Vec<String> {
+        self.inspect(ledger).bundle_names()
+    }
+
+    fn bundle_status(&self, ledger: &Ledger, name: &str) -> local::Bundle {
+        self.inspect(ledger).bundle_status(name)
+    }
+
+    fn explain(&self, store: &LedgerStore, names: &[String], show_all: bool, now: u64) -> Vec<Explanation> {
+        self.inspect(store.ledger()).explain(names, show_all, now)
+    }
+
+    fn inventories(&self, ledger: &Ledger, names: Vec<String>) -> Vec<Owned> {
+        self.inspect(ledger).inventories(names)
+    }
+
+    fn recovery_error(&self) -> String {
+        self.recovery.error()
+    }
+
+    fn set_diff_policy(&mut self, policy: DiffPolicy) {
+        self.live_diff.set_policy(policy);
+    }
+
+    fn poll_diff(&mut self, env: &mut Env<'_>, request: Option<(u64, String)>) {
+        self.live_diff.poll(env, &self.bundles, &mut self.requests, request);
+    }
+
+    fn cancel_diff(&mut self) {
+        self.live_diff.cancel();
+    }
+
+    fn list_objects(&self, _ledger: &Ledger, query: &ObjectQuery) -> Result<ObjectPage, String> {
+        object_list::list(&self.bundles, &self.watches, self.live_diff.policy(), query)
+    }
+
+    #[cfg(test)]
+    fn size(&self) -> usize {
+        let objects: usize = self.bundles.values().map(|bundle| bundle.objects.len()).sum();
+        let components = [self.queue.size(), self.requests.size(), self.discovery.size(), self.watches.size()];
+        objects + self.changed_reports.len() + components.iter().sum::<usize>()
+    }
+
+    #[cfg(test)]
+    fn insert_object(&mut self, name: &str, identity: Identity) {
+        self.bundles.entry(name.to_owned()).or_default().objects.insert(identity, Default::default());
+    }
+}
+
+impl Reconciler {
+    fn inspect<'a>(&'a self, ledger: &'a Ledger) -> Inspector<'a> {
+        Inspector::new(&self.bundles, &self.watches, ledger)
     }
 
     fn bundle<'a>(&'a mut self, env: &'a mut Env<'_>, name: &'a str) -> BundleReconciler<'a> {
@@ -268,94 +360,5 @@ impl Reconciler {
         }
         self.requests.end_turn();
         true
-    }
-}
-
-/// Persistence of inventories.
-impl Reconciler {
-    /// Whether a change may be written now. It may assign an object again that a request in flight deletes or takes from its bundle.
-    pub(crate) fn allows_commit(&self) -> bool {
-        !self.requests.deletes_in_flight() && !self.requests.transfers_in_flight(&self.bundles)
-    }
-
-    pub(crate) fn owns_objects(&self, name: &str) -> bool {
-        self.bundles.get(name).is_some_and(|bundle| !bundle.objects.is_empty())
-    }
-
-    pub(crate) fn inventories_due_at(&self) -> Option<u64> {
-        self.bundles.values().filter_map(inventories::deadline).min()
-    }
-
-    pub(crate) fn take_due_inventories(&mut self, ledger: &Ledger, now: u64) -> Write {
-        self.inventories.take_due(&mut self.bundles, &self.requests, ledger, now)
-    }
-
-    pub(crate) fn take_all_inventories(&mut self) -> Write {
-        self.inventories.take_all(&mut self.bundles)
-    }
-
-    pub(crate) fn on_inventories_written(&mut self, is_durable: bool, now: u64) {
-        self.inventories.on_written(&mut self.bundles, &mut self.queue, is_durable, now);
-    }
-}
-
-/// Status and live diffs.
-impl Reconciler {
-    pub(crate) fn report(&self, name: &str) -> Option<&Report> {
-        self.bundles.get(name)?.report.as_ref()
-    }
-
-    pub(crate) fn reports(&self) -> impl Iterator<Item = &Report> + Clone {
-        self.bundles.values().filter_map(|bundle| bundle.report.as_ref())
-    }
-
-    pub(crate) fn take_changed_reports(&mut self) -> BTreeSet<String> {
-        std::mem::take(&mut self.changed_reports)
-    }
-
-    /// The objects in a bundle's inventory, each with its prune policy.
-    pub(crate) fn prune_policies(&self, name: &str) -> BTreeMap<Identity, Prune> {
-        let objects = self.bundles.get(name).into_iter().flat_map(|bundle| &bundle.objects);
-        objects.map(|(identity, object)| (identity.clone(), object.policy().prune)).collect()
-    }
-
-    pub(crate) fn inspect<'a>(&'a self, ledger: &'a Ledger) -> Inspector<'a> {
-        Inspector::new(&self.bundles, &self.watches, ledger)
-    }
-
-    /// Why the inventories are incomplete; empty if no scan has failed.
-    pub(crate) fn recovery_error(&self) -> String {
-        self.recovery.error()
-    }
-
-    pub(crate) fn set_diff_policy(&mut self, policy: DiffPolicy) {
-        self.live_diff.set_policy(policy);
-    }
-
-    /// Answers a diff that has run out of time, then starts the one with the given id and bundle.
-    pub(crate) fn poll_diff(&mut self, env: &mut Env<'_>, request: Option<(u64, String)>) {
-        self.live_diff.poll(env, &self.bundles, &mut self.requests, request);
-    }
-
-    pub(crate) fn cancel_diff(&mut self) {
-        self.live_diff.cancel();
-    }
-
-    pub(crate) fn list_objects(&self, query: &ObjectQuery) -> Result<ObjectPage, String> {
-        object_list::list(&self.bundles, &self.watches, self.live_diff.policy(), query)
-    }
-}
-
-#[cfg(test)]
-impl Reconciler {
-    /// The number of entries in all collections, for leak checks.
-    pub(crate) fn size(&self) -> usize {
-        let objects: usize = self.bundles.values().map(|bundle| bundle.objects.len()).sum();
-        let components = [self.queue.size(), self.requests.size(), self.discovery.size(), self.watches.size()];
-        objects + self.changed_reports.len() + components.iter().sum::<usize>()
-    }
-
-    pub(crate) fn insert_object(&mut self, name: &str, identity: Identity) {
-        self.bundles.entry(name.to_owned()).or_default().objects.insert(identity, Default::default());
     }
 }

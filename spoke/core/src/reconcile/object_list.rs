@@ -4,10 +4,10 @@ use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::{Health, Identity};
 
 use super::bundle_state::Bundles;
-use super::live_diff::DiffPolicy;
 use super::object_state::ObjectState;
 use super::report::summarize_object;
 use super::watches::Watches;
+use crate::backend::DiffPolicy;
 
 pub(super) fn list(
     bundles: &Bundles,

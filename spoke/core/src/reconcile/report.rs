@@ -17,7 +17,7 @@ use crate::port::event::EventSubject;
 use crate::port::{Failure, Reason};
 use crate::status::ReportState;
 use crate::status::recorder::EventReason;
-use crate::status::report::{self, BundleConditions, Summary};
+use crate::status::report::{self, BundleConditions, Summary, describe};
 use crate::suspension;
 
 /// Shown until the competing field manager has been identified.
@@ -219,11 +219,4 @@ pub(super) fn record_object_event(
     let Some(uid) = object.tracked.uid.clone().filter(|_| object.exists()) else { return };
     let about = EventSubject::Object { identity: identity.clone(), version: object.tracked.version.clone(), uid };
     env.record_event(about, name, reason, &format!("{message} (bundle {name})"));
-}
-
-pub(super) fn describe(problem: &ObjectProblem) -> String {
-    match &problem.object {
-        Some(object) => format!("{object} {}", problem.message),
-        None => problem.message.clone(),
-    }
 }

@@ -12,6 +12,7 @@ use proto_model::object_list::{self, ObjectListResponse, ObjectPage, ObjectQuery
 use proto_model::variant::{APPLY_RULES, OnRemoval};
 use proto_model::{Digest, Fence, Identity, Report, limits, live_diff, report, suspend};
 
+use crate::backend::Backend;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::ledger::Ledger;
@@ -96,18 +97,18 @@ impl HubSession {
     }
 
     /// Sends Hello if there is a new stream and the ledger is loaded.
-    pub(crate) fn open<'a>(
+    pub(crate) fn open(
         &mut self,
         cx: &mut Context,
         lifecycle: &Lifecycle,
         store: &LedgerStore,
         version: &str,
-        reports: impl Iterator<Item = &'a Report> + Clone,
+        backend: &dyn Backend,
     ) {
         if !self.is_connected || self.is_open() || !lifecycle.owns_ledger() {
             return;
         }
-        let ledger = store.ledger();
+        let (ledger, reports) = (store.ledger(), backend.reports().into_iter());
         // With lost entries the fence is withheld, or the hub would assume that the spoke still has them.
         let (fence, fence_mac) = match ledger.lost.is_empty() {
             true => (ledger.fence.clone(), ledger.fence_mac.clone()),
@@ -129,7 +130,7 @@ impl HubSession {
             recount_version: delta::RECOUNT_VERSION,
             apply_rules: APPLY_RULES,
             object_list_version: object_list::VERSION,
-            backend: proto_model::ansible::Backend::Kubernetes,
+            backend: backend.kind(),
         };
         let sent_reports =
             reports.map(|report| (report.bundle.clone(), SentReport { digest: report.digest(), last: None }));

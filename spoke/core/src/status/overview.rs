@@ -1,10 +1,11 @@
 //! Assembles the cluster-level status for `drover-spoke status` and the status ConfigMap.
 
-use proto_model::limits;
+use proto_model::{Health, Report, limits};
 
-use super::local::{HubLink, RetryStatus, Status};
+use super::local::{self, HubLink, RetryStatus, Status};
 use super::publisher::StatusPublisher;
-use crate::ledger::Ledger;
+use super::report::describe;
+use crate::ledger::{self, Ledger};
 use crate::ledger_store::LedgerStore;
 use crate::lifecycle::Lifecycle;
 use crate::retry_state::RetryState;
@@ -81,4 +82,44 @@ pub(crate) fn abbreviate(items: impl ExactSizeIterator<Item: ToString>, max: usi
     let omitted = items.len().saturating_sub(max);
     let shown = items.take(max).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
     if omitted == 0 { shown } else { format!("{shown} and {omitted} more") }
+}
+
+/// A bundle's status, without the fields that only its backend knows: `installed` and `objects`.
+pub(crate) fn bundle_status(ledger: &Ledger, name: &str, report: Option<&Report>) -> local::Bundle {
+    let entry = ledger.entries.get(name);
+    let mut status = local::Bundle {
+        bundle: name.to_owned(),
+        health: Health::Unknown.to_string(),
+        suspended_until_unix_millis: ledger.longest_suspension(name).map(|(_, longest)| longest.until_unix_millis),
+        variant: entry.and_then(ledger::variant).map_or_else(String::new, |digest| digest.short().to_string()),
+        ..local::Bundle::default()
+    };
+    match (entry, report) {
+        (Some(_), Some(report)) => {
+            status.sync = report.sync.to_string();
+            status.health = report.health.to_string();
+            status.drifted = report.drifted;
+            status.since_unix_millis = report.since_unix_millis;
+            status.problem = report.problems.first().map(describe).unwrap_or_default();
+            status.problems_more = report.problems_more + (report.problems.len() as u64).saturating_sub(1);
+        }
+        (Some(_), None) => status.sync = "Pending".into(),
+        (None, _) if ledger.lost.contains_key(name) => {
+            status.sync = "Lost".into();
+            status.problem =
+                "its content is missing from the ledger; its objects are unchanged until the hub resends it".into();
+        }
+        (None, _) => {
+            status.sync = "Unassigned".into();
+            status.problem = "the hub has no assignment for it; its objects are neither reconciled nor deleted".into();
+        }
+    }
+    status
+}
+
+/// Returns the items that fit in the budget and the number that do not.
+pub(crate) fn take_within<T>(mut items: impl Iterator<Item = T>, budget: &mut usize) -> (Vec<T>, u64) {
+    let taken: Vec<T> = items.by_ref().take(*budget).collect();
+    *budget -= taken.len();
+    (taken, items.count() as u64)
 }

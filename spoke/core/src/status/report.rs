@@ -92,6 +92,13 @@ pub fn problem(identity: &Identity, is_final: bool, message: &str) -> ObjectProb
     ObjectProblem { object: Some(identity.clone()), is_final, message: truncate_message(message) }
 }
 
+pub(crate) fn describe(problem: &ObjectProblem) -> String {
+    match &problem.object {
+        Some(object) => format!("{object} {}", problem.message),
+        None => problem.message.clone(),
+    }
+}
+
 fn health(objects: &[ObjectSummary<'_>], is_unplanned: bool) -> Health {
     let applied = || objects.iter().filter(|object| object.is_applied);
     let any = |health| applied().any(|object| object.health == health);

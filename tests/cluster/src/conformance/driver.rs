@@ -276,6 +276,7 @@ impl Driver {
                     drop(sender.send(Event::Done { id, outcome }));
                 });
             }
+            Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
             Effect::Recover { only } => {
                 tokio::spawn(async move { drop(sender.send(Event::Recovered(marked(&*cluster, only).await))) });
             }

@@ -163,6 +163,9 @@ impl World {
                 }
                 self.after_change(cluster);
             }
+            Effect::RunPlaybook(_) | Effect::CancelPlaybook => {
+                self.record_violation("backend", format!("{cluster} is a Kubernetes cluster, but ran a playbook"));
+            }
             Effect::Recover { only } => {
                 self.schedule(1, 60, SimEvent::OwnedObjectsListed { cluster: name, boot, only });
             }

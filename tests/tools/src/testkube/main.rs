@@ -44,7 +44,9 @@ fn main() -> ExitCode {
         Action::Preflight => list_prerequisites(),
         Action::Build { programs } => build(&programs),
         Action::Test { arguments } => test::run(&arguments),
-        Action::LintScripts => tests_tools::browser::lint().and_then(|()| tests_tools::python::lint()).map(|()| ExitCode::SUCCESS),
+        Action::LintScripts => {
+            tests_tools::browser::lint().and_then(|()| tests_tools::python::lint()).map(|()| ExitCode::SUCCESS)
+        }
         Action::Run(arguments) => run::run(arguments),
     };
     result.unwrap_or_else(|error| {

@@ -41,6 +41,7 @@ impl World {
                 self.watched = kinds;
                 self.list(new)
             }
+            Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
             Effect::EndSession { .. } => vec![Event::Disconnected],
             Effect::Halt { .. } | Effect::SuspensionResponse { .. } => Vec::new(),
             Effect::RecordEvent(event) => {

@@ -1,0 +1,418 @@
+//! Tests the host backend without I/O: the test plays the hub, the disk, the clock and Ansible.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+use std::collections::{BTreeMap, VecDeque};
+
+use proto_model::ansible::{Backend, Playbooks, file};
+use proto_model::assign::{Entry, RULES};
+use proto_model::delta::{BodyPart, Delta, ToHub, ToSpoke, VariantPart};
+use proto_model::live_diff::BundleDiff;
+use proto_model::protocol_text::DIFF_PENDING;
+use proto_model::variant::{Dependency, Drift, Until};
+use proto_model::{Assignment, Fence, Object, Permit, Report, Settings, Value, Variables, Variant, limits};
+use serde_json::{Value as Json, json};
+use spoke_core::ledger::suspension::SuspensionRequest;
+use spoke_core::port::playbook::{End, HostOutput, PlaybookOutput, PlaybookRun, Purpose, TaskChange, TaskFailure};
+use spoke_core::port::{Failure, Marked, Reason};
+use spoke_core::{Agent, Effect, Event, Now, ledger};
+
+const WEB: &str = "main/web";
+const HOUR: u64 = 3_600_000;
+
+#[derive(Default)]
+struct World {
+    agent: Agent,
+    now: u64,
+    wake: Option<u64>,
+    records: BTreeMap<String, Vec<u8>>,
+    is_disk_broken: bool,
+    entries: BTreeMap<String, Entry>,
+    variables: Variables,
+    generation: u64,
+    sent: Vec<ToHub>,
+    running: Option<PlaybookRun>,
+    is_cancelled: bool,
+}
+
+impl World {
+    fn new() -> Self {
+        let mut world = Self::default();
+        world.start(Agent::for_hosts("test"));
+        world.connect();
+        world
+    }
+
+    fn start(&mut self, agent: Agent) {
+        (self.agent, self.wake, self.running) = (agent, None, None);
+        self.step(Event::Lease(true));
+    }
+
+    fn restart(&mut self) {
+        self.start(Agent::for_hosts("test"));
+        self.connect();
+    }
+
+    fn connect(&mut self) {
+        self.step(Event::Connected);
+        let (session_token, addresses) = (b"token".to_vec(), Vec::new());
+        let welcome =
+            ToSpoke::Welcome { session_token, want_holding: false, want_reports: true, want_recount: false, addresses };
+        self.step(Event::Hub(welcome));
+    }
+
+    fn step(&mut self, event: Event) {
+        let mut events = VecDeque::from([event]);
+        while let Some(event) = events.pop_front() {
+            for effect in self.agent.step(event, Now { mono_millis: self.now, unix_millis: self.now + HOUR }) {
+                events.extend(self.execute(effect));
+            }
+        }
+    }
+
+    fn execute(&mut self, effect: Effect) -> Option<Event> {
+        match effect {
+            Effect::Load { id } => {
+                return Some(Event::LedgerLoaded { id, records: self.records.clone(), cluster_uid: "uid".into() });
+            }
+            Effect::Store { token, .. } if self.is_disk_broken => {
+                let failure = Failure { reason: Reason::Server, message: "I/O error".into(), retry_after_millis: None };
+                return Some(Event::Stored { token, result: Err(failure) });
+            }
+            Effect::Store { token, write } => {
+                self.records.extend(write.puts);
+                self.records.retain(|key, _| !write.deletes.contains(key));
+                return Some(Event::Stored { token, result: Ok(()) });
+            }
+            Effect::Publish { .. } => return Some(Event::Published(Ok(()))),
+            Effect::Recover { .. } => return Some(Event::Recovered(Ok(Marked::default()))),
+            Effect::RunPlaybook(run) => assert_eq!(self.running.replace(*run), None, "two runs overlap"),
+            Effect::CancelPlaybook => self.is_cancelled = true,
+            Effect::Send(message) => self.sent.push(message),
+            Effect::Wake { at_mono_millis } => self.wake = at_mono_millis,
+            Effect::RecordEvent(_) | Effect::SuspensionResponse { .. } | Effect::Watch(_) => {}
+            other => panic!("{other:?}"),
+        }
+        None
+    }
+
+    /// Advances the clock by at most `millis`, until a run starts. Returns the time that passed.
+    fn advance(&mut self, millis: u64) -> u64 {
+        let (start, was_running) = (self.now, self.running.is_some());
+        while let Some(at) = self.wake.take_if(|at| *at <= start + millis) {
+            assert!(at > self.now, "busy loop");
+            self.now = at;
+            self.step(Event::Tick);
+            if self.running.is_some() && !was_running {
+                return at - start;
+            }
+        }
+        self.now = start + millis;
+        millis
+    }
+
+    fn send_delta(&mut self, set: BTreeMap<String, Entry>, forget: Vec<String>) {
+        let base = ledger::root(&self.entries);
+        self.entries.extend(set.clone());
+        self.entries.retain(|name, _| !forget.contains(name));
+        self.generation += 1;
+        let fence = Fence { hub_id: "hub".into(), epoch: 1, incarnation: 1, generation: self.generation };
+        let root = ledger::root(&self.entries);
+        self.step(Event::Hub(ToSpoke::Delta(Delta { fence, fence_mac: Vec::new(), base, root, set, forget })));
+    }
+
+    fn assign(&mut self, bundle: &str, settings: &Settings, text: &str) {
+        let object = Object::new(&file::manifests("site.yml", false, text.as_bytes()).unwrap()[0]).unwrap();
+        let variant = Variant { settings: settings.clone(), objects: vec![object.digest] };
+        let (digest, variables) = (variant.digest(), self.variables.clone());
+        let permit = Permit { deletions: self.generation, ..Permit::default() };
+        let entry = Entry::Run(Assignment { variant: digest, variables, permit, rules: RULES });
+        self.send_delta([(bundle.to_owned(), entry)].into(), Vec::new());
+        let pack = |bytes: &[u8]| zstd::encode_all(bytes, 1).unwrap().into();
+        self.step(Event::Hub(ToSpoke::Variant(VariantPart { digest, base: None, bytes: pack(&variant.encode()) })));
+        self.step(Event::Hub(ToSpoke::Body(BodyPart { digest: object.digest, base: None, bytes: pack(&object.body) })));
+    }
+
+    fn remove(&mut self, bundles: &[&str], orphan: bool) {
+        let entry = |name: &&str| (name.to_string(), Entry::Remove(Permit { orphan, ..Permit::default() }));
+        self.send_delta(bundles.iter().map(entry).collect(), Vec::new());
+    }
+
+    fn suspend(&mut self, duration_millis: u64) {
+        let request =
+            SuspensionRequest::Suspend { bundle: None, duration_millis, reason: "x".into(), by: String::new() };
+        self.step(Event::SuspensionRequest { id: 1, request });
+    }
+
+    /// Ends the run in flight, which must have this purpose.
+    #[track_caller]
+    fn finish(&mut self, purpose: Purpose, output: PlaybookOutput) -> PlaybookRun {
+        let run = self.running.take().unwrap();
+        assert_eq!(run.purpose, purpose);
+        self.step(Event::PlaybookEnded(output));
+        run
+    }
+
+    #[track_caller]
+    fn assert_idle_for(&mut self, millis: u64) {
+        self.advance(millis);
+        assert_eq!(self.running, None);
+    }
+
+    fn report(&mut self, bundle: &str) -> Report {
+        self.advance(limits::REPORT_MILLIS_MIN);
+        let own = |message: &ToHub| match message {
+            ToHub::Report(report) if report.bundle == bundle => Some(report.clone()),
+            _ => None,
+        };
+        self.sent.iter().rev().find_map(own).unwrap()
+    }
+
+    fn summary(&mut self, bundle: &str) -> String {
+        let report = self.report(bundle);
+        let problems = report.problems.iter().map(|problem| format!(" [{}]", problem.message));
+        let drifted = if report.drifted { " drifted" } else { "" };
+        format!("{} {}{drifted}{}", report.sync, report.health, problems.collect::<String>())
+    }
+
+    fn diff_response(&mut self) -> Option<Result<BundleDiff, String>> {
+        let mut responses = self.sent.extract_if(.., |message| matches!(message, ToHub::LiveDiffResponse(_)));
+        let ToHub::LiveDiffResponse(response) = responses.next()? else { return None };
+        Some(response.outcome)
+    }
+}
+
+fn settings(change: impl FnOnce(&mut Playbooks)) -> Settings {
+    let mut playbooks =
+        Playbooks { playbook: "site.yml".into(), check_interval_secs: Some(3_600), ..Playbooks::default() };
+    change(&mut playbooks);
+    Settings { ansible: Some(Box::new(playbooks)), ..Settings::default() }
+}
+
+fn output(host: HostOutput) -> PlaybookOutput {
+    PlaybookOutput { hosts: [("till".to_owned(), host)].into(), ..PlaybookOutput::default() }
+}
+
+fn ok() -> PlaybookOutput {
+    output(HostOutput::default())
+}
+
+fn changed() -> PlaybookOutput {
+    let changes = vec![TaskChange { task: "motd".into(), ..TaskChange::default() }];
+    output(HostOutput { changed: 1, changes, ..HostOutput::default() })
+}
+
+fn failed(is_unreachable: bool) -> PlaybookOutput {
+    let failure = Some(TaskFailure { task: "motd".into(), message: "no\nluck".into(), is_unreachable });
+    output(HostOutput { failure, ..HostOutput::default() })
+}
+
+fn ended(end: End) -> PlaybookOutput {
+    PlaybookOutput { end, last_task: "motd".into(), ..PlaybookOutput::default() }
+}
+
+#[test]
+fn only_new_content_or_variables_run_the_playbook() {
+    let (mut world, plain) = (World::new(), settings(|_| {}));
+    assert!(matches!(&world.sent[0], ToHub::Hello(hello) if hello.backend == Backend::Ansible));
+    world.assign(WEB, &plain, "1");
+    assert_eq!(world.summary(WEB), "Applying Progressing");
+    // The second of these waits for the run in flight, and the first is skipped.
+    world.assign(WEB, &plain, "2");
+    world.assign(WEB, &plain, "3");
+    world.finish(Purpose::Apply, changed());
+    assert_eq!(world.summary(WEB), "Applying Progressing");
+    world.finish(Purpose::Apply, changed());
+    assert_eq!((world.summary(WEB).as_str(), world.report(WEB).objects), ("Applied Healthy", 1));
+
+    world.assign(WEB, &plain, "3");
+    world.step(Event::Disconnected);
+    world.connect();
+    world.restart();
+    world.assert_idle_for(HOUR / 2);
+    assert_eq!(world.summary(WEB), "Applied Healthy");
+
+    let (text, number) = (|text: &str| Value::Text(text.into()), |text: &str| Value::Number(text.into()));
+    let variables =
+        [("a", text("{{ b }}")), ("port", number("80")), ("v", number("1.10")), ("cluster.labels.x.y", text("z"))];
+    world.variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    world.assign(WEB, &plain, "3");
+    let vars: Json = serde_json::from_str(&world.finish(Purpose::Apply, ok()).extra_vars).unwrap();
+    let data = |text: &str| json!({"__ansible_unsafe": text});
+    assert_eq!(
+        vars,
+        json!({"a": data("{{ b }}"), "port": 80, "v": data("1.10"), "cluster": {"labels": {"x.y": data("z")}}})
+    );
+}
+
+#[test]
+fn retries_are_bounded_across_restarts_and_resume_renews_them() {
+    let mut world = World::new();
+    world.assign(WEB, &settings(|_| {}), "1");
+    world.finish(Purpose::Apply, failed(false));
+    assert_eq!(world.summary(WEB), "Failed Degraded [task \"motd\" failed: no luck]");
+    world.advance(HOUR);
+    world.restart();
+    assert_eq!(world.summary(WEB), "Waiting Progressing [the run was interrupted because the spoke stopped]");
+    for (end, expected) in [
+        (End::Killed, "Waiting Progressing [ansible-playbook was killed in task \"motd\"]"),
+        (End::TimedOut, "Failed Progressing [timed out after 30m in task \"motd\""),
+        (End::Finished, "Failed Progressing [no task ran on any host"),
+    ] {
+        world.advance(HOUR);
+        world.finish(Purpose::Apply, ended(end));
+        let summary = world.summary(WEB);
+        assert!(summary.starts_with(expected), "{summary}");
+    }
+    world.restart();
+    world.assert_idle_for(100 * HOUR);
+    assert!(world.summary(WEB).contains("[stopped after 5 attempts"));
+    world.suspend(HOUR);
+    assert_eq!(world.advance(2 * HOUR), HOUR);
+    world.finish(Purpose::Apply, ok());
+    assert_eq!(world.summary(WEB), "Applied Healthy");
+}
+
+#[test]
+fn an_unreachable_host_is_tried_again_at_the_check_interval() {
+    let mut world = World::new();
+    world.assign(WEB, &settings(|_| {}), "1");
+    for (delay, sync) in
+        [(10_000, "Waiting"), (20_000, "Waiting"), (40_000, "Waiting"), (80_000, "Waiting"), (HOUR, "Failed")]
+    {
+        world.finish(Purpose::Apply, failed(true));
+        assert_eq!(world.advance(2 * HOUR), delay);
+        assert_eq!(world.summary(WEB), format!("{sync} Unknown [is unreachable: no luck]"));
+    }
+}
+
+#[test]
+fn drift_is_corrected_without_the_hub_or_only_reported() {
+    let mut world = World::new();
+    world.assign(WEB, &settings(|_| {}), "1");
+    world.finish(Purpose::Apply, changed());
+    world.advance(HOUR / 4);
+    world.start(Agent::for_hosts("test"));
+    assert_eq!(world.advance(HOUR), HOUR / 4 * 3);
+    world.finish(Purpose::Check, changed());
+    world.finish(Purpose::Correct, failed(false));
+    assert_eq!(world.advance(2 * HOUR), HOUR);
+    world.finish(Purpose::Check, ok());
+    world.connect();
+    assert_eq!(world.summary(WEB), "Applied Healthy");
+
+    world.assign(WEB, &Settings { drift: Drift::Report, ..settings(|_| {}) }, "1");
+    world.finish(Purpose::Apply, ok());
+    world.advance(HOUR);
+    world.finish(Purpose::Check, changed());
+    world.restart();
+    world.assert_idle_for(HOUR / 2);
+    assert_eq!(world.summary(WEB), "Applied Healthy drifted [has drifted: task \"motd\" would make changes]");
+
+    // A check gives way to a change, and to a suspension.
+    world.advance(HOUR);
+    world.assign(WEB, &settings(|_| {}), "2");
+    assert!(std::mem::take(&mut world.is_cancelled));
+    world.finish(Purpose::Check, ended(End::Killed));
+    world.finish(Purpose::Apply, ok());
+    world.advance(HOUR);
+    world.suspend(10 * HOUR);
+    assert!(world.is_cancelled);
+    world.finish(Purpose::Check, ended(End::Killed));
+    world.assign(WEB, &settings(|_| {}), "3");
+    world.assert_idle_for(5 * HOUR);
+    assert!(world.summary(WEB).starts_with("Waiting Progressing [is suspended until "));
+}
+
+#[test]
+fn dependents_wait_for_health_and_are_removed_first() {
+    let mut world = World::new();
+    let base = settings(|base| (base.health, base.removal) = (Some("health.yml".into()), Some("remove.yml".into())));
+    let depends_on = vec![Dependency { bundle: "main/base".into(), until: Until::Installed }];
+    world.assign(WEB, &Settings { depends_on, ..settings(|web| web.removal = Some("remove.yml".into())) }, "1");
+    world.assign("main/base", &base, "1");
+    world.finish(Purpose::Apply, ok());
+    assert_eq!(world.summary("main/base"), "Applied Progressing [is waiting for the health playbook]");
+    assert_eq!(world.finish(Purpose::Health, failed(false)).playbook, "health.yml");
+    assert_eq!(world.summary("main/base"), "Applied Degraded [health playbook: task \"motd\" failed: no luck]");
+    assert_eq!(world.summary(WEB), "Waiting Progressing [waits for bundle main/base (installed)]");
+    world.advance(HOUR);
+    world.finish(Purpose::Health, ok());
+    assert_eq!(world.finish(Purpose::Apply, ok()).bundle, WEB);
+
+    world.remove(&["main/base", WEB], false);
+    assert_eq!(world.finish(Purpose::Remove, failed(false)).bundle, WEB);
+    assert!(world.summary("main/base").starts_with("Removing Unknown [waits for bundle main/web, which depends"));
+    world.restart();
+    assert!(world.summary(WEB).starts_with("Failed Unknown [removal playbook: "));
+    for bundle in [WEB, "main/base"] {
+        world.advance(HOUR);
+        assert!(world.report(bundle).variant.is_some());
+        let run = world.finish(Purpose::Remove, ok());
+        assert_eq!((run.bundle.as_str(), run.playbook.as_str(), run.files.len()), (bundle, "remove.yml", 1));
+        assert_eq!(world.report(bundle).variant, None);
+    }
+    world.send_delta(BTreeMap::new(), vec![WEB.into(), "main/base".into()]);
+    world.assert_idle_for(10 * HOUR);
+    assert!(world.records.keys().eq(["ledger"]));
+}
+
+#[test]
+fn removal_runs_nothing_unless_declared_and_permitted() {
+    for (removal, orphan) in [(None, false), (Some("remove.yml".to_owned()), true)] {
+        let mut world = World::new();
+        world.assign(WEB, &settings(|playbooks| playbooks.removal = removal), "1");
+        world.finish(Purpose::Apply, ok());
+        world.remove(&[WEB], orphan);
+        world.assert_idle_for(10 * HOUR);
+        assert_eq!(world.report(WEB).variant, None);
+    }
+}
+
+#[test]
+fn nothing_runs_or_is_reported_before_it_is_stored() {
+    let mut world = World::new();
+    world.assign(WEB, &settings(|_| {}), "1");
+    world.finish(Purpose::Apply, failed(true));
+    world.is_disk_broken = true;
+    world.assert_idle_for(HOUR);
+    assert!(world.summary(WEB).contains("[cannot write to the ledger: "));
+    world.is_disk_broken = false;
+    world.advance(HOUR);
+    world.is_disk_broken = true;
+    world.finish(Purpose::Apply, ok());
+    assert!(world.summary(WEB).starts_with("Waiting"));
+}
+
+#[test]
+fn a_slow_diff_is_kept_for_the_next_request_and_corrects_nothing() {
+    let mut world = World::new();
+    world.assign(WEB, &settings(|_| {}), "1");
+    world.finish(Purpose::Apply, ok());
+    let request = || Event::Hub(ToSpoke::LiveDiffRequest { id: 1, bundle: WEB.into() });
+    world.step(request());
+    world.advance(limits::LIVE_DIFF_MILLIS_MAX);
+    assert!(world.diff_response().unwrap().unwrap_err().contains(DIFF_PENDING));
+    world.finish(Purpose::Diff, changed());
+    world.step(request());
+    assert_eq!(world.diff_response().unwrap().unwrap().objects[0].object.name, "till");
+    world.assert_idle_for(HOUR / 2);
+}
+
+#[test]
+fn bad_paths_and_the_other_kind_of_bundle_run_nothing() {
+    let mut world = World::new();
+    world.variables = [("site".to_owned(), Value::Text("../..".into()))].into_iter().collect();
+    world.assign(WEB, &settings(|playbooks| playbooks.inventory = Some("${site}/hosts".into())), "1");
+    world.assign("main/cluster", &Settings::default(), "1");
+    world.assert_idle_for(10 * HOUR);
+    assert!(world.summary(WEB).starts_with("Failed Progressing [\"../../hosts\" must be a relative path"));
+    assert!(world.summary("main/cluster").starts_with("Failed Progressing [is a Kubernetes bundle"));
+    world.remove(&["main/cluster"], false);
+    assert_eq!(world.report("main/cluster").variant, None);
+
+    let mut cluster = World::default();
+    cluster.start(Agent::new("test"));
+    cluster.connect();
+    cluster.assign(WEB, &settings(|_| {}), "1");
+    assert!(cluster.summary(WEB).starts_with("Failed Progressing [is an Ansible bundle"));
+}
