@@ -85,7 +85,8 @@ enum Command {
     Lint(checkout::lint::Arguments),
     /// Print the manifests that a bundle produces for a cluster
     ///
-    /// Objects are printed in apply order, with the cluster's variables substituted.
+    /// Objects are printed in apply order, with the cluster's variables substituted. An Ansible bundle is printed as
+    /// its settings and extra vars, followed by its files.
     Render(checkout::render::Arguments),
     /// Pin remote Helm charts and Kustomize bases in drover.lock
     ///
@@ -118,6 +119,11 @@ enum Command {
     /// `+` are desired values, and Secret values are masked. Exits 1 if anything differs or could not be checked, and 8
     /// if the spoke does not answer.
     Diff(fleet::diff::Arguments),
+    /// Print the fleet as an Ansible dynamic inventory
+    ///
+    /// Each cluster is a host, in groups such as label_region_eu, backend_ansible, spoke_connected and health_degraded.
+    /// Ansible calls this command through a script that runs `drover inventory "$@"`.
+    Inventory(fleet::inventory::Arguments),
     /// Temporarily stop all changes to a cluster, or to one bundle in it
     ///
     /// Until the suspension ends, new releases are not deployed and drift is not corrected.
@@ -215,6 +221,7 @@ impl Arguments {
                 block_on(rollout::run(client()?, rollout::Action::List { output }))
             }
             Command::Diff(arguments) => block_on(fleet::diff::run(client()?, arguments)),
+            Command::Inventory(arguments) => block_on(fleet::inventory::run(client()?, arguments)),
             Command::Explain(arguments) => block_on(fleet::explain::run(client()?, arguments)),
             Command::Suspend(arguments) => block_on(fleet::suspend::suspend(client()?, arguments)),
             Command::Resume(arguments) => block_on(fleet::suspend::resume(client()?, arguments)),

@@ -11,6 +11,7 @@
 //! **Invariant:** a bundle with any defect is in `held` and keeps its previous goal. A bundle that is in neither
 //! `bundles` nor `held` is no longer declared.
 
+mod ansible;
 mod chart;
 mod combination;
 pub mod early_binding;
@@ -28,12 +29,14 @@ pub mod publish;
 mod recipe;
 pub mod remote;
 mod settings;
+mod site_dependencies;
 pub mod sops;
 mod source_recipes;
 mod unread_files;
 mod unused;
 mod variables;
 
+pub use ansible::{AnsibleFile, playbook_identity};
 pub use combination::{Clusters, Combination, Tools};
 pub use forbidden::forbidden_objects;
 pub use goals::{

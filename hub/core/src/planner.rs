@@ -18,6 +18,7 @@ mod index;
 mod inputs;
 pub mod rollout;
 mod rollout_gate;
+pub(crate) mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -65,6 +66,9 @@ pub fn plan<'a>(
         return Moves { parent: fleet.revision, ..Moves::default() };
     }
     let (mut plans, mut waiting) = bundle_plans(index, fleet, facts, hub, dirty);
+    for plan in &mut plans {
+        sites::hold(fleet, &inputs.connectivity.offline, plan);
+    }
     handover::delay_until_owners_move(&mut plans);
     let mut again_at_millis = schedule_moves(fleet, (facts, hub), (inputs, &index.clusters), &mut plans);
     while hold_fleet_wide(fleet, facts, hub, &mut plans) {

@@ -17,7 +17,7 @@ use crate::planner::rollout::WaveState;
 use crate::planner::{Connectivity, Maintenance, PlannerInputs};
 use crate::source::catalog::spec::{RolloutPolicySpec, Window};
 use crate::source::catalog::{Allowance, Guard};
-use crate::state::command::{Command, OperatorAction, OperatorRequest, Pair, RolloutAction, Token};
+use crate::state::command::{Command, OperatorAction, OperatorRequest, Pair, RolloutAction, SiteDependency, Token};
 use crate::state::rollout::{State, title};
 use crate::state::{Bundle, Fleet, Refused};
 use crate::status;
@@ -49,6 +49,7 @@ pub struct Change {
     pub policy: Arc<RolloutPolicySpec>,
     /// Each pair with the names of its clusters.
     pub goal: Vec<(Pair, Vec<String>)>,
+    pub site_dependencies: Vec<SiteDependency>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -158,7 +159,7 @@ impl Simulation {
         let wanted: BTreeMap<String, Change> = simulation.scenario.bundles.clone();
         let first = |change: &Change| {
             let targets = change.goal.iter().flat_map(|(_, clusters)| clusters).cloned().collect();
-            Change { goal: vec![(before, targets)], policy: Arc::clone(&change.policy) }
+            Change { goal: vec![(before, targets)], policy: Arc::clone(&change.policy), site_dependencies: Vec::new() }
         };
         simulation.publish("before", wanted.iter().map(|(name, one)| (name.clone(), first(one))), false)?;
         simulation.due.clear();
@@ -215,7 +216,8 @@ impl Simulation {
         let wanted = bundles.map(|(name, change)| {
             let goal = change.goal.iter().map(|(pair, all)| (*pair, all.iter().filter_map(number).collect()));
             let policy = Some(change.policy).filter(|_| with_policy);
-            (name, DesiredBundle { policy, goal: goal.collect(), guard: unlimited_guard(), ..DesiredBundle::default() })
+            let (guard, site_dependencies) = (unlimited_guard(), change.site_dependencies);
+            (name, DesiredBundle { policy, goal: goal.collect(), guard, site_dependencies, path: String::new() })
         });
         let commit = commit.to_owned();
         let head = Head { source: SOURCE.into(), commit, bundles: wanted.collect(), ..Head::default() };

@@ -7,6 +7,7 @@ mod commit_scope;
 #[cfg(test)]
 mod commit_tests;
 mod hold;
+mod host_holds;
 pub mod index;
 mod names;
 mod rollout;
@@ -22,6 +23,7 @@ mod suspension;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use proto_model::ansible::Backend;
 use proto_model::{Digest, Health, Report, Sync};
 
 pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
@@ -116,6 +118,7 @@ pub struct ClusterView {
     pub hold: Option<Hold>,
     /// Whether the cluster is being removed.
     pub leaving: bool,
+    pub backend: Backend,
     pub connection: Option<Connection>,
     pub bundles: Vec<BundleView>,
 }
@@ -192,6 +195,7 @@ pub fn clusters(
                 revoked: known.revoked,
                 hold: cluster_hold(fleet, name, known, connection.as_ref()),
                 leaving: known.leaving.is_some(),
+                backend: known.backend(),
                 connection,
                 bundles,
             }

@@ -1,6 +1,7 @@
 //! Evaluates a working tree with the hub's own code, so that `drover lint`, `drover render` and `drover plan` report
 //! what the hub would for a commit with these files.
 
+mod ansible;
 mod duplicate_owners;
 mod fetch_base;
 mod ignored;
@@ -240,6 +241,7 @@ impl Worktree {
         self.rollout_notes(&mut defects);
         self.check_bundle_limit(&mut defects);
         self.variable_notes(&mut defects);
+        self.host_notes(&mut defects);
         for (full_path, item) in &self.catalog.bundles {
             let note = |path: &str, message: &str| item.defect(path, message).as_note();
             if let Some(goal) = self.goals.bundles.get(full_path)
@@ -342,6 +344,9 @@ impl Worktree {
     fn bound(&self, full_path: &str, content: &PairContent) -> Result<Vec<Json>, WorktreeError> {
         let unknown = || WorktreeError::Unknown(format!("bundle {full_path} is not rendered"));
         let rendered = self.rendered(full_path, &content.variant).ok_or_else(unknown)?;
+        if let Some(documents) = ansible::documents(rendered, &content.variables) {
+            return Ok(documents.into_iter().map(|(_, document)| document).collect());
+        }
         let (mut objects, mut changed) = (Vec::new(), Vec::new());
         for object in &rendered.objects {
             let manifest = object.manifest();

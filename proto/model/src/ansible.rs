@@ -62,6 +62,9 @@ pub struct Playbooks {
     /// all override the assignment's variables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub encrypted_vars: Vec<String>,
+    /// The bundle's full name, by which the deletion guard tells the removals of two bundles apart.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub bundle: String,
 }
 
 impl Playbooks {

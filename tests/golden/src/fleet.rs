@@ -187,7 +187,8 @@ impl SimulatedFleet {
             // Unless the case is about rollouts, a bundle without a policy updates all clusters at once.
             let policy = Some(&goal.policy).filter(|policy| self.has_rollouts || !policy.has_built_in_waves()).cloned();
             let (path, guard) = (goal.path.clone(), goal.guard.clone());
-            let mut desired = publish::DesiredBundle { path, guard, policy, goal: Vec::new() };
+            let site_dependencies = goal.site_dependencies.clone();
+            let mut desired = publish::DesiredBundle { path, guard, policy, goal: Vec::new(), site_dependencies };
             for (content, numbers) in &goal.pairs {
                 let rendered = tree.rendered(name, &content.variant);
                 let meta = rendered.with_context(|| format!("{name} is not rendered"))?.meta.clone();

@@ -80,7 +80,13 @@ fn head(rng: &mut Rng, world: &mut World, fleet: &Fleet, commit: u64) -> publish
         let guard = Guard::default().tightened(&spec);
         bundles.insert(
             name.clone(),
-            publish::DesiredBundle { path: name, guard, policy: policy.clone(), goal: goal.into_iter().collect() },
+            publish::DesiredBundle {
+                path: name,
+                guard,
+                policy: policy.clone(),
+                goal: goal.into_iter().collect(),
+                site_dependencies: Vec::new(),
+            },
         );
     }
     publish::Head {

@@ -127,6 +127,8 @@ pub fn clusters_table(clusters: &[Cluster], display: DisplayOptions) -> Table {
     let mut clusters: Vec<&Cluster> = clusters.iter().collect();
     clusters.sort_by_key(|cluster| ranking::cluster_rank(cluster));
     let mut heading = vec!["CLUSTER", "CONNECTED", "HEALTH", "SEEN"];
+    let has_hosts = clusters.iter().any(|cluster| document::backend(cluster) != "kubernetes");
+    heading.extend(has_hosts.then_some("BACKEND"));
     if display.is_wide {
         heading.extend(["GENERATION", "ACKED", "INCARNATION", "SENT", "VERSION", "DECLARED"]);
     }
@@ -138,6 +140,7 @@ pub fn clusters_table(clusters: &[Cluster], display: DisplayOptions) -> Table {
         let (connected, tone) = if cluster.connected { ("yes", Tone::Good) } else { ("no", Tone::Bad) };
         let seen = Cell::age(cluster.seen_unix_millis, display);
         let mut row = vec![Cell::from(&cluster.cluster), Cell::new(connected, tone), health, seen];
+        row.extend(has_hosts.then(|| Cell::from(document::backend(cluster))));
         if display.is_wide {
             row.push(Cell::from(cluster.generation.to_string()));
             row.push(Cell::from(cluster.acked_generation.to_string()));

@@ -167,6 +167,14 @@ pub struct Cluster {
     pub health: String,
     /// The cluster's hold, or else its worst bundle and what is wrong with it; null if nothing is.
     pub reason: Option<String>,
+    /// The system that the spoke manages: kubernetes or ansible.
+    pub backend: String,
+}
+
+/// An older hub has only Kubernetes spokes and sends no backend.
+#[must_use]
+pub fn backend(cluster: &wire::Cluster) -> &str {
+    if cluster.backend.is_empty() { "kubernetes" } else { &cluster.backend }
 }
 
 /// Output of `drover get bundles`.
@@ -435,6 +443,7 @@ impl From<&wire::Cluster> for Cluster {
             leaving: cluster.leaving,
             health: ranking::cluster_health(cluster).to_owned(),
             reason: non_empty(&ranking::cluster_reason(cluster)),
+            backend: backend(cluster).to_owned(),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use proto_wire::control::{Cluster, StatusResponse};
 
+use super::hosts::is_host;
 use crate::output;
 
 /// The label of the clusters that are generated when the source declares none.
@@ -55,7 +56,12 @@ pub struct SpokeSpec {
     pub is_declared: bool,
 }
 
-/// The spokes to run, by cluster name. Returns `None` until the hub has accepted a commit, because the declared
+#[must_use]
+pub fn is_disabled(cluster: &Cluster) -> bool {
+    cluster.labels.get(LOCAL_LABEL.0).is_some_and(|value| value == DISABLED)
+}
+
+/// The Kubernetes spokes to run, by cluster name. Returns `None` until the hub has accepted a commit, because the declared
 /// clusters are unknown before that. `has_joined` tells whether a spoke in the work directory has joined under a name.
 pub fn wanted(
     status: &StatusResponse,
@@ -68,14 +74,15 @@ pub fn wanted(
     }
     // A cluster keeps its workloads when its declaration is removed, so its spoke keeps running too.
     let was_declared = |name: &str| has_joined(name) && !is_local(name);
-    let is_disabled = |cluster: &Cluster| cluster.labels.get(LOCAL_LABEL.0).is_some_and(|value| value == DISABLED);
     let declared: Vec<&str> = status
         .clusters
         .iter()
         .filter(|cluster| (cluster.declared || was_declared(&cluster.cluster)) && !is_disabled(cluster))
+        .filter(|cluster| !is_host(cluster))
         .map(|cluster| cluster.cluster.as_str())
         .collect();
-    let is_declared = !declared.is_empty();
+    let is_declared =
+        !declared.is_empty() || status.clusters.iter().any(|cluster| cluster.declared && is_host(cluster));
     let names: Vec<String> = if is_declared {
         declared.into_iter().map(str::to_owned).collect()
     } else {

@@ -1,6 +1,7 @@
 //! Creates a Git repository for `drover up` from the built-in example or from a plain directory.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -106,6 +107,11 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
         } else {
             let content = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
             write(&target, &content)?;
+            // A playbook may run a script, and Git records this bit.
+            if path.metadata().is_ok_and(|found| found.permissions().mode() & 0o100 != 0) {
+                let marked = fs::set_permissions(&target, fs::Permissions::from_mode(0o755));
+                marked.with_context(|| format!("cannot write {}", target.display()))?;
+            }
         }
     }
     Ok(())

@@ -18,10 +18,10 @@ use super::child::{self, Child};
 use super::clusters::{self, SpokeSpec};
 use super::event::{self, Event, Kind};
 use super::example::{self, Example};
-use super::replicas;
 use super::reporter::Reporter;
 use super::settled::{self, Reason};
 use super::work_dir::{WorkDir, last_error};
+use super::{hosts, replicas};
 use crate::client::Client;
 use crate::context::Context;
 use crate::output::{self, time};
@@ -63,6 +63,8 @@ pub struct Fleet {
     hubs: Vec<Child>,
     spokes: Vec<Child>,
     clusters: BTreeSet<String>,
+    /// Host clusters that have a spoke, or a message on why they have none.
+    hosts: BTreeSet<String>,
     hub_state: HubState,
     has_settled: bool,
     addresses_changed: bool,
@@ -91,6 +93,7 @@ impl Fleet {
             hubs: Vec::new(),
             spokes: Vec::new(),
             clusters: BTreeSet::new(),
+            hosts: BTreeSet::new(),
             hub_state: HubState::default(),
             has_settled: false,
             addresses_changed: false,
@@ -130,6 +133,7 @@ impl Fleet {
             let latest = hub_state.borrow_and_update().clone();
             self.update(latest)?;
             self.start_spokes(client).await?;
+            self.start_host_spokes(client).await?;
             let reasons = self.reasons();
             self.report_settled(reasons.is_empty())?;
             self.reporter.state(&self.hub_state.status, &self.clusters)?;
@@ -279,18 +283,54 @@ impl Fleet {
         }
         let missing: BTreeMap<String, SpokeSpec> =
             wanted.into_iter().filter(|(name, _)| !self.clusters.contains(name)).collect();
+        let kubeconfigs = kubeconfigs.len();
         for (name, spec) in missing {
             // Start at most one spoke per kubeconfig; with --dir, an earlier run may have used other clusters.
-            if !kubeconfigs.is_empty() && self.clusters.len() == kubeconfigs.len() {
+            if kubeconfigs > 0 && self.clusters.difference(&self.hosts).count() == kubeconfigs {
                 break;
             }
-            let needs_token = self.addresses_changed || !self.work_dir.has_joined(&name);
-            let token = if needs_token { Some(join_token(client, &name, &spec).await?) } else { None };
-            let spoke = start_spoke(&self.work_dir, &name, &spec, token)?;
-            self.spokes.push(spoke);
-            self.reporter.event(&Event::new(Kind::ClusterStarted, time::now_unix_millis()).with_cluster(&name))?;
-            self.clusters.insert(name);
+            let command = kubernetes_spoke(&self.work_dir, &name, &spec)?;
+            self.start_spoke(client, name, &spec, command).await?;
         }
+        Ok(())
+    }
+
+    async fn start_host_spokes(&mut self, client: &mut Client) -> Result<()> {
+        let all = self.hub_state.status.clusters.iter().filter(|cluster| {
+            let is_declared = cluster.declared || self.work_dir.has_joined(&cluster.cluster);
+            is_declared && hosts::is_host(cluster) && !clusters::is_disabled(cluster)
+        });
+        let is_local = Path::new(&self.source).is_absolute();
+        let new = all.filter(|cluster| !self.clusters.contains(&cluster.cluster));
+        let new: Vec<_> = new.map(|cluster| (cluster.cluster.clone(), hosts::skip_reason(cluster, is_local))).collect();
+        for (name, skip_reason) in new {
+            match (self.hosts.insert(name.clone()), skip_reason) {
+                (true, Some(reason)) => self.reporter.message(&reason)?,
+                (false, Some(_)) => {}
+                (_, None) => {
+                    let mut command = spoke_command(&self.work_dir, &name)?;
+                    hosts::configure(&mut command, &self.work_dir, &name)?;
+                    self.start_spoke(client, name, &SpokeSpec { kubeconfig: None, is_declared: true }, command).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn start_spoke(
+        &mut self,
+        client: &mut Client,
+        name: String,
+        spec: &SpokeSpec,
+        mut command: Command,
+    ) -> Result<()> {
+        if self.addresses_changed || !self.work_dir.has_joined(&name) {
+            // Passed in the environment, because every local process can read command-line arguments.
+            command.env("DROVER_TOKEN", join_token(client, &name, spec).await?);
+        }
+        self.spokes.push(Child::start(&name, command, &self.work_dir.log(&name), false)?);
+        self.reporter.event(&Event::new(Kind::ClusterStarted, time::now_unix_millis()).with_cluster(&name))?;
+        self.clusters.insert(name);
         Ok(())
     }
 
@@ -404,9 +444,14 @@ async fn join_token(client: &mut Client, name: &str, spec: &SpokeSpec) -> Result
     Ok(client.execute(HubCommand::CreateJoinToken(token), "drover up").await?.token)
 }
 
-fn start_spoke(work_dir: &WorkDir, name: &str, spec: &SpokeSpec, token: Option<String>) -> Result<Child> {
+fn spoke_command(work_dir: &WorkDir, name: &str) -> Result<Command> {
     let mut command = Command::new(Program::Spoke.path()?);
     command.arg("--dir").arg(work_dir.spoke(name)).args(["--cluster", name, &die_with_parent_flag()]);
+    Ok(command)
+}
+
+fn kubernetes_spoke(work_dir: &WorkDir, name: &str, spec: &SpokeSpec) -> Result<Command> {
+    let mut command = spoke_command(work_dir, name)?;
     match &spec.kubeconfig {
         None => {
             command.arg("--memory");
@@ -418,11 +463,7 @@ fn start_spoke(work_dir: &WorkDir, name: &str, spec: &SpokeSpec, token: Option<S
             }
         }
     }
-    if let Some(token) = token {
-        // Passed in the environment, because every local process can read command-line arguments.
-        command.env("DROVER_TOKEN", token);
-    }
-    Child::start(name, command, &work_dir.log(name), false)
+    Ok(command)
 }
 
 /// Publishes the hub's status to `sender`, reconnecting until the task is aborted.

@@ -5,6 +5,7 @@ pub mod clusters;
 pub mod event;
 pub mod example;
 pub mod fleet;
+pub mod hosts;
 pub mod replicas;
 pub mod reporter;
 pub mod settled;
@@ -43,7 +44,7 @@ pub struct Arguments {
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u8).range(1..=9))]
     replicas: u8,
     /// Use a real cluster instead of a simulated one (repeatable); kubeconfigs are matched to declared clusters in name
-    /// order, and only those clusters run
+    /// order, and only those clusters and any host spokes run
     #[arg(long = "kubeconfig", value_name = "FILE[:CONTEXT]", value_parser = Kubeconfig::parse)]
     kubeconfigs: Vec<Kubeconfig>,
     /// Keep all state in this directory and reuse it on the next run [default: a temporary directory]

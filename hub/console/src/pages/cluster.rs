@@ -56,6 +56,7 @@ fn header(cluster: &control::Cluster, state: ClusterState) -> Markup {
         (view::labels(&cluster.labels))
         @if cluster.connected { span { "Connected" } }
         @else if cluster.seen_unix_millis > 0 { span { "Last seen " (view::time(cluster.seen_unix_millis)) } }
+        @if cluster.backend == "ansible" { span { "Ansible hosts" } }
         @if !cluster.version.is_empty() { span { "Spoke " bdi { (cluster.version) } } }
     };
     view::item_header("Clusters", &cluster.cluster, state::cluster(state), details, html! {})

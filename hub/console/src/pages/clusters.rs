@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use proto_model::limits;
 use proto_wire::status::{
-    BundleDeployment, Cluster, ClusterState, Filter, GetClusterMapRequest, HoldKind, ListBundleDeploymentsRequest,
-    ListBundlesRequest, ListClustersRequest, ResourceKind,
+    Backend, BundleDeployment, Cluster, ClusterState, Filter, GetClusterMapRequest, HoldKind,
+    ListBundleDeploymentsRequest, ListBundlesRequest, ListClustersRequest, ResourceKind,
 };
 
 use super::{filter, no_clusters};
@@ -114,7 +114,10 @@ fn row(cluster: &Cluster, state: ClusterState, worst: Option<&BundleDeployment>)
     };
     html! {
         tr data-key=(cluster.name) {
-            th scope="row" { (view::cluster_link(&cluster.name)) }
+            th scope="row" {
+                (view::cluster_link(&cluster.name))
+                @if cluster.backend() == Backend::Ansible { p.muted { "Ansible hosts" } }
+            }
             td { (state::cluster(state)) }
             td.nowrap data-label="Healthy bundles" { (healthy) " / " (cluster.deployments) }
             td.text {

@@ -214,6 +214,7 @@ fn input_digest(input: &RenderInput) -> Digest {
     let how = match how {
         Engine::Manifests => json!("manifests"),
         Engine::Kustomize { root } => json!({"kustomize": root, "version": tools.kustomize}),
+        Engine::Ansible(files) => json!({"ansible": files}),
         Engine::Helm(helm) => json!({"helm": helm, "version": tools.helm}),
     };
     let patched = (!patches.is_empty()).then_some(&tools.kustomize);

@@ -13,17 +13,19 @@ use super::meta::VariantMeta;
 use super::recipe::Recipe;
 use super::source_recipes::SourceRecipes;
 use super::variables::{Layers, SharedDeclarations, fill_optional, layers, needed_variables, optional_names};
-use super::{health, sops};
+use super::{ansible, health, site_dependencies, sops};
 use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
 use crate::source::catalog::{Catalog, Declared, Defect, Guard, full_name};
 use crate::source::selector::Index;
-use crate::state::command::UnrenderedGap;
+use crate::state::command::{SiteDependency, UnrenderedGap};
 
 /// The clusters that have each table of variables.
 type Tables = BTreeMap<Variables, RoaringBitmap>;
 
 /// The number of similar defects listed for one bundle. The rest are only counted.
 const LISTED_DEFECTS_MAX: usize = 5;
+
+pub(super) const RENDERING_IN_PROGRESS: &str = "rendering is in progress";
 
 /// A cluster that can receive assignments. Clusters that are not listed keep what they have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -84,6 +86,7 @@ pub struct BundleGoals {
     pub policy: Arc<RolloutPolicySpec>,
     /// The bundle's folder, relative to the source's path.
     pub path: String,
+    pub site_dependencies: Vec<SiteDependency>,
     /// Variants with health checks, by digest. They must be stored before a log entry refers to them.
     pub checked: BTreeMap<Digest, VariantWithChecks>,
 }
@@ -167,6 +170,7 @@ pub fn goals_after(inputs: Inputs<'_>, hub_guard: &Guard, last: Option<PreviousG
             }
         }
     }
+    site_dependencies::hold_dependents(&mut goals, inputs.catalog, inputs.renderings.is_preview);
     goals.await_successors(inputs.catalog);
     goals
 }
@@ -261,7 +265,7 @@ fn rendered<'a>(
         }
         is_complete = false;
         let has_failed = renderings.failed.contains(&digest);
-        let reason = if has_failed { "rendering failed" } else { "rendering is in progress" };
+        let reason = if has_failed { "rendering failed" } else { RENDERING_IN_PROGRESS };
         goals.held.insert(bundle_name.to_owned(), reason.into());
         if !has_failed {
             goals.missing.push(input());
@@ -319,6 +323,7 @@ impl BundleGoalsBuilder<'_> {
             guard: hub_guard.tightened(&policy.guard),
             policy: Arc::new(policy),
             path: self.recipe.path.clone(),
+            site_dependencies: site_dependencies::of(self.inputs.catalog, self.item),
             checked,
         })
     }
@@ -347,14 +352,17 @@ impl BundleGoalsBuilder<'_> {
         if clusters.is_empty() {
             return tables;
         }
-        if used.is_empty() {
+        if used.is_empty() && meta.ansible.is_none() {
             tables.insert(Variables::default(), clusters.clone());
             return tables;
         }
         let uses = meta.objects.iter().flat_map(|object| &object.uses);
         let optional = optional_names(uses.map(|used| (&*used.name, used.has_default)));
         for cluster in clusters.iter().filter_map(|number| self.clusters.by_number.get(&number)) {
-            let table = fill_optional(needed_variables(layers, used.iter().copied(), cluster), &optional);
+            let table = match meta.ansible {
+                Some(_) => ansible::extra_vars(meta, layers, cluster),
+                None => fill_optional(needed_variables(layers, used.iter().copied(), cluster), &optional),
+            };
             tables.entry(table).or_default().insert(cluster.number);
         }
         tables
@@ -369,8 +377,9 @@ impl BundleGoalsBuilder<'_> {
                 0 => String::new(),
                 more => format!(" and {more} more"),
             };
-            let problems = variable_problems(meta, table);
-            found.extend(problems.into_iter().map(|problem| format!("cluster {cluster}{more}: {problem}")));
+            let problems = variable_problems(meta, table).into_iter();
+            let problems = problems.chain(ansible::variable_problems(self.recipe, meta, table));
+            found.extend(problems.map(|problem| format!("cluster {cluster}{more}: {problem}")));
         }
     }
 

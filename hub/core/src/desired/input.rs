@@ -7,6 +7,7 @@ use proto_model::{Digest, Settings, Variables};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
+use super::ansible::AnsibleFile;
 use super::combination::Tools;
 use super::lock::Origin;
 use super::patch::Patch;
@@ -151,6 +152,8 @@ pub enum Engine {
         root: String,
     },
     Helm(Box<Helm>),
+    /// The files travel as they are. Sorted by path.
+    Ansible(Vec<AnsibleFile>),
 }
 
 /// The inputs of `helm template`. Field names and order are part of the cache key.

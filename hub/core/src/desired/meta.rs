@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto_model::annotations::Prune;
+use proto_model::ansible::{self, Backend, Playbooks};
 use proto_model::bind::{self, BindError, Use};
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::hook::{DELETE_HOOK_RULES, Hook};
@@ -11,6 +13,7 @@ use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
 use proto_model::{Digest, HealthCheck, Identity, Object, ObjectPolicy, Settings, Variables, Variant};
 use serde_json::{Value as Json, json};
 
+use super::ansible::playbook_identity;
 use crate::source::kind_scope;
 use crate::state::Identities;
 
@@ -25,6 +28,8 @@ pub struct VariantMeta {
     pub apply_rules: u32,
     /// In the variant's order.
     pub objects: Vec<ObjectMeta>,
+    /// Set for an Ansible bundle, whose objects are files.
+    pub ansible: Option<Box<Playbooks>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,13 +70,21 @@ impl VariantMeta {
     #[must_use]
     pub fn new(settings: &Settings, objects: Vec<ObjectMeta>) -> Self {
         let required = objects.iter().map(ObjectMeta::required_rules);
+        let required = required.chain(settings.ansible.as_ref().map(|_| ansible::APPLY_RULES));
         Self {
             apply_rules: required.fold(settings.apply_rules, u32::max),
             binds: settings.binds.clone(),
             on_removal: settings.on_removal,
             depends_on: settings.depends_on.clone(),
             objects,
+            ansible: settings.ansible.clone(),
         }
+    }
+
+    /// The kind of spoke that can run the variant.
+    #[must_use]
+    pub fn backend(&self) -> Backend {
+        if self.ansible.is_some() { Backend::Ansible } else { Backend::Kubernetes }
     }
 
     /// Builds the variant from the bundle's settings and health checks. It names the apply rules that the objects need,
@@ -95,13 +108,22 @@ impl VariantMeta {
         self.objects.iter().any(ObjectMeta::binds_identity)
     }
 
-    /// The identities after binding, in order. Fails if a variable in a name has no value.
+    /// The identities after binding, in order; an Ansible bundle has none. Fails if a variable in a name has no value.
     pub fn identities(&self, variables: &Variables) -> Result<Vec<Identity>, BindError> {
-        self.objects.iter().map(|object| object.bound(variables, &self.binds)).collect()
+        self.objects
+            .iter()
+            .filter(|_| self.ansible.is_none())
+            .map(|object| object.bound(variables, &self.binds))
+            .collect()
     }
 
     /// Like [`Self::identities`], with each object's prune policy, for the deletion guard.
     pub fn removals(&self, variables: &Variables) -> Result<Identities, BindError> {
+        // Dropping a file changes no host by itself. Only the removal playbook takes something away.
+        if let Some(playbooks) = &self.ansible {
+            let objects = [(playbook_identity(playbooks), Prune::default())].into();
+            return Ok(Identities { objects, orphans: playbooks.removal.is_none() });
+        }
         let prunes = self.objects.iter().map(|object| object.policy.prune);
         let objects = self.identities(variables)?.into_iter().zip(prunes).collect();
         Ok(Identities { objects, orphans: self.on_removal == OnRemoval::Orphan })
@@ -113,9 +135,12 @@ impl VariantMeta {
         self.used().into_iter().all(|name| variables.0.contains_key(name))
     }
 
-    /// The names of all variables that any object uses.
+    /// The names of all variables that any object uses. A playbook may use all that its bundle lists.
     #[must_use]
     pub fn used(&self) -> BTreeSet<&str> {
+        if self.ansible.is_some() {
+            return self.binds.keys().map(|name| if name == bind::CLUSTER { "cluster.name" } else { name }).collect();
+        }
         self.objects.iter().flat_map(|object| &object.uses).map(|used| &*used.name).collect()
     }
 }

@@ -46,7 +46,8 @@ fn has_chart(recipe: &Recipe) -> bool {
 
 fn visit(catalog: &Catalog, name: &str, seen: &mut BTreeSet<String>, order: &mut Vec<String>) {
     let Some(item) = catalog.bundles.get(name) else { return };
-    for next in item.spec.depends_on.iter().map(|dependency| full_name(&item.source, &dependency.bundle)) {
+    let in_same_cluster = item.spec.depends_on.iter().filter(|dependency| dependency.same_label.is_none());
+    for next in in_same_cluster.map(|dependency| full_name(&item.source, &dependency.bundle)) {
         let is_declared = catalog.bundles.contains_key(&next) || catalog.held.contains_key(&next);
         if is_declared && seen.len() <= limits::CRD_PROVIDERS_MAX && seen.insert(next.clone()) {
             visit(catalog, &next, seen, order);

@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 use crate::desired::Goals;
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Pair, Publish, UnrenderedGap};
+use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Pair, Publish, SiteDependency, UnrenderedGap};
 use crate::state::{Fleet, ROLLOUT_LEVEL};
 
 /// A source's goal for one bundle.
@@ -21,6 +21,7 @@ pub struct DesiredBundle {
     pub policy: Option<Arc<RolloutPolicySpec>>,
     /// Each pair with the numbers of the clusters that should run it.
     pub goal: Vec<(Pair, RoaringBitmap)>,
+    pub site_dependencies: Vec<SiteDependency>,
 }
 
 /// A source's desired state at one commit.
@@ -97,6 +98,7 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
             path: desired.path.clone(),
             guard: desired.guard.clone(),
             policy: policy(fleet, name, desired),
+            site_dependencies: desired.site_dependencies.clone(),
         });
         parts.extend(goal_parts(id, name, desired).into_iter().map(Command::Goal));
     }
@@ -159,7 +161,8 @@ fn split_heads(
     };
     for head in bundles {
         let kinds: usize = head.guard.protected_kinds.iter().map(|kind| kind.len() + 4).sum();
-        reserve(&mut part, head.bundle.len() + head.path.len() + kinds + 256);
+        let sites: usize = head.site_dependencies.iter().map(|on| on.bundle.len() + on.label.len() + 48).sum();
+        reserve(&mut part, head.bundle.len() + head.path.len() + kinds + sites + 256);
         part.bundles.push(head);
     }
     for name in removed {
@@ -234,6 +237,7 @@ fn is_unchanged(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> bool {
     if !bundle.declared
         || bundle.stale
         || bundle.path != desired.path
+        || bundle.site_dependencies != desired.site_dependencies
         || bundle.wanted().1 != &desired.guard
         || bundle.wanted().2 != policy(fleet, name, desired).as_ref()
         || bundle.release != desired.release()

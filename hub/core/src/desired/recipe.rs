@@ -258,6 +258,9 @@ impl RecipeBuilder<'_> {
     fn own_engine_input(&self, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
         let path = build.recipe.path.clone();
         let render = self.item.spec.render.clone().unwrap_or_default();
+        if let Some(ansible) = &render.ansible {
+            return self.ansible(ansible, build);
+        }
         if let Some(kustomize) = &render.kustomize {
             return self.kustomize("spec.render.kustomize", &kustomize.path, listed, build);
         }
@@ -516,7 +519,7 @@ impl PlainManifests {
     }
 }
 
-const INVALID_NAME: &str =
+pub(super) const INVALID_NAME: &str =
     "the file name is not UTF-8, has control characters, is too long or is reserved; rename or exclude the file";
 
 pub(super) fn relative<'a>(file: &'a str, path: &str) -> Option<&'a str> {

@@ -19,11 +19,11 @@ pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
         // Defaults and escapes apply even if no variable is listed, so one entry must carry the syntax.
         binds.entry(CLUSTER.into()).or_insert(Binds { identity: false, flux });
     }
-    let depends_on =
-        spec.depends_on.iter().map(|on| Dependency { bundle: full_name(&item.source, &on.bundle), until: on.until });
+    let depends_on = spec.depends_on.iter().filter(|on| on.same_label.is_none());
+    let depends_on = depends_on.map(|on| Dependency { bundle: full_name(&item.source, &on.bundle), until: on.until });
     let needs_rules_2 = flux || spec.drift == Drift::Strict || spec.take_over_helm_release.is_some();
     Settings {
-        ansible: None,
+        ansible: super::ansible::playbooks(item),
         namespace: spec.namespace.clone(),
         binds,
         depends_on: depends_on.collect(),

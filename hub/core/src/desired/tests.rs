@@ -125,6 +125,7 @@ fn shapes(bundle: &str, files: &[(&str, &str)], labels: &[(&str, &str)]) -> Vec<
     let shape = |item: &Combination| {
         let how = match &item.input.engine {
             Engine::Manifests => "manifests".to_owned(),
+            Engine::Ansible(_) => "ansible".to_owned(),
             Engine::Kustomize { root } => format!("kustomize {root}"),
             Engine::Helm(helm) => format!("helm {}", serde_json::to_string(&helm.values).unwrap()),
         };

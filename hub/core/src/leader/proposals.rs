@@ -237,6 +237,15 @@ impl ProposalQueue {
             },
             // A cluster that enrolls after a recovery has not resynchronized yet.
             Some(Command::Enrol { .. }) if fleet.was_recovered() => self.all_dirty = true,
+            Some(Command::Attach { cluster, backend, .. }) => {
+                let known = fleet.clusters.get(cluster);
+                self.all_dirty |= known.is_some_and(|known| known.backend() != *backend);
+                // The first Hello can show that a spoke will never run a bundle that its site waits for.
+                if known.is_some_and(|known| known.reported_backend().is_none()) {
+                    let waiting = fleet.bundles.iter().filter(|(_, bundle)| !bundle.site_dependencies.is_empty());
+                    self.dirty.extend(waiting.map(|(name, _)| name.clone()));
+                }
+            }
             Some(Command::MetricGate(result)) => {
                 self.dirty.insert(result.bundle.clone());
             }
@@ -366,6 +375,9 @@ impl ProposalQueue {
 /// Bundles whose rollout waits for another bundle in some cluster, or would if that bundle's status changed.
 fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &impl Facts) -> Vec<String> {
     let depend = |(name, bundle): &(&String, &Arc<Bundle>)| {
+        if !bundle.site_dependencies.is_empty() && !bundle.is_at_goal() {
+            return true;
+        }
         let Some(rollout) = &bundle.rollout else { return false };
         // The fallback for a cluster that missed a release may contain objects that another bundle owns there.
         if !rollout.blocked.is_empty() || !bundle.missed.is_empty() && rollout.state != State::Done {

@@ -45,7 +45,7 @@ pub(super) struct BundlePlan<'a> {
     pub(super) blocked: RoaringBitmap,
     /// Clusters that the guard holds.
     pub(super) held: RoaringBitmap,
-    /// Clusters that wait for another bundle to take objects over.
+    /// Clusters that wait for another bundle to take objects over, or to be ready at their site.
     pub(super) awaiting_transfer: RoaringBitmap,
     /// Clusters that the rollout allows to move now; `None` means all.
     pub(super) start: Option<RoaringBitmap>,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
+use proto_model::ansible::Backend;
 use roaring::RoaringBitmap;
 
 use crate::state::{Cluster, Fleet};
@@ -17,6 +18,8 @@ pub(super) struct ClusterIndex {
     /// Clusters that have not resynchronized since a hub recovery.
     pub(super) unsynced: RoaringBitmap,
     pub(super) leaving: RoaringBitmap,
+    /// Clusters with a host spoke.
+    hosts: RoaringBitmap,
     /// Clusters by the newest apply rules that their spokes support.
     by_rules: BTreeMap<u32, RoaringBitmap>,
     /// Increases whenever any cluster's labels change.
@@ -50,11 +53,20 @@ impl ClusterIndex {
         self.by_rules.range(..rules).fold(RoaringBitmap::new(), |all, (_, clusters)| all | clusters)
     }
 
+    /// Those of `clusters` whose spokes have another backend.
+    pub(super) fn without_backend(&self, backend: Backend, clusters: &RoaringBitmap) -> RoaringBitmap {
+        match backend {
+            Backend::Kubernetes => clusters & &self.hosts,
+            Backend::Ansible => clusters - &self.hosts,
+        }
+    }
+
     fn index_cluster(&mut self, number: u32, cluster: Option<&Cluster>, fleet: &Fleet) {
         self.by_rules.values_mut().for_each(|clusters| set_membership(clusters, number, false));
         if let Some(cluster) = cluster {
             self.by_rules.entry(cluster.supported_rules()).or_default().insert(number);
         }
+        set_membership(&mut self.hosts, number, cluster.is_some_and(|one| one.backend() == Backend::Ansible));
         set_membership(&mut self.undeclared, number, cluster.is_some_and(Cluster::is_undeclared));
         set_membership(&mut self.unsynced, number, cluster.is_some_and(|one| !fleet.is_resynced(one)));
         set_membership(&mut self.leaving, number, cluster.is_some_and(|one| one.leaving.is_some()));

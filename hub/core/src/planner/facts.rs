@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Variables};
 
@@ -82,6 +83,10 @@ impl Facts for InMemoryFacts {
     fn has_all_variables(&self, pair: &Pair) -> bool {
         let (variant, variables) = (self.variants.get(&pair.variant), self.variables.get(&pair.variables));
         variant.zip(variables).is_some_and(|(known, variables)| known.meta.has_all_variables(variables))
+    }
+
+    fn backend(&self, variant: &Digest) -> Option<Backend> {
+        self.variants.get(variant).map(|known| known.meta.backend())
     }
 
     fn required_rules(&self, variant: &Digest) -> Option<u32> {

@@ -59,7 +59,9 @@ pub(super) fn plan_fallback(
 }
 
 fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool {
-    facts.has_all_variables(pair) && guard::unsupported_rules(fleet, facts, cluster, &pair.variant).is_none()
+    facts.has_all_variables(pair)
+        && guard::unsupported_rules(fleet, facts, cluster, &pair.variant).is_none()
+        && guard::missing_backend(fleet, facts, cluster, &pair.variant).is_none()
 }
 
 /// Fallbacks for clusters that do not have the bundle yet. Each gets the proven variant of the clusters that share its

@@ -12,6 +12,7 @@ mod removals;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Permit, Report, limits};
 
@@ -39,6 +40,11 @@ pub trait Facts {
     /// The apply rules that a spoke must support to run a variant; `None` while its body is missing.
     fn required_rules(&self, _: &Digest) -> Option<u32> {
         Some(0)
+    }
+
+    /// The kind of spoke that can run a variant; `None` while its body is missing.
+    fn backend(&self, _: &Digest) -> Option<Backend> {
+        None
     }
 
     /// Whether the pair's variable table defines every variable that its variant uses.
@@ -84,6 +90,13 @@ pub fn keeps_assignment(known: &Cluster, bundle: &Bundle) -> bool {
 pub fn unsupported_rules(fleet: &Fleet, facts: &impl Facts, cluster: u32, variant: &Digest) -> Option<u32> {
     let (_, known) = fleet.by_number(cluster)?;
     facts.required_rules(variant).filter(|required| *required > known.supported_rules())
+}
+
+/// The backend that a variant needs, if the spoke of a cluster has another.
+#[must_use]
+pub fn missing_backend(fleet: &Fleet, facts: &impl Facts, cluster: u32, variant: &Digest) -> Option<Backend> {
+    let (_, known) = fleet.by_number(cluster)?;
+    facts.backend(variant).filter(|needed| *needed != known.backend())
 }
 
 /// Whether an operator approved the deletions of exactly this move.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use proto_model::ansible::Backend;
 use proto_model::variant::{Dependency, Until};
 use proto_model::{Digest, Health};
 use roaring::RoaringBitmap;
@@ -48,6 +49,8 @@ pub(super) struct BundleIndex {
     dependencies: Vec<(Dependency, RoaringBitmap)>,
     /// Clusters by the apply rules that their goal needs.
     required_rules: BTreeMap<u32, RoaringBitmap>,
+    /// Clusters by the backend that their goal needs.
+    backends: BTreeMap<Backend, RoaringBitmap>,
     grouping: Grouping,
 }
 
@@ -138,7 +141,8 @@ impl BundleIndex {
         for (_, clusters) in &mut self.dependencies {
             *clusters -= &changed;
         }
-        self.required_rules.values_mut().for_each(|clusters| *clusters -= &changed);
+        self.required_rules.values_mut().chain(self.backends.values_mut()).for_each(|clusters| *clusters -= &changed);
+        let mut backends: BTreeMap<Digest, Option<Backend>> = BTreeMap::new();
         let mut known: BTreeMap<Digest, Option<(Vec<Dependency>, u32)>> = BTreeMap::new();
         for cluster in changed {
             self.index_cluster(cluster, bundle, cache);
@@ -151,6 +155,9 @@ impl BundleIndex {
                 Some((all, rules)) => {
                     all.iter().for_each(|one| self.add_dependency(one, cluster));
                     self.required_rules.entry(*rules).or_default().insert(cluster);
+                    if let Some(backend) = backends.entry(goal).or_insert_with(|| cache.facts().backend(&goal)) {
+                        self.backends.entry(*backend).or_default().insert(cluster);
+                    }
                 }
                 None => set_membership(&mut self.unknown_dependencies, cluster, true),
             }
@@ -190,10 +197,11 @@ impl BundleIndex {
         self.grouping = Grouping { policy, labels_version: labels, clusters, deferred, waves, groups };
     }
 
-    /// Clusters whose spokes are too old for their goal.
+    /// Clusters whose spokes are too old for their goal, or of the wrong kind.
     pub(super) fn unsupported(&self, cluster_index: &ClusterIndex) -> RoaringBitmap {
         let too_old = self.required_rules.iter().map(|(rules, clusters)| cluster_index.older_than(*rules) & clusters);
-        too_old.fold(RoaringBitmap::new(), |all, clusters| all | clusters)
+        let wrong = self.backends.iter().map(|(backend, clusters)| cluster_index.without_backend(*backend, clusters));
+        too_old.chain(wrong).fold(RoaringBitmap::new(), |all, clusters| all | clusters)
     }
 
     pub(super) fn groups(&self) -> &GroupMembers {

@@ -7,6 +7,7 @@
 //! **Invariant:** nothing in a declaration is silently ignored. An unknown field is a defect.
 
 mod amount;
+mod ansible_spec;
 mod cycles;
 mod document;
 mod guard;
@@ -139,6 +140,12 @@ impl Catalog {
         self.uses_notifications()
             || self.policies.values().any(|policy| policy.spec.prometheus.is_some())
             || permissions.any(|may| !may.prometheus.is_empty())
+    }
+
+    /// Whether it uses declarations that replicas below level 7 can neither read nor honour.
+    #[must_use]
+    pub fn needs_level_7(&self) -> bool {
+        self.uses_hosts()
     }
 
     /// Whether the source's bundles may target a cluster with these labels.

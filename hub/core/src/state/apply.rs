@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto_model::ansible::Backend;
 use proto_model::{Digest, limits, name};
 
 use super::{Bundle, Cluster, Fleet, Head, SessionId, Staged};
@@ -100,9 +101,9 @@ impl Fleet {
             Command::Publish(publish) => self.publish(publish)?,
             Command::Token(token) => self.add_token(token)?,
             Command::Enrol { cluster, token, key } => self.enrol(cluster, token, *key)?,
-            Command::Attach { cluster, session, presented, uid, incarnation } => {
+            Command::Attach { cluster, session, presented, uid, incarnation, backend } => {
                 self.check_incarnation(cluster, *incarnation)?;
-                self.attach(cluster, *session, *presented, uid)?;
+                self.attach(cluster, *session, *presented, uid, *backend)?;
             }
             Command::Quarantine { cluster, reason, incarnation } => {
                 self.check_incarnation(cluster, *incarnation)?;
@@ -201,6 +202,7 @@ impl Fleet {
         bundle.path.clone_from(&head.path);
         bundle.goal_guard = head.guard.clone();
         bundle.policy.clone_from(&head.policy);
+        bundle.site_dependencies.clone_from(&head.site_dependencies);
         if bundle.releases.is_empty() {
             bundle.guard = head.guard.clone();
         }
@@ -317,7 +319,14 @@ impl Fleet {
         Ok(())
     }
 
-    fn attach(&mut self, cluster: &str, session: u64, presented: u64, uid: &str) -> Result<(), Refused> {
+    fn attach(
+        &mut self,
+        cluster: &str,
+        session: u64,
+        presented: u64,
+        uid: &str,
+        backend: Backend,
+    ) -> Result<(), Refused> {
         let known = self.clusters.get_mut(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         // The Hello predates the replacement, so its uid and session do not belong to the new cluster.
         if known.key.is_none() {
@@ -332,6 +341,7 @@ impl Fleet {
             )));
         }
         known.session = session;
+        known.spoke_backend = backend;
         known.presented = known.presented.max(presented);
         if known.uid.is_none() {
             known.uid = Some(uid.into());
@@ -435,6 +445,7 @@ impl Fleet {
             leaving: None,
             resynced_in: 0,
             apply_rules: None,
+            spoke_backend: Backend::default(),
         })
     }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{QueuedGoal, Release, RolloutRecord};
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{Bits, Observed};
+use crate::state::command::{Bits, Observed, SiteDependency};
 use crate::state::rollout::{Attribution, Rollout};
 
 /// Clusters are identified by number, and pairs by their number in the [`Interner`](super::Interner).
@@ -110,6 +110,9 @@ pub struct Bundle {
     pub release: Digest,
     /// Recent releases, newest last.
     pub releases: Vector<Release>,
+    /// As in Git, even while a goal is queued, so that removing one ends its waits at once. From level 7.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub site_dependencies: Vec<SiteDependency>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto_model::ansible::Backend;
 use proto_model::{Digest, Health, Permit, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
@@ -148,6 +149,9 @@ pub enum Command {
         /// The admitted incarnation; always 0 (any) below level 2.
         #[serde(default, skip_serializing_if = "is_zero")]
         incarnation: u64,
+        /// From level 7.
+        #[serde(default, skip_serializing_if = "is_kubernetes")]
+        backend: Backend,
     },
     /// Stops serving a cluster identity until an operator replaces it.
     Quarantine {
@@ -292,6 +296,25 @@ pub struct BundleHead {
     /// `None`: all clusters at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<Arc<RolloutPolicySpec>>,
+    /// From level 7.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub site_dependencies: Vec<SiteDependency>,
+}
+
+/// A bundle that must be current and healthy on the spokes that share a label value with a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SiteDependency {
+    /// Its full name.
+    pub bundle: String,
+    pub label: String,
+    /// The kind of spoke that can run it.
+    pub backend: Backend,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+pub(super) fn is_kubernetes(backend: &Backend) -> bool {
+    *backend == Backend::Kubernetes
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -17,6 +17,7 @@
 
 mod access;
 mod apply;
+mod backend;
 mod bundle;
 mod ca;
 mod cluster_removal;
@@ -44,6 +45,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
+use proto_model::ansible::Backend;
 use proto_model::assign::Entry as Held;
 use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
@@ -51,6 +53,7 @@ use serde::{Deserialize, Serialize};
 
 pub use access::{ACCESS_LEVEL, Access, Credential};
 pub use apply::{CommandOutput, Refused};
+pub use backend::{BACKEND_LABEL, HOSTS_LEVEL, backend_name, labelled_backend};
 pub use bundle::Bundle;
 pub use ca::{CA_ROTATION_LEVEL, CaRotation};
 pub use cluster_removal::Leaving;
@@ -231,6 +234,9 @@ pub struct Cluster {
     /// The newest apply rules that its spoke supports; `None` until a spoke reports more than the baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apply_rules: Option<u32>,
+    /// From its spoke's last Hello; see [`Cluster::backend`]. From level 7.
+    #[serde(default, skip_serializing_if = "command::is_kubernetes")]
+    pub spoke_backend: Backend,
 }
 
 /// Identifies a spoke's session. Later sessions compare greater.

@@ -137,7 +137,13 @@ impl Hub {
                 .map(|(name, pair)| {
                     let goal = vec![(*pair, clusters.clone())];
                     let policy = self.policy.clone();
-                    let wanted = DesiredBundle { path: (*name).into(), guard: Guard::default(), policy, goal };
+                    let wanted = DesiredBundle {
+                        path: (*name).into(),
+                        guard: Guard::default(),
+                        policy,
+                        goal,
+                        site_dependencies: Vec::new(),
+                    };
                     (format!("main/{name}"), wanted)
                 })
                 .collect(),
@@ -458,8 +464,14 @@ fn reused_cluster_name_gets_a_new_incarnation() {
     apply(&mut fleet, operator("r1", OperatorAction::ReplaceCluster("edge-1".into()))).unwrap();
     assert_eq!(fleet.clusters["edge-1"].incarnation, 2);
     // A Hello from just before the replacement must not set the new cluster's UID.
-    let late =
-        Command::Attach { cluster: "edge-1".into(), session: 1, presented: 0, uid: "old".into(), incarnation: 0 };
+    let late = Command::Attach {
+        cluster: "edge-1".into(),
+        session: 1,
+        presented: 0,
+        uid: "old".into(),
+        incarnation: 0,
+        backend: <_>::default(),
+    };
     assert!(apply(&mut fleet, late).unwrap_err().to_string().contains("was replaced"));
     assert_eq!(fleet.clusters["edge-1"].uid, None);
     apply(&mut fleet, operator("r2", OperatorAction::RemoveCluster("edge-1".into()))).unwrap();
@@ -481,7 +493,14 @@ fn refused_command_undoes_its_whole_entry() {
     let mut fleet = Fleet::new("h");
     let commands = vec![
         Command::Token(token(1)),
-        Command::Attach { cluster: "none".into(), session: 1, presented: 0, uid: String::new(), incarnation: 0 },
+        Command::Attach {
+            cluster: "none".into(),
+            session: 1,
+            presented: 0,
+            uid: String::new(),
+            incarnation: 0,
+            backend: <_>::default(),
+        },
     ];
     let before = fleet.clone();
     assert!(fleet.apply(&Entry { parent: 0, at_unix_millis: 1, commands }).is_err());

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::{Digest, Identity, Variables, Variant, difference, limits, object};
+use proto_model::{Digest, Identity, Variables, Variant, ansible, difference, limits, object};
 use serde_json::Value as Json;
 
 use super::index::truncate;
@@ -203,7 +203,12 @@ impl Comparer<'_> {
         let shared: BTreeSet<&Digest> = other.objects.iter().collect();
         let manifest = |digest: &Digest| {
             let manifest: Json = serde_json::from_slice(&self.body(digest)?).ok()?;
-            Some((object::identity(&manifest).ok()?, manifest))
+            let mut identity = object::identity(&manifest).ok()?;
+            // The name of a file is its escaped path.
+            if let Some(path) = manifest["path"].as_str().filter(|_| ansible::is_file(&identity.kind)) {
+                identity.name = manifest["part"].as_u64().map_or(path.into(), |part| format!("{path} (part {part})"));
+            }
+            Some((identity, manifest))
         };
         variant.objects.iter().filter(|digest| !shared.contains(digest)).map(manifest).collect()
     }

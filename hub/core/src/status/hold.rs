@@ -8,7 +8,7 @@ use proto_model::report::ObjectProblem;
 use proto_model::{Health, Sync, time};
 
 use super::rollout_holds::RolloutHolds;
-use super::{BundleView, ClusterBundle, Connection, Defect, StatusSource};
+use super::{BundleView, ClusterBundle, Connection, Defect, StatusSource, host_holds};
 use crate::planner::guard::{self, PossibleTransfer};
 use crate::state::command::{Quarantine, UnrenderedGap};
 use crate::state::{Cluster, Fleet, Leaving, SPOKE_RULES_LEVEL};
@@ -78,6 +78,8 @@ pub enum HoldKind {
     /// The hub itself may be the cause of disconnections.
     Impaired,
     Pinned,
+    /// The bundle is for Kubernetes and the spoke runs Ansible, or the other way round.
+    WrongBackend,
 }
 
 impl HoldKind {
@@ -108,6 +110,7 @@ impl HoldKind {
             Self::Aborted => "aborted",
             Self::Impaired => "impaired",
             Self::Pinned => "pinned",
+            Self::WrongBackend => "wrongBackend",
         }
     }
 }
@@ -205,7 +208,8 @@ pub(super) fn of_bundle(
     if let Some(held) = target.bundle.held.get(&target.record.number) {
         return Some(of_guard(fleet, replica, target, held.since_unix_millis));
     }
-    if let Some(hold) = of_old_spoke(fleet, replica, target) {
+    if let Some(hold) = host_holds::of_backend(fleet, replica, target).or_else(|| of_old_spoke(fleet, replica, target))
+    {
         return Some(hold);
     }
     let rollout_hold = holds.hold(target, view);
@@ -218,8 +222,8 @@ pub(super) fn of_bundle(
         return Some(hold);
     }
     // A problem with the cluster itself is more useful than its position in the rollout.
-    let specific =
-        of_state(target, view).or(rollout_hold).or_else(|| of_incoming_transfer(fleet, replica, holds, target, view));
+    let specific = of_state(target, view).or(rollout_hold).or_else(|| host_holds::of_site(holds, target));
+    let specific = specific.or_else(|| of_incoming_transfer(fleet, replica, holds, target, view));
     specific.or_else(|| {
         let Defect { message, since_unix_millis } = target.defect?;
         let message = format!("{message} (the cluster keeps its current release until this is fixed)");

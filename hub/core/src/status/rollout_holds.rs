@@ -11,8 +11,10 @@ use super::hold::{Hold, HoldKind, hold};
 use super::{BundleView, ClusterBundle, StatusSource};
 use crate::planner::guard::{QueuedTransfers, RemovalCache};
 use crate::planner::rollout::{self, GroupMembers, RolloutInputs, WaitReason, wave_label};
+use crate::planner::sites::{self, SiteWaits};
 use crate::planner::{self, PlannerInputs};
 use crate::source::window::Gate;
+use crate::state::command::SiteDependency;
 use crate::state::rollout::{Attribution, Rollout, State, WaveGroup, title};
 use crate::state::{Bundle, Fleet, stored_text};
 
@@ -26,6 +28,7 @@ pub(super) struct RolloutHolds<'a> {
     transfers: OnceCell<PendingTransfers<'a>>,
     queued: RefCell<Option<QueuedTransfers>>,
     awaited_queued_goals: RefCell<BTreeMap<String, Vec<(String, RoaringBitmap)>>>,
+    site_waits: RefCell<BTreeMap<String, SiteWaits>>,
     rollback_causes: RefCell<BTreeMap<String, Option<String>>>,
     /// Whether to omit countdowns and the progress of other clusters. See [`Self::steady`].
     is_steady: bool,
@@ -45,6 +48,7 @@ impl<'a> RolloutHolds<'a> {
             transfers: OnceCell::new(),
             queued: RefCell::default(),
             awaited_queued_goals: RefCell::default(),
+            site_waits: RefCell::default(),
             rollback_causes: RefCell::default(),
             is_steady: false,
             steady_rollouts: RefCell::default(),
@@ -97,6 +101,14 @@ impl<'a> RolloutHolds<'a> {
         let mut all = self.window_closed.borrow_mut();
         let known = all.entry(name.to_owned());
         Arc::clone(known.or_insert_with(|| Arc::new(self.inputs.window_closed(&rollout.policy, groups))))
+    }
+
+    /// The first dependency that is not ready at the cluster's site.
+    pub(super) fn awaited_at_site(&self, target: &ClusterBundle<'_>) -> Option<SiteDependency> {
+        target.bundle.site_dependencies.first()?;
+        let mut all = self.site_waits.borrow_mut();
+        let waits = all.entry(target.name.to_owned()).or_insert_with(|| sites::waits(self.fleet, target.bundle));
+        waits.iter().find(|(_, clusters)| clusters.contains(target.record.number)).map(|(on, _)| on.clone())
     }
 
     /// The best available wall-clock time.

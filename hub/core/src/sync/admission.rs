@@ -3,12 +3,13 @@
 //! **Invariant:** a report counts only in the cluster's latest session, whichever replica forwards it and whatever the
 //! clocks say.
 
+use proto_model::ansible::Backend;
 use proto_model::delta::{Hello, Refusal};
 use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 
 use crate::state::command::{Command, Quarantine};
-use crate::state::{Cluster, Fleet, SPOKE_RULES_LEVEL, SessionId};
+use crate::state::{Cluster, Fleet, HOSTS_LEVEL, SPOKE_RULES_LEVEL, SessionId};
 
 /// Verifies the fences and session tokens that this hub issued.
 pub trait MacVerifier {
@@ -34,6 +35,7 @@ impl Admitted {
             presented: self.presented,
             uid: hello.cluster_uid.clone(),
             incarnation: stored_incarnation(fleet, self.session.incarnation),
+            backend: hello.backend,
         }
     }
 }
@@ -100,6 +102,10 @@ pub fn admit(
     mac: &impl MacVerifier,
     confirmed: u64,
 ) -> Result<Admitted, Denied> {
+    // An older replica would take a host spoke for a Kubernetes cluster.
+    if hello.backend != Backend::Kubernetes && fleet.level < HOSTS_LEVEL {
+        return Err(Denied::Refused(Refusal::Retry));
+    }
     if !hello.fence.hub_id.is_empty() {
         if hello.fence.hub_id != fleet.hub_id {
             return Err(Denied::Refused(Refusal::ForeignFence));
@@ -205,6 +211,7 @@ mod tests {
             leaving: None,
             resynced_in: 0,
             apply_rules: None,
+            spoke_backend: Backend::Kubernetes,
         }
     }
 

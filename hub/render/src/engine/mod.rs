@@ -1,5 +1,6 @@
-//! Rendering engines: plain manifests, Helm, Kustomize, and patches applied to their output.
+//! Rendering engines: plain manifests, Helm, Kustomize, patches applied to their output, and Ansible.
 
+pub(crate) mod ansible;
 pub(crate) mod early_binding;
 pub(crate) mod helm;
 pub(crate) mod input;

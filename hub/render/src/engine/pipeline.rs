@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hub_core::desired::{Engine, RenderInput};
 
-use crate::engine::{helm, kustomize, manifests, patches};
+use crate::engine::{ansible, helm, kustomize, manifests, patches};
 use crate::error::{RenderError, at_file, hold_bundle};
 use crate::exec::{Failure, Programs, Runner, Tool};
 use crate::manifest::document::Manifest;
@@ -23,6 +23,9 @@ impl Programs {
         let (mut defects, mut notes) = (Vec::new(), Vec::new());
         let mut generated = GeneratedValues::default();
         let rendered = match &input.engine {
+            Engine::Ansible(files) => {
+                return ansible::pack(input, files, &read).map_err(|defects| hold_bundle(input, defects).into());
+            }
             Engine::Manifests => Ok(manifests::read_manifests(input, &read, &mut defects)),
             Engine::Kustomize { root } => kustomize::objects(runner, input, root, &read, &mut notes, &mut generated),
             Engine::Helm(helm) => helm::objects(runner, input, helm, &read, &mut notes, &mut generated),

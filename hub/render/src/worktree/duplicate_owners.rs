@@ -54,7 +54,8 @@ impl Worktree {
                 }
             }
             for (variant, clusters) in fixed {
-                let Some(rendered) = self.rendered(bundle_name, &variant) else { continue };
+                let rendered = self.rendered(bundle_name, &variant);
+                let Some(rendered) = rendered.filter(|rendered| rendered.meta.ansible.is_none()) else { continue };
                 let identities = rendered.meta.objects.iter().map(|object| object.identity.clone()).collect();
                 all.push((bundle_name.as_str(), identities, clusters));
             }

@@ -35,7 +35,7 @@ pub(super) fn notes(root: &Path, catalog: &Catalog, wanted: &SourceRecipes, snap
         };
         notes.push(at_file(path, message));
     }
-    for file in wanted.recipes.values().flat_map(Recipe::files) {
+    for file in wanted.recipes.values().filter(|recipe| recipe.settings.ansible.is_none()).flat_map(Recipe::files) {
         if snapshot.read(&file.path).is_some_and(|bytes| is_fleet_config(&file.path, bytes)) {
             notes.push(at_file(&file.path, "Rancher Fleet's settings are ignored; move them to the Bundle"));
         }

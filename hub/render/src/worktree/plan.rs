@@ -239,6 +239,12 @@ impl<'a> BundleComparison<'a> {
     }
 
     fn objects(&self, tree: &Worktree, content: Option<&PairContent>) -> BTreeMap<Identity, Json> {
+        let documents = |content: &PairContent| {
+            super::ansible::documents(tree.rendered(self.bundle, &content.variant)?, &content.variables)
+        };
+        if let Some(documents) = content.and_then(documents) {
+            return documents.into_iter().collect();
+        }
         let bound = content.and_then(|content| tree.bound(self.bundle, content).ok()).unwrap_or_default();
         let namespace = content
             .and_then(|content| tree.rendered(self.bundle, &content.variant))

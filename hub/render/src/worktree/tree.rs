@@ -1,6 +1,7 @@
 //! Reads a working tree into a snapshot: first all paths, then the content of the requested files.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -47,7 +48,9 @@ pub fn paths(root: &Path) -> Result<Snapshot, TreeError> {
                 folders.push(below);
                 continue;
             } else if kind.is_file() {
-                Mode::Regular
+                // Like Git, look only at the owner's bit.
+                let is_executable = entry.metadata().map_err(failed)?.permissions().mode() & 0o100 != 0;
+                if is_executable { Mode::Executable } else { Mode::Regular }
             } else {
                 continue;
             };

@@ -73,6 +73,8 @@ pub(super) struct Publisher {
     failed: BTreeSet<String>,
     /// Sources whose commit uses declarations that not all replicas support yet.
     awaiting_level: BTreeSet<String>,
+    /// The fleet level at which those sources were last tried.
+    level: u32,
     /// Whether the root source's role bindings may differ from the stored ones.
     has_stale_bindings: bool,
     /// The source served last, for round-robin order.
@@ -106,6 +108,7 @@ impl Publisher {
             dirty: BTreeSet::new(),
             failed: BTreeSet::new(),
             awaiting_level: BTreeSet::new(),
+            level: 0,
             has_stale_bindings: false,
             last_served: String::new(),
             clusters: OrdMap::new(),
@@ -162,7 +165,7 @@ impl Publisher {
             return Ok(Some(commands));
         }
         self.track_clusters(&state.fleet().clusters);
-        if state.fleet().level >= DECLARATIONS_LEVEL {
+        if std::mem::replace(&mut self.level, state.fleet().level) != self.level {
             self.dirty.append(&mut self.awaiting_level);
         }
         // Move on to the next source if one produces no commands.
@@ -199,7 +202,8 @@ impl Publisher {
             self.dirty.remove(&source);
             return Ok(None);
         };
-        if head.catalog.needs_level_5() && state.fleet().level < DECLARATIONS_LEVEL {
+        let level = state.fleet().level;
+        if level < DECLARATIONS_LEVEL && head.catalog.needs_level_5() || level < 7 && head.catalog.needs_level_7() {
             let reason = "the commit uses declarations that not all hub replicas support; it is deployed once all \
                           replicas are upgraded (see `drover hub status`)";
             self.status.update_source(&source, |state| state.unpublished = Some(reason.into()));
@@ -483,8 +487,13 @@ fn store(computed: &GoalInputs, goals: Goals, defects: &Defects, bodies: &BodyCa
             put.push((variables, Kind::Variables, table));
             pairs.push((Pair { variant: content.variant, variables }, clusters));
         }
-        let wanted =
-            publish::DesiredBundle { path: goal.path, guard: goal.guard, policy: Some(goal.policy), goal: pairs };
+        let wanted = publish::DesiredBundle {
+            path: goal.path,
+            guard: goal.guard,
+            policy: Some(goal.policy),
+            goal: pairs,
+            site_dependencies: goal.site_dependencies,
+        };
         bundles.insert(name, wanted);
     }
     let put: Vec<(Digest, Kind, &[u8])> = put.iter().map(|(digest, kind, body)| (*digest, *kind, &**body)).collect();

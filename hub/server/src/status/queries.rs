@@ -7,6 +7,7 @@ use hub_core::planner::PlannerInputs;
 use hub_core::planner::guard::{Facts, Identities};
 use hub_core::state::command::Pair;
 use hub_core::status::{Connection, Defect, StatusSource};
+use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Report};
 
@@ -20,6 +21,10 @@ impl Facts for StatusStore {
 
     fn has_all_variables(&self, pair: &Pair) -> bool {
         self.bodies.has_all_variables(pair)
+    }
+
+    fn backend(&self, variant: &Digest) -> Option<Backend> {
+        self.bodies.backend(variant)
     }
 
     fn required_rules(&self, variant: &Digest) -> Option<u32> {

@@ -16,6 +16,7 @@ use hub_core::sync::session::Variants;
 use hub_store::{Kind, Store, StoreError};
 use lru::LruCache;
 use parking_lot::Mutex;
+use proto_model::ansible::Backend;
 use proto_model::delta::{BodyPart, ToSpoke, VariantPart};
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Object, Variables, Variant, limits};
@@ -246,6 +247,10 @@ impl Facts for BodyCache {
     fn has_all_variables(&self, pair: &Pair) -> bool {
         let (meta, variables) = (self.meta(&pair.variant), self.variables(&pair.variables));
         meta.zip(variables).is_some_and(|(meta, variables)| meta.has_all_variables(&variables))
+    }
+
+    fn backend(&self, variant: &Digest) -> Option<Backend> {
+        self.meta(variant).map(|meta| meta.backend())
     }
 
     fn required_rules(&self, variant: &Digest) -> Option<u32> {

@@ -8,6 +8,10 @@ pub const ANSIBLE_TIMEOUT_SECS: u64 = 1_800;
 pub const ANSIBLE_CHECK_INTERVAL_SECS: u64 = 1_800;
 /// The largest timeout or check interval that a bundle may set.
 pub const ANSIBLE_DURATION_SECS_MAX: u64 = 30 * 24 * 3600;
+/// Entries of one bundle's `shared`.
+pub const ANSIBLE_SHARED_PATHS_MAX: usize = 256;
+/// Dependencies of one bundle that have `sameLabel`.
+pub const SITE_DEPENDENCIES_MAX: usize = 16;
 /// Encrypted variable files of one bundle.
 pub const ANSIBLE_ENCRYPTED_FILES_MAX: usize = 32;
 

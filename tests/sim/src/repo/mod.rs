@@ -133,6 +133,7 @@ impl Repo {
                 path: name.clone(),
                 guard: Guard::default().tightened(&bundle.guard),
                 goal: goal.into_iter().collect(),
+                site_dependencies: Vec::new(),
             };
             wanted.insert(full_name(name), intended);
         }

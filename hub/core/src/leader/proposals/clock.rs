@@ -63,6 +63,7 @@ impl ProposalQueue {
             let Some(rollout) = &bundle.rollout else { return false };
             calendar_changed && self.inputs.window_changed_since(&before, &rollout.policy)
                 || old.is_impaired != now.is_impaired
+                || !changed.is_empty() && !bundle.site_dependencies.is_empty()
                 // A cluster without a goal still matters: it may be deferred, be in the middle of a removal, or go
                 // offline because of one.
                 || !changed.is_disjoint(&rollout.deferred.0)

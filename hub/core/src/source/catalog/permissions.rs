@@ -43,6 +43,11 @@ impl May {
         if let Some(namespace) = item.spec.namespace.as_deref().filter(|entry| !self.allows_namespace(entry)) {
             defects.push(item.defect("spec.namespace", self.namespace_error(namespace)));
         }
+        if item.spec.ansible().is_some() && !self.ansible {
+            let message = "this source may not run playbooks; set may.ansible in its Source, and limit the spokes with \
+                           may.clusters";
+            defects.push(item.defect("spec.render.ansible", message));
+        }
         let helm = item.spec.render.as_ref().and_then(|render| render.helm.as_ref());
         if let Some(name) =
             helm.and_then(|helm| helm.credentials.as_ref()).filter(|name| !self.credentials.contains(*name))

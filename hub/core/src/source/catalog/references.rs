@@ -28,6 +28,7 @@ pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects
         found.extend(catalog.may.as_ref().zip(catalog.policy_of(item)).and_then(|(may, one)| may.check_policy(one)));
         check_policy(catalog, item, &mut found);
         check_dependencies(item, source, &known, defects.len(), &mut found);
+        check_dependency_spokes(catalog, item, &mut found);
         check_replaces(item, &known, &successors, &mut found);
         if let Some(cycle) = cyclic.get(qualified_name) {
             found.push(item.defect("spec.dependsOn", format!("dependency cycle: {cycle}")));
@@ -111,6 +112,26 @@ fn check_replaces(
             continue;
         };
         defects.push(item.defect(&field, message));
+    }
+}
+
+/// A spoke runs bundles of one kind, so it would wait forever for one of the other kind.
+fn check_dependency_spokes(catalog: &Catalog, item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
+    for (index, dependency) in item.spec.depends_on.iter().enumerate() {
+        let name = full_name(&item.source, &dependency.bundle);
+        let other = catalog.bundles.get(&name).map(|other| other.spec.backend());
+        let message = match (&dependency.same_label, other) {
+            // Only bundles of one commit are published together, so only they can be ordered.
+            (Some(_), _) if !name.starts_with(&format!("{}/", item.source)) => {
+                format!("a dependency with sameLabel must be in the same source, but {name} is not")
+            }
+            (None, Some(other)) if other != item.spec.backend() => format!(
+                "{name} runs on {other} spokes, and this bundle does not; add `sameLabel: KEY` with the label that \
+                 the spokes of a site share"
+            ),
+            _ => continue,
+        };
+        defects.push(item.defect(&format!("spec.dependsOn.{index}"), message));
     }
 }
 

@@ -82,6 +82,10 @@ pub struct May {
     /// kinds not listed in `namespacedKinds`.
     #[serde(default)]
     pub cluster_scoped: bool,
+    /// Whether the source may declare Ansible bundles. Anyone who can write to the source can then run any command on
+    /// the host spokes that `clusters` selects, and on the hosts that they reach.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ansible: bool,
     /// Custom kinds that are namespaced, as `Kind.group`. The hub knows the scope of built-in kinds only.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub namespaced_kinds: BTreeSet<String>,
@@ -126,6 +130,7 @@ impl Default for May {
             clusters: None,
             namespaces: None,
             cluster_scoped: false,
+            ansible: false,
             namespaced_kinds: BTreeSet::new(),
             credentials: BTreeSet::new(),
             prometheus: Vec::new(),

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+pub use super::ansible_spec::*;
 pub use super::metric_spec::*;
 pub use super::notification_spec::*;
 pub use super::policy_spec::*;
@@ -39,7 +40,7 @@ pub struct VariableSetSpec {
     pub variables: BTreeMap<String, Scalar>,
 }
 
-/// A set of Kubernetes objects that are deployed together.
+/// A set of Kubernetes objects that are deployed together, or an Ansible playbook with its files.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BundleSpec {
@@ -144,6 +145,9 @@ pub struct RenderSpec {
     /// Render with Kustomize.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kustomize: Option<KustomizeSpec>,
+    /// Run a playbook on host spokes, instead of applying objects to Kubernetes clusters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ansible: Option<AnsibleSpec>,
     /// Kubernetes version to render charts for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kube_version: Option<String>,
@@ -274,6 +278,10 @@ pub struct DependsOn {
     #[serde(default)]
     #[schemars(with = "UntilSchema")]
     pub until: Until,
+    /// A label key, for a dependency that runs on other spokes. A cluster gets new content only once the dependency is
+    /// current and healthy on every spoke that has the same value for this label.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub same_label: Option<String>,
 }
 
 /// Fields that Drover stops managing once the object exists.

@@ -1,5 +1,6 @@
 //! Validates the rules within one declaration that its types cannot express.
 
+mod ansible;
 mod apply_options;
 mod metric_gates;
 
@@ -246,6 +247,8 @@ pub(super) fn bundle(item: &Declared<BundleSpec>, out: &mut Vec<Finding>) {
     variables(item, &mut findings);
     render(item, &mut findings);
     apply_options::check(item, &mut findings);
+    ansible::check(item, &mut findings);
+    ansible::check_site_dependencies(item, &mut findings);
 }
 
 fn bundle_fields(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {

@@ -77,7 +77,13 @@ fn many_fallbacks_stay_within_entry_limits() {
     let clusters = hub.fleet.clusters.values().map(|known| (own(known), known.number));
     let goal =
         clusters.map(|(variables, number)| (Pair { variables, ..two }, [number].into_iter().collect())).collect();
-    let wanted = DesiredBundle { path: "web".into(), guard: Guard::default(), policy: hub.policy.clone(), goal };
+    let wanted = DesiredBundle {
+        path: "web".into(),
+        guard: Guard::default(),
+        policy: hub.policy.clone(),
+        goal,
+        site_dependencies: Vec::new(),
+    };
     let bundles = [("main/web".to_owned(), wanted)].into();
     let head = publish::Head { source: "main".into(), commit: "c3".into(), bundles, ..publish::Head::default() };
     publish::publish(&hub.fleet, &head).into_iter().for_each(|command| hub.queue.push(command));

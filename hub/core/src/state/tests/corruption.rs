@@ -16,7 +16,14 @@ fn hub() -> (Hub, Vec<Entry>) {
     let mut fleet = hub.fleet.clone();
     let mut commands = hub.commands("c2", &[("web", pairs[1])], &["a", "b"]);
     commands.push(Command::Enrol { cluster: "c".into(), token: "t".into(), key: Digest([1; 32]) });
-    commands.push(Command::Attach { cluster: "c".into(), session: 1, presented: 0, uid: "u".into(), incarnation: 0 });
+    commands.push(Command::Attach {
+        cluster: "c".into(),
+        session: 1,
+        presented: 0,
+        uid: "u".into(),
+        incarnation: 0,
+        backend: <_>::default(),
+    });
     commands.push(operator("r", OperatorAction::ReplaceCluster("a".into())));
     let moves = command::BundleMoves {
         bundle: "main/web".into(),

@@ -14,8 +14,13 @@ impl RolloutFixture {
     fn publish_each(&mut self, commit: &str, wanted: &[(Pair, &[&str])]) {
         let number = |name: &&str| self.hub.fleet.clusters[*name].number;
         let goal = wanted.iter().map(|(pair, names)| (*pair, names.iter().map(number).collect())).collect();
-        let wanted =
-            DesiredBundle { path: "web".into(), guard: Guard::default(), policy: self.hub.policy.clone(), goal };
+        let wanted = DesiredBundle {
+            path: "web".into(),
+            guard: Guard::default(),
+            policy: self.hub.policy.clone(),
+            goal,
+            site_dependencies: Vec::new(),
+        };
         let bundles = [("main/web".to_owned(), wanted)].into();
         let head = publish::Head { source: "main".into(), commit: commit.into(), bundles, ..publish::Head::default() };
         publish::publish(&self.hub.fleet, &head).into_iter().for_each(|command| self.hub.queue.push(command));

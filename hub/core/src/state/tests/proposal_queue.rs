@@ -7,7 +7,14 @@ fn enrol(cluster: &str) -> Command {
 }
 
 fn attach(cluster: &str, session: u64) -> Command {
-    Command::Attach { cluster: cluster.into(), session, presented: 0, uid: "u".into(), incarnation: 0 }
+    Command::Attach {
+        cluster: cluster.into(),
+        session,
+        presented: 0,
+        uid: "u".into(),
+        incarnation: 0,
+        backend: <_>::default(),
+    }
 }
 
 fn join(hub: &mut Hub, cluster: &str) {
@@ -124,8 +131,14 @@ fn ignores_report_from_an_earlier_session() {
 fn refuses_attach_for_another_incarnation() {
     let mut hub = Hub::new(&["a"]);
     join(&mut hub, "a");
-    let late =
-        |incarnation| Command::Attach { cluster: "a".into(), session: 9, presented: 8, uid: "old".into(), incarnation };
+    let late = |incarnation| Command::Attach {
+        cluster: "a".into(),
+        session: 9,
+        presented: 8,
+        uid: "old".into(),
+        incarnation,
+        backend: <_>::default(),
+    };
     let incarnation = hub.fleet.clusters["a"].incarnation;
     let entry = |hub: &Hub, command| Entry { parent: hub.fleet.revision, at_unix_millis: 0, commands: vec![command] };
     let refused = hub.fleet.apply(&entry(&hub, late(incarnation + 1)));

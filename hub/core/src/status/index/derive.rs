@@ -217,6 +217,7 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
             deployments: totals.deployments,
             unhealthy_deployments: totals.unhealthy,
             message: totals.worst.and_then(|(bundle, row)| describe(bundle, row)).unwrap_or_default(),
+            backend: record.backend(),
             spoke_version: connection.map(|one| one.version.clone()).unwrap_or_default(),
             last_seen_unix_millis: last_seen.map_or(0, |one| one.seen_unix_millis),
         })

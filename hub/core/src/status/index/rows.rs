@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use proto_model::ansible::Backend;
 use proto_model::{Health, Sync};
 use serde::{Deserialize, Serialize};
 
@@ -106,6 +107,7 @@ pub struct ClusterRow {
     /// The bundle and problem of its worst deployment; empty if there is none.
     pub message: String,
     pub spoke_version: String,
+    pub backend: Backend,
     /// 0 unless the cluster is offline and was seen before.
     pub last_seen_unix_millis: u64,
 }

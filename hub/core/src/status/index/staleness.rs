@@ -14,6 +14,7 @@ use roaring::RoaringBitmap;
 use super::ReplicaChanges;
 use super::tables::{Bitmaps, BundleTable, Facet};
 use crate::planner::rollout::{self, GroupMembers};
+use crate::planner::sites::{self, SiteWaits};
 use crate::planner::{self, PlannerInputs};
 use crate::state::rollout::{Rollout, WaveGroup};
 use crate::state::{Bundle, Cluster, Fleet, Release, Source};
@@ -117,6 +118,7 @@ pub(super) struct BundleTracker {
     /// The groups with more clusters to update than slots, by their number of slots. Unlike "no slot is free", this does
     /// not alternate with each report.
     crowded: Bitmaps<u64>,
+    site_waits: SiteWaits,
 }
 
 impl BundleTracker {
@@ -135,6 +137,8 @@ impl BundleTracker {
             self.is_rollout_stale = true;
         }
         let (old, new) = (before.bundles.get(name), fleet.bundles.get(name));
+        let site_waits = new.map(|new| sites::waits(fleet, new)).unwrap_or_default();
+        self.stale |= changed_members(&mem::replace(&mut self.site_waits, site_waits), &self.site_waits);
         // A soak ends with the mere passing of time.
         self.is_rollout_stale |=
             found.recheck && new.and_then(|new| new.rollout.as_ref()).is_some_and(|one| one.is_in_progress());

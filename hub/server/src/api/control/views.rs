@@ -259,6 +259,7 @@ fn cluster(view: ClusterView) -> wire::Cluster {
         sent_delta_bytes: connection.sent_delta_bytes,
         acked_generation: connection.acked_generation,
         leaving: view.leaving,
+        backend: hub_core::state::backend_name(view.backend).into(),
     }
 }
 

@@ -8,6 +8,7 @@ use hub_core::status::index::{
     ClusterRow, ConnectionState, Counts, DeploymentRow, ErrorCount, Filter, HoldRow, Kind, ScopedIndex, StatusIndex,
     truncate,
 };
+use proto_model::ansible::Backend;
 use proto_model::{Health, Sync, limits};
 use proto_wire::status as wire;
 use proto_wire::timestamp;
@@ -34,7 +35,7 @@ convert_enum!(sync, sync_from, Sync, SyncState: Pending Applying Applied Waiting
 convert_enum!(connection, connection_from, ConnectionState, Connection: Connected Offline NotJoined);
 convert_enum!(hold_kind, hold_kind_from, HoldKind, HoldKind:
     Guard Dependency Offline DeclarationRemoved DuplicateIdentity SpokeTooOld Refused Revoked Owner Suspended Leaving
-    Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Impaired Pinned);
+    Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Impaired Pinned WrongBackend);
 
 pub(super) fn kind(kind: Kind) -> wire::ResourceKind {
     match kind {
@@ -169,6 +170,10 @@ pub(super) fn cluster(row: &ClusterRow) -> wire::Cluster {
         message: row.message.clone(),
         spoke_version: row.spoke_version.clone(),
         last_seen_time: timestamp(row.last_seen_unix_millis),
+        backend: match row.backend {
+            Backend::Kubernetes => wire::Backend::Kubernetes.into(),
+            Backend::Ansible => wire::Backend::Ansible.into(),
+        },
     }
 }
 

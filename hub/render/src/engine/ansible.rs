@@ -1,0 +1,58 @@
+//! Packs the files of an Ansible bundle into objects. It runs no program and changes no byte.
+
+use hub_core::desired::{AnsibleFile, RenderInput, VariantMeta, sops};
+use hub_core::source::catalog::Defect;
+use proto_model::ansible::file;
+use proto_model::{Object, limits};
+
+use crate::engine::input::{self, Read};
+use crate::error::{at_file, too_many_bytes, truncate_defects};
+use crate::rendered::Rendered;
+
+pub(crate) fn pack(input: &RenderInput, files: &[AnsibleFile], read: Read<'_>) -> Result<Rendered, Vec<Defect>> {
+    let contents = input::collect(input, read, |_| true)?;
+    let encrypted = input.settings.ansible.as_ref().map_or(&[][..], |playbooks| &playbooks.encrypted_vars);
+    let (mut objects, mut defects, mut notes, mut total) = (Vec::new(), Vec::new(), Vec::new(), 0);
+    for file in files {
+        let Some(bytes) = contents.get(&file.source) else { continue };
+        let is_ciphertext = str::from_utf8(bytes).is_ok_and(sops::in_text);
+        match (encrypted.contains(&file.path), is_ciphertext) {
+            (true, false) => defects.push(at_file(&file.source, NOT_ENCRYPTED)),
+            (false, true) if !file.path.contains("ansible_collections/") => {
+                notes.push(at_file(&file.source, NOT_LISTED).as_note().sanitized());
+            }
+            _ => {}
+        }
+        let parts =
+            objects_of(file, bytes).map_err(|error| vec![at_file(&file.source, format!("the file {error}"))])?;
+        // Base64, and a file that is shared twice, take more space than in Git.
+        total += parts.iter().map(|part| part.body.len()).sum::<usize>();
+        objects.extend(parts);
+        if total > limits::BUNDLE_BYTES_MAX {
+            return Err(vec![at_file(&file.source, too_many_bytes())]);
+        }
+    }
+    if objects.len() > limits::VARIANT_OBJECTS_MAX {
+        let max = limits::VARIANT_OBJECTS_MAX;
+        let message = format!("the bundle has more than {max} files, counting each MiB as one; exclude some");
+        defects.push(at_file(&input.path, message));
+    }
+    if !defects.is_empty() {
+        return Err(defects);
+    }
+    let meta =
+        VariantMeta::of(&input.settings, &objects).map_err(|error| vec![at_file(&input.path, error.to_string())])?;
+    truncate_defects(&mut notes);
+    let variant = meta.variant(&input.settings, Vec::new());
+    Ok(Rendered { variant, objects, meta, notes, generated: Default::default() })
+}
+
+const NOT_ENCRYPTED: &str = "the file is listed in encryptedVars, but is not encrypted with SOPS; run `sops encrypt \
+                             --in-place` on it, and change any secret that was committed in plain text";
+const NOT_LISTED: &str = "the file is encrypted with SOPS and reaches Ansible as ciphertext; list it in \
+                          render.ansible.encryptedVars, unless a plugin of the playbook decrypts it";
+
+fn objects_of(file: &AnsibleFile, bytes: &[u8]) -> Result<Vec<Object>, String> {
+    let manifests = file::manifests(&file.path, file.is_executable, bytes).map_err(|error| error.to_string())?;
+    manifests.iter().map(|manifest| Object::new(manifest).map_err(|error| error.to_string())).collect()
+}
