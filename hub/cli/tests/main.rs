@@ -7,5 +7,6 @@ mod checkout;
 mod common;
 mod completion;
 mod golden;
+mod hosts;
 mod rollouts;
 mod summary;

@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use ciborium::Value;
+use hub_core::desired::publish;
 use hub_core::source::catalog::spec::EventType;
 use hub_core::state::SessionId;
 use hub_core::state::command::{
     CaAction, CaEvent, CaKeys, Command, Entry, MovedOperator, OperatorAction, OperatorRequest, Pair, PreviousCa,
-    SealedCa,
+    SealedCa, SiteDependency, Token,
 };
 use hub_core::state::notifications::{
     Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
@@ -50,6 +51,7 @@ pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
     }
     let Collected { mut logs, samples, last, .. } = collected.take();
     logs.push(metric_gate_commands()?);
+    logs.push(host_commands()?);
     logs.push(unsimulated_commands(last.context("the simulation applied no entry")?)?);
     Ok((logs, samples))
 }
@@ -101,6 +103,33 @@ fn metric_gate_commands() -> Result<Log> {
         let result = GateResult { bundle: "main/web".into(), rollout: 1, group: WaveGroup::default(), verdict };
         let commands = vec![Command::Pass(1_000), Command::MetricGate(result)];
         let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands };
+        fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
+        log.push(&entry, &fleet);
+    }
+    Ok(log)
+}
+
+/// A host spoke connects, and a bundle that depends on a host bundle is published.
+fn host_commands() -> Result<Log> {
+    let (cluster, backend, digest) =
+        ("tills".to_owned(), proto_model::ansible::Backend::Ansible, Digest::of(b"fixture"));
+    let (names, labels) = (vec![cluster.clone()], [("site".to_owned(), "berlin".to_owned())].into());
+    let token = Token { id: "t".into(), secret: digest, names, labels, uses: 1, expires_unix_millis: u64::MAX };
+    let (url, reference) = ("https://git.example.com/fleet.git".into(), "main".into());
+    let site_dependencies = vec![SiteDependency { bundle: "main/tills".into(), label: "site".into(), backend }];
+    let bundles = [("main/web".to_owned(), publish::DesiredBundle { site_dependencies, ..<_>::default() })].into();
+    let head = publish::Head { source: "main".into(), commit: "0".repeat(40), bundles, ..<_>::default() };
+    let mut fleet = Fleet::new("fixture");
+    let commands = [
+        Command::Level(hub_core::state::LEVEL),
+        Command::Source { source: "main".into(), url, reference, path: String::new(), verified: false },
+        Command::Token(token),
+        Command::Enrol { cluster: cluster.clone(), token: "t".into(), key: digest },
+        Command::Attach { cluster, session: 1, presented: 0, uid: "fixture".into(), incarnation: 0, backend },
+    ];
+    let mut log = Log::new(&fleet);
+    for command in commands.into_iter().chain(publish::publish(&fleet, &head)) {
+        let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands: vec![command] };
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }

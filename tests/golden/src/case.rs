@@ -91,6 +91,7 @@ impl Case {
     fn begin(&mut self, keyword: &str, rest: &str) -> anyhow::Result<Option<OpenSection>> {
         let mode = match keyword {
             "file" => Mode::Regular,
+            "executable" => Mode::Executable,
             "link" => Mode::Symlink,
             "submodule" => Mode::Submodule,
             "unnamed" => Mode::InvalidName,

@@ -12,10 +12,11 @@ use hub_core::planner::facts::InMemoryFacts;
 use hub_core::planner::guard::{self, Facts, Identities};
 use hub_core::planner::{self, Maintenance, PlannerInputs};
 use hub_core::source::catalog::Guard;
-use hub_core::state::Fleet;
 use hub_core::state::command::{Command, OperatorAction, OperatorRequest, Pair, Token};
+use hub_core::state::{Fleet, HOSTS_LEVEL};
 use hub_core::status::{self, BundleView, Connection, Defect, StatusSource};
 use hub_render::worktree::{SOURCE, Worktree};
+use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Health, ObjectProblem, Report, Sync};
 
@@ -69,6 +70,9 @@ impl Facts for ReplicaState {
     }
     fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
         self.facts.depends_on(variant)
+    }
+    fn backend(&self, variant: &Digest) -> Option<Backend> {
+        self.facts.backend(variant)
     }
     fn last_report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
         self.report(cluster, bundle)
@@ -158,6 +162,7 @@ impl SimulatedFleet {
             self.proposals.push(Command::Enrol { cluster, token: "token".into(), key });
         }
         self.run()?;
+        self.connect_host_spokes()?;
         self.maintenance = Arc::new(planner::maintenance(&self.fleet, [tree.catalog()]));
         let head = self.head(id, tree)?;
         if self.has_rollouts {
@@ -178,6 +183,23 @@ impl SimulatedFleet {
         }
         let _ = self.print(out);
         Ok(())
+    }
+
+    /// In a case with host spokes, tells the hub the backend of every spoke.
+    fn connect_host_spokes(&mut self) -> anyhow::Result<()> {
+        let is_host = |name: &String| name.ends_with("-hosts");
+        if !self.fleet.clusters.keys().any(is_host) {
+            return Ok(());
+        }
+        if self.fleet.level < HOSTS_LEVEL {
+            self.proposals.push(Command::Level(HOSTS_LEVEL));
+        }
+        for (name, _) in self.fleet.clusters.iter().filter(|(_, known)| known.session == 0) {
+            let (cluster, uid) = (name.clone(), name.clone());
+            let backend = if is_host(name) { Backend::Ansible } else { Backend::Kubernetes };
+            self.proposals.push(Command::Attach { cluster, session: 1, presented: 0, uid, incarnation: 0, backend });
+        }
+        self.run()
     }
 
     /// The commit's desired state, with the Fleet's cluster numbers.

@@ -3,8 +3,8 @@
 //! A case consists of sections that start with a line `=== …`:
 //!
 //! - `=== commit TITLE` starts a commit, which keeps the files of the previous one;
-//! - `=== file PATH` adds a file, `=== link PATH` a symbolic link, `=== submodule PATH` a submodule, and `=== unnamed
-//!   PATH` an entry with an invalid name;
+//! - `=== file PATH` adds a file, `=== executable PATH` an executable one, `=== link PATH` a symbolic link,
+//!   `=== submodule PATH` a submodule, and `=== unnamed PATH` an entry with an invalid name;
 //! - `=== remove PATH` removes a file.
 //!
 //! With `=== plan`, each commit is printed as `drover plan` would show it.
@@ -15,6 +15,8 @@
 //! - `=== silent CLUSTER`: the spoke is disconnected until `=== reconnect CLUSTER`;
 //! - `=== reports CLUSTER BUNDLE SYNC HEALTH MESSAGE`: the spoke reports this instead of success;
 //! - `=== approve BUNDLE`: an operator approves the held deletions after the fleet has settled.
+//!
+//! A cluster whose name ends in `-hosts` has a host spoke.
 //!
 //! With `=== rollouts`, the fleet also follows rollout policies, including the built-in one. `=== reports` then applies
 //! only to the content of its commit. Each line after `=== then` is a step, and the output shows the status lines that

@@ -16,6 +16,11 @@ fn edge_waves_example_has_no_defects() -> Result<()> {
     check_example("edge-waves", 1)
 }
 
+#[test]
+fn hybrid_site_example_has_no_defects() -> Result<()> {
+    check_example("hybrid-site", 2)
+}
+
 /// Checks an example that must have at least `bundles` bundles.
 fn check_example(example: &str, bundles: usize) -> Result<()> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples").join(example);

@@ -49,6 +49,9 @@ pub fn text(
     display: DisplayOptions,
 ) -> String {
     let mut text = Tone::Heading.paint(&cluster.cluster, display.has_colour);
+    if cluster.backend == "ansible" {
+        text.push_str(", Ansible hosts");
+    }
     text.push_str(&format!(", generation {}", cluster.generation));
     // The acknowledged generation is unknown if the spoke has not connected since the hub started.
     let is_known = cluster.connected || cluster.acked_generation > 0;

@@ -39,6 +39,18 @@ fn messages(parsed: &Parsed) -> Vec<String> {
 }
 
 #[test]
+fn playbooks_need_permission_and_level_7() {
+    let text = document("Bundle", "tills", "{render: {ansible: {playbook: site.yml}}}");
+    let refused = parse_team(&text, &May::default(), None);
+    assert!(refused.catalog.bundles.is_empty() && !refused.catalog.needs_level_7());
+    assert!(messages(&refused)[0].contains("this source may not run playbooks; set may.ansible"));
+    let allowed = parse_team(&text, &may(r#"{"ansible": true}"#), None);
+    assert!(allowed.defects.is_empty() && allowed.catalog.needs_level_7());
+    let revoked = parse_team(&text, &May::default(), Some(&allowed.catalog));
+    assert!(revoked.catalog.held.contains_key("team/tills"));
+}
+
+#[test]
 fn source_declares_only_permitted_kinds() {
     let all = [
         document("Bundle", "web", "{}"),

@@ -255,6 +255,13 @@ mod tests {
     }
 
     #[test]
+    fn host_spoke_waits_until_every_replica_can_store_its_backend() {
+        let host = Hello { backend: Backend::Ansible, ..hello(None) };
+        let at = |level| admit(&Fleet { level, ..Fleet::new(HUB) }, &cluster(0), &host, 0);
+        assert_eq!((at(HOSTS_LEVEL - 1), at(HOSTS_LEVEL)), (Err(Denied::Refused(Refusal::Retry)), Ok(0)));
+    }
+
+    #[test]
     fn lost_welcome_is_not_a_duplicate_identity() {
         assert_eq!(admitted(5, Some(4), 4), Ok(4));
         assert_eq!(admitted(1, None, 0), Ok(0));

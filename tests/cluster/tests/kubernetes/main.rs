@@ -23,6 +23,7 @@ mod git_server;
 mod gitea;
 mod health;
 mod hub_chart;
+mod hybrid_site;
 mod identity_secret;
 mod immutable;
 mod join;

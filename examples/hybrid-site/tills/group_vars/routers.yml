@@ -1,0 +1,2 @@
+device_settings:
+  guest_network: "{{ cluster.labels.site }}-guests"

@@ -1,0 +1,3 @@
+device_settings:
+  release: "{{ till_release }}"
+  currency: "{{ currency }}"

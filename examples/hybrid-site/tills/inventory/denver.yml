@@ -1,0 +1,8 @@
+all:
+  vars: {ansible_connection: local}
+tills:
+  hosts:
+    till-1:
+routers:
+  hosts:
+    router:
