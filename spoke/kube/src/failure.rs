@@ -325,6 +325,10 @@ mod tests {
         let is_secret = Subject { resource: "secrets".into(), ..subject() };
         let failure = failure(&is_secret, &Refusal { code: 400, status: plain, retry_after_secs: None });
         assert_eq!(failure.message, "patch secrets shop/x: rejected with HTTP status 400");
+        let policy =
+            json!({"message": "ValidatingAdmissionPolicy 'p' with binding 'b' denied request: s3cret is weak"});
+        let message = redacted_message(&is_secret, &Refusal { code: 403, status: policy, retry_after_secs: None });
+        assert_eq!(message, "ValidatingAdmissionPolicy 'p' with binding 'b' denied the request");
     }
 
     #[test]

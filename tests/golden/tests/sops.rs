@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use hub_cli::secret::config::Config;
+use hub_cli::secret::recipients::ClusterKeys;
 use hub_core::source::encrypted::{self, Format};
 use hub_core::source::yaml;
 use proto_sops::{EncryptedFile, Error, KeyError, KeyRing, Plaintext};
@@ -162,4 +164,59 @@ fn keys_and_key_services_have_distinct_errors() {
         format!("creation_rules:\n- key_groups: [{{age: [{}]}}, {{age: [{}]}}]\n", key.recipient, other.recipient);
     let shared = sops::encrypt_with_config("file.yaml", "a: b\n", &groups).unwrap();
     assert!(decrypt(&shared, &key).unwrap_err().to_string().contains("Shamir"));
+}
+
+fn cluster(name: &str, state: &'static str) -> ClusterKeys {
+    ClusterKeys { cluster: name.into(), state, recipient: Some(format!("age1{name}")), shared: Vec::new() }
+}
+
+fn rekeyed(text: &str, rule: Option<&str>) -> anyhow::Result<String> {
+    let mut config = Config::new(text);
+    config.mark(rule, "env=prod")?;
+    config.fill("env=prod", &[cluster("shop", "active"), cluster("lost", "revoked")])?;
+    Ok(config.text())
+}
+
+#[test]
+fn rekey_edits_every_usual_form_of_a_rule() {
+    let block = |pad: &str| {
+        format!("{pad}# BEGIN drover clusters: env=prod\n{pad}- age1shop # shop\n{pad}# END drover clusters\n")
+    };
+    let (two, four, six) = (block("  "), block("    "), block("      "));
+    let list = format!("- age:\n    - age1ada\n    - age1bob\n{four}");
+    let cases = [
+        ("- age: age1ada,age1bob", list.clone()),
+        ("- age: 'age1ada, age1lost,age1bob'\n", list.clone()),
+        ("- age: >-\n    age1ada,\n    age1bob\n", list.clone()),
+        ("- age: [\n    age1ada,\n    \"age1bob\"\n  ]\n", list.clone()),
+        ("- age: [*ada] # Ada\n  pgp: X\n", format!("- age: # Ada\n    - *ada\n{four}  pgp: X\n")),
+        ("- age:\n  - *ada # Ada\n  - age1shop\n\n# End.\n", format!("- age:\n  - *ada # Ada\n{two}\n# End.\n")),
+        ("- pgp: >-\n    X\n", format!("- pgp: >-\n    X\n  age:\n{four}")),
+        ("- key_groups:\n    - age:\n      - *ada\n", format!("- key_groups:\n    - age:\n      - *ada\n{six}")),
+        ("- age:\n  # BEGIN drover clusters: a=b\n  - age1old\n  # END drover clusters\n", format!("- age:\n{two}")),
+    ];
+    let file = |rules: &str| format!("# Keys.\nkeys: [&ada age1ada]\ncreation_rules:\n{rules}");
+    for (before, after) in cases {
+        assert_eq!(rekeyed(&file(before), None).expect(before), file(&after));
+        assert_eq!(rekeyed(&file(&after), None).expect(before), file(&after));
+        let windows = |text: &str| file(text).replace('\n', "\r\n");
+        assert_eq!(rekeyed(&windows(before), None).expect(before), windows(&after));
+    }
+    let rules = "- path_regex: a/\n  age: age1ada\n- path_regex: b/\n  age: age1ada\n";
+    let second = format!("- path_regex: a/\n  age: age1ada\n- path_regex: b/\n  age:\n    - age1ada\n{four}");
+    assert_eq!(rekeyed(&file(rules), Some("b/")).unwrap(), file(&second));
+
+    let refused = [
+        (rules, "--rule: \"a/\", \"b/\""),
+        ("- {age: age1ada}\n", "cannot edit this rule"),
+        ("- age: &all age1ada\n", "cannot edit this rule"),
+        ("- key_groups: [{age: [age1ada]}, {age: [age1bob]}]\n", "several key groups"),
+        ("- age:\n  # BEGIN drover clusters: a=b\n  - age1ada\n", "has no `# END drover clusters`"),
+        ("- [", "line "),
+        ("", "no creation_rules"),
+    ];
+    for (rules, cause) in refused {
+        let error = format!("{:#}", rekeyed(&file(rules), None).unwrap_err());
+        assert!(error.contains(cause), "{error}");
+    }
 }

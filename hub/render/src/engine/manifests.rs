@@ -78,6 +78,7 @@ pub(crate) fn read_manifests(
         match document::read(path, &bytes) {
             Ok(found) => documents.extend(found),
             Err(_) if is_fleet_config(path, &bytes) => {}
+            Err(_) if path.rsplit('/').next() == Some(".sops.yaml") => {}
             Err(found) => defects.extend(found),
         }
     }
