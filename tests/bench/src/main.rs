@@ -3,6 +3,7 @@
 //!
 //! `make bench` runs all of them in the release profile. Hubs, spokes and references run as separate processes.
 
+mod ansible;
 mod child;
 mod commits;
 mod connected;
@@ -97,6 +98,8 @@ enum Measure {
     Push,
     /// Resource use of an idle and a busy spoke on a real API server, against a minimal apply loop
     Spoke,
+    /// Time from a commit until hosts are configured, against plain ansible-playbook; an idle host spoke's memory
+    Ansible,
 }
 
 /// Subcommands that this program uses to start its child processes.
@@ -166,6 +169,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds))?,
+            Measure::Ansible => ansible::run(args.rounds, Duration::from_secs(args.idle_secs))?,
             Measure::Spoke => {
                 for objects in &args.objects {
                     let size = spoke::Size { objects: *objects as usize, kinds: usize::from(args.kinds) };

@@ -3,6 +3,7 @@
 
 pub mod baseline;
 pub mod deployment;
+pub mod host_records;
 pub mod interface;
 pub mod kube_ledger;
 pub mod records;

@@ -1,7 +1,7 @@
 //! `record-fixtures NAME`: writes the compatibility fixtures of the current checkout to `fixtures/NAME`.
 
 use anyhow::{Context as _, Result};
-use tests_compat::{deployment, interface, kube_ledger, records, replay, serde_names, simulation};
+use tests_compat::{deployment, host_records, interface, kube_ledger, records, replay, serde_names, simulation};
 
 fn main() -> Result<()> {
     let name = std::env::args().nth(1).context("usage: record-fixtures NAME")?;
@@ -14,6 +14,7 @@ fn main() -> Result<()> {
     kube_ledger::record(&folder)?;
     let (logs, simulated) = simulation::collect()?;
     samples.extend(simulated);
+    samples.extend(host_records::samples()?);
     records::record(&folder, samples)?;
     replay::record(&folder, logs)
 }

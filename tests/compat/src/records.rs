@@ -13,7 +13,9 @@ use proto_model::token::JoinToken;
 use proto_model::{Digest, Report, Variables, Variant};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use spoke_core::Now;
 use spoke_core::ledger::Ledger;
+use spoke_core::ledger::hosts::RunRecord;
 use spoke_core::ledger::inventory::Inventory;
 use spoke_core::ledger::pack::Content;
 use spoke_core::status::local::{RequestEnvelope, ResponseEnvelope};
@@ -38,6 +40,7 @@ pub enum Format {
     LockFile,
     AdminRequest,
     AdminResponse,
+    HostRuns,
 }
 
 /// The bytes of one record.
@@ -54,6 +57,7 @@ fn round_trip(format: &Format, bytes: &[u8]) -> Result<(Vec<u8>, Option<Digest>)
         Format::Pack(bundle) => {
             Content::decode(bytes, bundle).map(|pack| (pack.encode(bundle), Some(pack.digest())))?
         }
+        Format::HostRuns => (RunRecord::decode(bytes, "main/tills", Now::default())?.encode(), None),
         Format::Report => (json::<Report>(bytes)?, Some(serde_json::from_slice::<Report>(bytes)?.digest())),
         Format::Variant => Variant::decode(bytes).map(|variant| (variant.encode(), Some(variant.digest())))?,
         Format::Variables => Variables::decode(bytes).map(|table| (table.encode(), Some(table.digest())))?,

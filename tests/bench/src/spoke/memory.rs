@@ -11,7 +11,7 @@ const STACK_KIB: u64 = 2 * 1024;
 
 /// Memory of one process, in KiB.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Memory {
+pub(crate) struct Memory {
     pub(super) resident: u64,
     /// Resident memory that is not backed by a file.
     pub(super) anonymous: u64,
@@ -25,7 +25,7 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    pub(super) fn of(pid: u32) -> Result<Self> {
+    pub(crate) fn of(pid: u32) -> Result<Self> {
         let status = read(pid, "status")?;
         let rollup = read(pid, "smaps_rollup")?;
         let of = |text: &str, name: &str| field(text, name).with_context(|| format!("no {name} in /proc"));

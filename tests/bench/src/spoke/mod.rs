@@ -6,7 +6,7 @@
 mod bare;
 mod content;
 mod edits;
-mod memory;
+pub(crate) mod memory;
 mod requests;
 
 use std::time::{Duration, Instant};

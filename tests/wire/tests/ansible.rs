@@ -1,0 +1,305 @@
+//! Tests host spokes with a real hub, ansible-core and sshd. Playbooks write only inside the fleet's temporary folder.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value as Json, json};
+use tests_tools::fleet::{Backend, Fleet, bundle, wait_for, wait_for_value};
+use tests_tools::sops::{self, AgeKey};
+use tests_tools::sshd::Sshd;
+use tests_tools::{Program, process, sys, tools};
+use tests_wire::procfs::{self, Process};
+
+/// Makes the state folder's path too long for ssh's control sockets.
+const STORE: &str = "store-with-a-name-that-is-about-as-long-as-a-cluster-may-have";
+const PASSWORD: &str = "hunter2 {{ 6 * 7 }}";
+
+struct Site {
+    fleet: Fleet,
+    out: PathBuf,
+}
+
+impl Site {
+    fn new() -> Result<Self> {
+        let fleet = Fleet::new()?;
+        let out = fleet.dir().join("out");
+        fs::create_dir(&out)?;
+        let variables = json!({"out": out, "greeting": "{{ 6 * 7 }}", "pin": "0123", "lanes": 3});
+        let cluster = json!({"apiVersion": "drover.dev/v1alpha1", "kind": "Cluster",
+            "metadata": {"name": STORE, "labels": {"region": "eu"}}, "spec": {"variables": variables}});
+        fleet.repo.write("clusters.drover.yaml", &cluster.to_string())?;
+        Ok(Self { fleet, out })
+    }
+
+    fn commit(&self, playbook: &str, mut ansible: Json, drift: &str) -> Result<String> {
+        ansible["playbook"] = "site.yml".into();
+        let variables = json!({"out": {}, "greeting": {}, "pin": {}, "lanes": {}, "cluster": {}});
+        let spec = json!({"render": {"ansible": ansible}, "drift": drift, "variables": variables,
+            "targets": [{"name": "all", "selector": {}}]});
+        let declaration =
+            json!({"apiVersion": "drover.dev/v1alpha1", "kind": "Bundle", "metadata": {"name": "tills"}, "spec": spec});
+        self.fleet.repo.write("tills/drover.yaml", &declaration.to_string())?;
+        self.fleet.repo.write("tills/site.yml", &play(playbook))?;
+        self.fleet.repo.commit("Change the tills")
+    }
+
+    /// Waits until the bundle's status, as JSON, contains all these texts.
+    fn wait_status(&self, texts: &[&str]) -> Result<String> {
+        let read = || Ok(bundle(&self.fleet.status()?, STORE, "main/tills").map(Json::to_string).unwrap_or_default());
+        wait_for_value(&format!("{texts:?}"), read, |status| texts.iter().all(|text| status.contains(text)))
+            .with_context(|| self.fleet.spoke_log(STORE))
+    }
+
+    fn wait_healthy(&self, commit: &str) -> Result<String> {
+        self.wait_status(&[commit, r#""sync":"Applied""#, r#""health":"Healthy""#, r#""hold":null"#])
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.out.join(name)).unwrap_or_default()
+    }
+
+    fn runs(&self, purpose: &str) -> usize {
+        self.fleet.spoke_log(STORE).matches(&format!("purpose={purpose}")).count()
+    }
+
+    fn restart_spoke(&mut self) -> Result<()> {
+        self.fleet.kill_spoke(STORE);
+        self.fleet.start_spoke(STORE)
+    }
+
+    /// Starts a retry or a check without waiting for its timer.
+    fn suspend_and_resume(&self) -> Result<()> {
+        for args in [&["suspend", "--for", "1h", "--reason", "test"][..], &["resume"]] {
+            wait_for("the spoke to accept the command", || {
+                let mut command = self.fleet.command("drover-spoke");
+                command.args(args).arg("--dir").arg(self.fleet.spoke_dir(STORE));
+                Ok(process::output(command)?.status.success())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn spoke_descendants(&self) -> Result<BTreeSet<Process>> {
+        procfs::descendants(self.fleet.spoke_pid(STORE).context("the spoke is not running")?)
+    }
+}
+
+fn play(tasks: &str) -> String {
+    format!("- hosts: all\n  gather_facts: false\n  tasks:{}\n", tasks.replace('\n', "\n  "))
+}
+
+fn command_line(pid: impl std::fmt::Display) -> String {
+    String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default()).into_owned()
+}
+
+fn wait_until_gone(processes: &BTreeSet<Process>) -> Result<()> {
+    let running = || Ok(processes.iter().filter(|one| one.is_running()).map(|one| command_line(one.pid)).collect());
+    wait_for_value("the run's processes to exit", running, Vec::is_empty).map(drop)
+}
+
+fn contains(path: &Path, text: &str) -> bool {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().any(|entry| contains(&entry.path(), text)),
+        Err(_) => path.is_file() && String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains(text),
+    }
+}
+
+const CONFIGURE: &str = r#"
+- name: Write the settings
+  copy:
+    dest: "{{ out }}/{{ inventory_hostname }}"
+    content: |
+      greeting={{ greeting }}
+      values={{ pin }} {{ lanes + 1 }} {{ cluster.labels.region }}
+      password={{ db.passwords[0] }}
+      end
+- name: Install the logo
+  acme.store.logo: {path: "{{ out }}"}
+  when: inventory_hostname == 'till-1'"#;
+
+/// An action plugin of a vendored collection. It runs on the spoke, where it can see the files and the control path.
+const LOGO: &str = r#"
+import os, shutil
+from ansible.plugins.action import ActionBase
+
+class ActionModule(ActionBase):
+    def run(self, tmp=None, task_vars=None):
+        out = self._task.args["path"]
+        shutil.copy("files/logo", out)
+        with open(out + "/control-path", "w") as file:
+            file.write(os.environ["ANSIBLE_SSH_CONTROL_PATH"].rstrip("%C") + os.environ.get("DROVER_TOKEN", ""))
+        return {}
+"#;
+
+const FAIL: &str = r#"
+- {name: Connect, raw: "true"}
+- {name: Ignored, fail: {msg: ignored}, ignore_errors: true}
+- block: [{name: Rescued, fail: {msg: rescued}}]
+  rescue: [{debug: {msg: fine}}]
+- {name: Log in, fail: {msg: "rejected {{ item }}"}, loop: "{{ db.passwords }}", when: inventory_hostname == 'till-1'}
+- {name: Hidden, fail: {msg: private}, no_log: true, when: inventory_hostname == 'till-2'}"#;
+
+fn write_inventory(site: &Site, sshd: &Sshd, hosts: &Json) -> Result<()> {
+    let inventory = json!({"all": {"hosts": hosts, "vars": sshd.host_variables()?}});
+    site.fleet.repo.write("tills/eu.yml", &inventory.to_string())
+}
+
+#[test]
+fn configures_hosts_over_ssh_and_keeps_secrets() -> Result<()> {
+    let (mut site, sshd, key) = (Site::new()?, Sshd::start()?, AgeKey::generate()?);
+    let (repo, logo) = (&site.fleet.repo, (0..1_500_000_u32).map(|n| (n % 251) as u8).collect::<Vec<_>>());
+    let secrets = format!("db:\n  passwords: ['{PASSWORD}']\n");
+    repo.write("tills/secrets.yml", &sops::encrypt("secrets.yml", secrets, &key.recipient, &[])?)?;
+    repo.write("tills/collections/ansible_collections/acme/store/plugins/action/logo.py", LOGO)?;
+    repo.write("tills/files/logo", "")?;
+    fs::write(repo.dir().join("tills/files/logo"), &logo)?;
+    fs::set_permissions(repo.dir().join("tills/files/logo"), fs::Permissions::from_mode(0o755))?;
+    write_inventory(&site, &sshd, &json!({"till-1": {}, "till-2": {}, "router": {}}))?;
+    let settings =
+        json!({"inventory": "${cluster.labels.region}.yml", "limit": "till-*", "encryptedVars": ["secrets.yml"]});
+    let commit = site.commit(CONFIGURE, settings.clone(), "report")?;
+    let key_file = site.fleet.dir().join("age.key");
+    fs::write(&key_file, &key.file)?;
+    site.fleet.start_hub()?;
+    site.fleet.join(STORE, Backend::Ansible(vec!["--age-key-file".into(), key_file.display().to_string()]))?;
+    site.wait_healthy(&commit)?;
+    let expected = format!("greeting={{{{ 6 * 7 }}}}\nvalues=0123 4 eu\npassword={PASSWORD}\nend\n");
+    assert_eq!(["till-1", "till-2", "router"].map(|host| site.read(host)), [&expected, &expected, ""]);
+    ensure!(
+        fs::read(site.out.join("logo"))? == logo
+            && fs::metadata(site.out.join("logo"))?.permissions().mode() & 0o100 != 0
+    );
+    let control_path = site.read("control-path");
+    ensure!(control_path.ends_with("/cwd/"), "{control_path}");
+    let mut all = fs::read_dir("/proc")?.flatten();
+    ensure!(
+        !all.any(|entry| command_line(entry.file_name().display()).contains(&control_path)),
+        "an ssh master is left"
+    );
+
+    site.fleet.repo.write("README.md", "unrelated")?;
+    site.wait_healthy(&site.fleet.repo.commit("Add a README")?)?;
+    site.restart_spoke()?;
+    fs::write(site.out.join("till-2"), "greeting=edited\nvalues=0123 4 eu\npassword=previous\nend\n")?;
+    site.suspend_and_resume()?;
+    site.wait_status(&[r#""drifted":true"#])?;
+    let diff = diff(&site)?;
+    for text in ["till-2", "Write the settings", "greeting=edited", "password=***", "1 in sync"] {
+        ensure!(diff.contains(text) && !diff.contains("hunter2") && !diff.contains("previous"), "{diff}");
+    }
+    ensure!(site.read("till-2").contains("edited") && site.runs("Apply") + site.runs("Correct") == 1);
+
+    write_inventory(
+        &site,
+        &sshd,
+        &json!({"till-1": {}, "till-2": {}, "till-3": {"ansible_user": "unknown"}, "till-4": {}}),
+    )?;
+    site.commit(FAIL, settings, "report")?;
+    let texts = [r#""sync":"Failed""#, r#"Log in\" failed: rejected ***""#, "hidden by no_log", "is unreachable: "];
+    site.wait_status(&texts)?;
+    let hosts = site.fleet.drover(&["get", "objects", STORE, "tills"])?;
+    ensure!(hosts.lines().any(|line| line.contains("till-4") && line.contains("Healthy")), "{hosts}");
+    ensure!(!site.fleet.spoke_log(STORE).contains("hunter2") && !contains(&site.fleet.hub_dir(), "hunter2"));
+    ensure!(!contains(&site.fleet.spoke_dir(STORE), "hunter2"), "the password is on the spoke's disk");
+    Ok(())
+}
+
+fn diff(site: &Site) -> Result<String> {
+    let run = || {
+        let mut command = site.fleet.command("drover");
+        command.args(["diff", STORE, "tills"]).env("DROVER_CONTEXT", site.fleet.context());
+        process::output(command)
+    };
+    Ok(String::from_utf8(wait_for_value("a diff", run, |output| output.status.code() == Some(1))?.stdout)?)
+}
+
+/// Hangs while the file `hang` exists, even after SIGTERM, and notes if an earlier run still does.
+const HANG: &str = r#"
+- name: Hang
+  shell: |
+    cd {{ out }}
+    exec 9>lock
+    flock -n 9 || echo overlap >> overlaps
+    trap '' TERM
+    echo $$ > pid
+    while [ -e hang ]; do sleep 0.1; done"#;
+
+/// Waits until the task of [`HANG`] runs, and returns the processes of that run.
+fn wait_for_hang(site: &Site) -> Result<BTreeSet<Process>> {
+    let is_task = |process: &Process| process.pid.to_string() == site.read("pid").trim();
+    wait_for_value("the task to start", || site.spoke_descendants(), |all| all.iter().any(is_task))
+}
+
+#[test]
+fn failed_runs_are_explained_and_leave_no_process() -> Result<()> {
+    let mut site = Site::new()?;
+    let program = site.fleet.dir().join("ansible-playbook");
+    site.commit("\n- no_such_module: {}", json!({}), "correct")?;
+    site.fleet.start_hub()?;
+    site.fleet.join(STORE, Backend::Ansible(vec!["--ansible-playbook".into(), program.display().to_string()]))?;
+    site.wait_status(&["install ansible-core"])?;
+    std::os::unix::fs::symlink(tools::program(Program::AnsiblePlaybook)?, &program)?;
+    site.restart_spoke()?;
+    site.wait_status(&[r#""sync":"Failed""#, r#""message":"site.yml:4:"#, "no_such_module"])?;
+
+    fs::write(site.out.join("hang"), "")?;
+    site.commit(HANG, json!({}), "correct")?;
+    let first = wait_for_hang(&site)?;
+    site.restart_spoke()?;
+    site.wait_status(&["interrupted because the spoke stopped"])?;
+    site.suspend_and_resume()?;
+    let second = wait_for_hang(&site)?;
+    wait_until_gone(&first)?;
+
+    // Workers have the same command line, but Ansible itself is the supervisor's child.
+    let supervisor =
+        second.iter().find(|one| command_line(one.pid).contains("--supervise")).context("no supervisor")?;
+    for ansible in sys::children(supervisor.pid)? {
+        sys::send_signal(ansible, libc::SIGKILL)?;
+    }
+    site.wait_status(&[r#"was killed in task \"Hang\""#])?;
+    wait_until_gone(&second)?;
+    // A retry that has started meanwhile must end, while the next content hangs again.
+    fs::remove_file(site.out.join("hang"))?;
+    site.commit("\n- {name: Sleep, command: sleep 600}", json!({"timeout": "2s"}), "correct")?;
+    site.wait_status(&[r#""sync":"Failed""#, "timed out after 2s"])?;
+    wait_for_value("the run to end", || site.spoke_descendants(), BTreeSet::is_empty)?;
+    ensure!(site.read("overlaps").is_empty(), "two runs overlapped");
+    Ok(())
+}
+
+#[test]
+fn corrects_drift_without_the_hub_and_runs_the_removal_playbook() -> Result<()> {
+    let mut site = Site::new()?;
+    let repo = &site.fleet.repo;
+    repo.write("tills/health.yml", &play("\n- {name: Open, assert: {that: \"(out ~ '/open') is exists\"}}"))?;
+    repo.write("tills/remove.yml", &play("\n- file: {path: '{{ out }}/motd', state: absent}"))?;
+    let settings = json!({"healthPlaybook": "health.yml", "removalPlaybook": "remove.yml", "checkInterval": "1s"});
+    let motd = "\n- lineinfile: {path: '{{ out }}/motd', line: '{{ inventory_hostname }}', create: true}";
+    let commit = site.commit(motd, settings, "correct")?;
+    site.fleet.start_hub()?;
+    site.fleet.join(STORE, Backend::Ansible(Vec::new()))?;
+    site.wait_status(&[r#""health":"Degraded""#, r#"health playbook: task \"Open\" failed"#])?;
+    fs::write(site.out.join("open"), "")?;
+    site.wait_healthy(&commit)?;
+
+    site.fleet.kill_hub();
+    site.restart_spoke()?;
+    fs::write(site.out.join("motd"), "")?;
+    wait_for("the file to be corrected", || Ok(site.read("motd") == "localhost\n"))?;
+
+    fs::remove_dir_all(site.fleet.repo.dir().join("tills"))?;
+    site.fleet.repo.commit("Remove the tills")?;
+    site.fleet.start_hub()?;
+    site.wait_status(&[r#""kind":"guard""#])?;
+    site.fleet.drover(&["rollout", "approve", "tills", "--deletions", "--yes", "--reason", "test"])?;
+    site.fleet.wait("the bundle to be removed", |status| bundle(status, STORE, "main/tills").is_none())?;
+    wait_for("its files to be deleted", || {
+        Ok(!site.fleet.spoke_dir(STORE).join("ansible/bundles/main_tills").exists())
+    })?;
+    ensure!(!site.out.join("motd").exists() && site.runs("Apply") == 1, "{}", site.fleet.spoke_log(STORE));
+    Ok(())
+}
