@@ -209,6 +209,7 @@ mod tests {
             quarantine: None,
             since_unix_millis: 0,
             leaving: None,
+            age_recipients: None,
             resynced_in: 0,
             apply_rules: None,
             spoke_backend: Backend::Kubernetes,
@@ -230,6 +231,7 @@ mod tests {
             backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: 0,
             suspended: false,
+            age_recipients: Default::default(),
             recount_version: 0,
             apply_rules: 0,
         }

@@ -2,6 +2,7 @@
 
 pub(crate) mod ansible;
 pub(crate) mod early_binding;
+mod encrypted_secrets;
 pub(crate) mod helm;
 pub(crate) mod input;
 pub(crate) mod kustomize;
