@@ -1,14 +1,13 @@
 //! Runs `examples/hybrid-site` with `drover up`: real ansible-core, a real sshd for the canary's till, and a real API server
 //! for the canary's cluster.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::{Value as Json, json};
 use tests_tools::fleet::{self, Repo, program};
 use tests_tools::process::{self, Process};
@@ -119,7 +118,7 @@ fn one_commit_rolls_through_hosts_and_clusters() -> Result<()> {
 
     // The fix checks how files arrive, and turns on drift checks.
     let checks = format!(
-        "ansible.builtin.assert: {{that: [\"(role_path ~ '/files/flash.sh') is file\", \
+        "ansible.builtin.assert: {{that: [\
          \"lookup('pipe', role_path ~ '/files/flash.sh && echo ran') == 'ran'\", \
          \"lookup('pipe', 'sha256sum ' ~ role_path ~ '/files/firmware.bin')[:64] == '{}'\"]}}",
         proto_model::Digest::of(FIRMWARE)
@@ -165,7 +164,7 @@ fn inventory_is_accepted_by_ansible(stores: &Stores) -> Result<()> {
     let dir = stores.dir.path();
     let context = dir.join("awx.json");
     let token = stores.drover(&["token", "create", "awx", "--role", "viewer", "--file", &context.to_string_lossy()])?;
-    let ansible = |name: &str, selector: &str, arguments: &[&str]| {
+    let ansible = |name: &str, selector: &str, arguments: &[&str]| -> Result<String> {
         let mut ansible = command(dir, tools::program(Program::AnsiblePlaybook)?.with_file_name(name))?;
         ansible.arg("-i").arg(examples().join("inventory/drover.sh")).args(arguments);
         ansible.env("DROVER_CONTEXT", &context).env("DROVER_API_TOKEN", token.trim());
@@ -176,12 +175,9 @@ fn inventory_is_accepted_by_ansible(stores: &Stores) -> Result<()> {
         Ok(String::from_utf8(output.stdout)?)
     };
     let listed: Json = serde_json::from_str(&ansible("ansible-inventory", "", &["--list"])?)?;
-    let hosts = |group: &str| -> Result<BTreeSet<String>> {
-        serde_json::from_value(listed[group]["hosts"].clone()).with_context(|| format!("{group} in {listed}"))
-    };
-    assert_eq!(hosts("label_site_berlin")?, ["berlin".into(), "berlin-hosts".into()].into());
-    assert_eq!(hosts("backend_ansible")?, ["berlin-hosts".into(), "denver-hosts".into()].into());
-    assert_eq!(hosts("spoke_offline")?, ["denver".into()].into());
+    assert_eq!(listed["label_site_berlin"]["hosts"], json!(["berlin", "berlin-hosts"]), "{listed}");
+    assert_eq!(listed["backend_ansible"]["hosts"], json!(["berlin-hosts", "denver-hosts"]), "{listed}");
+    assert_eq!(listed["spoke_offline"]["hosts"], json!(["denver"]), "{listed}");
     // The failure is cleared while the spoke retries.
     let reason = || ansible("ansible", "canary=true,!tier", &["all", "-m", "debug", "-a", "msg={{ drover_reason }}"]);
     let printed = fleet::wait_for_value("the failure in the inventory", reason, |text| text.contains("no reader"))?;

@@ -24,7 +24,7 @@ const KUBERNETES_ONLY: [(&str, &str); 17] = [
     ("variableSyntax", ""),
     ("replaces", "; to rename a bundle without changing its hosts, drop its removalPlaybook first"),
     ("health", " and use render.ansible.healthPlaybook"),
-    ("onRemoval", "; a removal changes no host unless render.ansible.removalPlaybook is set"),
+    ("onRemoval", ", and set render.ansible.removalPlaybook if a removal should change the hosts"),
     ("render.manifests", ""),
     ("render.helm", ", or use a second bundle for the chart"),
     ("render.kustomize", ", or use a second bundle for the kustomization"),
