@@ -76,6 +76,7 @@ fn warnings(cluster: &control::Cluster, state: ClusterState) -> Markup {
 }
 
 fn bundles(cluster: &control::Cluster, deployments: &[BundleDeployment], commits: &Commits) -> Markup {
+    let noun = if cluster.backend == "ansible" { "host" } else { "object" };
     let rows = html! {
         @for one in deployments {
             @let tab = |tab| Location::of("clusters", &one.cluster).with("tab", tab).with("bundle", &one.bundle);
@@ -85,7 +86,7 @@ fn bundles(cluster: &control::Cluster, deployments: &[BundleDeployment], commits
                 td { (view::commit(&one.commit, commits)) }
                 td.text { (causes(one, cluster.bundles.iter().find(|known| known.bundle == one.bundle))) }
                 td.nowrap {
-                    a href=(tab("objects")) { (view::count(one.objects, "object")) }
+                    a href=(tab("objects")) { (view::count(one.objects, noun)) }
                     " · " a href=(tab("diff")) { "Diff" }
                 }
             }

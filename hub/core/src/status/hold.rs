@@ -387,7 +387,9 @@ fn of_guard(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'
     let (bundle, number) = (target.bundle, target.record.number);
     let removals = guard::removals_for(fleet, (target.name, bundle), number, replica).unwrap_or_default();
     let total = removals.objects.len() as u64;
-    let all = if removals.empties {
+    let all = if removals.objects.iter().any(|object| object.kind.group == proto_model::ansible::GROUP) {
+        ", which runs the bundle's removal playbook"
+    } else if removals.empties {
         ", which is everything the bundle has in this cluster"
     } else if removals.is_last_workload {
         ", including the bundle's last workload"
