@@ -39,7 +39,7 @@ pub fn skip_reason(cluster: &Cluster, is_local_source: bool) -> Option<String> {
     Some(format!("Host spoke {} is not started: {reason}.", cluster.cluster))
 }
 
-/// Adds the flags of a host spoke, and keeps Ansible's own files in the work directory.
+/// Adds the flags of a host spoke, and gives its playbooks a folder in the work directory.
 pub fn configure(command: &mut Command, work_dir: &WorkDir, name: &str) -> Result<()> {
     let program = find_ansible().with_context(|| {
         format!(
@@ -47,12 +47,9 @@ pub fn configure(command: &mut Command, work_dir: &WorkDir, name: &str) -> Resul
              install ansible-core`, and run `drover up` again"
         )
     })?;
-    let (hosts, temporary) = (work_dir.path().join("hosts").join(name), work_dir.path().join("tmp").join(name));
-    for folder in [&hosts, &temporary] {
-        std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    }
+    let hosts = work_dir.path().join("hosts").join(name);
+    std::fs::create_dir_all(&hosts).with_context(|| format!("cannot create {}", hosts.display()))?;
     command.arg("--ansible").arg("--ansible-playbook").arg(program).env("DROVER_UP_HOST_DIR", hosts);
-    command.env("ANSIBLE_HOME", &temporary).env("ANSIBLE_REMOTE_TMP", &temporary);
     Ok(())
 }
 
