@@ -1,8 +1,9 @@
 //! The arguments, environment and support files of one `ansible-playbook` run.
 
-use std::fs::{self, File};
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -14,12 +15,15 @@ use crate::layout::Layout;
 use crate::supervisor;
 
 const CALLBACK: &str = include_str!("../callback/drover.py");
+const EXTRA_VARS: &str = "extra-vars.json";
 const LOCALHOST: &str = "localhost.yml";
 
-pub(crate) fn write_support_files(layout: &Layout) -> io::Result<()> {
-    // The supervisor deletes it too, unless it was killed or the machine lost power.
+pub(crate) fn write_support_files(layout: &Layout, run: &PlaybookRun) -> io::Result<()> {
+    // It is left over if the machine lost power during a run.
     let _ = fs::remove_dir_all(layout.tmp());
-    fs::create_dir_all(layout.tmp())?;
+    DirBuilder::new().mode(0o700).create(layout.tmp())?;
+    // Not a memory file or a pipe: Ansible resolves the path, and before 2.19 reads only regular files.
+    fs::write(layout.tmp().join(EXTRA_VARS), &run.extra_vars)?;
     fs::create_dir_all(layout.ansible("callback"))?;
     fs::write(layout.ansible("callback/drover.py"), CALLBACK)?;
     let localhost = json!({
@@ -31,17 +35,13 @@ pub(crate) fn write_support_files(layout: &Layout) -> io::Result<()> {
 }
 
 /// The supervisor, with `program` and its arguments.
-pub(crate) fn build(
-    layout: &Layout,
-    program: &Path,
-    inventory: Option<&Path>,
-    run: &PlaybookRun,
-    vars: &File,
-) -> Command {
+pub(crate) fn build(layout: &Layout, program: &Path, inventory: Option<&Path>, run: &PlaybookRun) -> Command {
     // This path still names the running version after an upgrade has replaced the file.
     let mut command = Command::new("/proc/self/exe");
     command.arg0("drover-spoke").arg(supervisor::FLAG).arg(&layout.dir).arg(&run.bundle).arg(program);
-    command.arg(format!("--extra-vars=@/proc/self/fd/{}", vars.as_raw_fd())).arg("--inventory");
+    let mut extra_vars = OsString::from("--extra-vars=@");
+    extra_vars.push(layout.tmp().join(EXTRA_VARS));
+    command.arg(extra_vars).arg("--inventory");
     // `./` keeps a path from being read as an option.
     match (&run.inventory, inventory) {
         (Some(own), _) => command.arg(format!("./{own}")),

@@ -141,6 +141,10 @@ impl Errors {
         } else if let Some(origin) = line.strip_prefix("Origin: ") {
             self.origin.get_or_insert_with(|| origin.to_owned());
             self.is_complete = true;
+        } else if let Some(origin) = line.strip_prefix("The error appears to be in '") {
+            // Before ansible-core 2.19: `PATH': line 4, column 5, but may`.
+            let place = origin.replace("': line ", ":").replace(", column ", ":");
+            self.origin.get_or_insert_with(|| place.trim_end_matches(", but may").to_owned());
         } else if line.is_empty() || self.message.len() > limits::ANSIBLE_TEXT_BYTES_MAX {
             self.is_complete = true;
         } else if !self.is_complete {
@@ -152,5 +156,28 @@ impl Errors {
     pub(crate) fn message(self, folder: &str) -> String {
         let origin = self.origin.map(|origin| format!("{origin}: ")).unwrap_or_default();
         (origin + &self.message).replace(&format!("{folder}/"), "")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_the_error_and_its_place_in_old_and_new_formats() {
+        let new = "[WARNING]: a\n[ERROR]: no such module\nOrigin: /b/site.yml:4:5\n\n4   - nope: {}\n";
+        let old = "ERROR! no such module\n\nThe error appears to be in '/b/site.yml': line 4, column 5, but may\nbe elsewhere\n";
+        for text in [new, old] {
+            let mut errors = Errors::default();
+            text.lines().for_each(|line| errors.read(line.as_bytes()));
+            assert_eq!(errors.message("/b"), "site.yml:4:5: no such module");
+        }
+    }
+
+    #[test]
+    fn shortens_only_by_whole_lines() {
+        let long = "ü".repeat(limits::ANSIBLE_TEXT_BYTES_MAX);
+        assert_eq!(shorten(format!("a\n{long}")), "a\n…");
+        assert_eq!(shorten(long.clone()), format!("({} bytes)", long.len()));
     }
 }

@@ -9,7 +9,7 @@
 //! | `host-id`, `ledger/` | the [`StateFolder`] |
 //! | `ansible/bundles/` | each bundle's files |
 //! | `ansible/lock` | locked until the last process of a run has exited |
-//! | `ansible/tmp/` | Ansible's temporary files and ssh's control sockets; deleted after each run |
+//! | `ansible/tmp/` | extra vars, Ansible's temporary files and ssh's control sockets; deleted after each run |
 //! | `ansible/home/`, `ansible/callback/` | `ANSIBLE_HOME`, and the plugin that reports events |
 
 mod command;

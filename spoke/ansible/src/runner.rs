@@ -1,13 +1,12 @@
 //! Carries out one run: waits for the lock, writes the files, starts the supervisor and collects the output.
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
 use proto_model::limits;
-use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal, kill_process_group};
 use spoke_core::port::playbook::{End, PlaybookOutput, PlaybookRun};
@@ -55,7 +54,12 @@ impl Runner {
         };
         let folder = self.layout.bundle(&run.bundle);
         match async { self.start(run, lock?).await }.await {
-            Ok(child) => collect(child, stop, &folder).await,
+            Ok(child) => {
+                let output = collect(child, stop, &folder).await;
+                // A supervisor that was killed has not deleted it.
+                let _ = tokio::fs::remove_dir_all(self.layout.tmp()).await;
+                output
+            }
             Err(end) => PlaybookOutput { end, ..PlaybookOutput::default() },
         }
     }
@@ -78,7 +82,10 @@ impl Runner {
         let runner = self.clone();
         let start = move || {
             let files = Files::decode(&run.files).map_err(End::Error)?;
-            let child = runner.spawn(&run, &files).map_err(|error| runner.not_started(&error));
+            let child = runner.spawn(&run, &files).map_err(|error| {
+                let _ = fs::remove_dir_all(runner.layout.tmp());
+                runner.not_started(&error)
+            });
             drop(lock);
             child
         };
@@ -87,11 +94,8 @@ impl Runner {
 
     fn spawn(&self, run: &PlaybookRun, files: &Files) -> io::Result<Child> {
         files.write_to(&self.layout.bundle(&run.bundle))?;
-        command::write_support_files(&self.layout)?;
-        // The variables are never on disk or on a command line. Ansible inherits this descriptor.
-        let mut vars = File::from(memfd_create("extra-vars", MemfdFlags::empty())?);
-        vars.write_all(run.extra_vars.as_bytes())?;
-        command::build(&self.layout, &self.program, self.inventory.as_deref(), run, &vars).spawn()
+        command::write_support_files(&self.layout, run)?;
+        command::build(&self.layout, &self.program, self.inventory.as_deref(), run).spawn()
     }
 
     fn not_started(&self, error: &io::Error) -> End {

@@ -52,7 +52,7 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
         let _ = writeln!(io::stdout(), "{}", json!({"event": "not_started", "message": message}));
         1
     });
-    // Rendered templates in it may hold secrets.
+    // The extra vars and rendered templates in it may hold secrets.
     let _ = fs::remove_dir_all(layout.tmp());
     ExitCode::from(code)
 }

@@ -15,16 +15,9 @@ use proto_model::delta::{ToHub, ToSpoke};
 
 use crate::age_keys::AgeKeys;
 use crate::ledger::suspension::{Suspended, SuspensionRequest};
+pub use crate::now::Now;
 use crate::port::playbook::{PlaybookOutput, PlaybookRun};
 use crate::port::{Depth, Failure, Kind, KubeEvent, Marked, Observation, Op, Outcome, Write};
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Now {
-    /// Monotonic clock with an arbitrary origin. All timers use it.
-    pub mono_millis: u64,
-    /// Wall clock, for display and for the expiry of suspensions.
-    pub unix_millis: u64,
-}
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {

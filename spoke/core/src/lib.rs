@@ -11,6 +11,7 @@ mod hosts;
 pub mod ledger;
 pub(crate) mod ledger_store;
 mod lifecycle;
+mod now;
 pub mod object;
 pub mod port;
 mod reconcile;

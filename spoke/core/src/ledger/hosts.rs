@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use proto_model::{Digest, Variables};
 use serde::{Deserialize, Serialize};
 
-use crate::effect::Now;
 use crate::ledger::UnreadableRecord;
+use crate::now::Now;
 
 const VERSION: u32 = 1;
 
