@@ -1,1 +1,16 @@
-//! A client for OCI registries: tags, digests and cosign signatures.
+//! Reads container registries through the OCI distribution API: tags, digests and cosign signatures.
+//!
+//! **Invariant:** a login goes only to the registry and to the token service that the registry names. A redirect or a
+//! link never takes it, a token or a client certificate to another host.
+
+mod auth;
+mod client;
+mod cosign;
+mod error;
+mod manifests;
+mod response;
+mod tags;
+
+pub use client::{Client, Session};
+pub use error::Error;
+pub use manifests::ImageDigest;

@@ -10,6 +10,8 @@ mod amount;
 mod cycles;
 mod document;
 mod guard;
+mod image_policies;
+mod image_spec;
 mod metric_spec;
 mod notification_spec;
 mod notifications;
@@ -71,6 +73,9 @@ pub struct Catalog {
     /// By name, without the source.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub notifications: BTreeMap<String, Declared<spec::NotificationSpec>>,
+    /// By name, without the source. An invalid one has no last valid version.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub image_policies: BTreeMap<String, Declared<spec::ImagePolicySpec>>,
     /// By name. They are stored in `Fleet`, not with the catalog, and an invalid one has no last valid version.
     #[serde(skip)]
     pub role_bindings: BTreeMap<String, Declared<spec::RoleBindingSpec>>,
@@ -139,6 +144,12 @@ impl Catalog {
         self.uses_notifications()
             || self.policies.values().any(|policy| policy.spec.prometheus.is_some())
             || permissions.any(|may| !may.prometheus.is_empty())
+    }
+
+    /// Whether it uses declarations that replicas below level 7 cannot read.
+    #[must_use]
+    pub fn needs_level_7(&self) -> bool {
+        self.uses_images()
     }
 
     /// Whether the source's bundles may target a cluster with these labels.

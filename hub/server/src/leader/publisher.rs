@@ -58,6 +58,17 @@ pub(crate) struct RenderRequest {
 /// See [`Catalog::needs_level_5`].
 const DECLARATIONS_LEVEL: u32 = 5;
 
+/// The fleet level from which every replica can read the catalog.
+fn required_level(catalog: &Catalog) -> u32 {
+    if catalog.needs_level_7() {
+        7
+    } else if catalog.needs_level_5() {
+        DECLARATIONS_LEVEL
+    } else {
+        0
+    }
+}
+
 /// Keeps a command far below the size limit of an entry.
 const RENDERINGS_PER_COMMAND: usize = 400;
 const _: () = assert!(RENDERINGS_PER_COMMAND * 2 * 40 < limits::ENTRY_BYTES_MAX);
@@ -162,9 +173,10 @@ impl Publisher {
             return Ok(Some(commands));
         }
         self.track_clusters(&state.fleet().clusters);
-        if state.fleet().level >= DECLARATIONS_LEVEL {
-            self.dirty.append(&mut self.awaiting_level);
-        }
+        let is_readable = |source: &String| {
+            self.heads.get(source).is_none_or(|head| required_level(&head.catalog) <= state.fleet().level)
+        };
+        self.dirty.extend(self.awaiting_level.extract_if(.., is_readable));
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
             self.last_served.clone_from(&source);
@@ -199,7 +211,7 @@ impl Publisher {
             self.dirty.remove(&source);
             return Ok(None);
         };
-        if head.catalog.needs_level_5() && state.fleet().level < DECLARATIONS_LEVEL {
+        if state.fleet().level < required_level(&head.catalog) {
             let reason = "the commit uses declarations that not all hub replicas support; it is deployed once all \
                           replicas are upgraded (see `drover hub status`)";
             self.status.update_source(&source, |state| state.unpublished = Some(reason.into()));

@@ -25,9 +25,10 @@ pub(super) enum Kind {
     Source,
     Receiver,
     Notification,
+    ImagePolicy,
 }
 
-const KINDS: [(&str, Kind); 9] = [
+const KINDS: [(&str, Kind); 10] = [
     ("Cluster", Kind::Cluster),
     ("VariableSet", Kind::VariableSet),
     ("Bundle", Kind::Bundle),
@@ -37,6 +38,7 @@ const KINDS: [(&str, Kind); 9] = [
     ("Receiver", Kind::Receiver),
     ("Notification", Kind::Notification),
     ("RoleBinding", Kind::RoleBinding),
+    ("ImagePolicy", Kind::ImagePolicy),
 ];
 
 /// A parsed document. It records neither source nor file, so that identical content is parsed only once.
@@ -65,6 +67,7 @@ pub(super) enum Item {
     Source(Arc<Declared<SourceSpec>>),
     Receiver(Arc<Declared<ReceiverSpec>>),
     Notification(Arc<Declared<NotificationSpec>>),
+    ImagePolicy(Arc<Declared<super::spec::ImagePolicySpec>>),
 }
 
 #[derive(Deserialize)]
@@ -172,6 +175,7 @@ fn item(root: &Node, kind: Kind, metadata: Metadata, parsed: &mut ParsedDocument
         Kind::Source => {
             let item = declared::<SourceSpec>(root, spec, metadata)?;
             validate::source(&item, &mut parsed.findings);
+            super::image_policies::validate_permissions(&item, &mut parsed.findings);
             Item::Source(item.into())
         }
         Kind::Receiver => {
@@ -183,6 +187,11 @@ fn item(root: &Node, kind: Kind, metadata: Metadata, parsed: &mut ParsedDocument
             let item = declared::<NotificationSpec>(root, spec, metadata)?;
             notifications::validate_notification(&item, &mut parsed.findings);
             Item::Notification(item.into())
+        }
+        Kind::ImagePolicy => {
+            let item = declared(root, spec, metadata)?;
+            super::image_policies::validate(&item, &mut parsed.findings);
+            Item::ImagePolicy(item.into())
         }
     })
 }
@@ -206,7 +215,7 @@ fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {
     let line_of = |path: [&str; 2]| root.line_at(path);
     let checked = match kind {
         Kind::Cluster => name::check_cluster(&metadata.name),
-        Kind::RoleBinding => name::check_label("declared", &metadata.name, 63),
+        Kind::RoleBinding | Kind::ImagePolicy => name::check_label("declared", &metadata.name, 63),
         Kind::Bundle => name::check_bundle(&metadata.name),
         Kind::Source => name::check_source(&metadata.name),
         Kind::VariableSet | Kind::RolloutPolicy | Kind::HealthCheck | Kind::Receiver | Kind::Notification => {

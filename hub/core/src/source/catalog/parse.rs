@@ -105,6 +105,7 @@ pub fn parse_within(
     builder.drop_forbidden();
     references::check(&mut builder.catalog, builder.last, source, &mut builder.defects);
     notifications::check_references(&mut builder.catalog, builder.last, &mut builder.defects);
+    super::image_policies::check_permissions(&mut builder.catalog, &mut builder.defects);
     builder.catalog.variable_sets.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     builder.catalog.health_checks.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     Parsed { catalog: builder.catalog, defects: builder.defects.into_iter().collect() }
@@ -117,6 +118,7 @@ fn declared_in(catalog: &Catalog, file: &str) -> bool {
         || catalog.sources.values().any(|item| item.file == file)
         || catalog.receivers.values().any(|item| item.file == file)
         || catalog.notifications.values().any(|item| item.file == file)
+        || catalog.image_policies.values().any(|item| item.file == file)
         || catalog.variable_sets.iter().any(|item| item.file == file)
         || catalog.health_checks.iter().any(|item| item.file == file)
 }
@@ -265,6 +267,7 @@ impl<'a> CatalogBuilder<'a> {
             Kind::Source => (self.catalog.sources.len(), limits::SOURCES_MAX),
             Kind::Receiver => (self.catalog.receivers.len(), limits::RECEIVERS_MAX),
             Kind::Notification => (self.catalog.notifications.len(), limits::NOTIFICATIONS_PER_SOURCE_MAX),
+            Kind::ImagePolicy => (self.catalog.image_policies.len(), limits::IMAGE_POLICIES_PER_SOURCE_MAX),
             Kind::RolloutPolicy => return None,
         };
         (found >= max).then_some(max)
@@ -275,6 +278,7 @@ impl<'a> CatalogBuilder<'a> {
         match kind {
             Kind::Cluster => self.last.clusters.get(name).map(|item| &*item.file),
             Kind::RoleBinding => None,
+            Kind::ImagePolicy => self.last.image_policies.get(name).map(|item| &*item.file),
             Kind::VariableSet => self.last.variable_sets.iter().find(|item| item.name == name).map(|item| &*item.file),
             Kind::Receiver => self.last.receivers.get(name).map(|item| &*item.file),
             Kind::Notification => self.last.notifications.get(name).map(|item| &*item.file),
@@ -299,6 +303,9 @@ impl<'a> CatalogBuilder<'a> {
             }
             Item::Notification(item) => {
                 self.catalog.notifications.insert(item.name.clone(), self.with_location(candidate, item));
+            }
+            Item::ImagePolicy(item) => {
+                self.catalog.image_policies.insert(item.name.clone(), self.with_location(candidate, item));
             }
             Item::Bundle(item) => {
                 let item = self.with_location(candidate, item);
@@ -331,8 +338,8 @@ impl<'a> CatalogBuilder<'a> {
                 let last = self.last.clusters.get(name).cloned();
                 self.catalog.clusters.extend(last.map(|item| (name.to_owned(), item)));
             }
-            // The invalid change may have been meant to take access away.
-            Kind::RoleBinding => {}
+            // The invalid change may have been meant to take access away, or to stop an image.
+            Kind::RoleBinding | Kind::ImagePolicy => {}
             Kind::VariableSet => {
                 let last = self.last.variable_sets.iter().find(|item| item.name == name);
                 self.catalog.variable_sets.extend(last.cloned());

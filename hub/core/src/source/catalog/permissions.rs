@@ -22,8 +22,8 @@ impl May {
             Kind::Cluster | Kind::Source | Kind::Receiver | Kind::RoleBinding => {
                 return Some(format!("a {kind:?} can only be declared in the root source; move the document there"));
             }
-            // `receivers` decides which notifications are allowed.
-            Kind::Notification => return None,
+            // `receivers` decides which notifications are allowed, and `images` which image policies.
+            Kind::Notification | Kind::ImagePolicy => return None,
             Kind::VariableSet => Declarable::VariableSet,
             Kind::Bundle => Declarable::Bundle,
             Kind::RolloutPolicy => Declarable::RolloutPolicy,

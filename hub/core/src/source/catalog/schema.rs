@@ -15,6 +15,7 @@ pub fn schemas() -> BTreeMap<&'static str, Json> {
         ("Bundle", schema::<BundleSpec>("Bundle")),
         ("Cluster", schema::<ClusterSpec>("Cluster")),
         ("HealthCheck", schema::<HealthCheckSpec>("HealthCheck")),
+        ("ImagePolicy", schema::<super::spec::ImagePolicySpec>("ImagePolicy")),
         ("Notification", schema::<super::spec::NotificationSpec>("Notification")),
         ("Receiver", schema::<super::spec::ReceiverSpec>("Receiver")),
         ("RoleBinding", schema::<super::spec::RoleBindingSpec>("RoleBinding")),

@@ -96,6 +96,9 @@ pub struct May {
     /// Names of the Receivers that the source's Notifications may use.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub receivers: BTreeSet<String>,
+    /// Permits ImagePolicies within these limits. They push to the source's repository with its credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub images: Option<super::image_spec::MayImages>,
 }
 
 /// Kinds that a source can be permitted to declare. Clusters and Sources belong in the root source.
@@ -130,6 +133,7 @@ impl Default for May {
             credentials: BTreeSet::new(),
             prometheus: Vec::new(),
             receivers: BTreeSet::new(),
+            images: None,
         }
     }
 }

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+pub use super::image_spec::*;
 pub use super::metric_spec::*;
 pub use super::notification_spec::*;
 pub use super::policy_spec::*;

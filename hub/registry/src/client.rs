@@ -1,0 +1,193 @@
+//! Sends requests to one repository: TLS, authentication and redirects.
+
+use std::time::Duration;
+
+use hub_core::source::credentials::{Access, Login};
+use hub_core::source::image::Repository;
+use proto_model::limits;
+use reqwest::header::{ACCEPT, AUTHORIZATION, LOCATION};
+use reqwest::{Certificate, Identity, Method, Response, StatusCode, Url, redirect};
+use zeroize::Zeroizing;
+
+use crate::auth::{self, Authorization, Challenge};
+use crate::{Error, response};
+
+/// The authentication state of a [`Client`]. It can outlive the client, so that the next poll reuses the token.
+#[derive(Debug, Default)]
+pub struct Session {
+    challenge: Option<Challenge>,
+    token: Option<Authorization>,
+}
+
+/// A connection to one repository.
+pub struct Client<'a> {
+    pub(crate) repository: Repository,
+    /// `/v2/PATH/` on the registry.
+    base: Url,
+    access: Access,
+    session: &'a mut Session,
+    http: reqwest::Client,
+    /// For token services and storage on other hosts. It has no client certificate.
+    foreign: Option<reqwest::Client>,
+    requests: u64,
+}
+
+impl<'a> Client<'a> {
+    /// `session` must not have been used with another repository.
+    pub fn new(
+        repository: Repository,
+        is_plain_http: bool,
+        access: Access,
+        session: &'a mut Session,
+    ) -> Result<Self, Error> {
+        let scheme = if is_plain_http { "http" } else { "https" };
+        let base = Url::parse(&format!("{scheme}://{}/v2/{}/", repository.api_host(), repository.path()));
+        let base = base.map_err(|error| Error::Setup(format!("{repository} is not a valid address: {error}")))?;
+        let http = registry_client(&base, &access).map_err(tls_error)?;
+        Ok(Self { repository, base, access, session, http, foreign: None, requests: 0 })
+    }
+
+    /// The number of HTTP requests sent, including those for tokens and redirects.
+    #[must_use]
+    pub fn requests(&self) -> u64 {
+        self.requests
+    }
+
+    /// `path` is relative to the repository, and made of checked tags and digests.
+    pub(crate) fn url(&self, path: &str) -> Result<Url, Error> {
+        self.base.join(path).map_err(|error| Error::Setup(format!("{path} is not a valid path: {error}")))
+    }
+
+    pub(crate) fn is_registry(&self, url: &Url) -> bool {
+        url.origin() == self.base.origin()
+    }
+
+    /// A successful response, or `None` for status 404.
+    pub(crate) async fn get(&mut self, url: &Url, accept: &str) -> Result<Option<Response>, Error> {
+        let answer = self.request(Method::GET, url, accept).await?;
+        self.found(answer).await
+    }
+
+    pub(crate) async fn found(&self, answer: Response) -> Result<Option<Response>, Error> {
+        match answer.status() {
+            StatusCode::NOT_FOUND => Ok(None),
+            status if status.is_success() => Ok(Some(answer)),
+            _ => Err(self.failure(answer).await),
+        }
+    }
+
+    async fn failure(&self, answer: Response) -> Error {
+        response::failure(answer, self.access.login.as_ref().map(|_| &*self.access.name)).await
+    }
+
+    /// Sends a request to the registry, and again if the registry asks for authentication.
+    pub(crate) async fn request(&mut self, method: Method, url: &Url, accept: &str) -> Result<Response, Error> {
+        let sent = self.authorization().await?;
+        let answer = self.follow(&method, url, accept, sent.as_ref()).await?;
+        if !self.is_registry(answer.url()) {
+            return Ok(answer);
+        }
+        // A token from before the credentials were given more rights must not be used until it expires.
+        if matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            self.session.token = None;
+        }
+        let challenge = Challenge::of(answer.headers()).filter(|_| answer.status() == StatusCode::UNAUTHORIZED);
+        let Some(challenge) = challenge else { return Ok(answer) };
+        self.session.challenge = Some(challenge);
+        match self.authorization().await? {
+            // Repeating a wrong password could lock the account.
+            Some(next) if sent.is_none_or(|sent| sent.header != next.header) => {
+                self.follow(&method, url, accept, Some(&next)).await
+            }
+            _ => Ok(answer),
+        }
+    }
+
+    async fn authorization(&mut self) -> Result<Option<Authorization>, Error> {
+        let login = self.access.login.as_ref().map(Authorization::of_login).transpose()?;
+        let (realm, service) = match (&self.access.login, &self.session.challenge) {
+            (Some(Login::Bearer(_)), _) | (_, Some(Challenge::Basic)) => return Ok(login),
+            (_, None) => return Ok(None),
+            (_, Some(Challenge::Bearer { realm, service })) => (realm, service),
+        };
+        if let Some(token) = self.session.token.as_ref().filter(|token| !token.is_expired()) {
+            return Ok(Some(token.clone()));
+        }
+        let url = auth::token_url(&self.base, realm, service.as_deref(), self.repository.path());
+        // After a failure, the next request starts over, in case the token service has moved.
+        let challenge = self.session.challenge.take();
+        let answer = self.follow(&Method::GET, &url?, "application/json", login.as_ref()).await?;
+        if !answer.status().is_success() {
+            return Err(self.failure(answer).await);
+        }
+        *self.session = Session { challenge, token: Some(Authorization::of_token(answer).await?) };
+        Ok(self.session.token.clone())
+    }
+
+    /// Follows redirects. `authorization` is sent only to the origin of `first`.
+    async fn follow(
+        &mut self,
+        method: &Method,
+        first: &Url,
+        accept: &str,
+        authorization: Option<&Authorization>,
+    ) -> Result<Response, Error> {
+        let mut url = first.clone();
+        for _ in 0..=limits::REGISTRY_REDIRECTS_MAX {
+            let mut request = self.http_for(&url)?.request(method.clone(), url.clone()).header(ACCEPT, accept);
+            if let Some(authorization) = authorization.filter(|_| url.origin() == first.origin()) {
+                request = request.header(AUTHORIZATION, authorization.header.clone());
+            }
+            self.requests += 1;
+            let answer = request.send().await.map_err(|error| response::unreachable(&url, error))?;
+            let location = response::header(answer.headers(), LOCATION).filter(|_| answer.status().is_redirection());
+            let Some(location) = location else { return Ok(answer) };
+            let next = url.join(location).ok().filter(|next| auth::is_as_safe(next, &url));
+            url = next.ok_or_else(|| response::invalid(&url, "redirects to something other than an HTTPS URL"))?;
+        }
+        Err(response::invalid(first, format!("redirects more than {} times", limits::REGISTRY_REDIRECTS_MAX)))
+    }
+
+    fn http_for(&mut self, url: &Url) -> Result<reqwest::Client, Error> {
+        if self.is_registry(url) {
+            return Ok(self.http.clone());
+        }
+        if url.scheme() == "http" {
+            return builder(url).tls_certs_only([]).build().map_err(tls_error);
+        }
+        if let Some(client) = &self.foreign {
+            return Ok(client.clone());
+        }
+        // A registry under a private CA may keep its blobs at a public host.
+        let private = Certificate::from_pem_bundle(self.access.ca_certificates.as_deref().unwrap_or_default());
+        let client = private.and_then(|private| builder(url).tls_certs_merge(private).build()).map_err(tls_error)?;
+        Ok(self.foreign.insert(client).clone())
+    }
+}
+
+fn builder(url: &Url) -> reqwest::ClientBuilder {
+    let builder = reqwest::Client::builder()
+        .user_agent(concat!("drover-hub/", env!("CARGO_PKG_VERSION")))
+        .timeout(Duration::from_secs(limits::REGISTRY_REQUEST_SECS_MAX))
+        .redirect(redirect::Policy::none());
+    if matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]")) { builder.no_proxy() } else { builder }
+}
+
+fn registry_client(url: &Url, access: &Access) -> reqwest::Result<reqwest::Client> {
+    let mut builder = builder(url);
+    if let Some(pem) = &access.ca_certificates {
+        builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem)?);
+    } else if url.scheme() == "http" {
+        // Plain HTTP must also work on a machine without CA certificates.
+        builder = builder.tls_certs_only([]);
+    }
+    if let Some((certificate, key)) = &access.client_identity {
+        builder = builder.identity(Identity::from_pem(&Zeroizing::new([certificate, &b"\n"[..], key].concat()))?);
+    }
+    builder.build()
+}
+
+fn tls_error(error: reqwest::Error) -> Error {
+    let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
+    Error::Setup(format!("cannot set up TLS: {cause}"))
+}
