@@ -92,6 +92,7 @@ impl Client {
         list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse;
         list_events(ListEventsRequest) -> ListEventsResponse;
         list_assignments(ListAssignmentsRequest) -> ListAssignmentsResponse;
+        list_image_policies(ListImagePoliciesRequest) -> ListImagePoliciesResponse;
         list_objects(ListObjectsRequest) -> ListObjectsResponse;
     }
 

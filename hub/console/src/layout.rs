@@ -9,11 +9,12 @@ use crate::view::{self, icon};
 use crate::{CSRF_FIELD, Session, assets};
 
 /// The first path segment and the name of each section.
-const SECTIONS: [(&str, &str); 7] = [
+const SECTIONS: [(&str, &str); 8] = [
     ("", "Fleet"),
     ("rollouts", "Rollouts"),
     ("clusters", "Clusters"),
     ("bundles", "Bundles"),
+    ("images", "Images"),
     ("sources", "Sources"),
     ("audit", "Audit"),
     ("hub", "Hub"),

@@ -38,6 +38,7 @@ pub const ROUTES: &[(&str, &str)] = &[
     ("GET", "/rollouts/{source}/{bundle}"),
     ("GET", "/bundles"),
     ("GET", "/bundles/{source}/{bundle}"),
+    ("GET", "/images"),
     ("GET", "/sources"),
     ("GET", "/audit"),
     ("GET", "/hub"),

@@ -8,6 +8,7 @@
 //! - [`sync`] runs the hub's side of a spoke's stream.
 //! - [`status`] derives the views for operators, and [`simulate`] dry-runs a rollout.
 //! - [`history`] derives the long-term record of each log entry.
+//! - [`image_polling`] decides when to poll registries and to commit their new images.
 //! - [`notifications`] decides what to send to webhooks, chat and Git servers.
 //!
 //! The crate uses no async runtime, clock, file, network or randomness. Callers pass in the time.
@@ -15,6 +16,7 @@
 pub mod access;
 pub mod desired;
 pub mod history;
+pub mod image_polling;
 pub mod leader;
 pub mod notifications;
 pub mod planner;

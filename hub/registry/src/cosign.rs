@@ -44,8 +44,12 @@ impl Client<'_> {
 
     async fn has_bundle(&mut self, image: &ImageDigest, key: &PublicKey) -> Result<bool, Error> {
         let referrers = self.referrers(image).await?;
-        let digests: Vec<ImageDigest> =
-            referrers.iter().rev().filter(|one| may_be_signature(one)).filter_map(|one| ImageDigest::parse(&one.digest)).collect();
+        let digests: Vec<ImageDigest> = referrers
+            .iter()
+            .rev()
+            .filter(|one| may_be_signature(one))
+            .filter_map(|one| ImageDigest::parse(&one.digest))
+            .collect();
         for digest in digests.iter().take(limits::REGISTRY_SIGNATURES_MAX) {
             let layers = self.manifest(&digest.to_string()).await?.layers.unwrap_or_default();
             let Some(layer) = layers.iter().find(|layer| layer.media_type.starts_with(BUNDLE_TYPE)) else { continue };

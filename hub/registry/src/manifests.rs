@@ -104,7 +104,8 @@ impl Client<'_> {
         let url = self.url(&format!("referrers/{image}"))?;
         let answer = self.request(Method::GET, &url, "application/vnd.oci.image.index.v1+json").await?;
         // Registries without the API answer with any of these.
-        let answer = if matches!(answer.status().as_u16(), 400 | 405 | 406) { None } else { self.found(answer).await? };
+        let answer =
+            if matches!(answer.status().as_u16(), 400 | 405 | 406) { None } else { self.found(answer).await? };
         let index: Manifest = match answer {
             Some(answer) => response::json(answer, limits::REGISTRY_DOCUMENT_BYTES_MAX, "a list of referrers").await?,
             None => self.manifest(&format!("sha256-{}", image.hex)).await?,
@@ -115,7 +116,9 @@ impl Client<'_> {
     /// `None` if the blob is absent or too large to be a signature.
     pub(crate) async fn blob(&mut self, layer: &Descriptor) -> Result<Option<Vec<u8>>, Error> {
         let max = limits::REGISTRY_DOCUMENT_BYTES_MAX;
-        let Some(digest) = ImageDigest::parse(&layer.digest).filter(|_| layer.size <= max as u64) else { return Ok(None) };
+        let Some(digest) = ImageDigest::parse(&layer.digest).filter(|_| layer.size <= max as u64) else {
+            return Ok(None);
+        };
         let url = self.url(&format!("blobs/{digest}"))?;
         match self.get(&url, "*/*").await? {
             Some(answer) => response::bytes(answer, max).await.map(Some),

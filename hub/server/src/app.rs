@@ -411,6 +411,7 @@ impl Hub {
             history: HistoryQueries::new(self.history.clone()),
             changes: api::status::ChangeQueries::new(self.bodies.clone()),
             objects: ObjectQueries::new(spokes),
+            images: api::status::ImageQueries { triggers: sources.triggers(), replicas: self.replicas.clone() },
         };
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(proto_wire::DESCRIPTORS)

@@ -1,5 +1,6 @@
 //! Defines the hub's Prometheus metrics. They contain counts and sizes, never operator names or object content.
 
+mod images;
 pub(crate) mod notifications;
 
 use std::collections::BTreeMap;
@@ -38,6 +39,7 @@ pub struct Metrics {
     hooks: Family<[(&'static str, &'static str); 2], Counter>,
     pub renderings: Counter,
     pub(crate) notifications: notifications::NotificationMetrics,
+    pub(crate) images: images::ImageMetrics,
     defects: Family<[(&'static str, String); 1], Gauge>,
     rollouts: Family<[(&'static str, &'static str); 1], Gauge>,
     pub impaired: Gauge,
@@ -78,6 +80,7 @@ impl Default for Metrics {
             hooks: metric(r, "hooks", "Webhooks received, by provider and outcome"),
             renderings: metric(r, "renderings", "Renderings performed, excluding cache hits"),
             notifications: notifications::NotificationMetrics::new(r),
+            images: images::ImageMetrics::new(r),
             defects: metric(r, "defects", "Errors in the current commit of each source"),
             rollouts: metric(r, "rollouts", "Rollouts by state; exported only by the leader"),
             impaired: metric(r, "impaired", "1 if rollouts are on hold because many clusters disconnected at once"),

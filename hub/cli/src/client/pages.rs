@@ -31,6 +31,7 @@ pages!(
     ListRolloutsResponse,
     ListEventsResponse,
     ListAssignmentsResponse,
+    ListImagePoliciesResponse,
     ListObjectsResponse
 );
 

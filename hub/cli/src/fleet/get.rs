@@ -8,7 +8,7 @@ use proto_wire::control::get_request::What;
 use proto_wire::control::{BundleSummary, Cluster, GetAudit, GetBundles, GetClusters, GetSources, GetTokens, Source};
 
 use super::selection::Selection;
-use super::{events, objects, records, short, tone};
+use super::{events, images, objects, records, short, tone};
 use crate::client::Client;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{self, Format, Output, document, ranking, record};
@@ -32,6 +32,11 @@ pub enum Resource {
     Objects(objects::Arguments),
     /// List Git sources with their head commit and last fetch
     Sources {
+        #[command(flatten)]
+        output: Output,
+    },
+    /// List image policies with the tags in Git and the newest in the registry, worst first
+    Images {
         #[command(flatten)]
         output: Output,
     },
@@ -62,6 +67,7 @@ pub struct ClusterArguments {
 pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     let request = match resource {
         Resource::Objects(arguments) => return objects::run(client, arguments).await,
+        Resource::Images { output } => return images::run(client, output).await,
         Resource::Clusters(arguments) if !arguments.selection.is_everything() => {
             return selected_clusters(client, arguments).await;
         }
@@ -78,7 +84,7 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     match resource {
         Resource::Clusters(arguments) => show_clusters(&response.clusters, applied_index, arguments.output)?,
         // Handled above.
-        Resource::Objects(_) => {}
+        Resource::Objects(_) | Resource::Images { .. } => {}
         Resource::Bundles { output } => {
             let bundles = response.bundles.iter().map(Into::into).collect();
             let table = |display| bundles_table(&response.bundles).text(display);

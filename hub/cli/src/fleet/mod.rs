@@ -4,6 +4,7 @@ pub mod diff;
 pub mod events;
 pub mod explain;
 pub mod get;
+pub mod images;
 pub mod objects;
 pub mod records;
 pub mod selection;

@@ -7,6 +7,7 @@ pub mod access;
 pub mod detail;
 pub mod document;
 pub mod history;
+pub mod images;
 pub mod plan;
 pub mod ranking;
 pub mod record;

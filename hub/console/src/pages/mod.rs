@@ -10,6 +10,7 @@ mod cluster_objects;
 pub(crate) mod clusters;
 pub(crate) mod fleet;
 pub(crate) mod hub;
+pub(crate) mod images;
 mod pipeline;
 pub(crate) mod rollout;
 pub(crate) mod rollouts;

@@ -12,16 +12,16 @@ use proto_wire::peer::command_response::Outcome;
 use proto_wire::peer::peer_server::Peer;
 use proto_wire::peer::{
     AskRequest, AskResponse, Body, ChangeRequest, ChangeResponse, CommandRequest, CommandResponse, Digests, Done,
-    HistoryRequest, HistoryResponse, HookRequest, HookResponse, IndexRequest, IndexResponse, LogMessage, Memory,
-    ObjectsRequest, ObjectsResponse, PutResponse, ReadyRequest, ReadyResponse, RememberRequest, ReportRequest,
-    ReportResponse,
+    HistoryRequest, HistoryResponse, HookRequest, HookResponse, ImagesRequest, ImagesResponse, IndexRequest,
+    IndexResponse, LogMessage, Memory, ObjectsRequest, ObjectsResponse, PutResponse, ReadyRequest, ReadyResponse,
+    RememberRequest, ReportRequest, ReportResponse,
 };
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::status::ObjectQueries;
+use super::status::{ObjectQueries, list_images_on_leader};
 use super::{LiveDiffs, auth, webhooks};
 use crate::leader::{CommandError, LeaderHandle};
 use crate::replicas::{BodySync, HistorySync, Replicas, StatusSync, bodies, report_codec};
@@ -193,6 +193,12 @@ impl Peer for PeerService {
         auth::require_member(&request, &self.replicas)?;
         self.require_leader()?;
         webhooks::handle_forwarded(&self.triggers, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn images(&self, request: Request<ImagesRequest>) -> RpcResult<ImagesResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        self.require_leader()?;
+        list_images_on_leader(&self.triggers, request.into_inner()).map(Response::new)
     }
 
     async fn ask(&self, request: Request<AskRequest>) -> RpcResult<AskResponse> {

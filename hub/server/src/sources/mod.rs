@@ -2,6 +2,7 @@
 //!
 //! **Invariant:** only the leader reads sources. All tasks here start with a term and are aborted when it ends.
 
+mod images;
 mod poller;
 mod prepare;
 mod root;
@@ -28,6 +29,7 @@ use crate::status::StatusStore;
 use crate::storage::{BodyCache, LogReader};
 use crate::traces::Tracer;
 
+pub(crate) use images::ImageScheduler;
 pub(crate) use root::{check_root, run};
 pub(crate) use trigger::{Trigger, Triggers};
 

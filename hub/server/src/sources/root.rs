@@ -36,6 +36,7 @@ pub(crate) async fn run(service: Arc<SourceService>, dir: DataDir, args: Run, fe
         let mut tasks = JoinSet::new();
         tasks.spawn(follow_root(Arc::clone(&service), dir.clone(), args.clone(), fetcher.clone()));
         tasks.spawn(supervise(Arc::clone(&service), dirs.clone(), fetcher.clone()));
+        tasks.spawn(super::images::run(Arc::clone(&service), dirs.credentials.clone(), fetcher.clone()));
         tokio::select! {
             () = stopping(&mut stop) => return,
             () = until(&mut terms, |now| *now != term) => {}

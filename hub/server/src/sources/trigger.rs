@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::SourceConfig;
+use super::{ImageScheduler, SourceConfig};
 
 /// The webhook settings and wake-up signal of one poller.
 #[derive(Debug)]
@@ -18,6 +18,7 @@ pub(crate) struct Trigger {
     pub(crate) reference: String,
     /// File containing the webhook secrets.
     pub(crate) hook_secret: Option<PathBuf>,
+    pub(super) config: SourceConfig,
     /// Whether the last read of that file failed.
     secret_unreadable: AtomicBool,
     /// Stores at most one permit, so repeated triggers cause one fetch.
@@ -43,11 +44,17 @@ impl Trigger {
 #[derive(Debug, Default)]
 pub(crate) struct Triggers {
     sources: Mutex<BTreeMap<String, Arc<Trigger>>>,
+    /// Triggers polls of image repositories, and has their results.
+    pub(crate) images: ImageScheduler,
 }
 
 impl Triggers {
     pub(crate) fn all(&self) -> Vec<Arc<Trigger>> {
         self.sources.lock().values().cloned().collect()
+    }
+
+    pub(super) fn get(&self, source: &str) -> Option<Arc<Trigger>> {
+        self.sources.lock().get(source).cloned()
     }
 
     pub(super) fn register(&self, spec: &SourceConfig) -> Arc<Trigger> {
@@ -56,6 +63,7 @@ impl Triggers {
             url: spec.url.clone(),
             reference: spec.reference.clone(),
             hook_secret: spec.hook_secret.clone(),
+            config: spec.clone(),
             secret_unreadable: AtomicBool::new(false),
             due: Notify::new(),
         });

@@ -11,8 +11,8 @@ pub const IMAGE_POLL_SECS_DEFAULT: u64 = 300;
 pub const IMAGE_POLL_MILLIS_MIN: u64 = 1_000;
 /// The delay after a failed poll or commit. It doubles with each failure, up to the policy's interval.
 pub const IMAGE_RETRY_SECS_MIN: u64 = 5;
-/// How long a new image waits for its source's other repositories, so that a release of several images is one commit.
-pub const IMAGE_BATCH_MILLIS: u64 = 300;
+/// How long a new image waits for its source's other polls in flight, so that their images share one commit.
+pub const IMAGE_BATCH_MILLIS_MAX: u64 = 10_000;
 /// Repositories of one registry that are polled at once.
 pub const REGISTRY_POLLS_PER_HOST_MAX: usize = 4;
 /// Sources whose marked lines are updated at once.

@@ -5,6 +5,7 @@ mod cluster_map;
 mod fleet;
 mod fleet_wire;
 mod history;
+mod images;
 mod names;
 mod objects;
 mod paging;
@@ -19,6 +20,7 @@ use super::auth::{Action, Authenticator, Caller, Guarded};
 pub(crate) use changes::ChangeQueries;
 pub(crate) use fleet::FleetQueries;
 pub(crate) use history::HistoryQueries;
+pub(crate) use images::{ImageQueries, list_on_leader as list_images_on_leader};
 pub(crate) use objects::ObjectQueries;
 pub(crate) use rollouts::RolloutQueries;
 
@@ -32,6 +34,7 @@ pub(crate) struct StatusService {
     pub(crate) changes: ChangeQueries,
     pub(crate) history: HistoryQueries,
     pub(crate) objects: ObjectQueries,
+    pub(crate) images: ImageQueries,
 }
 
 impl StatusService {
@@ -86,6 +89,13 @@ impl wire::status_service_server::StatusService for StatusService {
 
     async fn list_objects(&self, request: Request<wire::ListObjectsRequest>) -> Reply<wire::ListObjectsResponse> {
         self.objects.list_objects(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn list_image_policies(
+        &self,
+        request: Request<wire::ListImagePoliciesRequest>,
+    ) -> Reply<wire::ListImagePoliciesResponse> {
+        self.images.list_image_policies(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn get_cluster_map(

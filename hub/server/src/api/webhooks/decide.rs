@@ -118,14 +118,23 @@ pub(super) fn unsigned(provider: Provider, headers: &HeaderMap) -> Reply {
 }
 
 /// A secret authorizes only the sources that are configured with it.
-pub(super) fn decide(provider: Provider, headers: &HeaderMap, body: &[u8], candidates: &[Candidate]) -> Reply {
-    let Some(signature) = Signature::of(provider, headers) else { return Reply::refused() };
+pub(super) fn authorized<'a>(
+    provider: Provider,
+    headers: &HeaderMap,
+    body: &[u8],
+    candidates: &'a [Candidate],
+) -> Vec<&'a Candidate> {
+    let Some(signature) = Signature::of(provider, headers) else { return Vec::new() };
     // Try each distinct secret once: every attempt hashes the whole body.
     let secrets: BTreeSet<&str> =
         candidates.iter().flat_map(|one| &one.secrets).map(|secret| secret.as_str()).collect();
     let valid: BTreeSet<&str> = secrets.into_iter().filter(|secret| signature.verify(secret, body)).collect();
     let is_authorized = |one: &&Candidate| one.secrets.iter().any(|secret| valid.contains(secret.as_str()));
-    let authorized: Vec<&Candidate> = candidates.iter().filter(is_authorized).collect();
+    candidates.iter().filter(is_authorized).collect()
+}
+
+pub(super) fn decide(provider: Provider, headers: &HeaderMap, body: &[u8], candidates: &[Candidate]) -> Reply {
+    let authorized = authorized(provider, headers, body, candidates);
     if authorized.is_empty() {
         return Reply::refused();
     }

@@ -1,5 +1,7 @@
 //! Handles webhooks on the leader, the only replica that fetches sources. Other replicas forward them to it.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, StatusCode};
@@ -11,8 +13,8 @@ use tonic::Status;
 use tracing::{debug, error, warn};
 
 use super::decide::{Candidate, Outcome, Reply, decide};
-use super::secret;
 use super::verify::Provider;
+use super::{registry, secret};
 use crate::replicas::Replicas;
 use crate::sources::{Trigger, Triggers};
 
@@ -21,19 +23,22 @@ static VERIFICATIONS: Semaphore = Semaphore::const_new(limits::WEBHOOK_VERIFICAT
 
 /// Verifies a webhook and triggers the matching sources. `memory` is the permit for a large body.
 pub(super) async fn handle(
-    triggers: &Triggers,
+    triggers: &Arc<Triggers>,
     provider: Provider,
     headers: HeaderMap,
     body: Bytes,
     memory: Option<OwnedSemaphorePermit>,
 ) -> Reply {
-    let triggers = triggers.all();
+    let (shared, triggers) = (Arc::clone(triggers), triggers.all());
     // The semaphore is never closed.
     let permit = VERIFICATIONS.acquire().await.ok();
     let decided = spawn_blocking(move || {
         // The blocking task holds the permits, because it outlives a closed connection.
         let _permits = (memory, permit);
         let candidates: Vec<Candidate> = triggers.iter().map(|one| candidate(one)).collect();
+        if provider == Provider::Registry {
+            return registry::handle(&shared.images, &headers, &body, &candidates);
+        }
         let reply = decide(provider, &headers, &body, &candidates);
         triggers.iter().filter(|one| reply.sources.contains(&one.name)).for_each(|one| one.fire());
         reply
@@ -61,7 +66,7 @@ pub(super) async fn forward(replicas: &Replicas, provider: Provider, headers: &H
 }
 
 /// Handles a webhook that another replica forwarded.
-pub(crate) async fn handle_forwarded(triggers: &Triggers, request: HookRequest) -> Result<HookResponse, Status> {
+pub(crate) async fn handle_forwarded(triggers: &Arc<Triggers>, request: HookRequest) -> Result<HookResponse, Status> {
     let bad = |what: &str| Status::invalid_argument(format!("forwarded webhook has {what}"));
     let provider = Provider::of(&request.provider).ok_or_else(|| bad("an unknown provider"))?;
     let header = |(name, value): (&String, &String)| {

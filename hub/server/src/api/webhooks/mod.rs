@@ -1,4 +1,5 @@
-//! Accepts push webhooks from Git servers and fetches the matching sources without waiting for the next poll.
+//! Accepts push webhooks from Git servers and fetches the matching sources without waiting for the next poll. Those
+//! of container registries trigger a poll of the pushed image repository in the same way.
 //!
 //! **Invariant:** a webhook is authenticated before its payload is parsed, and only triggers a fetch. The payload is
 //! never taken as Git content, so a duplicate, late or replayed webhook costs at most one fetch, and fetches are
@@ -7,6 +8,7 @@
 mod decide;
 mod dispatch;
 mod payload;
+mod registry;
 mod repository;
 mod secret;
 mod verify;
@@ -155,13 +157,16 @@ fn respond(reply: &Reply) -> Response<Full<Bytes>> {
 }
 
 impl WebhookServer {
-    async fn handle(&self, request: Request<Incoming>) -> Reply {
+    async fn handle(&self, mut request: Request<Incoming>) -> Reply {
         let provider = request.uri().path().strip_prefix(PREFIX).and_then(Provider::of);
+        if provider == Some(Provider::Registry) {
+            registry::move_token_to_header(&mut request);
+        }
         let reply = match provider {
             Some(provider) => self.hook(provider, request).await.unwrap_or_else(|refusal| refusal),
             None => {
-                let message = "unknown path; use /hooks/github, /hooks/gitlab, /hooks/gitea, /hooks/bitbucket or \
-                     /hooks/azure-devops";
+                let message = "unknown path; use /hooks/github, /hooks/gitlab, /hooks/gitea, /hooks/bitbucket, \
+                     /hooks/azure-devops or /hooks/registry";
                 Reply::new(StatusCode::NOT_FOUND, Outcome::Invalid, message)
             }
         };

@@ -93,6 +93,7 @@ pub(super) fn read(provider: Provider, headers: &HeaderMap, body: &[u8]) -> Resu
         Provider::Gitlab => None,
         Provider::Bitbucket => return bitbucket::read(headers, body),
         Provider::AzureDevops => return azure_devops::read(body),
+        Provider::Registry => return Err("a registry sends no Git events".into()),
     };
     if event_header.as_deref() == Some("ping") {
         return Ok(Event::Ping);
@@ -141,7 +142,9 @@ mod tests {
             Provider::Github => "x-github-event",
             Provider::Gitea => "x-gitea-event",
             Provider::Gitlab => "x-gitlab-event",
-            Provider::Bitbucket | Provider::AzureDevops => panic!("{provider:?} has its own tests"),
+            Provider::Bitbucket | Provider::AzureDevops | Provider::Registry => {
+                panic!("{provider:?} has its own tests")
+            }
         };
         headers.insert(header, name.parse().unwrap());
         read(provider, &headers, body.as_bytes())

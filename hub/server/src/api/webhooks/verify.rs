@@ -19,11 +19,13 @@ pub(super) enum Provider {
     Bitbucket,
     /// Azure DevOps Services and Server.
     AzureDevops,
+    /// Any container registry.
+    Registry,
 }
 
 impl Provider {
     pub(super) fn of(name: &str) -> Option<Self> {
-        [Self::Github, Self::Gitlab, Self::Gitea, Self::Bitbucket, Self::AzureDevops]
+        [Self::Github, Self::Gitlab, Self::Gitea, Self::Bitbucket, Self::AzureDevops, Self::Registry]
             .into_iter()
             .find(|one| one.name() == name)
     }
@@ -36,6 +38,7 @@ impl Provider {
             Self::Gitea => "gitea",
             Self::Bitbucket => "bitbucket",
             Self::AzureDevops => "azure-devops",
+            Self::Registry => "registry",
         }
     }
 }
@@ -72,6 +75,15 @@ impl Signature {
                 let (_, password) = str::from_utf8(&pair).ok()?.split_once(':')?;
                 scheme.eq_ignore_ascii_case("basic").then(|| Self::Plain(password.to_owned().into()))
             }
+            // Package events of GitHub and Gitea are signed. Harbor sends its configured header as it is.
+            Provider::Registry => [Provider::Github, Provider::Gitea, Provider::AzureDevops]
+                .into_iter()
+                .find_map(|provider| Self::of(provider, headers))
+                .or_else(|| {
+                    let value = text("authorization")?;
+                    let bearer = value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+                    Some(Self::Plain(bearer.map_or(value, |(_, token)| token).trim().to_owned().into()))
+                }),
             Provider::Gitlab => match text("webhook-signature") {
                 Some(all) => {
                     let prefix = format!("{}.{}.", text("webhook-id")?, text("webhook-timestamp")?);

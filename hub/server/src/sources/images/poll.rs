@@ -1,0 +1,148 @@
+//! Polls one image repository for all policies that watch it: one list of tags, and one digest per chosen tag.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use hub_core::image_polling::{Found, Poll, Polled};
+use hub_core::image_updates::Image;
+use hub_core::source::catalog::spec::ImagePolicySpec;
+use hub_core::source::credentials::Access;
+use hub_core::source::image::PublicKey;
+use hub_registry::{Client, Error, ImageDigest, Session};
+use proto_model::limits;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::runtime::{panicked, unix_millis};
+
+type Signature = (ImageDigest, PublicKey);
+
+/// Saves requests in the next poll of the same repository.
+#[derive(Default)]
+pub(super) struct Cache {
+    session: Session,
+    /// The signatures that the last poll relied on.
+    verified: BTreeSet<Signature>,
+}
+
+pub(super) struct Finished {
+    pub(super) poll: Poll,
+    pub(super) polled: Polled,
+    pub(super) cache: Cache,
+    pub(super) requests: u64,
+}
+
+/// Remembers the registry's answers during one poll.
+struct Reader<'a> {
+    client: Client<'a>,
+    tags: Option<Result<Arc<[String]>, Error>>,
+    digests: BTreeMap<String, Result<ImageDigest, Error>>,
+    signatures: BTreeMap<Signature, bool>,
+    verified_before: BTreeSet<Signature>,
+}
+
+pub(super) async fn run(poll: Poll, mut cache: Cache, credentials_dir: Option<PathBuf>) -> Finished {
+    let (mut polled, limit) = (Polled::default(), Duration::from_secs(limits::REGISTRY_POLL_SECS_MAX));
+    let reading = Box::pin(read(&poll, &mut cache, credentials_dir, &mut polled));
+    // The scheduler starts no other poll of this repository until it has a result.
+    let result = match timeout(limit, AssertUnwindSafe(reading).catch_unwind()).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(_)) => Err(panicked("polling a registry")),
+        Err(_) => Err(format!("the poll took more than {} s; delete old tags", limit.as_secs())),
+    };
+    if let Err(reason) = &result {
+        polled.found.resize(poll.queries.len(), Found::Failed(reason.clone()));
+    }
+    polled.at_unix_millis = unix_millis();
+    Finished { poll, polled, cache, requests: result.unwrap_or_default() }
+}
+
+/// Returns the number of requests.
+async fn read(poll: &Poll, cache: &mut Cache, dir: Option<PathBuf>, polled: &mut Polled) -> Result<u64, String> {
+    let name = poll.watch.credentials.clone();
+    let access = spawn_blocking(move || access(name, dir)).await.map_err(|_| panicked("loading credentials"))??;
+    let client = Client::new(poll.watch.repository.clone(), poll.watch.is_plain_http, access, &mut cache.session);
+    let mut reader = Reader {
+        client: client.map_err(|error| error.to_string())?,
+        tags: None,
+        digests: BTreeMap::new(),
+        signatures: BTreeMap::new(),
+        verified_before: std::mem::take(&mut cache.verified),
+    };
+    for query in &poll.queries {
+        match reader.find(&query.spec).await {
+            Ok(found) => polled.found.push(found),
+            // No further request can succeed, so the remaining policies get the same answer.
+            Err(error @ (Error::Throttled { .. } | Error::Unreachable { .. })) => {
+                if let Error::Throttled { retry_after, .. } = &error {
+                    polled.retry_after_millis = Some(retry_after.as_secs() * 1_000);
+                }
+                polled.found.resize(poll.queries.len(), Found::Failed(error.to_string()));
+                break;
+            }
+            Err(error) => polled.found.push(Found::Failed(error.to_string())),
+        }
+    }
+    cache.verified = reader.signatures.into_iter().filter_map(|(one, is_valid)| is_valid.then_some(one)).collect();
+    Ok(reader.client.requests())
+}
+
+/// Reads the credentials for each poll, so that they can be rotated without a restart.
+fn access(name: Option<String>, dir: Option<PathBuf>) -> Result<Access, String> {
+    match (name, dir) {
+        (None, _) => Ok(Access::default()),
+        (Some(name), None) => Err(format!("credentials {name} need a hub started with --credentials-dir")),
+        (Some(name), Some(dir)) => hub_git::access(&dir, &name).map_err(|error| error.to_string()),
+    }
+}
+
+impl Reader<'_> {
+    async fn find(&mut self, spec: &ImagePolicySpec) -> Result<Found, Error> {
+        let rule = spec.selection().compile().map_err(|error| Error::Setup(error.message))?;
+        let tags = if rule.fixed_tag().is_some() { Arc::default() } else { self.tags().await? };
+        let count = tags.len();
+        let newest = spawn_blocking(move || rule.newest(&tags).map(str::to_owned)).await;
+        let Some(tag) = newest.map_err(|_| Error::Setup(panicked("choosing a tag")))? else {
+            return Ok(Found::NoTag(match count {
+                0 => format!("{} has no tags; push an image", spec.repository),
+                _ => format!("the policy allows no tag of {} ({count} found); check its rule", spec.repository),
+            }));
+        };
+        let digest = self.digest(&tag).await?;
+        let image = Image { name: spec.repository.clone(), tag, digest: digest.to_string() };
+        let Some(pem) = &spec.cosign_key else { return Ok(Found::Image(image)) };
+        let key = pem.parse().map_err(|message: &str| Error::Setup(message.into()))?;
+        Ok(if self.is_signed((digest, key)).await? { Found::Image(image) } else { Found::Unsigned(image) })
+    }
+
+    async fn tags(&mut self) -> Result<Arc<[String]>, Error> {
+        let tags = match self.tags.take() {
+            Some(known) => known,
+            None => self.client.tags().await.map(Into::into),
+        };
+        self.tags.insert(tags).clone()
+    }
+
+    async fn digest(&mut self, tag: &str) -> Result<ImageDigest, Error> {
+        if let Some(known) = self.digests.get(tag) {
+            return known.clone();
+        }
+        let digest = self.client.digest(tag).await;
+        self.digests.insert(tag.to_owned(), digest.clone());
+        digest
+    }
+
+    async fn is_signed(&mut self, signature: Signature) -> Result<bool, Error> {
+        let is_valid = match self.signatures.get(&signature) {
+            Some(known) => *known,
+            None if self.verified_before.contains(&signature) => true,
+            None => self.client.is_signed(&signature.0, &signature.1).await?,
+        };
+        self.signatures.insert(signature, is_valid);
+        Ok(is_valid)
+    }
+}
