@@ -209,6 +209,7 @@ async function showsTheOtherPages(page) {
     ["/audit?q=regardless", "No event matches"],
     ["/rollouts", "Awaiting approval"],
     ["/bundles", "main/agent"],
+    ["/images", "No image policies"],
     ["/hub", "Leader"],
     ["/clusters/<b>nowhere", "Not found"],
   ])) {

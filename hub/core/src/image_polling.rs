@@ -7,8 +7,6 @@
 //! poll in flight, and a source at most one write.
 
 mod status;
-#[cfg(test)]
-mod tests;
 mod writes;
 
 use std::collections::BTreeMap;
@@ -100,7 +98,7 @@ struct Policy {
 #[derive(Debug, Default)]
 struct WatchState {
     is_polling: bool,
-    /// Set by a webhook or a new policy. During a poll it causes another, because the list may already have been read.
+    /// Set by a webhook. During a poll it causes another, because the list may already have been read.
     is_triggered: bool,
     finished_millis: Option<u64>,
     failures: u32,
@@ -138,7 +136,7 @@ impl Scheduler {
         for (name, spec) in policies {
             let kept = before.remove(&name).filter(|known| *known.spec == spec);
             let Some(policy) = kept.or_else(|| Policy::new(spec)) else { continue };
-            self.watches.entry(policy.watch.clone()).or_default().is_triggered |= policy.found.is_none();
+            self.watches.entry(policy.watch.clone()).or_default();
             state.policies.insert(name, policy);
         }
         state.writes.request();
@@ -202,7 +200,6 @@ impl Scheduler {
         for (watch, state) in idle {
             let Some(users) = users.get(watch) else { continue };
             let interval = users.iter().map(|(_, _, policy)| policy.interval_millis()).min().unwrap_or_default();
-            // A policy of a source that was inactive during the last poll has no answer yet.
             let is_urgent = state.is_triggered || users.iter().any(|(_, _, policy)| policy.found.is_none());
             let delay = if is_urgent { limits::IMAGE_POLL_MILLIS_MIN } else { delay_millis(interval, state.failures) };
             if state.finished_millis.is_some_and(|at| now_millis < at + delay) {

@@ -4,6 +4,7 @@
 mod duplicate_owners;
 mod fetch_base;
 mod ignored;
+mod image_markers;
 pub mod lock;
 pub mod plan;
 mod source_role;
@@ -79,6 +80,7 @@ impl Worktree {
         let snapshot = Self::read(path, role, None, renderer)?;
         let mut worktree = Self::from_snapshot(&snapshot, role, None, renderer);
         worktree.defects.extend(ignored::notes(path, &worktree.catalog, &worktree.source_recipes, &snapshot));
+        worktree.defects.extend(image_markers::notes(path, &worktree.catalog, snapshot)?);
         Ok(worktree)
     }
 

@@ -24,3 +24,18 @@ spec:
   subjects: [{kind: Token, name: ci}]
   sources: [main]
   clusters: {selector: {matchExpressions: [{key: retired, operator: DoesNotExist}]}}
+---
+# Its credentials cannot be loaded either, so the hub never contacts the registry.
+apiVersion: drover.dev/v1alpha1
+kind: ImagePolicy
+metadata: {name: web}
+spec:
+  repository: registry.example.com/acme/web
+  order: numerical
+  reverse: true
+  pattern: '^build-(?P<number>\d+)$'
+  extract: $number
+  interval: 10m
+  credentials: registry
+  plainHttp: true
+  git: {branch: images, pullRequest: true, forge: gitea, credentials: git, signingKey: signer, author: {name: Bot, email: bot@example.com}}

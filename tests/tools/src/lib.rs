@@ -25,6 +25,7 @@ pub mod preflight;
 pub mod process;
 pub mod prometheus;
 pub mod proxies;
+pub mod registry;
 pub mod sys;
 pub mod tools;
 pub mod web_client;

@@ -10,6 +10,7 @@ pub mod network;
 pub mod procfs;
 pub mod raw;
 pub mod receiver;
+pub mod registry;
 pub mod replicas;
 pub mod spoke;
 pub mod spoke_pool;

@@ -1,24 +1,10 @@
 //! The pull request APIs of GitHub, GitLab and Gitea, as requests to send and responses to read.
 
 use proto_model::limits;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::message::{self, Images};
-
-/// The API of a Git server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum Forge {
-    /// GitHub or GitHub Enterprise.
-    GitHub,
-    /// GitLab.
-    GitLab,
-    /// Gitea or Forgejo.
-    #[serde(alias = "forgejo")]
-    Gitea,
-}
+pub use crate::source::catalog::spec::Forge;
 
 impl Forge {
     #[must_use]

@@ -24,6 +24,7 @@ mod gitea;
 mod health;
 mod hub_chart;
 mod identity_secret;
+mod images;
 mod immutable;
 mod join;
 mod large;

@@ -21,6 +21,7 @@ mod github_app;
 mod handshake;
 mod history;
 mod holds;
+mod images;
 mod import;
 mod join_tokens;
 mod large_fleet;

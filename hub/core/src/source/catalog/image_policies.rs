@@ -40,8 +40,11 @@ pub(super) fn validate(item: &Declared<ImagePolicySpec>, out: &mut Vec<Finding>)
     if let Some(Err(message)) = spec.cosign_key.as_deref().map(str::parse::<PublicKey>) {
         defect("cosignKey", message);
     }
-    let folders =
-        [("credentials", &spec.credentials), ("git.credentials", &git.credentials), ("git.signingKey", &git.signing_key)];
+    let folders = [
+        ("credentials", &spec.credentials),
+        ("git.credentials", &git.credentials),
+        ("git.signingKey", &git.signing_key),
+    ];
     for (field, folder) in folders {
         // The value is not quoted, because it may be a pasted secret.
         if folder.as_ref().is_some_and(|folder| name::check_label("credentials", folder, 63).is_err()) {
@@ -59,8 +62,9 @@ pub(super) fn validate(item: &Declared<ImagePolicySpec>, out: &mut Vec<Finding>)
     if git.forge.is_some() && !git.pull_request {
         defect("git.forge", "forge applies only to pull requests; set git.pullRequest, or remove it");
     }
-    let is_plain =
-        |text: &String| !text.trim().is_empty() && text.len() <= 200 && !text.contains(|c: char| c.is_control() || "<>".contains(c));
+    let is_plain = |text: &String| {
+        !text.trim().is_empty() && text.len() <= 200 && !text.contains(|c: char| c.is_control() || "<>".contains(c))
+    };
     if !git.author.iter().flat_map(|author| author.name.iter().chain(&author.email)).all(is_plain) {
         defect("git.author", "the author's name and email must each be one line of 1 to 200 bytes without < and >");
     }
@@ -74,7 +78,11 @@ fn is_branch(text: &str) -> bool {
             && !part.ends_with(".lock")
             && part.chars().all(|c| c.is_ascii_alphanumeric() || "._-+".contains(c))
     };
-    text.len() <= 200 && text != "HEAD" && !text.starts_with("refs/") && !text.contains("..") && text.split('/').all(is_part)
+    text.len() <= 200
+        && text != "HEAD"
+        && !text.starts_with("refs/")
+        && !text.contains("..")
+        && text.split('/').all(is_part)
 }
 
 pub(super) fn validate_permissions(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {
@@ -113,7 +121,9 @@ impl AllowedRepository {
     fn pattern(&self) -> Result<String, String> {
         // Two components, because a single one would get Docker Hub's `library/`.
         const ANY: &str = "any/any";
-        let Some(prefix) = self.name.strip_suffix("/*") else { return Ok(self.name.parse::<Repository>()?.to_string()) };
+        let Some(prefix) = self.name.strip_suffix("/*") else {
+            return Ok(self.name.parse::<Repository>()?.to_string());
+        };
         let example = format!("{prefix}/{ANY}").parse::<Repository>()?.to_string();
         Ok(example.strip_suffix(ANY).unwrap_or(&example).to_owned())
     }
@@ -151,7 +161,8 @@ fn denial(may: &MayImages, spec: &ImagePolicySpec) -> Option<(&'static str, Stri
     if spec.plain_http && !entries.iter().any(|allowed| allowed.plain_http) {
         return Some(("plainHttp", format!("use plain HTTP for {repository}"), "repositories"));
     }
-    let is_allowed = |branch: &&String| may.branches.iter().filter_map(|glob| matcher(glob)).any(|glob| glob.is_match(branch));
+    let is_allowed =
+        |branch: &&String| may.branches.iter().filter_map(|glob| matcher(glob)).any(|glob| glob.is_match(branch));
     if let Some(branch) = spec.git.branch.as_ref().filter(|branch| !is_allowed(branch)) {
         return Some(("git.branch", format!("push to branch {branch}"), "branches"));
     }

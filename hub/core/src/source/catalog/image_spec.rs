@@ -89,14 +89,15 @@ pub struct CommitAuthor {
 }
 
 /// The API of a Git server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
 pub enum Forge {
-    /// GitHub or GitHub Enterprise Server.
-    Github,
+    /// GitHub or GitHub Enterprise.
+    GitHub,
     /// GitLab.
-    Gitlab,
+    GitLab,
     /// Gitea or Forgejo.
+    #[serde(alias = "forgejo")]
     Gitea,
 }
 

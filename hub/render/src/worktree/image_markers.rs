@@ -1,0 +1,27 @@
+//! Notes on image markers that cannot be used, and on image policies without a marker.
+
+use std::path::Path;
+
+use hub_core::image_updates::{check, is_candidate};
+use hub_core::source::catalog::{Catalog, Defect};
+use hub_core::source::tree::Snapshot;
+use proto_model::limits;
+
+use super::tree::{self, TreeError};
+
+/// They are notes because the hub deploys such a commit, and a team may leave some markers to Flux while it migrates.
+pub(super) fn notes(root: &Path, catalog: &Catalog, mut snapshot: Snapshot) -> Result<Vec<Defect>, TreeError> {
+    let unread = snapshot.files.keys().filter(|path| is_candidate(path) && !snapshot.requested.contains(*path));
+    let unread = unread.cloned().collect();
+    tree::read(root, &mut snapshot, unread)?;
+    let names: Vec<&str> = catalog.image_policies.keys().map(String::as_str).collect();
+    let (marked, problems) = check(&snapshot, &names);
+    let unused = catalog.image_policies.values().filter(|policy| !marked.contains(&policy.name)).map(|policy| {
+        let name = &policy.name;
+        let message =
+            format!("ImagePolicy {name} updates nothing; end an image's line with # {{\"$imagepolicy\": \"{name}\"}}");
+        Defect::new(&policy.file, policy.line, message)
+    });
+    let problems = problems.into_iter().map(|problem| Defect::new(&problem.path, problem.line, problem.message));
+    Ok(unused.chain(problems).take(limits::DEFECTS_MAX).map(Defect::as_note).collect())
+}
