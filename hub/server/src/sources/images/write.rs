@@ -88,9 +88,6 @@ fn options(query: &Query, config: &SourceConfig, fleet: &Fleet) -> Result<WriteO
     if !follows(&config.reference) && others.any(|(_, other)| follows(&other.reference)) {
         return Err("another source follows git.branch, and a policy edits only its own source; choose another".into());
     }
-    if config.signers.is_some() && git.signing_key.is_none() && (git.branch.is_none() || follows(&config.reference)) {
-        return Err("the source accepts only signed commits; set git.signingKey, and allow that key as a signer".into());
-    }
     let folder = |name: Option<String>| {
         let Some(name) = name else { return Ok(None) };
         let missing = || format!("credentials {name} need a hub started with --credentials-dir");
