@@ -68,7 +68,7 @@ fn patterns_filter_and_order_tags() {
         ("order: numerical", "20260101120000000002"),
         ("order: alphabetical, pattern: '(?i)^MAIN'", "main-cd-x"),
         ("tag: stable", "stable"),
-        ("tag: 1.20", "1.20"),
+        ("tag: '1.20'", "1.20"),
     ] {
         assert_eq!(newest(fields, tags), expected, "{fields}");
     }

@@ -96,7 +96,7 @@ impl<'a> Client<'a> {
         self.session.challenge = Some(challenge);
         match self.authorization().await? {
             // Repeating a wrong password could lock the account.
-            Some(next) if sent.is_none_or(|sent| sent.header != next.header) => {
+            Some(next) if sent.as_ref().is_none_or(|sent| sent.header != next.header) => {
                 self.follow(&method, url, accept, Some(&next)).await
             }
             _ => Ok(answer),

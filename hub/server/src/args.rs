@@ -157,7 +157,7 @@ pub struct Run {
     #[arg(long, value_name = "DURATION", value_parser = poll)]
     pub poll: Option<Duration>,
     /// Address on which to accept Git webhooks, at /hooks/github, /hooks/gitlab, /hooks/gitea, /hooks/bitbucket and
-    /// /hooks/azure-devops [default: disabled].
+    /// /hooks/azure-devops, and those of image registries at /hooks/registry [default: disabled].
     /// Serves plain HTTP, for use behind a proxy, unless --hooks-tls is set.
     #[arg(long, value_name = "ADDR")]
     pub hooks: Option<SocketAddr>,

@@ -73,9 +73,10 @@ impl Runner {
     async fn read_sources(&mut self) {
         let state = self.service.log.state();
         let sources = &state.fleet().sources;
-        let heads = || sources.iter().filter_map(|(name, source)| Some((name, source, source.head.as_ref()?)));
+        let heads: Vec<_> =
+            sources.iter().filter_map(|(name, source)| Some((name, source, source.head.as_ref()?))).collect();
         let mut changed = Vec::new();
-        for (name, _, head) in heads() {
+        for &(name, _, head) in &heads {
             if self.catalogs.get(name).is_none_or(|(known, _)| *known != head.catalog) {
                 let (bodies, digest) = (Arc::clone(&self.service.bodies), head.catalog);
                 let Ok(Some(catalog)) = spawn_blocking(move || bodies.catalog(&digest)).await else { continue };
@@ -92,7 +93,7 @@ impl Runner {
         for (name, policies) in changed {
             scheduler.declare(name, policies.into_iter().map(|(name, item)| (name, item.spec)));
         }
-        for (name, source, head) in heads() {
+        for (name, source, head) in heads {
             let checked = self.catalogs.get(name).filter(|(known, _)| *known == head.catalog);
             let trigger = self.service.triggers.get(name);
             let is_permitted = checked.zip(trigger).is_some_and(|((_, may), one)| *may == one.config.permissions);

@@ -163,5 +163,15 @@ fn pushed_image_reaches_the_fleet_and_bad_image_stops_at_the_canary() -> Result<
     ensure!(shown["current_tags"] == json!(["1.1.0"]) && shown["newest_tag"] == "1.2.0", "{shown:#}");
     let remote = setup.git(&["ls-remote", &setup.gitea.https("fleet"), "main"])?;
     ensure!(remote.starts_with(&setup.git(&["rev-parse", "HEAD"])?), "the reverted image was committed again");
+
+    let reviewed = policy.replace("24h}", "24h, git: {branch: images, pullRequest: true, forge: gitea}}");
+    fleet.repo.write("images.drover.yaml", &reviewed)?;
+    let head = fleet.repo.commit("review new images")?;
+    setup.git(&["push", "-q", &setup.gitea.https("fleet"), "main"])?;
+    // The stale policy would push the next image directly.
+    fleet.wait("the new policy", |status| status["sources"][0]["commit"] == *head)?;
+    setup.push_image("1.2.1", "serve three")?;
+    let shown = setup.wait_json("get images", |all| all["images"][0]["state"] == "pullRequestOpen")?;
+    ensure!(shown["images"][0]["pull_request"] == setup.gitea.https("fleet").replace(".git", "/pulls/1"), "{shown:#}");
     Ok(())
 }

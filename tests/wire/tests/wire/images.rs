@@ -8,6 +8,7 @@ use tempfile::TempDir;
 use tests_tools::fleet::{Fleet, Repo, program, run, wait_for, wait_for_value};
 use tests_tools::process;
 use tests_tools::registry::{Registry, SignatureFormat, write_credentials};
+use tests_wire::access::{Cli, binding, create_operator};
 use tests_wire::registry::{Answer, MockRegistry, PASSWORD, TOKEN, USER, digest};
 use tests_wire::replicas::Replicas;
 use tests_wire::webhook::{connect, post};
@@ -249,6 +250,35 @@ fn leader_change_neither_loses_nor_repeats_a_commit() -> Result<()> {
     hub.kill(hub.leader()?);
     wait_policy(&hub.fleet, "main/web", "upToDate", "1.2.0")?;
     ensure!(commits(&hub.fleet)? == 4, "{}", hub.fleet.repo.git(&["log", "main"])?);
+    Ok(())
+}
+
+#[test]
+fn team_updates_and_sees_only_its_own_source() -> Result<()> {
+    let registry = MockRegistry::start(["1.0.0", "2.0.0"])?;
+    let (mut fleet, args, _dir) = prepare(&mock_policy("web", &registry, "semver: 1.x"), &["web"])?;
+    let team = Repo::new(fleet.dir().join("team"))?;
+    let denied = mock_policy("job", &registry, "semver: 1.x").replace("acme/web", "private/job");
+    team.write("drover.yaml", &(mock_policy("web", &registry, "semver: 2.x") + &denied))?;
+    team.write("app.yaml", &marked(&["web", "job"]))?;
+    team.commit("first")?;
+    let allowed = json!({"name": format!("{}/acme/*", registry.host()), "credentials": "registry", "plainHttp": true});
+    let source = json!({"url": team.dir(), "may": {"images": {"repositories": [allowed]}}});
+    let source = format!("apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {{name: team}}\nspec: {source}\n");
+    fleet.repo.write("team.drover.yaml", &(source + &binding("team", "viewer", "Operator tom", "sources: [team]")))?;
+    start(&mut fleet, &args)?;
+    wait_policy(&fleet, "main/web", "upToDate", "1.0.0")?;
+    wait_policy(&fleet, "team/web", "upToDate", "2.0.0")?;
+    fleet.wait("the defect", |status| status["sources"].to_string().contains("may not watch"))?;
+    let image = format!("web: {}/acme/web:2.0.0@{}", registry.host(), digest("2.0.0"));
+    ensure!(team.git(&["show", "main:app.yaml"])? == marked(&["web", "job"]).replace("web: web:0.0.1", &image));
+    ensure!(!registry.take_requests().iter().any(|line| line.contains("private")));
+
+    create_operator(&fleet, "tom", "none")?;
+    let tom = Cli::new(&fleet, "tom");
+    wait_for("the binding", || Ok(tom.expect("whoami", 0, "")?.0.contains("team")))?;
+    let (table, _) = tom.expect("get images", 0, "team/web")?;
+    ensure!(table.lines().count() == 2, "{table}");
     Ok(())
 }
 

@@ -115,7 +115,7 @@ impl Reader<'_> {
         let digest = self.digest(&tag).await?;
         let image = Image { name: spec.repository.clone(), tag, digest: digest.to_string() };
         let Some(pem) = &spec.cosign_key else { return Ok(Found::Image(image)) };
-        let key = pem.parse().map_err(|message: &str| Error::Setup(message.into()))?;
+        let key = pem.parse::<PublicKey>().map_err(|message| Error::Setup(message.into()))?;
         Ok(if self.is_signed((digest, key)).await? { Found::Image(image) } else { Found::Unsigned(image) })
     }
 
