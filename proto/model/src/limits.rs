@@ -22,6 +22,10 @@ mod source;
 
 pub use source::*;
 
+mod image_updates;
+
+pub use image_updates::*;
+
 mod rendering;
 
 pub use rendering::*;
@@ -29,6 +33,10 @@ pub use rendering::*;
 mod notifications;
 
 pub use notifications::*;
+mod images;
+
+pub use images::*;
+
 mod console;
 
 pub use console::*;

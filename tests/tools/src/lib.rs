@@ -26,6 +26,7 @@ pub mod process;
 pub mod prometheus;
 pub mod proxies;
 pub mod python;
+pub mod registry;
 pub mod sops;
 pub mod sshd;
 pub mod sys;

@@ -26,6 +26,7 @@ mod health;
 mod hub_chart;
 mod hybrid_site;
 mod identity_secret;
+mod images;
 mod immutable;
 mod join;
 mod large;

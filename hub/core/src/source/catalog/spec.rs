@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 pub use super::ansible_spec::*;
+pub use super::image_spec::*;
 pub use super::metric_spec::*;
 pub use super::notification_spec::*;
 pub use super::policy_spec::*;
