@@ -76,6 +76,7 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
         (Format::JoinToken, fleet.drover(&["cluster", "join-token", "--cluster", "offline"])?.trim().into()),
         (Format::ReplicaToken, fleet.drover(&["hub", "add"])?.trim().into()),
         (Format::LockFile, fs::read(fleet.repo.dir().join("drover.lock"))?),
+        crate::records::encrypted_file()?,
         (Format::PlannerInputs, hub_core::planner::PlannerInputs::default().encode()),
     ];
     samples.extend(admin_messages(&fleet)?);

@@ -17,6 +17,7 @@ use spoke_core::ledger::Ledger;
 use spoke_core::ledger::inventory::Inventory;
 use spoke_core::ledger::pack::Content;
 use spoke_core::status::local::{RequestEnvelope, ResponseEnvelope};
+use tests_tools::sops;
 
 const FILE: &str = "records.cbor.zst";
 
@@ -36,12 +37,24 @@ pub enum Format {
     JoinToken,
     ReplicaToken,
     LockFile,
+    /// A SOPS file as a Secret carries it to the spoke.
+    EncryptedFile,
     AdminRequest,
     AdminResponse,
 }
 
 /// The bytes of one record.
 pub type Sample = (Format, Vec<u8>);
+
+/// A file from the real `sops`, with every type of value and every optional field.
+pub(crate) fn encrypted_file() -> Result<Sample> {
+    let plain = "data: {a: b}\nlist: [1, 2.5, true, null, text]\n";
+    let arguments = ["--mac-only-encrypted", "--encrypted-regex", "^data$"];
+    let text = sops::encrypt("file.yaml", plain, &sops::AgeKey::generate()?.recipient, &arguments)?;
+    let text = text.replace("    age:\n", "    pgp:\n        - enc: x\n    age:\n");
+    let (_, file) = hub_core::source::encrypted::read(text.as_bytes()).context("not encrypted")??;
+    Ok((Format::EncryptedFile, serde_json::to_vec(&file)?))
+}
 
 /// Decodes and encodes a record. The digest is the one that hub and spoke must agree on, where there is one.
 fn round_trip(format: &Format, bytes: &[u8]) -> Result<(Vec<u8>, Option<Digest>)> {
@@ -67,6 +80,7 @@ fn round_trip(format: &Format, bytes: &[u8]) -> Result<(Vec<u8>, Option<Digest>)
             let text = Lock::read(bytes).map_err(|(line, message)| anyhow!("line {line}: {message}"))?.write();
             (text.split_inclusive('\n').filter(|line| !line.starts_with('#')).collect::<String>().into(), None)
         }
+        Format::EncryptedFile => (json::<proto_sops::EncryptedFile>(bytes)?, None),
         Format::AdminRequest => (json::<RequestEnvelope>(bytes)?, None),
         Format::AdminResponse => (json::<ResponseEnvelope>(bytes)?, None),
     })

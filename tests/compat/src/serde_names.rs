@@ -14,8 +14,17 @@ use syn::{Attribute, Expr, ExprLit, Fields, Lit, Meta, Token};
 
 const FILE: &str = "serde-names.txt";
 /// `hub/git` and `hub/render` serialize only for child processes of the same binary.
-const CRATES: [&str; 8] =
-    ["proto/model", "hub/core", "hub/raft", "hub/server", "hub/cli", "spoke/core", "spoke/kube", "spoke/agent"];
+const CRATES: [&str; 9] = [
+    "proto/model",
+    "proto/sops",
+    "hub/core",
+    "hub/raft",
+    "hub/server",
+    "hub/cli",
+    "spoke/core",
+    "spoke/kube",
+    "spoke/agent",
+];
 
 pub fn record(folder: &Path) -> Result<()> {
     crate::save_list(&folder.join(FILE), &scan()?.0.into_iter().collect())

@@ -216,7 +216,7 @@ fn rekey_delivers_the_secrets(shop: &Shop, edge: &str) -> Result<Json> {
     let config = shop.read(".sops.yaml")?;
     ensure!(["# Ours.", "# Ada", &format!("- {edge} # edge")].iter().all(|part| config.contains(part)), "{config}");
     ensure!(shop.drover(&["secret", "rekey"], "")? == "Rekeyed 0 files; 2 up to date.\n");
-    let plan = shop.drover(&["plan", "--base", "HEAD"], "")?;
+    let plan = shop.drover(&["plan", "--against", "HEAD"], "")?;
     ensure!(plan.contains("/stringData/password") && !plan.contains("ENC["), "{plan}");
     shop.push()?;
 

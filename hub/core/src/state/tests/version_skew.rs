@@ -75,3 +75,23 @@ fn nothing_is_stored_while_an_old_replica_may_run() {
     hub.connect_spoke("new", 2);
     assert_eq!(hub.fleet.clusters["new"].apply_rules, None);
 }
+
+#[test]
+fn age_recipients_wait_for_their_level_and_outlast_a_downgrade() {
+    use proto_model::encrypted::AgeRecipients;
+
+    let mut hub = Hub::new(&["new"]);
+    let keys = AgeRecipients { own: Some("age1own".into()), shared: Vec::new() };
+    let command = |hub: &Hub, reported: &AgeRecipients| {
+        hub.fleet.age_recipients_of_spoke("new", hub.fleet.clusters["new"].session_id(), reported)
+    };
+    assert_eq!(command(&hub, &keys), None);
+    hub.queue.push(Command::Level(crate::state::AGE_RECIPIENTS_LEVEL));
+    hub.run();
+    assert_eq!(command(&hub, &AgeRecipients::default()), None);
+    let store = command(&hub, &keys).unwrap();
+    hub.queue.push(store);
+    hub.run();
+    assert_eq!(hub.fleet.clusters["new"].age_recipients.as_deref(), Some(&keys));
+    assert_eq!((command(&hub, &keys), command(&hub, &AgeRecipients::default())), (None, None));
+}
