@@ -18,6 +18,10 @@ mod source;
 
 pub use source::*;
 
+mod image_updates;
+
+pub use image_updates::*;
+
 mod rendering;
 
 pub use rendering::*;
@@ -25,6 +29,10 @@ pub use rendering::*;
 mod notifications;
 
 pub use notifications::*;
+mod images;
+
+pub use images::*;
+
 mod console;
 
 pub use console::*;

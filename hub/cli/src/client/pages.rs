@@ -32,6 +32,7 @@ pages!(
     ListRolloutsResponse,
     ListEventsResponse,
     ListAssignmentsResponse,
+    ListImagePoliciesResponse,
     ListObjectsResponse
 );
 

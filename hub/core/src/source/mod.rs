@@ -5,6 +5,7 @@
 pub mod catalog;
 pub mod credentials;
 pub mod encrypted;
+pub mod image;
 pub mod kind_scope;
 pub mod selector;
 pub mod tree;
