@@ -8,6 +8,7 @@
 //! - [`sync`] runs the hub's side of a spoke's stream.
 //! - [`status`] derives the views for operators, and [`simulate`] dry-runs a rollout.
 //! - [`history`] derives the long-term record of each log entry.
+//! - [`image_polling`] decides when to poll registries and to commit their new images.
 //! - [`image_updates`] edits marked lines, and recognizes reverted images.
 //! - [`notifications`] decides what to send to webhooks, chat and Git servers.
 //!
@@ -16,6 +17,7 @@
 pub mod access;
 pub mod desired;
 pub mod history;
+pub mod image_polling;
 pub mod image_updates;
 pub mod leader;
 pub mod notifications;

@@ -6,9 +6,17 @@ mod access;
 
 pub use access::*;
 
+mod ansible;
+
+pub use ansible::*;
+
 mod ca;
 
 pub use ca::*;
+
+mod secrets;
+
+pub use secrets::*;
 
 mod source;
 

@@ -13,16 +13,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::delta::{ToHub, ToSpoke};
 
+use crate::age_keys::AgeKeys;
 use crate::ledger::suspension::{Suspended, SuspensionRequest};
+pub use crate::now::Now;
+use crate::port::playbook::{PlaybookOutput, PlaybookRun};
 use crate::port::{Depth, Failure, Kind, KubeEvent, Marked, Observation, Op, Outcome, Write};
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Now {
-    /// Monotonic clock with an arbitrary origin. All timers use it.
-    pub mono_millis: u64,
-    /// Wall clock, for display and for the expiry of suspensions.
-    pub unix_millis: u64,
-}
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
@@ -35,6 +30,8 @@ pub enum Event {
         /// UID of the `kube-system` namespace.
         cluster_uid: String,
     },
+    /// The keys for SOPS files: before the ledger is loaded, and after each change.
+    AgeKeys(AgeKeys),
     Connected,
     Disconnected,
     /// A message from the hub. `Certificate` is handled by the runtime and ignored here.
@@ -49,6 +46,8 @@ pub enum Event {
         id: u64,
         outcome: Outcome,
     },
+    /// Response to [`Effect::RunPlaybook`], once no process of the run is left.
+    PlaybookEnded(PlaybookOutput),
     /// A watch event.
     Observed(Observation),
     /// A local operator asks to suspend or resume reconciliation.
@@ -76,6 +75,10 @@ pub enum Effect {
     Store { token: u64, write: Write },
     /// Send a request to the API server.
     Execute { id: u64, op: Op },
+    /// Run `ansible-playbook`. At most one run is in flight.
+    RunPlaybook(Box<PlaybookRun>),
+    /// Stop the run in flight. It still ends with [`Event::PlaybookEnded`].
+    CancelPlaybook,
     /// Response to [`Event::SuspensionRequest`]: all suspensions once the change is durable, or the reason it was rejected.
     SuspensionResponse { id: u64, result: Result<Vec<Suspended>, String> },
     /// Create a Kubernetes Event. Best effort, with no response.

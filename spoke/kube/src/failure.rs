@@ -173,6 +173,10 @@ fn redacted_message(subject: &Subject, refusal: &Refusal) -> String {
     if is_secret && let Some(webhook) = redact::webhook(refusal.message()) {
         return webhook;
     }
+    // The message of a ValidatingAdmissionPolicy can be computed from the Secret.
+    if is_secret && let Some((policy, _)) = refusal.message().split_once(" denied request: ") {
+        return format!("{policy} denied the request");
+    }
     // Omit the byte offset into the value that ends the original message.
     if is_secret && refusal.message().contains("illegal base64 data") {
         return "data: illegal base64 data; encode it, or put the text under stringData".into();
@@ -321,6 +325,10 @@ mod tests {
         let is_secret = Subject { resource: "secrets".into(), ..subject() };
         let failure = failure(&is_secret, &Refusal { code: 400, status: plain, retry_after_secs: None });
         assert_eq!(failure.message, "patch secrets shop/x: rejected with HTTP status 400");
+        let policy =
+            json!({"message": "ValidatingAdmissionPolicy 'p' with binding 'b' denied request: s3cret is weak"});
+        let message = redacted_message(&is_secret, &Refusal { code: 403, status: policy, retry_after_secs: None });
+        assert_eq!(message, "ValidatingAdmissionPolicy 'p' with binding 'b' denied the request");
     }
 
     #[test]

@@ -1,6 +1,8 @@
-//! Rendering engines: plain manifests, Helm, Kustomize, and patches applied to their output.
+//! Rendering engines: plain manifests, Helm, Kustomize, patches applied to their output, and Ansible.
 
+pub(crate) mod ansible;
 pub(crate) mod early_binding;
+mod encrypted_secrets;
 pub(crate) mod helm;
 pub(crate) mod input;
 pub(crate) mod kustomize;

@@ -110,6 +110,13 @@ pub(crate) struct RunArgs {
     /// Where to keep the spoke's key and certificates
     #[arg(long, value_enum, default_value_t = IdentityStore::Dir, conflicts_with = "memory")]
     pub(crate) identity: IdentityStore,
+    /// Secret with shared age keys in entries named *.agekey, such as flux-system/sops-age; the default namespace is
+    /// drover-system. Changes take effect without a restart (repeatable)
+    #[arg(long, value_name = "[NAMESPACE/]NAME", conflicts_with = "memory")]
+    pub(crate) age_key_secret: Vec<proto_model::encrypted::SecretName>,
+    /// File with shared age keys, as written by age-keygen. Changes take effect without a restart (repeatable)
+    #[arg(long, value_name = "FILE")]
+    pub(crate) age_key_file: Vec<PathBuf>,
     /// Name of the cluster
     #[arg(long)]
     pub(crate) cluster: String,
@@ -119,6 +126,15 @@ pub(crate) struct RunArgs {
     /// Simulate a cluster in memory, persisted in --dir, instead of using a real one
     #[arg(long, conflicts_with_all = ["kubeconfig", "context"])]
     pub(crate) memory: bool,
+    /// Manage hosts with Ansible instead of a Kubernetes cluster. The hub can then run any command as this user
+    #[arg(long, conflicts_with_all = ["memory", "kubeconfig", "context", "identity", "age_key_secret"])]
+    pub(crate) ansible: bool,
+    /// With --ansible, the program to run. Default: ansible-playbook on PATH
+    #[arg(long, value_name = "PATH", requires = "ansible")]
+    pub(crate) ansible_playbook: Option<PathBuf>,
+    /// With --ansible, the inventory file or folder for bundles that have none. Default: this host
+    #[arg(long, value_name = "PATH", requires = "ansible")]
+    pub(crate) inventory: Option<PathBuf>,
     /// Kubeconfig of the cluster. Default: the pod's service account
     #[arg(long)]
     pub(crate) kubeconfig: Option<PathBuf>,

@@ -16,21 +16,12 @@ use super::object_state::ObjectState;
 use super::ownership::Owners;
 use super::request::{Comparison, Request, into_failure};
 use super::scheduler::RequestScheduler;
-use crate::backend::Env;
+use crate::backend::{DiffPolicy, Env};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::ledger;
 use crate::object::owner;
 use crate::port::{Live, Op, Outcome};
-
-/// The on-demand requests from the hub that the spoke answers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DiffPolicy {
-    None,
-    /// Live diffs and object lists.
-    #[default]
-    Diff,
-}
 
 #[derive(Debug, Default)]
 pub(super) struct LiveDiff {
@@ -163,7 +154,7 @@ impl LiveDiff {
                 if let Some(conflict) = conflict.filter(|_| !bundles.tracks(&name, &identity, &live.uid)) {
                     diff.push(identity, Change::Unknown(conflict));
                 } else if let Some(manifest) =
-                    manifest::for_update(bundles, env.store, discovery.scopes(), &name, &identity, &live)
+                    manifest::for_update(bundles, env, discovery.scopes(), &name, &identity, &live)
                 {
                     let op = Op::Apply { manifest, manager: names::field_manager(&name), dry_run: true };
                     let comparison = Comparison { diff_token, bundle: name, identity, live: live.object };

@@ -22,8 +22,8 @@ impl May {
             Kind::Cluster | Kind::Source | Kind::Receiver | Kind::RoleBinding => {
                 return Some(format!("a {kind:?} can only be declared in the root source; move the document there"));
             }
-            // `receivers` decides which notifications are allowed.
-            Kind::Notification => return None,
+            // `receivers` decides which notifications are allowed, and `images` which image policies.
+            Kind::Notification | Kind::ImagePolicy => return None,
             Kind::VariableSet => Declarable::VariableSet,
             Kind::Bundle => Declarable::Bundle,
             Kind::RolloutPolicy => Declarable::RolloutPolicy,
@@ -42,6 +42,11 @@ impl May {
         let mut defects = Vec::new();
         if let Some(namespace) = item.spec.namespace.as_deref().filter(|entry| !self.allows_namespace(entry)) {
             defects.push(item.defect("spec.namespace", self.namespace_error(namespace)));
+        }
+        if item.spec.ansible().is_some() && !self.ansible {
+            let message = "this source may not run playbooks; set may.ansible in its Source, and limit the spokes with \
+                           may.clusters";
+            defects.push(item.defect("spec.render.ansible", message));
         }
         let helm = item.spec.render.as_ref().and_then(|render| render.helm.as_ref());
         if let Some(name) =
