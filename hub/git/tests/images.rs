@@ -1,9 +1,8 @@
-//! Committing new images: to local repositories and `git http-backend` here, and to Git hosts in the submodules.
+//! Committing new images: to local repositories and `git http-backend`. `tests/wire` has the tests with Gitea.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod forges;
-mod gitea;
 mod signing;
 
 use std::fs;

@@ -1,4 +1,4 @@
-//! Signed commits, checked by Git and by the source's own verification.
+//! Commits signed with OpenPGP, checked by Git and by the source's own verification.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -7,7 +7,6 @@ use std::process::Command;
 use hub_git::Signers;
 use pgp::composed::{ArmorOptions, KeyType, SecretKeyParamsBuilder, SubkeyParamsBuilder};
 use ssh_key::rand_core::OsRng;
-use tests_tools::tools::{self, Program};
 
 use super::*;
 use crate::common::fetch;
@@ -20,40 +19,6 @@ fn run(command: &mut Command) {
 fn put(folder: &Path, name: &str, text: &str) {
     fs::write(folder.join(name), text).unwrap();
     fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o600)).unwrap();
-}
-
-#[tokio::test]
-async fn ssh_signatures_satisfy_git_and_a_source_that_requires_them() {
-    let (repo, dir) = (fleet(), tempfile::tempdir().unwrap());
-    let keygen = tools::program(Program::Ssh).unwrap().with_file_name("ssh-keygen");
-    let (mut mirror, mut signers) = (Mirror::main(&repo), Vec::new());
-    let mut key = |kind: &str, bits: &str| {
-        let folder = dir.path().join(kind);
-        fs::create_dir(&folder).unwrap();
-        run(Command::new(&keygen).args(["-q", "-N", "", "-t", kind, "-b", bits, "-f"]).arg(folder.join("signing-key")));
-        signers.push(format!("drover@localhost {}", fs::read_to_string(folder.join("signing-key.pub")).unwrap()));
-        WriteOptions { signing_key: Some(folder), ..WriteOptions::default() }
-    };
-    let writes = [key("ed25519", "256"), key("ecdsa", "256"), key("rsa", "2048")];
-    put(dir.path(), "allowed", &signers.concat());
-    repo.git(&["config", "gpg.ssh.allowedSignersFile", dir.path().join("allowed").to_str().unwrap()]);
-    repo.git(&["config", "gpg.ssh.program", keygen.to_str().unwrap()]);
-    let unverified = mirror.source.clone();
-    mirror.source.signers = Some(Signers::Keys(signers.clone()));
-
-    assert_fails(&update(&mirror.source, "1.1.0", &writes[0]).await, "it is not signed");
-    assert_eq!(update(&unverified, "1.1.0", &writes[0]).await, Outcome::Committed { commit: repo.head() });
-    assert_fails(&update(&mirror.source, "1.2.0", &WriteOptions::default()).await, "set `git.signingKey`");
-    let narrow = Source { signers: Some(Signers::Keys(signers[..1].to_vec())), ..mirror.source.clone() };
-    assert_fails(&update(&narrow, "1.2.0", &writes[1]).await, "unknown key");
-    for (index, write) in writes.iter().enumerate() {
-        assert_eq!(
-            update(&mirror.source, &format!("2.{index}"), write).await,
-            Outcome::Committed { commit: repo.head() }
-        );
-        repo.git(&["verify-commit", "HEAD"]);
-        assert_eq!(fetch(&mirror.source).await.unwrap().commit, repo.head());
-    }
 }
 
 #[tokio::test]

@@ -87,9 +87,13 @@ fn matches_golden_file(tool: &str) -> Result<()> {
     for cluster in names("drover/clusters/") {
         for bundle in names("drover/bundles/") {
             // A bundle that is disabled, not pinned or for other clusters has no objects.
-            let Ok(list) = checkout.json(&format!("render {bundle} --cluster {cluster}")) else { continue };
+            let Ok(mut list) = checkout.json(&format!("render {bundle} --cluster {cluster}")) else { continue };
             actual += &format!("-- {bundle} in {cluster} --\n");
-            list["items"].as_array().into_iter().flatten().for_each(|object| actual += &format!("{object}\n"));
+            for object in list["items"].as_array_mut().into_iter().flatten() {
+                // A copy of the encrypted input.
+                object.as_object_mut().context("not an object")?.remove("sopsFiles");
+                actual += &format!("{object}\n");
+            }
         }
     }
     if std::env::var_os("UPDATE").is_some() {

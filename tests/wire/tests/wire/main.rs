@@ -21,6 +21,7 @@ mod github_app;
 mod handshake;
 mod history;
 mod holds;
+mod image_commits;
 mod images;
 mod import;
 mod join_tokens;
