@@ -42,7 +42,7 @@ pub use goals::{
 };
 pub use input::{
     Additions, Base, Chart, Engine, Helm, Inflation, InputFile, Instance, Provider, RENDERER_VERSION, RenderInput,
-    Subchart,
+    Subchart, Values,
 };
 pub use kustomization::base_files;
 pub use meta::{ObjectMeta, VariantMeta};

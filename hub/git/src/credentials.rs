@@ -65,6 +65,27 @@ pub fn access(dir: &Path, name: &str) -> Result<Access, FetchError> {
     Ok(Access { name: name.to_owned(), location: path.display().to_string(), login, ca_certificates, client_identity })
 }
 
+/// Loads the age key files of the named credentials, each with its path: `keys.txt` as for sops, and `*.agekey` as
+/// for Flux.
+pub fn age_keys(dir: &Path, name: &str) -> Result<Vec<(PathBuf, Zeroizing<Vec<u8>>)>, FetchError> {
+    let folder = credentials_folder(dir, name)?;
+    if !folder.is_dir() {
+        return Err(invalid_credentials(&folder, "no such folder: create it, with the age key in the file keys.txt"));
+    }
+    let mut files = Vec::new();
+    for entry in fs::read_dir(&folder).map_err(|error| invalid_credentials(&folder, error))? {
+        let path = entry.map_err(|error| invalid_credentials(&folder, error))?.path();
+        if path.ends_with("keys.txt") || path.extension().is_some_and(|extension| extension == "agekey") {
+            files.extend(read(&path, true)?.map(|bytes| (path, bytes)));
+        }
+    }
+    if files.is_empty() {
+        return Err(invalid_credentials(&folder, "contains no age key: put it in keys.txt or NAME.agekey"));
+    }
+    files.sort_by(|a, b| a.0.cmp(&b.0));
+    Ok(files)
+}
+
 /// The credentials of a receiver of notifications.
 pub struct ReceiverCredentials {
     pub access: Access,

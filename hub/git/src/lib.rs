@@ -40,7 +40,7 @@ mod verify;
 mod watchdog;
 
 pub use child::{CHILD_ARG, child_main, child_run};
-pub use credentials::{ReceiverCredentials, WEBHOOK, access, credentials_folder, receiver_credentials};
+pub use credentials::{ReceiverCredentials, WEBHOOK, access, age_keys, credentials_folder, receiver_credentials};
 pub use error::{FetchError, ReadError, SignatureError};
 pub use fetcher::{Fetcher, fetch};
 pub use github_app::{AppTokens, GitHubApp, Permission};

@@ -12,7 +12,7 @@ use futures::future::select_all;
 use hub_core::state::Fleet;
 use hub_git::Fetcher;
 use hub_raft::Options;
-use hub_render::{ChartCache, Programs, Renderer, Tool};
+use hub_render::{ChartCache, DecryptionKeys, Programs, Renderer, Tool};
 use hub_store::{SealingKey, Store};
 use proto_model::limits;
 use proto_model::token::is_address;
@@ -469,7 +469,10 @@ fn renderer(args: &Run, dir: &DataDir) -> Renderer {
     if let Some(folder) = args.credentials_dir.clone() {
         charts = charts.with_credentials(move |name| hub_git::access(&folder, name).map_err(|error| error.to_string()));
     }
-    Renderer { kube_version: args.kube_version.clone(), programs: Arc::new(programs), charts }
+    let keys = args.credentials_dir.clone().map_or_else(DecryptionKeys::default, |folder| {
+        DecryptionKeys::new(move |name| hub_git::age_keys(&folder, name).map_err(|error| error.to_string()))
+    });
+    Renderer { kube_version: args.kube_version.clone(), programs: Arc::new(programs), charts, keys }
 }
 
 #[cfg(test)]

@@ -173,6 +173,10 @@ pub struct Run {
     /// Credentials for the repository: the name of a folder in --credentials-dir.
     #[arg(long, value_name = "NAME", requires = "credentials_dir")]
     pub credentials: Option<String>,
+    /// Age keys that decrypt the repository's Helm values and generator inputs: the name of a folder in
+    /// --credentials-dir.
+    #[arg(long, value_name = "NAME", requires = "credentials_dir")]
+    pub decryption_key: Option<String>,
     /// File containing trusted SSH or OpenPGP public keys. A head commit without a valid signature is rejected.
     #[arg(long, value_name = "FILE")]
     pub verify_with: Option<PathBuf>,

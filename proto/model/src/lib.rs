@@ -8,6 +8,7 @@ pub mod apply_order;
 pub mod assign;
 pub mod backoff;
 pub mod bind;
+pub mod decrypted;
 pub mod delta;
 pub mod difference;
 pub mod digest;

@@ -1,11 +1,11 @@
 //! The live diff behind `drover diff`: the hub requests it over the sync stream, and the spoke compares live and
 //! desired objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
 
-use crate::{Digest, Identity, difference, limits};
+use crate::{Digest, Identity, decrypted, difference, limits};
 
 /// Replaces a secret value.
 pub const MASK: &str = "***";
@@ -71,12 +71,12 @@ pub struct FieldDiff {
 }
 
 /// Lists the fields that an apply would change; `bound` is the object as it would be afterwards. Server-managed fields
-/// are ignored and Secret values are masked.
+/// are ignored. Secret values and decrypted values are masked.
 #[must_use]
 pub fn compare(live: &Json, bound: &Json) -> Change {
     let is = |field: &str, text: &str| bound.get(field).and_then(Json::as_str) == Some(text);
-    let mut compared =
-        Comparison { is_secret: is("apiVersion", "v1") && is("kind", "Secret"), ..Comparison::default() };
+    let (is_secret, hidden) = (is("apiVersion", "v1") && is("kind", "Secret"), decrypted::hidden_pointers(live, bound));
+    let mut compared = Comparison { is_secret, hidden, ..Comparison::default() };
     compared.walk(&mut String::new(), Some(live), Some(bound));
     let more = compared.fields.len().saturating_sub(limits::LIVE_DIFF_FIELDS_MAX);
     let fields: Vec<FieldDiff> = compared.fields.into_values().take(limits::LIVE_DIFF_FIELDS_MAX).collect();
@@ -90,6 +90,8 @@ const SERVER_MANAGED_FIELDS: [&str; 4] =
 #[derive(Default)]
 struct Comparison {
     is_secret: bool,
+    /// Pointers of the fields that depend on decrypted values.
+    hidden: BTreeSet<String>,
     fields: BTreeMap<String, FieldDiff>,
 }
 
@@ -100,6 +102,8 @@ impl Comparison {
         }
         let depth = pointer.len();
         match (live, bound) {
+            // Even the keys below it may be secret.
+            _ if self.hidden.contains(pointer.as_str()) => self.record(pointer, live, bound),
             (Some(Json::Object(live)), Some(Json::Object(bound))) => {
                 let new = bound.keys().filter(|key| !live.contains_key(*key));
                 for key in live.keys().chain(new) {
@@ -121,9 +125,13 @@ impl Comparison {
     }
 
     fn record(&mut self, pointer: &str, live: Option<&Json>, bound: Option<&Json>) {
+        let is_within = |hidden: &String| {
+            hidden.strip_prefix(pointer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        let is_hidden = self.hidden.iter().any(is_within);
         // Annotations are masked too, because a tool may store the whole Secret in one. When all of `data` is added or
         // removed, its key names are masked along with it.
-        let render = |value: &Json| match self.is_secret && !difference::is_public_secret_field(pointer) {
+        let render = |value: &Json| match is_hidden || self.is_secret && !difference::is_public_secret_field(pointer) {
             true => MASK.to_owned(),
             false => truncate(value.to_string(), limits::LIVE_DIFF_VALUE_BYTES_MAX),
         };

@@ -151,10 +151,14 @@ impl Recipe {
         let engine_input = self.engine_inputs.get(engine_input).cloned().unwrap_or_default();
         let overrides: Vec<_> = overrides.iter().filter_map(|index| self.overrides.get(*index)).collect();
         let mut how = engine_input.engine;
+        let (mut files, mut additions) = (engine_input.files, engine_input.additions);
         if let Engine::Helm(helm) = &mut how {
             helm.values.extend(overrides.iter().flat_map(|extra| extra.values.clone()));
+            let is_encrypted = |path: &str| helm.values.iter().any(|layer| layer.encrypted_file() == Some(path));
+            files.extend(overrides.iter().flat_map(|extra| &extra.files).filter(|file| is_encrypted(&file.path)).cloned());
+            files.sort_by(|a, b| a.path.cmp(&b.path));
+            files.dedup();
         }
-        let (mut files, mut additions) = (engine_input.files, engine_input.additions);
         if matches!(how, Engine::Kustomize { .. }) {
             for extra in &overrides {
                 files.extend(extra.files.iter().cloned());
@@ -178,6 +182,7 @@ impl Recipe {
             instance: None,
             additions,
             providers: Vec::new(),
+            decryption_key: self.decryption_key.clone(),
         }
     }
 }
@@ -200,7 +205,7 @@ fn input_digest(input: &RenderInput) -> Digest {
     let RenderInput {
         digest: _,
         instance: _,
-        bundle: _,
+        bundle,
         path,
         files,
         settings,
@@ -210,6 +215,7 @@ fn input_digest(input: &RenderInput) -> Digest {
         tools,
         additions,
         providers,
+        decryption_key,
     } = input;
     let how = match how {
         Engine::Manifests => json!("manifests"),
@@ -223,6 +229,11 @@ fn input_digest(input: &RenderInput) -> Digest {
         providers.iter().map(|item| (&item.bundle, item.input.as_ref().map(|input| input.digest))).collect();
     let key = json!([how, settings, path, patches, patched, early.0, additions, inflated, providers]);
     let head = [&b"rendering"[..], &RENDERER_VERSION.to_be_bytes()].map(<[u8]>::to_vec);
+    // Sources share the cache. One that copies another's encrypted files must not get that source's rendering.
+    let key = match decryption_key {
+        Some(name) => json!([key, bundle.split_once('/').map(|(source, _)| source), name]),
+        None => key,
+    };
     let key = key.to_string().into_bytes();
     let files = files.iter().flat_map(|file| [file.path.as_bytes(), file.id.as_bytes()]);
     Digest::of_parts(head.iter().map(Vec::as_slice).chain([&*key]).chain(files))

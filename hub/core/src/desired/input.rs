@@ -40,6 +40,8 @@ pub struct RenderInput {
     pub additions: Additions,
     /// The bundles whose CRDs a chart can see, each after its own dependencies.
     pub providers: Vec<Provider>,
+    /// The name of the credentials that decrypt the files of the bundle's source.
+    pub decryption_key: Option<String>,
 }
 
 impl RenderInput {
@@ -161,7 +163,7 @@ pub struct Helm {
     /// Relative to the source's path. Later files take precedence.
     pub values_files: Vec<String>,
     /// Merged over the files, in order, by Helm's rules.
-    pub values: Vec<Map<String, Json>>,
+    pub values: Vec<Values>,
     pub lookup: Lookup,
     /// `1.33` or `1.33.1`.
     pub kube_version: String,
@@ -171,6 +173,34 @@ pub struct Helm {
     pub is_lookup_explicit: bool,
     pub skip_crds: bool,
     pub skip_hooks: bool,
+}
+
+/// One layer of Helm values.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(untagged)]
+pub enum Values {
+    Plain(Map<String, Json>),
+    /// The path of an input file that SOPS encrypted.
+    Encrypted(String),
+}
+
+impl Values {
+    /// The values if they are not encrypted.
+    #[must_use]
+    pub fn plain(&self) -> Option<Json> {
+        match self {
+            Self::Plain(values) => Some(Json::Object(values.clone())),
+            Self::Encrypted(_) => None,
+        }
+    }
+
+    #[must_use]
+    pub fn encrypted_file(&self) -> Option<&str> {
+        match self {
+            Self::Plain(_) => None,
+            Self::Encrypted(path) => Some(path),
+        }
+    }
 }
 
 /// The location of a chart.

@@ -8,7 +8,7 @@ use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::hook::{DELETE_HOOK_RULES, Hook};
 use proto_model::object::{InvalidObject, annotation, identity};
 use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
-use proto_model::{Digest, HealthCheck, Identity, Object, ObjectPolicy, Settings, Variables, Variant};
+use proto_model::{Digest, HealthCheck, Identity, Object, ObjectPolicy, Settings, Variables, Variant, decrypted};
 use serde_json::{Value as Json, json};
 
 use crate::source::kind_scope;
@@ -44,6 +44,8 @@ pub struct ObjectMeta {
     pub is_delete_hook: bool,
     /// Whether it has placeholders for generated values.
     pub is_template: bool,
+    /// Whether it depends on values that the hub decrypted.
+    pub has_decrypted_values: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -136,10 +138,14 @@ impl ObjectMeta {
         let is_delete_hook = Hook::of(&manifest).is_some_and(Hook::is_delete_only);
         let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
         let uses = bind::uses(&manifest, &settings.binds)?;
-        Ok(Self { digest, identity, api_version, labels, uses, policy, is_delete_hook, is_template })
+        let has_decrypted_values = decrypted::is_marked(&manifest);
+        Ok(Self { digest, identity, api_version, labels, uses, policy, is_delete_hook, is_template, has_decrypted_values })
     }
 
     fn required_rules(&self) -> u32 {
+        if self.has_decrypted_values {
+            return decrypted::APPLY_RULES;
+        }
         if self.is_delete_hook {
             return DELETE_HOOK_RULES;
         }

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::limits;
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 
-use super::input::{Additions, Chart, InputFile};
+use super::input::{Additions, Chart, InputFile, Values};
 use super::lock::{LOCK_FILE, Lock, Origin};
 use super::remote::Remotes;
 use super::sops;
@@ -160,7 +160,7 @@ impl<'a> InputCollector<'a> {
     }
 
     /// The documents of a values file; `None` if there is no such file.
-    pub(super) fn values(&mut self, folder: &str, path: &str) -> Option<Vec<Map<String, Json>>> {
+    pub(super) fn values(&mut self, folder: &str, path: &str) -> Option<Vec<Values>> {
         let file = join(folder, path).filter(|file| self.kind_at(file) == PathKind::File)?;
         self.add_file(&file);
         let (bytes, mut layers) = (self.content(&file).unwrap_or_default(), Vec::new());
@@ -172,8 +172,9 @@ impl<'a> InputCollector<'a> {
                     for document in documents {
                         self.values_bytes += document.root.expanded_size();
                         match document.root.to_json() {
-                            values if sops::find(&values).is_some() => self.defect(&file, 0, sops::REFUSAL),
-                            Json::Object(values) => layers.push(values),
+                            // One MAC covers all documents, so the renderer gets the whole file.
+                            values if sops::find(&values).is_some() => return Some(vec![Values::Encrypted(file)]),
+                            Json::Object(values) => layers.push(Values::Plain(values)),
                             Json::Null => {}
                             _ => self.defect(
                                 &file,

@@ -9,7 +9,7 @@ use proto_model::{Settings, Variables, limits};
 use serde_json::{Map, Value as Json};
 
 use super::early_binding::{self, ListedVariables, NeededVariable};
-use super::input::{Additions, Chart, Engine, Helm, InputFile};
+use super::input::{Additions, Chart, Engine, Helm, InputFile, Values};
 use super::lock::{LOCK_FILE, Lock, Origin};
 use super::patch::{Patch, PatchBudget};
 use super::paths::{InputCollector, PathKind, below, join};
@@ -40,6 +40,8 @@ pub struct Recipe {
     pub(super) overrides: Vec<OverrideInput>,
     /// The bundles whose CRDs its charts can see.
     pub(super) providers: Vec<Arc<ProviderRecipe>>,
+    /// The name of the credentials that decrypt the files of its source.
+    pub decryption_key: Option<String>,
 }
 
 /// An engine and the files that it reads.
@@ -55,8 +57,8 @@ pub(super) struct EngineInput {
 /// The additions of one override to a rendering.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct OverrideInput {
-    pub(super) values: Vec<Map<String, Json>>,
-    /// The files of its components.
+    pub(super) values: Vec<Values>,
+    /// The files of its components, and its encrypted values files.
     pub(super) files: Vec<InputFile>,
     pub(super) additions: Additions,
     pub(super) patches: Vec<Arc<Patch>>,
@@ -121,6 +123,7 @@ impl RecipeBuilder<'_> {
         };
         let listed = settings.binds.clone();
         build.recipe = Recipe { bundle: item.full_name(), path, settings, ..Recipe::default() };
+        build.recipe.decryption_key = self.rules.decryption_key.map(str::to_owned);
         self.add_engine_inputs(&listed, &mut build);
         let mut budget = PatchBudget::default();
         build.recipe.patches = self.patches("spec.patches", &item.spec.patches, &mut budget, &mut build);
@@ -161,11 +164,13 @@ impl RecipeBuilder<'_> {
         build.values_bytes = reader.values_bytes;
         build.needed_files.append(&mut reader.needed_files);
         build.defects.append(&mut reader.defects);
-        extra.values.push(override_spec.values.clone());
-        extra.values.retain(|values| !values.is_empty());
+        let is_encrypted = |file: &InputFile| extra.values.iter().any(|layer| layer.encrypted_file() == Some(&file.path));
+        extra.files.extend(reader.files().into_iter().filter(is_encrypted));
+        extra.values.push(Values::Plain(override_spec.values.clone()));
+        extra.values.retain(|values| *values != Values::Plain(Map::new()));
         let field = format!("{field}.{}", if override_spec.values.is_empty() { "valuesFiles" } else { "values" });
-        for values in &extra.values {
-            match early_binding::needs(&Json::Object(values.clone()), listed) {
+        for values in extra.values.iter().filter_map(Values::plain) {
+            match early_binding::needs(&values, listed) {
                 Ok(needs) => extra.needs.extend(needs),
                 Err(message) => build.defects.push(self.item.defect(&field, message)),
             }
@@ -347,7 +352,7 @@ impl RecipeBuilder<'_> {
             chart,
             release: spec.release_name.clone().unwrap_or_else(|| self.item.name.clone()),
             values_files,
-            values: if spec.values.is_empty() { Vec::new() } else { vec![spec.values.clone()] },
+            values: if spec.values.is_empty() { Vec::new() } else { vec![Values::Plain(spec.values.clone())] },
             lookup: spec.lookup,
             kube_version: render.kube_version.unwrap_or_else(|| self.rules.kube_version.to_owned()),
             api_versions: render.api_versions,

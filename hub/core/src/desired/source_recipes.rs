@@ -33,12 +33,14 @@ pub struct RecipeOptions<'a> {
     pub kube_version: &'a str,
     /// Whether the root source is a local path. Its authors then already have access to this machine.
     pub is_local: bool,
+    /// The name of the credentials that decrypt the source's files.
+    pub decryption_key: Option<&'a str>,
 }
 
 impl<'a> From<&'a str> for RecipeOptions<'a> {
     /// The rules for a remote source, with this Kubernetes version.
     fn from(kube_version: &'a str) -> Self {
-        Self { kube_version, is_local: false }
+        Self { kube_version, is_local: false, decryption_key: None }
     }
 }
 

@@ -213,7 +213,7 @@ fn local_charts_require_a_local_root_source() {
     let refused = source_recipes(&catalog, &snapshot, "1.33".into());
     assert!(refused.recipes.is_empty() && refused.defects[0].line == 4, "{refused:?}");
     assert!(refused.defects[0].message.contains("the hub's own machine"), "{refused:?}");
-    let local = source_recipes(&catalog, &snapshot, RecipeOptions { kube_version: "1.33", is_local: true });
+    let local = source_recipes(&catalog, &snapshot, RecipeOptions { is_local: true, ..RecipeOptions::from("1.33") });
     assert_eq!((local.recipes.len(), local.defects), (1, Vec::new()));
 }
 

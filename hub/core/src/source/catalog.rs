@@ -141,6 +141,12 @@ impl Catalog {
             || permissions.any(|may| !may.prometheus.is_empty())
     }
 
+    /// Whether it uses declarations that replicas below level 7 can neither read nor honour.
+    #[must_use]
+    pub fn needs_level_7(&self) -> bool {
+        self.sources.values().any(|source| source.spec.decryption_key.is_some())
+    }
+
     /// Whether the source's bundles may target a cluster with these labels.
     #[must_use]
     pub fn can_target(&self, labels: &BTreeMap<String, String>) -> bool {

@@ -1,12 +1,12 @@
 //! The changes of a rollout or a rollback: which objects, fields and variables differ, and in which clusters.
 //!
-//! **Invariant:** no value of a Secret is part of the result.
+//! **Invariant:** no value of a Secret, and no decrypted value, is part of the result.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::{Digest, Identity, Variables, Variant, difference, limits, object};
+use proto_model::{Digest, Identity, Variables, Variant, decrypted, difference, limits, object};
 use serde_json::Value as Json;
 
 use super::index::truncate;
@@ -190,7 +190,7 @@ impl Comparer<'_> {
         set.objects_omitted = objects.len().saturating_sub(limits::CHANGED_OBJECTS_MAX);
         for (kind, object) in objects.into_iter().take(limits::CHANGED_OBJECTS_MAX) {
             let both = old.get(object).zip(new.get(object));
-            let all = both.map(|(old, new)| difference::fields(old, new)).unwrap_or_default();
+            let all = both.map(|(old, new)| decrypted::fields(old, new)).unwrap_or_default();
             let all = if object.kind.is("", "Secret") { difference::masked(all) } else { all };
             let (total, fields) = (all.len(), self.listed(all));
             let fields_omitted = total - fields.len();

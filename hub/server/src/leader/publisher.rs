@@ -58,6 +58,17 @@ pub(crate) struct RenderRequest {
 /// See [`Catalog::needs_level_5`].
 const DECLARATIONS_LEVEL: u32 = 5;
 
+/// The fleet level at which a commit can be published.
+fn required_level(head: &PreparedCommit) -> u32 {
+    // Older replicas would not mask decrypted values.
+    let decrypts = head.wanted.recipes.values().any(|recipe| recipe.decryption_key.is_some());
+    match &head.catalog {
+        catalog if decrypts || catalog.needs_level_7() => 7,
+        catalog if catalog.needs_level_5() => DECLARATIONS_LEVEL,
+        _ => 0,
+    }
+}
+
 /// Keeps a command far below the size limit of an entry.
 const RENDERINGS_PER_COMMAND: usize = 400;
 const _: () = assert!(RENDERINGS_PER_COMMAND * 2 * 40 < limits::ENTRY_BYTES_MAX);
@@ -162,9 +173,9 @@ impl Publisher {
             return Ok(Some(commands));
         }
         self.track_clusters(&state.fleet().clusters);
-        if state.fleet().level >= DECLARATIONS_LEVEL {
-            self.dirty.append(&mut self.awaiting_level);
-        }
+        let heads = &self.heads;
+        let is_reached = |source: &String| heads.get(source).is_none_or(|head| required_level(head) <= state.fleet().level);
+        self.dirty.extend(self.awaiting_level.extract_if(.., is_reached));
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
             self.last_served.clone_from(&source);
@@ -199,7 +210,7 @@ impl Publisher {
             self.dirty.remove(&source);
             return Ok(None);
         };
-        if head.catalog.needs_level_5() && state.fleet().level < DECLARATIONS_LEVEL {
+        if state.fleet().level < required_level(&head) {
             let reason = "the commit uses declarations that not all hub replicas support; it is deployed once all \
                           replicas are upgraded (see `drover hub status`)";
             self.status.update_source(&source, |state| state.unpublished = Some(reason.into()));

@@ -214,7 +214,7 @@ fn store(rendered: Rendered, bodies: &BodyCache) -> Result<Rendering, String> {
         .iter()
         .zip(&rendered.meta.objects)
         .map(|(object, meta): (&Object, _)| {
-            let is_secret = meta.identity.kind.is("", "Secret");
+            let is_secret = meta.identity.kind.is("", "Secret") || meta.has_decrypted_values;
             (object.digest, if is_secret { Kind::Secret } else { Kind::Object }, &*object.body)
         })
         .collect();

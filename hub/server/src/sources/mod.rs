@@ -104,6 +104,8 @@ struct SourceConfig {
     /// Name of a folder in `credentials_dir`.
     credentials: Option<String>,
     credentials_dir: Option<PathBuf>,
+    /// Name of the folder in `credentials_dir` with the source's age keys.
+    decryption_key: Option<String>,
     /// If set, the head commit must be signed by one of these keys.
     signers: Option<Signers>,
     /// Whether to accept a head that does not descend from the previous one without approval.

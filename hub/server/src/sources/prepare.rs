@@ -240,8 +240,10 @@ impl Preparer {
         loop {
             let (known, catalog) = (std::mem::take(snapshot), Arc::clone(catalog));
             let (rendering, is_local) = (Arc::clone(&self.service.rendering), self.is_local());
+            let key = self.spec.decryption_key.clone();
             let work = spawn_blocking(move || {
-                let rules = RecipeOptions { kube_version: &rendering.renderer().kube_version, is_local };
+                let kube_version = &rendering.renderer().kube_version;
+                let rules = RecipeOptions { kube_version, is_local, decryption_key: key.as_deref() };
                 let wanted = resolver.next(&catalog, &known, rules);
                 (known, wanted, resolver)
             });

@@ -105,6 +105,7 @@ fn spec(fleet: &Fleet, dir: &DataDir, args: &Run) -> anyhow::Result<Option<Sourc
         token_file: args.token_file.clone(),
         credentials: args.credentials.clone(),
         credentials_dir: args.credentials_dir.clone(),
+        decryption_key: args.decryption_key.clone(),
         signers: args.verify_with.clone().map(hub_git::Signers::File),
         poll: args.poll,
         hook_secret: args.hook_secret_file.clone().or(named),

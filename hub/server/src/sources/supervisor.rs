@@ -351,6 +351,7 @@ impl SourceDirs {
             token_file: None,
             credentials: declared.credentials.clone(),
             credentials_dir: self.credentials.clone(),
+            decryption_key: declared.decryption_key.clone(),
             poll: declared.poll.map(|poll| Duration::from_secs(poll.secs)),
             follows_rewinds: declared.on_rewind == OnRewind::Follow,
             signers: (declared.verify == Verify::Required).then(|| Signers::Keys(declared.keys.clone())),

@@ -19,12 +19,12 @@ type Key = (&'static str, String, String);
 /// `objects` are all objects of one bundle after [`super::bind`], with their namespaces filled in. `bound[i]` is true
 /// if binding changed `objects[i]`; missing entries count as false. Objects without variables are skipped, because they
 /// are the same in every cluster and no restart was requested for them. Jobs are skipped, because they read their
-/// configuration when they run and their templates are immutable.
+/// configuration when they run and their templates are immutable. An object with decrypted values counts as bound.
 pub fn stamp(objects: &mut [Json], bound: &[bool]) {
     let digests: BTreeMap<Key, Digest> = objects
         .iter()
         .zip(bound)
-        .filter(|(_, bound)| **bound)
+        .filter(|(object, bound)| **bound || crate::decrypted::is_marked(object))
         .filter_map(|(object, _)| Some((key(object)?, content(object))))
         .collect();
     if digests.is_empty() {

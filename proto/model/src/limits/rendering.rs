@@ -41,6 +41,8 @@ pub const CHART_SCANNED_PATHS_MAX: usize = 10 * CHART_FILES_MAX;
 pub const CRD_PROVIDERS_MAX: usize = 64;
 /// Renderings whose CRDs are cached for the charts that depend on them.
 pub const CRD_CACHE_ENTRIES_MAX: usize = 1_024;
+/// Length of the annotation that lists an object's decrypted fields. Beyond it, the whole object is masked.
+pub const DECRYPTED_PATHS_BYTES_MAX: usize = 8 * 1024;
 /// Remote Kustomize bases of one source.
 pub const REMOTE_BASES_MAX: usize = 1_000;
 /// Entries of `helmCharts` in one kustomization and its bases.

@@ -51,6 +51,16 @@ pub struct LiveSummary {
     pub assessment: Assessment,
 }
 
+/// A controller's message may quote a decrypted value of its object.
+fn redacted(mut assessment: Assessment, object: &serde_json::Value) -> Assessment {
+    if !assessment.message.is_empty()
+        && let Some(redactor) = proto_model::decrypted::Redactor::of(object)
+    {
+        assessment.message = redactor.redact(&assessment.message);
+    }
+    assessment
+}
+
 impl LiveSummary {
     /// Summarizes a live object for the bundle with this field manager. If only metadata was read but health depends on
     /// the status, the assessment in `before` is reused as long as the resourceVersion is the same.
@@ -59,7 +69,7 @@ impl LiveSummary {
         let resource_version = live.resource_version.parse().unwrap_or(0);
         let assessment =
             match (&live.object, before) {
-                (Some(object), _) => health::assess(&live.identity.kind, object, checks),
+                (Some(object), _) => redacted(health::assess(&live.identity.kind, object, checks), object),
                 (None, _) if checks.depth(&live.identity.kind) == crate::object::live::Depth::Metadata => {
                     if live.deleting { Assessment::progressing("is being deleted") } else { Assessment::healthy() }
                 }

@@ -164,8 +164,8 @@ impl Reconciler {
         }
     }
 
-    pub(crate) fn on_response(&mut self, env: &mut Env<'_>, id: u64, outcome: Outcome) {
-        let Some(request) = self.requests.finish(id) else { return };
+    pub(crate) fn on_response(&mut self, env: &mut Env<'_>, id: u64, mut outcome: Outcome) {
+        let Some(request) = self.requests.finish(id, &mut outcome) else { return };
         if let Some(name) = request.bundle().filter(|_| !request.is_diff()) {
             let has_queued_steps = self.bundles.get(name).is_some_and(|bundle| !bundle.queued_steps.is_empty());
             if has_queued_steps && request.is_routine(&outcome) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use proto_model::decrypted::Redactor;
 use proto_model::{Identity, limits};
 
 use super::bundle_state::Bundles;
@@ -15,6 +16,8 @@ use crate::port::{Failure, Op, Outcome, Reason};
 #[derive(Debug, Default)]
 pub(super) struct RequestScheduler {
     in_flight: BTreeMap<u64, Request>,
+    /// The decrypted values in the applies that are in flight.
+    redactors: BTreeMap<u64, Redactor>,
     /// Bundles that wait for capacity.
     throttled: BTreeSet<String>,
     last_served: String,
@@ -43,6 +46,9 @@ impl RequestScheduler {
     /// A multi-request operation can outlast the Lease or run into a suspension. Its writes are then withheld.
     pub(super) fn send(&mut self, env: &mut Env<'_>, bundles: &Bundles, request: Request, op: Op) {
         let id = env.cx.next_id();
+        if let Op::Apply { manifest, .. } = &op {
+            self.redactors.extend(Redactor::of(manifest).map(|redactor| (id, redactor)));
+        }
         let is_write = match op {
             Op::Apply { .. } | Op::Delete { .. } | Op::Patch { .. } | Op::EnsureNamespace(_) | Op::As(..) => {
                 !request.is_diff()
@@ -62,8 +68,11 @@ impl RequestScheduler {
         self.in_flight.insert(id, request);
     }
 
-    /// Returns `None` for a request from before the ledger was reloaded.
-    pub(super) fn finish(&mut self, id: u64) -> Option<Request> {
+    /// Removes decrypted values from a failure. Returns `None` for a request from before the ledger was reloaded.
+    pub(super) fn finish(&mut self, id: u64, outcome: &mut Outcome) -> Option<Request> {
+        if let (Some(redactor), Outcome::Failed(failure)) = (self.redactors.remove(&id), outcome) {
+            failure.message = redactor.redact(&failure.message);
+        }
         self.in_flight.remove(&id)
     }
 

@@ -1,12 +1,12 @@
 //! Translates a kustomization's `helmCharts` into Helm runs, so that Kustomize never starts a program.
 
 use proto_model::limits;
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 
 use super::{Location, Walk};
 use crate::desired::chart::{self, scalar};
 use crate::desired::early_binding;
-use crate::desired::input::{Chart, Helm, Inflation};
+use crate::desired::input::{Chart, Helm, Inflation, Values};
 use crate::desired::lock::Origin;
 use crate::desired::paths::{PathKind, join};
 use crate::source::yaml::{Data, Node, unknown};
@@ -65,8 +65,8 @@ impl Walk<'_> {
             skip_hooks: is_set("skipHooks"),
             ..Helm::default()
         };
-        for values in &helm.values {
-            self.needs.extend(early_binding::needs(&Json::Object(values.clone()), self.listed)?);
+        for values in helm.values.iter().filter_map(Values::plain) {
+            self.needs.extend(early_binding::needs(&values, self.listed)?);
         }
         let namespace = text("namespace").or_else(|| self.inherit_namespace());
         Ok(Inflation { kustomization: place.file.to_owned(), namespace, helm })
@@ -90,13 +90,14 @@ impl Walk<'_> {
     }
 
     /// The layers of values, from lowest to highest precedence.
-    fn chart_values(&mut self, folder: &str, entry: &Node) -> Result<Vec<Map<String, Json>>, String> {
+    fn chart_values(&mut self, folder: &str, entry: &Node) -> Result<Vec<Values>, String> {
         let mut read = |path: &str| {
             self.reader.values(folder, path).ok_or("a values file is not in the source; commit it, or correct its path")
         };
         let file = entry.get("valuesFile").and_then(Node::text);
         let mut layers = file.map(&mut read).transpose()?.unwrap_or_default();
         if let Some(Json::Object(inline)) = entry.get("valuesInline").map(Node::to_json) {
+            let inline = Values::Plain(inline);
             match scalar(entry, "valuesMerge") {
                 "" | "override" => layers.push(inline),
                 "replace" => layers = vec![inline],

@@ -41,6 +41,11 @@ pub struct SourceSpec {
     /// Permissions: the kinds that the source may declare, and the clusters and namespaces that it may deploy to.
     #[serde(default)]
     pub may: May,
+    /// Name of a folder in the hub's credentials directory with the age keys that decrypt the source's Helm values and
+    /// generator inputs. Anyone who can write to the source can read every file that is encrypted for these keys, so do
+    /// not share them with other sources.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decryption_key: Option<String>,
 }
 
 /// Action to take when the ref moves to a commit that does not descend from the previous one.

@@ -194,6 +194,9 @@ pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {
     {
         findings.defect("spec.credentials", error.to_string());
     }
+    if let Some(Err(error)) = spec.decryption_key.as_ref().map(|name| name::check_label("decryptionKey", name, 63)) {
+        findings.defect("spec.decryptionKey", error.to_string());
+    }
     let (min, max) = (limits::POLL_SECS_MIN, limits::POLL_SECS_MAX);
     if spec.poll.is_some_and(|poll| !(min..=max).contains(&poll.secs)) {
         findings.defect("spec.poll", format!("poll must be between {min}s and {max}s"));
