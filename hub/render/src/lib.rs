@@ -1,9 +1,10 @@
 //! Renders a bundle's files into Kubernetes objects, from plain manifests, Helm or Kustomize.
 //!
 //! Imports run one way: `worktree` → `renderer` → `engine`, `chart_cache` → `generated` → `manifest`, `exec` → `error`,
-//! `redact`, `rendered`.
+//! `decryption`, `redact`, `rendered`.
 
 mod chart_cache;
+mod decryption;
 pub mod engine;
 mod error;
 pub mod exec;
@@ -16,6 +17,7 @@ mod renderer;
 pub mod worktree;
 
 pub use chart_cache::ChartCache;
+pub use decryption::DecryptionKeys;
 pub use error::RenderError;
 pub use exec::{Options, Programs, Tool, child_main};
 pub use generated::instantiate;

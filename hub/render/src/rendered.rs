@@ -1,10 +1,12 @@
 //! The result of a successful rendering.
 
+use std::collections::BTreeMap;
+
 use hub_core::desired::VariantMeta;
 use hub_core::source::catalog::Defect;
-use proto_model::{Object, Variant};
+use proto_model::{Digest, Object, Variant};
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Rendered {
     pub variant: Variant,
     /// In the variant's order.
@@ -14,7 +16,12 @@ pub struct Rendered {
     pub notes: Vec<Defect>,
     /// The values that the placeholders in `objects` had in this run.
     pub generated: GeneratedValues,
+    /// In a preview, the encrypted files that were replaced by placeholders.
+    pub encrypted: BTreeMap<String, EncryptedValues>,
 }
+
+/// The digest of each ciphertext in a file, by the value's path.
+pub(crate) type EncryptedValues = BTreeMap<String, Digest>;
 
 /// The values of one run of Helm, by the number of their placeholder.
 #[derive(Clone, Default)]

@@ -7,9 +7,11 @@ use hub_core::desired::{RenderInput, Tools};
 use proto_model::limits;
 
 use crate::chart_cache::ChartCache;
-use crate::engine::input::{Files, archive_path};
+use crate::decryption::{Decryption, DecryptionKeys};
+use crate::engine::encrypted;
+use crate::engine::input::{Files, Read, archive_path};
 use crate::error::{RenderError, at_file, too_many_bytes};
-use crate::exec::Programs;
+use crate::exec::{Programs, Runner};
 use crate::rendered::Rendered;
 
 /// The default Kubernetes version for charts.
@@ -21,11 +23,17 @@ pub struct Renderer {
     pub kube_version: String,
     pub programs: Arc<Programs>,
     pub charts: ChartCache,
+    pub keys: DecryptionKeys,
 }
 
 impl Default for Renderer {
     fn default() -> Self {
-        Self { kube_version: KUBE_VERSION.into(), programs: Arc::default(), charts: ChartCache::default() }
+        Self {
+            kube_version: KUBE_VERSION.into(),
+            programs: Arc::default(),
+            charts: ChartCache::default(),
+            keys: DecryptionKeys::default(),
+        }
     }
 }
 
@@ -55,13 +63,23 @@ impl Renderer {
         read: impl Fn(&str) -> Option<Arc<[u8]>>,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<Rendered, RenderError> {
+        self.render_with(input, &read, is_wanted, Decryption::Keys(&self.keys))
+    }
+
+    pub(crate) fn render_with(
+        &self,
+        input: &RenderInput,
+        read: Read<'_>,
+        is_wanted: &dyn Fn() -> bool,
+        decryption: Decryption<'_>,
+    ) -> Result<Rendered, RenderError> {
         let unfetched =
             |message| RenderError::transient(at_file(LOCK_FILE, message).sanitized().with_held_bundle(&input.bundle));
         let archives = self.archives(input).map_err(unfetched)?;
         let read = |path: &str| {
             archives.get(path).cloned().or_else(|| read(path)).or_else(|| self.provider_archive(input, path))
         };
-        self.programs.render(input, read, is_wanted)
+        encrypted::render(Runner::new(&self.programs, is_wanted, decryption), input, &read)
     }
 
     fn archives(&self, input: &RenderInput) -> Result<Files, String> {

@@ -29,15 +29,16 @@ use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 use serde_json::Value as Json;
 
+use crate::decryption::Decryption;
 use crate::parallel::parallel_map;
-use crate::rendered::Rendered;
+use crate::rendered::{EncryptedValues, Rendered};
 use crate::renderer::Renderer;
 pub use source_role::{RoleError, SOURCE, SourceRole};
 pub use tree::TreeError;
 
 /// A working tree is local, so it may use charts on this machine.
 fn recipe_options(renderer: &Renderer) -> RecipeOptions<'_> {
-    RecipeOptions { kube_version: &renderer.kube_version, is_local: true }
+    RecipeOptions { kube_version: &renderer.kube_version, is_local: true, decryption_key: None }
 }
 
 /// A working tree as the hub would read it. Its clusters are those declared in the root source, without the labels that
@@ -50,6 +51,8 @@ pub struct Worktree {
     clusters: Vec<ClusterFacts>,
     /// By the bundle's full name and the variant's digest.
     rendered: BTreeMap<String, BTreeMap<Digest, Rendered>>,
+    /// By the bundle's full name and the file.
+    encrypted: BTreeMap<String, BTreeMap<String, EncryptedValues>>,
     goals: Goals,
     defects: BTreeSet<Defect>,
     /// Whether all declarations were valid.
@@ -167,6 +170,7 @@ impl Worktree {
             source_recipes: wanted,
             clusters,
             rendered: BTreeMap::new(),
+            encrypted: BTreeMap::new(),
             goals: Goals::default(),
             defects,
             is_complete: is_whole,
@@ -183,6 +187,9 @@ impl Worktree {
     fn render_all(&mut self, snapshot: &Snapshot, only: Option<&str>, renderer: &Renderer) {
         let mut renderings = Renderings { is_preview: true, ..Renderings::default() };
         let tools = renderer.tools();
+        // A source that is known to have no key gets the hub's defect.
+        let decryption =
+            if self.role.lacks_key() { Decryption::Keys(&renderer.keys) } else { Decryption::Placeholders };
         loop {
             let common = self.common();
             let (catalog, wanted, clusters) = (&self.catalog, &self.source_recipes, &*self.clusters);
@@ -203,7 +210,8 @@ impl Worktree {
                 return;
             }
             let render = |index: usize| {
-                missing.get(index).map(|item| renderer.render(item, |path| snapshot.read(path).cloned(), &|| true))
+                let read = |path: &str| snapshot.read(path).cloned();
+                missing.get(index).map(|item| renderer.render_with(item, &read, &|| true, decryption))
             };
             let mut results = parallel_map(missing.len(), render);
             results.sort_by_key(|(index, _)| *index);
@@ -212,6 +220,7 @@ impl Worktree {
                     None => {}
                     Some(Ok(item)) => {
                         self.defects.extend(item.notes.iter().cloned());
+                        self.encrypted.entry(input.bundle.clone()).or_default().extend(item.encrypted.clone());
                         let (variant, meta) = (item.variant.digest(), item.meta.clone().into());
                         renderings.done.insert(input.digest, Rendering { variant, meta });
                         self.rendered.entry(input.bundle.clone()).or_default().insert(variant, item);

@@ -139,7 +139,10 @@ mod tests {
             before: Some(before.into()),
             after: Some(after.into()),
         };
-        assert_eq!(fields(&before, &after), [field("env[PASSWORD]/value", MASK, MASK), field("image", "web:1", "web:2")]);
+        assert_eq!(
+            fields(&before, &after),
+            [field("env[PASSWORD]/value", MASK, MASK), field("image", "web:1", "web:2")]
+        );
         assert_eq!(fields(&before, &before), []);
     }
 

@@ -125,9 +125,8 @@ impl Comparison {
     }
 
     fn record(&mut self, pointer: &str, live: Option<&Json>, bound: Option<&Json>) {
-        let is_within = |hidden: &String| {
-            hidden.strip_prefix(pointer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
+        let is_within =
+            |hidden: &String| hidden.strip_prefix(pointer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         let is_hidden = self.hidden.iter().any(is_within);
         // Annotations are masked too, because a tool may store the whole Secret in one. When all of `data` is added or
         // removed, its key names are masked along with it.

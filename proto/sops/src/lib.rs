@@ -12,9 +12,11 @@ mod metadata;
 mod node;
 mod plaintext;
 mod rules;
+mod substitute;
 
 pub use error::Error;
 pub use file::EncryptedFile;
 pub use keys::{KeyError, KeyRing, is_recipient};
 pub use node::Node;
 pub use plaintext::Plaintext;
+pub use substitute::Ciphertext;

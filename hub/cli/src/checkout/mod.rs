@@ -56,7 +56,12 @@ impl RenderOptions {
             charts =
                 charts.with_credentials(move |name| hub_git::access(&folder, name).map_err(|error| error.to_string()));
         }
-        Renderer { kube_version: self.kube_version.clone(), programs: Arc::new(programs), charts, ..Renderer::default() }
+        Renderer {
+            kube_version: self.kube_version.clone(),
+            programs: Arc::new(programs),
+            charts,
+            ..Renderer::default()
+        }
     }
 }
 

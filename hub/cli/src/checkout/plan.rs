@@ -85,9 +85,19 @@ fn exit_code(plan: &document::Plan, is_detailed: bool) -> ExitCode {
     match plan {
         plan if !plan.defects.is_empty() => ExitCode::FAILURE,
         plan if is_detailed && !plan.holds.is_empty() => ExitCode::from(GUARDED),
-        plan if is_detailed && !plan.changes.is_empty() => ExitCode::from(CHANGES),
+        plan if is_detailed && plan.has_changes() => ExitCode::from(CHANGES),
         _ => ExitCode::SUCCESS,
     }
+}
+
+fn encrypted_value(value: plan::EncryptedChange) -> document::EncryptedValue {
+    let change = match value.kind {
+        ChangeKind::Added => "added",
+        ChangeKind::Removed => "removed",
+        _ if value.is_reencrypted => "reencrypted",
+        _ => "changed",
+    };
+    document::EncryptedValue { bundle: value.bundle, file: value.file, path: value.path, change: change.into() }
 }
 
 /// Converts a plan to its `-o json` document.
@@ -127,6 +137,7 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
         against,
         commit,
         changes: plan.changes.into_iter().map(change).collect(),
+        encrypted_values: plan.encrypted.into_iter().map(encrypted_value).collect(),
         holds: plan.holds.into_iter().map(hold).collect(),
         held: plan.held.into_iter().map(|(bundle, why)| document::Held { bundle, reason: why }).collect(),
         defects: plan.defects.iter().map(defect).collect(),

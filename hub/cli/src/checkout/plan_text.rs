@@ -4,7 +4,7 @@ mod blocks;
 mod comment;
 mod values;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use proto_model::printable;
@@ -52,6 +52,9 @@ pub fn text(plan: &Plan, display: DisplayOptions) -> String {
             }
         }
     }
+    for line in describe_encrypted(plan) {
+        let _ = writeln!(out, "{} {}", paint(Tone::Busy, "encrypted:"), printable::line(&line));
+    }
     for hold in &plan.holds {
         let _ = writeln!(out, "{} {}", paint(Tone::Bad, "guard:"), describe_hold(hold));
     }
@@ -73,8 +76,11 @@ pub fn text(plan: &Plan, display: DisplayOptions) -> String {
 #[must_use]
 pub fn summary(plan: &Plan) -> String {
     let defects = count(plan.defects.len() as u64, "new defect");
-    if plan.changes.is_empty() {
+    if !plan.has_changes() {
         return format!("no changes; {defects}");
+    }
+    if plan.changes.is_empty() {
+        return format!("{} to change; {defects}", count(plan.encrypted_values.len() as u64, "encrypted value"));
     }
     let objects = |kind: &str| {
         let per_cluster = |change: &Change| change.objects.iter().filter(|object| object.change == kind).count();
@@ -126,6 +132,20 @@ fn clusters(names: &[String]) -> String {
         0 => format!("{number}: {shown}"),
         more => format!("{number}: {shown} and {more} more"),
     }
+}
+
+/// One line for each bundle, file and kind of change.
+fn describe_encrypted(plan: &Plan) -> Vec<String> {
+    let mut groups: BTreeMap<(&str, &str, &str), Vec<&str>> = BTreeMap::new();
+    for value in &plan.encrypted_values {
+        groups.entry((&value.bundle, &value.file, &value.change)).or_default().push(&value.path);
+    }
+    let describe = |((bundle, file, change), paths): ((&str, &str, &str), Vec<&str>)| {
+        let change = if change == "reencrypted" { "changed or only re-encrypted" } else { change };
+        let values = if paths == ["/"] { "content".to_owned() } else { paths.join(", ") };
+        format!("{file} of {bundle}: {change}: {values}")
+    };
+    groups.into_iter().map(describe).collect()
 }
 
 fn describe_hold(hold: &GuardHold) -> String {

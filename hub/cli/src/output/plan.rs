@@ -15,6 +15,9 @@ pub struct Plan {
     pub commit: Option<String>,
     /// Changes by bundle. Clusters with identical changes share one entry.
     pub changes: Vec<Change>,
+    /// Changes to encrypted Helm values and generator inputs. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub encrypted_values: Vec<EncryptedValue>,
     /// Deletions that the deletion guard would block.
     pub holds: Vec<GuardHold>,
     /// Bundles that would not be updated because of a defect.
@@ -25,6 +28,13 @@ pub struct Plan {
     pub clusters_added: Vec<String>,
     /// Clusters that are no longer declared. Their workloads keep running.
     pub clusters_removed: Vec<String>,
+}
+
+impl Plan {
+    #[must_use]
+    pub fn has_changes(&self) -> bool {
+        !self.changes.is_empty() || !self.encrypted_values.is_empty()
+    }
 }
 
 /// Changes to one bundle that are identical in a set of clusters.
@@ -66,6 +76,19 @@ pub struct Field {
     pub before: Option<Json>,
     /// New value; null if the field is removed.
     pub after: Option<Json>,
+}
+
+/// An encrypted value whose ciphertext differs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct EncryptedValue {
+    /// Full bundle name, source/bundle.
+    pub bundle: String,
+    /// The encrypted file, relative to the source's path.
+    pub file: String,
+    /// Path of the value within the file; / for a file that is encrypted as a whole.
+    pub path: String,
+    /// One of: added, changed, removed, reencrypted (every ciphertext of the file is new, so the value may be the same).
+    pub change: String,
 }
 
 /// Deletions that would wait for an operator's approval.

@@ -155,7 +155,9 @@ impl Recipe {
         if let Engine::Helm(helm) = &mut how {
             helm.values.extend(overrides.iter().flat_map(|extra| extra.values.clone()));
             let is_encrypted = |path: &str| helm.values.iter().any(|layer| layer.encrypted_file() == Some(path));
-            files.extend(overrides.iter().flat_map(|extra| &extra.files).filter(|file| is_encrypted(&file.path)).cloned());
+            files.extend(
+                overrides.iter().flat_map(|extra| &extra.files).filter(|file| is_encrypted(&file.path)).cloned(),
+            );
             files.sort_by(|a, b| a.path.cmp(&b.path));
             files.dedup();
         }

@@ -139,7 +139,17 @@ impl ObjectMeta {
         let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
         let uses = bind::uses(&manifest, &settings.binds)?;
         let has_decrypted_values = decrypted::is_marked(&manifest);
-        Ok(Self { digest, identity, api_version, labels, uses, policy, is_delete_hook, is_template, has_decrypted_values })
+        Ok(Self {
+            digest,
+            identity,
+            api_version,
+            labels,
+            uses,
+            policy,
+            is_delete_hook,
+            is_template,
+            has_decrypted_values,
+        })
     }
 
     fn required_rules(&self) -> u32 {

@@ -164,7 +164,8 @@ impl RecipeBuilder<'_> {
         build.values_bytes = reader.values_bytes;
         build.needed_files.append(&mut reader.needed_files);
         build.defects.append(&mut reader.defects);
-        let is_encrypted = |file: &InputFile| extra.values.iter().any(|layer| layer.encrypted_file() == Some(&file.path));
+        let is_encrypted =
+            |file: &InputFile| extra.values.iter().any(|layer| layer.encrypted_file() == Some(&file.path));
         extra.files.extend(reader.files().into_iter().filter(is_encrypted));
         extra.values.push(Values::Plain(override_spec.values.clone()));
         extra.values.retain(|values| *values != Values::Plain(Map::new()));

@@ -7,8 +7,8 @@ use serde_json::Value as Json;
 use crate::source::yaml;
 
 /// The error, after the name of the file, field or variable.
-pub const REFUSAL: &str = "is encrypted with SOPS, which Drover does not decrypt; use a SealedSecret or an \
-                           ExternalSecret, or refer to a Secret that exists in the cluster";
+pub const REFUSAL: &str = "is encrypted with SOPS, which Drover decrypts only in whole files: Secret \
+                           manifests, Helm values files and generator inputs; move the value to one of those";
 
 const PREFIX: &str = "ENC[AES256_GCM,data:";
 

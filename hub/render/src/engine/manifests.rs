@@ -63,7 +63,7 @@ pub(crate) fn finish(
     let meta = VariantMeta::new(&input.settings, metas);
     let variant = meta.variant(&input.settings, Vec::new());
     let notes = notes.into_iter().take(limits::DEFECTS_MAX).map(Defect::sanitized).collect();
-    Ok(Rendered { variant, objects, meta, notes, generated: Default::default() })
+    Ok(Rendered { variant, objects, meta, notes, ..Rendered::default() })
 }
 
 /// Parses the bundle's files in order, within the size limits.

@@ -1,6 +1,7 @@
 //! Rendering engines: plain manifests, Helm, Kustomize, and patches applied to their output.
 
 pub(crate) mod early_binding;
+pub(crate) mod encrypted;
 pub(crate) mod helm;
 pub(crate) mod input;
 pub(crate) mod kustomize;

@@ -63,7 +63,7 @@ fn run_kustomize(
         "sortOptions": {"order": "fifo"},
         "patches": contents,
     });
-    let work_dir = runner.programs.work_dir()?;
+    let work_dir = runner.work_dir()?;
     for (path, text) in [("kustomization.yaml", &*kustomization.to_string()), (OBJECTS, objects)] {
         let written = work_dir.write_input(path, text.as_bytes());
         written.map_err(|error| Failure::Start(format!("cannot write the objects to be patched: {error}")))?;

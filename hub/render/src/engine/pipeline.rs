@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use hub_core::desired::{Engine, RenderInput};
 
-use crate::engine::{helm, kustomize, manifests, patches};
+use crate::decryption::{Decryption, DecryptionKeys};
+use crate::engine::input::Read;
+use crate::engine::{encrypted, helm, kustomize, manifests, patches};
 use crate::error::{RenderError, at_file, hold_bundle};
 use crate::exec::{Failure, Programs, Runner, Tool};
 use crate::manifest::document::Manifest;
@@ -12,37 +14,15 @@ use crate::rendered::{GeneratedValues, Rendered};
 
 impl Programs {
     /// Renders one input. `read` returns the content of a file, or of a chart archive at `charts/<digest>.tgz`. Blocks
-    /// while programs run, and kills them when `is_wanted` returns `false`.
+    /// while programs run, and kills them when `is_wanted` returns `false`. It has no key for encrypted files.
     pub fn render(
         &self,
         input: &RenderInput,
         read: impl Fn(&str) -> Option<Arc<[u8]>>,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<Rendered, RenderError> {
-        let runner = Runner { programs: self, is_wanted };
-        let (mut defects, mut notes) = (Vec::new(), Vec::new());
-        let mut generated = GeneratedValues::default();
-        let rendered = match &input.engine {
-            Engine::Manifests => Ok(manifests::read_manifests(input, &read, &mut defects)),
-            Engine::Kustomize { root } => kustomize::objects(runner, input, root, &read, &mut notes, &mut generated),
-            Engine::Helm(helm) => helm::objects(runner, input, helm, &read, &mut notes, &mut generated),
-        };
-        let objects = rendered.and_then(|objects| {
-            // Do not patch an incomplete set of objects.
-            if input.patches.is_empty() || !defects.is_empty() {
-                return Ok(objects);
-            }
-            patches::apply(runner, input, objects)
-        });
-        match objects {
-            Ok(objects) => Ok(Rendered { generated, ..manifests::finish(input, objects, defects, notes)? }),
-            Err(error) => {
-                // One permanent defect makes the whole failure permanent.
-                let is_transient = error.is_transient && defects.is_empty();
-                defects.extend(error.defects);
-                Err(RenderError { defects: hold_bundle(input, defects), is_transient })
-            }
-        }
+        let keys = DecryptionKeys::default();
+        encrypted::render(Runner::new(self, is_wanted, Decryption::Keys(&keys)), input, &read)
     }
 
     /// Fails if the bundle needs a program that is unavailable. Called before any input is written.
@@ -51,6 +31,33 @@ impl Programs {
         problem.map_or(Ok(()), |problem| {
             Err(RenderError::transient(at_file(file, format!("rendering needs {tool}: {problem}"))))
         })
+    }
+}
+
+/// Runs the engine on the files as `read` returns them.
+pub(super) fn run(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Result<Rendered, RenderError> {
+    let (mut defects, mut notes) = (Vec::new(), Vec::new());
+    let mut generated = GeneratedValues::default();
+    let rendered = match &input.engine {
+        Engine::Manifests => Ok(manifests::read_manifests(input, read, &mut defects)),
+        Engine::Kustomize { root } => kustomize::objects(runner, input, root, read, &mut notes, &mut generated),
+        Engine::Helm(helm) => helm::objects(runner, input, helm, read, &mut notes, &mut generated),
+    };
+    let objects = rendered.and_then(|objects| {
+        // Do not patch an incomplete set of objects.
+        if input.patches.is_empty() || !defects.is_empty() {
+            return Ok(objects);
+        }
+        patches::apply(runner, input, objects)
+    });
+    match objects {
+        Ok(objects) => Ok(Rendered { generated, ..manifests::finish(input, objects, defects, notes)? }),
+        Err(error) => {
+            // One permanent defect makes the whole failure permanent.
+            let is_transient = error.is_transient && defects.is_empty();
+            defects.extend(error.defects);
+            Err(RenderError { defects: hold_bundle(input, defects), is_transient })
+        }
     }
 }
 

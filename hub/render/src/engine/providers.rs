@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use hub_core::desired::RenderInput;
 use proto_model::{Digest, limits};
 
+use crate::engine::encrypted;
 use crate::engine::helm::capabilities::defined_by;
 use crate::engine::input::Read;
 use crate::error::{RenderError, at_file};
@@ -32,8 +33,7 @@ pub(crate) fn apis(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> R
             continue;
         }
         let own = RenderInput { providers: input.providers[..index].to_vec(), ..own.clone() };
-        let rendered =
-            runner.programs.render(&own, read, runner.is_wanted).map_err(|error| failed(error.is_transient))?;
+        let rendered = encrypted::render(runner, &own, read).map_err(|error| failed(error.is_transient))?;
         let defined: BTreeSet<String> =
             rendered.objects.iter().flat_map(|object| defined_by(&object.manifest())).collect();
         all.extend(defined.iter().cloned());

@@ -30,6 +30,7 @@ pub(crate) use run::Failure;
 pub use run::Limits;
 pub(crate) use work_dir::WorkDir;
 
+use crate::decryption::Decryption;
 use child::{Enforced, NetworkAccess, Request};
 use run::{Job, Secret, run};
 use scratch::Scratch;
@@ -120,9 +121,30 @@ impl Default for RunOptions<'_> {
 pub(crate) struct Runner<'a> {
     pub(crate) programs: &'a Programs,
     pub(crate) is_wanted: &'a dyn Fn() -> bool,
+    pub(crate) decryption: Decryption<'a>,
+    /// Whether the files have decrypted values, which must not be written to disk.
+    pub(crate) has_plaintext: bool,
+    /// Whether Helm skips a chart's schema, which placeholders may violate.
+    pub(crate) skips_schema: bool,
 }
 
-impl Runner<'_> {
+impl<'a> Runner<'a> {
+    pub(crate) fn new(programs: &'a Programs, is_wanted: &'a dyn Fn() -> bool, decryption: Decryption<'a>) -> Self {
+        Self { programs, is_wanted, decryption, has_plaintext: false, skips_schema: false }
+    }
+
+    /// Creates an empty work directory, in memory if it will hold decrypted values.
+    pub(crate) fn work_dir(&self) -> Result<WorkDir, Failure> {
+        if !self.has_plaintext {
+            return self.programs.work_dir();
+        }
+        let scratch = Scratch::in_memory().map_err(Failure::Start)?;
+        let created = WorkDir::new(&scratch.folder, WORK_PREFIX).map_err(|error| {
+            Failure::Start(format!("cannot create a work directory in {}: {error}", scratch.folder.display()))
+        });
+        Ok(created?.keeping(scratch))
+    }
+
     /// Runs a program in the input folder of `work_dir` and returns its stdout. Fails if the program is no longer at
     /// `version`, because its output would be cached under the wrong digest.
     pub(crate) fn run(

@@ -13,6 +13,8 @@ use tempfile::TempDir;
 
 use super::{WORK_PREFIX, work_dir};
 
+/// A tmpfs on every common Linux system and in every container.
+const MEMORY_FOLDER: &str = "/dev/shm";
 const PREFIX: &str = "drover-render-";
 /// The file that a process keeps locked in its temporary folder.
 const LOCK_FILE: &str = "held";
@@ -39,6 +41,16 @@ impl Scratch {
         })
     }
 
+    /// A temporary folder whose content never reaches a disk, except through swap.
+    pub(super) fn in_memory() -> Result<Self, String> {
+        let folder = Path::new(MEMORY_FOLDER);
+        let created =
+            if is_tmpfs(folder) { Self::temporary(folder) } else { Err(io::Error::other("it is not a tmpfs")) };
+        created.map_err(|error| {
+            format!("cannot keep decrypted values in {MEMORY_FOLDER}: {error}; mount a writable tmpfs there")
+        })
+    }
+
     fn configured(folder: &Path) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         work_dir::remove_leftovers(folder, WORK_PREFIX)?;
@@ -54,6 +66,18 @@ impl Scratch {
         lock.try_lock()?;
         Ok(Self { folder: created.path().canonicalize()?, _temporary: Some((created, lock)) })
     }
+}
+
+#[cfg(target_os = "linux")]
+fn is_tmpfs(folder: &Path) -> bool {
+    // The types differ between architectures.
+    rustix::fs::statfs(folder).is_ok_and(|found| i128::from(found.f_type) == i128::from(libc::TMPFS_MAGIC))
+}
+
+/// Only the hub decrypts, and it needs Linux.
+#[cfg(not(target_os = "linux"))]
+fn is_tmpfs(_folder: &Path) -> bool {
+    false
 }
 
 /// Removes this user's unlocked temporary folders. Errors are ignored.

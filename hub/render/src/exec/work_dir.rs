@@ -7,12 +7,16 @@ use std::path::{Component, Path, PathBuf};
 
 use tempfile::TempDir;
 
+use super::scratch::Scratch;
+
 /// A private folder that is removed on drop.
 #[derive(Debug)]
 pub(crate) struct WorkDir {
     input: PathBuf,
     home: PathBuf,
     folder: TempDir,
+    /// A parent folder that is removed after this one.
+    _parent: Option<Scratch>,
 }
 
 impl WorkDir {
@@ -21,7 +25,11 @@ impl WorkDir {
         let (input, home) = (folder.path().join("in"), folder.path().join("home"));
         fs::create_dir(&input)?;
         fs::create_dir(&home)?;
-        Ok(Self { input, home, folder })
+        Ok(Self { input, home, folder, _parent: None })
+    }
+
+    pub(super) fn keeping(self, parent: Scratch) -> Self {
+        Self { _parent: Some(parent), ..self }
     }
 
     pub(crate) fn input(&self) -> &Path {

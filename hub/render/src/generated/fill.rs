@@ -75,7 +75,7 @@ pub fn instantiate(
     }
     let meta = VariantMeta::of(&input.settings, &objects).map_err(|error| defect(error.to_string()))?;
     let variant = meta.variant(&input.settings, Vec::new());
-    Ok(Rendered { variant, objects, meta, notes: Vec::new(), generated: GeneratedValues::default() })
+    Ok(Rendered { variant, objects, meta, ..Rendered::default() })
 }
 
 /// The values that earlier variants have, by number. Certificates sign each other, so they are kept only if all of them are there.

@@ -24,6 +24,17 @@ const CERTIFICATE: &str = "drover-certificate-";
 const CHECKSUM: &str = "drover-checksum";
 const NUMBER_DIGITS: usize = 4;
 
+/// Whether a value of a template has a placeholder, also in base64.
+pub(crate) fn has_placeholder(value: &serde_json::Value) -> bool {
+    let is_in = |text: &str| text.contains(VALUE) || text.contains(CERTIFICATE);
+    match value.as_str() {
+        Some(text) => {
+            is_in(text) || STANDARD.decode(text.trim()).is_ok_and(|bytes| is_in(&String::from_utf8_lossy(&bytes)))
+        }
+        None => is_in(&value.to_string()),
+    }
+}
+
 /// The text of a string field. Base64 is decoded, so that a password is recognised wherever it appears.
 struct Text {
     plain: String,

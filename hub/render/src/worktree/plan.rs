@@ -1,5 +1,6 @@
 //! Computes the effect of a change on the fleet, for `drover plan`, by comparing the goals of two trees. Does no I/O.
 
+mod encrypted;
 mod fold;
 mod owners;
 
@@ -14,10 +15,11 @@ use hub_core::state::command::UnrenderedGap;
 use proto_model::annotations::Prune;
 use proto_model::difference::{self, Field};
 use proto_model::object::identity;
-use proto_model::{GroupKind, Identity};
+use proto_model::{GroupKind, Identity, decrypted};
 use serde_json::Value as Json;
 
 use super::Worktree;
+pub use encrypted::EncryptedChange;
 use fold::Folds;
 use owners::Owners;
 
@@ -25,6 +27,8 @@ use owners::Owners;
 pub struct Plan {
     /// Sorted by bundle. Clusters with identical differences share one entry.
     pub changes: Vec<Change>,
+    /// Changes to encrypted Helm values and generator inputs.
+    pub encrypted: Vec<EncryptedChange>,
     /// Deletions that the guard would hold.
     pub holds: Vec<GuardHold>,
     /// Bundles that would keep their goal because of a defect, with the reason.
@@ -66,7 +70,7 @@ pub struct ObjectChange {
     pub other_bundle: Option<String>,
     /// Whether its deletion needs confirmation.
     pub confirm: bool,
-    /// The changed fields. Values of Secrets are masked.
+    /// The changed fields. Values of Secrets and encrypted values are masked.
     pub fields: Vec<Field>,
 }
 
@@ -112,6 +116,7 @@ pub fn plan(before: &Worktree, after: &Worktree) -> Plan {
                 new_owners: &new_owners,
             };
             compare.run(&mut plan.changes, &mut plan.holds);
+            plan.encrypted.extend(encrypted::changes(before, after, bundle));
         }
     }
     plan
@@ -310,7 +315,7 @@ fn differences(old: &BTreeMap<Identity, Json>, new: &BTreeMap<Identity, Json>) -
         let (kind, fields) = match (old.get(id), new.get(id)) {
             (Some(before), Some(after)) if before == after => continue,
             (Some(before), Some(after)) => {
-                let fields = difference::fields(before, after);
+                let fields = decrypted::fields(before, after);
                 (ChangeKind::Changed, if is_secret(&id.kind) { difference::masked(fields) } else { fields })
             }
             (None, _) => (ChangeKind::Added, Vec::new()),

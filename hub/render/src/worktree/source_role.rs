@@ -67,6 +67,12 @@ impl SourceRole {
         Self { joined, ..self }
     }
 
+    /// Whether the root source declares this source without a decryption key. The root's own key is not in Git.
+    pub(super) fn lacks_key(&self) -> bool {
+        let declared = self.root.as_ref().and_then(|root| root.sources.get(&self.source));
+        declared.is_some_and(|source| source.spec.decryption_key.is_none())
+    }
+
     /// Describes the role for messages.
     #[must_use]
     pub fn describe(&self) -> String {

@@ -174,7 +174,8 @@ impl Publisher {
         }
         self.track_clusters(&state.fleet().clusters);
         let heads = &self.heads;
-        let is_reached = |source: &String| heads.get(source).is_none_or(|head| required_level(head) <= state.fleet().level);
+        let is_reached =
+            |source: &String| heads.get(source).is_none_or(|head| required_level(head) <= state.fleet().level);
         self.dirty.extend(self.awaiting_level.extract_if(.., is_reached));
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use hub_core::desired::lock::Origin;
-use hub_core::desired::{Chart, Engine, Patch};
+use hub_core::desired::{Chart, Engine, Patch, Values};
 use hub_render::Renderer;
 use hub_render::worktree::{SourceRole, Worktree};
 use proto_model::{Digest, Value, Variables};
@@ -87,7 +87,7 @@ pub(crate) fn renders_umbrella_chart() -> Result<()> {
         helm.values_files = vec!["production.yaml".into()];
         helm.values = [json!({"web": {"image": "front"}}), json!({"web": {"image": "shop"}})]
             .into_iter()
-            .filter_map(|values| values.as_object().cloned())
+            .filter_map(|values| values.as_object().cloned().map(Values::Plain))
             .collect();
         helm.api_versions = vec!["monitoring.coreos.com/v1".into()];
     });

@@ -3,7 +3,7 @@
 use proto_model::printable;
 
 use super::blocks::{self, Block, Entry};
-use super::{clusters, describe_hold, sign, summary};
+use super::{clusters, describe_encrypted, describe_hold, sign, summary};
 use crate::output::plan::Plan;
 use crate::output::{count, defect_line};
 
@@ -52,6 +52,8 @@ fn head(plan: &Plan) -> String {
         .iter()
         .map(|held| format!("\n> **{}** is held and will not change: {}\n", line(&held.bundle), code(&held.reason)));
     out += &list(held, "more held bundle");
+    let encrypted = describe_encrypted(plan).into_iter().map(|text| format!("\n> **Encrypted:** {}\n", code(&text)));
+    out += &list(encrypted, "more encrypted change");
     out + &list(
         plan.holds.iter().map(|hold| format!("\n> **Deletion guard:** {}\n", describe_hold(hold))),
         "more guard hold",

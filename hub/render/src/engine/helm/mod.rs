@@ -12,11 +12,10 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
-use hub_core::desired::{Chart as Where, Helm, RenderInput, sops};
+use hub_core::desired::{Chart as Where, Helm, RenderInput, Values, sops};
 use hub_core::source::catalog::Defect;
 use hub_core::source::catalog::spec::Lookup;
 use hub_core::source::yaml::{self, Data};
-use serde_json::Value as Json;
 
 use crate::engine::early_binding::EarlyVariables;
 use crate::engine::input::{self, Files, Read, archive_path, below};
@@ -76,10 +75,11 @@ pub(crate) fn objects(
         capabilities.provide(providers::apis(runner, input, read)?, &chart);
     }
     capabilities.hide_unserved(&mut chart);
-    let work_dir = runner.programs.work_dir().map_err(|failure| run_error(Tool::Helm, file, &failure))?;
+    let work_dir = runner.work_dir().map_err(|failure| run_error(Tool::Helm, file, &failure))?;
     write_inputs(&work_dir, input, helm, &chart, &files)?;
     let run_with = |capabilities: &Capabilities| {
-        let args = arguments(input, helm, &capabilities.list());
+        let mut args = arguments(input, helm, &capabilities.list());
+        args.splice(1..1, schema_argument(runner));
         let output = runner.run(Tool::Helm, input.tools.helm.as_deref(), &work_dir, args);
         output.map_err(|failure| render_error(&failure, &chart, &work_dir, file))
     };
@@ -131,12 +131,14 @@ fn add_subcharts(input: &RenderInput, files: &mut Files, read: Read<'_>) -> Resu
 
 /// Checks values before rendering, because a template can hash or encode ciphertext beyond recognition.
 fn reject_ciphertext(helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Vec<Defect>> {
-    let given = helm.values_files.iter().filter(|path| files.get(*path).is_some_and(|bytes| sops::in_yaml(bytes)));
+    let given =
+        helm.values_files.iter().map(String::as_str).chain(helm.values.iter().filter_map(Values::encrypted_file));
+    let given = given.filter(|path| files.get(*path).is_some_and(|bytes| sops::in_yaml(bytes)));
     let mut defects: Vec<Defect> = given.map(|path| at_file(path, sops::REFUSAL)).collect();
     let own =
         chart.in_each("values.yaml").filter(|(path, bytes)| path.ends_with("values.yaml") && sops::in_yaml(bytes));
     defects.extend(own.map(|(path, _)| chart.defect(path, 0, sops::REFUSAL.into())));
-    for field in helm.values.iter().filter_map(|values| sops::find(&Json::Object(values.clone()))) {
+    for field in helm.values.iter().filter_map(|values| sops::find(&values.plain()?)) {
         defects.push(chart.defect("Chart.yaml", 0, format!("the inline value {field} {}", sops::REFUSAL)));
     }
     ok_if_empty(defects)
@@ -178,6 +180,13 @@ fn values_path(number: usize) -> String {
     format!("values/{number:04}.yaml")
 }
 
+/// Helm has this flag since 3.16.
+fn schema_argument(runner: Runner<'_>) -> Option<String> {
+    let version = runner.skips_schema.then(|| runner.programs.helm_version())??;
+    let has_flag = version.split('.').map_while(|part| part.parse::<u32>().ok()).ge([3, 16]);
+    has_flag.then(|| "--skip-schema-validation".to_owned())
+}
+
 fn arguments(input: &RenderInput, helm: &Helm, api_versions: &[&str]) -> Vec<String> {
     let namespace = input.settings.namespace.as_deref().unwrap_or("default");
     let mut args = vec!["template".to_owned()];
@@ -205,22 +214,25 @@ fn write_inputs(
 ) -> Result<(), RenderError> {
     let early = EarlyVariables::of(&input.early).with_syntax(&input.settings.binds);
     let mut values_files: BTreeMap<String, Vec<u8>> = BTreeMap::new();
-    for (number, path) in helm.values_files.iter().enumerate() {
+    let bind_file = |path: &str| {
         let Some(bytes) = files.get(path) else {
-            let message = "the values file is not in the source; commit it, or correct its path";
-            return Err(vec![at_file(path, message)].into());
+            return Err(vec![at_file(path, "the values file is not in the source; commit it, or correct its path")]);
         };
-        let bound = if early.may_be_in(bytes) {
-            early.values_file(bytes).map_err(|(line, reason)| vec![Defect::new(path, line, reason)])?
-        } else {
-            bytes.to_vec()
+        if !early.may_be_in(bytes) {
+            return Ok(bytes.to_vec());
+        }
+        early.values_file(bytes).map_err(|(line, reason)| vec![Defect::new(path, line, reason)])
+    };
+    for (number, path) in helm.values_files.iter().enumerate() {
+        values_files.insert(values_path(number), bind_file(path)?);
+    }
+    for (number, layer) in (helm.values_files.len()..).zip(&helm.values) {
+        let invalid = |reason| vec![at_file(&input.path, format!("in the bundle's values: {reason}"))];
+        let bound = match layer {
+            Values::Encrypted(path) => bind_file(path)?,
+            Values::Plain(values) => early.json(&values.clone().into()).map_err(invalid)?.to_string().into_bytes(),
         };
         values_files.insert(values_path(number), bound);
-    }
-    for (number, values) in (helm.values_files.len()..).zip(&helm.values) {
-        let bound = early.json(&Json::Object(values.clone()));
-        let bound = bound.map_err(|reason| vec![at_file(&input.path, format!("in the bundle's values: {reason}"))])?;
-        values_files.insert(values_path(number), bound.to_string().into_bytes());
     }
     let chart = chart.files.iter().map(|(path, bytes)| (format!("{CHART}/{path}"), bytes.as_ref()));
     let values = values_files.iter().map(|(path, bytes)| (path.clone(), bytes.as_slice()));
@@ -268,7 +280,7 @@ mod tests {
         let helm = Helm {
             release: "web".into(),
             values_files: vec!["a.yaml".into()],
-            values: vec![serde_json::Map::new()],
+            values: vec![Values::Plain(serde_json::Map::new())],
             kube_version: "1.33".into(),
             ..Helm::default()
         };

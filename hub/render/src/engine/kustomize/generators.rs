@@ -49,6 +49,16 @@ pub(super) fn reject_ciphertext(parsed: &[Kustomization], files: &Files) -> Resu
     ok_if_empty(paths.filter(is_encrypted).map(|path| at_file(&path, sops::REFUSAL)).collect())
 }
 
+/// The files that the generators among `files` read: the kustomization, the file, and whether it is an env file.
+pub(crate) fn inputs(files: &Files, root: &str) -> Vec<(String, String, bool)> {
+    let mut all = Vec::new();
+    for kustomization in super::graph::kustomizations(files, root) {
+        let own = all_sources(std::slice::from_ref(&kustomization));
+        all.extend(own.map(|(path, is_env)| (kustomization.path.clone(), path, is_env)));
+    }
+    all
+}
+
 /// The files that all generators read, and whether each is an env file.
 fn all_sources(parsed: &[Kustomization]) -> impl Iterator<Item = (String, bool)> {
     parsed.iter().flat_map(|kustomization| {

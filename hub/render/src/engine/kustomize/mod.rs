@@ -17,6 +17,7 @@ use crate::exec::{Failure, Runner, Tool};
 use crate::manifest::document::Manifest;
 use crate::manifest::output;
 use crate::rendered::GeneratedValues;
+pub(crate) use generators::inputs as generator_inputs;
 
 /// Renders the kustomization in `root` into objects.
 pub(crate) fn objects(
@@ -41,7 +42,7 @@ pub(crate) fn objects(
     }
     let charts = localize::render_charts(runner, input, read, notes, generated)?;
     localize::rewrite(input, root, charts, &mut files)?;
-    let work_dir = runner.programs.work_dir().map_err(|failure| run_error(Tool::Kustomize, &file, &failure))?;
+    let work_dir = runner.work_dir().map_err(|failure| run_error(Tool::Kustomize, &file, &failure))?;
     for (path, bytes) in &files {
         work_dir.write_input(path, bytes).map_err(|error| write_error(path, Tool::Kustomize, &error))?;
     }
