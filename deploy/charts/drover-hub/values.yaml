@@ -21,6 +21,9 @@ source:
   path: ""
   # A name from `credentials`.
   credentials: ""
+  # A name from `credentials`, whose Secret has the age keys for encrypted Helm values and generator inputs, in `keys.txt`
+  # or `*.agekey`.
+  decryptionKey: ""
 
 # Credentials for sources, charts, metric gates and notifications, as NAME: SECRET. A Secret has keys such as `token`, or
 # `ssh-key` and `known_hosts`. Changed Secrets need no restart.

@@ -13,6 +13,7 @@ mod node;
 mod plaintext;
 mod rules;
 mod substitute;
+mod yaml;
 
 pub use error::Error;
 pub use file::EncryptedFile;

@@ -79,11 +79,10 @@ impl Plaintext {
         self.documents.first().map(|document| json(document, 0) + "\n").unwrap_or_default()
     }
 
-    /// All documents in block style, with every string value quoted.
+    /// All documents.
     #[must_use]
     pub fn to_yaml(&self) -> String {
-        let text = |document| yaml(document, 0).trim_start().to_owned();
-        self.documents.iter().map(text).collect::<Vec<_>>().join("---\n")
+        self.documents.iter().map(crate::yaml::document).collect::<Vec<_>>().join("---\n")
     }
 }
 
@@ -102,41 +101,6 @@ fn json(node: &Node, depth: usize) -> String {
         }
         _ => node.to_json().to_string(),
     }
-}
-
-/// The text that follows a key's colon or an item's dash.
-fn yaml(node: &Node, depth: usize) -> String {
-    let indent = "  ".repeat(depth);
-    let lines: String = match node {
-        Node::List(items) if !items.is_empty() => {
-            items.iter().map(|item| format!("{indent}-{}", yaml(item, depth + 1))).collect()
-        }
-        Node::Map(entries) if !entries.is_empty() => {
-            entries.iter().map(|(key, value)| format!("{indent}{}:{}", yaml_key(key), yaml(value, depth + 1))).collect()
-        }
-        Node::Bytes(_) => return format!(" !!binary {}\n", node.to_json()),
-        _ => return format!(" {}\n", yaml_escaped(&node.to_json())),
-    };
-    format!("\n{lines}")
-}
-
-/// YAML forbids or folds some characters that JSON leaves unescaped.
-fn yaml_escaped(value: &Json) -> String {
-    let escape = |c: char| match c {
-        '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
-            format!("\\u{:04x}", u32::from(c))
-        }
-        _ => c.to_string(),
-    };
-    value.to_string().chars().map(escape).collect()
-}
-
-fn yaml_key(key: &str) -> String {
-    const RESERVED: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
-    let is_plain = key.starts_with(|c: char| c.is_ascii_alphabetic())
-        && key.chars().all(|c| c.is_ascii_alphanumeric() || "_-./".contains(c))
-        && !RESERVED.iter().any(|word| key.eq_ignore_ascii_case(word));
-    if is_plain { key.into() } else { yaml_escaped(&key.into()) }
 }
 
 impl fmt::Debug for Plaintext {

@@ -73,6 +73,27 @@ fn yaml_decrypts_as_sops_does_under_every_rule() {
 }
 
 #[test]
+fn yaml_is_written_as_sops_prints_it() {
+    let key = AgeKey::generate().unwrap();
+    let usual = "plain|two words|10.0.0.1|1.2.3|5432|0644|0x1F|1e3|1_000|-1|.5|12:30|2026-01-02|true|No|null|~||a: b|a #b|a:|\
+                 #a|*a|- a|-a|it's|'a|\"a| a|a |a\tb|a\\b|ü|😀|{a}|p@ss|https://h/p?q=1|a\nb|a\nb\n|a\n\n b\n\n|a \nb|a\r\nb";
+    // Their spelling may differ from that of sops, but not their value.
+    let unusual = " a\nb|\na|\n|\u{1}|\u{85}|\u{2028}|\u{feff}|<<|=|-|?|---|1e999|0b2|+.inf|tRuE|a\n\tb\n|0o7|1:2:3.5";
+    for (texts, is_exact) in [(usual, true), (unusual, false)] {
+        let texts: Vec<&str> = texts.split('|').collect();
+        let nested = serde_json::json!([{"a": {"b": [[1, 2.5], [{"c": "x\ny\n"}]]}, "on": null}, {}, [], true]);
+        let values = serde_json::json!({"list": texts, "nested": nested, "key: odd": {"text": "x\ny"}});
+        let arguments = ["--input-type", "json", "--output-type", "yaml"];
+        let text = sops::encrypt("file.yaml", values.to_string(), &key.recipient, &arguments).unwrap();
+        let ours = decrypt(&text, &key).unwrap().to_yaml();
+        assert_eq!(parsed(ours.as_bytes()), [values], "{ours}");
+        if is_exact {
+            assert_eq!(ours, String::from_utf8(key.decrypt("file.yaml", &text).unwrap()).unwrap());
+        }
+    }
+}
+
+#[test]
 fn other_formats_decrypt_to_the_bytes_that_sops_prints() {
     let key = AgeKey::generate().unwrap();
     let json = r#"{"z": "x", "a": [1, 2.5, true, null, "", {"k": "ü\n"}], "e": {}, "n_unencrypted": [3, 0.25]}"#;

@@ -5,6 +5,9 @@
 {{- if and .Values.source.credentials (not (hasKey .Values.credentials .Values.source.credentials)) }}
 {{- fail (printf "source.credentials is %[1]q; also set credentials.%[1]s to the name of its Secret" .Values.source.credentials) }}
 {{- end }}
+{{- if and .Values.source.decryptionKey (not (hasKey .Values.credentials .Values.source.decryptionKey)) }}
+{{- fail (printf "source.decryptionKey is %[1]q; also set credentials.%[1]s to the name of its Secret" .Values.source.decryptionKey) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -88,6 +91,9 @@ spec:
         {{- end }}
         {{- with .Values.source.credentials }}
         - --credentials={{ . }}
+        {{- end }}
+        {{- with .Values.source.decryptionKey }}
+        - --decryption-key={{ . }}
         {{- end }}
         {{- if .Values.webhooks.secret }}
         - "--hooks={{ $listen }}:8081"

@@ -37,7 +37,8 @@ fn installs_and_upgrades_under_the_restricted_profile() -> Result<()> {
     let notes = install(
         "--set=antiAffinity=required,passthrough.host=hub.example.com,credentials.git=token,source.credentials=git,\
          webhooks.secret=hook,web.host=drover.example.com,web.ingress.enabled=true,web.oidc.secret=oidc,\
-         web.oidc.issuer=https://id.example.com,web.oidc.clientId=drover,service.type=NodePort",
+         web.oidc.issuer=https://id.example.com,web.oidc.clientId=drover,service.type=NodePort,\
+         credentials.sops=sops-age,source.decryptionKey=sops",
     )?;
     ensure!(notes.contains("hub.example.com:443"), "{notes}");
     assert_eq!(secret()?, generated, "an upgrade keeps the bootstrap secret");
@@ -62,6 +63,7 @@ fn installs_and_upgrades_under_the_restricted_profile() -> Result<()> {
         ("--set=replicas=2", "replicas"),
         ("--set=source.url=", "set source.url"),
         ("--set=source.credentials=git", "also set credentials.git"),
+        ("--set=source.decryptionKey=sops", "also set credentials.sops"),
         ("--set=advertise={https://hub.example.com}", "advertise"),
         ("--set=passthrough.host=hub.example.com,passthrough.kind=TLSRoute", "parentRefs"),
     ] {

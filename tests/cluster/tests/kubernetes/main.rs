@@ -15,6 +15,7 @@ mod api_errors;
 mod bundle_settings;
 mod cluster_removal;
 mod cluster_restore;
+mod encrypted_values;
 mod faults;
 mod fleet_lifecycle;
 mod generated_values;
