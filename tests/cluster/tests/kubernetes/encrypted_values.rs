@@ -105,7 +105,7 @@ fn changed_values_restart_pods_and_stay_out_of_diffs_and_errors() -> Result<()> 
     site.fleet.repo.commit("a token that the cluster refuses")?;
     shown += &site.wait_explained("web", &["the address *** is refused"])?;
     shown += &site.kubectl(&["get", "events", "--all-namespaces", "-o", "json"])?;
-    shown += &(site.fleet.drover(&["events"])? + &site.fleet.hub_log() + &site.fleet.spoke_log("first"));
+    shown += &(site.fleet.drover(&["get", "events"])? + &site.fleet.hub_log() + &site.fleet.spoke_log("first"));
     ensure!(!shown.to_lowercase().contains("hunter"), "{shown}");
     Ok(())
 }

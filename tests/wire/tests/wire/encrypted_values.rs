@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hub_server::storage::DataDir;
+use hub_server::storage::data_dir::DataDir;
 use hub_store::{Kind, SealingKey, Store};
 use serde_json::{Value as Json, json};
 use tests_tools::fleet::{Backend, Fleet, Repo, bundle};
@@ -213,7 +213,7 @@ fn decrypted_values_are_deployed_sealed_and_masked() -> Result<()> {
     fleet.repo.commit("a password that the chart quotes in an error")?;
     let status = wait_for_defect(&fleet, "main", "web/templates/all.yaml", "hidden because it may quote a secret")?;
     ensure!(variant(&status)? == deployed);
-    ensure_hidden("the status", &format!("{status} {}", fleet.drover(&["events"])?))?;
+    ensure_hidden("the status", &format!("{status} {}", fleet.drover(&["get", "events"])?))?;
 
     let sealed = sealed_objects(&mut fleet)?;
     let config = json!({"url": "postgres://app:hunter-two@db:5432", "encoded": STANDARD.encode("hunter-two"),

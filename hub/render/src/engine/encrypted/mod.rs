@@ -184,13 +184,15 @@ impl Job<'_> {
         {
             return public;
         }
-        let named = self.pointers().into_iter().find(|pointer| actual.message.contains(&format!("'{pointer}'")));
-        let subject = named.map_or_else(|| "a decrypted value".to_owned(), |pointer| format!("the value {pointer}"));
+        let named = self.files.iter().find_map(|input| {
+            let is_named = |pointer: &String| actual.message.contains(&format!("'{pointer}'"));
+            Some(format!("the value {} of {}", encrypted_values(input).into_keys().find(is_named)?, input.path))
+        });
         let paths: Vec<&str> = self.files.iter().map(|input| &*input.path).collect();
+        let subject = named.unwrap_or_else(|| format!("a decrypted value of {}", paths.join(" or ")));
         let message = format!(
-            "rendering fails with {subject} of {}; the error is hidden because it may quote a secret; to see it, run \
-             helm template or kustomize build on a decrypted copy",
-            paths.join(" or ")
+            "rendering fails with {subject}; the error is hidden because it may quote a secret; to see it, run helm \
+             template or kustomize build on a decrypted copy"
         );
         if self.input.files.iter().any(|file| file.path == actual.file) {
             return hold_bundle(self.input, vec![Defect::new(&actual.file, actual.line, message)]).into();
