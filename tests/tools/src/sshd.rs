@@ -38,7 +38,8 @@ impl Sshd {
         let at = path.display();
         let config = format!(
             "ListenAddress 127.0.0.1:{port}\nHostKey {at}/host\nAuthorizedKeysFile {at}/client.pub\nPidFile none\n\
-             StrictModes no\nPasswordAuthentication no\nMaxSessions 100\nMaxStartups 100\nSubsystem sftp internal-sftp\n"
+             StrictModes no\nPasswordAuthentication no\nMaxSessions 100\nMaxStartups 100\nPerSourcePenalties no\n\
+             Subsystem sftp internal-sftp\n"
         );
         let host_key = fs::read_to_string(path.join("host.pub"))?;
         for (name, text) in [
