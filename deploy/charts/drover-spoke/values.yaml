@@ -34,6 +34,19 @@ rbac:
   # With restricted: the names of the service accounts that the spoke may impersonate, in any namespace.
   impersonate: []
 
+# In a Cluster API management cluster: installs a spoke in each of its clusters, as far as its `mayEnroll` in Git allows.
+# The other values here apply to those spokes.
+clusterApi:
+  enabled: false
+  # Defaults to this spoke's image.
+  image: ""
+  # Names of image pull Secrets in drover-system, which are copied to each cluster.
+  imagePullSecrets: []
+  # Keys of taints.
+  tolerate: []
+  # Lets them start before a network plugin.
+  hostNetwork: false
+
 # A volume for the ledger content that does not go into Secrets. The identity is in a Secret either way.
 persistence:
   enabled: false

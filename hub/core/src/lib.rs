@@ -3,6 +3,7 @@
 //! - [`source`] parses a Git tree, and [`desired`] computes each cluster's goal from it.
 //! - [`state`] is the replicated state and the log entries that change it. It imports none of the modules below.
 //! - [`access`] decides what a caller may see and do.
+//! - [`provision`] decides whether a management cluster may enroll another cluster.
 //! - [`planner`] decides which clusters receive their goal next.
 //! - [`leader`] batches commands, reports and plans into log entries.
 //! - [`sync`] runs the hub's side of a spoke's stream.
@@ -18,6 +19,7 @@ pub mod history;
 pub mod leader;
 pub mod notifications;
 pub mod planner;
+pub mod provision;
 pub mod simulate;
 pub mod source;
 pub mod state;

@@ -19,6 +19,7 @@ use proto_model::token::is_address;
 use proto_wire::access::access_service_server::AccessServiceServer;
 use proto_wire::control::control_server::ControlServer;
 use proto_wire::enroll::enroll_server::EnrollServer;
+use proto_wire::enroll::provision_service_server::ProvisionServiceServer;
 use proto_wire::peer::admission_server::AdmissionServer;
 use proto_wire::peer::peer_server::PeerServer;
 use proto_wire::status::status_service_server::StatusServiceServer;
@@ -431,12 +432,15 @@ impl Hub {
         let peer = PeerServer::new(peer)
             .max_decoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX);
+        let Self { identity, replicas, bodies, leader, .. } = self.clone();
+        let provision = ProvisionServiceServer::new(api::Provisioner::new(identity, replicas, bodies, leader));
         let mut routes = Routes::builder();
         routes
             .add_service(sync)
             .add_service(
                 EnrollServer::from_arc(enroll.clone()).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX),
             )
+            .add_service(provision.max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX))
             .add_service(ControlServer::new(control).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
             .add_service(StatusServiceServer::new(status).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
             .add_service(access.max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))

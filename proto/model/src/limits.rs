@@ -10,6 +10,10 @@ mod ca;
 
 pub use ca::*;
 
+mod provision;
+
+pub use provision::*;
+
 mod source;
 
 pub use source::*;

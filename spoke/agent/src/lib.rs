@@ -4,7 +4,8 @@
 //! Each spoke has three long-running tasks. The event loop (`runtime`) feeds events to the agent and executes its
 //! effects. The reconnect task (`hub`) joins, connects and renews certificates. The [`admin`] socket accepts requests
 //! from operators in the cluster. An optional fourth task serves metrics and probes (`monitoring`). All decisions about
-//! the cluster are made in `spoke_core`, and reconciliation continues while the hub is unreachable.
+//! the cluster are made in `spoke_core`, and reconciliation continues while the hub is unreachable. In a
+//! Cluster API management cluster, one more task enrolls other clusters (`provision`).
 
 mod action_log;
 pub mod admin;
@@ -12,9 +13,11 @@ mod backoff;
 mod hub;
 mod identity;
 mod monitoring;
+mod provision;
 mod runtime;
 
 pub use identity::secret::SecretError;
 pub use identity::state_dir::DirError;
+pub use provision::Provisioning;
 pub use runtime::event_loop::RunError;
 pub use runtime::{Config, run};

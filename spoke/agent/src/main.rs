@@ -11,9 +11,9 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser as _};
-use spoke_agent::Config;
+use spoke_agent::{Config, Provisioning};
 use spoke_core::port::Cluster;
-use spoke_kube::{Access, IdentitySecret, KubeCluster};
+use spoke_kube::{Access, IdentitySecret, KubeCluster, ManagementCluster};
 use spoke_memory::Memory;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -77,7 +77,7 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let token = args.token()?;
-    let (cluster, identity_secret) = open_cluster(&args).await?;
+    let (cluster, identity_secret, provisioning) = open_cluster(&args).await?;
     let stop = async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -89,15 +89,18 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
         metrics: args.metrics.unwrap_or_default().0,
         lease_secs: args.lease_secs,
         identity_secret,
+        provisioning,
         ..Config::new(args.dir, args.cluster, token)
     };
     Ok(spoke_agent::run(config, cluster, stop).await?)
 }
 
-async fn open_cluster(args: &RunArgs) -> anyhow::Result<(Arc<dyn Cluster>, Option<IdentitySecret>)> {
+async fn open_cluster(
+    args: &RunArgs,
+) -> anyhow::Result<(Arc<dyn Cluster>, Option<IdentitySecret>, Option<Provisioning>)> {
     if args.memory {
         let memory = Memory::open(&args.dir.join("cluster"), &args.cluster);
-        return Ok((Arc::new(memory.context("cannot open the in-memory cluster")?), None));
+        return Ok((Arc::new(memory.context("cannot open the in-memory cluster")?), None, None));
     }
     let access = match &args.kubeconfig {
         Some(path) => Access::Kubeconfig { path: path.clone(), context: args.context.clone() },
@@ -106,7 +109,9 @@ async fn open_cluster(args: &RunArgs) -> anyhow::Result<(Arc<dyn Cluster>, Optio
     let cluster = KubeCluster::connect(&access, args.dir.join(PACKS)).await;
     let cluster = cluster.context("cannot connect to the cluster (use --memory to simulate one)")?;
     let secret = (args.identity == IdentityStore::Secret).then(|| IdentitySecret::of(&cluster));
-    Ok((Arc::new(cluster), secret))
+    let provisioning =
+        args.cluster_api().map(|settings| Provisioning { cluster: ManagementCluster::of(&cluster), settings });
+    Ok((Arc::new(cluster), secret, provisioning))
 }
 
 fn log_to_stderr(format: LogFormat) {

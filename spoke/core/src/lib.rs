@@ -11,6 +11,7 @@ pub(crate) mod ledger_store;
 mod lifecycle;
 pub mod object;
 pub mod port;
+pub mod provision;
 mod reconcile;
 pub mod retry;
 mod retry_state;

@@ -76,12 +76,12 @@ pub(crate) struct Inner {
     pub(crate) discovery: Discovery,
     pub(crate) watches: Watches,
     /// Whether the last Lease request succeeded.
-    was_held: AtomicBool,
+    pub(crate) was_held: AtomicBool,
     /// uid of the cluster whose ledger was last loaded.
     uid: Mutex<String>,
     secrets: Secrets,
     lease: Lease,
-    recorder: Recorder,
+    pub(crate) recorder: Recorder,
 }
 
 impl KubeCluster {
@@ -156,7 +156,7 @@ impl Inner {
         Ok(!known.is_empty() && known != self.uid(&self.lease_api).await?)
     }
 
-    async fn uid(&self, api: &Api) -> Result<String, Failure> {
+    pub(crate) async fn uid(&self, api: &Api) -> Result<String, Failure> {
         let subject = Subject {
             verb: "get",
             resource: "namespaces".into(),

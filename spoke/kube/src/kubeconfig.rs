@@ -42,7 +42,7 @@ pub(crate) fn read(path: &Path, context: Option<&str>, proxy: &Proxy) -> Result<
     Ok(Target { config, proxy: proxy.map_err(|error| error.to_string())? })
 }
 
-fn certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let parsed = CertificateDer::pem_slice_iter(pem).map(|one| one.map(|der| der.to_vec()));
     parsed.collect::<Result<_, _>>().map_err(|error| format!("invalid certificate authority: {error}"))
 }

@@ -20,6 +20,7 @@ mod lease;
 mod ledger;
 mod ledger_spill;
 mod objects;
+mod provision;
 mod recorder;
 mod redact;
 mod secrets;
@@ -28,3 +29,4 @@ mod watch;
 
 pub use cluster::{Access, ConnectError, KubeCluster};
 pub use identity::{IdentitySecret, StoredFiles};
+pub use provision::{ClusterEvent, ManagementCluster, WorkloadCluster};

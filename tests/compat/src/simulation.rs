@@ -11,7 +11,7 @@ use hub_core::source::catalog::spec::EventType;
 use hub_core::state::SessionId;
 use hub_core::state::command::{
     CaAction, CaEvent, CaKeys, Command, Entry, MovedOperator, OperatorAction, OperatorRequest, Pair, PreviousCa,
-    SealedCa,
+    ProvisionToken, SealedCa, Token, TokenOrigin,
 };
 use hub_core::state::notifications::{
     Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
@@ -50,6 +50,7 @@ pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
     }
     let Collected { mut logs, samples, last, .. } = collected.take();
     logs.push(metric_gate_commands()?);
+    logs.push(provision_commands()?);
     logs.push(unsimulated_commands(last.context("the simulation applied no entry")?)?);
     Ok((logs, samples))
 }
@@ -101,6 +102,34 @@ fn metric_gate_commands() -> Result<Log> {
         let result = GateResult { bundle: "main/web".into(), rollout: 1, group: WaveGroup::default(), verdict };
         let commands = vec![Command::Pass(1_000), Command::MetricGate(result)];
         let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands };
+        fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
+        log.push(&entry, &fleet);
+    }
+    Ok(log)
+}
+
+/// A management cluster that replaces an unused token, and a cluster that joins with the second one.
+fn provision_commands() -> Result<Log> {
+    let digest = Digest::of(b"fixture");
+    let token = |id: &str, cluster: &str| Token {
+        id: id.into(),
+        secret: digest,
+        names: vec![cluster.into()],
+        labels: [("tier".to_owned(), "store".to_owned())].into(),
+        uses: 1,
+        expires_unix_millis: u64::MAX,
+    };
+    let provision = |id, serial| {
+        let origin = TokenOrigin { manager: "mgmt".into(), object: "shops/shop".into(), uid: "uid".into(), serial };
+        Command::ProvisionToken(Box::new(ProvisionToken { token: token(id, "shop"), origin }))
+    };
+    let enrol = |cluster: &str, id: &str| Command::Enrol { cluster: cluster.into(), token: id.into(), key: digest };
+    let mut fleet = Fleet::new("fixture");
+    fleet.level = hub_core::state::LEVEL;
+    let mut log = Log::new(&fleet);
+    let manager = [Command::Token(token("t1", "mgmt")), enrol("mgmt", "t1")];
+    for command in manager.into_iter().chain([provision("t2", 2), provision("t3", 3), enrol("shop", "t3")]) {
+        let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands: vec![command] };
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);
     }

@@ -11,7 +11,7 @@ use crate::tree;
 /// From the bottom: shared types, I/O-free logic, I/O adapters, the web listener, binaries.
 const LAYERS: &[&[&str]] = &[
     &["proto-model"],
-    &["proto-sops"],
+    &["proto-install", "proto-sops"],
     &["hub-core", "proto-dial", "proto-wire", "spoke-core"],
     &[
         "hub-git",
@@ -32,7 +32,7 @@ const LAYERS: &[&[&str]] = &[
 const TOOL_PREFIXES: [&str; 2] = ["tests-", "deploy-"];
 
 /// The crates that perform no I/O.
-pub const PURE: &[&str] = &["proto-model", "proto-sops", "hub-core", "hub-import", "spoke-core"];
+pub const PURE: &[&str] = &["proto-model", "proto-install", "proto-sops", "hub-core", "hub-import", "spoke-core"];
 
 /// The dependencies allowed in a pure crate, besides the pure crates below it. None reads a clock, file, socket or random source.
 const PURE_USES: &[&str] = &[

@@ -71,6 +71,19 @@ spec:
         - /var/lib/drover-spoke/state
         - --metrics
         - ":9090"
+        {{- if (.Values.clusterApi).enabled }}
+        - --cluster-api
+        - {{ print "--cluster-api-image=" (.Values.clusterApi.image | default (include "drover-spoke.image" .)) | quote }}
+        {{- range .Values.clusterApi.imagePullSecrets }}
+        - {{ print "--cluster-api-image-pull-secret=" . | quote }}
+        {{- end }}
+        {{- range .Values.clusterApi.tolerate }}
+        - {{ print "--cluster-api-tolerate=" . | quote }}
+        {{- end }}
+        {{- if .Values.clusterApi.hostNetwork }}
+        - --cluster-api-host-network
+        {{- end }}
+        {{- end }}
         {{- range .Values.extraArgs }}
         - {{ . | quote }}
         {{- end }}

@@ -120,4 +120,18 @@ rules:
   verbs: [get]
 ---
 {{ include "drover-spoke.binding" (list "drover-spoke-uid" "drover-spoke-uid") }}
+{{- if (.Values.clusterApi).enabled }}
+---
+{{- /* Without Secrets: reading them in every namespace would undo the restriction. */}}
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: drover-spoke-cluster-api
+  {{ include "drover-spoke.keep" . }}
+rules:
+- {apiGroups: [cluster.x-k8s.io], resources: [clusters], verbs: [list, watch, patch]}
+- {apiGroups: [""], resources: [events], verbs: [create]}
+---
+{{ include "drover-spoke.binding" (list "drover-spoke-cluster-api" "drover-spoke-cluster-api") }}
+{{- end }}
 {{- end }}

@@ -51,7 +51,8 @@ pub struct AuditLog {
 pub struct Audit {
     /// When the action happened.
     pub at: Option<String>,
-    /// The name in the operator's certificate, or drover-hub for the hub's own actions.
+    /// The name in the operator's certificate, cluster:NAME for a management cluster, or drover-hub for the hub's own
+    /// actions.
     #[serde(rename = "who")]
     pub operator: String,
     /// Description of the action.

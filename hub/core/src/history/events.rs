@@ -66,6 +66,9 @@ pub(super) fn audit(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event> 
                 requests.push(one);
             }
             Command::Left { cluster } => by_text.extend([(stored_text::cluster_left(cluster), about(cluster, None))]),
+            Command::ProvisionToken(one) => {
+                by_text.insert(stored_text::provision_token_created(one), about(one.cluster(), None));
+            }
             Command::Lapse(expired) => by_text.extend(expired.iter().map(|one| {
                 let bundle = Some(&one.scope).filter(|scope| *scope != CLUSTER);
                 (stored_text::suspension_expired(&one.cluster, &one.scope), about(&one.cluster, bundle))

@@ -9,6 +9,7 @@
 mod amount;
 mod cycles;
 mod document;
+mod enroll_grant;
 mod guard;
 mod metric_spec;
 mod notification_spec;
@@ -139,6 +140,12 @@ impl Catalog {
         self.uses_notifications()
             || self.policies.values().any(|policy| policy.spec.prometheus.is_some())
             || permissions.any(|may| !may.prometheus.is_empty())
+    }
+
+    /// Whether it uses declarations that replicas below level 7 can neither read nor honour.
+    #[must_use]
+    pub fn needs_level_7(&self) -> bool {
+        self.clusters.values().any(|cluster| !cluster.spec.may_enroll.is_empty())
     }
 
     /// Whether the source's bundles may target a cluster with these labels.

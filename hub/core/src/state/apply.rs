@@ -99,6 +99,7 @@ impl Fleet {
             Command::Goal(part) => self.stage(part.publish).parts.push_back(Arc::new(part.clone())),
             Command::Publish(publish) => self.publish(publish)?,
             Command::Token(token) => self.add_token(token)?,
+            Command::ProvisionToken(command) => self.add_provision_token(command)?,
             Command::Enrol { cluster, token, key } => self.enrol(cluster, token, *key)?,
             Command::Attach { cluster, session, presented, uid, incarnation } => {
                 self.check_incarnation(cluster, *incarnation)?;

@@ -18,10 +18,12 @@ use crate::state::rollout::Step;
 mod access;
 mod ca;
 mod operator;
+mod provision;
 
 pub use access::{AccessAction, Subject, SubjectKind};
 pub use ca::{CaAction, CaEvent, CaKeys, CaStage, MovedOperator, PreviousCa, SealedCa};
 pub use operator::{OperatorAction, OperatorRequest, RolloutAction};
+pub use provision::{ProvisionToken, TokenOrigin};
 
 pub const FORMAT: u8 = 1;
 
@@ -204,6 +206,8 @@ pub enum Command {
     },
     /// Records the progress of a CA rotation. From level 6.
     Ca(CaEvent),
+    /// Stores a join token that a management cluster requested. From level 7.
+    ProvisionToken(Box<ProvisionToken>),
 }
 
 impl Command {

@@ -29,6 +29,7 @@ mod metric_gate;
 mod moves;
 pub mod notifications;
 mod operator;
+mod provision;
 mod recovery;
 mod replica_tokens;
 pub mod rollout;
@@ -60,12 +61,13 @@ pub use intern::Interner;
 pub use level::{next_common_level, unsupported_level};
 pub use metric_gate::{GateResult, GateVerdict};
 pub use moves::{held, held_digest};
+pub use provision::PROVISION_LEVEL;
 pub use recovery::Recovery;
 pub use replica_tokens::ReplicaToken;
 pub use supersede::QueuedGoal;
 pub use suspend::{Suspension, Suspensions};
 
-use crate::state::command::{GoalPart, HeadsPart, Pair, Quarantine, Token, UnrenderedGap};
+use crate::state::command::{GoalPart, HeadsPart, Pair, Quarantine, Token, TokenOrigin, UnrenderedGap};
 
 pub const FORMAT: u8 = 1;
 /// The highest behaviour level of [`Fleet::apply`] that this version supports.
@@ -290,6 +292,9 @@ pub struct TokenState {
     pub made_at: u64,
     /// Clusters that joined with it.
     pub used: OrdSet<String>,
+    /// `None` for an operator's token. From level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<TokenOrigin>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

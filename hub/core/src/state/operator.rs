@@ -46,7 +46,8 @@ impl Fleet {
         for (key, value) in &token.labels {
             check_label(key, value).map_err(|error| Refused::Invalid(format!("--label: {error}")))?;
         }
-        let fresh = TokenState { token: token.clone(), made_at: self.revision + 1, used: imbl::OrdSet::new() };
+        let fresh =
+            TokenState { token: token.clone(), made_at: self.revision + 1, used: imbl::OrdSet::new(), origin: None };
         self.tokens.entry(token.id.clone()).or_insert(fresh);
         Ok(())
     }
@@ -88,6 +89,7 @@ impl Fleet {
                      tokens for it; create a new one with `drover cluster join-token --cluster {cluster}`"
             )));
         }
+        self.check_token_origin(&state)?;
         if known.key.is_some_and(|held| held != key) {
             return Err(Refused::Invalid(format!(
                 "cluster {cluster:?} is already enrolled with another key; if it was reinstalled, run \

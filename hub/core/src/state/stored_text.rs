@@ -10,7 +10,9 @@ use proto_model::{Digest, limits, time};
 
 use super::Fleet;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::command::{AccessAction, CaAction, OperatorAction, RolloutAction, Subject, SubjectKind};
+use crate::state::command::{
+    AccessAction, CaAction, OperatorAction, ProvisionToken, RolloutAction, Subject, SubjectKind,
+};
 use crate::state::rollout::WaveGroup;
 
 /// The author of audit lines that no operator caused.
@@ -129,6 +131,18 @@ fn ca_action(action: &CaAction) -> String {
         CaAction::Finish { force: true } => "finished the CA rotation with --force".into(),
         CaAction::MoveOperator(operator) => operator_moved(&operator.subject, &operator.id),
     }
+}
+
+/// A cluster as the author of an audit line. An operator's name has no colon.
+pub(crate) fn cluster_actor(cluster: &str) -> String {
+    format!("cluster:{cluster}")
+}
+
+pub(crate) fn provision_token_created(command: &ProvisionToken) -> String {
+    let ProvisionToken { token, origin } = command;
+    let labels: Vec<String> = token.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let (id, names, labels) = (&token.id, token.names.join(", "), labels.join(","));
+    format!("created join token {id} for {names} (Cluster API object {}) with labels {labels}", origin.object)
 }
 
 pub(super) fn ca_rotation_started(ends_unix_millis: u64) -> String {

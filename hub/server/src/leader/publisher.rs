@@ -55,8 +55,16 @@ pub(crate) struct RenderRequest {
     pub(crate) inputs: Arc<Vec<RenderInput>>,
 }
 
-/// See [`Catalog::needs_level_5`].
-const DECLARATIONS_LEVEL: u32 = 5;
+/// The fleet level from which all replicas understand the catalog.
+fn required_level(catalog: &Catalog) -> u32 {
+    if catalog.needs_level_7() {
+        7
+    } else if catalog.needs_level_5() {
+        5
+    } else {
+        0
+    }
+}
 
 /// Keeps a command far below the size limit of an entry.
 const RENDERINGS_PER_COMMAND: usize = 400;
@@ -162,9 +170,10 @@ impl Publisher {
             return Ok(Some(commands));
         }
         self.track_clusters(&state.fleet().clusters);
-        if state.fleet().level >= DECLARATIONS_LEVEL {
-            self.dirty.append(&mut self.awaiting_level);
-        }
+        let is_supported = |source: &String| {
+            self.heads.get(source).is_none_or(|head| required_level(&head.catalog) <= state.fleet().level)
+        };
+        self.dirty.extend(self.awaiting_level.extract_if(.., is_supported));
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
             self.last_served.clone_from(&source);
@@ -199,7 +208,7 @@ impl Publisher {
             self.dirty.remove(&source);
             return Ok(None);
         };
-        if head.catalog.needs_level_5() && state.fleet().level < DECLARATIONS_LEVEL {
+        if state.fleet().level < required_level(&head.catalog) {
             let reason = "the commit uses declarations that not all hub replicas support; it is deployed once all \
                           replicas are upgraded (see `drover hub status`)";
             self.status.update_source(&source, |state| state.unpublished = Some(reason.into()));

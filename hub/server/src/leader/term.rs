@@ -271,6 +271,7 @@ async fn lost_leadership(role: &mut watch::Receiver<Role>) {
 fn has_caller(command: &Command) -> bool {
     use Command::{Attach, Enrol, Left, Operator, Quarantine};
     matches!(command, Operator(_) | Enrol { .. } | Attach { .. } | Quarantine { .. } | Left { .. })
+        || matches!(command, Command::ProvisionToken(_))
 }
 
 fn respond_all(responders: Vec<Option<Responder>>, result: &Result<Settled, CommandError>) {

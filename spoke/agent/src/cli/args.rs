@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand, ValueEnum};
+use proto_install::options::{ClusterApi, parse_image, parse_name};
 use proto_model::token::JoinToken;
 use spoke_core::agent::DiffPolicy;
 use spoke_core::status::local::time::parse_duration;
@@ -135,6 +136,21 @@ pub(crate) struct RunArgs {
     /// Format of the log, which is written to stderr
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log: LogFormat,
+    /// Install a spoke in each Cluster API cluster of this management cluster, as far as its `mayEnroll` in Git allows
+    #[arg(long, requires = "cluster_api_image", conflicts_with = "memory")]
+    cluster_api: bool,
+    /// Image of the spokes of Cluster API clusters; without a tag, the version of this program
+    #[arg(long, value_name = "IMAGE", requires = "cluster_api", value_parser = parse_image)]
+    cluster_api_image: Option<String>,
+    /// Image pull Secret in the namespace drover-system to copy to each Cluster API cluster (repeatable)
+    #[arg(long, value_name = "NAME", requires = "cluster_api", value_parser = parse_name)]
+    cluster_api_image_pull_secret: Vec<String>,
+    /// Taint that the spokes of Cluster API clusters tolerate (repeatable)
+    #[arg(long, value_name = "KEY", requires = "cluster_api")]
+    cluster_api_tolerate: Vec<String>,
+    /// Run the spokes of Cluster API clusters in the host's network, so that they start before a network plugin
+    #[arg(long, requires = "cluster_api")]
+    cluster_api_host_network: bool,
     /// Exit when the parent process, which must have this PID, exits
     #[arg(long, hide = true, value_name = "PID")]
     pub(crate) die_with_parent: Option<u32>,
@@ -210,6 +226,15 @@ impl RunArgs {
             }
         };
         Ok(Some(JoinToken::parse(&text)?))
+    }
+
+    pub(crate) fn cluster_api(&self) -> Option<ClusterApi> {
+        Some(ClusterApi {
+            image: self.cluster_api_image.clone().filter(|_| self.cluster_api)?,
+            image_pull_secrets: self.cluster_api_image_pull_secret.clone(),
+            tolerations: self.cluster_api_tolerate.clone(),
+            host_network: self.cluster_api_host_network,
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use proto_model::delta::Refusal;
 use proto_model::token::JoinToken;
 use tokio::sync::{mpsc, watch};
 use tonic::Code;
+use tonic::transport::Channel;
 use tracing::{debug, info, warn};
 
 use crate::backoff::Backoff;
@@ -55,6 +56,7 @@ pub(crate) struct Reconnector {
     has_warned_of_ca: bool,
     /// The TLS configuration and the chain that it presents. Cached because it holds the TLS session tickets.
     tls: Option<(String, Tls)>,
+    channel: watch::Sender<Option<Channel>>,
 }
 
 impl Reconnector {
@@ -80,7 +82,13 @@ impl Reconnector {
             renewed_cert_failed: false,
             has_warned_of_ca: false,
             tls: None,
+            channel: watch::Sender::default(),
         }
+    }
+
+    /// The connection of the current stream, for other calls that need the client certificate.
+    pub(crate) fn channel(&self) -> watch::Receiver<Option<Channel>> {
+        self.channel.subscribe()
     }
 
     /// Runs until the event loop has stopped.
@@ -120,7 +128,9 @@ impl Reconnector {
         }
         let (identity, events) = (&mut self.identity, &self.events);
         let stream = SyncStream { identity, outbox: &outbox, events, validity, address, reporter: &mut self.reporter };
+        self.channel.send_replace(Some(channel.clone()));
         let end = Box::pin(stream.run(channel)).await;
+        self.channel.send_replace(None);
         outbox.close("the stream is closed");
         // Fails only if the event loop has stopped.
         let _ = self.events.send(HubEvent::Disconnected).await;

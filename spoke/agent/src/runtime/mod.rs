@@ -28,6 +28,7 @@ use crate::identity::load;
 use crate::identity::state_dir::StateDir;
 use crate::identity::store::Identity;
 use crate::monitoring::{Monitor, Server};
+use crate::provision::{self, Provisioning};
 use clock::Clock;
 use event_loop::{EventLoop, RunError};
 use executor::Executor;
@@ -48,6 +49,8 @@ pub struct Config {
     pub ask: DiffPolicy,
     /// Metrics and probes are served on the first of these addresses that can be bound. Empty disables them.
     pub metrics: Vec<SocketAddr>,
+    /// Enrolls the Cluster API clusters of this management cluster.
+    pub provisioning: Option<Provisioning>,
 }
 
 impl Config {
@@ -61,6 +64,7 @@ impl Config {
             lease_secs: limits::LEASE_SECS,
             ask: DiffPolicy::default(),
             metrics: Vec::new(),
+            provisioning: None,
         }
     }
 }
@@ -113,6 +117,7 @@ pub async fn run(
     let report_task =
         config.identity_secret.map(|secret| tokio::spawn(join_report::publish(secret, reporter.subscribe())));
     let reconnector = Reconnector::new(identity, config.token, event_sender, is_ready, reporter);
+    let provision_task = config.provisioning.map(|one| tokio::spawn(provision::run(one, reconnector.channel())));
     let hub_task = tokio::spawn(Box::pin(reconnector.run()));
 
     let mut agent = Agent::new(env!("CARGO_PKG_VERSION"));
@@ -124,7 +129,7 @@ pub async fn run(
     let result = Box::pin(event_loop.run(stop)).await;
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.
-    for task in admin_task.into_iter().chain(metrics_task).chain(report_task).chain([hub_task]) {
+    for task in admin_task.into_iter().chain(metrics_task).chain(report_task).chain(provision_task).chain([hub_task]) {
         task.abort();
         let _ = task.await;
     }

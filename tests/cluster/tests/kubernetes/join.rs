@@ -202,7 +202,11 @@ fn printed_manifests_equal_the_chart() -> Result<()> {
     let flags = "--restricted --impersonate a,b --image-pull-secret pull --priority-class high --tolerate edge";
     let values = ",rbac.mode=restricted,rbac.impersonate={a,b},imagePullSecrets={pull},priorityClassName=high,\
                   tolerations[0].key=edge,tolerations[0].operator=Exists";
-    for (flags, values) in [("", ""), (flags, values)] {
+    let management_flags = "--restricted --impersonate a --cluster-api --cluster-api-image-pull-secret pull \
+                            --cluster-api-tolerate edge --cluster-api-host-network";
+    let management_values = ",rbac.mode=restricted,rbac.impersonate={a},clusterApi.enabled=true,\
+                             clusterApi.imagePullSecrets={pull},clusterApi.tolerate={edge},clusterApi.hostNetwork=true";
+    for (flags, values) in [("", ""), (flags, values), (management_flags, management_values)] {
         let line = format!("cluster join edge --print --image {IMAGE} {flags}");
         let printed = objects(&fleet.drover(&line.split_whitespace().collect::<Vec<_>>())?)?;
         let token = printed[r#""Secret"/"drover-join""#]["data"]["token"].as_str().context("no token")?;

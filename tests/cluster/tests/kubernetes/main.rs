@@ -13,6 +13,7 @@ mod adoption;
 mod api_access;
 mod api_errors;
 mod bundle_settings;
+mod cluster_api;
 mod cluster_removal;
 mod cluster_restore;
 mod faults;

@@ -50,6 +50,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.status.v1.StatusService", "GetClusterMap GetRolloutChanges GetCommits", Viewer),
     ("drover.sync.v1.Sync", "Connect", Cluster),
     ("drover.enroll.v1.Enroll", "Join Renew", Secret),
+    ("drover.enroll.v1.ProvisionService", "RequestJoinToken", Cluster),
     ("drover.peer.v1.Admission", "Join", Secret),
     ("drover.peer.v1.Bootstrap", "Invite", Needs::OtherPort),
     ("drover.peer.v1.Peer", "Log Lacks Put Fetch Ready Index Command Report Change Remember History", Replica),

@@ -32,6 +32,7 @@ mod objects;
 mod partitions;
 mod policies;
 mod probes;
+mod provision;
 mod recovery;
 mod rendering;
 mod replica_admission;

@@ -5,16 +5,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use http::{Method, Request};
+use proto_install::failure::Failure;
+use proto_install::manifests::{NAME, path_of};
 use proto_model::join::{FIELD_MANAGER, NAMESPACE};
 use proto_model::limits;
 use serde_json::{Value as Json, json};
 
-use super::failure::Failure;
 use super::kubeconfig;
-use super::manifests::NAME;
 
 const JSON: &str = "application/json";
-pub(super) const PODS: &str = "/api/v1/namespaces/drover-system/pods?labelSelector=app%3Ddrover-spoke";
 pub(super) const API_SERVER: &str = "API server";
 
 pub(super) struct Api {
@@ -107,16 +106,6 @@ impl Api {
             _ => Failure::new("install", &format!("{message}; fix that, or adapt the manifests from --print")),
         }
     }
-}
-
-/// The plural of each kind that is installed ends in a plain `s`.
-pub(super) fn path_of(object: &Json) -> String {
-    let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
-    let version = text(&object["apiVersion"]);
-    let prefix = if version == "v1" { "api" } else { "apis" };
-    let namespace = object["metadata"]["namespace"].as_str().map(|name| format!("/namespaces/{name}"));
-    let (kind, name) = (text(&object["kind"]).to_lowercase(), text(&object["metadata"]["name"]));
-    format!("/{prefix}/{version}{}/{kind}s/{name}", namespace.unwrap_or_default())
 }
 
 /// Keeps the first line of each cause: further lines of a parse error quote the kubeconfig, which holds credentials.

@@ -4,10 +4,8 @@
 //! accepts the same key with each new token.
 
 mod api;
-mod failure;
 mod kubeconfig;
-mod manifests;
-mod pods;
+mod options;
 mod preflight;
 mod progress;
 
@@ -16,6 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
+use proto_install::{failure, installed, manifests};
 use proto_model::join::{FIELD_MANAGER, IDENTITY_SECRET, NAMESPACE};
 use proto_model::token::JoinToken;
 use proto_wire::control::CreateJoinToken;
@@ -27,7 +26,7 @@ use crate::output::time::parse_duration;
 use crate::output::{self, Output, document};
 use crate::rollout::poll::Poller;
 use api::Api;
-use manifests::SpokeOptions;
+use options::SpokeOptions;
 use preflight::{Decision, Membership};
 use progress::Attempt;
 
@@ -76,8 +75,8 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         return print(&mut client, &arguments, hub).await;
     }
     let api = Api::new(arguments.kubeconfig.as_deref(), arguments.kube_context.as_deref())?;
-    let installed = progress::installed(&api).await?;
-    let attempt = match preflight::decide(name, &client.context().hub_id, hub, &installed)? {
+    let found = progress::installed(&api).await?;
+    let attempt = match preflight::decide(name, &client.context().hub_id, hub, &found)? {
         Decision::AlreadyJoined => {
             return show(&arguments, hub, format!("cluster {name} is already connected; nothing was changed"));
         }
@@ -146,13 +145,13 @@ async fn install(client: &mut Client, api: &Api, arguments: &Arguments) -> Resul
     output::write_stderr(&format!("installing the spoke in namespace {NAMESPACE} of {}", api.server));
     // Undo the options of an earlier attempt, before the new Pod can start.
     if spoke.restricted {
-        api.delete(&api::path_of(&manifests::admin_binding())).await?;
+        api.delete(&manifests::path_of(&manifests::admin_binding())).await?;
     }
     if spoke.proxy().is_none() {
         let secret = api.get("/api/v1", "secrets", manifests::PROXY_SECRET).await?;
         let mut managers = secret["metadata"]["managedFields"].as_array().into_iter().flatten();
         if managers.any(|entry| entry["manager"] == FIELD_MANAGER) {
-            api.delete(&api::path_of(&secret)).await?;
+            api.delete(&manifests::path_of(&secret)).await?;
         }
     }
     for object in spoke.objects(name, &token)? {
@@ -167,13 +166,13 @@ async fn restart(client: &mut Client, api: &Api, arguments: &Arguments) -> Resul
     for secret in arguments.spoke.objects(&arguments.name, &token)?.iter().filter(|object| object["kind"] == "Secret") {
         api.apply(secret, false).await?;
     }
-    api.delete(api::PODS).await?;
+    api.delete(manifests::PODS).await?;
     Ok(Attempt { token_id: JoinToken::parse(&token)?.id, checksum: None })
 }
 
 /// Until the enrollment is in its Secret, a restarted spoke needs the token again.
 async fn delete_token(api: &Api) -> Result<(), failure::Failure> {
-    if preflight::enrollment(&api.get("/api/v1", "secrets", IDENTITY_SECRET).await?).is_null() {
+    if installed::enrollment(&api.get("/api/v1", "secrets", IDENTITY_SECRET).await?).is_null() {
         return Ok(());
     }
     api.delete(&format!("/api/v1/namespaces/{NAMESPACE}/secrets/{}", manifests::TOKEN_SECRET)).await

@@ -1,12 +1,8 @@
 //! Decides, before anything is changed, whether to install a spoke, leave the cluster alone or refuse. Does no I/O.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use proto_model::join::{ENROLLMENT_FILE, JoinReport, KEY_FILE};
-use serde_json::Value as Json;
-
-use super::failure::Failure;
-use super::manifests::TOKEN_SECRET;
+use proto_install::failure::Failure;
+use proto_install::installed::{Installed, enrollment};
+use proto_model::join::KEY_FILE;
 
 const START_OVER: &str = "remove the cluster from its fleet with `drover cluster remove` and delete the namespace \
                           drover-system";
@@ -19,16 +15,6 @@ pub(super) struct Membership {
     pub(super) is_connected: bool,
     pub(super) incarnation: u64,
     pub(super) applied_index: u64,
-}
-
-/// The objects of an earlier installation; null where there is none. No `Debug`, because of the private key.
-#[derive(Default)]
-pub(super) struct Installed {
-    pub(super) deployment: Json,
-    pub(super) identity: Json,
-    /// The ConfigMap drover-status, which also reveals a spoke that keeps its identity in a directory.
-    pub(super) status: Json,
-    pub(super) report: Option<JoinReport>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,45 +71,15 @@ pub(super) fn decide(name: &str, hub_id: &str, hub: Membership, found: &Installe
     })
 }
 
-/// The enrollment in the identity Secret; null if there is none.
-pub(super) fn enrollment(secret: &Json) -> Json {
-    let bytes = secret["data"][ENROLLMENT_FILE].as_str().and_then(|text| STANDARD.decode(text).ok());
-    bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
-}
-
-impl Installed {
-    fn container(&self) -> Option<&Json> {
-        let containers = self.deployment["spec"]["template"]["spec"]["containers"].as_array()?;
-        containers.iter().find(|container| container["name"] == "spoke").or(containers.first())
-    }
-
-    fn reads_token_secret(&self) -> bool {
-        let mut variables = self.container().and_then(|spoke| spoke["env"].as_array()).into_iter().flatten();
-        variables.any(|variable| variable["valueFrom"]["secretKeyRef"]["name"] == TOKEN_SECRET)
-    }
-
-    /// The value of one of the spoke's flags.
-    fn argument(&self, flag: &str) -> Option<&str> {
-        let spoke = self.container()?;
-        let mut words = spoke["args"].as_array()?.iter().filter_map(Json::as_str).flat_map(|arg| arg.splitn(2, '='));
-        words.find(|word| *word == flag)?;
-        words.next()
-    }
-
-    /// `None` unless the status says that the cluster is part of a fleet.
-    fn hub_and_cluster_in_status(&self) -> Option<(&str, &str)> {
-        let texts = self.status["data"].as_object()?.values().filter_map(Json::as_str);
-        let lines = texts.flat_map(str::lines);
-        let row = |title: &str| lines.clone().find_map(|line| line.strip_prefix(title)?.split_whitespace().next());
-        Some((row("hub  ")?.strip_suffix(',')?, row("cluster  ")?))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use serde_json::json;
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+    use proto_install::manifests::TOKEN_SECRET;
+    use proto_model::join::ENROLLMENT_FILE;
+    use serde_json::{Value as Json, json};
 
     use super::*;
 

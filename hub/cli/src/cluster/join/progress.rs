@@ -4,15 +4,16 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
+use proto_install::failure::Failure;
+use proto_install::installed::Installed;
+use proto_install::manifests::{NAME, PODS};
+use proto_install::pods;
 use proto_model::join::{IDENTITY_SECRET, JoinReport, NAMESPACE, REPORT_CONFIG_MAP};
 use proto_model::limits;
 use proto_wire::status::{Connection, Filter, ListClustersRequest};
 
-use super::api::{API_SERVER, Api, PODS};
-use super::failure::Failure;
-use super::manifests::NAME;
-use super::pods;
-use super::preflight::{Installed, Membership};
+use super::api::{API_SERVER, Api};
+use super::preflight::Membership;
 use crate::client::Client;
 use crate::error::Error;
 use crate::rollout::poll::Poller;
@@ -56,8 +57,7 @@ pub(super) async fn installed(api: &Api) -> Result<Installed, Failure> {
 }
 
 async fn report(api: &Api) -> Result<Option<JoinReport>, Failure> {
-    let data = api.get("/api/v1", "configmaps", REPORT_CONFIG_MAP).await?["data"].clone();
-    Ok(serde_json::from_value(data).ok().and_then(|data| JoinReport::from_data(&data)))
+    Ok(proto_install::installed::report(&api.get("/api/v1", "configmaps", REPORT_CONFIG_MAP).await?))
 }
 
 /// Follows the spoke through the Kubernetes API.
@@ -76,7 +76,7 @@ impl Observer<'_> {
         let deployment = self.api.get("/apis/apps/v1", "deployments", NAME).await?;
         let list = self.api.read(PODS).await?;
         let checksum = self.attempt.and_then(|attempt| attempt.checksum.as_deref());
-        if let Some(failure) = pods::diagnose(&deployment, &list, checksum) {
+        if let Some(failure) = pods::diagnose(&deployment, &list, checksum, "--") {
             return Err(failure);
         }
         if let Some(failure) = report.as_ref().and_then(|report| report.failure.as_ref()) {

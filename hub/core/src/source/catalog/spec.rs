@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+pub use super::enroll_grant::EnrollGrant;
 pub use super::metric_spec::*;
 pub use super::notification_spec::*;
 pub use super::policy_spec::*;
@@ -25,6 +26,9 @@ pub struct ClusterSpec {
     /// Maintenance windows. Waves with `windows: cluster` start updating this cluster only during one of them.
     #[serde(default)]
     pub maintenance: Vec<Window>,
+    /// The Cluster API clusters that this cluster's spoke may add to the fleet. The first matching entry applies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub may_enroll: Vec<EnrollGrant>,
 }
 
 /// Variable values shared by a group of clusters.

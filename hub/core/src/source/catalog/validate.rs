@@ -1,6 +1,7 @@
 //! Validates the rules within one declaration that its types cannot express.
 
 mod apply_options;
+mod enroll_grants;
 mod metric_gates;
 
 use std::collections::BTreeMap;
@@ -136,6 +137,7 @@ pub(super) fn cluster(item: &Declared<ClusterSpec>, out: &mut Vec<Finding>) {
     let mut findings = Findings { item, out };
     findings.variables("spec.variables", &item.spec.variables);
     findings.windows("spec.maintenance", &item.spec.maintenance);
+    enroll_grants::check(&mut findings, &item.spec.may_enroll);
 }
 
 pub(super) fn variable_set(item: &Declared<VariableSetSpec>, out: &mut Vec<Finding>) {

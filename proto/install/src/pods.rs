@@ -3,13 +3,14 @@
 use proto_model::limits;
 use serde_json::Value as Json;
 
-use super::failure::Failure;
-use super::manifests::TOKEN_CHECKSUM;
+use crate::failure::Failure;
+use crate::manifests::TOKEN_CHECKSUM;
 
 const LOGS: &str = "`kubectl -n drover-system logs deploy/drover-spoke`";
 
-/// With a `checksum`, ignores the Pods of earlier attempts, which have another token.
-pub(super) fn diagnose(deployment: &Json, pods: &Json, checksum: Option<&str>) -> Option<Failure> {
+/// With a `checksum`, ignores the Pods of earlier attempts, which have another token. `flag` is the prefix of the
+/// caller's flags for the image and the tolerations, such as `--`.
+pub fn diagnose(deployment: &Json, pods: &Json, checksum: Option<&str>, flag: &str) -> Option<Failure> {
     let is_current = |pod: &&Json| {
         let metadata = &pod["metadata"];
         metadata["deletionTimestamp"].is_null()
@@ -17,34 +18,37 @@ pub(super) fn diagnose(deployment: &Json, pods: &Json, checksum: Option<&str>) -
     };
     let mut pods = items(&pods["items"]).filter(is_current).peekable();
     if pods.peek().is_some() {
-        return pods.find_map(of_pod);
+        return pods.find_map(|pod| of_pod(pod, flag));
     }
     let cause = text(&condition(deployment, "ReplicaFailure", "True")?["message"]);
     let message = format!("the Pod cannot be created: {cause}; allow it in that policy or quota");
     Some(Failure::new("Pod", &message).final_after(limits::JOIN_SETTLE_SECS))
 }
 
-fn of_pod(pod: &Json) -> Option<Failure> {
+fn of_pod(pod: &Json, flag: &str) -> Option<Failure> {
     if let Some(unscheduled) = condition(pod, "PodScheduled", "False") {
         let cause = text(&unscheduled["message"]).trim_end_matches('.');
-        let message = format!("no node can run the Pod: {cause}; add or free a node, or pass --tolerate");
+        let message = format!("no node can run the Pod: {cause}; add or free a node, or pass {flag}tolerate");
         return Some(Failure::new("scheduling", &message).final_after(limits::JOIN_SCHEDULING_SECS));
     }
     let status = &pod["status"];
-    items(&status["initContainerStatuses"]).chain(items(&status["containerStatuses"])).find_map(of_container)
+    items(&status["initContainerStatuses"])
+        .chain(items(&status["containerStatuses"]))
+        .find_map(|status| of_container(status, flag))
 }
 
-fn of_container(status: &Json) -> Option<Failure> {
+fn of_container(status: &Json, flag: &str) -> Option<Failure> {
     let waiting = &status["state"]["waiting"];
     let (reason, cause) = (text(&waiting["reason"]), text(&waiting["message"]));
     match reason {
         "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => {
             let image = text(&status["image"]);
-            let message = format!("cannot pull {image}: {cause}; check --image, or pass --image-pull-secret");
+            let message = format!("cannot pull {image}: {cause}; check {flag}image, or pass {flag}image-pull-secret");
             Some(Failure::new("image", &message).final_if(reason != "ErrImagePull"))
         }
         "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
-            let message = format!("the container cannot start: {cause}; check that --image is a drover-spoke image");
+            let message =
+                format!("the container cannot start: {cause}; check that {flag}image is a drover-spoke image");
             Some(Failure::new("Pod", &message).final_after(limits::JOIN_SETTLE_SECS))
         }
         "CrashLoopBackOff" => Some(crash(&status["lastState"]["terminated"])),
@@ -90,7 +94,7 @@ mod tests {
     }
 
     fn verdict(deployment: &Json, pods: &Json) -> Option<(String, Option<u64>)> {
-        diagnose(deployment, pods, Some("new")).map(|one| (one.step, one.patience.map(|time| time.as_secs())))
+        diagnose(deployment, pods, Some("new"), "--").map(|one| (one.step, one.patience.map(|time| time.as_secs())))
     }
 
     #[test]
@@ -99,7 +103,7 @@ mod tests {
         assert_eq!(verdict(&Json::Null, &waiting("ContainerCreating")), None);
         assert_eq!(verdict(&Json::Null, &waiting("ErrImagePull")), Some(("image".into(), None)));
         assert_eq!(verdict(&Json::Null, &waiting("ImagePullBackOff")), Some(("image".into(), Some(0))));
-        assert_eq!(diagnose(&Json::Null, &waiting("ImagePullBackOff"), Some("newer")), None);
+        assert_eq!(diagnose(&Json::Null, &waiting("ImagePullBackOff"), Some("newer"), "--"), None);
         let pending = pods(json!({"conditions": [{"type": "PodScheduled", "status": "False"}]}));
         assert_eq!(verdict(&Json::Null, &pending), Some(("scheduling".into(), Some(limits::JOIN_SCHEDULING_SECS))));
         let rejected = json!({"status": {"conditions": [{"type": "ReplicaFailure", "status": "True"}]}});

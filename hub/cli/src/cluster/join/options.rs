@@ -1,0 +1,85 @@
+//! The flags that configure the spoke.
+
+use anyhow::{Result, ensure};
+use proto_install::manifests;
+use proto_install::options::{ClusterApi, Options, parse_image, parse_name};
+use serde_json::Value as Json;
+
+#[derive(clap::Args)]
+#[command(next_help_heading = "Spoke options")]
+pub(super) struct SpokeOptions {
+    /// The spoke's image, such as registry.example.com/drover-spoke:0.1.0; without a tag, the version of this program
+    #[arg(long, env = "DROVER_SPOKE_IMAGE", hide_env_values = true, value_parser = parse_image)]
+    image: String,
+    /// Secret in the namespace drover-system with credentials for the image's registry (repeatable)
+    #[arg(long = "image-pull-secret", value_name = "NAME", value_parser = parse_name)]
+    image_pull_secrets: Vec<String>,
+    /// HTTP proxy through which the spoke reaches the hub; pass a URL with credentials in the environment
+    #[arg(long, value_name = "URL", env = "DROVER_SPOKE_PROXY", hide_env_values = true)]
+    proxy: Option<String>,
+    /// Hosts that the spoke reaches without the proxy, as in NO_PROXY
+    #[arg(long, value_name = "HOSTS", requires = "proxy")]
+    no_proxy: Option<String>,
+    /// Instead of granting cluster-admin, let the spoke apply each bundle only as the bundle's service account
+    #[arg(long, requires = "impersonate")]
+    pub(super) restricted: bool,
+    /// Name of a service account that a restricted spoke may impersonate, in any namespace (repeatable)
+    #[arg(long, value_name = "NAME", requires = "restricted", value_delimiter = ',', value_parser = parse_name)]
+    impersonate: Vec<String>,
+    /// Priority class of the spoke's Pod, such as system-cluster-critical
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
+    priority_class: Option<String>,
+    /// Taint that the spoke's Pod tolerates, with any value and effect (repeatable)
+    #[arg(long = "tolerate", value_name = "KEY")]
+    tolerations: Vec<String>,
+    /// Make this a management cluster: its spoke installs a spoke, with the same image, in each Cluster API cluster
+    #[arg(long)]
+    cluster_api: bool,
+    /// Image pull Secret in the namespace drover-system to copy to each Cluster API cluster (repeatable)
+    #[arg(long, value_name = "NAME", requires = "cluster_api", value_parser = parse_name)]
+    cluster_api_image_pull_secret: Vec<String>,
+    /// Taint that the spokes of Cluster API clusters tolerate (repeatable)
+    #[arg(long, value_name = "KEY", requires = "cluster_api")]
+    cluster_api_tolerate: Vec<String>,
+    /// Run the spokes of Cluster API clusters in the host's network, so that they start before a network plugin
+    #[arg(long, requires = "cluster_api")]
+    cluster_api_host_network: bool,
+}
+
+impl SpokeOptions {
+    pub(super) fn proxy(&self) -> Option<&str> {
+        self.proxy.as_deref().filter(|url| !url.is_empty())
+    }
+
+    /// Checked here rather than by the parser, whose errors would quote the credentials.
+    pub(super) fn check_proxy(&self) -> Result<()> {
+        let is_valid = |text| url::Url::parse(text).is_ok_and(|url| url.scheme() == "http" && url.has_host());
+        ensure!(
+            self.proxy().is_none_or(is_valid),
+            "--proxy must be http://[USER:PASSWORD@]HOST[:PORT]; percent-encode special characters in the credentials"
+        );
+        Ok(())
+    }
+
+    /// The objects in the order in which to apply them.
+    pub(super) fn objects(&self, cluster: &str, token: &str) -> Result<Vec<Json>> {
+        let cluster_api = self.cluster_api.then(|| ClusterApi {
+            image: self.image.clone(),
+            image_pull_secrets: self.cluster_api_image_pull_secret.clone(),
+            tolerations: self.cluster_api_tolerate.clone(),
+            host_network: self.cluster_api_host_network,
+        });
+        let options = Options {
+            image: self.image.clone(),
+            image_pull_secrets: self.image_pull_secrets.clone(),
+            proxy: self.proxy().map(str::to_owned),
+            no_proxy: self.no_proxy.clone(),
+            impersonate: self.restricted.then(|| self.impersonate.clone()),
+            priority_class: self.priority_class.clone(),
+            tolerations: self.tolerations.clone(),
+            host_network: None,
+            cluster_api,
+        };
+        Ok(manifests::objects(&options, cluster, token)?)
+    }
+}
