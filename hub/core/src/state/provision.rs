@@ -14,14 +14,15 @@ pub const PROVISION_LEVEL: u32 = 7;
 impl Fleet {
     /// The provisioned clusters' tokens that can still be used.
     pub(crate) fn pending_provision_tokens(&self, now: u64) -> impl Iterator<Item = (&TokenState, &TokenOrigin)> {
-        let is_revoked =
-            |state: &TokenState, name| self.clusters.get(name).is_some_and(|one| state.made_at <= one.revoked_at);
+        let is_revoked = |state: &TokenState, name: &String| {
+            self.clusters.get(name).is_some_and(|one| state.made_at <= one.revoked_at)
+        };
         self.tokens.values().filter_map(move |state| {
             let origin = state.origin.as_ref()?;
             let is_usable = state.used.is_empty()
                 && state.token.expires_unix_millis > now
                 && self.check_token_origin(state).is_ok()
-                && !state.token.names.iter().any(|name| is_revoked(state, name.clone()));
+                && !state.token.names.iter().any(|name| is_revoked(state, name));
             is_usable.then_some((state, origin))
         })
     }

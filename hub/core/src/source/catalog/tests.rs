@@ -123,3 +123,29 @@ fn team_may_query_only_listed_prometheus_servers() {
         assert!(parsed.catalog.needs_level_5());
     }
 }
+
+#[test]
+fn only_the_root_source_grants_enrollment() {
+    let files = |grant: &str| {
+        let text = format!(
+            "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {{name: mgmt}}\nspec: {{mayEnroll: [{grant}]}}"
+        );
+        snapshot(&[("drover.yaml", "1", Some(&text))])
+    };
+    let valid = files("{names: [shop-*], labels: {tier: store}, allowedLabels: {region: [eu]}}");
+    let root = parse(&valid, "main", None, &mut Cache::default());
+    assert!(root.defects.is_empty() && root.catalog.needs_level_7(), "{:?}", root.defects);
+    let team = parse_within(&valid, "team", Some(&May::default()), None, &mut Cache::default());
+    assert!(!team.defects.is_empty() && team.catalog.clusters.is_empty());
+    for (grant, part) in [
+        ("{names: []}", "names is empty"),
+        ("{names: [Shop]}", "lower-case"),
+        ("{names: [a], namespaces: ['[']}", "namespaces: "),
+        ("{names: [a], labels: {x: a}, allowedLabels: {x: [b]}}", "in both"),
+        ("{names: [a], labels: {drover.dev/enrolled-by: b}}", "the hub sets"),
+    ] {
+        let parsed = parse(&files(grant), "main", None, &mut Cache::default());
+        assert!(parsed.defects.iter().any(|defect| defect.message.contains(part)), "{grant}: {:?}", parsed.defects);
+        assert!(!parsed.catalog.needs_level_7());
+    }
+}
