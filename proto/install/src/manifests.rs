@@ -93,6 +93,9 @@ fn deployment(options: &Options, cluster: &str, token: &str) -> Result<Json, Inv
     let container = &mut pod["containers"][0];
     container["image"] = options.image.as_str().into();
     container["args"][1] = cluster.into();
+    if let (Some(arguments), Some(secret)) = (container["args"].as_array_mut(), &options.age_key_secret) {
+        arguments.extend([json!("--age-key-secret"), json!(secret)]);
+    }
     if let (Some(arguments), Some(cluster_api)) = (container["args"].as_array_mut(), &options.cluster_api) {
         arguments.extend(cluster_api.arguments().into_iter().map(Json::from));
     }

@@ -9,6 +9,8 @@ pub struct Options {
     pub no_proxy: Option<String>,
     /// The service accounts that a restricted spoke may impersonate; `None` for a spoke with cluster-admin.
     pub impersonate: Option<Vec<String>>,
+    /// A Secret with shared age keys, as `[NAMESPACE/]NAME`.
+    pub age_key_secret: Option<String>,
     pub priority_class: Option<String>,
     /// Keys of taints.
     pub tolerations: Vec<String>,

@@ -13,10 +13,17 @@ pub use ca::*;
 mod provision;
 
 pub use provision::*;
+mod secrets;
+
+pub use secrets::*;
 
 mod source;
 
 pub use source::*;
+
+mod image_updates;
+
+pub use image_updates::*;
 
 mod rendering;
 
@@ -25,6 +32,10 @@ pub use rendering::*;
 mod notifications;
 
 pub use notifications::*;
+mod images;
+
+pub use images::*;
+
 mod console;
 
 pub use console::*;

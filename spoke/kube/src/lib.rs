@@ -15,6 +15,7 @@ mod credentials;
 mod discovery;
 mod failure;
 mod identity;
+mod key_secret;
 mod kubeconfig;
 mod lease;
 mod ledger;
@@ -29,4 +30,5 @@ mod watch;
 
 pub use cluster::{Access, ConnectError, KubeCluster};
 pub use identity::{IdentitySecret, StoredFiles};
+pub use key_secret::KeySecret;
 pub use provision::{ClusterEvent, ManagementCluster, WorkloadCluster};

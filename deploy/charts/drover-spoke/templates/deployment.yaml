@@ -71,6 +71,10 @@ spec:
         - /var/lib/drover-spoke/state
         - --metrics
         - ":9090"
+        {{- with .Values.ageKeySecret }}
+        - --age-key-secret
+        - {{ . | quote }}
+        {{- end }}
         {{- if (.Values.clusterApi).enabled }}
         - --cluster-api
         - {{ print "--cluster-api-image=" (.Values.clusterApi.image | default (include "drover-spoke.image" .)) | quote }}

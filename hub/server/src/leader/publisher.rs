@@ -55,12 +55,15 @@ pub(crate) struct RenderRequest {
     pub(crate) inputs: Arc<Vec<RenderInput>>,
 }
 
-/// The fleet level from which all replicas understand the catalog.
+/// See [`Catalog::needs_level_5`].
+const DECLARATIONS_LEVEL: u32 = 5;
+
+/// The fleet level from which every replica can read the catalog.
 fn required_level(catalog: &Catalog) -> u32 {
     if catalog.needs_level_7() {
         7
     } else if catalog.needs_level_5() {
-        5
+        DECLARATIONS_LEVEL
     } else {
         0
     }
@@ -170,10 +173,10 @@ impl Publisher {
             return Ok(Some(commands));
         }
         self.track_clusters(&state.fleet().clusters);
-        let is_supported = |source: &String| {
+        let is_readable = |source: &String| {
             self.heads.get(source).is_none_or(|head| required_level(&head.catalog) <= state.fleet().level)
         };
-        self.dirty.extend(self.awaiting_level.extract_if(.., is_supported));
+        self.dirty.extend(self.awaiting_level.extract_if(.., is_readable));
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
             self.last_served.clone_from(&source);

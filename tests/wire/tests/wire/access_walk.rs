@@ -45,8 +45,9 @@ const RPCS: &[(&str, &str, Needs)] = &[
     // `Execute` without a command; each command is listed below.
     ("drover.control.v1.Control", "Execute Backup", FleetAdmin),
     ("drover.status.v1.StatusService", "GetSummary ListClusters ListBundles ListBundleDeployments", Viewer),
+    ("drover.status.v1.StatusService", "ListAgeRecipients", Viewer),
     ("drover.status.v1.StatusService", "ListRollouts GetCommitStatus ListEvents ListAssignments", Viewer),
-    ("drover.status.v1.StatusService", "ListObjects Watch", Viewer),
+    ("drover.status.v1.StatusService", "ListImagePolicies ListObjects Watch", Viewer),
     ("drover.status.v1.StatusService", "GetClusterMap GetRolloutChanges GetCommits", Viewer),
     ("drover.sync.v1.Sync", "Connect", Cluster),
     ("drover.enroll.v1.Enroll", "Join Renew", Secret),
@@ -54,7 +55,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.peer.v1.Admission", "Join", Secret),
     ("drover.peer.v1.Bootstrap", "Invite", Needs::OtherPort),
     ("drover.peer.v1.Peer", "Log Lacks Put Fetch Ready Index Command Report Change Remember History", Replica),
-    ("drover.peer.v1.Peer", "Hook Ask Objects", Replica),
+    ("drover.peer.v1.Peer", "Hook Ask Objects Images", Replica),
     ("grpc.health.v1.Health", "Check Watch", Nothing),
     ("grpc.reflection.v1.ServerReflection", "ServerReflectionInfo", AnyCredential),
 ];

@@ -26,6 +26,9 @@ pub(super) struct SpokeOptions {
     /// Name of a service account that a restricted spoke may impersonate, in any namespace (repeatable)
     #[arg(long, value_name = "NAME", requires = "restricted", value_delimiter = ',', value_parser = parse_name)]
     impersonate: Vec<String>,
+    /// Secret with shared age keys for SOPS, such as flux-system/sops-age; the default namespace is drover-system
+    #[arg(long, value_name = "[NAMESPACE/]NAME")]
+    age_key_secret: Option<proto_model::encrypted::SecretName>,
     /// Priority class of the spoke's Pod, such as system-cluster-critical
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     priority_class: Option<String>,
@@ -75,6 +78,7 @@ impl SpokeOptions {
             proxy: self.proxy().map(str::to_owned),
             no_proxy: self.no_proxy.clone(),
             impersonate: self.restricted.then(|| self.impersonate.clone()),
+            age_key_secret: self.age_key_secret.as_ref().map(ToString::to_string),
             priority_class: self.priority_class.clone(),
             tolerations: self.tolerations.clone(),
             host_network: None,
