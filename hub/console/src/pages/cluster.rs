@@ -56,6 +56,7 @@ fn header(cluster: &control::Cluster, state: ClusterState) -> Markup {
         (view::labels(&cluster.labels))
         @if cluster.connected { span { "Connected" } }
         @else if cluster.seen_unix_millis > 0 { span { "Last seen " (view::time(cluster.seen_unix_millis)) } }
+        @if cluster.backend == "ansible" { span { "Ansible hosts" } }
         @if !cluster.version.is_empty() { span { "Spoke " bdi { (cluster.version) } } }
     };
     view::item_header("Clusters", &cluster.cluster, state::cluster(state), details, html! {})
@@ -75,6 +76,7 @@ fn warnings(cluster: &control::Cluster, state: ClusterState) -> Markup {
 }
 
 fn bundles(cluster: &control::Cluster, deployments: &[BundleDeployment], commits: &Commits) -> Markup {
+    let noun = if cluster.backend == "ansible" { "host" } else { "object" };
     let rows = html! {
         @for one in deployments {
             @let tab = |tab| Location::of("clusters", &one.cluster).with("tab", tab).with("bundle", &one.bundle);
@@ -84,7 +86,7 @@ fn bundles(cluster: &control::Cluster, deployments: &[BundleDeployment], commits
                 td { (view::commit(&one.commit, commits)) }
                 td.text { (causes(one, cluster.bundles.iter().find(|known| known.bundle == one.bundle))) }
                 td.nowrap {
-                    a href=(tab("objects")) { (view::count(one.objects, "object")) }
+                    a href=(tab("objects")) { (view::count(one.objects, noun)) }
                     " · " a href=(tab("diff")) { "Diff" }
                 }
             }

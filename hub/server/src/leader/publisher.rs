@@ -495,8 +495,13 @@ fn store(computed: &GoalInputs, goals: Goals, defects: &Defects, bodies: &BodyCa
             put.push((variables, Kind::Variables, table));
             pairs.push((Pair { variant: content.variant, variables }, clusters));
         }
-        let wanted =
-            publish::DesiredBundle { path: goal.path, guard: goal.guard, policy: Some(goal.policy), goal: pairs };
+        let wanted = publish::DesiredBundle {
+            path: goal.path,
+            guard: goal.guard,
+            policy: Some(goal.policy),
+            goal: pairs,
+            site_dependencies: goal.site_dependencies,
+        };
         bundles.insert(name, wanted);
     }
     let put: Vec<(Digest, Kind, &[u8])> = put.iter().map(|(digest, kind, body)| (*digest, *kind, &**body)).collect();

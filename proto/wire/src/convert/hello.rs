@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use proto_model::ansible::Backend;
 use proto_model::delta::{HeldEntry, Hello, Refusal};
 use proto_model::encrypted::{AgeRecipients, is_classic_recipient};
 use proto_model::limits;
@@ -33,6 +34,7 @@ impl From<&Hello> for msg::Hello {
             recounts: hello.recount_version,
             object_lists: hello.object_list_version,
             apply_rules: hello.apply_rules,
+            ansible: hello.backend == Backend::Ansible,
         }
     }
 }
@@ -65,6 +67,7 @@ impl TryFrom<msg::Hello> for Hello {
             recount_version: hello.recounts,
             object_list_version: hello.object_lists,
             apply_rules: hello.apply_rules,
+            backend: if hello.ansible { Backend::Ansible } else { Backend::Kubernetes },
         })
     }
 }
