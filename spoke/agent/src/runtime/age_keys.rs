@@ -68,9 +68,11 @@ impl KeyLoader {
     /// Waits out an unavailable API server, so that a restart does not fail bundles for want of a key.
     /// The receiver has the first keys when this returns.
     pub(crate) async fn start(mut self) -> (JoinHandle<()>, mpsc::Receiver<AgeKeys>) {
-        let mut backoff = Backoff::default();
-        for _ in 0..limits::AGE_KEY_START_ATTEMPTS_MAX {
-            if self.read().await {
+        let (mut backoff, mut attempts) = (Backoff::default(), 0);
+        while let Some(reason) = self.read().await {
+            // Without the API server the spoke can do nothing anyway.
+            attempts += u32::from(reason != Reason::Unreachable);
+            if attempts == limits::AGE_KEY_START_ATTEMPTS_MAX {
                 break;
             }
             tokio::time::sleep(backoff.next(rand::random())).await;
@@ -98,16 +100,16 @@ impl KeyLoader {
         AgeKeys::new(&self.own, &shared, self.salt)
     }
 
-    /// Returns `false` if an immediate retry could give another result. A place that cannot be read keeps its keys; one
+    /// Returns the cause of a failure that a retry may fix. A place that cannot be read keeps its keys; one
     /// that was deleted loses them.
-    async fn read(&mut self) -> bool {
-        let mut is_settled = self.read_own().await;
+    async fn read(&mut self) -> Option<Reason> {
+        let mut transient = self.read_own().await;
         for secret in self.places.secrets.clone() {
             let result = match secret.read().await {
                 Ok(Some(files)) => from_entries(&files).map(Some),
                 Ok(None) => Ok(None),
                 Err(failure) => {
-                    is_settled &= failure.reason.is_final();
+                    transient = transient.or(Some(failure.reason).filter(|reason| !reason.is_final()));
                     Err(failure.message)
                 }
             };
@@ -116,23 +118,24 @@ impl KeyLoader {
         for path in self.places.files.clone() {
             self.update(path.display().to_string(), from_file(&path));
         }
-        is_settled
+        transient
     }
 
-    async fn read_own(&mut self) -> bool {
-        let Some(Pending { secret, files, carried_over }) = &self.pending else { return true };
+    async fn read_own(&mut self) -> Option<Reason> {
+        let Pending { secret, files, carried_over } = self.pending.as_ref()?;
         match age_key::in_secret(secret, carried_over.as_deref()).await {
-            Ok(Some((ring, file))) => {
+            Ok(stored) => {
+                let (ring, file) = stored?;
                 // The spoke recreates a deleted Secret from these files.
                 files.remember(AGE_KEY_FILE, file);
                 (self.own, self.pending) = (ring, None);
-                true
+                None
             }
-            Ok(None) => true,
             Err(error) => {
                 self.log_once("the identity Secret".into(), error.to_string());
+                let SecretError::Api(failure) = error else { return None };
                 // The hub may have to repair a webhook that rejects the write, so the spoke does not wait for it.
-                !matches!(error, SecretError::Api(failure) if failure.reason != Reason::Webhook && !failure.reason.is_final())
+                Some(failure.reason).filter(|reason| *reason != Reason::Webhook && !reason.is_final())
             }
         }
     }
