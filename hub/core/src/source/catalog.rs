@@ -7,6 +7,7 @@
 //! **Invariant:** nothing in a declaration is silently ignored. An unknown field is a defect.
 
 mod amount;
+mod ansible_spec;
 mod cycles;
 mod document;
 mod guard;
@@ -149,7 +150,7 @@ impl Catalog {
     /// Whether it uses declarations that replicas below level 7 cannot read.
     #[must_use]
     pub fn needs_level_7(&self) -> bool {
-        self.uses_images()
+        self.uses_images() || self.uses_hosts()
     }
 
     /// Whether the source's bundles may target a cluster with these labels.
