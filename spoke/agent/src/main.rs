@@ -11,10 +11,10 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser as _};
-use spoke_agent::{Config, SharedKeys};
+use spoke_agent::{Config, Provisioning, SharedKeys};
 use spoke_ansible::{Runner, StateFolder, supervisor};
 use spoke_core::port::Cluster;
-use spoke_kube::{Access, IdentitySecret, KeySecret, KubeCluster};
+use spoke_kube::{Access, IdentitySecret, KeySecret, KubeCluster, ManagementCluster};
 use spoke_memory::Memory;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -85,7 +85,7 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let token = args.token()?;
     let mut shared_keys = SharedKeys { files: args.age_key_file.clone(), ..SharedKeys::default() };
-    let (cluster, identity_secret) = open_cluster(&args, &mut shared_keys).await?;
+    let (cluster, identity_secret, provisioning) = open_cluster(&args, &mut shared_keys).await?;
     let stop = async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -98,6 +98,7 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
         metrics: args.metrics.unwrap_or_default().0,
         lease_secs: args.lease_secs,
         identity_secret,
+        provisioning,
         shared_keys,
         ..Config::new(args.dir, args.cluster, token)
     };
@@ -107,13 +108,13 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
 async fn open_cluster(
     args: &RunArgs,
     keys: &mut SharedKeys,
-) -> anyhow::Result<(Arc<dyn Cluster>, Option<IdentitySecret>)> {
+) -> anyhow::Result<(Arc<dyn Cluster>, Option<IdentitySecret>, Option<Provisioning>)> {
     if args.ansible {
-        return Ok((Arc::new(StateFolder::new(&args.dir)), None));
+        return Ok((Arc::new(StateFolder::new(&args.dir)), None, None));
     }
     if args.memory {
         let memory = Memory::open(&args.dir.join("cluster"), &args.cluster);
-        return Ok((Arc::new(memory.context("cannot open the in-memory cluster")?), None));
+        return Ok((Arc::new(memory.context("cannot open the in-memory cluster")?), None, None));
     }
     let access = match &args.kubeconfig {
         Some(path) => Access::Kubeconfig { path: path.clone(), context: args.context.clone() },
@@ -123,7 +124,9 @@ async fn open_cluster(
     let cluster = cluster.context("cannot connect to the cluster (use --memory to simulate one)")?;
     keys.secrets = args.age_key_secret.iter().map(|name| KeySecret::new(&cluster, name.clone())).collect();
     let secret = (args.identity == IdentityStore::Secret).then(|| IdentitySecret::of(&cluster));
-    Ok((Arc::new(cluster), secret))
+    let provisioning =
+        args.cluster_api().map(|settings| Provisioning { cluster: ManagementCluster::of(&cluster), settings });
+    Ok((Arc::new(cluster), secret, provisioning))
 }
 
 fn playbook_runner(args: &RunArgs) -> anyhow::Result<Runner> {

@@ -14,6 +14,7 @@ mod lifecycle;
 mod now;
 pub mod object;
 pub mod port;
+pub mod provision;
 mod reconcile;
 pub mod retry;
 mod retry_state;

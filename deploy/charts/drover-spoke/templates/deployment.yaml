@@ -75,6 +75,19 @@ spec:
         - --age-key-secret
         - {{ . | quote }}
         {{- end }}
+        {{- if (.Values.clusterApi).enabled }}
+        - --cluster-api
+        - {{ print "--cluster-api-image=" (.Values.clusterApi.image | default (include "drover-spoke.image" .)) | quote }}
+        {{- range .Values.clusterApi.imagePullSecrets }}
+        - {{ print "--cluster-api-image-pull-secret=" . | quote }}
+        {{- end }}
+        {{- range .Values.clusterApi.tolerate }}
+        - {{ print "--cluster-api-tolerate=" . | quote }}
+        {{- end }}
+        {{- if .Values.clusterApi.hostNetwork }}
+        - --cluster-api-host-network
+        {{- end }}
+        {{- end }}
         {{- range .Values.extraArgs }}
         - {{ . | quote }}
         {{- end }}

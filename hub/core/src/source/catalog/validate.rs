@@ -2,6 +2,7 @@
 
 mod ansible;
 mod apply_options;
+mod enroll_grants;
 mod metric_gates;
 
 use std::collections::BTreeMap;
@@ -137,6 +138,7 @@ pub(super) fn cluster(item: &Declared<ClusterSpec>, out: &mut Vec<Finding>) {
     let mut findings = Findings { item, out };
     findings.variables("spec.variables", &item.spec.variables);
     findings.windows("spec.maintenance", &item.spec.maintenance);
+    enroll_grants::check(&mut findings, &item.spec.may_enroll);
 }
 
 pub(super) fn variable_set(item: &Declared<VariableSetSpec>, out: &mut Vec<Finding>) {
