@@ -20,6 +20,10 @@ token: ""
 # The Secret with the key `token`. It may be missing once the spoke has joined.
 tokenSecret: drover-join
 
+# A Secret with age keys for SOPS that several clusters share, as NAME in drover-system or as NAMESPACE/NAME. The spoke
+# has a key of its own either way.
+ageKeySecret: ""
+
 proxy:
   # The HTTP proxy for the hub, without credentials.
   url: ""
@@ -33,6 +37,19 @@ rbac:
   mode: cluster-admin
   # With restricted: the names of the service accounts that the spoke may impersonate, in any namespace.
   impersonate: []
+
+# In a Cluster API management cluster: installs a spoke in each of its clusters, as far as its `mayEnroll` in Git allows.
+# The other values here apply to those spokes.
+clusterApi:
+  enabled: false
+  # Defaults to this spoke's image.
+  image: ""
+  # Names of image pull Secrets in drover-system, which are copied to each cluster.
+  imagePullSecrets: []
+  # Keys of taints.
+  tolerate: []
+  # Lets them start before a network plugin.
+  hostNetwork: false
 
 # A volume for the ledger content that does not go into Secrets. The identity is in a Secret either way.
 persistence:

@@ -3,11 +3,14 @@
 //! - [`source`] parses a Git tree, and [`desired`] computes each cluster's goal from it.
 //! - [`state`] is the replicated state and the log entries that change it. It imports none of the modules below.
 //! - [`access`] decides what a caller may see and do.
+//! - [`provision`] decides whether a management cluster may enroll another cluster.
 //! - [`planner`] decides which clusters receive their goal next.
 //! - [`leader`] batches commands, reports and plans into log entries.
 //! - [`sync`] runs the hub's side of a spoke's stream.
 //! - [`status`] derives the views for operators, and [`simulate`] dry-runs a rollout.
 //! - [`history`] derives the long-term record of each log entry.
+//! - [`image_polling`] decides when to poll registries and to commit their new images.
+//! - [`image_updates`] edits marked lines, and recognizes reverted images.
 //! - [`notifications`] decides what to send to webhooks, chat and Git servers.
 //!
 //! The crate uses no async runtime, clock, file, network or randomness. Callers pass in the time.
@@ -15,9 +18,12 @@
 pub mod access;
 pub mod desired;
 pub mod history;
+pub mod image_polling;
+pub mod image_updates;
 pub mod leader;
 pub mod notifications;
 pub mod planner;
+pub mod provision;
 pub mod simulate;
 pub mod source;
 pub mod state;

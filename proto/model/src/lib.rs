@@ -4,6 +4,7 @@
 //! Plain types and pure functions only: no I/O, no clock, no randomness.
 
 pub mod annotations;
+pub mod ansible;
 pub mod apply_order;
 pub mod assign;
 pub mod backoff;
@@ -12,6 +13,7 @@ pub mod decrypted;
 pub mod delta;
 pub mod difference;
 pub mod digest;
+pub mod encrypted;
 pub mod generated;
 pub mod health_check;
 pub mod hook;

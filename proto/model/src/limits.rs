@@ -6,13 +6,28 @@ mod access;
 
 pub use access::*;
 
+mod ansible;
+
+pub use ansible::*;
+
 mod ca;
 
 pub use ca::*;
 
+mod provision;
+
+pub use provision::*;
+mod secrets;
+
+pub use secrets::*;
+
 mod source;
 
 pub use source::*;
+
+mod image_updates;
+
+pub use image_updates::*;
 
 mod rendering;
 
@@ -21,6 +36,10 @@ pub use rendering::*;
 mod notifications;
 
 pub use notifications::*;
+mod images;
+
+pub use images::*;
+
 mod console;
 
 pub use console::*;

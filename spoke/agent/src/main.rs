@@ -11,9 +11,10 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser as _};
-use spoke_agent::Config;
+use spoke_agent::{Config, Provisioning, SharedKeys};
+use spoke_ansible::{Runner, StateFolder, supervisor};
 use spoke_core::port::Cluster;
-use spoke_kube::{Access, IdentitySecret, KubeCluster};
+use spoke_kube::{Access, IdentitySecret, KeySecret, KubeCluster, ManagementCluster};
 use spoke_memory::Memory;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -24,6 +25,12 @@ use cli::args::{Args, IdentityStore, LogFormat, RunArgs};
 const PACKS: &str = "packs";
 
 fn main() -> ExitCode {
+    let raw: Vec<_> = std::env::args_os().skip(1).collect();
+    if let [flag, arguments @ ..] = &raw[..]
+        && flag == supervisor::FLAG
+    {
+        return supervisor::run(arguments);
+    }
     let args = Args::parse();
     let result = match (args.command, args.run) {
         (Some(command), _) => cli::run(command),
@@ -77,7 +84,8 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let token = args.token()?;
-    let (cluster, identity_secret) = open_cluster(&args).await?;
+    let mut shared_keys = SharedKeys { files: args.age_key_file.clone(), ..SharedKeys::default() };
+    let (cluster, identity_secret, provisioning) = open_cluster(&args, &mut shared_keys).await?;
     let stop = async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -85,19 +93,28 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
         }
     };
     let config = Config {
+        ansible: args.ansible.then(|| playbook_runner(&args)).transpose()?,
         ask: args.ask.into(),
         metrics: args.metrics.unwrap_or_default().0,
         lease_secs: args.lease_secs,
         identity_secret,
+        provisioning,
+        shared_keys,
         ..Config::new(args.dir, args.cluster, token)
     };
     Ok(spoke_agent::run(config, cluster, stop).await?)
 }
 
-async fn open_cluster(args: &RunArgs) -> anyhow::Result<(Arc<dyn Cluster>, Option<IdentitySecret>)> {
+async fn open_cluster(
+    args: &RunArgs,
+    keys: &mut SharedKeys,
+) -> anyhow::Result<(Arc<dyn Cluster>, Option<IdentitySecret>, Option<Provisioning>)> {
+    if args.ansible {
+        return Ok((Arc::new(StateFolder::new(&args.dir)), None, None));
+    }
     if args.memory {
         let memory = Memory::open(&args.dir.join("cluster"), &args.cluster);
-        return Ok((Arc::new(memory.context("cannot open the in-memory cluster")?), None));
+        return Ok((Arc::new(memory.context("cannot open the in-memory cluster")?), None, None));
     }
     let access = match &args.kubeconfig {
         Some(path) => Access::Kubeconfig { path: path.clone(), context: args.context.clone() },
@@ -105,8 +122,19 @@ async fn open_cluster(args: &RunArgs) -> anyhow::Result<(Arc<dyn Cluster>, Optio
     };
     let cluster = KubeCluster::connect(&access, args.dir.join(PACKS)).await;
     let cluster = cluster.context("cannot connect to the cluster (use --memory to simulate one)")?;
+    keys.secrets = args.age_key_secret.iter().map(|name| KeySecret::new(&cluster, name.clone())).collect();
     let secret = (args.identity == IdentityStore::Secret).then(|| IdentitySecret::of(&cluster));
-    Ok((Arc::new(cluster), secret))
+    let provisioning =
+        args.cluster_api().map(|settings| Provisioning { cluster: ManagementCluster::of(&cluster), settings });
+    Ok((Arc::new(cluster), secret, provisioning))
+}
+
+fn playbook_runner(args: &RunArgs) -> anyhow::Result<Runner> {
+    if let Some(inventory) = &args.inventory {
+        std::fs::metadata(inventory).with_context(|| format!("cannot read --inventory {}", inventory.display()))?;
+    }
+    let program = args.ansible_playbook.as_deref().unwrap_or("ansible-playbook".as_ref());
+    Runner::new(&args.dir, program, args.inventory.as_deref()).context("cannot find the current directory")
 }
 
 fn log_to_stderr(format: LogFormat) {

@@ -2,15 +2,19 @@
 //!
 //! The crate does no I/O and uses no async runtime, clock or randomness. Time is passed in as a value. Start with [`agent`].
 
+mod age_keys;
 pub mod agent;
 mod backend;
 mod context;
 mod effect;
+mod hosts;
 pub mod ledger;
 pub(crate) mod ledger_store;
 mod lifecycle;
+mod now;
 pub mod object;
 pub mod port;
+pub mod provision;
 mod reconcile;
 pub mod retry;
 mod retry_state;
@@ -18,4 +22,5 @@ pub mod session;
 pub mod status;
 mod suspension;
 
+pub use age_keys::AgeKeys;
 pub use agent::{Agent, Effect, Event, Now};

@@ -25,12 +25,14 @@ macro_rules! pages {
 
 pages!(
     GetSummaryResponse,
+    ListAgeRecipientsResponse,
     ListClustersResponse,
     ListBundlesResponse,
     ListBundleDeploymentsResponse,
     ListRolloutsResponse,
     ListEventsResponse,
     ListAssignmentsResponse,
+    ListImagePoliciesResponse,
     ListObjectsResponse
 );
 

@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto_model::annotations::Prune;
+use proto_model::ansible::{self, Backend, Playbooks};
 use proto_model::bind::{self, BindError, Use};
+use proto_model::encrypted;
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::hook::{DELETE_HOOK_RULES, Hook};
 use proto_model::object::{InvalidObject, annotation, identity};
@@ -11,6 +14,7 @@ use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
 use proto_model::{Digest, HealthCheck, Identity, Object, ObjectPolicy, Settings, Variables, Variant, decrypted};
 use serde_json::{Value as Json, json};
 
+use super::ansible::playbook_identity;
 use crate::source::kind_scope;
 use crate::state::Identities;
 
@@ -25,6 +29,8 @@ pub struct VariantMeta {
     pub apply_rules: u32,
     /// In the variant's order.
     pub objects: Vec<ObjectMeta>,
+    /// Set for an Ansible bundle, whose objects are files.
+    pub ansible: Option<Box<Playbooks>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +48,8 @@ pub struct ObjectMeta {
     pub policy: ObjectPolicy,
     /// Whether it is a hook that runs only when its bundle is removed.
     pub is_delete_hook: bool,
+    /// Whether it is a Secret that the spoke decrypts.
+    pub is_encrypted: bool,
     /// Whether it has placeholders for generated values.
     pub is_template: bool,
     /// Whether it depends on values that the hub decrypted.
@@ -67,13 +75,21 @@ impl VariantMeta {
     #[must_use]
     pub fn new(settings: &Settings, objects: Vec<ObjectMeta>) -> Self {
         let required = objects.iter().map(ObjectMeta::required_rules);
+        let required = required.chain(settings.ansible.as_ref().map(|_| ansible::APPLY_RULES));
         Self {
             apply_rules: required.fold(settings.apply_rules, u32::max),
             binds: settings.binds.clone(),
             on_removal: settings.on_removal,
             depends_on: settings.depends_on.clone(),
             objects,
+            ansible: settings.ansible.clone(),
         }
+    }
+
+    /// The kind of spoke that can run the variant.
+    #[must_use]
+    pub fn backend(&self) -> Backend {
+        if self.ansible.is_some() { Backend::Ansible } else { Backend::Kubernetes }
     }
 
     /// Builds the variant from the bundle's settings and health checks. It names the apply rules that the objects need,
@@ -97,13 +113,22 @@ impl VariantMeta {
         self.objects.iter().any(ObjectMeta::binds_identity)
     }
 
-    /// The identities after binding, in order. Fails if a variable in a name has no value.
+    /// The identities after binding, in order; an Ansible bundle has none. Fails if a variable in a name has no value.
     pub fn identities(&self, variables: &Variables) -> Result<Vec<Identity>, BindError> {
-        self.objects.iter().map(|object| object.bound(variables, &self.binds)).collect()
+        self.objects
+            .iter()
+            .filter(|_| self.ansible.is_none())
+            .map(|object| object.bound(variables, &self.binds))
+            .collect()
     }
 
     /// Like [`Self::identities`], with each object's prune policy, for the deletion guard.
     pub fn removals(&self, variables: &Variables) -> Result<Identities, BindError> {
+        // Dropping a file changes no host by itself. Only the removal playbook takes something away.
+        if let Some(playbooks) = &self.ansible {
+            let objects = [(playbook_identity(playbooks), Prune::default())].into();
+            return Ok(Identities { objects, orphans: playbooks.removal.is_none() });
+        }
         let prunes = self.objects.iter().map(|object| object.policy.prune);
         let objects = self.identities(variables)?.into_iter().zip(prunes).collect();
         Ok(Identities { objects, orphans: self.on_removal == OnRemoval::Orphan })
@@ -115,9 +140,12 @@ impl VariantMeta {
         self.used().into_iter().all(|name| variables.0.contains_key(name))
     }
 
-    /// The names of all variables that any object uses.
+    /// The names of all variables that any object uses. A playbook may use all that its bundle lists.
     #[must_use]
     pub fn used(&self) -> BTreeSet<&str> {
+        if self.ansible.is_some() {
+            return self.binds.keys().map(|name| if name == bind::CLUSTER { "cluster.name" } else { name }).collect();
+        }
         self.objects.iter().flat_map(|object| &object.uses).map(|used| &*used.name).collect()
     }
 }
@@ -137,6 +165,7 @@ impl ObjectMeta {
         let policy = ObjectPolicy::read_live(&manifest);
         let is_delete_hook = Hook::of(&manifest).is_some_and(Hook::is_delete_only);
         let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
+        let is_encrypted = manifest.get(encrypted::FILES_FIELD).is_some();
         let uses = bind::uses(&manifest, &settings.binds)?;
         let has_decrypted_values = decrypted::is_marked(&manifest);
         Ok(Self {
@@ -147,6 +176,7 @@ impl ObjectMeta {
             uses,
             policy,
             is_delete_hook,
+            is_encrypted,
             is_template,
             has_decrypted_values,
         })
@@ -155,6 +185,9 @@ impl ObjectMeta {
     fn required_rules(&self) -> u32 {
         if self.has_decrypted_values {
             return decrypted::APPLY_RULES;
+        }
+        if self.is_encrypted {
+            return encrypted::APPLY_RULES;
         }
         if self.is_delete_hook {
             return DELETE_HOOK_RULES;

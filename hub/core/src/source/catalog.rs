@@ -7,9 +7,13 @@
 //! **Invariant:** nothing in a declaration is silently ignored. An unknown field is a defect.
 
 mod amount;
+mod ansible_spec;
 mod cycles;
 mod document;
+mod enroll_grant;
 mod guard;
+mod image_policies;
+mod image_spec;
 mod metric_spec;
 mod notification_spec;
 mod notifications;
@@ -71,6 +75,9 @@ pub struct Catalog {
     /// By name, without the source.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub notifications: BTreeMap<String, Declared<spec::NotificationSpec>>,
+    /// By name, without the source. An invalid one has no last valid version.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub image_policies: BTreeMap<String, Declared<spec::ImagePolicySpec>>,
     /// By name. They are stored in `Fleet`, not with the catalog, and an invalid one has no last valid version.
     #[serde(skip)]
     pub role_bindings: BTreeMap<String, Declared<spec::RoleBindingSpec>>,
@@ -141,10 +148,13 @@ impl Catalog {
             || permissions.any(|may| !may.prometheus.is_empty())
     }
 
-    /// Whether it uses declarations that replicas below level 7 can neither read nor honour.
+    /// Whether it uses declarations that replicas below level 7 cannot read.
     #[must_use]
     pub fn needs_level_7(&self) -> bool {
-        self.sources.values().any(|source| source.spec.decryption_key.is_some())
+        self.uses_images()
+            || self.uses_hosts()
+            || self.clusters.values().any(|cluster| !cluster.spec.may_enroll.is_empty())
+            || self.sources.values().any(|source| source.spec.decryption_key.is_some())
     }
 
     /// Whether the source's bundles may target a cluster with these labels.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto_model::ansible::Backend;
 use proto_model::{Digest, limits, name};
 
 use super::{Bundle, Cluster, Fleet, Head, SessionId, Staged};
@@ -99,10 +100,11 @@ impl Fleet {
             Command::Goal(part) => self.stage(part.publish).parts.push_back(Arc::new(part.clone())),
             Command::Publish(publish) => self.publish(publish)?,
             Command::Token(token) => self.add_token(token)?,
+            Command::ProvisionToken(command) => self.add_provision_token(command)?,
             Command::Enrol { cluster, token, key } => self.enrol(cluster, token, *key)?,
-            Command::Attach { cluster, session, presented, uid, incarnation } => {
+            Command::Attach { cluster, session, presented, uid, incarnation, backend } => {
                 self.check_incarnation(cluster, *incarnation)?;
-                self.attach(cluster, *session, *presented, uid)?;
+                self.attach(cluster, *session, *presented, uid, *backend)?;
             }
             Command::Quarantine { cluster, reason, incarnation } => {
                 self.check_incarnation(cluster, *incarnation)?;
@@ -116,6 +118,13 @@ impl Fleet {
             Command::Left { cluster } => self.finish_cluster_removal(cluster)?,
             Command::JoinReplica { token, replica } => self.join_replica(token, *replica)?,
             Command::Notify(command) => self.apply_notify(command)?,
+            Command::AgeRecipients { cluster, incarnation, session, recipients } => {
+                self.set_age_recipients(
+                    cluster,
+                    SessionId { incarnation: *incarnation, number: *session },
+                    recipients,
+                )?;
+            }
             Command::Level(level) => self.raise_level(*level)?,
             Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
                 self.set_spoke_rules(cluster, SessionId { incarnation: *incarnation, number: *session }, *apply_rules)?;
@@ -201,6 +210,7 @@ impl Fleet {
         bundle.path.clone_from(&head.path);
         bundle.goal_guard = head.guard.clone();
         bundle.policy.clone_from(&head.policy);
+        bundle.site_dependencies.clone_from(&head.site_dependencies);
         if bundle.releases.is_empty() {
             bundle.guard = head.guard.clone();
         }
@@ -317,7 +327,14 @@ impl Fleet {
         Ok(())
     }
 
-    fn attach(&mut self, cluster: &str, session: u64, presented: u64, uid: &str) -> Result<(), Refused> {
+    fn attach(
+        &mut self,
+        cluster: &str,
+        session: u64,
+        presented: u64,
+        uid: &str,
+        backend: Backend,
+    ) -> Result<(), Refused> {
         let known = self.clusters.get_mut(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         // The Hello predates the replacement, so its uid and session do not belong to the new cluster.
         if known.key.is_none() {
@@ -332,6 +349,7 @@ impl Fleet {
             )));
         }
         known.session = session;
+        known.spoke_backend = backend;
         known.presented = known.presented.max(presented);
         if known.uid.is_none() {
             known.uid = Some(uid.into());
@@ -433,8 +451,10 @@ impl Fleet {
             quarantine: None,
             since_unix_millis: self.at_unix_millis,
             leaving: None,
+            age_recipients: None,
             resynced_in: 0,
             apply_rules: None,
+            spoke_backend: Backend::default(),
         })
     }
 

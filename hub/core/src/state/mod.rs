@@ -16,7 +16,9 @@
 //! All collections are persistent data structures, so a snapshot is a cheap clone.
 
 mod access;
+mod age_recipients;
 mod apply;
+mod backend;
 mod bundle;
 mod ca;
 mod cluster_removal;
@@ -29,6 +31,7 @@ mod metric_gate;
 mod moves;
 pub mod notifications;
 mod operator;
+mod provision;
 mod recovery;
 mod replica_tokens;
 pub mod rollout;
@@ -44,13 +47,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
+use proto_model::ansible::Backend;
 use proto_model::assign::Entry as Held;
 use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
 pub use access::{ACCESS_LEVEL, Access, Credential};
+pub use age_recipients::AGE_RECIPIENTS_LEVEL;
 pub use apply::{CommandOutput, Refused};
+pub use backend::{BACKEND_LABEL, HOSTS_LEVEL, backend_name, labelled_backend};
 pub use bundle::Bundle;
 pub use ca::{CA_ROTATION_LEVEL, CaRotation};
 pub use cluster_removal::Leaving;
@@ -60,12 +66,13 @@ pub use intern::Interner;
 pub use level::{next_common_level, unsupported_level};
 pub use metric_gate::{GateResult, GateVerdict};
 pub use moves::{held, held_digest};
+pub use provision::PROVISION_LEVEL;
 pub use recovery::Recovery;
 pub use replica_tokens::ReplicaToken;
 pub use supersede::QueuedGoal;
 pub use suspend::{Suspension, Suspensions};
 
-use crate::state::command::{GoalPart, HeadsPart, Pair, Quarantine, Token, UnrenderedGap};
+use crate::state::command::{GoalPart, HeadsPart, Pair, Quarantine, Token, TokenOrigin, UnrenderedGap};
 
 pub const FORMAT: u8 = 1;
 /// The highest behaviour level of [`Fleet::apply`] that this version supports.
@@ -224,6 +231,9 @@ pub struct Cluster {
     pub since_unix_millis: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<Leaving>,
+    /// The age public keys that its spoke last reported. From level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age_recipients: Option<Arc<proto_model::encrypted::AgeRecipients>>,
     /// The epoch in which its spoke last resynchronized. This happens once after each hub recovery.
     #[serde(default)]
     #[serde(rename = "counted_in")]
@@ -231,6 +241,9 @@ pub struct Cluster {
     /// The newest apply rules that its spoke supports; `None` until a spoke reports more than the baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apply_rules: Option<u32>,
+    /// From its spoke's last Hello; see [`Cluster::backend`]. From level 7.
+    #[serde(default, skip_serializing_if = "command::is_kubernetes")]
+    pub spoke_backend: Backend,
 }
 
 /// Identifies a spoke's session. Later sessions compare greater.
@@ -290,6 +303,9 @@ pub struct TokenState {
     pub made_at: u64,
     /// Clusters that joined with it.
     pub used: OrdSet<String>,
+    /// `None` for an operator's token. From level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<TokenOrigin>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use hub_core::desired::{Engine, RenderInput};
 
 use crate::decryption::{Decryption, DecryptionKeys};
 use crate::engine::input::Read;
-use crate::engine::{encrypted, helm, kustomize, manifests, patches};
+use crate::engine::{ansible, encrypted, helm, kustomize, manifests, patches};
 use crate::error::{RenderError, at_file, hold_bundle};
 use crate::exec::{Failure, Programs, Runner, Tool};
 use crate::manifest::document::Manifest;
@@ -39,6 +39,9 @@ pub(super) fn run(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Re
     let (mut defects, mut notes) = (Vec::new(), Vec::new());
     let mut generated = GeneratedValues::default();
     let rendered = match &input.engine {
+        Engine::Ansible(files) => {
+            return ansible::pack(input, files, read).map_err(|defects| hold_bundle(input, defects).into());
+        }
         Engine::Manifests => Ok(manifests::read_manifests(input, read, &mut defects)),
         Engine::Kustomize { root } => kustomize::objects(runner, input, root, read, &mut notes, &mut generated),
         Engine::Helm(helm) => helm::objects(runner, input, helm, read, &mut notes, &mut generated),
@@ -49,6 +52,10 @@ pub(super) fn run(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Re
             return Ok(objects);
         }
         patches::apply(runner, input, objects)
+    });
+    let objects = objects.map(|mut objects| {
+        super::encrypted_secrets::attach(input, read, &mut objects, &mut defects);
+        objects
     });
     match objects {
         Ok(objects) => Ok(Rendered { generated, ..manifests::finish(input, objects, defects, notes)? }),

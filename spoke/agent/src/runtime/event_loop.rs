@@ -9,10 +9,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proto_model::limits;
 use proto_model::name::InvalidName;
+use spoke_core::AgeKeys;
 use spoke_core::agent::{Agent, Effect, Event, Now, RuntimeErrors};
 use spoke_core::ledger::suspension::SuspensionRequest;
 use spoke_core::port::{Outcome, marked};
 use spoke_core::status::local::{AdminRequest, AdminResponse};
+use tokio::sync::mpsc;
 use tokio::task::JoinError;
 use tokio::time::sleep;
 use tracing::info;
@@ -25,6 +27,7 @@ use crate::monitoring::{self, Monitor, Snapshot};
 use crate::runtime::clock::Clock;
 use crate::runtime::executor::{Completion, Executor};
 use crate::runtime::lease::Lease;
+use crate::runtime::playbooks::Playbooks;
 use crate::runtime::recorder::Recorder;
 use crate::runtime::watch_queue::WatchQueue;
 
@@ -57,7 +60,9 @@ pub(crate) struct EventLoop {
     admin: AdminServer,
     monitor: Monitor,
     recorder: Recorder,
+    playbooks: Playbooks,
     watches: Arc<WatchQueue>,
+    age_keys: mpsc::Receiver<AgeKeys>,
 }
 
 impl EventLoop {
@@ -70,12 +75,36 @@ impl EventLoop {
         admin: AdminServer,
         monitor: Monitor,
     ) -> Self {
-        let (recorder, watches) = (Recorder::default(), Arc::default());
-        Self { agent, clock, wake_at: None, executor, lease, hub, admin, monitor, recorder, watches }
+        let (recorder, playbooks, watches) = (Recorder::default(), Playbooks::default(), Arc::default());
+        let (_, age_keys) = mpsc::channel(1);
+        Self {
+            agent,
+            clock,
+            wake_at: None,
+            executor,
+            lease,
+            hub,
+            admin,
+            monitor,
+            recorder,
+            playbooks,
+            watches,
+            age_keys,
+        }
+    }
+
+    pub(crate) fn with_age_keys(self, age_keys: mpsc::Receiver<AgeKeys>) -> Self {
+        Self { age_keys, ..self }
+    }
+
+    pub(crate) fn with_playbooks(self, playbooks: Playbooks) -> Self {
+        Self { playbooks, ..self }
     }
 
     pub(crate) async fn run(mut self, stop: impl Future<Output = ()> + Send) -> Result<(), RunError> {
         tokio::pin!(stop);
+        let first_keys = self.age_keys.try_recv().ok();
+        self.step_if_some(first_keys.map(Event::AgeKeys))?;
         loop {
             self.poll_lease()?;
             self.poll_timer()?;
@@ -90,6 +119,7 @@ impl EventLoop {
                     let event = self.hub.handle(event);
                     self.step_if_some(event)?;
                 }
+                Some(keys) = self.age_keys.recv() => self.step([Event::AgeKeys(keys)])?,
                 Some(call) = self.admin.next_call() => self.on_admin_call(call)?,
                 Some(probe) = self.monitor.next_probe() => drop(probe.send(self.snapshot())),
                 observations = self.watches.next(limits::OBSERVATIONS_PER_TURN_MAX) => {
@@ -261,6 +291,8 @@ impl EventLoop {
                         .spawn(|cluster| async move { Completion::EventRecorded(cluster.record_event(event).await) });
                 }
             }
+            Effect::RunPlaybook(run) => self.playbooks.start(executor, *run),
+            Effect::CancelPlaybook => self.playbooks.cancel(),
             Effect::Watch(kinds) => executor.watch(kinds, self.watches.sink()),
             Effect::Send(message) => self.hub.send(message),
             Effect::EndSession { reason } => self.hub.close_session(&reason),
@@ -275,6 +307,7 @@ impl EventLoop {
     async fn shut_down(mut self) {
         info!("shutting down");
         self.hub.shut_down();
+        self.playbooks.cancel();
         self.executor.watch(BTreeMap::new(), self.watches.sink());
         self.executor.shut_down(self.lease.held_as()).await;
     }

@@ -1,9 +1,11 @@
 //! Starts and stops a spoke: wires the event loop to its components and spawns the background tasks.
 
+pub(crate) mod age_keys;
 mod clock;
 pub(crate) mod event_loop;
 mod executor;
 mod lease;
+mod playbooks;
 mod recorder;
 mod watch_queue;
 
@@ -28,10 +30,13 @@ use crate::identity::load;
 use crate::identity::state_dir::StateDir;
 use crate::identity::store::Identity;
 use crate::monitoring::{Monitor, Server};
+use crate::provision::{self, Provisioning};
+use age_keys::{KeyLoader, SharedKeys};
 use clock::Clock;
 use event_loop::{EventLoop, RunError};
 use executor::Executor;
 use lease::Lease;
+use playbooks::Playbooks;
 
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -39,6 +44,8 @@ pub struct Config {
     pub dir: PathBuf,
     /// Holds the key, certificates and hub addresses instead of `dir`.
     pub identity_secret: Option<IdentitySecret>,
+    /// Age keys to use beside the spoke's own.
+    pub shared_keys: SharedKeys,
     /// The name of the cluster.
     pub cluster: String,
     /// Only needed to join the hub.
@@ -48,6 +55,10 @@ pub struct Config {
     pub ask: DiffPolicy,
     /// Metrics and probes are served on the first of these addresses that can be bound. Empty disables them.
     pub metrics: Vec<SocketAddr>,
+    /// Enrolls the Cluster API clusters of this management cluster.
+    pub provisioning: Option<Provisioning>,
+    /// Makes this a host spoke. Its cluster must then be a [`spoke_ansible::StateFolder`].
+    pub ansible: Option<spoke_ansible::Runner>,
 }
 
 impl Config {
@@ -56,11 +67,14 @@ impl Config {
         Self {
             dir,
             identity_secret: None,
+            shared_keys: SharedKeys::default(),
             cluster,
             token,
             lease_secs: limits::LEASE_SECS,
             ask: DiffPolicy::default(),
             metrics: Vec::new(),
+            provisioning: None,
+            ansible: None,
         }
     }
 }
@@ -87,6 +101,11 @@ pub async fn run(
         },
     };
     let lease = Lease::new(identity.holder()?, config.lease_secs);
+    let loader = KeyLoader::new(&identity, config.identity_secret.clone(), config.shared_keys)?;
+    let (key_task, age_keys) = tokio::select! {
+        started = Box::pin(loader.start()) => started,
+        () = &mut stop => return Ok(()),
+    };
 
     let (probe_sender, probes) = mpsc::channel(1);
     let metrics_task = match config.metrics.last() {
@@ -113,18 +132,22 @@ pub async fn run(
     let report_task =
         config.identity_secret.map(|secret| tokio::spawn(join_report::publish(secret, reporter.subscribe())));
     let reconnector = Reconnector::new(identity, config.token, event_sender, is_ready, reporter);
+    let provision_task = config.provisioning.map(|one| tokio::spawn(provision::run(one, reconnector.channel())));
     let hub_task = tokio::spawn(Box::pin(reconnector.run()));
 
-    let mut agent = Agent::new(env!("CARGO_PKG_VERSION"));
+    let version = env!("CARGO_PKG_VERSION");
+    let mut agent = if config.ansible.is_some() { Agent::for_hosts(version) } else { Agent::new(version) };
     agent.set_diff_policy(config.ask);
     agent.set_cluster_name(config.cluster);
     let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));
     let event_loop =
         EventLoop::new(agent, Clock::new(), Executor::new(cluster), lease, hub, admin, Monitor::new(probes));
-    let result = Box::pin(event_loop.run(stop)).await;
+    let event_loop = event_loop.with_playbooks(Playbooks::new(config.ansible));
+    let result = Box::pin(event_loop.with_age_keys(age_keys).run(stop)).await;
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.
-    for task in admin_task.into_iter().chain(metrics_task).chain(report_task).chain([hub_task]) {
+    let optional = admin_task.into_iter().chain(metrics_task).chain(report_task).chain(provision_task);
+    for task in optional.chain([hub_task, key_task]) {
         task.abort();
         let _ = task.await;
     }

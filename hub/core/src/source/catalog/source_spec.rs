@@ -87,6 +87,10 @@ pub struct May {
     /// kinds not listed in `namespacedKinds`.
     #[serde(default)]
     pub cluster_scoped: bool,
+    /// Whether the source may declare Ansible bundles. Anyone who can write to the source can then run any command on
+    /// the host spokes that `clusters` selects, and on the hosts that they reach.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ansible: bool,
     /// Custom kinds that are namespaced, as `Kind.group`. The hub knows the scope of built-in kinds only.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub namespaced_kinds: BTreeSet<String>,
@@ -101,6 +105,9 @@ pub struct May {
     /// Names of the Receivers that the source's Notifications may use.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub receivers: BTreeSet<String>,
+    /// Permits ImagePolicies within these limits. They push to the source's repository with its credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub images: Option<super::image_spec::MayImages>,
 }
 
 /// Kinds that a source can be permitted to declare. Clusters and Sources belong in the root source.
@@ -131,10 +138,12 @@ impl Default for May {
             clusters: None,
             namespaces: None,
             cluster_scoped: false,
+            ansible: false,
             namespaced_kinds: BTreeSet::new(),
             credentials: BTreeSet::new(),
             prometheus: Vec::new(),
             receivers: BTreeSet::new(),
+            images: None,
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Validates the rules within one declaration that its types cannot express.
 
+mod ansible;
 mod apply_options;
+mod enroll_grants;
 mod metric_gates;
 
 use std::collections::BTreeMap;
@@ -136,6 +138,7 @@ pub(super) fn cluster(item: &Declared<ClusterSpec>, out: &mut Vec<Finding>) {
     let mut findings = Findings { item, out };
     findings.variables("spec.variables", &item.spec.variables);
     findings.windows("spec.maintenance", &item.spec.maintenance);
+    enroll_grants::check(&mut findings, &item.spec.may_enroll);
 }
 
 pub(super) fn variable_set(item: &Declared<VariableSetSpec>, out: &mut Vec<Finding>) {
@@ -249,6 +252,8 @@ pub(super) fn bundle(item: &Declared<BundleSpec>, out: &mut Vec<Finding>) {
     variables(item, &mut findings);
     render(item, &mut findings);
     apply_options::check(item, &mut findings);
+    ansible::check(item, &mut findings);
+    ansible::check_site_dependencies(item, &mut findings);
 }
 
 fn bundle_fields(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
