@@ -16,6 +16,14 @@ kind: Cluster
 metadata: {name: canary, labels: {wave: canary}}
 ---
 apiVersion: drover.dev/v1alpha1
+kind: Cluster
+metadata: {name: store-1}
+---
+apiVersion: drover.dev/v1alpha1
+kind: Cluster
+metadata: {name: store-2}
+---
+apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy
 metadata: {name: waves}
 spec: {waves: [{name: canary, selector: {matchLabels: {wave: canary}}}, {name: stores}]}
@@ -111,11 +119,22 @@ impl Setup {
         self.git(&["rev-parse", "HEAD"])
     }
 
+    fn wait_everywhere(&self, commit: &str) -> Result<()> {
+        let is_everywhere =
+            |status: &Json| STORES.iter().chain(&["canary"]).all(|cluster| runs(status, cluster, commit, "Healthy"));
+        self.fleet.wait("the commit on all clusters", is_everywhere).map(drop)
+    }
+
     fn wait_json(&self, command: &str, condition: impl Fn(&Json) -> bool) -> Result<Json> {
         let args: Vec<&str> = command.split(' ').chain(["-o", "json"]).collect();
         let read = || Ok(serde_json::from_str(&self.fleet.drover(&args).unwrap_or_default()).unwrap_or_default());
         wait_for_value(command, read, condition).with_context(|| self.fleet.hub_log())
     }
+}
+
+fn runs(status: &Json, cluster: &str, commit: &str, health: &str) -> bool {
+    fleet::bundle(status, cluster, "main/web")
+        .is_some_and(|one| one["commit"] == commit && one["sync"] == "Applied" && one["health"] == health)
 }
 
 #[test]
@@ -132,7 +151,7 @@ fn pushed_image_reaches_the_fleet_and_bad_image_stops_at_the_canary() -> Result<
     let declared = fleet.repo.commit("web")?;
     setup.git(&["push", "-q", &setup.gitea.https("fleet"), "main"])?;
     setup.run_on_canary(&first)?;
-    fleet.wait_settled(&declared)?;
+    setup.wait_everywhere(&declared)?;
     setup.wait_json("get images", |all| all["images"][0]["state"] == "upToDate")?;
     // From here on, the hub must fetch its own commits without being told.
     setup.gitea.api("DELETE", "repos/drover/fleet/hooks/1", &Json::Null)?;
@@ -141,18 +160,15 @@ fn pushed_image_reaches_the_fleet_and_bad_image_stops_at_the_canary() -> Result<
     let good = setup.push_image("1.1.0", "serve two")?;
     setup.run_on_canary(&good)?;
     let deployed = setup.only_commit_after(&declared, &good)?;
-    fleet.wait_settled(&deployed)?;
+    setup.wait_everywhere(&deployed)?;
 
     let bad = setup.push_image("1.2.0", "crash")?;
     setup.run_on_canary(&bad)?;
     setup.wait_json("rollout describe web", |rollout| rollout["state"] == "failed")?;
     let stopped = setup.only_commit_after(&deployed, &bad)?;
     fleet.wait("only the canary to have the bad image", |status| {
-        let has = |cluster: &str, commit: &str, health: &str| {
-            fleet::bundle(status, cluster, "main/web")
-                .is_some_and(|one| one["commit"] == commit && one["health"] == health)
-        };
-        has("canary", &stopped, "Degraded") && STORES.iter().all(|store| has(store, &deployed, "Healthy"))
+        runs(status, "canary", &stopped, "Degraded")
+            && STORES.iter().all(|store| runs(status, store, &deployed, "Healthy"))
     })?;
 
     setup.gitea.add_webhook("fleet", &format!("{}/hooks/gitea", fleet.hooks()?), SECRET)?;

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
-use tests_tools::fleet::{Fleet, Repo, program, run, wait_for, wait_for_value};
+use tests_tools::fleet::{Fleet, Repo, bundle, program, run, wait_for, wait_for_value};
 use tests_tools::process;
 use tests_tools::registry::{Registry, SignatureFormat, write_credentials};
 use tests_wire::access::{Cli, binding, create_operator};
@@ -93,6 +93,9 @@ fn requests_depend_on_the_list_pages_and_not_on_the_clusters() -> Result<()> {
     let registry = MockRegistry::start((0..10_000).map(|patch| format!("1.0.{patch}")))?;
     let policies = mock_policy("web", &registry, "semver: 1.x") + &mock_policy("job", &registry, "semver: '>=1.0.5'");
     let (mut fleet, args, _dir) = prepare(&policies, &["web", "job"])?;
+    let clusters = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
+    let declare = |name| format!("apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {{name: {name}}}\n");
+    fleet.repo.write("clusters.drover.yaml", &clusters.map(declare).join("---\n"))?;
     start(&mut fleet, &args)?;
     wait_policy(&fleet, "main/web", "upToDate", "1.0.9999")?;
     let first = registry.take_requests();
@@ -100,13 +103,19 @@ fn requests_depend_on_the_list_pages_and_not_on_the_clusters() -> Result<()> {
     // The first list request is answered with the challenge.
     ensure!((first.len(), count(&first, "/tags/list"), count(&first, "/token")) == (13, 11, 1), "{first:#?}");
 
-    for (tag, clusters) in [("1.1.0", &["a"][..]), ("1.2.0", &["b", "c", "d", "e", "f", "g", "h", "i", "j"])] {
-        fleet.join_all(clusters)?;
+    for (tag, joining) in [("1.1.0", 0..1), ("1.2.0", 1..10)] {
+        fleet.join_all(&clusters[joining.clone()])?;
         let before = commits(&fleet)?;
         registry.state().tags[5_000] = tag.into();
         notify(&fleet)?;
         wait_policy(&fleet, "main/job", "upToDate", tag)?;
-        fleet.wait_settled(&head(&fleet)?)?;
+        let head = head(&fleet)?;
+        let runs = |status: &Json, name| {
+            bundle(status, name, "main/web").is_some_and(|one| one["commit"] == *head && one["sync"] == "Applied")
+        };
+        fleet.wait("the image on all clusters", |status| {
+            clusters[..joining.end].iter().all(|name| runs(status, *name))
+        })?;
         let requests = registry.take_requests();
         ensure!(requests.len() == 11 && count(&requests, "GET /v2/acme/web/tags/list") == 10, "{requests:#?}");
         ensure!(requests[10] == format!("HEAD /v2/acme/web/manifests/{tag}"), "{requests:#?}");
@@ -134,7 +143,7 @@ fn failing_registry_changes_nothing_and_is_reported() -> Result<()> {
     wait_policy(&fleet, "main/web", "upToDate", "1.1.0")?;
     let (before, elsewhere) = (head(&fleet)?, format!("http://{}/v2/acme/web/tags/list", other.host()));
     let tags = |tags: Json| json!({"tags": tags}).to_string();
-    let faults: [(Answer, &str, &str); 8] = [
+    let faults: [(Answer, &str, &str); 9] = [
         ((200, String::new(), tags(Json::Null)), "error", "has no tags"),
         ((200, String::new(), tags(json!(["1.0.0"]))), "ahead", "web/web.yaml:5 has 1.1.0"),
         ((200, String::new(), "<html>".into()), "error", "other than a list of tags"),
@@ -142,6 +151,7 @@ fn failing_registry_changes_nothing_and_is_reported() -> Result<()> {
         ((200, "link: <list>; rel=\"next\"\r\n".into(), tags(json!(["1.2.0"]))), "error", "already sent"),
         ((307, format!("location: {elsewhere}\r\n"), String::new()), "error", "denied access"),
         ((500, String::new(), String::new()), "error", "status 500"),
+        ((503, "retry-after: 1\r\n".into(), String::new()), "error", "(status 503); the next poll is in 1 s"),
         (
             (
                 429,
