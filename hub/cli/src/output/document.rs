@@ -68,6 +68,8 @@ pub struct StatusCluster {
     pub hold: Option<String>,
     /// Cluster labels. Labels from Git take precedence over labels from the join token.
     pub labels: std::collections::BTreeMap<String, String>,
+    /// The system that the spoke manages: kubernetes or ansible.
+    pub backend: String,
 }
 
 /// Status of a bundle in one cluster.
@@ -383,6 +385,7 @@ impl From<&wire::Cluster> for StatusCluster {
             connected: cluster.connected,
             generation: cluster.generation,
             bundles: cluster.bundles.iter().map(StatusBundle::from).collect(),
+            backend: backend(cluster).to_owned(),
             hold: non_empty(&cluster.hold),
             labels: cluster.labels.clone(),
         }

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
 use tests_tools::fleet::{self, Repo, program};
 use tests_tools::process::{self, Process};
@@ -146,14 +146,15 @@ fn failed_task_stops_at_the_canary(stores: &Stores, cluster: &Cluster) -> Result
     edit(&stores.repo, "tills/drover.yaml", "2.4", "2.5")?;
     edit(&stores.repo, "checkout/config.yaml", "2.4", "2.5")?;
     stores.repo.commit("Release 2.5")?;
-    let status = stores.wait("the rollout to stop at the failed task", |status| {
-        let text = |cluster, bundle| fleet::bundle(status, cluster, bundle).map(Json::to_string).unwrap_or_default();
-        let canary = text("berlin-hosts", "main/tills");
-        ["till-1", "Check the card reader", "no reader"].iter().all(|part| canary.contains(part))
-            && fleet::bundle(status, "denver-hosts", "main/tills").is_some_and(|one| one["hold"]["kind"] == "failed")
-            && text("berlin", "main/checkout")
-                .contains("main/tills to be current and healthy on the spokes with site=berlin")
+    let status = stores.wait("the rollout to stop at the canary", |status| {
+        let hold = |cluster, bundle| fleet::bundle(status, cluster, bundle).map(|one| &one["hold"]);
+        hold("denver-hosts", "main/tills").is_some_and(|hold| hold["kind"] == "failed")
+            && hold("berlin", "main/checkout").is_some_and(|hold| hold["bundle"] == "main/tills")
     })?;
+    let hosts = || stores.drover(&["get", "objects", "berlin-hosts", "tills"]);
+    let names_task =
+        |text: &String| ["till-1", "Degraded", "Check the card reader"].iter().all(|part| text.contains(part));
+    fleet::wait_for_value("the host and its failed task", hosts, names_task)?;
     assert!(stores.has_release("berlin", "2.4")? && stores.has_release("denver", "2.4")?, "{status}");
     assert_eq!(deployed_release(cluster)?, "2.4");
     Ok(())
@@ -178,7 +179,6 @@ fn inventory_is_accepted_by_ansible(stores: &Stores) -> Result<()> {
     assert_eq!(listed["label_site_berlin"]["hosts"], json!(["berlin", "berlin-hosts"]), "{listed}");
     assert_eq!(listed["backend_ansible"]["hosts"], json!(["berlin-hosts", "denver-hosts"]), "{listed}");
     assert_eq!(listed["spoke_offline"]["hosts"], json!(["denver"]), "{listed}");
-    // The failure is cleared while the spoke retries.
     let reason = || ansible("ansible", "canary=true,!tier", &["all", "-m", "debug", "-a", "msg={{ drover_reason }}"]);
     let printed = fleet::wait_for_value("the failure in the inventory", reason, |text| text.contains("no reader"))?;
     assert!(printed.contains("no reader {{ 6 * 7 }}") && !printed.contains("denver"), "{printed}");
@@ -192,8 +192,12 @@ fn missing_ansible_is_reported() -> Result<()> {
     let repo = Repo::new(dir.path().join("source"))?;
     repo.copy(&examples().join("hybrid-site"))?;
     repo.commit("Two stores")?;
+    // The hub reads a local repository with Git, so only that is on `PATH`.
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let git = std::env::split_paths(&path).map(|folder| folder.join("git")).find(|file| file.is_file());
+    std::os::unix::fs::symlink(git.context("git is not on PATH")?, dir.path().join("git"))?;
     let mut up = Command::new(program("drover")?);
-    up.args(["up", "--until-settled", "200s", "--source"]).arg(repo.dir()).env("PATH", dir.path().join("empty"));
+    up.args(["up", "--until-settled", "200s", "--source"]).arg(repo.dir()).env("PATH", dir.path());
     let output = process::output(up)?;
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && errors.contains("ansible-playbook is not on PATH"), "{errors}");
