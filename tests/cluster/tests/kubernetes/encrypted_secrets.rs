@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io::Read as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -76,6 +77,7 @@ impl Shop {
         let credentials = site.fleet.dir().join("credentials");
         fs::create_dir_all(credentials.join("git"))?;
         fs::write(credentials.join("git/token"), gitea.token())?;
+        fs::set_permissions(credentials.join("git/token"), fs::Permissions::from_mode(0o600))?;
         fs::write(credentials.join("git/ca.crt"), gitea.ca())?;
         site.fleet.kill_hub();
         site.fleet.follow(&gitea.https("fleet"));
