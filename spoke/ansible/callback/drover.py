@@ -60,7 +60,7 @@ def failure_message(data: Result) -> str:
     if "censored" in data:
         return HIDDEN
     parts = [str(data[key]).strip() for key in ("msg", "stderr", "module_stderr") if data.get(key)]
-    return ": ".join(parts) or "no message"
+    return ": ".join(parts).removeprefix("Task failed: ") or "no message"
 
 
 def as_lines(value: object) -> list[str]:

@@ -281,7 +281,7 @@ fn an_unreachable_host_is_tried_again_at_the_check_interval() {
     {
         world.finish(Purpose::Apply, failed(true));
         assert_eq!(world.advance(2 * HOUR), delay);
-        assert_eq!(world.summary(WEB), format!("{sync} Unknown [is unreachable: no luck]"));
+        assert_eq!(world.summary(WEB), format!("{sync} Progressing [is unreachable: no luck]"));
     }
 }
 

@@ -48,7 +48,11 @@ impl Site {
 
     /// Waits until the bundle's status, as JSON, contains all these texts.
     fn wait_status(&self, texts: &[&str]) -> Result<String> {
-        let read = || Ok(bundle(&self.fleet.status()?, STORE, "main/tills").map(Json::to_string).unwrap_or_default());
+        let read = || {
+            // The command fails until the hub knows the bundle.
+            let text = self.fleet.drover(&["explain", STORE, "tills", "-o", "json"]).unwrap_or_default();
+            Ok(serde_json::from_str::<Json>(&text).unwrap_or_default()["bundles"][0].to_string())
+        };
         wait_for_value(&format!("{texts:?}"), read, |status| texts.iter().all(|text| status.contains(text)))
             .with_context(|| self.fleet.spoke_log(STORE))
     }
