@@ -51,7 +51,7 @@ spec: {policyName: tokens, validationActions: [Deny]}
 "#;
 
 fn start(key: &AgeKey) -> Result<Site> {
-    let mut site = Site::joined(Options::bare("first"))?;
+    let mut site = Site::start(Options::bare("first"))?;
     let credentials = site.fleet.dir().join("credentials");
     fs::create_dir_all(credentials.join("sops"))?;
     fs::write(credentials.join("sops/keys.txt"), &key.file)?;
@@ -60,6 +60,7 @@ fn start(key: &AgeKey) -> Result<Site> {
     site.fleet.use_renderers()?;
     site.fleet.hub_args(&["--credentials-dir", &credentials.to_string_lossy(), "--decryption-key", "sops"]);
     site.fleet.start_hub()?;
+    site.join(site.cluster.kubeconfig())?;
     site.cluster.kubectl_text(["apply", "-f", "-"], POLICY)?;
     site.bundle("web", "  namespace: shop\n  drift: report\n  render: {helm: {valuesFiles: [secrets.yaml]}}\n")?;
     site.write("web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n")?;

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use hub_server::storage::data_dir::DataDir;
 use hub_store::{Kind, SealingKey, Store};
 use serde_json::{Value as Json, json};
-use tests_tools::fleet::{Backend, Fleet, Repo, bundle};
+use tests_tools::fleet::{Backend, Fleet, Repo, bundle, wait_for_value};
 use tests_tools::sops::{self, AgeKey};
 use tests_tools::{Program, process, tools};
 use tests_wire::web::sign_in;
@@ -168,8 +168,11 @@ fn check_without_key(fleet: &Fleet) -> Result<()> {
 
 fn check_console(fleet: &Fleet) -> Result<()> {
     let (mut admin, url) = (sign_in(&fleet.drover(&["ui", "--print"])?)?, fleet.endpoint("web")?);
-    let changes = admin.get(&format!("{url}/rollouts/main/web"))?.text;
-    ensure!(changes.contains("/data/shuffled") && changes.contains("red</ins>"), "{changes}");
+    let changes = wait_for_value(
+        "the console to show the changes",
+        || Ok(admin.get(&format!("{url}/rollouts/main/web"))?.text),
+        |page| page.contains("/data/shuffled") && page.contains("red</ins>"),
+    )?;
     ensure_hidden("the console", &changes)
 }
 
@@ -225,11 +228,36 @@ fn decrypted_values_are_deployed_sealed_and_masked() -> Result<()> {
     Ok(())
 }
 
+/// A chart that accepts no placeholder, and a Secret manifest, which is for spokes to decrypt and targets none.
+fn write_special_cases(repo: &Repo, key: &AgeKey) -> Result<()> {
+    let head = "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata";
+    repo.write("strict/drover.yaml", &format!("{head}: {{name: strict}}\nspec: {{targets: [{{selector: {{}}}}]}}\n"))?;
+    repo.write("strict/Chart.yaml", "apiVersion: v2\nname: strict\nversion: 1.0.0\n")?;
+    let template = "{{ if not (hasPrefix \"valid\" .Values.token) }}{{ fail \"invalid\" }}{{ end }}\n\
+                    {apiVersion: v1, kind: ConfigMap, metadata: {name: strict}, data: {token: {{ .Values.token }} }}\n";
+    repo.write("strict/templates/all.yaml", template)?;
+    write_encrypted(repo, "strict/values.yaml", "token: valid-hunter\n", key)?;
+    let nowhere = "spec: {targets: [{selector: {matchLabels: {site: none}}}]}\n";
+    repo.write("manifest/drover.yaml", &format!("{head}: {{name: manifest}}\n{nowhere}"))?;
+    repo.write("manifest/kustomization.yaml", "resources: [secret.yaml]\n")?;
+    let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: manifest}\nstringData: {token: hunter-spoke}\n";
+    repo.write("manifest/secret.yaml", &sops::encrypt_secrets(secret, &key.recipient)?)
+}
+
+fn check_special_cases(sealed: &[Json]) -> Result<()> {
+    let named = |name: &str| sealed.iter().find(|object| object["metadata"]["name"] == name).context(name.to_owned());
+    let strict = named("strict")?;
+    let is_fully_marked = strict["metadata"]["annotations"]["drover.dev/decrypted"] == r#"[""]"#;
+    ensure!(strict["data"]["token"] == "valid-hunter" && is_fully_marked, "{strict}");
+    ensure_hidden("the unsealed Secret manifest", &named("manifest")?.to_string())
+}
+
 #[test]
 fn a_source_decrypts_only_with_its_own_key() -> Result<()> {
     let (mut fleet, root_key, team_key) = (new_fleet()?, AgeKey::generate()?, AgeKey::generate()?);
     write_key(&fleet, "root", &root_key)?;
     write_generator(&fleet.repo, &root_key)?;
+    write_special_cases(&fleet.repo, &root_key)?;
     let first = fleet.repo.commit("install")?;
     fleet.start_hub()?;
     fleet.join("a", Backend::Memory)?;
@@ -265,6 +293,7 @@ fn a_source_decrypts_only_with_its_own_key() -> Result<()> {
         bundle(status, "a", "team/login").is_some_and(|login| login["sync"] == "Applied" && login["hold"].is_null())
     })?;
     let own = json!({"TOKEN": STANDARD.encode("hunter-team")});
-    ensure!(sealed_objects(&mut fleet)?.iter().any(|object| object["data"] == own));
-    Ok(())
+    let sealed = sealed_objects(&mut fleet)?;
+    ensure!(sealed.iter().any(|object| object["data"] == own), "{sealed:#?}");
+    check_special_cases(&sealed)
 }
