@@ -12,9 +12,12 @@ mod metadata;
 mod node;
 mod plaintext;
 mod rules;
+mod substitute;
+mod yaml;
 
 pub use error::Error;
 pub use file::EncryptedFile;
 pub use keys::{KeyError, KeyRing, is_recipient};
 pub use node::{Node, is_ciphertext};
 pub use plaintext::Plaintext;
+pub use substitute::Ciphertext;

@@ -30,6 +30,7 @@ use crate::identity::load;
 use crate::identity::state_dir::StateDir;
 use crate::identity::store::Identity;
 use crate::monitoring::{Monitor, Server};
+use crate::provision::{self, Provisioning};
 use age_keys::{KeyLoader, SharedKeys};
 use clock::Clock;
 use event_loop::{EventLoop, RunError};
@@ -54,6 +55,8 @@ pub struct Config {
     pub ask: DiffPolicy,
     /// Metrics and probes are served on the first of these addresses that can be bound. Empty disables them.
     pub metrics: Vec<SocketAddr>,
+    /// Enrolls the Cluster API clusters of this management cluster.
+    pub provisioning: Option<Provisioning>,
     /// Makes this a host spoke. Its cluster must then be a [`spoke_ansible::StateFolder`].
     pub ansible: Option<spoke_ansible::Runner>,
 }
@@ -70,6 +73,7 @@ impl Config {
             lease_secs: limits::LEASE_SECS,
             ask: DiffPolicy::default(),
             metrics: Vec::new(),
+            provisioning: None,
             ansible: None,
         }
     }
@@ -128,6 +132,7 @@ pub async fn run(
     let report_task =
         config.identity_secret.map(|secret| tokio::spawn(join_report::publish(secret, reporter.subscribe())));
     let reconnector = Reconnector::new(identity, config.token, event_sender, is_ready, reporter);
+    let provision_task = config.provisioning.map(|one| tokio::spawn(provision::run(one, reconnector.channel())));
     let hub_task = tokio::spawn(Box::pin(reconnector.run()));
 
     let version = env!("CARGO_PKG_VERSION");
@@ -141,7 +146,8 @@ pub async fn run(
     let result = Box::pin(event_loop.with_age_keys(age_keys).run(stop)).await;
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.
-    for task in admin_task.into_iter().chain(metrics_task).chain(report_task).chain([hub_task, key_task]) {
+    let optional = admin_task.into_iter().chain(metrics_task).chain(report_task).chain(provision_task);
+    for task in optional.chain([hub_task, key_task]) {
         task.abort();
         let _ = task.await;
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 pub use super::ansible_spec::*;
+pub use super::enroll_grant::EnrollGrant;
 pub use super::image_spec::*;
 pub use super::metric_spec::*;
 pub use super::notification_spec::*;
@@ -27,6 +28,9 @@ pub struct ClusterSpec {
     /// Maintenance windows. Waves with `windows: cluster` start updating this cluster only during one of them.
     #[serde(default)]
     pub maintenance: Vec<Window>,
+    /// The Cluster API clusters that this cluster's spoke may add to the fleet. The first matching entry applies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub may_enroll: Vec<EnrollGrant>,
 }
 
 /// Variable values shared by a group of clusters.
