@@ -14,6 +14,9 @@ mod ca;
 
 pub use ca::*;
 
+mod provision;
+
+pub use provision::*;
 mod secrets;
 
 pub use secrets::*;

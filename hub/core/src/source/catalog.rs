@@ -10,6 +10,7 @@ mod amount;
 mod ansible_spec;
 mod cycles;
 mod document;
+mod enroll_grant;
 mod guard;
 mod image_policies;
 mod image_spec;
@@ -150,7 +151,10 @@ impl Catalog {
     /// Whether it uses declarations that replicas below level 7 cannot read.
     #[must_use]
     pub fn needs_level_7(&self) -> bool {
-        self.uses_images() || self.uses_hosts()
+        self.uses_images()
+            || self.uses_hosts()
+            || self.clusters.values().any(|cluster| !cluster.spec.may_enroll.is_empty())
+            || self.sources.values().any(|source| source.spec.decryption_key.is_some())
     }
 
     /// Whether the source's bundles may target a cluster with these labels.

@@ -48,7 +48,7 @@ pub(crate) fn pack(input: &RenderInput, files: &[AnsibleFile], read: Read<'_>) -
         VariantMeta::of(&input.settings, &objects).map_err(|error| vec![at_file(&input.path, error.to_string())])?;
     truncate_defects(&mut notes);
     let variant = meta.variant(&input.settings, Vec::new());
-    Ok(Rendered { variant, objects, meta, notes, generated: Default::default() })
+    Ok(Rendered { variant, objects, meta, notes, ..Rendered::default() })
 }
 
 const NOT_ENCRYPTED: &str = "the file is listed in encryptedVars, but is not encrypted with SOPS; run `sops encrypt \

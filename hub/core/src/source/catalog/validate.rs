@@ -2,6 +2,7 @@
 
 mod ansible;
 mod apply_options;
+mod enroll_grants;
 mod metric_gates;
 
 use std::collections::BTreeMap;
@@ -137,6 +138,7 @@ pub(super) fn cluster(item: &Declared<ClusterSpec>, out: &mut Vec<Finding>) {
     let mut findings = Findings { item, out };
     findings.variables("spec.variables", &item.spec.variables);
     findings.windows("spec.maintenance", &item.spec.maintenance);
+    enroll_grants::check(&mut findings, &item.spec.may_enroll);
 }
 
 pub(super) fn variable_set(item: &Declared<VariableSetSpec>, out: &mut Vec<Finding>) {
@@ -194,6 +196,9 @@ pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {
         && let Err(error) = name::check_label("credentials", name, 63)
     {
         findings.defect("spec.credentials", error.to_string());
+    }
+    if let Some(Err(error)) = spec.decryption_key.as_ref().map(|name| name::check_label("decryptionKey", name, 63)) {
+        findings.defect("spec.decryptionKey", error.to_string());
     }
     let (min, max) = (limits::POLL_SECS_MIN, limits::POLL_SECS_MAX);
     if spec.poll.is_some_and(|poll| !(min..=max).contains(&poll.secs)) {
