@@ -58,14 +58,18 @@ pub(super) async fn run(api: &Api, events: &Sender<ClusterEvent>) {
 }
 
 async fn served_version(api: &Api) -> Result<Option<&'static str>, String> {
-    for version in VERSIONS {
-        match api.call(Call::get(format!("/apis/{GROUP}/{version}/clusters?limit=1"))).await {
-            Ok(_) => return Ok(Some(version)),
-            Err(error) if error.is_code(404) => {}
-            Err(error) => return Err(error.failure(&subject("list", ("", RESOURCE, ""))).message),
-        }
+    let [preferred, older] = VERSIONS;
+    // The older version is tried first, so that a CRD that appears between the two requests does not select it.
+    let has_older = is_served(api, older).await;
+    Ok(if is_served(api, preferred).await? { Some(preferred) } else { has_older?.then_some(older) })
+}
+
+async fn is_served(api: &Api, version: &str) -> Result<bool, String> {
+    match api.call(Call::get(format!("/apis/{GROUP}/{version}/clusters?limit=1"))).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.is_code(404) => Ok(false),
+        Err(error) => Err(error.failure(&subject("list", ("", RESOURCE, ""))).message),
     }
-    Ok(None)
 }
 
 /// Returns when the watch fails.
