@@ -118,7 +118,7 @@ impl Testbed {
 
     /// Reads the spoke's log, because polling the hub would start processes that compete with Ansible.
     fn deliver(&self, version: &str) -> Result<Duration> {
-        let successes = || self.fleet.spoke_log(CLUSTER).matches("the playbook succeeded").count();
+        let successes = || self.fleet.spoke_log(CLUSTER).matches("is_ok=true").count();
         let before = successes();
         self.fleet.repo.write("tills/version", version)?;
         let commit = self.fleet.repo.commit(version)?;

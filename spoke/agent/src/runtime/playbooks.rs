@@ -1,9 +1,12 @@
 //! Starts and cancels the playbook runs of a host spoke.
 
+use std::time::Instant;
+
 use spoke_ansible::Runner;
 use spoke_core::agent::Event;
-use spoke_core::port::playbook::PlaybookRun;
+use spoke_core::port::playbook::{End, PlaybookRun};
 use tokio::sync::oneshot;
+use tracing::info;
 
 use super::executor::Executor;
 
@@ -25,7 +28,17 @@ impl Playbooks {
         let (cancel, cancelled) = oneshot::channel();
         self.cancel = Some(cancel);
         executor.spawn(|_| async move {
+            let (bundle, started) = (run.bundle.clone(), Instant::now());
             let output = Box::pin(runner.run(run, async { drop(cancelled.await) })).await;
+            // The output's text may hold secrets. The agent masks it, and logs failures as Events.
+            let is_ok = output.end == End::Finished && output.hosts.values().all(|host| host.failure.is_none());
+            info!(
+                bundle,
+                is_ok,
+                hosts = output.hosts.len(),
+                millis = started.elapsed().as_millis(),
+                "the playbook ended"
+            );
             Event::PlaybookEnded(output).into()
         });
     }
