@@ -1,2 +1,2 @@
 secretGenerator:
-- {name: login, envs: [cut.env, edited.env, kms.env, ../drover.vendor/base/login.env]}
+- {name: login, envs: [cut.env, edited.env, kms.env]}

@@ -1,0 +1,3 @@
+configMapGenerator:
+- {name: copied, envs: [copy.env]}
+- {name: outside, envs: [../../app/login.env]}

@@ -1,0 +1,1 @@
+resources: ['https://git.example.com/team/base.git?ref=v1']
