@@ -48,7 +48,11 @@ impl Site {
 
     /// Waits until the bundle's status, as JSON, contains all these texts.
     fn wait_status(&self, texts: &[&str]) -> Result<String> {
-        let read = || Ok(bundle(&self.fleet.status()?, STORE, "main/tills").map(Json::to_string).unwrap_or_default());
+        let read = || {
+            // The command fails until the hub knows the bundle.
+            let text = self.fleet.drover(&["explain", STORE, "tills", "-o", "json"]).unwrap_or_default();
+            Ok(serde_json::from_str::<Json>(&text).unwrap_or_default()["bundles"][0].to_string())
+        };
         wait_for_value(&format!("{texts:?}"), read, |status| texts.iter().all(|text| status.contains(text)))
             .with_context(|| self.fleet.spoke_log(STORE))
     }
@@ -203,8 +207,8 @@ fn configures_hosts_over_ssh_and_keeps_secrets() -> Result<()> {
     let hosts = site.fleet.drover(&["get", "objects", STORE, "tills"])?;
     ensure!(hosts.lines().any(|line| line.contains("till-4") && line.contains("Healthy")), "{hosts}");
     ensure!(!site.fleet.spoke_log(STORE).contains("hunter2") && !contains(&site.fleet.hub_dir(), "hunter2"));
-    ensure!(!contains(&site.fleet.spoke_dir(STORE), "hunter2"), "the password is on the spoke's disk");
-    Ok(())
+    // A retry may be running.
+    wait_for("the password to leave the spoke's disk", || Ok(!contains(&site.fleet.spoke_dir(STORE), "hunter2")))
 }
 
 fn diff(site: &Site) -> Result<String> {

@@ -154,6 +154,7 @@ impl Catalog {
         self.uses_images()
             || self.uses_hosts()
             || self.clusters.values().any(|cluster| !cluster.spec.may_enroll.is_empty())
+            || self.sources.values().any(|source| source.spec.decryption_key.is_some())
     }
 
     /// Whether the source's bundles may target a cluster with these labels.

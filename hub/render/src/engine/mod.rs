@@ -2,6 +2,7 @@
 
 pub(crate) mod ansible;
 pub(crate) mod early_binding;
+pub(crate) mod encrypted;
 mod encrypted_secrets;
 pub(crate) mod helm;
 pub(crate) mod input;

@@ -17,6 +17,7 @@ mod cluster_api;
 mod cluster_removal;
 mod cluster_restore;
 mod encrypted_secrets;
+mod encrypted_values;
 mod faults;
 mod fleet_lifecycle;
 mod generated_values;
