@@ -30,7 +30,8 @@ async fn only_a_granted_and_unrevoked_cluster_gets_tokens() -> Result<()> {
     let token = ask(&manager).await??;
     ensure!(token.starts_with("drv1.") && ask(&manager).await?? == token);
     let events = || hub.fleet.drover(&["get", "events", "--cluster", "shop-1", "-o", "json"]);
-    poll_until("the history has the token", async || Ok(events()?.contains("cluster:mgmt"))).await?;
+    poll_until("the history has the token", async || Ok(events().is_ok_and(|text| text.contains("cluster:mgmt"))))
+        .await?;
 
     let refusal = ask(&other).await?.unwrap_err();
     ensure!(
