@@ -362,7 +362,8 @@ impl Worktree {
         for object in &rendered.objects {
             let manifest = object.manifest();
             let bound = bind(&manifest, &content.variables, &rendered.variant.settings.binds)?;
-            changed.push(bound != manifest);
+            // Without a key, any new ciphertext may be a new value that restarts pods.
+            changed.push(bound != manifest || manifest.get(proto_model::encrypted::FILES_FIELD).is_some());
             objects.push(bound);
         }
         if !rendered.variant.settings.keeps_pods {

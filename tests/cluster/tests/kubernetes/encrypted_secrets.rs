@@ -286,7 +286,7 @@ fn failures_name_their_cause(shop: &Shop, own: &str, login: &str) -> Result<()> 
     shop.wait_keys("shop", |row| row["shared"] == json!([team.recipient]) && row["recipient"] == own)?;
 
     // Drift is only reported while the bundle is suspended, so the diff has something to show.
-    site.wait_sync("plain", "Applied")?;
+    site.wait_sync("main/plain", "Applied")?;
     ensure!(site.spoke(&["suspend", "plain", "--for", "1h", "--reason", "test"])?.status.success());
     site.kubectl(&["patch", "secret", "first", "-n", "store", "-p", r#"{"stringData": {"password": "edited"}}"#])?;
     let diff = || Ok(format!("{:?}", site.fleet.drover(&["diff", "shop", "plain"])));
