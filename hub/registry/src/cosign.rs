@@ -93,7 +93,6 @@ fn verify(key: &PublicKey, message: &[u8], encoded: &str) -> bool {
         KeyType::P256 => vec![&signature::ECDSA_P256_SHA256_ASN1],
         KeyType::P384 => vec![&signature::ECDSA_P384_SHA384_ASN1, &signature::ECDSA_P384_SHA256_ASN1],
         KeyType::P521 => vec![&signature::ECDSA_P521_SHA512_ASN1, &signature::ECDSA_P521_SHA256_ASN1],
-        KeyType::Ed25519 => vec![&signature::ED25519],
         KeyType::Rsa => vec![&signature::RSA_PKCS1_2048_8192_SHA256],
     };
     let Ok(signature) = STANDARD.decode(encoded) else { return false };

@@ -11,16 +11,14 @@ pub enum KeyType {
     P256,
     P384,
     P521,
-    Ed25519,
     Rsa,
 }
 
 /// The DER encoding of the object identifier that marks each type.
-const IDENTIFIERS: [(KeyType, &[u8]); 5] = [
+const IDENTIFIERS: [(KeyType, &[u8]); 4] = [
     (KeyType::P256, &[0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07]),
     (KeyType::P384, &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22]),
     (KeyType::P521, &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23]),
-    (KeyType::Ed25519, &[0x06, 0x03, 0x2b, 0x65, 0x70]),
     (KeyType::Rsa, &[0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01]),
 ];
 /// Each of those identifiers ends within this many bytes of the key's start.
@@ -49,7 +47,9 @@ impl FromStr for PublicKey {
         let der = der.ok_or("cosignKey must be one public key in PEM, such as the content of cosign.pub")?;
         let header = der.get(..HEADER_BYTES).unwrap_or_default();
         let found = IDENTIFIERS.iter().find(|(_, id)| header.windows(id.len()).any(|bytes| bytes == *id));
-        let (key_type, _) = found.ok_or("cosignKey must be an ECDSA (P-256, P-384, P-521), Ed25519 or RSA key")?;
+        let (key_type, _) = found.ok_or(
+            "cosignKey must be an ECDSA (P-256, P-384, P-521) or RSA key; create one with `cosign generate-key-pair`",
+        )?;
         Ok(Self { key_type: *key_type, der })
     }
 }
