@@ -36,6 +36,7 @@ clusters:
   hold: null
   labels:
     tier: store
+  backend: kubernetes
 - cluster: store-b
   connected: true
   generation: 7
@@ -65,4 +66,5 @@ clusters:
   hold: null
   labels:
     tier: store
+  backend: kubernetes
 recovery: null
