@@ -29,9 +29,8 @@ async fn only_a_granted_and_unrevoked_cluster_gets_tokens() -> Result<()> {
     poll_until("the grant is published", async || Ok(ask(&manager).await?.is_ok())).await?;
     let token = ask(&manager).await??;
     ensure!(token.starts_with("drv1.") && ask(&manager).await?? == token);
-    let events = || hub.fleet.drover(&["get", "events", "--cluster", "shop-1", "-o", "json"]);
-    poll_until("the history has the token", async || Ok(events().is_ok_and(|text| text.contains("cluster:mgmt"))))
-        .await?;
+    let events = || hub.fleet.drover(&["get", "events", "--kind", "operator", "-o", "json"]);
+    poll_until("the history has the token", async || Ok(events()?.contains(r#""shop-1""#))).await?;
 
     let refusal = ask(&other).await?.unwrap_err();
     ensure!(
