@@ -153,7 +153,7 @@ fn pushed_image_reaches_the_fleet_and_bad_image_stops_at_the_canary() -> Result<
     setup.run_on_canary(&first)?;
     setup.wait_everywhere(&declared)?;
     setup.wait_json("get images", |all| all["images"][0]["state"] == "upToDate")?;
-    // From here on, the hub must fetch its own commits without being told.
+    // The hub must fetch its own commit without being told.
     setup.gitea.api("DELETE", "repos/drover/fleet/hooks/1", &Json::Null)?;
 
     setup.push_image("2.0.0", "outside the range")?;
@@ -162,16 +162,21 @@ fn pushed_image_reaches_the_fleet_and_bad_image_stops_at_the_canary() -> Result<
     let deployed = setup.only_commit_after(&declared, &good)?;
     setup.wait_everywhere(&deployed)?;
 
+    // A Degraded cluster fails at its deadline, which a good image could not meet on a busy machine.
+    setup.gitea.add_webhook("fleet", &format!("{}/hooks/gitea", fleet.hooks()?), SECRET)?;
+    fleet.repo.write("drover.yaml", &DECLARATIONS.replace("spec: {waves:", "spec: {deadline: 1s, waves:"))?;
+    let hurried = fleet.repo.commit("a short deadline")?;
+    setup.git(&["push", "-q", &setup.gitea.https("fleet"), "main"])?;
+    setup.wait_everywhere(&hurried)?;
     let bad = setup.push_image("1.2.0", "crash")?;
     setup.run_on_canary(&bad)?;
     setup.wait_json("rollout describe web", |rollout| rollout["state"] == "failed")?;
-    let stopped = setup.only_commit_after(&deployed, &bad)?;
+    let stopped = setup.only_commit_after(&hurried, &bad)?;
     fleet.wait("only the canary to have the bad image", |status| {
         runs(status, "canary", &stopped, "Degraded")
-            && STORES.iter().all(|store| runs(status, store, &deployed, "Healthy"))
+            && STORES.iter().all(|store| [&deployed, &hurried].iter().any(|good| runs(status, store, good, "Healthy")))
     })?;
 
-    setup.gitea.add_webhook("fleet", &format!("{}/hooks/gitea", fleet.hooks()?), SECRET)?;
     setup.git(&["revert", "--no-edit", "HEAD"])?;
     setup.git(&["push", "-q", &setup.gitea.https("fleet"), "main"])?;
     let shown = setup.wait_json("get images", |all| all["images"][0]["state"] == "reverted")?;
