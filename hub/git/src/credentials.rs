@@ -66,9 +66,12 @@ pub fn access(dir: &Path, name: &str) -> Result<Access, FetchError> {
     Ok(Access { name: name.to_owned(), location: path.display().to_string(), login, ca_certificates, client_identity })
 }
 
+/// The path and content of a file with age keys.
+pub(crate) type AgeKeyFile = (PathBuf, Zeroizing<Vec<u8>>);
+
 /// Loads the age key files of the named credentials, each with its path: `keys.txt` as for sops, and `*.agekey` as
 /// for Flux.
-pub fn age_keys(dir: &Path, name: &str) -> Result<Vec<(PathBuf, Zeroizing<Vec<u8>>)>, FetchError> {
+pub fn age_keys(dir: &Path, name: &str) -> Result<Vec<AgeKeyFile>, FetchError> {
     let folder = credentials_folder(dir, name)?;
     if !folder.is_dir() {
         return Err(invalid_credentials(&folder, "no such folder: create it, with the age key in the file keys.txt"));

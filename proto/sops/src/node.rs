@@ -7,6 +7,8 @@ use serde_json::Value as Json;
 
 pub(crate) const PREFIX: &str = "ENC[AES256_GCM,data:";
 
+type OnScalar<'a, E> = dyn FnMut(&[String], &mut Node) -> Result<(), E> + 'a;
+
 /// Whether a whole value is SOPS ciphertext.
 #[must_use]
 pub fn is_ciphertext(text: &str) -> bool {
@@ -85,11 +87,7 @@ impl Node {
     }
 
     /// Visits the scalars in file order, each with the map keys that lead to it. As in SOPS, a path has no list indexes.
-    pub(crate) fn visit<E>(
-        &mut self,
-        path: &mut Vec<String>,
-        on_scalar: &mut dyn FnMut(&[String], &mut Self) -> Result<(), E>,
-    ) -> Result<(), E> {
+    pub(crate) fn visit<E>(&mut self, path: &mut Vec<String>, on_scalar: &mut OnScalar<'_, E>) -> Result<(), E> {
         match self {
             Self::List(items) => items.iter_mut().try_for_each(|item| item.visit(path, on_scalar)),
             Self::Map(entries) => entries.iter_mut().try_for_each(|(key, value)| {

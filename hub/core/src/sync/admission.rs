@@ -228,7 +228,7 @@ mod tests {
             version: "1".into(),
             live_diff_version: 0,
             object_list_version: 0,
-            backend: proto_model::ansible::Backend::Kubernetes,
+            backend: Backend::Kubernetes,
             suspend_version: 0,
             suspended: false,
             age_recipients: Default::default(),

@@ -169,8 +169,10 @@ pub(crate) enum Behavior {
     /// Always responds 401, and records each `Authorization` header (empty if missing).
     RecordLogins(Arc<Mutex<Vec<String>>>),
     /// Responds with the bytes that a function returns.
-    Custom(Arc<dyn Fn(&Request) -> Vec<u8> + Send + Sync>),
+    Custom(Arc<Responder>),
 }
+
+pub(crate) type Responder = dyn Fn(&Request) -> Vec<u8> + Send + Sync;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Host {

@@ -88,6 +88,7 @@ impl World {
             hook_secret_file: None,
             token_file: None,
             credentials: None,
+            decryption_key: None,
             verify_with: None,
             unverified: false,
             metrics: None,

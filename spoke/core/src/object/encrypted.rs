@@ -5,8 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use proto_model::digest::canonical;
 use proto_model::encrypted::{APPLY_RULES, FILES_FIELD, VALUE_FIELDS};
 use proto_sops::EncryptedFile;

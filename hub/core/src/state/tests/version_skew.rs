@@ -86,7 +86,7 @@ fn age_recipients_wait_for_their_level_and_outlast_a_downgrade() {
         hub.fleet.age_recipients_of_spoke("new", hub.fleet.clusters["new"].session_id(), reported)
     };
     assert_eq!(command(&hub, &keys), None);
-    hub.queue.push(Command::Level(crate::state::AGE_RECIPIENTS_LEVEL));
+    hub.queue.push(Command::Level(AGE_RECIPIENTS_LEVEL));
     hub.run();
     assert_eq!(command(&hub, &AgeRecipients::default()), None);
     let store = command(&hub, &keys).unwrap();
