@@ -9,6 +9,7 @@ kind: Cluster
 metadata: {name: offline, labels: {tier: store, region: us}}
 spec:
   variables: {size: 1, tenant: other}
+  mayEnroll: [{names: [shop-*], namespaces: [shops], labels: {tier: shop}, allowedLabels: {region: [eu, us]}}]
   maintenance: [{schedule: "0 22 * * *", duration: 8h, timezone: Asia/Seoul}]
 ---
 apiVersion: drover.dev/v1alpha1
