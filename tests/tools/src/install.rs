@@ -39,6 +39,14 @@ pub(crate) fn install(program: Program, source: Source, folder: &Path) -> Result
             command.arg("--target-dir").arg(work).env("CARGO_PROFILE_DEV_DEBUG", "false");
             run(command).map(drop)
         }
+        Source::Pip(package) => {
+            let mut create = Command::new("python3");
+            create.args(["-m", "venv"]).arg(folder);
+            run(create)?;
+            let mut command = Command::new(folder.join("bin/pip"));
+            command.args(["install", "--quiet", package]);
+            run(command).map(drop)
+        }
     }
 }
 

@@ -53,6 +53,8 @@ pub(crate) enum Source {
     GoInstall(&'static str),
     /// `cargo install CRATE@VERSION`.
     Cargo(&'static str),
+    /// `PACKAGE==VERSION` from PyPI, in a virtual environment.
+    Pip(&'static str),
 }
 
 impl Program {
@@ -94,7 +96,7 @@ impl Program {
 
     /// Its sources in order of preference: a prebuilt package takes seconds, a source build minutes.
     pub(crate) fn sources(self) -> &'static [Source] {
-        use Source::{Cargo, Conda, Debian, Go, GoInstall, Path};
+        use Source::{Cargo, Conda, Debian, Go, GoInstall, Path, Pip};
         const SERVER: Source = Conda("kubernetes-server=1.34.3");
         const OLDEST_SERVER: Source = Conda("kubernetes-server=1.30.3");
         // Some releases package promtool separately.
@@ -146,10 +148,11 @@ impl Program {
                 &[Conda("crane=0.21.6"), GoInstall("github.com/google/go-containerregistry/cmd/crane@v0.21.6")]
             }
             Self::Cosign => &[Conda("cosign=3.0.4"), GoInstall("github.com/sigstore/cosign/v3/cmd/cosign@v3.0.4")],
-            Self::AnsiblePlaybook => &[Conda("ansible-core=2.20.3")],
+            // 2.19 is the last version for Python 3.11.
+            Self::AnsiblePlaybook => &[Conda("ansible-core=2.20.3"), Pip("ansible-core==2.19.3")],
             Self::Sshd => &[Conda("openssh=10.2p1"), Debian(&["openssh-server"])],
-            Self::Ruff => &[Conda("ruff=0.16.9")],
-            Self::Mypy => &[Conda("mypy=2.3.0")],
+            Self::Ruff => &[Conda("ruff=0.16.9"), Pip("ruff==0.16.9")],
+            Self::Mypy => &[Conda("mypy=2.3.0"), Pip("mypy==2.3.0")],
         }
     }
 }
@@ -168,6 +171,7 @@ impl Source {
             Self::Debian(_) | Self::DebianChromium => Some("apt-get"),
             Self::Go(..) | Self::GoInstall(_) => Some("go"),
             Self::Cargo(_) => Some("cargo"),
+            Self::Pip(_) => Some("python3"),
         }
     }
 
@@ -183,7 +187,9 @@ impl Source {
             Self::Go(module, package) => {
                 format!("{name}-{}", digest(&[package, module.go_mod, module.go_sum, module.tags, &module.ldflags()]))
             }
-            Self::GoInstall(package) | Self::Cargo(package) => format!("{name}-{}", digest(&[package])),
+            Self::GoInstall(package) | Self::Cargo(package) | Self::Pip(package) => {
+                format!("{name}-{}", digest(&[package]))
+            }
         }
     }
 }
