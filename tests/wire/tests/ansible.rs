@@ -307,3 +307,32 @@ fn corrects_drift_without_the_hub_and_runs_the_removal_playbook() -> Result<()> 
     ensure!(!site.out.join("motd").exists() && site.runs("Apply") == 1, "{}", site.fleet.spoke_log(STORE));
     Ok(())
 }
+
+#[test]
+fn hosts_wait_for_approval_and_their_window() -> Result<()> {
+    let mut site = Site::new()?;
+    let write = |text: &str| format!("\n- copy: {{dest: '{{{{ out }}}}/release', content: {text}}}");
+    site.fleet.start_hub()?;
+    let first = site.commit(&write("one"), json!({}), "report")?;
+    site.fleet.join(STORE, Backend::Ansible(Vec::new()))?;
+    site.wait_healthy(&first)?;
+
+    let clusters = fs::read_to_string(site.fleet.repo.dir().join("clusters.drover.yaml"))?;
+    let mut cluster: Json = serde_json::from_str(&clusters)?;
+    let closed_hour = (std::time::UNIX_EPOCH.elapsed()?.as_secs() / 3_600 + 12) % 24;
+    cluster["spec"]["maintenance"] = json!([{"schedule": format!("0 {closed_hour} * * *"), "duration": "1h"}]);
+    site.fleet.repo.write("clusters.drover.yaml", &cluster.to_string())?;
+    let policy = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\n\
+                  spec: {waves: [{name: stores, approval: required, windows: cluster}]}\n";
+    site.fleet.repo.write("policy.drover.yaml", policy)?;
+    let second = site.commit(&write("two"), json!({}), "report")?;
+    site.wait_status(&[r#""kind":"approval""#])?;
+    site.fleet.drover(&["rollout", "approve", "tills"])?;
+    site.wait_status(&[r#""kind":"window""#])?;
+    assert_eq!(site.read("release"), "one");
+
+    site.fleet.drover(&["rollout", "expedite", "tills", "--reason", "outage"])?;
+    site.wait_healthy(&second)?;
+    assert_eq!(site.read("release"), "two");
+    Ok(())
+}

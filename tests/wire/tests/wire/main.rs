@@ -13,6 +13,7 @@ mod checkout;
 mod cli_reference;
 mod console;
 mod console_scopes;
+mod encrypted_secrets;
 mod encrypted_values;
 mod failure_budget;
 mod fences;
