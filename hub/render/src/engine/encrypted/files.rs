@@ -38,7 +38,7 @@ pub(super) fn find(input: &RenderInput, read: Read<'_>) -> Result<Vec<EncryptedI
     let (mut found, mut defects) = (Vec::new(), Vec::new());
     for (path, (role, is_remote)) in candidates(input, read) {
         let is_listed = input.files.iter().any(|file| file.path == path);
-        let Some(bytes) = read(&path).filter(|_| is_listed) else { continue };
+        let Some(bytes) = is_listed.then(|| read(&path)).flatten() else { continue };
         let has_ciphertext =
             if role == Role::Values { sops::in_yaml(&bytes) } else { sops::in_text(&String::from_utf8_lossy(&bytes)) };
         if !has_ciphertext {
