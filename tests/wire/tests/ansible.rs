@@ -324,7 +324,7 @@ fn hosts_wait_for_approval_and_their_window() -> Result<()> {
     site.fleet.repo.write("clusters.drover.yaml", &cluster.to_string())?;
     let policy = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\n\
                   spec: {waves: [{name: stores, approval: required, windows: cluster}]}\n";
-    site.fleet.repo.write("policy.drover.yaml", policy)?;
+    site.fleet.repo.write("rollout.drover.yaml", policy)?;
     let second = site.commit(&write("two"), json!({}), "report")?;
     site.wait_status(&[r#""kind":"approval""#])?;
     site.fleet.drover(&["rollout", "approve", "tills"])?;

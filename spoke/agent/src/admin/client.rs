@@ -33,8 +33,8 @@ pub enum AdminError {
 /// Sends a request to the spoke that is running with this state directory. Blocks, with a timeout.
 pub fn request(dir: &Path, command: AdminRequest) -> Result<AdminResponse, AdminError> {
     let dir_text = || dir.display().to_string();
-    let stream =
-        UnixStream::connect(dir.join(SOCKET)).map_err(|cause| AdminError::NotRunning { dir: dir_text(), cause })?;
+    let stream = super::with_socket_path(dir, SOCKET, |path| UnixStream::connect(path))
+        .map_err(|cause| AdminError::NotRunning { dir: dir_text(), cause })?;
     let line = exchange(stream, command).map_err(|cause| AdminError::NoResponse { dir: dir_text(), cause })?;
     let response: ResponseEnvelope = serde_json::from_str(&line)
         .map_err(|error| AdminError::Version { dir: dir_text(), cause: error.to_string() })?;

@@ -4,6 +4,11 @@
 mod client;
 pub(crate) mod server;
 
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 pub use client::{AdminError, request};
@@ -12,3 +17,14 @@ pub use client::{AdminError, request};
 pub const SOCKET: &str = "spoke.sock";
 
 const TIMEOUT: Duration = Duration::from_secs(proto_model::limits::ADMIN_TIMEOUT_SECS);
+
+/// Binds or connects to a socket in a directory. A socket's path is limited to 107 bytes, so a deeper directory is
+/// reached through a file descriptor.
+fn with_socket_path<T>(dir: &Path, name: &str, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+    let path = dir.join(name);
+    if SocketAddr::from_pathname(&path).is_ok() {
+        return open(&path);
+    }
+    let folder = File::open(dir)?;
+    open(Path::new(&format!("/proc/self/fd/{}/{name}", folder.as_raw_fd())))
+}

@@ -76,12 +76,13 @@ pub(crate) struct AdminSocket {
 impl AdminSocket {
     /// Binds the socket, replacing a stale one. That is safe because the state directory is locked by this process.
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
-        let (path, temp_path) = (dir.join(SOCKET), dir.join(format!("{SOCKET}.new")));
+        let temp_name = format!("{SOCKET}.new");
+        let (path, temp_path) = (dir.join(SOCKET), dir.join(&temp_name));
         match fs::remove_file(&temp_path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let listener = UnixListener::bind(&temp_path)?;
+        let listener = super::with_socket_path(dir, &temp_name, |path| UnixListener::bind(path))?;
         // Restrict access before the socket appears under its real name.
         fs::set_permissions(&temp_path, Permissions::from_mode(0o600))?;
         fs::rename(&temp_path, &path)?;
@@ -231,6 +232,17 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         drop(socket);
         assert!(!path.exists());
+    }
+
+    #[tokio::test]
+    async fn socket_works_in_a_directory_with_a_long_path() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join("d".repeat(200));
+        fs::create_dir(&dir).unwrap();
+        let (sender, mut requests) = mpsc::channel(1);
+        tokio::spawn(AdminSocket::open(&dir).unwrap().serve(sender));
+        tokio::task::spawn_blocking(move || client::request(&dir, AdminRequest::Status));
+        assert_eq!(requests.recv().await.unwrap().request, AdminRequest::Status);
     }
 
     #[tokio::test(flavor = "multi_thread")]
