@@ -17,13 +17,13 @@ metadata: {name: store}
 ---
 apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy
-metadata: {name: default}
+metadata: {name: waves}
 spec: {waves: [{name: canary, selector: {matchLabels: {canary: 'true'}}}, {name: rest}]}
 ---
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: login}
-spec: {path: login, namespace: shop, targets: [{selector: {}}]}
+spec: {path: login, rollout: waves, namespace: shop, targets: [{selector: {}}]}
 ";
 
 fn commit_password(fleet: &Fleet, password: &str, key: &AgeKey) -> Result<String> {
