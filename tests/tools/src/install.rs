@@ -44,7 +44,7 @@ pub(crate) fn install(program: Program, source: Source, folder: &Path) -> Result
             create.args(["-m", "venv"]).arg(folder);
             run(create)?;
             let mut command = Command::new(folder.join("bin/pip"));
-            command.args(["install", "--quiet", package]);
+            command.args(["install", "--quiet"]).args(package.split(' '));
             run(command).map(drop)
         }
     }

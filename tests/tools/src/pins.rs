@@ -53,7 +53,7 @@ pub(crate) enum Source {
     GoInstall(&'static str),
     /// `cargo install CRATE@VERSION`.
     Cargo(&'static str),
-    /// `PACKAGE==VERSION` from PyPI, in a virtual environment.
+    /// One or more `PACKAGE==VERSION` from PyPI, separated by spaces, in a virtual environment.
     Pip(&'static str),
 }
 
@@ -148,8 +148,8 @@ impl Program {
                 &[Conda("crane=0.21.6"), GoInstall("github.com/google/go-containerregistry/cmd/crane@v0.21.6")]
             }
             Self::Cosign => &[Conda("cosign=3.0.4"), GoInstall("github.com/sigstore/cosign/v3/cmd/cosign@v3.0.4")],
-            // 2.19 is the last version for Python 3.11.
-            Self::AnsiblePlaybook => &[Conda("ansible-core=2.20.3"), Pip("ansible-core==2.19.3")],
+            // 2.19 is the last version for Python 3.11. It prints a deprecation warning with a newer cryptography.
+            Self::AnsiblePlaybook => &[Conda("ansible-core=2.20.3"), Pip("ansible-core==2.19.15 cryptography==46.0.3")],
             Self::Sshd => &[Conda("openssh=10.2p1"), Debian(&["openssh-server"])],
             Self::Ruff => &[Conda("ruff=0.16.9"), Pip("ruff==0.16.9")],
             Self::Mypy => &[Conda("mypy=2.3.0"), Pip("mypy==2.3.0")],
