@@ -1,6 +1,6 @@
 //! Compares Drover's decryption with the real `sops`, on files that it encrypts during the test.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
 use hub_cli::secret::config::Config;
 use hub_cli::secret::recipients::ClusterKeys;
