@@ -155,6 +155,9 @@ pub const SHARED_PARTS_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const SHARED_BODIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Reports queued at the leader, at most one per cluster and bundle. When the queue is full, streams stop reading.
 pub const REPORTS_WAITING_MAX: usize = 65_536;
+/// After taking a batch of reports, a replica collects the next ones for this long per report in the batch.
+pub const REPORT_PAUSE_MILLIS_PER_REPORT: u64 = 4;
+pub const REPORT_PAUSE_MILLIS_MAX: u64 = 100;
 /// Requests (attaches, enrolments, operator commands) queued for the leader.
 pub const LEADER_REQUESTS_QUEUED_MAX: usize = 1_024;
 /// Interval between full planning passes. A deletion that the guard holds may become allowed as time passes.

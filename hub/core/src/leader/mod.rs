@@ -3,4 +3,5 @@
 pub mod liveness;
 pub mod metric_gates;
 pub mod proposals;
+pub mod report_pacing;
 mod suspension_expiry;

@@ -1,11 +1,13 @@
 //! The handle through which other components send commands and reports to the leader loop.
 //!
-//! Both queues are bounded, and only the newest report per cluster and bundle is kept.
+//! Both queues are bounded, and only the newest report per cluster and bundle is kept. Reports are handed out in
+//! batches, so that many of them share a log entry or a request to the leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use hub_core::leader::report_pacing::pause_after;
 use hub_core::state::SessionId;
 use hub_core::state::command::{Command, OperatorRequest};
 use parking_lot::Mutex;
@@ -136,6 +138,8 @@ pub(super) struct PendingReport {
 #[derive(Default)]
 pub(super) struct ReportQueue {
     pending: Mutex<PendingReports>,
+    /// The earliest time for the next batch.
+    paused_until: Mutex<Option<tokio::time::Instant>>,
     queued: Notify,
     capacity: Notify,
 }
@@ -154,8 +158,10 @@ impl ReportQueue {
                 }
                 if known.is_some() || pending.len() < limits::REPORTS_WAITING_MAX {
                     let since = known.map_or(at, |(_, since)| since);
+                    if pending.is_empty() {
+                        self.queued.notify_one();
+                    }
                     pending.insert(key, PendingReport { session, report, since });
-                    self.queued.notify_one();
                     return;
                 }
             }
@@ -163,17 +169,29 @@ impl ReportQueue {
         }
     }
 
+    /// The next batch; empty during the pause after the last one.
     pub(super) fn take(&self) -> PendingReports {
+        let (mut paused_until, now) = (self.paused_until.lock(), tokio::time::Instant::now());
+        if paused_until.is_some_and(|end| now < end) {
+            return PendingReports::new();
+        }
         let drained = std::mem::take(&mut *self.pending.lock());
+        *paused_until = Some(now + pause_after(drained.len())).filter(|_| !drained.is_empty());
         if !drained.is_empty() {
             self.capacity.notify_waiters();
         }
         drained
     }
 
-    /// Resolves when a report has been queued.
+    /// Resolves when [`Self::take`] has a batch. Cancel-safe.
     pub(super) async fn queued(&self) {
-        self.queued.notified().await;
+        while self.pending.lock().is_empty() {
+            self.queued.notified().await;
+        }
+        let paused_until = *self.paused_until.lock();
+        if let Some(end) = paused_until.filter(|end| *end > tokio::time::Instant::now()) {
+            tokio::time::sleep_until(end).await;
+        }
     }
 }
 
@@ -236,6 +254,9 @@ mod tests {
         assert!(!late.is_finished());
         assert_eq!(reports.take().len(), limits::REPORTS_WAITING_MAX);
         late.await.unwrap();
+        // The pause after a batch does not lose the wake-up, even if a wait is cancelled.
+        let _ = futures::FutureExt::now_or_never(reports.queued());
+        reports.queued().await;
         assert_eq!(reports.take().len(), 1);
     }
 }
