@@ -166,7 +166,13 @@ impl Entry {
 /// The root digest of a cluster's entries: each bundle name, in order, followed by the digest of its entry.
 #[must_use]
 pub fn root(entries: &BTreeMap<String, Digest>) -> Digest {
-    Digest::of_parts(entries.iter().flat_map(|(name, digest)| [name.as_bytes(), &digest.0[..]]))
+    root_of(entries.iter().map(|(name, digest)| (name.as_str(), digest)))
+}
+
+/// Like [`root`], for entries that are already sorted by bundle name.
+#[must_use]
+pub fn root_of<'a>(entries: impl Iterator<Item = (&'a str, &'a Digest)>) -> Digest {
+    Digest::of_parts(entries.flat_map(|(name, digest)| [name.as_bytes(), &digest.0[..]]))
 }
 
 #[cfg(test)]

@@ -48,7 +48,6 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
 use proto_model::ansible::Backend;
-use proto_model::assign::Entry as Held;
 use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
@@ -410,34 +409,6 @@ impl Fleet {
             incarnation: cluster.incarnation,
             generation: cluster.generation,
         }
-    }
-
-    /// A cluster's assignments, by bundle. `None` if `variables` cannot supply a table; nothing may be sent to the
-    /// cluster then.
-    #[must_use]
-    pub fn entries(
-        &self,
-        cluster: &Cluster,
-        variables: impl Fn(&Digest) -> Option<Arc<proto_model::Variables>>,
-    ) -> Option<BTreeMap<String, Held>> {
-        let mut out = BTreeMap::new();
-        for (name, bundle) in &self.bundles {
-            if let Some(assigned) = bundle.assigned.get(&cluster.number) {
-                let pair = self.pairs.pair(*assigned)?;
-                out.insert(
-                    name.clone(),
-                    Held::Run(proto_model::Assignment {
-                        variant: pair.variant,
-                        variables: (*variables(&pair.variables)?).clone(),
-                        permit: bundle.permit(cluster.number),
-                        rules: proto_model::assign::RULES,
-                    }),
-                );
-            } else if bundle.removing.contains(cluster.number) {
-                out.insert(name.clone(), Held::Remove(bundle.permit(cluster.number)));
-            }
-        }
-        Some(out)
     }
 
     #[must_use]

@@ -3,3 +3,4 @@
 pub mod admission;
 pub mod resync;
 pub mod session;
+mod target;

@@ -7,6 +7,7 @@ use proto_model::assign::Entry;
 use proto_model::delta::Recount;
 use proto_model::{Digest, Variables, limits};
 
+use super::target::Target;
 use crate::planner::guard::Identities;
 use crate::state::Fleet;
 use crate::state::command::{Pair, ResyncedBundle, ResyncedCluster};
@@ -45,7 +46,8 @@ pub struct Difference {
 pub fn compare(fleet: &Fleet, spoke: Spoke<'_>, reported: Vec<Recount>, bodies: &impl Bodies) -> Difference {
     let known = fleet.clusters.get(spoke.cluster);
     // If a variable table is missing, adopt every assignment from the spoke.
-    let entries = known.and_then(|known| fleet.entries(known, |digest| bodies.variables(digest))).unwrap_or_default();
+    let target = known.and_then(|known| Target::of(fleet, known, |digest| bodies.variables(digest)));
+    let entries = target.unwrap_or_default().entries();
     let names: BTreeSet<&str> = reported.iter().map(|one| &*one.bundle).collect();
     let recorded = known.map(|known| fleet.bundles_in(known)).unwrap_or_default();
     let gone = recorded.into_iter().filter(|name| !names.contains(name)).map(str::to_owned).collect();

@@ -8,42 +8,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto_model::assign::{self, Entry};
-use proto_model::delta::{Delta, HeldEntry, Hello, Recount, Refusal, ToHub};
+use proto_model::delta::{Delta, Hello, Recount, Refusal, ToHub};
 use proto_model::live_diff::LiveDiffResponse;
 use proto_model::object_list::ObjectListResponse;
 use proto_model::{Digest, Fence, Report, Variables, limits, suspend};
 
+use super::target::Holding;
 use crate::planner::facts::InMemoryFacts;
-use crate::state::{Bundle, Cluster, Fleet, Suspensions};
+use crate::state::{Cluster, Fleet, Suspensions};
 
-/// The assignments that a spoke should have.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Target {
-    pub fence: Fence,
-    /// By full bundle name.
-    pub entries: Arc<BTreeMap<String, Entry>>,
-    /// Variants that are assigned only because the spoke reported them in a resync. They are never sent to it, because
-    /// they may belong to another cluster.
-    pub claimed: BTreeSet<Digest>,
-}
-
-impl Target {
-    /// `None` while a variable table is missing.
-    #[must_use]
-    pub fn of(fleet: &Fleet, known: &Cluster, variables: impl Fn(&Digest) -> Option<Arc<Variables>>) -> Option<Self> {
-        let entries = Arc::new(fleet.entries(known, variables)?);
-        let is_claimed =
-            |bundle: &&Arc<Bundle>| bundle.discovered.contains(known.number) && !bundle.has_goal(known.number);
-        let claimed = fleet.bundles.values().filter(is_claimed);
-        let claimed = claimed.filter_map(|bundle| Some(fleet.assigned(bundle, known.number)?.variant)).collect();
-        Some(Self { fence: fleet.fence(known), entries, claimed })
-    }
-
-    #[must_use]
-    pub fn root(&self) -> Digest {
-        assign::root(&self.entries.iter().map(|(name, one)| (name.clone(), one.digest())).collect())
-    }
-}
+pub use super::target::Target;
 
 pub trait Variants {
     /// The objects of a variant, each with a key that is the same for all versions of one object.
@@ -117,7 +91,7 @@ pub enum SessionEvent {
 struct InFlightDelta {
     fence: Fence,
     root: Digest,
-    held: BTreeMap<String, HeldEntry>,
+    held: Holding,
     claimed: BTreeSet<Digest>,
     /// Variants that still have to be sent, each with the variant that it replaces.
     bundles: VecDeque<(Digest, Option<Digest>)>,
@@ -138,7 +112,7 @@ impl InFlightDelta {
     /// Answers a request with the full part, but only if it is assigned to the spoke's own cluster. Knowing a digest
     /// grants no access.
     fn part(&mut self, (part, digest): (Part, Digest), variants: &impl Variants) -> Option<Item> {
-        let own = self.held.values().filter_map(|one| one.variant);
+        let own = self.held.iter().filter_map(|(_, one)| one.variant);
         let own: BTreeSet<Digest> = own.filter(|variant| !self.claimed.contains(variant)).collect();
         match part {
             Part::Variant => own.contains(&digest).then_some(Item::Variant { digest, base: None }),
@@ -160,7 +134,7 @@ pub struct Session {
     /// Whether the result of the resync is in the log.
     is_resynced: bool,
     fence: Fence,
-    held: Option<BTreeMap<String, HeldEntry>>,
+    held: Option<Holding>,
     items: VecDeque<Item>,
     in_flight: Option<InFlightDelta>,
     refused: Option<u64>,
@@ -189,9 +163,9 @@ impl Session {
         }
         let held = target.as_ref().and_then(|target| {
             if hello.root == assign::root(&BTreeMap::new()) {
-                return Some(BTreeMap::new());
+                return Some(Holding::default());
             }
-            (hello.root == target.root() && !fresh).then(|| held_entries(&target.entries))
+            (hello.root == target.root() && !fresh).then(|| target.holding.clone())
         });
         let welcome = Item::Welcome {
             want_holding: held.is_none(),
@@ -226,6 +200,21 @@ impl Session {
         self.target.is_none() && !self.is_resynced
     }
 
+    /// The cluster's current assignments, computed from this session's last target. `None` while a variable table is
+    /// missing.
+    #[must_use]
+    pub fn next_target(
+        &self,
+        fleet: &Fleet,
+        known: &Cluster,
+        variables: impl Fn(&Digest) -> Option<Arc<Variables>>,
+    ) -> Option<Target> {
+        match &self.target {
+            Some(last) => last.updated(fleet, known, variables),
+            None => Target::of(fleet, known, variables),
+        }
+    }
+
     /// Call this when the assignments change.
     pub fn retarget(&mut self, target: Target) {
         if self.target.as_ref() != Some(&target) {
@@ -249,7 +238,7 @@ impl Session {
                 if self.held.is_some() || self.in_flight.is_some() {
                     return None;
                 }
-                self.held = Some(entries);
+                self.held = Some(entries.into());
                 self.advance();
                 self.target.is_none().then_some(SessionEvent::ResyncComplete)
             }
@@ -331,7 +320,8 @@ impl Session {
         }
         self.held = Some(in_flight.held);
         self.fence = in_flight.fence;
-        self.items.clear();
+        // Most streams are idle most of the time, so the queue's memory is freed too.
+        self.items = VecDeque::new();
         self.advance();
         Some(SessionEvent::Acked(generation))
     }
@@ -358,11 +348,9 @@ impl Session {
         if self.in_flight.is_some() || self.fence == target.fence || self.refused == Some(generation) {
             return;
         }
-        let wanted = held_entries(&target.entries);
-        let changed =
-            target.entries.iter().filter(|(name, _)| held.get(*name).map(|one| one.digest) != digest_of(&wanted, name));
-        let set: BTreeMap<String, Entry> = changed.map(|(name, entry)| (name.clone(), entry.clone())).collect();
-        let forget = held.keys().filter(|name| !wanted.contains_key(*name)).cloned().collect();
+        let wanted = target.holding.clone();
+        let set = target.missing_from(held);
+        let forget = held.iter().filter(|(name, _)| wanted.get(name).is_none()).map(|(name, _)| name.into()).collect();
         let bundles = set
             .iter()
             .filter_map(|(name, entry)| match entry {
@@ -373,11 +361,11 @@ impl Session {
                 Entry::Remove(_) => None,
             })
             .collect();
-        let root = root_of(&wanted);
+        let root = wanted.root();
         self.items.push_back(Item::Delta(Delta {
             fence: target.fence.clone(),
             fence_mac: Vec::new(),
-            base: root_of(held),
+            base: held.root(),
             root,
             set,
             forget,
@@ -394,27 +382,6 @@ impl Session {
             allowed_bodies: None,
         });
     }
-}
-
-fn held_entries(entries: &BTreeMap<String, Entry>) -> BTreeMap<String, HeldEntry> {
-    entries
-        .iter()
-        .map(|(name, entry)| {
-            let variant = match entry {
-                Entry::Run(run) => Some(run.variant),
-                Entry::Remove(_) => None,
-            };
-            (name.clone(), HeldEntry { digest: entry.digest(), variant })
-        })
-        .collect()
-}
-
-fn root_of(held: &BTreeMap<String, HeldEntry>) -> Digest {
-    assign::root(&held.iter().map(|(name, one)| (name.clone(), one.digest)).collect())
-}
-
-fn digest_of(held: &BTreeMap<String, HeldEntry>, name: &str) -> Option<Digest> {
-    held.get(name).map(|one| one.digest)
 }
 
 /// The items for a variant and for those of its bodies that the replaced variant lacks.

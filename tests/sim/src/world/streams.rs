@@ -298,7 +298,7 @@ impl World {
             return;
         }
         node.fleet.suspensions_to_send(&cluster).iter().for_each(|all| session.suspend(all));
-        let target = Target::of(&node.fleet, known, |digest| self.bodies.facts.variables(digest));
+        let target = session.next_target(&node.fleet, known, |digest| self.bodies.facts.variables(digest));
         if let Some(target) = target.filter(|_| node.fleet.is_resynced(known)) {
             session.retarget(target);
         }

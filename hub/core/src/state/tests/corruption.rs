@@ -89,7 +89,7 @@ proptest! {
             }
             let clusters: Vec<Cluster> = read.clusters.values().cloned().collect();
             for cluster in clusters {
-                let _ = read.entries(&cluster, |_| None);
+                let _ = crate::sync::session::Target::of(&read, &cluster, |_| None);
             }
             let _ = crate::planner::plan(&mut crate::planner::PlannerIndex::default(), &read, &hub.facts, &Guard::default(), &crate::planner::PlannerInputs::default(), read.bundles.keys());
         }

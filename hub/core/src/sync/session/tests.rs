@@ -1,8 +1,6 @@
 //! Tests of a spoke's stream: the messages sent, their order, and the handling of invalid requests.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-use proto_model::{Assignment, Permit, Variables};
-
 use proto_model::assign::RULES;
 
 use super::*;
@@ -30,19 +28,12 @@ fn list() -> List {
 }
 
 fn target(generation: u64, variants: &[(&str, &str)]) -> Target {
-    let entry = |variant: &str| {
-        Entry::Run(Assignment {
-            variant: digest(variant),
-            variables: Variables::default(),
-            permit: Permit::default(),
-            rules: RULES,
-        })
-    };
-    Target {
-        fence: Fence { hub_id: "h".into(), epoch: 1, incarnation: 1, generation },
-        entries: Arc::new(variants.iter().map(|(name, one)| ((*name).to_owned(), entry(one))).collect()),
-        claimed: BTreeSet::new(),
-    }
+    let fence = Fence { hub_id: "h".into(), epoch: 1, incarnation: 1, generation };
+    Target::running(fence, variants.iter().map(|(name, one)| ((*name).to_owned(), digest(one))).collect())
+}
+
+fn holding(target: &Target) -> ToHub {
+    ToHub::Holding(target.holding.iter().map(|(name, entry)| (name.to_owned(), *entry)).collect())
 }
 
 fn hello(fence: Fence, root: Digest) -> Hello {
@@ -144,7 +135,7 @@ fn unknown_root_requests_a_listing() {
     let held = target(1, &[("main/old", "v1")]);
     let mut session = open(Some(&held), target(4, &[("main/web", "v2")]));
     assert_eq!(drain(&mut session), [list_wanted()]);
-    session.receive(ToHub::Holding(held_entries(&held.entries)));
+    session.receive(holding(&held));
     let items = drain(&mut session);
     assert_eq!(head(&items).forget, ["main/old"]);
     assert_eq!(head(&items).base, held.root());
@@ -157,9 +148,9 @@ fn recovered_hub_resyncs_first() {
     let mut session = Session::open(&hello, None, None).unwrap();
     assert_eq!(drain(&mut session), [Item::Welcome { want_holding: true, want_reports: true, want_recount: true }]);
     let (bundle, objects) = ("main/web".to_owned(), BTreeMap::new());
-    let recount = Recount { entry: held.entries[&bundle].clone(), bundle, objects, orphans: false };
+    let recount = Recount { entry: held.entries()[&bundle].clone(), bundle, objects, orphans: false };
     assert_eq!(session.receive(ToHub::Recount(recount.clone())), Some(SessionEvent::ResyncItem(recount.clone())));
-    assert_eq!(session.receive(ToHub::Holding(held_entries(&held.entries))), Some(SessionEvent::ResyncComplete));
+    assert_eq!(session.receive(holding(&held)), Some(SessionEvent::ResyncComplete));
     assert_eq!(drain(&mut session), []);
     assert!(!session.is_current() && session.is_resyncing());
     // Once the resync is in the log, this session does not ask again, even without a target.
