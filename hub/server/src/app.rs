@@ -23,7 +23,6 @@ use proto_wire::enroll::provision_service_server::ProvisionServiceServer;
 use proto_wire::peer::admission_server::AdmissionServer;
 use proto_wire::peer::peer_server::PeerServer;
 use proto_wire::status::status_service_server::StatusServiceServer;
-use proto_wire::sync::sync_server::SyncServer;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -424,12 +423,9 @@ impl Hub {
             reporter.set_serving::<ControlServer<ControlService>>().await;
             reporter.set_serving::<StatusServiceServer<StatusService>>().await;
             reporter.set_serving::<AccessServiceServer<api::AccessService>>().await;
-            reporter.set_serving::<SyncServer<SyncService>>().await;
+            reporter.set_serving::<SyncService>().await;
             reporter.set_serving::<EnrollServer<EnrollService>>().await;
         });
-        let sync = SyncServer::new(SyncService::new(services.spokes.clone()))
-            .max_decoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX);
         let peer = PeerServer::new(peer)
             .max_decoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX);
@@ -437,7 +433,7 @@ impl Hub {
         let provision = ProvisionServiceServer::new(api::Provisioner::new(identity, replicas, bodies, leader));
         let mut routes = Routes::builder();
         routes
-            .add_service(sync)
+            .add_service(SyncService::new(services.spokes.clone()))
             .add_service(
                 EnrollServer::from_arc(enroll.clone()).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX),
             )

@@ -1,7 +1,7 @@
 //! Serves the spokes' sync streams.
 //!
 //! Each stream is a task that moves messages between the transport and `hub_core::sync::session`, which makes the
-//! decisions. A stream buffers at most one message. Changes are not queued: when the transport is ready again, the next
+//! decisions. A stream buffers at most 4 KiB of messages. Changes are not queued: when the transport is ready again, the next
 //! message is computed from the latest state.
 
 mod admission;
@@ -19,7 +19,6 @@ use imbl::ordmap::DiffItem;
 use proto_model::delta::Refusal;
 use proto_model::limits;
 use proto_wire::sync::SpokeMessage;
-use tokio::sync::mpsc;
 use tonic::Streaming;
 
 use crate::identity::{Identity, Peer};
@@ -31,8 +30,9 @@ use crate::runtime::StopSignal;
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, FleetState, LogReader};
 
+use outgoing::{Batch, Outgoing};
+
 pub(crate) use caller::SpokeCaller;
-pub(crate) use outgoing::Outgoing;
 pub(crate) use registry::SpokeRegistry;
 
 /// The state shared by all sync streams of this replica.
@@ -71,15 +71,15 @@ impl SpokeServer {
 
     /// Starts the task for an authorized spoke's stream, or tells the spoke to retry if too many connect at once.
     pub(crate) fn accept(self: &Arc<Self>, peer: Arc<Peer>, inbound: Streaming<SpokeMessage>) -> Outgoing {
-        let (out, messages) = mpsc::channel(1);
+        let (out, outgoing) = outgoing::channel();
         if self.attaches.take(Instant::now()) {
             tokio::spawn(stream::serve(Arc::clone(self), peer.name.common_name(), peer, inbound, out));
         } else {
             self.metrics.streams_refused.inc();
             // A new channel always has capacity for one message.
-            let _ = out.try_send(Ok(stream::refused(Refusal::Retry)));
+            let _ = out.try_send(Ok(Batch::of(stream::refused(Refusal::Retry))));
         }
-        Outgoing::new(messages)
+        outgoing
     }
 
     /// Watches the log and wakes the streams of the clusters that changed.

@@ -3,7 +3,7 @@
 //! Lock order: the registry's lock is held while the [`StatusStore`] is updated, so that a cluster is shown as
 //! connected exactly while it has a stream. The status store never calls the registry.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use hub_core::state::SessionId;
@@ -33,7 +33,7 @@ pub(crate) struct StreamHandle {
 
 pub(crate) struct SpokeRegistry {
     status: Arc<StatusStore>,
-    spokes: Mutex<BTreeMap<String, Spoke>>,
+    spokes: Mutex<HashMap<String, Spoke>>,
 }
 
 #[derive(Default)]
@@ -110,7 +110,6 @@ impl SpokeRegistry {
         if let Some(spoke) = self.spokes.lock().get_mut(cluster) {
             spoke.confirmed = spoke.confirmed.max(session);
         }
-        self.status.mark_seen(cluster);
     }
 
     /// The number of the last confirmed session of this incarnation, or 0.

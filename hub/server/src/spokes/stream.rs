@@ -8,7 +8,6 @@ use hub_core::state::command::Command;
 use hub_core::state::{Cluster, Fleet, SessionId};
 use hub_core::sync::admission;
 use hub_core::sync::session::{Item, Session, SessionEvent, Target, remaining_suspensions};
-use prost::Message as _;
 use proto_model::delta::{Hello, Refusal, ToHub, ToSpoke};
 use proto_model::{Fence, Report, limits};
 use proto_wire::sync::{HubMessage, SpokeMessage};
@@ -20,14 +19,13 @@ use tracing::{debug, error, info, warn};
 
 use super::SpokeServer;
 use super::admission::admitted;
+use super::outgoing::{Batch, Sender as Out};
 use super::registry::StreamHandle;
 use super::resync::Resync;
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
 use crate::runtime::{stopping, unix_millis};
 use crate::storage::EncodedPart;
-
-type Out = mpsc::Sender<Result<HubMessage, Status>>;
 
 /// Why a stream ends.
 #[derive(Debug)]
@@ -55,7 +53,8 @@ pub(super) async fn serve(
     out: Out,
 ) {
     let mut inbound = Inbound { messages: inbound, reader: to_hub::Reader::default() };
-    let end = match SpokeStream::attach(&server, &cluster, &peer, &mut inbound).await {
+    // Rare steps are boxed here and below, so that their state does not enlarge every stream's task.
+    let end = match Box::pin(SpokeStream::attach(&server, &cluster, &peer, &mut inbound)).await {
         Ok(mut connection) => {
             info!(cluster, session = connection.id.number, "spoke connected");
             server.metrics.streams.inc();
@@ -94,7 +93,7 @@ pub(super) async fn serve(
         }
     };
     // A spoke that does not read must not keep this task alive.
-    let _ = timeout(Duration::from_secs(limits::HELLO_SECS_MAX), out.send(last)).await;
+    let _ = timeout(Duration::from_secs(limits::HELLO_SECS_MAX), out.send(last.map(Batch::of))).await;
 }
 
 /// Reassembles a spoke's messages from their chunks.
@@ -156,6 +155,10 @@ struct SpokeStream<'a> {
     resync: Resync,
     /// The apply rules from the spoke's Hello.
     apply_rules: u32,
+    /// Whether the spoke has sent a message since its Hello.
+    is_confirmed: bool,
+    /// Whether to call [`Self::update_fleet`], because Fleet has changed or the last attempt failed.
+    must_update_fleet: bool,
 }
 
 impl<'a> SpokeStream<'a> {
@@ -231,40 +234,32 @@ impl<'a> SpokeStream<'a> {
             age_recipients: hello.age_recipients.clone(),
             resync: Resync::default(),
             apply_rules: hello.apply_rules,
+            is_confirmed: false,
+            must_update_fleet: true,
         })
     }
 
     async fn run(&mut self, inbound: &mut Inbound, out: &Out) -> End {
-        let mut stop = self.server.stop.clone();
-        let validity = self.peer.not_after.duration_since(SystemTime::now()).unwrap_or_default();
-        let mut expired = std::pin::pin!(tokio::time::sleep(validity));
-        let mut isolated = std::pin::pin!(self.server.replicas.clone().isolated());
+        let stream = Arc::clone(&self.stream);
+        let mut interrupted = std::pin::pin!(interrupted(self.server, self.peer, &stream));
         let retry = Duration::from_secs(limits::NACK_RETRY_SECS);
         let mut retry = tokio::time::interval_at(tokio::time::Instant::now() + retry, retry);
         loop {
             if let Err(end) = self.prepare() {
                 return end;
             }
-            self.store_spoke_rules().await;
-            self.store_ca().await;
-            self.store_age_recipients().await;
-            self.complete_removal().await;
-            let stream = Arc::clone(&self.stream);
+            if std::mem::take(&mut self.must_update_fleet) {
+                Box::pin(self.update_fleet()).await;
+            }
             let step = tokio::select! {
-                () = stream.displaced.notified() => Err(End::Refused(Refusal::Displaced)),
-                () = stopping(&mut stop) => Err(End::Redirect),
-                () = isolated.as_mut() => Err(End::Redirect),
-                () = expired.as_mut() => Err(End::Refused(Refusal::Retry)),
+                end = interrupted.as_mut() => Err(end),
                 _ = retry.tick() => {
                     self.session.retry_rejected();
                     self.refresh()
                 }
                 () = stream.changed.notified() => self.refresh(),
                 permit = out.reserve(), if self.sending.is_some() => match permit {
-                    Ok(permit) => {
-                        self.send(permit);
-                        Ok(())
-                    }
+                    Ok(permit) => self.send(permit),
                     Err(_) => Err(End::Disconnected),
                 },
                 incoming = inbound.next() => match incoming {
@@ -318,6 +313,14 @@ impl<'a> SpokeStream<'a> {
         Ok(())
     }
 
+    /// Proposes the changes to Fleet that this stream is responsible for.
+    async fn update_fleet(&mut self) {
+        self.store_spoke_rules().await;
+        self.store_ca().await;
+        self.store_age_recipients().await;
+        self.complete_removal().await;
+    }
+
     /// Not part of `attach`, because the hub may reach the level that stores the rules while the stream is open.
     async fn store_spoke_rules(&mut self) {
         let command = admission::spoke_rules(self.server.log.state().fleet(), self.cluster, self.id, self.apply_rules);
@@ -325,6 +328,7 @@ impl<'a> SpokeStream<'a> {
             && let Err(error) = self.server.leader.command(command).await
         {
             debug!(cluster = self.cluster, %error, "cannot store the spoke's apply rules; will retry");
+            self.must_update_fleet = true;
         }
     }
 
@@ -335,6 +339,7 @@ impl<'a> SpokeStream<'a> {
             && let Err(error) = self.server.leader.command(command).await
         {
             debug!(cluster = self.cluster, %error, "cannot store the spoke's CA; will retry");
+            self.must_update_fleet = true;
         }
     }
 
@@ -345,6 +350,7 @@ impl<'a> SpokeStream<'a> {
             && let Err(error) = self.server.leader.command(command).await
         {
             debug!(cluster = self.cluster, %error, "cannot store the spoke's age public keys; will retry");
+            self.must_update_fleet = true;
         }
     }
 
@@ -365,25 +371,34 @@ impl<'a> SpokeStream<'a> {
         // The resulting change to Fleet ends the stream. If this is rejected, Fleet changed too, and the loop tries
         // again.
         self.departure_recorded = self.server.leader.command(command).await.is_ok();
+        self.must_update_fleet |= !self.departure_recorded;
     }
 
-    fn send(&mut self, permit: mpsc::Permit<'_, Result<HubMessage, Status>>) {
-        let Some(sending) = &mut self.sending else { return };
-        if let Some(message) = sending.messages.next() {
-            if sending.is_content {
-                let bytes = message.encoded_len() as u64;
-                self.server.status.add_sent_bytes(self.cluster, bytes);
-                self.server.metrics.delta_bytes.inc_by(bytes);
+    /// Sends as many of the next messages as fit into one batch.
+    fn send(&mut self, permit: mpsc::Permit<'_, Result<Batch, Status>>) -> Result<(), End> {
+        let (mut batch, mut content_bytes, mut prepared) = (Batch::default(), 0, Ok(()));
+        while let Some(sending) = &mut self.sending {
+            let bytes = batch.fill(&mut sending.messages) as u64;
+            content_bytes += if sending.is_content { bytes } else { 0 };
+            if sending.messages.peek().is_some() {
+                break;
             }
-            permit.send(Ok(message));
-        }
-        if sending.messages.peek().is_none() {
             self.sending = None;
+            prepared = self.prepare();
         }
+        if content_bytes > 0 {
+            self.server.status.add_sent_bytes(self.cluster, content_bytes);
+            self.server.metrics.delta_bytes.inc_by(content_bytes);
+        }
+        permit.send(Ok(batch));
+        prepared
     }
 
     async fn receive(&mut self, incoming: ToHub) -> Result<(), End> {
-        self.server.registry.confirm(self.cluster, self.id);
+        if !std::mem::replace(&mut self.is_confirmed, true) {
+            self.server.registry.confirm(self.cluster, self.id);
+        }
+        self.server.status.mark_seen(self.cluster);
         match self.session.receive(incoming) {
             None => {}
             Some(SessionEvent::Acked(generation)) => {
@@ -408,7 +423,7 @@ impl<'a> SpokeStream<'a> {
             }
             Some(SessionEvent::ResyncComplete) => {
                 let resync = std::mem::take(&mut self.resync);
-                let result = resync.finish(self.server, self.cluster, self.id, self.hello_generation);
+                let result = Box::pin(resync.finish(self.server, self.cluster, self.id, self.hello_generation));
                 let result = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), result).await;
                 if let Err(reason) = result.unwrap_or_else(|_| Err("timed out waiting for the other replicas".into())) {
                     warn!(cluster = self.cluster, reason, "cannot record the cluster's resync; the spoke will retry");
@@ -435,6 +450,7 @@ impl<'a> SpokeStream<'a> {
 
     /// Checks that the spoke may still be served, and updates its target from Fleet.
     fn refresh(&mut self) -> Result<(), End> {
+        self.must_update_fleet = true;
         let state = self.server.log.state();
         let known = admission::check_identity(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
         if known.incarnation != self.id.incarnation {
@@ -458,7 +474,7 @@ impl<'a> SpokeStream<'a> {
             return Ok(());
         }
         // If a body is missing, it has been requested, and the stream is woken when it arrives.
-        if let Some(target) = target(self.server, state.fleet(), known) {
+        if let Some(target) = self.session.next_target(state.fleet(), known, |one| self.server.bodies.variables(one)) {
             self.fence = target.fence.clone();
             self.session.retarget(target);
         }
@@ -479,6 +495,18 @@ impl<'a> SpokeStream<'a> {
         let pem = signed.ok_or(End::Refused(Refusal::Retry))?.map_err(|error| End::ProtocolError(error.to_string()))?;
         self.certificate = Some(pem.into_bytes());
         Ok(())
+    }
+}
+
+/// Resolves when the stream must end for a reason other than its own messages.
+async fn interrupted(server: &SpokeServer, peer: &Peer, stream: &StreamHandle) -> End {
+    let mut stop = server.stop.clone();
+    let validity = peer.not_after.duration_since(SystemTime::now()).unwrap_or_default();
+    tokio::select! {
+        () = stream.displaced.notified() => End::Refused(Refusal::Displaced),
+        () = stopping(&mut stop) => End::Redirect,
+        () = server.replicas.clone().isolated() => End::Redirect,
+        () = tokio::time::sleep(validity) => End::Refused(Refusal::Retry),
     }
 }
 
