@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto_model::{Digest, limits};
@@ -87,7 +88,8 @@ pub(crate) async fn run(replicas: Replicas, status: Arc<StatusStore>, metrics: A
         changes.mark_unchanged();
         let digests = &replicas.digests;
         let is_new = |revision| digests.newest().is_none_or(|entry| entry.revision != revision);
-        if let Some(fleet) = log.state().checkpoint().filter(|fleet| is_new(fleet.revision)) {
+        let has_peers = !replicas.others().is_empty();
+        if let Some(fleet) = log.state().checkpoint().filter(|fleet| has_peers && is_new(fleet.revision)) {
             let revision = fleet.revision;
             // Encoding the whole state is slow for a large fleet.
             if let Ok(digest) = spawn_blocking(move || Digest::of(&fleet.encode())).await {
@@ -107,9 +109,16 @@ pub(crate) async fn run(replicas: Replicas, status: Arc<StatusStore>, metrics: A
             return replicas.raft.stop(OUTVOTED);
         }
         before = verdict;
+        let changed = async {
+            // Every report counts as a change, but other replicas send their digests no more often than this.
+            tokio::time::sleep(Duration::from_millis(limits::STATUS_SYNC_MILLIS_MIN)).await;
+            tokio::select! {
+                _ = applied.changed() => {}
+                _ = changes.changed() => {}
+            }
+        };
         tokio::select! {
-            _ = applied.changed() => {}
-            _ = changes.changed() => {}
+            () = changed => {}
             () = stopping(&mut stop) => return,
         }
     }

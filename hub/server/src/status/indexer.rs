@@ -1,7 +1,8 @@
 //! Owns this replica's status index and keeps it current.
 //!
 //! The index is built for its first reader, so a hub that nobody queries or scrapes pays nothing. From then on a task
-//! follows all changes. A reader first applies those that the task has not reached yet.
+//! follows the changes: at once while there is a watch, and otherwise every few seconds, which merges the steps of a
+//! rollout. A reader first applies those that the task has not reached yet.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,6 +24,7 @@ pub(crate) struct Indexer {
     status: Arc<StatusStore>,
     state: RwLock<State>,
     first_read: Notify,
+    watch_started: Notify,
     versions: watch::Sender<u64>,
     /// Has one receiver for each watch that includes rollouts.
     rollout_demand: watch::Sender<()>,
@@ -46,7 +48,8 @@ pub(crate) struct SourceSummary {
 impl Indexer {
     pub(crate) fn new(log: LogReader, status: Arc<StatusStore>) -> Self {
         let (versions, rollout_demand) = (watch::Sender::new(0), watch::Sender::new(()));
-        Self { log, status, state: RwLock::default(), first_read: Notify::new(), versions, rollout_demand }
+        let (first_read, watch_started) = (Notify::new(), Notify::new());
+        Self { log, status, state: RwLock::default(), first_read, watch_started, versions, rollout_demand }
     }
 
     /// Reads the index with everything that this replica has applied and received. Blocks.
@@ -63,7 +66,9 @@ impl Indexer {
 
     /// Announces each new version of the index.
     pub(crate) fn versions(&self) -> watch::Receiver<u64> {
-        self.versions.subscribe()
+        let versions = self.versions.subscribe();
+        self.watch_started.notify_one();
+        versions
     }
 
     /// Updates include the rollouts for as long as the result is kept.
@@ -149,9 +154,11 @@ impl Indexer {
             let [shortest, longest] =
                 [limits::INDEX_PAUSE_MILLIS_MIN, limits::INDEX_PAUSE_MILLIS_MAX].map(Duration::from_millis);
             tokio::time::sleep((duration * 3).clamp(shortest, longest)).await;
+            let is_watched = self.versions.receiver_count() > 0;
             tokio::select! {
-                changed = applied.changed() => if changed.is_err() { return },
-                _ = changes.changed() => {}
+                changed = applied.changed(), if is_watched => if changed.is_err() { return },
+                _ = changes.changed(), if is_watched => {}
+                () = self.watch_started.notified() => {}
                 () = tokio::time::sleep_until(next_recheck.into()) => {}
             }
         }

@@ -10,7 +10,7 @@ mod planner_inputs;
 mod queries;
 mod remote;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use hub_core::planner::PlannerInputs;
@@ -35,7 +35,7 @@ pub(crate) use remote::{ClusterSnapshot, RemoteStatus, StateDigest};
 /// The unreplicated status of this replica, and a copy of the other replicas' status.
 pub(crate) struct StatusStore {
     bodies: Arc<BodyCache>,
-    clusters: Mutex<BTreeMap<String, ClusterStatus>>,
+    clusters: Mutex<HashMap<String, ClusterStatus>>,
     sources: Mutex<BTreeMap<String, SourceState>>,
     changes: watch::Sender<u64>,
     remote: RemoteStatus,
@@ -265,7 +265,10 @@ impl StatusStore {
 
     fn update(&self, cluster: &str, change: impl FnOnce(&mut ClusterStatus)) {
         let mut clusters = self.clusters.lock();
-        let entry = clusters.entry(cluster.to_owned()).or_default();
+        let entry = match clusters.get_mut(cluster) {
+            Some(entry) => entry,
+            None => clusters.entry(cluster.to_owned()).or_default(),
+        };
         change(entry);
         // Increment under the lock, so that `changed_since` cannot miss this change.
         self.notify();
