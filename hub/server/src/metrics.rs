@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use hub_core::state::Fleet;
 use hub_core::status;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::text::{encode, encode_registry};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -19,6 +19,8 @@ use prometheus_client::registry::{Metric, Registry};
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
+    /// Metrics that are computed for each scrape.
+    collectors: Registry,
     pub connections: Gauge,
     pub connections_refused: Counter,
     pub handshakes_failed: Counter,
@@ -94,6 +96,7 @@ impl Default for Metrics {
             ca_overlap_end: metric(r, "ca_overlap_end_timestamp_seconds", "When the old CA stops being trusted, or 0"),
             clusters_on_old_ca: metric(r, "clusters_on_old_ca", "Clusters that have not moved to the current CA"),
             registry,
+            collectors: Registry::with_prefix("drover_hub"),
         }
     }
 }
@@ -114,7 +117,7 @@ fn histogram(registry: &mut Registry, name: &str, help: &str) -> Histogram {
 impl Metrics {
     /// Adds metrics that are computed for each scrape.
     pub(crate) fn with_collector(mut self, collector: impl Collector) -> Self {
-        self.registry.register_collector(Box::new(collector));
+        self.collectors.register_collector(Box::new(collector));
         self
     }
 
@@ -153,6 +156,14 @@ impl Metrics {
 
     /// The OpenMetrics text format.
     pub fn text(&self) -> String {
+        let mut out = String::new();
+        // Writing to a `String` cannot fail.
+        let _ = encode_registry(&mut out, &self.registry).and_then(|()| encode(&mut out, &self.collectors));
+        out
+    }
+
+    /// Like [`Self::text`], without the collectors. Its cost does not depend on the size of the fleet.
+    pub fn replica_text(&self) -> String {
         let mut out = String::new();
         // Writing to a `String` cannot fail.
         let _ = encode(&mut out, &self.registry);

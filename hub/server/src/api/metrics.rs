@@ -83,7 +83,7 @@ async fn accept(endpoints: Arc<Endpoints>, listener: TcpListener, mut stop: Stop
 impl Endpoints {
     fn respond(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
         let (status, content_type, text) = match request.uri().path() {
-            "/metrics" => (StatusCode::OK, OPENMETRICS, self.scrape()),
+            "/metrics" => (StatusCode::OK, OPENMETRICS, self.scrape(request.uri().query().unwrap_or_default())),
             // A replica that cannot continue exits by itself. Restarting one that lacks a quorum would not help.
             "/healthz" => (StatusCode::OK, PLAIN_TEXT, "ok\n".to_owned()),
             "/readyz" => match *self.readiness.borrow() {
@@ -98,9 +98,12 @@ impl Endpoints {
         response
     }
 
-    fn scrape(&self) -> String {
+    fn scrape(&self, query: &str) -> String {
         // A restarted replica of an idle hub applies no new entry, and would look as if it were far behind.
         self.metrics.applied_index.set(i64::try_from(self.log.state().index).unwrap_or(i64::MAX));
-        self.metrics.text()
+        match query.split('&').any(|parameter| parameter == "fleet=false") {
+            true => self.metrics.replica_text(),
+            false => self.metrics.text(),
+        }
     }
 }

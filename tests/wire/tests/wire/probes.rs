@@ -26,6 +26,11 @@ fn sole_replica_is_ready_without_clusters() -> Result<()> {
     let hub = Hub::start_with_args(&[], &METRICS)?;
     wait_readiness(&hub.fleet, 200)?;
     ensure!(probe(&hub.fleet, "/healthz")? == (200, "ok\n".to_owned()) && gauge(&hub.fleet, "ready")? == 1);
+    for (path, has_fleet) in [("/metrics", true), ("/metrics?fleet=false", false)] {
+        let text = probe(&hub.fleet, path)?.1;
+        ensure!(text.contains("drover_hub_ready 1") && text.contains("drover_hub_clusters{") == has_fleet, "{text}");
+        ensure!(text.ends_with("# EOF\n") && text.matches("# EOF").count() == 1, "{text}");
+    }
     let (status, body) = probe(&hub.fleet, "/health")?;
     ensure!(status == 404 && body.contains("/healthz"), "{status} {body}");
     Ok(())
