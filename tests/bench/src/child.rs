@@ -2,18 +2,22 @@
 //! of JSON.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child as Process, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child as Process, ChildStdin, Command, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use serde_json::Value as Json;
 use tests_tools::{process, sys};
 use tokio::sync::mpsc;
+
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A running child process, killed on drop.
 pub(crate) struct Child {
     process: Process,
     input: ChildStdin,
-    output: BufReader<ChildStdout>,
+    output: Receiver<String>,
 }
 
 impl Child {
@@ -23,7 +27,10 @@ impl Child {
         command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = process::spawn(command)?;
         let input = process.stdin.take().context("no stdin")?;
-        let output = BufReader::new(process.stdout.take().context("no stdout")?);
+        let lines = BufReader::new(process.stdout.take().context("no stdout")?).lines();
+        let (sender, output) = channel();
+        // A read from a pipe has no timeout, so it gets a thread, which ends with the child.
+        std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
         Ok(Self { process, input, output })
     }
 
@@ -39,8 +46,15 @@ impl Child {
 
     /// Reads the next line of JSON.
     pub(crate) fn receive(&mut self) -> Result<Json> {
-        let mut line = String::new();
-        self.output.read_line(&mut line).context("the child process exited")?;
+        self.receive_within(TIMEOUT)
+    }
+
+    pub(crate) fn receive_within(&mut self, timeout: Duration) -> Result<Json> {
+        let line = match self.output.recv_timeout(timeout) {
+            Ok(line) => line,
+            Err(RecvTimeoutError::Timeout) => bail!("the child process did not respond within {timeout:?}"),
+            Err(RecvTimeoutError::Disconnected) => bail!("the child process exited"),
+        };
         serde_json::from_str(&line).with_context(|| format!("the child process printed invalid JSON: {line:?}"))
     }
 

@@ -15,6 +15,8 @@ mod log;
 mod log_append;
 mod metrics;
 mod planner;
+mod programs;
+mod progress;
 mod push;
 mod reference;
 mod renders;
@@ -31,6 +33,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand, ValueEnum};
+use tests_tools::sys;
+
+/// A spoke holds five file descriptors, and a few more while it joins or writes.
+const DESCRIPTORS_PER_SPOKE: u64 = 8;
 
 /// Benchmark Drover against reference implementations
 #[derive(Parser)]
@@ -38,13 +44,17 @@ struct Args {
     /// Benchmarks to run [default: all]
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Measure>,
+    /// Run the benchmarks against each of these drover-hub programs, and the `drover` next to it if there is one
+    /// [default: those next to this program]
+    #[arg(long, value_name = "PATH", value_delimiter = ',')]
+    hub: Vec<PathBuf>,
     /// Number of connected clusters in `delivery`, `failover`, `status` and `console`
     #[arg(long, default_value_t = 1000)]
     spokes: usize,
     /// Number of connected clusters in `waves`
     #[arg(long, default_value_t = 5000)]
     wave: usize,
-    /// Number of processes that run the spokes
+    /// Number of processes that run the spokes; more are used if these would run out of file descriptors
     #[arg(long, default_value_t = 2)]
     processes: usize,
     /// Number of measured commits, and of reference runs, per benchmark
@@ -125,8 +135,14 @@ struct RunSize {
 impl RunSize {
     /// The first spoke number and the spoke count for each process.
     fn shares(self) -> Vec<(usize, usize)> {
-        let each = self.spokes.div_ceil(self.processes);
+        let most = sys::descriptor_limits().map_or(usize::MAX, |(soft, _)| (soft / DESCRIPTORS_PER_SPOKE) as usize);
+        let each = self.spokes.div_ceil(self.processes.max(self.spokes.div_ceil(most.max(1))).max(1));
         (0..self.spokes).step_by(each.max(1)).map(|first| (first, each.min(self.spokes - first))).collect()
+    }
+
+    /// The timeout for any one step of a benchmark.
+    fn timeout(self) -> Duration {
+        Duration::from_millis(180_000 + 40 * self.spokes as u64)
     }
 }
 
@@ -139,7 +155,10 @@ fn main() -> Result<()> {
         Some(ChildRole::Spokes(part)) => runtime(1)?.block_on(spokes::run(part)),
         Some(ChildRole::ReferenceServer(part)) => runtime(2)?.block_on(reference::server::run(part)),
         Some(ChildRole::ReferenceClients(part)) => runtime(1)?.block_on(reference::clients::run(part)),
-        None => measure(&args),
+        None => {
+            sys::raise_descriptor_limit().context("cannot raise the limit on file descriptors")?;
+            programs::for_each_hub(&args.hub, || measure(&args))
+        }
     }
 }
 

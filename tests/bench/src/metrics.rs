@@ -1,11 +1,13 @@
 //! Scrapes the hub's Prometheus metrics.
+//!
+//! A scrape makes the hub update its status index, so frequent scrapes distort its CPU time.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
 /// One scrape: values by metric name, without the `drover_hub_` prefix.
 #[derive(Clone, Debug, Default)]
@@ -14,10 +16,12 @@ pub(crate) struct Scrape(BTreeMap<String, f64>);
 impl Scrape {
     pub(crate) fn fetch(address: SocketAddr) -> Result<Self> {
         let mut socket = TcpStream::connect(address).context("cannot connect to the metrics endpoint")?;
-        socket.set_read_timeout(Some(Duration::from_secs(10)))?;
+        socket.set_read_timeout(Some(Duration::from_secs(30)))?;
         socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: hub\r\nConnection: close\r\n\r\n")?;
         let mut text = String::new();
         socket.read_to_string(&mut text).context("cannot read the metrics")?;
+        // Otherwise every metric of a truncated response would read as 0.
+        ensure!(text.trim_end().ends_with("# EOF"), "the metrics are incomplete: {text:?}");
         Ok(Self(text.lines().filter_map(parse_sample).collect()))
     }
 

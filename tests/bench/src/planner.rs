@@ -61,6 +61,8 @@ pub(crate) fn run() -> Result<()> {
                 _ => second.push(elapsed),
             }
         }
+        let is_running = |name: String| !bench.updating_clusters(&name).is_empty();
+        ensure!((0..BUNDLES).map(bundle).all(is_running), "a rollout stopped during the measurement");
         let shown = |times: &Times| format!("{times}, p99 {:.1} ms", times.percentile(99));
         show(&[
             ("clusters, bundles, all in a running rollout", format!("{clusters}, {BUNDLES}")),
@@ -127,6 +129,8 @@ impl PlannerBench {
         bench.maintenance = Arc::new(nightly_windows(&bench.all()));
         bench.publish("before", before, None)?;
         for name in (0..BUNDLES).map(bundle) {
+            let assigned = bench.fleet.bundles.get(&name).map_or(0, |bundle| bundle.assigned.len());
+            ensure!(assigned == clusters, "{name} is assigned to {assigned} of {clusters} clusters");
             bench.report_healthy(&name, &bench.all(), before)?;
             bench.settle()?;
         }

@@ -25,7 +25,10 @@ pub(crate) fn run(rounds: usize) -> Result<()> {
     for round in 0..=rounds {
         // Change every chart's templates, so that no cached render can be used.
         let charts: Vec<_> = (0..CHARTS).flat_map(|number| chart(number, &format!("round-{round}"))).collect();
+        let before = hub.metric("renderings_total")?;
         let hub_time = hub.commit(&charts)?.read;
+        let renderings = hub.metric("renderings_total")? - before;
+        ensure!(renderings >= CHARTS as u64, "the hub rendered {renderings} of {CHARTS} charts");
         let helm_time = time_plain_helm(&helm, hub.repository())?;
         // The first round is a warm-up.
         if round > 0 {
@@ -62,6 +65,8 @@ fn time_plain_helm(helm: &Path, repository: &Path) -> Result<Duration> {
                 let output = process::output(command)?;
                 let text = String::from_utf8_lossy(&output.stderr);
                 ensure!(output.status.success(), "helm template ended with {}: {text}", output.status);
+                let objects = String::from_utf8_lossy(&output.stdout).matches("\nkind: ").count();
+                ensure!(objects == 3, "helm template rendered {objects} of 3 objects");
             }
         };
         let threads: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();

@@ -3,15 +3,15 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use tests_wire::hub::Hub;
 use tests_wire::procfs;
 
-use crate::log;
 use crate::metrics::Scrape;
+use crate::{log, progress};
 
 const TIMEOUT: Duration = Duration::from_secs(600);
-/// The polling interval, which limits the precision of the timings.
+/// The interval between reads of the hub's log file.
 const POLL: Duration = Duration::from_millis(10);
 /// How long the replicated log must stay unchanged for the hub to count as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(3);
@@ -19,6 +19,9 @@ const IDLE_AFTER: Duration = Duration::from_secs(3);
 pub(crate) struct StandaloneHub {
     pub(crate) hub: Hub,
     metrics: SocketAddr,
+    /// The numbers of declarations in the first commit.
+    bundles: usize,
+    clusters: usize,
 }
 
 /// The timings of one commit.
@@ -33,18 +36,20 @@ pub(crate) struct CommitTiming {
 }
 
 impl StandaloneHub {
-    /// Starts a hub on a repository with these files, and waits until it has published them.
+    /// Starts a hub on a repository with these files, and waits until it has assigned every bundle to every cluster.
     pub(crate) fn start(files: &[(String, String)], args: &[&str]) -> Result<(Self, CommitTiming)> {
         let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
         let args = [&log::ARGS[..], args].concat();
         let hub = Hub::start_with_args(&files, &args)?;
-        let standalone = Self { metrics: log::metrics_address(&hub)?, hub };
+        let declared = |kind: &str| files.iter().map(|(_, text)| text.matches(kind).count()).sum::<usize>();
+        let (bundles, clusters) = (declared("\nkind: Bundle\n"), declared("\nkind: Cluster\n"));
+        let standalone = Self { metrics: log::metrics_address(&hub)?, hub, bundles, clusters };
         let head = standalone.hub.head()?;
         let timing = standalone.measure_commit(&head, Duration::ZERO)?;
         Ok((standalone, timing))
     }
 
-    /// Commits files and waits until the hub has published them.
+    /// Commits files and waits until the hub has assigned them.
     pub(crate) fn commit(&self, files: &[(String, String)]) -> Result<CommitTiming> {
         for (path, text) in files {
             self.hub.fleet.repo.write(path, text)?;
@@ -71,13 +76,33 @@ impl StandaloneHub {
     fn measure_commit(&self, head: &str, cpu_before: Duration) -> Result<CommitTiming> {
         let read = self.wait_for_log(|| log::rendered(&self.hub, head))?;
         self.wait_for_log(|| log::after(&self.hub, "publishing", read))?;
-        let idle_at = self.wait_idle()?;
+        let (pid, deadline) = (self.hub.pid()?, Instant::now() + TIMEOUT);
+        // The log also pauses while the hub computes a large publish.
+        let (idle_at, cpu) = loop {
+            let idle_at = progress::wait_idle(&self.hub, self.metrics, IDLE_AFTER, TIMEOUT)?;
+            // Read before the query, which is not part of the commit's cost.
+            let cpu = procfs::cpu_time(pid)?.own;
+            let Err(error) = self.check_assigned(head) else { break (idle_at, cpu) };
+            if Instant::now() > deadline {
+                return Err(error.context("timed out waiting until every bundle is assigned"));
+            }
+        };
         let seen = log::of_commit(&self.hub, "fetched a new commit", head)?;
         Ok(CommitTiming {
-            read: read.duration_since(seen).unwrap_or_default(),
-            until_idle: idle_at.duration_since(seen).unwrap_or_default(),
-            cpu: procfs::cpu_time(self.hub.pid()?)?.own.saturating_sub(cpu_before),
+            read: read.duration_since(seen)?,
+            until_idle: idle_at.duration_since(seen).context("the commit wrote no log entry")?,
+            cpu: cpu.saturating_sub(cpu_before),
         })
+    }
+
+    /// Fails unless every declared cluster is assigned every declared bundle at this commit.
+    fn check_assigned(&self, head: &str) -> Result<()> {
+        let bundles = progress::check_assigned(&self.hub.context, self.hub.address()?, head)?;
+        ensure!(bundles.len() == self.bundles, "the hub has {} of {} bundles", bundles.len(), self.bundles);
+        for bundle in bundles {
+            ensure!(bundle.clusters as usize == self.clusters, "expected {} clusters: {bundle:?}", self.clusters);
+        }
+        Ok(())
     }
 
     /// Waits for a log line and returns its time.
@@ -90,21 +115,5 @@ impl StandaloneHub {
                 Err(_) => std::thread::sleep(POLL),
             }
         }
-    }
-
-    /// Waits until the replicated log stops growing, and returns the time of its last entry.
-    fn wait_idle(&self) -> Result<SystemTime> {
-        let deadline = Instant::now() + TIMEOUT;
-        let state = || Scrape::fetch(self.metrics).map(|now| now.get("applied_index"));
-        let (mut last, mut at, mut since) = (state()?, SystemTime::now(), Instant::now());
-        while since.elapsed() < IDLE_AFTER {
-            std::thread::sleep(POLL);
-            let now = state()?;
-            if now != last {
-                (last, at, since) = (now, SystemTime::now(), Instant::now());
-            }
-            ensure!(Instant::now() < deadline, "timed out waiting for the hub to become idle");
-        }
-        Ok(at)
     }
 }

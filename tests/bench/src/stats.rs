@@ -12,6 +12,11 @@ impl Times {
         self.0.push(time.as_secs_f64() * 1000.0);
     }
 
+    #[must_use]
+    pub(crate) fn count(&self) -> usize {
+        self.0.len()
+    }
+
     /// The median, in milliseconds.
     #[must_use]
     pub(crate) fn median(&self) -> f64 {

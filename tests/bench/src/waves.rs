@@ -3,10 +3,10 @@
 
 use std::time::SystemTime;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use tests_wire::hub::{Hub, config_map};
 
-use crate::connected::Connected;
+use crate::connected::{Connected, wait_applied};
 use crate::stats::Times;
 use crate::{RunSize, log, show};
 
@@ -29,18 +29,17 @@ const STRATEGIES: [(&str, &str, bool); 3] = [
 
 pub(crate) async fn run(shape: RunSize) -> Result<()> {
     let files = [("drover.yaml", BUNDLE), ("web/web.yaml", &config_map("web", "first"))];
-    let fleet = Connected::start(Hub::start_with_args(&files, &log::ARGS)?, shape).await?;
+    let mut fleet = Connected::start(Hub::start_with_args(&files, &log::ARGS)?, shape).await?;
     show(&[("clusters, commits per strategy", format!("{}, {ROUNDS}", shape.spokes))]);
     let mut before = None;
     for (name, wave, needs_approval) in STRATEGIES {
         let policy = format!(
             "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {{name: default}}\nspec: {{waves: [{wave}]}}\n"
         );
-        fleet.hub.commit("rollout.drover.yaml", &policy)?;
-        fleet.wait_idle()?;
+        fleet.wait_settled(&fleet.hub.commit("rollout.drover.yaml", &policy)?)?;
         let mut times = Times::default();
         for round in 0..ROUNDS {
-            times.push(time_rollout(&fleet, &format!("{name}, {round}"), needs_approval)?);
+            times.push(time_rollout(&mut fleet, &format!("{name}, {round}"), needs_approval)?);
         }
         let ratio = before.map(|before| format!(", {:.2} times as long", times.median() / before)).unwrap_or_default();
         show(&[(name, format!("{times}{ratio}"))]);
@@ -50,22 +49,20 @@ pub(crate) async fn run(shape: RunSize) -> Result<()> {
 }
 
 /// Times one commit, from when clusters may be updated to the last resulting change.
-fn time_rollout(fleet: &Connected, value: &str, needs_approval: bool) -> Result<std::time::Duration> {
-    let acked = || Ok::<_, anyhow::Error>(fleet.read()?.get("acks_total"));
-    let before = acked()?;
+fn time_rollout(fleet: &mut Connected, value: &str, needs_approval: bool) -> Result<std::time::Duration> {
+    fleet.broadcast("mark")?;
+    let before = fleet.read()?.get("acks_total");
     let head = fleet.hub.commit("web/web.yaml", &config_map("web", value))?;
-    let start = if needs_approval {
+    let mut approved = None;
+    if needs_approval {
         fleet.wait_until("the rollout needs approval", |now| now.get("rollouts{state=\"approval\"}") == 1)?;
-        let now = SystemTime::now();
+        approved = Some(SystemTime::now());
         fleet.hub.fleet.drover(&["rollout", "approve", "main/web"])?;
-        now
-    } else {
-        fleet.wait_until("the hub sees the commit", |_| {
-            log::of_commit(&fleet.hub, "fetched a new commit", &head).is_ok()
-        })?;
-        log::of_commit(&fleet.hub, "fetched a new commit", &head)?
-    };
-    let ended = fleet.wait_idle()?;
+    }
+    fleet.wait_stored()?;
+    let ended = fleet.wait_settled(&head)?;
+    wait_applied(&mut fleet.spokes, "web", value, fleet.shape.timeout())?;
+    let start = approved.unwrap_or(log::of_commit(&fleet.hub, "fetched a new commit", &head)?);
     if needs_approval {
         let text = fleet.hub.fleet.drover(&["rollout", "describe", "web", "-o", "json"])?;
         let rollout: serde_json::Value = serde_json::from_str(&text)?;
@@ -74,7 +71,7 @@ fn time_rollout(fleet: &Connected, value: &str, needs_approval: bool) -> Result<
             "the rollout did not complete: {rollout:#}"
         );
     }
-    let acks = acked()? - before;
+    let acks = fleet.read()?.get("acks_total") - before;
     ensure!(acks == fleet.shape.spokes as u64, "expected one ack per cluster, got {acks}");
-    Ok(ended.duration_since(start).unwrap_or_default())
+    ended.duration_since(start).context("the rollout wrote no log entry")
 }

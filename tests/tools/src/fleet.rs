@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::Value as Json;
 
 use crate::process::{self, Process};
@@ -49,8 +50,18 @@ pub fn program(name: &str) -> Result<PathBuf> {
     Ok(program)
 }
 
+static PROGRAMS_DIR: OnceLock<PathBuf> = OnceLock::new();
+
+/// Makes every fleet of this process take its programs from another folder.
+pub fn set_programs_dir(dir: &Path) -> Result<()> {
+    PROGRAMS_DIR.set(dir.to_owned()).map_err(|_| anyhow!("the folder of the programs is already set"))
+}
+
 /// The folder that contains Drover's binaries.
 pub fn programs_dir() -> Result<PathBuf> {
+    if let Some(dir) = PROGRAMS_DIR.get() {
+        return Ok(dir.clone());
+    }
     Ok(program("drover-hub")?.with_file_name(""))
 }
 

@@ -127,6 +127,56 @@ pub fn descriptor_limits() -> io::Result<(u64, u64)> {
     }
 }
 
+/// Raises the soft limit on open file descriptors to the hard limit, for this process and its future children.
+#[allow(unsafe_code, reason = "the standard library does not offer setrlimit")]
+pub fn raise_descriptor_limit() -> io::Result<()> {
+    let (_, hard) = descriptor_limits()?;
+    let limit = libc::rlimit { rlim_cur: hard, rlim_max: hard };
+    // SAFETY: the pointer is to a value of this frame.
+    if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) } == 0 {
+        Ok(())
+    } else {
+        Err(io::Error::last_os_error())
+    }
+}
+
+/// Sets the nice value of all threads of this process. Threads that start later inherit it.
+#[allow(unsafe_code, reason = "the standard library does not offer setpriority")]
+pub fn set_nice(value: i32) -> io::Result<()> {
+    for entry in fs::read_dir("/proc/self/task")? {
+        let Some(thread) = entry?.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
+        // SAFETY: setpriority takes integers.
+        if unsafe { libc::setpriority(libc::PRIO_PROCESS, thread, value) } != 0 {
+            let error = io::Error::last_os_error();
+            // The thread may have ended since the listing.
+            if error.raw_os_error() != Some(libc::ESRCH) {
+                return Err(error);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Shuts down every IPv4 connection of this process, and returns their number. The descriptors stay open for their
+/// owners, who see the end of the stream.
+#[allow(unsafe_code, reason = "the standard library reaches only sockets that the caller owns")]
+pub fn shut_down_connections() -> io::Result<usize> {
+    let names = fs::read_dir("/proc/self/fd")?.flatten().map(|entry| entry.file_name());
+    let descriptors: Vec<i32> = names.filter_map(|name| name.to_str()?.parse().ok()).collect();
+    let shut_down = |descriptor: &i32| {
+        // SAFETY: sockaddr is plain data, and the kernel writes at most `length` bytes of it. Both calls fail without
+        // an effect on a descriptor that is closed or not a socket.
+        unsafe {
+            let mut peer: libc::sockaddr = std::mem::zeroed();
+            let mut length = size_of::<libc::sockaddr>() as libc::socklen_t;
+            libc::getpeername(*descriptor, &raw mut peer, &raw mut length) == 0
+                && i32::from(peer.sa_family) == libc::AF_INET
+                && libc::shutdown(*descriptor, libc::SHUT_RDWR) == 0
+        }
+    };
+    Ok(descriptors.into_iter().filter(shut_down).count())
+}
+
 /// Free bytes, for this user, on the file system of an existing path.
 #[allow(unsafe_code, reason = "the standard library does not offer statvfs")]
 #[allow(clippy::unnecessary_cast, reason = "the fields are narrower on 32-bit systems")]

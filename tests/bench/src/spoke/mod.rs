@@ -116,6 +116,7 @@ impl Testbed {
         self.wait_applied(head.trim()).await?;
         let took = start.elapsed();
         let spoke = Requests::since(&self.cluster, SPOKE, &moment)?;
+        ensure!(spoke.applies() >= self.size.objects, "expected an apply per object, got {}", spoke.applies());
         bare.watch(spoke.watches());
         let bodies = content::bodies(self.size, 0)?;
         let moment = requests::now();
@@ -253,8 +254,8 @@ impl Testbed {
 
 fn is_applied(status: &Json, commit: &str) -> bool {
     let clusters = status["clusters"].as_array().into_iter().flatten();
-    let mut bundles = clusters.filter_map(|cluster| cluster["bundles"].as_array()).flatten().peekable();
+    let mut bundles = clusters.filter_map(|cluster| cluster["bundles"].as_array()).flatten();
     status["sources"].as_array().is_some_and(|all| all.iter().all(|source| source["commit"] == commit))
-        && bundles.peek().is_some()
+        && bundles.clone().count() == content::BUNDLES
         && bundles.all(|bundle| bundle["commit"] == commit && bundle["sync"] == "Applied" && bundle["hold"].is_null())
 }

@@ -47,6 +47,13 @@ pub(crate) async fn run(size: Size, shape: RunSize) -> Result<()> {
             subject.context("no such fleet")?.answer(request)
         })
     })?;
+    for subject in &subjects {
+        let (loads, changes) = (subject.usable.count(), subject.delays.count());
+        ensure!(
+            loads >= shape.rounds && changes >= shape.rounds,
+            "the browser measured {loads} loads and {changes} changes"
+        );
+    }
     subjects.iter().for_each(Subject::show);
     let [small, large] = subjects.map(|subject| subject.usable.median());
     show(&[("usable, large / small", format!("{:.1}x", large / small))]);

@@ -83,6 +83,8 @@ async fn roll_out(
     cost.until_healthy.push(ended.duration_since(seen)?);
     try_join_all(readers).await?.into_iter().try_for_each(|watch| watch.map(drop))?;
     cost.cpu.push(hub_cpu(&fleet.hub)? - cpu);
+    // A pause in the reports must not count as the end of the rollout.
+    fleet.check_settled(&head)?;
     wait_for_counts(&fleet.hub, size.deployments(), spokes * usize::from(size.bundles)).await
 }
 
