@@ -81,9 +81,18 @@ pub struct Settings {
     /// Set for an Ansible bundle, whose objects are files. Of the other settings, a host spoke reads only `depends_on` and `drift`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ansible: Option<Box<Playbooks>>,
+    /// If true, new content is applied without a dry-run first. Set it with [`Self::skip_preflight`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub skips_preflight: bool,
 }
 
 impl Settings {
+    /// Turns the preflight dry-run off, and requires a spoke that can decode that setting.
+    pub fn skip_preflight(&mut self) {
+        self.skips_preflight = true;
+        self.apply_rules = self.apply_rules.max(SKIP_PREFLIGHT_RULES);
+    }
+
     /// The kind of spoke that can run the variant.
     #[must_use]
     pub fn backend(&self) -> Backend {
@@ -93,7 +102,9 @@ impl Settings {
 
 /// The newest apply rules that this build supports. Raise it for every setting or annotation that older spokes would reject or
 /// ignore, and require the new version only of variants that use the feature. `docs/upgrading.md` lists the versions.
-pub const APPLY_RULES: u32 = 3;
+pub const APPLY_RULES: u32 = 4;
+/// The first apply rules with [`Settings::skips_preflight`].
+const SKIP_PREFLIGHT_RULES: u32 = 4;
 /// The apply rules that every released spoke supports: the annotations of [`crate::ObjectPolicy`].
 pub const BASELINE_APPLY_RULES: u32 = 1;
 

@@ -59,6 +59,10 @@ fn bundle(bundle_name: &str, tree: &Worktree, out: &mut String) -> std::fmt::Res
     for check in goal.checked.values().flat_map(|checked| &checked.variant.settings.health) {
         writeln!(out, "  health {}", serde_json::to_string(check).unwrap_or_default())?;
     }
+    let late = goal.checked.values().map(|checked| &checked.variant.settings);
+    for settings in late.filter(|settings| settings.skips_preflight) {
+        writeln!(out, "  no preflight; requires apply rules {}", settings.apply_rules)?;
+    }
     for file in recipe.files() {
         writeln!(out, "  file {}", file.path)?;
     }

@@ -87,15 +87,16 @@ pub struct BundleGoals {
     /// The bundle's folder, relative to the source's path.
     pub path: String,
     pub site_dependencies: Vec<SiteDependency>,
-    /// Variants with health checks, by digest. They must be stored before a log entry refers to them.
+    /// Variants with health checks or without preflight, by digest. They must be stored before a log entry refers to
+    /// them.
     pub checked: BTreeMap<Digest, VariantWithChecks>,
 }
 
-/// A rendered variant with health checks added. They are added after rendering, so that changing a check renders
-/// nothing.
+/// A rendered variant with its health checks and its preflight setting. They are added after rendering, so that
+/// changing them renders nothing: a chart that prints the date would otherwise restart pods and rerun hooks.
 #[derive(Clone, Debug, PartialEq)]
 pub struct VariantWithChecks {
-    /// The digest of the variant without the checks.
+    /// The digest of the variant as it was rendered.
     pub rendered: Digest,
     pub variant: Variant,
 }
@@ -302,7 +303,7 @@ impl BundleGoalsBuilder<'_> {
         let mut pairs: BTreeMap<PairContent, RoaringBitmap> = BTreeMap::new();
         let (mut checked, mut found, mut forbidden) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (rendering, clusters) in &self.rendered {
-            let variant = self.add_health_checks(rendering, &mut checked)?;
+            let variant = self.add_checks(rendering, &mut checked)?;
             let tables = self.tables(&rendering.meta, clusters, &layers);
             self.check_variables(&rendering.meta, &tables, &mut found);
             self.check_permissions(&rendering.meta, &tables, &mut forbidden);
@@ -328,18 +329,23 @@ impl BundleGoalsBuilder<'_> {
         })
     }
 
-    /// The digest of a rendering's variant after adding the health checks that can apply to its objects.
-    fn add_health_checks(
+    /// The digest of a rendering's variant after adding the health checks that can apply to its objects, and the
+    /// preflight setting.
+    fn add_checks(
         &self,
         rendering: &Rendering,
         checked: &mut BTreeMap<Digest, VariantWithChecks>,
     ) -> Result<Digest, Vec<Defect>> {
         let checks = health::checks(self.item, self.inputs.common.health_checks(), &rendering.meta);
         let checks = checks.map_err(|defect| vec![defect])?;
-        if checks.is_empty() {
+        let skips_preflight = self.item.spec.preflight == Some(false);
+        if checks.is_empty() && !skips_preflight {
             return Ok(rendering.variant);
         }
-        let variant = rendering.meta.variant(&self.recipe.settings, checks);
+        let mut variant = rendering.meta.variant(&self.recipe.settings, checks);
+        if skips_preflight {
+            variant.settings.skip_preflight();
+        }
         let digest = variant.digest();
         checked.insert(digest, VariantWithChecks { rendered: rendering.variant, variant });
         Ok(digest)

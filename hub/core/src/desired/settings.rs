@@ -9,7 +9,7 @@ use proto_model::variant::{Adopt, Binds, Dependency, Drift, Ignore, OnRemoval};
 use crate::source::catalog::spec::{self, BundleSpec};
 use crate::source::catalog::{Declared, full_name, service_account};
 
-/// Health checks, and the apply rules that the objects need, are added after rendering.
+/// Health checks, `preflight` and the apply rules that the objects need are added after rendering.
 pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
     let spec = &item.spec;
     let flux = spec.variable_syntax == Some(spec::VariableSyntax::Flux);

@@ -117,6 +117,29 @@ fn failed_rendering_holds_only_its_bundle() {
     assert_eq!(goals.bundles["main/b"].pairs[0].1.len(), 3);
 }
 
+#[test]
+fn preflight_changes_the_variant_but_renders_nothing() {
+    // The goal for a bundle whose only rendering is the one without the setting.
+    let goal = |spec: &str| {
+        let snapshot = snapshot(&[("drover.yaml", &bundle("b", spec)), ("b/a.yaml", "a")]);
+        let catalog = catalog(&snapshot);
+        let (wanted, clusters) = (source_recipes(&catalog, &snapshot, "1.33".into()), clusters(&[("l", "x")]));
+        let (common, tools) = (SharedDeclarations::of([&catalog]), Tools::default());
+        let input = digest(&[("drover.yaml", &bundle("b", "{path: b}")), ("b/a.yaml", "a")]);
+        let rendering = Rendering { variant: Digest::of(b"rendered"), meta: Arc::default() };
+        let renderings = Renderings { done: [(input, rendering)].into(), ..Renderings::default() };
+        let (catalog, source_recipes, renderings) = (&catalog, &wanted, &renderings);
+        let inputs =
+            Inputs { catalog, common: &common, source_recipes, clusters: &clusters, renderings, tools: &tools };
+        goals(inputs, &Default::default()).bundles.remove("main/b").unwrap()
+    };
+    let on = goal("{path: b, targets: [{selector: {}}], preflight: true}");
+    assert_eq!(on.pairs[0].0.variant, Digest::of(b"rendered"));
+    let off = goal("{path: b, targets: [{selector: {}}], preflight: false}");
+    let settings = &off.checked[&off.pairs[0].0.variant].variant.settings;
+    assert_eq!((settings.skips_preflight, settings.apply_rules), (true, 4));
+}
+
 /// Summarizes each combination: engine, values, patches, early variables and clusters.
 fn shapes(bundle: &str, files: &[(&str, &str)], labels: &[(&str, &str)]) -> Vec<String> {
     let mut all = vec![("drover.yaml", bundle)];

@@ -157,6 +157,12 @@ impl Catalog {
             || self.sources.values().any(|source| source.spec.decryption_key.is_some())
     }
 
+    /// Whether it uses declarations that replicas below level 8 cannot read.
+    #[must_use]
+    pub fn needs_level_8(&self) -> bool {
+        self.bundles.values().any(|bundle| bundle.spec.preflight.is_some())
+    }
+
     /// Whether the source's bundles may target a cluster with these labels.
     #[must_use]
     pub fn can_target(&self, labels: &BTreeMap<String, String>) -> bool {

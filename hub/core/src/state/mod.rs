@@ -75,7 +75,7 @@ use crate::state::command::{GoalPart, HeadsPart, Pair, Quarantine, Token, TokenO
 
 pub const FORMAT: u8 = 1;
 /// The highest behaviour level of [`Fleet::apply`] that this version supports.
-pub const LEVEL: u32 = 7;
+pub const LEVEL: u32 = 8;
 /// The level at which every log starts. It must not follow [`LEVEL`]: a replica without a snapshot replays the log from
 /// the first entry and must reach the same state as older replicas did.
 const FIRST_LEVEL: u32 = 3;
@@ -85,6 +85,8 @@ pub const ROLLOUT_LEVEL: u32 = 3;
 pub const SPOKE_RULES_LEVEL: u32 = 4;
 /// The first level that records skipped commits, and at which repeating a rollback changes nothing.
 pub const SKIPPED_COMMITS_LEVEL: u32 = 5;
+/// The first level at which every replica can decode a catalog or variant with a bundle's `preflight` setting.
+pub const PREFLIGHT_LEVEL: u32 = 8;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -63,6 +63,7 @@ fn required_level(head: &PreparedCommit) -> u32 {
     // Older replicas would not mask decrypted values.
     let decrypts = head.wanted.recipes.values().any(|recipe| recipe.decryption_key.is_some());
     match &head.catalog {
+        catalog if catalog.needs_level_8() => hub_core::state::PREFLIGHT_LEVEL,
         catalog if decrypts || catalog.needs_level_7() => 7,
         catalog if catalog.needs_level_5() => DECLARATIONS_LEVEL,
         _ => 0,

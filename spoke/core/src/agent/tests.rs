@@ -19,6 +19,7 @@ mod objects;
 mod offline;
 mod permit;
 mod preflight;
+mod preflight_off;
 mod races;
 mod random_faults;
 mod recorder;

@@ -36,6 +36,7 @@ mod ledger_volume;
 mod offline;
 mod order;
 mod packages;
+mod preflight;
 mod private_charts;
 mod public_layouts;
 mod rbac;

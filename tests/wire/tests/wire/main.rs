@@ -35,6 +35,7 @@ mod notifications;
 mod objects;
 mod partitions;
 mod policies;
+mod preflight;
 mod probes;
 mod provision;
 mod recovery;

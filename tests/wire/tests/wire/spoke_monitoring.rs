@@ -45,7 +45,7 @@ fn is_ok(address: &str, path: &str) -> Result<bool> {
 }
 
 /// Waits until `/metrics` has all of these samples.
-fn wait_metrics(address: &str, samples: &[&str]) -> Result<()> {
+pub(super) fn wait_metrics(address: &str, samples: &[&str]) -> Result<()> {
     let mut text = String::new();
     let result = wait_for("the metrics", || {
         text = get(address, "/metrics")?;

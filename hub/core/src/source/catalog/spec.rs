@@ -116,6 +116,10 @@ pub struct BundleSpec {
     /// Syntax of variable references. Defaults to `drover`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub variable_syntax: Option<VariableSyntax>,
+    /// Whether to dry-run all changed objects before the first is applied, so that a rejected bundle changes nothing.
+    /// `false` halves the API requests, but a rejected bundle can be left partly applied. Defaults to `true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preflight: Option<bool>,
 }
 
 /// Syntax of variable references.

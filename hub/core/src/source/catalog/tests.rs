@@ -149,3 +149,20 @@ fn only_the_root_source_grants_enrollment() {
         assert!(!parsed.catalog.needs_level_7());
     }
 }
+
+#[test]
+fn preflight_needs_level_8_and_is_stored_only_if_set() {
+    let catalog = |spec: &str| {
+        let text = format!("apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: web}}\nspec: {spec}");
+        let parsed = parse(&snapshot(&[("drover.yaml", "1", Some(&text))]), "main", None, &mut Cache::default());
+        assert!(parsed.catalog.held.is_empty(), "{:?}", parsed.defects);
+        parsed.catalog
+    };
+    let plain = catalog("{}");
+    assert!(!plain.needs_level_8() && !String::from_utf8(plain.encode()).unwrap().contains("preflight"));
+    // An older replica cannot decode either value.
+    for set in ["{preflight: false}", "{preflight: true}"].map(catalog) {
+        assert!(set.needs_level_8());
+        assert_eq!(Catalog::decode(&set.encode()).unwrap(), set);
+    }
+}

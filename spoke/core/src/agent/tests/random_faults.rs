@@ -114,7 +114,8 @@ fn run(seed: u64) {
         if rng.roll(3) == 0 {
             let which = rng.roll(BUNDLES.len() as u64) as usize;
             wanted[which] = content(&mut rng, which);
-            world.assign_with(BUNDLES[which], Settings::default(), &wanted[which], permit_all());
+            let settings = Settings { skips_preflight: seed % 4 >= 2 && rng.roll(4) > 0, ..Settings::default() };
+            world.assign_with(BUNDLES[which], settings, &wanted[which], permit_all());
         }
         inject_fault(&mut world, &mut rng);
     }

@@ -89,6 +89,7 @@ impl BundleReconciler<'_> {
                         drift: Drift::Correct,
                         may_apply: true,
                         may_create_namespace: false,
+                        skips_preflight: false,
                         budget,
                         is_removal: true,
                     };

@@ -159,6 +159,7 @@ impl<'a> BundleReconciler<'a> {
             drift: settings.drift,
             may_apply: are_kinds_settled && are_dependencies_met,
             may_create_namespace: !namespace.is_some_and(|own| self.owners().provides_namespace(self.name, own)),
+            skips_preflight: settings.skips_preflight,
             budget: self.requests.step_budget() + limits::STEPS_AHEAD_MAX,
             is_removal: false,
         };

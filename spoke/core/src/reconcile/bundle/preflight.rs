@@ -2,6 +2,9 @@
 //!
 //! An object is skipped if its CRD or Namespace is part of the same bundle and does not exist yet. A rejection is ignored if an earlier
 //! change in the bundle may resolve it. After the first write, only the real applies report errors.
+//!
+//! A bundle with `preflight: false` still reads its unknown objects first, because their owners decide between install and upgrade
+//! hooks. It keeps only the dry-runs that precede a deletion, so that rejected content deletes nothing.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +13,7 @@ use proto_model::{Digest, GroupKind, Identity, assign, limits};
 use serde_json::Value as Json;
 
 use super::BundleReconciler;
+use super::steps::StepInputs;
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
 use crate::object::order;
 use crate::port::{Failure, Op, Outcome, Reason};
@@ -33,13 +37,14 @@ pub(super) fn steps(
     desired: &DesiredState,
     objects: &BTreeMap<Identity, ObjectState>,
     timer: &mut Timer,
-    now: u64,
-    budget: usize,
+    inputs: &StepInputs,
 ) -> (Vec<Step>, bool) {
+    // An object that is pruned first is gone before any apply could be rejected. So is a stale hook, before its own apply.
+    let dry_runs_all = !inputs.skips_preflight || objects.values().any(ObjectState::is_pruned_first);
     let (mut steps, mut all_passed) = (Vec::new(), true);
     for (identity, object) in desired.in_order(objects) {
         let progress = match unconfirmed_prerequisite(desired, objects, identity) {
-            None => progress(object, now),
+            None => progress(object, inputs.now, dry_runs_all || object.is_stale_hook()),
             // The prerequisite is still to be created, so a dry-run would fail.
             Some(needed)
                 if matches!(needed.observed, LiveState::Absent | LiveState::Foreign) || needed.retry.is_some() =>
@@ -57,7 +62,7 @@ pub(super) fn steps(
             Progress::NeedsDryRun => steps.push(Step::Preflight(identity.clone())),
         }
         all_passed = false;
-        if steps.len() >= budget {
+        if steps.len() >= inputs.budget {
             break;
         }
     }
@@ -65,10 +70,10 @@ pub(super) fn steps(
 }
 
 pub(super) fn is_due(object: &ObjectState, now: u64) -> bool {
-    matches!(progress(object, now), Progress::NeedsGet | Progress::NeedsDryRun)
+    matches!(progress(object, now, true), Progress::NeedsGet | Progress::NeedsDryRun)
 }
 
-fn progress(object: &ObjectState, now: u64) -> Progress {
+fn progress(object: &ObjectState, now: u64, needs_dry_run: bool) -> Progress {
     let action = object.next_action();
     // A recreated object whose UID was never recorded must be read first, because other objects may depend on it.
     let is_known = object.tracked.uid.is_some() || action != SyncAction::Get;
@@ -90,7 +95,7 @@ fn progress(object: &ObjectState, now: u64) -> Progress {
             Progress::Passed
         }
         (SyncAction::Get, _) => when_due(Progress::NeedsGet),
-        (SyncAction::Apply(ApplyReason::Content), _) if object.passed_preflight => Progress::Passed,
+        (SyncAction::Apply(ApplyReason::Content), _) if object.passed_preflight || !needs_dry_run => Progress::Passed,
         // The dry-run of an update starts with a GET.
         (SyncAction::Apply(ApplyReason::Content), Some(retry))
             if matches!(retry.operation, Operation::Preflight | Operation::Get) =>

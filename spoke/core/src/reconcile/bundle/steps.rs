@@ -14,6 +14,7 @@ pub(super) struct StepInputs {
     /// New content may be applied. Drift is corrected regardless.
     pub(super) may_apply: bool,
     pub(super) may_create_namespace: bool,
+    pub(super) skips_preflight: bool,
     /// The maximum number of steps to compute.
     pub(super) budget: usize,
     /// The targets are delete hooks, which run before anything is pruned.
@@ -25,7 +26,7 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
     let Plan::Ready(desired) = &bundle.plan else { return (Vec::new(), false) };
     let (mut steps, mut may_apply) = (Vec::new(), inputs.may_apply);
     if may_apply && !bundle.has_started_writing {
-        (steps, may_apply) = preflight::steps(desired, &bundle.objects, &mut bundle.timer, inputs.now, inputs.budget);
+        (steps, may_apply) = preflight::steps(desired, &bundle.objects, &mut bundle.timer, inputs);
     }
     // Such an object holds a port or a volume that its successor needs.
     let blocks_apply = |(identity, object): (&Identity, &ObjectState)| {
