@@ -104,7 +104,7 @@ enum Measure {
     Reading,
     /// Charts rendered per second, against plain Helm
     Renders,
-    /// Time from a push until it is applied in four real clusters, against a minimal program
+    /// Time from a push until it is applied in four real clusters, with and without preflight, against a minimal program
     Push,
     /// Resource use of an idle and a busy spoke on a real API server, against a minimal apply loop
     Spoke,

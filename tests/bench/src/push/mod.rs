@@ -1,18 +1,23 @@
 //! Benchmarks the time from `git push` until the last object is applied in real clusters. Compares a webhook-triggered
-//! hub with a minimal program that fetches and applies the same objects concurrently.
+//! hub, with and without the preflight dry-run, to a minimal program that fetches and applies the same objects
+//! concurrently.
 
 mod bare;
 mod watched;
 
 use std::fs;
+use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
+use proto_model::limits;
 use tests_tools::cluster::Options;
-use tests_tools::fleet::{Backend, Fleet, Repo};
+use tests_tools::fleet::{Backend, Fleet, Repo, is_settled};
 use tests_tools::gitea::Gitea;
+use tests_wire::receiver::{self, Receiver};
+use tokio::task::block_in_place;
 
 use crate::show;
 use crate::stats::Times;
@@ -27,50 +32,93 @@ const SECRET: &str = "known to both";
 /// A Git server, a hub that follows one of its repositories, and clusters.
 struct Testbed {
     gitea: Gitea,
+    /// Gets the same webhooks as the hub, to time them.
+    webhooks: Receiver,
     fleet: Fleet,
     clusters: Vec<tests_tools::Cluster>,
 }
 
+/// One of the two bundles of each size.
+#[derive(Clone, Copy)]
+struct Bundle {
+    count: usize,
+    has_preflight: bool,
+}
+
+/// Times from the start of `git push`.
+#[derive(Default)]
+struct Stages {
+    pushed: Times,
+    webhook: Times,
+    first_applied: Times,
+    last_applied: Times,
+}
+
 pub(crate) async fn run(rounds: usize) -> Result<()> {
-    let site = tokio::task::block_in_place(Testbed::start)?;
+    ensure!(rounds > 0, "push needs at least one round");
+    let site = block_in_place(Testbed::start)?;
     let kubeconfigs: Vec<_> = site.clusters.iter().map(|cluster| cluster.kubeconfig()).collect();
     let watched = Watched::start(&kubeconfigs).await?;
     let bare = bare::Bare::new(&site.gitea, &kubeconfigs).await?;
     show(&[("real clusters, commits", format!("{CLUSTERS}, {rounds}"))]);
     for count in COUNTS {
-        let (mut drover, mut reference, mut pushes) = (Times::default(), Times::default(), Times::default());
+        let bundles = Bundle::both(count);
+        let (mut stages, mut reference) = (<[Stages; 2]>::default(), Stages::default());
+        let mut offsets = Vec::new();
         for round in 0..=rounds {
-            // Alternate, so that both see the same machine load.
+            // The first round is a warm-up.
+            if round == 1 {
+                (stages, reference) = Default::default();
+                offsets = site.audit_offsets()?;
+            }
+            // Alternate, so that all three see the same machine load.
             let value = format!("round-{count}-{round}");
-            write(&site.fleet.repo, count, &value)?;
-            site.fleet.repo.commit(&value)?;
-            let start = Instant::now();
-            site.push()?;
-            let pushed = start.elapsed();
-            let last = watched.wait_for_value(&namespace("drover", count), count, &value).await?;
-            let took = last.duration_since(start);
-
-            write(bare.repo(), count, &value)?;
+            for (bundle, stages) in bundles.iter().zip(&mut stages) {
+                site.measure(*bundle, &value, &watched, stages).await?;
+            }
+            write(bare.repo(), &format!("of-{count}"), count, &value)?;
             bare.repo().commit(&value)?;
             let start = Instant::now();
             bare.push_and_apply(&namespace("bare", count), count).await?;
-            let last = watched.wait_for_value(&namespace("bare", count), count, &value).await?;
-            // The first round is a warm-up.
-            if round > 0 {
-                drover.push(took);
-                pushes.push(pushed);
-                reference.push(last.duration_since(start));
-            }
+            reference.add_applies(start, watched.wait_for_value(&namespace("bare", count), count, &value).await?);
         }
         show(&[
             ("ConfigMaps that change", count.to_string()),
-            ("git push -> last applied in the last cluster", drover.to_string()),
-            ("  stage: git push", pushes.to_string()),
-            ("bare: push, fetch, apply concurrently", reference.to_string()),
-            ("  ratio of the medians", format!("{:.2}", drover.median() / reference.median())),
+            ("bare: push, fetch, apply concurrently", reference.last_applied.to_string()),
+            ("  until the first is applied", reference.first_applied.to_string()),
         ]);
+        for (bundle, stages) in bundles.iter().zip(&stages) {
+            let label = if bundle.has_preflight { "default" } else { "preflight: false" };
+            let ratio = stages.last_applied.median() / reference.last_applied.median();
+            show(&[
+                (&format!("{label}: git push -> last applied"), stages.last_applied.to_string()),
+                ("  until git push returns", stages.pushed.to_string()),
+                ("  until Gitea sends the webhook", stages.webhook.to_string()),
+                ("  until the first is applied", stages.first_applied.to_string()),
+                ("  requests per cluster and commit", site.check_requests(*bundle, &offsets, rounds)?),
+                ("  ratio of the medians", format!("{ratio:.2}")),
+            ]);
+        }
     }
     Ok(())
+}
+
+impl Bundle {
+    fn both(count: usize) -> [Self; 2] {
+        [true, false].map(|has_preflight| Self { count, has_preflight })
+    }
+
+    /// Also its folder and its namespace.
+    fn name(self) -> String {
+        namespace(if self.has_preflight { "checked" } else { "direct" }, self.count)
+    }
+}
+
+impl Stages {
+    fn add_applies(&mut self, start: Instant, applied: Range<Instant>) {
+        self.first_applied.push(applied.start.duration_since(start));
+        self.last_applied.push(applied.end.duration_since(start));
+    }
 }
 
 impl Testbed {
@@ -81,8 +129,8 @@ impl Testbed {
         gitea.create("fleet")?;
         let mut fleet = Fleet::new()?;
         fleet.repo.write("drover.yaml", &declarations())?;
-        for count in COUNTS {
-            write(&fleet.repo, count, "first")?;
+        for bundle in COUNTS.into_iter().flat_map(Bundle::both) {
+            write(&fleet.repo, &bundle.name(), bundle.count, "first")?;
         }
         let head = fleet.repo.commit("the first")?;
         let credentials = fleet.dir().join("credentials");
@@ -95,15 +143,70 @@ impl Testbed {
         // Poll once a day, so that only the webhook triggers a fetch.
         let args = ["--credentials-dir", folder, "--credentials", "fleet", "--poll", "1d", "--hooks", "127.0.0.1:0"];
         fleet.hub_args(&args);
-        let mut site = Self { gitea, fleet, clusters };
+        let mut site = Self { gitea, webhooks: Receiver::start(|_| receiver::OK)?, fleet, clusters };
         site.push()?;
         site.fleet.start_hub()?;
         site.gitea.add_webhook("fleet", &format!("{}/hooks/gitea", site.fleet.hooks()?), SECRET)?;
+        site.gitea.add_webhook("fleet", &site.webhooks.url(), SECRET)?;
         for (number, cluster_of) in site.clusters.iter().enumerate() {
             site.fleet.join(&cluster(number), Backend::Kube(cluster_of.kubeconfig()))?;
         }
-        site.fleet.wait_settled(&head).with_context(|| site.fleet.hub_log())?;
+        site.wait_finished(&head)?;
         Ok(site)
+    }
+
+    /// Times a commit that changes every ConfigMap of a bundle.
+    async fn measure(&self, bundle: Bundle, value: &str, watched: &Watched, stages: &mut Stages) -> Result<()> {
+        write(&self.fleet.repo, &bundle.name(), bundle.count, value)?;
+        let commit = self.fleet.repo.commit(value)?;
+        let start = Instant::now();
+        self.push()?;
+        stages.pushed.push(start.elapsed());
+        stages.add_applies(start, watched.wait_for_value(&bundle.name(), bundle.count, value).await?);
+        let webhooks = block_in_place(|| self.webhooks.wait(&commit, |_| true))?;
+        stages.webhook.push(webhooks.first().context("Gitea sent no webhook")?.at.duration_since(start));
+        block_in_place(|| self.wait_finished(&commit))?;
+        // The hub limits the rate of fetches, which would delay the next commit.
+        tokio::time::sleep(Duration::from_millis(limits::WEBHOOK_FETCH_MILLIS_MIN)).await;
+        Ok(())
+    }
+
+    /// Waits until the hub reports every bundle of the commit as Applied and Healthy in every cluster.
+    fn wait_finished(&self, commit: &str) -> Result<()> {
+        let is_finished = |status: &serde_json::Value| {
+            let is_connected = |number: usize| status["clusters"][number]["connected"] == true;
+            (0..CLUSTERS).all(is_connected) && is_settled(status, commit)
+        };
+        let description = format!("all clusters to settle at {commit}");
+        self.fleet.wait(&description, is_finished).map(drop).with_context(|| self.fleet.hub_log())
+    }
+
+    /// The length of each cluster's audit log.
+    fn audit_offsets(&self) -> Result<Vec<usize>> {
+        self.clusters.iter().map(|cluster| Ok(cluster.audit()?.len())).collect()
+    }
+
+    /// Checks that every commit since `offsets` applied each object, after a dry-run exactly if the bundle has a
+    /// preflight. Returns the average numbers of requests, as text.
+    fn check_requests(&self, bundle: Bundle, offsets: &[usize], commits: usize) -> Result<String> {
+        let (name, expected) = (bundle.name(), bundle.count * commits);
+        let mut totals = [0; 3];
+        for (cluster, offset) in self.clusters.iter().zip(offsets) {
+            let mut requests = cluster.audit()?.split_off(*offset);
+            requests.retain(|request| request.namespace == name);
+            let patches = requests.iter().filter(|request| request.verb == "patch" && request.code == 200);
+            let dry_runs = patches.clone().filter(|request| request.uri.contains("dryRun=All")).count();
+            let applies = patches.count() - dry_runs;
+            ensure!(
+                applies >= expected && if bundle.has_preflight { dry_runs >= expected } else { dry_runs == 0 },
+                "{name} made {dry_runs} dry-runs and {applies} applies for {expected} changes"
+            );
+            for (total, count) in totals.iter_mut().zip([dry_runs, applies, requests.len() - dry_runs - applies]) {
+                *total += count;
+            }
+        }
+        let [dry_runs, applies, others] = totals.map(|total| total as f64 / (CLUSTERS * commits) as f64);
+        Ok(format!("{dry_runs:.0} dry-runs, {applies:.0} applies, {others:.0} others in its namespace"))
     }
 
     fn push(&self) -> Result<()> {
@@ -137,25 +240,25 @@ fn declarations() -> String {
         let name = cluster(number);
         text.push_str(&format!("---\napiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {{name: {name}}}\n"));
     }
-    for count in COUNTS {
+    for bundle in COUNTS.into_iter().flat_map(Bundle::both) {
+        let (name, preflight) = (bundle.name(), if bundle.has_preflight { "" } else { ", preflight: false" });
         text.push_str(&format!(
-            "---\napiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: of-{count}}}\n\
-             spec: {{path: of-{count}, namespace: {}, targets: [{{name: all, selector: {{}}}}]}}\n",
-            namespace("drover", count)
+            "---\napiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: {name}}}\n\
+             spec: {{path: {name}, namespace: {name}, targets: [{{name: all, selector: {{}}}}]{preflight}}}\n"
         ));
     }
     text
 }
 
 /// Writes the ConfigMaps of a bundle, about half a kilobyte each.
-fn write(repo: &Repo, count: usize, value: &str) -> Result<()> {
+fn write(repo: &Repo, folder: &str, count: usize, value: &str) -> Result<()> {
     for number in 0..count {
         let mut text = format!("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: object-{number}\ndata:\n");
         text.push_str(&format!("  value: {value}\n"));
         for line in 0..8 {
             text.push_str(&format!("  setting-{line}: \"what object {number} has to say of it\"\n"));
         }
-        repo.write(&format!("of-{count}/object-{number}.yaml"), &text)?;
+        repo.write(&format!("{folder}/object-{number}.yaml"), &text)?;
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Watches the ConfigMaps of several clusters and records when each change arrives.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,15 +42,16 @@ impl Watched {
         Ok(Self { observed: all, _tasks: tasks })
     }
 
-    /// Waits until `count` ConfigMaps of a namespace have `value` in every cluster, and returns when the last was
-    /// observed.
-    pub(super) async fn wait_for_value(&self, namespace: &str, count: usize, value: &str) -> Result<Instant> {
+    /// Waits until `count` ConfigMaps of a namespace have `value` in every cluster, and returns when the first and
+    /// the last were observed.
+    pub(super) async fn wait_for_value(&self, namespace: &str, count: usize, value: &str) -> Result<Range<Instant>> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let last: Option<Vec<Instant>> =
-                self.observed.iter().map(|observed| last_of(observed, namespace, count, value)).collect();
-            if let Some(last) = last.and_then(|all| all.into_iter().max()) {
-                return Ok(last);
+            let times: Option<Vec<Vec<Instant>>> =
+                self.observed.iter().map(|observed| times_of(observed, namespace, count, value)).collect();
+            let times = times.unwrap_or_default().concat();
+            if let Some((first, last)) = times.iter().min().zip(times.iter().max()) {
+                return Ok(*first..*last);
             }
             ensure!(Instant::now() < deadline, "{value} is not applied in {namespace} of every cluster");
             tokio::time::sleep(POLL).await;
@@ -57,12 +59,12 @@ impl Watched {
     }
 }
 
-/// When the last ConfigMap got `value`, or `None` while fewer than `count` have it.
-fn last_of(observed: &Mutex<Observations>, namespace: &str, count: usize, value: &str) -> Option<Instant> {
+/// When each ConfigMap got `value`, or `None` while fewer than `count` have it.
+fn times_of(observed: &Mutex<Observations>, namespace: &str, count: usize, value: &str) -> Option<Vec<Instant>> {
     let observed = observed.lock();
     let matching = observed.iter().filter(|((of, _), (now, _))| of == namespace && now == value);
     let times: Vec<Instant> = matching.map(|(_, (_, time))| *time).collect();
-    times.iter().max().copied().filter(|_| times.len() >= count)
+    (times.len() >= count).then_some(times)
 }
 
 async fn follow(events: impl Stream<Item = watcher::Result<Event<ConfigMap>>>, observed: Arc<Mutex<Observations>>) {
