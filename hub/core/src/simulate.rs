@@ -434,8 +434,7 @@ impl Simulation {
         for bundle in self.fleet.bundles.values() {
             let goal = bundle.wanted().0;
             wanted += goal.len() as u64;
-            reached +=
-                goal.iter().filter(|(cluster, pair)| bundle.assigned.get(*cluster) == Some(*pair)).count() as u64;
+            reached += goal.iter().filter(|(cluster, pair)| bundle.assigned.get(cluster) == Some(*pair)).count() as u64;
         }
         // A stuck rollout ended at its last event.
         let last = self.events.last().map_or(self.now, |event| event.at_millis);

@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use proto_model::Digest;
 
 use super::{Assigned, source_of};
 use crate::state::command::Bits;
 use crate::state::rollout::State;
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, Column, Fleet};
 
 /// The assignments that differ between two states of a bundle. `fleet` is the later state.
 pub(super) fn changes(fleet: &Fleet, name: &str, old: Option<&Bundle>, new: Option<&Bundle>) -> Vec<Assigned> {
-    let none = OrdMap::new();
+    let none = Column::new();
     let (from, to) = (old.map_or(&none, |old| &old.assigned), new.map_or(&none, |new| &new.assigned));
     let changed = from.diff(to).map(|change| {
         let (cluster, previous, pair) = match change {

@@ -17,7 +17,7 @@ use proto_model::variant::Dependency;
 use proto_model::{Digest, Permit, Report, limits};
 
 pub(crate) use possible_transfer::{PossibleTransfer, find_possible_transfer, possible_transfers};
-pub(crate) use queued_transfers::{QueuedTransfers, differences};
+pub(crate) use queued_transfers::QueuedTransfers;
 pub use removal_cache::RemovalCache;
 pub use removals::Removals;
 

@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use imbl::OrdMap;
 use proto_model::ansible::Backend;
 use proto_model::variant::{Dependency, Until};
 use proto_model::{Digest, Health};
@@ -18,9 +17,9 @@ use roaring::RoaringBitmap;
 use super::cluster_index::{ClusterIndex, set_membership};
 use super::rollout::{GroupMembers, WaveMembers, by_wave};
 use super::rollout_gate::group_clusters;
-use crate::planner::guard::{Facts, QueuedTransfers, RemovalCache, differences};
+use crate::planner::guard::{Facts, QueuedTransfers, RemovalCache};
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, Column, Fleet};
 
 #[derive(Debug, Default)]
 pub struct PlannerIndex {
@@ -34,8 +33,8 @@ pub struct PlannerIndex {
 /// The clusters of one bundle, as sets of cluster numbers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BundleIndex {
-    goal: OrdMap<u32, u32>,
-    assigned: OrdMap<u32, u32>,
+    goal: Column<u32>,
+    assigned: Column<u32>,
     pub(super) targeted: RoaringBitmap,
     pub(super) deployed: RoaringBitmap,
     pub(super) off_goal: RoaringBitmap,
@@ -135,8 +134,8 @@ impl PlannerIndex {
 impl BundleIndex {
     fn update<F: Facts>(&mut self, bundle: &Bundle, cache: &mut RemovalCache<'_, F>) {
         let mut changed = std::mem::take(&mut self.unknown_removals) | std::mem::take(&mut self.unknown_dependencies);
-        changed.extend(differences(&self.goal, &bundle.goal));
-        changed.extend(differences(&self.assigned, &bundle.assigned));
+        changed.extend(self.goal.changed_keys(&bundle.goal));
+        changed.extend(self.assigned.changed_keys(&bundle.assigned));
         (self.goal, self.assigned) = (bundle.goal.clone(), bundle.assigned.clone());
         for (_, clusters) in &mut self.dependencies {
             *clusters -= &changed;

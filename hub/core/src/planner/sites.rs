@@ -46,7 +46,7 @@ fn dependencies<'a>(fleet: &'a Fleet, bundle: &'a Bundle) -> impl Iterator<Item 
 
 /// Clusters that would get new content. A removal needs no dependency.
 fn updates(bundle: &Bundle) -> RoaringBitmap {
-    let changed = bundle.goal.iter().filter(|(cluster, pair)| bundle.assigned.get(*cluster) != Some(*pair));
+    let changed = bundle.goal.iter().filter(|(cluster, pair)| bundle.assigned.get(cluster) != Some(*pair));
     changed.map(|(cluster, _)| *cluster).collect()
 }
 

@@ -185,7 +185,7 @@ impl Fleet {
             let mut bundle = self.bundle_or_new(name);
             bundle.declared = false;
             bundle.stale = false;
-            bundle.goal = imbl::OrdMap::new();
+            bundle.goal.clear();
             bundle.record_release(Digest::default(), &publish.commit, at);
             self.bundles.insert(name.clone(), Arc::new(bundle));
         }
@@ -204,7 +204,7 @@ impl Fleet {
     /// Resets a bundle's goal, which the staged parts then fill in.
     fn begin_goal(&mut self, head: &BundleHead, commit: &str) {
         let mut bundle = self.bundle_or_new(&head.bundle);
-        bundle.goal = imbl::OrdMap::new();
+        bundle.goal.clear();
         bundle.declared = true;
         bundle.stale = false;
         bundle.path.clone_from(&head.path);

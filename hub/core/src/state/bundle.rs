@@ -9,7 +9,7 @@ use proto_model::{Digest, Health, Permit, Sync, limits};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{QueuedGoal, Release, RolloutRecord};
+use super::{Column, QueuedGoal, Release, RolloutRecord};
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{Bits, Observed, SiteDependency};
@@ -24,18 +24,18 @@ pub struct Bundle {
     /// Whether a catalog declares it.
     pub declared: bool,
     /// The pair that each cluster should eventually run.
-    pub goal: OrdMap<u32, u32>,
+    pub goal: Column<u32>,
     /// The pair that each cluster is told to run now.
-    pub assigned: OrdMap<u32, u32>,
+    pub assigned: Column<u32>,
     /// Clusters from which the bundle is being removed.
     pub removing: Bits,
     /// The generation of each cluster's assignment, until a report at or above that generation arrives.
     #[serde(rename = "unseen")]
-    pub unconfirmed: OrdMap<u32, u64>,
+    pub unconfirmed: Column<u64>,
     /// The same generation after such a report. It is kept because older reports can still arrive by a slower path.
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    #[serde(default, skip_serializing_if = "Column::is_empty")]
     #[serde(rename = "told")]
-    pub confirmed: OrdMap<u32, u64>,
+    pub confirmed: Column<u64>,
     /// The deletions that each cluster may perform; no entry means none.
     pub permits: OrdMap<u32, Permit>,
     /// Clusters where the current assignment transfers objects to other bundles and has not settled yet. If the new
@@ -75,9 +75,9 @@ pub struct Bundle {
     #[serde(rename = "past")]
     pub history: Vector<RolloutRecord>,
     /// The goal of the last completed rollout. New clusters get it while the current rollout is in progress.
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    #[serde(default, skip_serializing_if = "Column::is_empty")]
     #[serde(rename = "proved")]
-    pub proven: OrdMap<u32, u32>,
+    pub proven: Column<u32>,
     /// Clusters that were offline during that rollout and still run older content.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub missed: Bits,
@@ -325,9 +325,7 @@ impl Bundle {
     /// Whether every cluster is assigned its goal, and nothing else.
     #[must_use]
     pub fn is_at_goal(&self) -> bool {
-        // Runs for every report. The maps share no nodes, so `OrdMap`'s `==` would waste time searching for shared
-        // subtrees.
-        self.goal.len() == self.assigned.len() && self.goal.iter().eq(self.assigned.iter())
+        self.goal == self.assigned
     }
 
     /// Activates the goal's guard if every cluster is at the goal, and returns whether that is the case.

@@ -22,6 +22,7 @@ mod backend;
 mod bundle;
 mod ca;
 mod cluster_removal;
+mod column;
 pub mod command;
 mod history;
 mod identities;
@@ -59,6 +60,7 @@ pub use backend::{BACKEND_LABEL, HOSTS_LEVEL, backend_name, labelled_backend};
 pub use bundle::Bundle;
 pub use ca::{CA_ROTATION_LEVEL, CaRotation};
 pub use cluster_removal::Leaving;
+pub use column::Column;
 pub use history::{FAILED_NAMED_MAX, FailedCluster, Release, RolloutRecord, WaveRecord};
 pub use identities::Identities;
 pub use intern::Interner;
@@ -428,8 +430,10 @@ impl Fleet {
     #[must_use]
     pub fn variants(&self) -> BTreeSet<Digest> {
         // Lost variants may exist only in clusters.
-        let pairs = self.pairs.iter().filter(|pair| !self.lost.contains_key(*pair));
-        let mut out: BTreeSet<Digest> = pairs.map(|pair| pair.variant).collect();
+        let pairs = self.pairs.iter().filter(|pair| !self.lost.contains_key(pair));
+        // Not `collect`, which would first buffer a digest for every pair.
+        let mut out = BTreeSet::new();
+        out.extend(pairs.map(|pair| pair.variant));
         out.extend(self.renderings.values().copied());
         let releases = self.bundles.values().flat_map(|bundle| &bundle.releases);
         out.extend(releases.flat_map(|release| &release.variants).copied());
@@ -445,7 +449,7 @@ impl Fleet {
         for head in self.sources.values().filter_map(|source| source.head.as_ref()) {
             out.extend([head.catalog, head.defects]);
         }
-        let is_unreported = |pair: &&Pair| self.lost.get(*pair) == Some(&None);
+        let is_unreported = |pair: &Pair| self.lost.get(pair) == Some(&None);
         out.extend(self.pairs.iter().filter(|pair| !is_unreported(pair)).map(|pair| pair.variables));
         out.extend(self.lost.values().flatten());
         let staged = self.staged.iter().flat_map(|staged| &staged.parts);

@@ -35,7 +35,7 @@ impl Fleet {
             }
             rollout.record_assigned(&moves.clusters.0, now);
             for number in &moves.clusters.0 {
-                rollout.previous_pairs.entry(number).or_insert(bundle.assigned.get(&number).copied());
+                rollout.previous_pairs.get_or_insert(number, bundle.assigned.get(&number).copied());
             }
         }
         for number in &moves.clusters.0 {

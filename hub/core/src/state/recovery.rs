@@ -57,7 +57,7 @@ impl Fleet {
         }
         let lost =
             self.pairs.iter().filter(|pair| missing.contains(&pair.variant) || missing.contains(&pair.variables));
-        self.lost.extend(lost.map(|pair| (*pair, None)).collect::<Vec<_>>());
+        self.lost.extend(lost.map(|pair| (pair, None)).collect::<Vec<_>>());
         self.renderings =
             self.renderings.iter().filter(|(_, variant)| !missing.contains(*variant)).map(|(a, b)| (*a, *b)).collect();
         let forget = |bundle: &Bundle| {

@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 pub use crate::state::stored_text::wave_title as title;
 
 use crate::source::catalog::spec::{Approval, RolloutPolicySpec};
-use crate::state::GateVerdict;
 use crate::state::command::{Bits, Observed};
+use crate::state::{Column, GateVerdict};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -47,20 +47,20 @@ pub struct Rollout {
     #[serde(rename = "well_since")]
     pub soak_start: u64,
     /// The fleet time since which each updated cluster of the current group has been healthy.
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    #[serde(default, skip_serializing_if = "Column::is_empty")]
     #[serde(rename = "well")]
-    pub healthy_since: OrdMap<u32, u64>,
+    pub healthy_since: Column<u64>,
     /// A rollback goes through the waves in reverse and ignores soaks, windows, budgets and approvals.
     #[serde(rename = "is_back")]
     pub is_rollback: bool,
     /// The interned pair that each updated cluster had before.
     #[serde(rename = "before")]
-    pub previous_pairs: OrdMap<u32, Option<u32>>,
+    pub previous_pairs: Column<Option<u32>>,
     /// Clusters that have been assigned the goal.
     pub moved: Bits,
     /// Updated clusters that are not healthy, with the fleet time at which their deadline started.
     #[serde(rename = "late")]
-    pub unhealthy: OrdMap<u32, u64>,
+    pub unhealthy: Column<u64>,
     /// Unhealthy clusters that wait for a dependency. Their deadline does not run.
     #[serde(rename = "waiting")]
     pub blocked: Bits,
@@ -178,11 +178,11 @@ impl Rollout {
             members: Bits::default(),
             passed: Bits::default(),
             soak_start: 0,
-            healthy_since: OrdMap::new(),
+            healthy_since: Column::new(),
             is_rollback: false,
-            previous_pairs: OrdMap::new(),
+            previous_pairs: Column::new(),
             moved: Bits::default(),
-            unhealthy: OrdMap::new(),
+            unhealthy: Column::new(),
             blocked: Bits::default(),
             failed: Bits::default(),
             accepted_failures: Bits::default(),

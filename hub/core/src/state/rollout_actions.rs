@@ -8,11 +8,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdSet;
 use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 
-use super::{Bundle, Fleet, Refused, Release, stored_text};
+use super::{Bundle, Column, Fleet, Refused, Release, stored_text};
 use crate::state::command::{Pair, RolloutAction};
 use crate::state::rollout::{Attribution, Rollout, State};
 
@@ -113,8 +113,7 @@ impl Fleet {
             let deployed = bundle.goal.clone();
             self.reject(&mut bundle, &deployed, &rollout);
         }
-        let goal: OrdMap<u32, u32> =
-            goal.into_iter().map(|(cluster, pair)| (cluster, self.pairs.intern(pair))).collect();
+        let goal: Column<u32> = goal.into_iter().map(|(cluster, pair)| (cluster, self.pairs.intern(pair))).collect();
         let is_unstopped = |one: &Arc<Rollout>| one.is_rollback && matches!(one.state, State::Running | State::Done);
         let is_repeated = bundle.pinned.as_ref().is_some_and(|(pinned, _)| *pinned == to)
             && bundle.rollout.as_ref().is_some_and(is_unstopped)
@@ -168,7 +167,7 @@ impl Fleet {
     /// Blocks the automatic redeployment of a rollout's content. After a failure, that is the content of the failed
     /// clusters. After an abort or a manual rollback, it is all that was deployed; an abort includes the content that
     /// was still to come.
-    pub(super) fn reject(&self, bundle: &mut Bundle, goal: &OrdMap<u32, u32>, rollout: &Rollout) {
+    pub(super) fn reject(&self, bundle: &mut Bundle, goal: &Column<u32>, rollout: &Rollout) {
         let was_moved = |cluster: u32| rollout.moved.contains(cluster);
         let deployed =
             |cluster: u32| if was_moved(cluster) { bundle.assigned.get(&cluster) } else { goal.get(&cluster) };
@@ -190,7 +189,7 @@ impl Fleet {
 
     /// Whether a goal would redeploy rejected content to any cluster. A rejected variant is allowed if a cluster in
     /// which it was rejected gets it with different variables, which tests whether they fix it.
-    pub(super) fn is_rejected(&self, bundle: &Bundle, goal: &OrdMap<u32, u32>) -> bool {
+    pub(super) fn is_rejected(&self, bundle: &Bundle, goal: &Column<u32>) -> bool {
         let rejected = || bundle.rejected_in.iter().filter_map(|(cluster, pair)| Some((*pair, *goal.get(cluster)?)));
         if rejected().any(|(bad, now)| bad == now) {
             return true;

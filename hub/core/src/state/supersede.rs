@@ -9,12 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use imbl::OrdMap;
 use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{Bundle, Fleet, stored_text};
+use super::{Bundle, Column, Fleet, stored_text};
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::{OnFailure, RolloutPolicySpec};
 use crate::state::command::{Bits, Pair, RolloutAction};
@@ -25,7 +24,7 @@ use crate::state::rollout::{Attribution, Rollout, State, Step};
 #[serde(deny_unknown_fields)]
 pub struct QueuedGoal {
     /// As in [`Bundle::goal`].
-    pub goal: OrdMap<u32, u32>,
+    pub goal: Column<u32>,
     pub guard: Guard,
     pub policy: Option<Arc<RolloutPolicySpec>>,
     /// The commit that requested it; empty if unknown.
@@ -96,7 +95,7 @@ impl Fleet {
         for (cluster, wanted) in &next.goal {
             current_pairs.entry(*wanted).or_default().extend(bundle.goal.get(cluster));
         }
-        let new = next.goal.iter().filter(|(cluster, _)| !bundle.goal.contains_key(*cluster));
+        let new = next.goal.iter().filter(|(cluster, _)| !bundle.goal.contains_key(cluster));
         let same = |pair: &u32| current_pairs.get(pair).filter(|old| old.len() == 1)?.first().copied();
         let new: Vec<(u32, u32)> = new.filter_map(|(cluster, pair)| Some((*cluster, same(pair)?))).collect();
         bundle.goal.extend(new);
@@ -164,8 +163,8 @@ impl Fleet {
             return;
         };
         let variant = |pair: &u32| self.pairs.pair(*pair).map(|pair| pair.variant);
-        let has_goal = |(cluster, pair): &(&u32, &u32)| bundle.assigned.get(*cluster) == Some(*pair);
-        let is_healthy = |(cluster, _): &(&u32, &u32)| !last.unhealthy.contains_key(*cluster);
+        let has_goal = |(cluster, pair): &(&u32, &u32)| bundle.assigned.get(cluster) == Some(*pair);
+        let is_healthy = |(cluster, _): &(&u32, &u32)| !last.unhealthy.contains_key(cluster);
         let tried = bundle.proven.iter().filter(has_goal).filter(is_healthy);
         let tried: BTreeSet<Digest> = tried.filter_map(|(_, pair)| variant(pair)).collect();
         let proven = bundle.proven.iter().filter(|(_, pair)| variant(pair).is_some_and(|one| tried.contains(&one)));
@@ -224,7 +223,7 @@ impl Fleet {
     }
 
     /// Replaces the goal with an older one and queues the goal from Git.
-    pub(super) fn start_rollback(&self, bundle: &mut Bundle, goal: OrdMap<u32, u32>) {
+    pub(super) fn start_rollback(&self, bundle: &mut Bundle, goal: Column<u32>) {
         let last = bundle.rollout.clone();
         let wanted = QueuedGoal {
             goal: std::mem::replace(&mut bundle.goal, goal),
@@ -263,7 +262,7 @@ impl Fleet {
 
 /// The clusters whose goal changed, each with its new pair. Added and removed clusters are left out.
 fn changed<'a>(before: &'a Bundle, now: &'a Bundle) -> impl Iterator<Item = (u32, u32)> + 'a {
-    let is_changed = |(cluster, pair): &(&u32, &u32)| before.goal.get(*cluster).is_some_and(|old| old != *pair);
+    let is_changed = |(cluster, pair): &(&u32, &u32)| before.goal.get(cluster).is_some_and(|old| old != *pair);
     now.goal.iter().filter(is_changed).map(|(cluster, pair)| (*cluster, *pair))
 }
 
@@ -400,7 +399,7 @@ impl Bundle {
 
     /// The goal, guard and policy from Git, whether active or queued.
     #[must_use]
-    pub fn wanted(&self) -> (&OrdMap<u32, u32>, &Guard, Option<&Arc<RolloutPolicySpec>>) {
+    pub fn wanted(&self) -> (&Column<u32>, &Guard, Option<&Arc<RolloutPolicySpec>>) {
         match &self.queued {
             Some(next) => (&next.goal, &next.guard, next.policy.as_ref()),
             None => (&self.goal, &self.goal_guard, self.policy.as_ref()),

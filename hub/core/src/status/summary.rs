@@ -72,7 +72,7 @@ fn summary(
     let head = source.and_then(|source| source.head.as_ref());
     let goal = bundle.wanted().0;
     let current: RoaringBitmap =
-        goal.iter().filter(|(at, pair)| bundle.assigned.get(*at) == Some(*pair)).map(|(at, _)| *at).collect();
+        goal.iter().filter(|(at, pair)| bundle.assigned.get(at) == Some(*pair)).map(|(at, _)| *at).collect();
     let bits = |sets: &[Bits], at: Option<usize>| {
         at.and_then(|at| sets.get(at)).map(|bits| bits.0.clone()).unwrap_or_default()
     };

@@ -1,9 +1,8 @@
 //! Follows one commit's change to one bundle until the affected clusters have acknowledged it.
 
 use hub_core::state::rollout::State;
-use hub_core::state::{Bundle, Fleet};
+use hub_core::state::{Bundle, Column, Fleet};
 use hub_core::status::{Connection, StatusSource};
-use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
 use super::span::Outcome;
@@ -34,7 +33,7 @@ pub(super) struct Delivery {
 impl Delivery {
     /// `None` if the bundle's goal is unchanged.
     pub(super) fn between(name: &str, before: Option<&Bundle>, after: &Bundle) -> Option<Self> {
-        let empty = OrdMap::new();
+        let empty = Column::new();
         let changes = before.map_or(&empty, goal_from_git).diff(goal_from_git(after));
         let pending: Vec<_> = changes
             .map(|change| match change {
@@ -84,7 +83,7 @@ impl Delivery {
     }
 }
 
-fn goal_from_git(bundle: &Bundle) -> &OrdMap<u32, u32> {
+fn goal_from_git(bundle: &Bundle) -> &Column<u32> {
     bundle.queued.as_ref().map_or(&bundle.goal, |queued| &queued.goal)
 }
 

@@ -164,7 +164,7 @@ fn check_pinned(name: &str, previous: &Bundle, current: &Bundle) -> Result<(), S
         return Ok(());
     }
     let changed =
-        current.goal.iter().find(|(cluster, pair)| previous.goal.get(*cluster).is_some_and(|before| before != *pair));
+        current.goal.iter().find(|(cluster, pair)| previous.goal.get(cluster).is_some_and(|before| before != *pair));
     changed.map_or(Ok(()), |(cluster, _)| Err(format!("{name} is pinned, but the goal of cluster {cluster} changed")))
 }
 

@@ -113,8 +113,9 @@ pub(super) fn forget_unproven(fleet: &Fleet) -> Fleet {
         .filter_map(|(name, bundle)| {
             let mut rollout = bundle.rollout.as_deref()?.clone();
             rollout.moved.0 -= &bundle.unproven.0;
-            rollout.unhealthy =
-                rollout.unhealthy.into_iter().filter(|(cluster, _)| !bundle.unproven.contains(*cluster)).collect();
+            for cluster in &bundle.unproven.0 {
+                rollout.unhealthy.remove(&cluster);
+            }
             let altered = Bundle { rollout: Some(Arc::new(rollout)), ..(**bundle).clone() };
             Some((name.clone(), Arc::new(altered)))
         })

@@ -7,16 +7,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use imbl::OrdMap;
-use imbl::ordmap::DiffItem;
 use proto_model::Identity;
 use roaring::RoaringBitmap;
 
 use super::{Facts, Identities, identities};
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, Column, Fleet};
 
 /// Interned pairs, by cluster number.
-type Pairs = OrdMap<u32, u32>;
+type Pairs = Column<u32>;
 
 /// A cache that never changes the results.
 #[derive(Debug, Default)]
@@ -82,7 +80,7 @@ impl ObjectChanges {
         };
         // Most clusters share their object lists. The map keeps the lists alive, so that their addresses remain unique.
         let mut transitions = BTreeMap::new();
-        for cluster in differences(from, to) {
+        for cluster in from.changed_keys(to) {
             match named(from.get(&cluster)).zip(named(to.get(&cluster))) {
                 Some((before, after)) => {
                     let transition = transitions.entry((Arc::as_ptr(&before), Arc::as_ptr(&after)));
@@ -103,7 +101,7 @@ impl ObjectChanges {
 
     /// Updates incrementally in the common case, in which clusters merely reached their target. Otherwise recomputes.
     fn update(&mut self, fleet: &Fleet, facts: &impl Facts, from: &Pairs, to: &Pairs) {
-        let moved: RoaringBitmap = differences(&self.from, from).collect();
+        let moved: RoaringBitmap = self.from.changed_keys(from).collect();
         let have_arrived = moved.iter().all(|cluster| from.get(&cluster) == to.get(&cluster));
         if have_arrived && self.to.ptr_eq(to) && self.missing_body.is_empty() {
             self.from = from.clone();
@@ -130,11 +128,4 @@ impl ObjectChanges {
         }
         found - &self.arrived - &other.arrived
     }
-}
-
-/// The keys whose values differ between two maps.
-pub(crate) fn differences(before: &Pairs, now: &Pairs) -> impl Iterator<Item = u32> {
-    before.diff(now).map(|change| match change {
-        DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => *key,
-    })
 }

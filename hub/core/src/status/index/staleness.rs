@@ -149,14 +149,14 @@ impl BundleTracker {
         let absent = Bundle::new();
         let (old, new) = (old.map_or(&absent, |old| &**old), new.map_or(&absent, |new| &**new));
         let mut moved: RoaringBitmap =
-            changed_keys(&old.goal, &new.goal).chain(changed_keys(&old.assigned, &new.assigned)).collect();
+            old.goal.changed_keys(&new.goal).chain(old.assigned.changed_keys(&new.assigned)).collect();
         let mut has_new_members = false;
         for number in &moved {
             let is_member = new.goal.contains_key(&number) || new.assigned.contains_key(&number);
             has_new_members |= set_membership(&mut self.members, number, is_member);
             set_membership(&mut self.off_goal, number, !new.has_goal(number));
         }
-        moved.extend(changed_keys(old.wanted().0, new.wanted().0));
+        moved.extend(old.wanted().0.changed_keys(new.wanted().0));
         found.outdated_in |= &moved;
         self.stale |= moved | changed_status(old, new);
         if old.stale != new.stale || !old.releases.iter().map(release_key).eq(new.releases.iter().map(release_key)) {
@@ -269,8 +269,8 @@ fn changed_status(old: &Bundle, new: &Bundle) -> RoaringBitmap {
     let flags = [(&old.removing, &new.removing), (&old.drifted, &new.drifted), (&old.suspended, &new.suspended)];
     let sets = old.sync.iter().zip(&new.sync).chain(old.health.iter().zip(&new.health)).chain(flags);
     let mut changed = sets.fold(RoaringBitmap::new(), |all, (old, new)| all | (&old.0 ^ &new.0));
-    changed.extend(changed_keys(&old.unconfirmed, &new.unconfirmed));
-    changed.extend(changed_keys(&old.confirmed, &new.confirmed));
+    changed.extend(old.unconfirmed.changed_keys(&new.unconfirmed));
+    changed.extend(old.confirmed.changed_keys(&new.confirmed));
     changed.extend(changed_keys(&old.held, &new.held));
     changed.extend(changed_keys(&old.approved, &new.approved));
     changed

@@ -9,6 +9,7 @@ use roaring::RoaringBitmap;
 use super::journal::{Batch, Table};
 use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Severity};
 use crate::source::selector;
+use crate::state::Column;
 use crate::status::HoldKind;
 
 /// Sets of cluster numbers by key. None of them is empty.
@@ -85,7 +86,7 @@ fn error(row: &DeploymentRow) -> Option<&Arc<str>> {
 /// The deployments of one bundle.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct BundleTable {
-    pub(super) rows: BTreeMap<u32, DeploymentRow>,
+    pub(super) rows: Column<DeploymentRow>,
     pub(super) all: RoaringBitmap,
     pub(super) facets: Bitmaps<Facet>,
     pub(super) errors: Bitmaps<Arc<str>>,

@@ -124,7 +124,7 @@ fn check_rows(index: &StatusIndex, world: &mut World, context: &str) {
         let number = index.clusters.numbers[cluster.cluster.as_str()];
         assert_eq!(index.clusters.rows[&number].deployments as usize, cluster.bundles.len(), "{context}");
         for view in cluster.bundles {
-            let row = &index.bundles[view.bundle.as_str()].table.rows[&number];
+            let row = index.bundles[view.bundle.as_str()].table.rows.get(&number).unwrap();
             assert_eq!((row.sync, row.health, row.is_up_to_date), (view.sync, view.health, view.is_at_goal));
             let kinds = [row.hold.as_ref().map(|hold| hold.kind), view.hold.map(|hold| hold.kind)];
             // Where clusters queue for slots, the views alternate with each report. The index shows the slot hold, or the

@@ -1,0 +1,393 @@
+//! [`Column`], a compact persistent map for numbers that are mostly consecutive, such as cluster numbers.
+//!
+//! The hub has several such entries for each bundle in each cluster. An `OrdMap` that is filled in key order leaves its
+//! nodes half empty, and needs three times the memory.
+//!
+//! **Invariant:** a column is serialized exactly like an ordered map.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::{fmt, iter, mem, slice};
+
+use imbl::ordmap::DiffItem;
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+const BLOCK_KEYS: u32 = u64::BITS;
+
+/// An ordered map with the interface of `OrdMap`. Clones share the blocks that neither of them has changed.
+#[derive(Clone)]
+pub struct Column<V> {
+    /// In key order; `None` instead of an empty list.
+    blocks: Option<Arc<Vec<Block<V>>>>,
+    len: usize,
+}
+
+/// The entries whose keys have the same quotient by [`BLOCK_KEYS`]. Never empty.
+#[derive(Clone)]
+struct Block<V> {
+    quotient: u32,
+    /// One bit for the remainder of each key.
+    present: u64,
+    entries: Arc<Vec<(u32, V)>>,
+}
+
+fn bit(key: u32) -> u64 {
+    1 << (key % BLOCK_KEYS)
+}
+
+impl<V> Block<V> {
+    /// Like `binary_search`: the position of the key, or where it would be inserted.
+    fn position(&self, key: u32) -> Result<usize, usize> {
+        let before = (self.present & (bit(key) - 1)).count_ones() as usize;
+        if self.present & bit(key) == 0 { Err(before) } else { Ok(before) }
+    }
+
+    fn is_shared_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.entries, &other.entries)
+    }
+}
+
+impl<V: Clone> Block<V> {
+    fn insert(&mut self, at: usize, key: u32, value: V) {
+        let entries = Arc::make_mut(&mut self.entries);
+        if entries.len() == entries.capacity() {
+            // Plain doubling would allocate more than a block can hold.
+            entries.reserve_exact(entries.len().min(BLOCK_KEYS as usize - entries.len()).max(1));
+        }
+        entries.insert(at, (key, value));
+        self.present |= bit(key);
+    }
+
+    fn value_mut(&mut self, at: usize) -> &mut V {
+        &mut Arc::make_mut(&mut self.entries)[at].1
+    }
+}
+
+fn find<V>(blocks: &[Block<V>], key: u32) -> Result<usize, usize> {
+    let quotient = key / BLOCK_KEYS;
+    // Without gaps, the quotient gives the position.
+    let guess = blocks.first().map_or(0, |first| quotient.saturating_sub(first.quotient) as usize);
+    match blocks.get(guess) {
+        Some(block) if block.quotient == quotient => Ok(guess),
+        _ => blocks.binary_search_by_key(&quotient, |block| block.quotient),
+    }
+}
+
+/// The block of a key. A new one is empty, so the caller must insert the key.
+fn block_mut<V: Clone>(blocks: &mut Option<Arc<Vec<Block<V>>>>, key: u32) -> &mut Block<V> {
+    let blocks = Arc::make_mut(blocks.get_or_insert_with(|| Arc::new(Vec::with_capacity(1))));
+    let at = find(blocks, key).unwrap_or_else(|at| {
+        blocks.insert(at, Block { quotient: key / BLOCK_KEYS, present: 0, entries: Arc::default() });
+        at
+    });
+    &mut blocks[at]
+}
+
+impl<V> Column<V> {
+    #[must_use]
+    pub const fn new() -> Self {
+        Self { blocks: None, len: 0 }
+    }
+
+    fn blocks(&self) -> &[Block<V>] {
+        self.blocks.as_deref().map_or(&[], Vec::as_slice)
+    }
+
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    #[must_use]
+    pub fn get(&self, key: &u32) -> Option<&V> {
+        let blocks = self.blocks();
+        let block = blocks.get(find(blocks, *key).ok()?)?;
+        block.entries.get(block.position(*key).ok()?).map(|(_, value)| value)
+    }
+
+    #[must_use]
+    pub fn contains_key(&self, key: &u32) -> bool {
+        self.get(key).is_some()
+    }
+
+    #[must_use]
+    pub fn last_key(&self) -> Option<u32> {
+        Some(self.blocks().last()?.entries.last()?.0)
+    }
+
+    #[must_use]
+    pub fn iter(&self) -> Iter<'_, V> {
+        Iter { blocks: self.blocks().iter(), entries: slice::Iter::default(), remaining: self.len }
+    }
+
+    pub fn keys(&self) -> impl ExactSizeIterator<Item = &u32> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    pub fn values(&self) -> impl ExactSizeIterator<Item = &V> {
+        self.iter().map(|(_, value)| value)
+    }
+
+    pub fn clear(&mut self) {
+        *self = Self::new();
+    }
+
+    /// Whether both are empty, or one is an unchanged clone of the other.
+    #[must_use]
+    pub fn ptr_eq(&self, other: &Self) -> bool {
+        self.blocks.as_ref().map(Arc::as_ptr) == other.blocks.as_ref().map(Arc::as_ptr)
+    }
+}
+
+impl<V: Clone> Column<V> {
+    /// Returns the previous value.
+    pub fn insert(&mut self, key: u32, value: V) -> Option<V> {
+        let block = block_mut(&mut self.blocks, key);
+        match block.position(key) {
+            Ok(at) => Some(mem::replace(block.value_mut(at), value)),
+            Err(at) => {
+                block.insert(at, key, value);
+                self.len += 1;
+                None
+            }
+        }
+    }
+
+    /// The value of a key, which is `value` if it had none.
+    pub fn get_or_insert(&mut self, key: u32, value: V) -> &mut V {
+        let block = block_mut(&mut self.blocks, key);
+        let at = block.position(key).unwrap_or_else(|at| {
+            block.insert(at, key, value);
+            self.len += 1;
+            at
+        });
+        block.value_mut(at)
+    }
+
+    pub fn remove(&mut self, key: &u32) -> Option<V> {
+        // Search first, so that removing an absent key copies nothing.
+        let index = find(self.blocks(), *key).ok()?;
+        let at = self.blocks().get(index)?.position(*key).ok()?;
+        let blocks = Arc::make_mut(self.blocks.as_mut()?);
+        let block = blocks.get_mut(index)?;
+        let (_, value) = Arc::make_mut(&mut block.entries).remove(at);
+        block.present &= !bit(*key);
+        if block.present == 0 {
+            blocks.remove(index);
+        }
+        self.len -= 1;
+        if self.len == 0 {
+            self.blocks = None;
+        }
+        Some(value)
+    }
+}
+
+impl<V: PartialEq> Column<V> {
+    /// The changes from this column to `new`, in key order. Shared blocks are skipped.
+    pub fn diff<'a>(&'a self, new: &'a Self) -> impl Iterator<Item = DiffItem<'a, 'a, u32, V>> {
+        let (old, new): (&[_], &[_]) = if self.ptr_eq(new) { (&[], &[]) } else { (self.blocks(), new.blocks()) };
+        let entries = |block: Option<&'a Block<V>>| block.map_or(&[][..], |block| block.entries.as_slice());
+        align(old, new, |block| block.quotient)
+            .filter(|blocks| !matches!(blocks, (Some(old), Some(new)) if old.is_shared_with(new)))
+            .flat_map(move |(old, new)| align(entries(old), entries(new), |(key, _)| *key))
+            .filter_map(|entries| match entries {
+                (Some((key, old)), Some((_, new))) => {
+                    (old != new).then_some(DiffItem::Update { old: (key, old), new: (key, new) })
+                }
+                (Some((key, old)), None) => Some(DiffItem::Remove(key, old)),
+                (None, new) => new.map(|(key, new)| DiffItem::Add(key, new)),
+            })
+    }
+
+    /// The keys that were added, removed or given another value.
+    pub fn changed_keys<'a>(&'a self, new: &'a Self) -> impl Iterator<Item = u32> {
+        self.diff(new).map(|change| match change {
+            DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => *key,
+        })
+    }
+}
+
+/// Merges two sorted lists, and pairs the items that have the same key.
+fn align<'a, T>(
+    old: &'a [T],
+    new: &'a [T],
+    key: impl Fn(&T) -> u32,
+) -> impl Iterator<Item = (Option<&'a T>, Option<&'a T>)> {
+    let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
+    iter::from_fn(move || {
+        let next = old.peek().into_iter().chain(new.peek()).map(|item| key(item)).min()?;
+        Some((old.next_if(|item| key(item) == next), new.next_if(|item| key(item) == next)))
+    })
+}
+
+#[derive(Clone)]
+pub struct Iter<'a, V> {
+    blocks: slice::Iter<'a, Block<V>>,
+    entries: slice::Iter<'a, (u32, V)>,
+    remaining: usize,
+}
+
+impl<'a, V> Iterator for Iter<'a, V> {
+    type Item = (&'a u32, &'a V);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.entries.as_slice().is_empty() {
+            self.entries = self.blocks.next()?.entries.iter();
+        }
+        self.remaining -= 1;
+        self.entries.next().map(|(key, value)| (key, value))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.remaining, Some(self.remaining))
+    }
+}
+
+impl<V> ExactSizeIterator for Iter<'_, V> {}
+
+impl<'a, V> IntoIterator for &'a Column<V> {
+    type Item = (&'a u32, &'a V);
+    type IntoIter = Iter<'a, V>;
+
+    fn into_iter(self) -> Iter<'a, V> {
+        self.iter()
+    }
+}
+
+impl<V> Default for Column<V> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<V: PartialEq> PartialEq for Column<V> {
+    fn eq(&self, other: &Self) -> bool {
+        let is_equal = |(one, other): (&Block<V>, &Block<V>)| one.is_shared_with(other) || one.entries == other.entries;
+        self.len == other.len && (self.ptr_eq(other) || self.blocks().iter().zip(other.blocks()).all(is_equal))
+    }
+}
+
+impl<V: fmt::Debug> fmt::Debug for Column<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self).finish()
+    }
+}
+
+impl<V: Clone> Extend<(u32, V)> for Column<V> {
+    fn extend<I: IntoIterator<Item = (u32, V)>>(&mut self, entries: I) {
+        for (key, value) in entries {
+            self.insert(key, value);
+        }
+    }
+}
+
+impl<V: Clone> FromIterator<(u32, V)> for Column<V> {
+    fn from_iter<I: IntoIterator<Item = (u32, V)>>(entries: I) -> Self {
+        let mut column = Self::new();
+        column.extend(entries);
+        column
+    }
+}
+
+impl<V: Serialize> Serialize for Column<V> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self)
+    }
+}
+
+impl<'de, V: Clone + Deserialize<'de>> Deserialize<'de> for Column<V> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        collect_map::<D, V, Self>(deserializer)
+    }
+}
+
+/// Deserializes a map with numbers as keys into any collection, one entry at a time.
+pub(super) fn collect_map<'de, D, V, C>(deserializer: D) -> Result<C, D::Error>
+where
+    D: Deserializer<'de>,
+    V: Deserialize<'de>,
+    C: FromIterator<(u32, V)>,
+{
+    struct Collector<V, C>(PhantomData<(V, C)>);
+    impl<'de, V: Deserialize<'de>, C: FromIterator<(u32, V)>> Visitor<'de> for Collector<V, C> {
+        type Value = C;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a map")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<C, A::Error> {
+            iter::from_fn(|| map.next_entry::<u32, V>().transpose()).collect()
+        }
+    }
+    deserializer.deserialize_map(Collector::<V, C>(PhantomData))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use imbl::OrdMap;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn encoded(value: &impl Serialize) -> Vec<u8> {
+        let mut out = Vec::new();
+        ciborium::into_writer(value, &mut out).unwrap();
+        out
+    }
+
+    /// Runs of keys, so that blocks fill up and become empty, also at the end of the key space.
+    fn runs() -> impl Strategy<Value = Vec<(u32, u32, u8)>> {
+        let first = prop_oneof![0..400_u32, 9_990..10_100_u32, u32::MAX - 70..=u32::MAX];
+        prop::collection::vec((first, 0..100_u32, 0..5_u8), 1..16)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        #[test]
+        fn behaves_and_is_encoded_like_an_ordered_map(runs in runs()) {
+            let (mut column, mut map) = (Column::new(), OrdMap::new());
+            for (first, more, action) in runs {
+                let (old_column, old_map) = (column.clone(), map.clone());
+                for key in first..=first.saturating_add(more) {
+                    match action {
+                        0 | 1 => prop_assert_eq!(column.remove(&key), map.remove(&key)),
+                        2 => prop_assert_eq!(column.get_or_insert(key, action), map.entry(key).or_insert(action)),
+                        _ => prop_assert_eq!(column.insert(key, action), map.insert(key, action)),
+                    }
+                    prop_assert_eq!(column.get(&(key ^ 65)), map.get(&(key ^ 65)));
+                }
+                prop_assert!(column.iter().eq(map.iter()) && old_column.iter().eq(old_map.iter()));
+                prop_assert!(old_column.diff(&column).eq(old_map.diff(&map)));
+                prop_assert_eq!(column == old_column, map.iter().eq(old_map.iter()));
+                prop_assert_eq!((column.len(), column.last_key()), (map.len(), map.keys().next_back().copied()));
+            }
+            prop_assert_eq!(encoded(&column), encoded(&map));
+            let read: Column<u8> = ciborium::from_reader(&*encoded(&map)).unwrap();
+            prop_assert!(read == column && read.changed_keys(&column).next().is_none());
+        }
+    }
+
+    #[test]
+    fn a_change_copies_one_block_and_leaves_no_spare_capacity() {
+        let old: Column<u32> = (0..1_000).map(|key| (key, key)).collect();
+        let mut new = old.clone();
+        new.remove(&5_000);
+        assert!(new.ptr_eq(&old));
+        new.remove(&70);
+        new.insert(70, 0);
+        let copied = old.blocks().iter().zip(new.blocks()).filter(|(old, new)| !old.is_shared_with(new));
+        assert_eq!((copied.count(), new.ptr_eq(&old)), (1, false));
+        assert!(new.blocks().iter().all(|block| block.entries.capacity() <= BLOCK_KEYS as usize));
+    }
+}
