@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use hub_core::desired::{
-    ClusterFacts, Goals, Inputs, Layers, PairContent, Recipe, RecipeOptions, RenderInput, Rendering, Renderings,
-    Resolved, SharedDeclarations, SourceRecipes, VariantMeta, forbidden_objects, goals, layers, publish,
+    BundleGoals, ClusterFacts, Goals, Inputs, Layers, PairContent, Recipe, RecipeOptions, RenderInput, Rendering,
+    Renderings, Resolved, SharedDeclarations, SourceRecipes, VariantMeta, forbidden_objects, goals, layers, publish,
     source_recipes, unused,
 };
 use hub_core::planner::rollout::Candidate;
@@ -283,7 +283,7 @@ impl Worktree {
         let max = limits::BUNDLES_PER_CLUSTER_MAX;
         let message =
             format!("a cluster that this bundle targets would run more than {max} bundles; target fewer clusters");
-        for name in publish::over_bundle_limit(&Fleet::new("lint"), &self.goals) {
+        for name in publish::over_bundle_limit(&Fleet::new("lint"), &self.goals, BundleGoals::clusters) {
             defects.extend(
                 self.catalog
                     .bundles
@@ -314,7 +314,7 @@ impl Worktree {
             |name: &str| fleet.clusters.get(name).map(|item| &item.spec.maintenance[..]).unwrap_or_default();
         for (full_path, goal) in &self.goals.bundles {
             let policy = self.catalog.bundles.get(full_path).and_then(|item| self.catalog.policy_of(item));
-            let clusters: RoaringBitmap = goal.pairs.iter().flat_map(|(_, clusters)| clusters).collect();
+            let clusters = goal.clusters();
             let Some(policy) = policy.filter(|_| !clusters.is_empty()) else { continue };
             let clusters = self.clusters.iter().filter(|entry| clusters.contains(entry.number));
             let clusters = clusters.map(|entry| Candidate {

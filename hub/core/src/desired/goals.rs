@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::bind::{BindError, Problem, check_value};
+use proto_model::bind::{BindError, Problem, Use, check_value};
 use proto_model::{Digest, Variables, Variant};
 use roaring::RoaringBitmap;
 
@@ -52,11 +52,11 @@ pub struct PairContent {
     pub variables: Variables,
 }
 
-/// The goals of all bundles of a source.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Goals {
+/// The goals of all bundles of a source. `B` is the form in which the caller of [`goals_after`] keeps them.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Goals<B = BundleGoals> {
     /// By full name.
-    pub bundles: BTreeMap<String, BundleGoals>,
+    pub bundles: BTreeMap<String, B>,
     /// Declared bundles that keep their previous goal, with the reason.
     pub held: BTreeMap<String, String>,
     pub defects: Vec<Defect>,
@@ -67,6 +67,19 @@ pub struct Goals {
     /// Replaced bundles whose successor is held, with that successor. They keep their objects until it can take them
     /// over.
     pub awaited: BTreeMap<String, String>,
+}
+
+impl<B> Default for Goals<B> {
+    fn default() -> Self {
+        Self {
+            bundles: BTreeMap::new(),
+            held: BTreeMap::new(),
+            defects: Vec::new(),
+            missing: Vec::new(),
+            unchanged: BTreeSet::new(),
+            awaited: BTreeMap::new(),
+        }
+    }
 }
 
 /// The inputs of the last goals that were published.
@@ -128,13 +141,19 @@ pub struct Inputs<'a> {
 /// are listed in `missing`.
 #[must_use]
 pub fn goals(inputs: Inputs<'_>, hub_guard: &Guard) -> Goals {
-    goals_after(inputs, hub_guard, None)
+    goals_after(inputs, hub_guard, None, |_, bundle| bundle)
 }
 
 /// Like [`goals`], but skips bundles whose inputs are the same as in `last`, so that a commit to one bundle costs only
-/// that bundle.
+/// that bundle. Each bundle is passed to `reduce` as soon as it is computed, because [`BundleGoals`] can take a kilobyte
+/// per cluster. It may still be held afterwards.
 #[must_use]
-pub fn goals_after(inputs: Inputs<'_>, hub_guard: &Guard, last: Option<PreviousGoals<'_>>) -> Goals {
+pub fn goals_after<B>(
+    inputs: Inputs<'_>,
+    hub_guard: &Guard,
+    last: Option<PreviousGoals<'_>>,
+    mut reduce: impl FnMut(&str, BundleGoals) -> B,
+) -> Goals<B> {
     let last = last.filter(|last| last.inputs.has_same_shared_inputs(&inputs));
     let can_target = |cluster: &&ClusterFacts| inputs.catalog.can_target(&cluster.labels);
     let (visible, excluded): (Vec<&ClusterFacts>, Vec<_>) = inputs.clusters.iter().partition(can_target);
@@ -161,7 +180,7 @@ pub fn goals_after(inputs: Inputs<'_>, hub_guard: &Guard, last: Option<PreviousG
         });
         match result {
             Ok(Some(bundle)) => {
-                goals.bundles.insert(bundle_name.clone(), bundle);
+                goals.bundles.insert(bundle_name.clone(), reduce(bundle_name, bundle));
             }
             Ok(None) => {}
             Err(defects) => {
@@ -184,7 +203,15 @@ impl Renderings {
     }
 }
 
-impl Goals {
+impl BundleGoals {
+    /// The clusters that should run the bundle.
+    #[must_use]
+    pub fn clusters(&self) -> RoaringBitmap {
+        self.pairs.iter().flat_map(|(_, clusters)| clusters).collect()
+    }
+}
+
+impl<B> Goals<B> {
     /// The clusters for which the goals may be incomplete, because a bundle is held or a declaration is unreadable.
     #[must_use]
     pub fn gap(&self, catalog: &Catalog, clusters: &[ClusterFacts]) -> Option<UnrenderedGap> {
@@ -252,12 +279,12 @@ fn excluded_target_notes(item: &Declared<BundleSpec>, visible: &Index, excluded:
 }
 
 /// The renderings of all combinations. If one is unavailable, holds the bundle and returns `None`.
-fn rendered<'a>(
+fn rendered<'a, B>(
     combinations: Vec<Combination>,
     known: Clusters<'_>,
     renderings: &'a Renderings,
     bundle_name: &str,
-    goals: &mut Goals,
+    goals: &mut Goals<B>,
 ) -> Option<Vec<(&'a Rendering, RoaringBitmap)>> {
     let (mut found, mut is_complete) = (Vec::new(), true);
     let mut take = |digest: Digest, input: &dyn Fn() -> RenderInput, clusters: RoaringBitmap| {
@@ -376,6 +403,7 @@ impl BundleGoalsBuilder<'_> {
 
     /// Checks that each table has a valid value for every reference, and that object names stay unique.
     fn check_variables(&self, meta: &VariantMeta, tables: &Tables, found: &mut Vec<String>) {
+        let checker = VariableChecker::new(meta);
         for (table, clusters) in tables {
             let cluster = clusters.min().and_then(|number| self.clusters.by_number.get(&number));
             let cluster = cluster.map_or("", |cluster| &cluster.name);
@@ -383,7 +411,7 @@ impl BundleGoalsBuilder<'_> {
                 0 => String::new(),
                 more => format!(" and {more} more"),
             };
-            let problems = variable_problems(meta, table).into_iter();
+            let problems = checker.problems(table).into_iter();
             let problems = problems.chain(ansible::variable_problems(self.recipe, meta, table));
             found.extend(problems.map(|problem| format!("cluster {cluster}{more}: {problem}")));
         }
@@ -411,28 +439,47 @@ impl BundleGoalsBuilder<'_> {
     }
 }
 
-fn variable_problems(meta: &VariantMeta, table: &Variables) -> Vec<String> {
-    let encrypted = table.0.iter().filter(|(_, value)| sops::in_text(value.text()));
-    let mut found: Vec<String> = encrypted.map(|(name, _)| format!("variable {name} {}", sops::REFUSAL)).collect();
-    for object in &meta.objects {
-        for used in &object.uses {
-            let name = used.name.clone();
-            let problem = match table.0.get(&name) {
-                None if used.has_default => continue,
-                None => Problem::Missing(name),
-                Some(value) => match check_value(used.form, value) {
-                    Ok(()) => continue,
-                    Err(error) => Problem::BadValue { name, bad: error },
-                },
-            };
-            let (object, pointer) = (object.identity.to_string(), used.pointer.clone());
-            found.push(BindError { object, pointer, problem }.to_string());
+/// Checks tables of variables against one variant.
+struct VariableChecker<'a> {
+    meta: &'a VariantMeta,
+    /// One reference for each distinct requirement, so that a valid table costs no pass over the objects.
+    distinct: Vec<&'a Use>,
+    binds_identities: bool,
+}
+
+impl<'a> VariableChecker<'a> {
+    fn new(meta: &'a VariantMeta) -> Self {
+        let mut seen = BTreeSet::new();
+        let uses = meta.objects.iter().flat_map(|object| &object.uses);
+        let distinct = uses.filter(|used| seen.insert((used.name.clone(), used.form, used.has_default))).collect();
+        Self { meta, distinct, binds_identities: meta.binds_identities() }
+    }
+
+    fn problems(&self, table: &Variables) -> Vec<String> {
+        let encrypted = table.0.iter().filter(|(_, value)| sops::in_text(value.text()));
+        let mut found: Vec<String> = encrypted.map(|(name, _)| format!("variable {name} {}", sops::REFUSAL)).collect();
+        if self.distinct.iter().any(|used| problem(used, table).is_some()) {
+            for object in &self.meta.objects {
+                found.extend(object.uses.iter().filter_map(|used| {
+                    let (problem, pointer) = (problem(used, table)?, used.pointer.clone());
+                    Some(BindError { object: object.identity.to_string(), pointer, problem }.to_string())
+                }));
+            }
+        }
+        if found.is_empty() && self.binds_identities {
+            found.extend(name_collisions(self.meta, table));
+        }
+        found
+    }
+}
+
+fn problem(used: &Use, table: &Variables) -> Option<Problem> {
+    match table.0.get(&used.name) {
+        None => (!used.has_default).then(|| Problem::Missing(used.name.clone())),
+        Some(value) => {
+            check_value(used.form, value).err().map(|bad| Problem::BadValue { name: used.name.clone(), bad })
         }
     }
-    if found.is_empty() && meta.binds_identities() {
-        found.extend(name_collisions(meta, table));
-    }
-    found
 }
 
 /// Reports objects whose names collide after binding.

@@ -42,8 +42,8 @@ pub struct ObjectMeta {
     pub api_version: String,
     /// The labels before binding.
     pub labels: BTreeMap<String, String>,
-    /// Its references to variables.
-    pub uses: BTreeSet<Use>,
+    /// Its references to variables, sorted. Not a set, whose first node alone takes more than the rest of this struct.
+    pub uses: Box<[Use]>,
     /// The apply and prune options from its annotations.
     pub policy: ObjectPolicy,
     /// Whether it is a hook that runs only when its bundle is removed.
@@ -73,7 +73,8 @@ impl VariantMeta {
     }
 
     #[must_use]
-    pub fn new(settings: &Settings, objects: Vec<ObjectMeta>) -> Self {
+    pub fn new(settings: &Settings, mut objects: Vec<ObjectMeta>) -> Self {
+        objects.shrink_to_fit();
         let required = objects.iter().map(ObjectMeta::required_rules);
         let required = required.chain(settings.ansible.as_ref().map(|_| ansible::APPLY_RULES));
         Self {
@@ -166,7 +167,7 @@ impl ObjectMeta {
         let is_delete_hook = Hook::of(&manifest).is_some_and(Hook::is_delete_only);
         let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
         let is_encrypted = manifest.get(encrypted::FILES_FIELD).is_some();
-        let uses = bind::uses(&manifest, &settings.binds)?;
+        let uses = bind::uses(&manifest, &settings.binds)?.into_iter().collect();
         let has_decrypted_values = decrypted::is_marked(&manifest);
         Ok(Self {
             digest,

@@ -24,9 +24,17 @@ pub struct DesiredBundle {
     pub site_dependencies: Vec<SiteDependency>,
 }
 
+/// A [`DesiredBundle`] that has been compared with the Fleet. If it is unchanged, it takes almost no memory.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BundleUpdate {
+    clusters: RoaringBitmap,
+    /// The parts get their publish id in [`publish_updates`].
+    change: Option<(BundleHead, Vec<GoalPart>)>,
+}
+
 /// A source's desired state at one commit.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Head {
+pub struct Head<B = DesiredBundle> {
     pub source: String,
     pub commit: String,
     /// The digest of the catalog's body.
@@ -34,7 +42,7 @@ pub struct Head {
     /// The digest of the body that lists the defects.
     pub defects: Digest,
     /// By full name.
-    pub bundles: BTreeMap<String, DesiredBundle>,
+    pub bundles: BTreeMap<String, B>,
     /// Bundles that keep their goal, because they have a defect or did not change.
     pub held: BTreeSet<String>,
     /// The clusters for which the goals may be incomplete.
@@ -47,6 +55,30 @@ impl DesiredBundle {
     pub fn release(&self) -> Digest {
         let variants: BTreeSet<Digest> = self.goal.iter().map(|(pair, _)| pair.variant).collect();
         Digest::of_parts(variants.iter().map(|digest| &digest.0[..]))
+    }
+}
+
+impl BundleUpdate {
+    #[must_use]
+    pub fn new(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Self {
+        let change = (!is_unchanged(fleet, name, desired)).then(|| {
+            let head = BundleHead {
+                bundle: name.to_owned(),
+                release: desired.release(),
+                path: desired.path.clone(),
+                guard: desired.guard.clone(),
+                policy: policy(fleet, name, desired),
+                site_dependencies: desired.site_dependencies.clone(),
+            };
+            (head, goal_parts(name, desired))
+        });
+        Self { clusters: desired.goal.iter().flat_map(|(_, clusters)| clusters).collect(), change }
+    }
+
+    /// The clusters that should run the bundle.
+    #[must_use]
+    pub fn clusters(&self) -> RoaringBitmap {
+        self.clusters.clone()
     }
 }
 
@@ -85,22 +117,21 @@ pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap
 /// durable before the first is proposed.
 #[must_use]
 pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
+    let Head { source, commit, catalog, defects, bundles, held, gap } = head.clone();
+    let bundles = bundles.iter().map(|(name, one)| (name.clone(), BundleUpdate::new(fleet, name, one))).collect();
+    publish_updates(fleet, Head { source, commit, catalog, defects, bundles, held, gap })
+}
+
+/// Like [`publish`], for bundles that were compared with the same `fleet`.
+#[must_use]
+pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Command> {
     let mut bundles = Vec::new();
     let mut parts = Vec::new();
-    let id = publish_id(fleet, head);
-    for (name, desired) in head.bundles.iter().filter(|(name, _)| !head.held.contains(*name)) {
-        if is_unchanged(fleet, name, desired) {
-            continue;
-        }
-        bundles.push(BundleHead {
-            bundle: name.clone(),
-            release: desired.release(),
-            path: desired.path.clone(),
-            guard: desired.guard.clone(),
-            policy: policy(fleet, name, desired),
-            site_dependencies: desired.site_dependencies.clone(),
-        });
-        parts.extend(goal_parts(id, name, desired).into_iter().map(Command::Goal));
+    let id = publish_id(fleet, &head);
+    let updates = head.bundles.iter_mut().filter(|(name, _)| !head.held.contains(*name));
+    for (bundle, goal) in updates.filter_map(|(_, update)| update.change.take()) {
+        bundles.push(bundle);
+        parts.extend(goal.into_iter().map(|part| Command::Goal(GoalPart { publish: id, ..part })));
     }
     let prefix = format!("{}/", head.source);
     let removed: Vec<String> = fleet
@@ -130,8 +161,8 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
     parts.extend(heads.into_iter().map(Command::Heads));
     parts.push(Command::Publish(Publish {
         publish: id,
-        source: head.source.clone(),
-        commit: head.commit.clone(),
+        source: head.source,
+        commit: head.commit,
         catalog: head.catalog,
         defects: head.defects,
         bundles,
@@ -190,7 +221,7 @@ impl EntryBudget {
 /// The bundles that would exceed some cluster's limit on bundles. Those that are already deployed have priority over
 /// new ones.
 #[must_use]
-pub fn over_bundle_limit(fleet: &Fleet, goals: &Goals) -> Vec<String> {
+pub fn over_bundle_limit<B>(fleet: &Fleet, goals: &Goals<B>, clusters_of: impl Fn(&B) -> RoaringBitmap) -> Vec<String> {
     if fleet.bundles.len() + goals.bundles.len() <= limits::BUNDLES_PER_CLUSTER_MAX {
         return Vec::new();
     }
@@ -204,18 +235,18 @@ pub fn over_bundle_limit(fleet: &Fleet, goals: &Goals) -> Vec<String> {
         bundle.goal.keys().for_each(|cluster| *load.entry(*cluster).or_default() += 1);
     }
     for (name, bundle) in old.into_iter().chain(new) {
-        let clusters = || bundle.pairs.iter().flat_map(|(_, clusters)| clusters);
+        let clusters = clusters_of(bundle);
         let is_full = |cluster| load.get(&cluster).is_some_and(|load| *load >= limits::BUNDLES_PER_CLUSTER_MAX);
-        if clusters().any(is_full) {
+        if clusters.iter().any(is_full) {
             out.push(name.clone());
             continue;
         }
-        clusters().for_each(|cluster| *load.entry(cluster).or_default() += 1);
+        clusters.iter().for_each(|cluster| *load.entry(cluster).or_default() += 1);
     }
     out
 }
 
-fn publish_id(fleet: &Fleet, head: &Head) -> Digest {
+fn publish_id(fleet: &Fleet, head: &Head<BundleUpdate>) -> Digest {
     Digest::of_parts([head.source.as_bytes(), head.commit.as_bytes(), &head.catalog.0, &fleet.revision.to_be_bytes()])
 }
 
@@ -254,13 +285,14 @@ fn is_unchanged(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> bool {
 /// Clusters per goal part. Even if each has a distinct pair, the part fits in one log entry.
 const PART_CLUSTERS: usize = 400;
 
-fn goal_parts(publish: Digest, bundle: &str, desired: &DesiredBundle) -> Vec<GoalPart> {
+fn goal_parts(bundle: &str, desired: &DesiredBundle) -> Vec<GoalPart> {
     let all: Vec<(Pair, u32)> =
         desired.goal.iter().flat_map(|(pair, clusters)| clusters.iter().map(|cluster| (*pair, cluster))).collect();
     all.chunks(PART_CLUSTERS)
         .map(|chunk| {
             let mut pairs: Vec<Pair> = chunk.iter().map(|(pair, _)| *pair).collect();
             pairs.dedup();
+            pairs.shrink_to_fit();
             let mut index = 0;
             let clusters = chunk
                 .iter()
@@ -272,7 +304,7 @@ fn goal_parts(publish: Digest, bundle: &str, desired: &DesiredBundle) -> Vec<Goa
                     (*cluster, u32::try_from(index).unwrap_or(u32::MAX))
                 })
                 .collect();
-            GoalPart { publish, bundle: bundle.to_owned(), pairs, clusters }
+            GoalPart { publish: Digest::default(), bundle: bundle.to_owned(), pairs, clusters }
         })
         .collect()
 }

@@ -17,10 +17,11 @@ pub(super) fn of(catalog: &Catalog, item: &Declared<BundleSpec>) -> Vec<SiteDepe
 
 /// Holds the bundles whose dependency is held. The planner would take its previous goal for the current one, and deploy
 /// one half of a commit. A preview may render a single bundle, so it does not wait for renderings.
-pub(super) fn hold_dependents(goals: &mut Goals, catalog: &Catalog, is_preview: bool) {
-    let find = |goals: &Goals| {
-        goals.bundles.iter().find_map(|(name, goal)| {
-            let mut held = goal.site_dependencies.iter().filter_map(|on| goals.held.get_key_value(&on.bundle));
+pub(super) fn hold_dependents<B>(goals: &mut Goals<B>, catalog: &Catalog, is_preview: bool) {
+    let find = |goals: &Goals<B>| {
+        goals.bundles.keys().find_map(|name| {
+            let dependencies = of(catalog, catalog.bundles.get(name)?);
+            let mut held = dependencies.iter().filter_map(|on| goals.held.get_key_value(&on.bundle));
             let (other, reason) = held.find(|(_, reason)| !is_preview || *reason != RENDERING_IN_PROGRESS)?;
             Some((name.clone(), other.clone(), reason == RENDERING_IN_PROGRESS))
         })

@@ -413,7 +413,7 @@ impl Fixture {
         let last = before
             .as_ref()
             .map(|(last, common, bundles)| PreviousGoals { inputs: last.inputs(common, &tools), bundles });
-        goals_after(self.inputs(&common, &tools), &Default::default(), last)
+        goals_after(self.inputs(&common, &tools), &Default::default(), last, |_, bundle| bundle)
     }
 
     fn inputs<'a>(&'a self, common: &'a SharedDeclarations<'a>, tools: &'a Tools) -> Inputs<'a> {

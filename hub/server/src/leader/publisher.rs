@@ -7,8 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use hub_core::desired::publish::{self, Head};
-use hub_core::desired::{self, ClusterFacts, Goals, Inputs, RenderInput, Renderings, SharedDeclarations, Tools};
+use hub_core::desired::publish::{self, BundleUpdate, DesiredBundle, Head};
+use hub_core::desired::{
+    self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, Renderings, SharedDeclarations, Tools,
+};
 use hub_core::source::catalog::{Catalog, Defect, Guard};
 use hub_core::state::command::{Command, Entry, Pair};
 use hub_core::state::{Cluster, Fleet};
@@ -415,7 +417,9 @@ fn plan(
     let last = before
         .as_ref()
         .map(|(last, common)| desired::PreviousGoals { inputs: last.inputs(common), bundles: &last.bundles });
-    let mut goals = desired::goals_after(computed.inputs(&common), guard, last);
+    let mut new_bodies = NewBodies::new();
+    let reduce = |name: &str, goal| BundleUpdate::new(fleet, name, &by_digest(goal, &mut new_bodies));
+    let mut goals = desired::goals_after(computed.inputs(&common), guard, last, reduce);
     let missing = std::mem::take(&mut goals.missing);
     if !is_below_limit {
         hold_crowded(fleet, &computed.head.catalog, &mut goals);
@@ -432,9 +436,9 @@ fn plan(
     let earlier = before.map(|before| before.commits).unwrap_or_default();
     let commits = commit_notes::retained(fleet, &computed.head.source, computed.head.commit_note.as_ref(), earlier);
     let defects = Defects { commits, ..defects };
-    let wanted = store(&computed, goals, &defects, bodies).map_err(|error| error.to_string())?;
+    let wanted = store(&computed, goals, &defects, new_bodies, bodies).map_err(|error| error.to_string())?;
     let mut commands = rendered(fleet, &computed.head);
-    commands.extend(publish::publish(fleet, &wanted));
+    commands.extend(publish::publish_updates(fleet, wanted));
     drop(common);
     (computed.bundles, computed.error_count) = (bundles, error_count);
     Ok(Planned::Goals { commands, missing, computed: Arc::new(computed) })
@@ -452,8 +456,8 @@ impl GoalInputs {
 }
 
 /// Holds bundles that would put a cluster over its bundle limit.
-fn hold_crowded(fleet: &Fleet, catalog: &Catalog, goals: &mut Goals) {
-    for name in publish::over_bundle_limit(fleet, goals) {
+fn hold_crowded(fleet: &Fleet, catalog: &Catalog, goals: &mut Goals<BundleUpdate>) {
+    for name in publish::over_bundle_limit(fleet, goals, BundleUpdate::clusters) {
         let max = limits::BUNDLES_PER_CLUSTER_MAX;
         let message = format!("a selected cluster would run more than {max} bundles; select fewer clusters");
         if let Some(item) = catalog.bundles.get(&name) {
@@ -477,42 +481,49 @@ fn rendered(fleet: &Fleet, prepared: &PreparedCommit) -> Vec<Command> {
     unrecorded.chunks(RENDERINGS_PER_COMMAND).map(|chunk| Command::Rendered { renderings: chunk.to_vec() }).collect()
 }
 
+/// Bodies to store. Bundles usually share a cluster's table of variables, which is then here once.
+type NewBodies = BTreeMap<Digest, (Kind, Vec<u8>)>;
+
+/// Replaces the contents of a goal with their digests, and adds the bodies to `new_bodies`.
+fn by_digest(goal: BundleGoals, new_bodies: &mut NewBodies) -> DesiredBundle {
+    new_bodies.extend(goal.checked.iter().map(|(digest, one)| (*digest, (Kind::Variant, one.variant.encode()))));
+    let pairs = goal.pairs.into_iter().map(|(content, clusters)| {
+        let table = content.variables.encode();
+        let variables = Digest::of(&table);
+        new_bodies.entry(variables).or_insert((Kind::Variables, table));
+        (Pair { variant: content.variant, variables }, clusters)
+    });
+    DesiredBundle {
+        path: goal.path,
+        guard: goal.guard,
+        policy: Some(goal.policy),
+        goal: pairs.collect(),
+        site_dependencies: goal.site_dependencies,
+    }
+}
+
 /// Stores the bodies that the goals reference, and returns the head to publish.
-fn store(computed: &GoalInputs, goals: Goals, defects: &Defects, bodies: &BodyCache) -> Result<Head, StoreError> {
+fn store(
+    computed: &GoalInputs,
+    goals: Goals<BundleUpdate>,
+    defects: &Defects,
+    mut new_bodies: NewBodies,
+    bodies: &BodyCache,
+) -> Result<Head<BundleUpdate>, StoreError> {
     let prepared = &computed.head;
     let gap = goals.gap(&prepared.catalog, &computed.clusters);
     // Serializing to memory cannot fail, and an empty body would be rejected on decoding.
     let defects = serde_json::to_vec(defects).unwrap_or_default();
     let defects_digest = Digest::of(&defects);
-    let mut put = vec![(defects_digest, Kind::Catalog, defects)];
-    let mut bundles = BTreeMap::new();
-    for (name, goal) in goals.bundles {
-        let checked = goal.checked.iter().map(|(digest, one)| (*digest, Kind::Variant, one.variant.encode()));
-        put.extend(checked);
-        let mut pairs = Vec::with_capacity(goal.pairs.len());
-        for (content, clusters) in goal.pairs {
-            let table = content.variables.encode();
-            let variables = Digest::of(&table);
-            put.push((variables, Kind::Variables, table));
-            pairs.push((Pair { variant: content.variant, variables }, clusters));
-        }
-        let wanted = publish::DesiredBundle {
-            path: goal.path,
-            guard: goal.guard,
-            policy: Some(goal.policy),
-            goal: pairs,
-            site_dependencies: goal.site_dependencies,
-        };
-        bundles.insert(name, wanted);
-    }
-    let put: Vec<(Digest, Kind, &[u8])> = put.iter().map(|(digest, kind, body)| (*digest, *kind, &**body)).collect();
+    new_bodies.insert(defects_digest, (Kind::Catalog, defects));
+    let put: Vec<_> = new_bodies.iter().map(|(digest, (kind, body))| (*digest, *kind, body.as_slice())).collect();
     bodies.put(&put)?;
     Ok(Head {
         source: prepared.source.clone(),
         commit: prepared.commit.clone(),
         catalog: prepared.catalog_digest,
         defects: defects_digest,
-        bundles,
+        bundles: goals.bundles,
         // Unchanged bundles keep their goals, like held ones.
         held: goals.held.into_keys().chain(goals.unchanged).chain(goals.awaited.into_keys()).collect(),
         gap,

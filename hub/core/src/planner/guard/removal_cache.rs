@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::Identity;
+use proto_model::{Identity, limits};
 
 use super::{Facts, Identities, Removals, identities};
 use crate::state::{Bundle, Fleet};
@@ -16,7 +16,10 @@ use crate::state::{Bundle, Fleet};
 pub struct RemovalCache<'a, F> {
     fleet: &'a Fleet,
     facts: &'a F,
+    /// Limited in size: with per-cluster variables, no two clusters or bundles have the same transition.
     by_pairs: BTreeMap<Transition, MaybeRemovals>,
+    /// The objects of a bundle that is absent. `by_sets` needs one address for them.
+    nothing: Arc<Identities>,
     by_sets: BTreeMap<(usize, usize), CachedDiff>,
     /// The distinct goal pairs of each bundle, computed when the first removal is found.
     goals: Option<Vec<(&'a str, &'a Bundle, BTreeSet<u32>)>>,
@@ -54,7 +57,7 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
     }
 
     pub fn new(fleet: &'a Fleet, facts: &'a F) -> Self {
-        Self { fleet, facts, by_pairs: BTreeMap::new(), by_sets: BTreeMap::new(), goals: None }
+        Self { fleet, facts, by_pairs: BTreeMap::new(), nothing: Arc::default(), by_sets: BTreeMap::new(), goals: None }
     }
 
     /// The removals in each cluster if it moved to the bundle's goal. Clusters with a missing body are omitted.
@@ -103,6 +106,9 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
             return known.clone();
         }
         let found = self.between(transition);
+        if self.by_pairs.len() >= limits::CLUSTERS_MAX {
+            self.by_pairs.clear();
+        }
         self.by_pairs.insert(transition, found.clone());
         found
     }
@@ -122,7 +128,7 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
     fn identities(&self, number: Option<u32>) -> Option<Arc<Identities>> {
         match number {
             Some(_) => identities(self.fleet, self.facts, &self.fleet.pair_of(number)?),
-            None => Some(Arc::default()),
+            None => Some(Arc::clone(&self.nothing)),
         }
     }
 
