@@ -1,6 +1,7 @@
 //! The state machine trait that the log drives.
 
 use std::fmt;
+use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 /// A deterministic state machine: every replica computes the same value from the same entries.
@@ -14,11 +15,11 @@ pub trait Machine: Clone + Send + Sync + 'static {
     /// [`Stop`] if the entry cannot be decoded. The replica then applies nothing more.
     fn apply(&mut self, index: u64, entry: &[u8]) -> Result<Vec<u8>, Stop>;
 
-    /// Serializes the whole state for [`Machine::restore`].
-    fn snapshot(&self) -> Vec<u8>;
+    /// Serializes the whole state for [`Machine::restore`]. `out` is an unbuffered file.
+    fn snapshot(&self, out: &mut dyn Write) -> io::Result<()>;
 
-    /// Decodes a snapshot written by this or an earlier version.
-    fn restore(bytes: &[u8]) -> Result<Self, Stop>;
+    /// Decodes a snapshot written by this or an earlier version. Its checksum has been verified.
+    fn restore(from: &mut dyn Read) -> Result<Self, Stop>;
 }
 
 /// A fatal error of the state machine. Operators see the text, so it must not quote entries.

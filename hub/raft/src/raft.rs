@@ -251,8 +251,8 @@ fn recover<M: Machine>(dir: &Path, initial: M) -> Result<Recovered<M>, OpenError
     let purged = disk.bounds()?.purged.map_or(0, |id| id.index);
     let (machine, meta, removed_ids) = match newest {
         None => (initial, None, BTreeSet::new()),
-        Some((contents, path)) => {
-            let machine = M::restore(&contents.body).map_err(|stop| OpenError::Snapshot { path, stop })?;
+        Some((mut contents, path)) => {
+            let machine = M::restore(&mut contents.body).map_err(|stop| OpenError::Snapshot { path, stop })?;
             (machine, Some(contents.meta), contents.removed)
         }
     };

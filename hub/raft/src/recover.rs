@@ -30,8 +30,8 @@ pub fn read<M: Machine>(dir: &Path, initial: M) -> Result<Salvaged<M>, OpenError
     let disk = Disk::open(dir)?;
     let (_, newest) = Snapshots::open(&dir.join(SNAPSHOTS))?;
     let mut salvaged = Salvaged { machine: initial, index: 0, replicas: [disk.replica].into() };
-    if let Some((contents, path)) = newest {
-        salvaged.machine = M::restore(&contents.body).map_err(|stop| OpenError::Snapshot { path, stop })?;
+    if let Some((mut contents, path)) = newest {
+        salvaged.machine = M::restore(&mut contents.body).map_err(|stop| OpenError::Snapshot { path, stop })?;
         salvaged.index = contents.meta.last_log_id.map_or(0, |id| id.index);
         salvaged.replicas.extend(contents.removed);
         salvaged.replicas.extend(contents.meta.last_membership.nodes().map(|(id, _)| *id));

@@ -3,10 +3,12 @@
 //! ```text
 //! DRVSNAP  version  head length (u32)  head (CBOR)  body length (u64)  body  SHA-256 of the preceding bytes
 //! ```
+//!
+//! The body can be larger than the memory of the whole process, so it is only ever streamed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{self, Read as _, Seek as _, SeekFrom, Take, Write};
 use std::path::{Path, PathBuf};
 
 use openraft::BasicNode;
@@ -24,13 +26,15 @@ const MAGIC: &[u8; 7] = b"DRVSNAP";
 const VERSION: u8 = 1;
 const SUFFIX: &str = "snapshot";
 const UNFINISHED: &str = "unfinished";
-const DIGEST_BYTES: usize = 32;
+const DIGEST_BYTES: u64 = 32;
+const CORRUPT: &str = "the snapshot is corrupt";
 
-#[derive(Debug, Clone)]
+/// A verified snapshot file, opened at its body.
+#[derive(Debug)]
 pub(crate) struct Contents {
     pub(crate) meta: SnapshotMeta,
     pub(crate) removed: BTreeSet<u64>,
-    pub(crate) body: Vec<u8>,
+    pub(crate) body: Take<File>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -112,19 +116,24 @@ impl Snapshots {
     }
 
     /// Writes and fsyncs a snapshot. Blocking.
-    pub(crate) fn save(&self, contents: &Contents) -> Result<(), DiskError> {
-        let path = self.dir.join(format!("{}.{UNFINISHED}", contents.meta.snapshot_id));
+    pub(crate) fn save(
+        &self,
+        meta: &SnapshotMeta,
+        removed: BTreeSet<u64>,
+        body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<(), DiskError> {
+        let path = self.dir.join(format!("{}.{UNFINISHED}", meta.snapshot_id));
         let closed = self.closed.lock();
         if *closed {
-            return Err(DiskError::io(&path, std::io::Error::other("the replica was shut down")));
+            return Err(DiskError::io(&path, io::Error::other("the replica was shut down")));
         }
-        let bytes = encode(contents).ok_or_else(|| DiskError::Corrupt {
+        let last = meta.last_log_id.ok_or_else(|| DiskError::Corrupt {
             path: path.clone(),
             problem: "a snapshot without a last entry".to_owned(),
         })?;
-        let written = File::create(&path).and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()));
-        written.map_err(|source| DiskError::io(&path, source))?;
-        self.adopt(&contents.meta, &path)
+        let head = Head { last: last.into(), membership: (&meta.last_membership).into(), removed };
+        write(&path, &format::encode(&head), body).map_err(|source| DiskError::io(&path, source))?;
+        self.adopt(meta, &path)
     }
 
     /// Makes a finished and synced file the newest snapshot. Blocking.
@@ -150,63 +159,80 @@ impl Snapshots {
 pub(crate) fn write_initial(dir: &Path, last: LogId, removed: BTreeSet<u64>, state: &[u8]) -> Result<(), DiskError> {
     // Files from an interrupted attempt belong to another replica id.
     match fs::remove_dir_all(dir) {
-        Err(source) if source.kind() != std::io::ErrorKind::NotFound => return Err(DiskError::io(dir, source)),
+        Err(source) if source.kind() != io::ErrorKind::NotFound => return Err(DiskError::io(dir, source)),
         _ => {}
     }
     let id = last.leader_id.node_id;
     let alone = Membership::new(vec![[id].into()], BTreeMap::from([(id, BasicNode::default())]));
     let (snapshots, _) = Snapshots::open(dir)?;
     let meta = meta(last, StoredMembership::new(Some(last), alone));
-    snapshots.save(&Contents { meta, removed, body: state.to_vec() })
+    snapshots.save(&meta, removed, |out| out.write_all(state))
 }
 
-fn encode(contents: &Contents) -> Option<Vec<u8>> {
-    let last = contents.meta.last_log_id?.into();
-    let head = format::encode(&Head {
-        last,
-        membership: (&contents.meta.last_membership).into(),
-        removed: contents.removed.clone(),
-    });
-    let mut out = Vec::with_capacity(64 + head.len() + contents.body.len());
-    out.extend(MAGIC);
-    out.push(VERSION);
-    out.extend(u32::try_from(head.len()).ok()?.to_be_bytes());
-    out.extend(head);
-    out.extend((contents.body.len() as u64).to_be_bytes());
-    out.extend(&contents.body);
-    let digest = Digest::of(&out);
-    out.extend(digest.0);
-    Some(out)
+fn write(path: &Path, head: &[u8], body: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
+    let mut file = File::options().create(true).truncate(true).read(true).write(true).open(path)?;
+    let head_length = u32::try_from(head.len()).map_err(io::Error::other)?.to_be_bytes();
+    // The body's length is filled in afterwards, so the checksum needs a second pass.
+    let before_length = [&MAGIC[..], &[VERSION], &head_length, head].concat();
+    file.write_all(&before_length)?;
+    file.write_all(&[0; 8])?;
+    let start = file.stream_position()?;
+    body(&mut file)?;
+    let end = file.stream_position()?;
+    file.seek(SeekFrom::Start(before_length.len() as u64))?;
+    file.write_all(&(end - start).to_be_bytes())?;
+    let digest = checksum(&mut file, end)?;
+    file.write_all(&digest.0)?;
+    file.sync_all()
 }
 
-/// Reads and verifies a snapshot file. Blocking.
+/// The digest of the file's first `length` bytes. Leaves the position after them.
+fn checksum(file: &mut File, length: u64) -> io::Result<Digest> {
+    file.rewind()?;
+    Digest::of_written(|out| io::copy(&mut file.take(length), out).map(drop))
+}
+
+/// Opens and verifies a snapshot file. Blocking.
 pub(crate) fn read(path: &Path) -> Result<Contents, DiskError> {
-    let bytes = fs::read(path).map_err(|source| DiskError::io(path, source))?;
-    decode(&bytes).map_err(|problem| DiskError::Corrupt { path: path.to_owned(), problem })
+    File::open(path).and_then(verify).map_err(|source| {
+        let problem = match source.kind() {
+            io::ErrorKind::InvalidData => source.to_string(),
+            io::ErrorKind::UnexpectedEof => CORRUPT.to_owned(),
+            _ => return DiskError::io(path, source),
+        };
+        DiskError::Corrupt { path: path.to_owned(), problem }
+    })
 }
 
-fn decode(bytes: &[u8]) -> Result<Contents, String> {
-    let corrupt = || "the snapshot is corrupt".to_owned();
-    let rest = bytes.strip_prefix(MAGIC).ok_or_else(corrupt)?;
-    let (&version, _) = rest.split_first().ok_or_else(corrupt)?;
+fn verify(mut file: File) -> io::Result<Contents> {
+    let invalid = |problem: &str| io::Error::new(io::ErrorKind::InvalidData, problem);
+    let [magic @ .., version] = read_array::<8>(&mut file)?;
+    if magic != *MAGIC {
+        return Err(invalid(CORRUPT));
+    }
     if version != VERSION {
-        return Err(format!("the snapshot has format version {version}, but this program supports version {VERSION}"));
+        let problem = format!("the snapshot has format version {version}, but this program supports version {VERSION}");
+        return Err(invalid(&problem));
     }
-    let split = bytes.len().checked_sub(DIGEST_BYTES).ok_or_else(corrupt)?;
-    let (checked, digest) = bytes.split_at(split);
-    if Digest::of(checked).0 != digest {
-        return Err(corrupt());
+    let (start, end) = (file.stream_position()?, file.metadata()?.len().saturating_sub(DIGEST_BYTES));
+    if checksum(&mut file, end)? != Digest(read_array(&mut file)?) {
+        return Err(invalid(CORRUPT));
     }
-    let rest = checked.get(MAGIC.len() + 1..).ok_or_else(corrupt)?;
-    let (length, rest) = rest.split_first_chunk::<4>().ok_or_else(corrupt)?;
-    let (head, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or_else(corrupt)?;
-    let (length, body) = rest.split_first_chunk::<8>().ok_or_else(corrupt)?;
-    if u64::from_be_bytes(*length) != body.len() as u64 {
-        return Err(corrupt());
+    file.seek(SeekFrom::Start(start))?;
+    let (head_length, mut head) = (u32::from_be_bytes(read_array(&mut file)?), Vec::new());
+    (&mut file).take(head_length.into()).read_to_end(&mut head)?;
+    let length = u64::from_be_bytes(read_array(&mut file)?);
+    if end.checked_sub(file.stream_position()?) != Some(length) {
+        return Err(invalid(CORRUPT));
     }
-    let head: Head = format::decode(head).map_err(|reason| format!("the snapshot's head {reason}"))?;
+    let head: Head = format::decode(&head).map_err(|reason| invalid(&format!("the snapshot's head {reason}")))?;
     let meta = meta(head.last.into(), head.membership.into());
-    Ok(Contents { meta, removed: head.removed, body: body.to_vec() })
+    Ok(Contents { meta, removed: head.removed, body: file.take(length) })
+}
+
+fn read_array<const N: usize>(file: &mut File) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    file.read_exact(&mut bytes).map(|()| bytes)
 }
 
 #[cfg(test)]
@@ -214,9 +240,24 @@ fn decode(bytes: &[u8]) -> Result<Contents, String> {
 mod tests {
     use super::*;
 
-    fn contents(index: u64) -> Contents {
-        let last = LogIdRecord { term: 2, node: 5, index }.into();
-        Contents { meta: meta(last, StoredMembership::default()), removed: [3].into(), body: vec![7; 1000] }
+    const BODY: [u8; 100] = [7; 100];
+
+    fn meta_at(index: u64) -> SnapshotMeta {
+        meta(LogIdRecord { term: 2, node: 5, index }.into(), StoredMembership::default())
+    }
+
+    fn save(snapshots: &Snapshots, index: u64) {
+        snapshots.save(&meta_at(index), [3].into(), |out| out.write_all(&BODY)).unwrap();
+    }
+
+    #[test]
+    fn a_failed_write_keeps_the_previous_snapshot() {
+        let dir = tempfile::tempdir().unwrap();
+        let (snapshots, _) = Snapshots::open(dir.path()).unwrap();
+        save(&snapshots, 9);
+        let fails = |out: &mut dyn Write| out.write_all(&BODY).and(Err(io::Error::other("disk full")));
+        assert!(snapshots.save(&meta_at(11), [].into(), fails).unwrap_err().to_string().contains("disk full"));
+        assert_eq!(Snapshots::open(dir.path()).unwrap().1.unwrap().0.meta, meta_at(9));
     }
 
     #[test]
@@ -224,13 +265,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (snapshots, none) = Snapshots::open(dir.path()).unwrap();
         assert!(none.is_none());
-        snapshots.save(&contents(9)).unwrap();
-        snapshots.save(&contents(11)).unwrap();
-        snapshots.save(&contents(10)).unwrap();
+        save(&snapshots, 9);
+        save(&snapshots, 11);
+        save(&snapshots, 10);
         fs::write(snapshots.unfinished(1), b"half").unwrap();
         let (_, found) = Snapshots::open(dir.path()).unwrap();
         let (found, path) = found.unwrap();
-        assert_eq!((found.meta, found.removed, found.body), (contents(11).meta, [3].into(), contents(11).body));
+        let body = io::read_to_string(found.body).unwrap().into_bytes();
+        assert_eq!((found.meta, found.removed, body), (meta_at(11), [3].into(), BODY.to_vec()));
         let files: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|f| f.unwrap().path()).collect();
         assert_eq!(files, [path]);
     }
@@ -239,7 +281,7 @@ mod tests {
     fn corruption_is_an_error_that_names_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let (snapshots, _) = Snapshots::open(dir.path()).unwrap();
-        snapshots.save(&contents(9)).unwrap();
+        save(&snapshots, 9);
         let (_, path) = snapshots.newest().unwrap();
         let good = fs::read(&path).unwrap();
         for at in [0, 7, 9, 20, 60, good.len() - 1] {
@@ -250,7 +292,8 @@ mod tests {
             assert!(error.contains(path.to_str().unwrap()), "{error}");
         }
         for length in 0..good.len() {
-            assert!(decode(&good[..length]).is_err(), "length {length}");
+            fs::write(&path, &good[..length]).unwrap();
+            assert!(matches!(read(&path), Err(DiskError::Corrupt { .. })), "length {length}");
         }
     }
 }

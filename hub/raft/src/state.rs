@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use crate::machine::{Applied, Machine, Stop};
-use crate::snapshot::{self, Contents, Snapshots};
+use crate::snapshot::{self, Snapshots};
 use crate::types::{
     Entry, LogId, Membership, Payload, Response, SnapshotMeta, StorageError, StorageIOError, StoredMembership, Types,
 };
@@ -160,7 +160,8 @@ impl<M: Machine> RaftStateMachine<Types> for State<M> {
         if contents.meta.last_log_id != meta.last_log_id {
             return Err(snapshot_failed(&io::Error::other("the received snapshot differs from the announced one")));
         }
-        self.machine = M::restore(&contents.body).map_err(|stop| snapshot_failed(&stop))?;
+        let mut body = contents.body;
+        self.machine = blocking(move || M::restore(&mut body)).await?;
         self.last = contents.meta.last_log_id;
         self.membership = contents.meta.last_membership.clone();
         self.removed.send_replace(contents.removed);
@@ -183,7 +184,7 @@ impl<M: Machine> RaftSnapshotBuilder<Types> for Builder<M> {
         let meta = snapshot::meta(last, self.membership.clone());
         let (machine, snapshots) = (self.machine.clone(), Arc::clone(&self.snapshots));
         let (built, removed) = (meta.clone(), self.removed.clone());
-        blocking(move || snapshots.save(&Contents { meta: built, removed, body: machine.snapshot() })).await?;
+        blocking(move || snapshots.save(&built, removed, |out| machine.snapshot(out))).await?;
         let newest = self.snapshots.newest();
         let (meta, path) = newest.ok_or_else(|| snapshot_failed(&io::Error::other("the new snapshot is missing")))?;
         let file = File::open(&path).await.map_err(|e| snapshot_failed(&e))?;

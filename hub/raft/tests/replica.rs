@@ -7,7 +7,7 @@ use crate::common;
 use std::path::PathBuf;
 
 use common::{List, list, open, open_with, propose};
-use hub_raft::{InitError, Leader, Machine as _, NoPeers, OpenError, Options, ProposeError, Raft};
+use hub_raft::{InitError, Leader, NoPeers, OpenError, Options, ProposeError, Raft};
 use proto_model::limits;
 use tempfile::TempDir;
 
@@ -184,7 +184,7 @@ async fn a_hub_recovers_from_one_replica() {
     let other = dir.join("other");
     let id = hub_raft::bootstrap_from(
         &other,
-        &salvaged.machine.snapshot(),
+        &salvaged.machine.encode(),
         (1_000, salvaged.index),
         salvaged.replicas.clone(),
     )

@@ -28,7 +28,6 @@ use hub_core::source::yaml::unknown;
 use hub_core::state::Fleet;
 use proto_model::bind::{BindError, bind, stamp};
 use proto_model::{Digest, limits};
-use roaring::RoaringBitmap;
 use serde_json::Value as Json;
 
 use crate::decryption::Decryption;

@@ -34,12 +34,13 @@ impl Machine for Count {
         Ok(Vec::new())
     }
 
-    fn snapshot(&self) -> Vec<u8> {
-        self.0.to_be_bytes().to_vec()
+    fn snapshot(&self, out: &mut dyn std::io::Write) -> std::io::Result<()> {
+        out.write_all(&self.0.to_be_bytes())
     }
 
-    fn restore(bytes: &[u8]) -> Result<Self, Stop> {
-        let bytes = bytes.try_into().map_err(|_| Stop("the snapshot is not a counter".to_owned()))?;
+    fn restore(from: &mut dyn std::io::Read) -> Result<Self, Stop> {
+        let mut bytes = [0; 8];
+        from.read_exact(&mut bytes).map_err(|_| Stop("the snapshot is not a counter".to_owned()))?;
         Ok(Self(u64::from_be_bytes(bytes)))
     }
 }

@@ -45,6 +45,7 @@ mod suspend;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
@@ -76,6 +77,7 @@ pub use suspend::{Suspension, Suspensions};
 use crate::state::command::{GoalPart, HeadsPart, Pair, Quarantine, Token, TokenOrigin, UnrenderedGap};
 
 pub const FORMAT: u8 = 1;
+const SNAPSHOT_BUFFER_BYTES: usize = 64 * 1024;
 /// The highest behaviour level of [`Fleet::apply`] that this version supports.
 pub const LEVEL: u32 = 8;
 /// The level at which every log starts. It must not follow [`LEVEL`]: a replica without a snapshot replays the log from
@@ -376,26 +378,45 @@ impl Fleet {
         }
     }
 
-    /// Encodes a snapshot: a format byte followed by CBOR with field names.
+    /// Writes a snapshot: a format byte followed by CBOR with field names. It is several times as large as the state in
+    /// memory.
+    pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut out = BufWriter::with_capacity(SNAPSHOT_BUFFER_BYTES, out);
+        out.write_all(&[FORMAT])?;
+        ciborium::into_writer(self, &mut out).map_err(|error| match error {
+            ciborium::ser::Error::Io(error) => error,
+            ciborium::ser::Error::Value(reason) => io::Error::other(reason),
+        })?;
+        out.flush()
+    }
+
+    /// Reads a snapshot. On an error the replica must stop: the snapshot is damaged or from a newer version.
+    pub fn read(from: &mut dyn Read) -> Result<Self, FleetDecodeError> {
+        let mut from = BufReader::with_capacity(SNAPSHOT_BUFFER_BYTES, from);
+        match from.by_ref().bytes().next() {
+            Some(Ok(FORMAT)) => {
+                let fleet: Self =
+                    ciborium::from_reader(from).map_err(|error| FleetDecodeError::Decode(error.to_string()))?;
+                if fleet.level > LEVEL { Err(FleetDecodeError::Level(fleet.level)) } else { Ok(fleet) }
+            }
+            Some(Ok(other)) => Err(FleetDecodeError::Format(other)),
+            Some(Err(error)) => Err(FleetDecodeError::Decode(error.to_string())),
+            None => Err(FleetDecodeError::Decode("no data".into())),
+        }
+    }
+
+    /// [`Self::write`] to memory.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![FORMAT];
+        let mut out = Vec::new();
         // Serializing plain data to memory cannot fail, and a truncated snapshot would not decode.
-        let _ = ciborium::into_writer(self, &mut out);
+        let _ = self.write(&mut out);
         out
     }
 
-    /// On an error the replica must stop: the snapshot is damaged or from a newer version.
-    pub fn decode(bytes: &[u8]) -> Result<Self, FleetDecodeError> {
-        match bytes.split_first() {
-            Some((&FORMAT, rest)) => {
-                let fleet: Self =
-                    ciborium::from_reader(rest).map_err(|error| FleetDecodeError::Decode(error.to_string()))?;
-                if fleet.level > LEVEL { Err(FleetDecodeError::Level(fleet.level)) } else { Ok(fleet) }
-            }
-            Some((&other, _)) => Err(FleetDecodeError::Format(other)),
-            None => Err(FleetDecodeError::Decode("no data".into())),
-        }
+    /// [`Self::read`] from memory.
+    pub fn decode(mut bytes: &[u8]) -> Result<Self, FleetDecodeError> {
+        Self::read(&mut bytes)
     }
 
     #[must_use]

@@ -11,6 +11,12 @@ use hub_raft::{Machine, Network, NoPeers, OpenError, Options, Raft, Stop};
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
 pub(crate) struct List(pub(crate) Arc<Vec<u64>>);
 
+impl List {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        self.0.iter().flat_map(|n| n.to_be_bytes()).collect()
+    }
+}
+
 impl Machine for List {
     fn apply(&mut self, _index: u64, entry: &[u8]) -> Result<Vec<u8>, Stop> {
         if entry == b"panic" {
@@ -22,11 +28,13 @@ impl Machine for List {
         Ok((list.len() as u64).to_be_bytes().to_vec())
     }
 
-    fn snapshot(&self) -> Vec<u8> {
-        self.0.iter().flat_map(|n| n.to_be_bytes()).collect()
+    fn snapshot(&self, out: &mut dyn std::io::Write) -> std::io::Result<()> {
+        out.write_all(&self.encode())
     }
 
-    fn restore(bytes: &[u8]) -> Result<Self, Stop> {
+    fn restore(from: &mut dyn std::io::Read) -> Result<Self, Stop> {
+        let mut bytes = Vec::new();
+        from.read_to_end(&mut bytes).map_err(|error| Stop(error.to_string()))?;
         let (numbers, rest) = bytes.as_chunks::<8>();
         if !rest.is_empty() {
             return Err(Stop("half a number".to_owned()));

@@ -87,12 +87,11 @@ pub(crate) async fn run(replicas: Replicas, status: Arc<StatusStore>, metrics: A
         applied.mark_unchanged();
         changes.mark_unchanged();
         let digests = &replicas.digests;
-        let is_new = |revision| digests.newest().is_none_or(|entry| entry.revision != revision);
         let has_peers = !replicas.others().is_empty();
-        if let Some(fleet) = log.state().checkpoint().filter(|fleet| has_peers && is_new(fleet.revision)) {
+        if let Some(fleet) = log.state().take_checkpoint().filter(|_| has_peers) {
             let revision = fleet.revision;
             // Encoding the whole state is slow for a large fleet.
-            if let Ok(digest) = spawn_blocking(move || Digest::of(&fleet.encode())).await {
+            if let Ok(Ok(digest)) = spawn_blocking(move || Digest::of_written(|out| fleet.write(out))).await {
                 digests.add(StateDigest { revision, version: env!("CARGO_PKG_VERSION").to_owned(), digest });
                 status.notify();
             }

@@ -1,5 +1,6 @@
 //! Adapts `Fleet` to the Raft state machine interface, and gives read access to the applied state.
 
+use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use hub_core::state::command::Entry;
 use hub_core::state::{CommandOutput, Fleet, LEVEL, Refused, unsupported_level};
 use hub_raft::{InitError, Machine, Stop};
+use parking_lot::Mutex;
 use proto_model::limits;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -23,15 +25,15 @@ pub type Applied = hub_raft::Applied<FleetMachine>;
 #[derive(Clone)]
 pub struct FleetMachine {
     fleet: Fleet,
-    /// Fleet at the last revision at which replicas compare state digests.
-    checkpoint: Option<Arc<Fleet>>,
+    /// Fleet at the last revision at which replicas compare state digests, until it is taken. Clones share it.
+    checkpoint: Arc<Mutex<Option<Fleet>>>,
     /// An output only: it never affects the state.
     journal: Journal,
 }
 
 impl FleetMachine {
     pub fn new(fleet: Fleet) -> Self {
-        Self { journal: Journal::new(&fleet), fleet, checkpoint: None }
+        Self { journal: Journal::new(&fleet), fleet, checkpoint: Arc::default() }
     }
 
     pub fn into_fleet(self) -> Fleet {
@@ -86,21 +88,21 @@ impl Machine for FleetMachine {
         if matches!(outcome, Outcome::Done(_)) {
             self.journal.record(&entry, &self.fleet);
             if self.fleet.revision.is_multiple_of(limits::CONSISTENCY_CHECK_REVISIONS) {
-                self.checkpoint = Some(Arc::new(self.fleet.clone()));
+                *self.checkpoint.lock() = Some(self.fleet.clone());
             }
         }
         serde_json::to_vec(&outcome).map_err(|error| Stop(error.to_string()))
     }
 
-    fn snapshot(&self) -> Vec<u8> {
+    fn snapshot(&self, out: &mut dyn Write) -> io::Result<()> {
         // A restart does not replay the entries in a snapshot, so their history should be on disk first. Snapshots are
         // built in the background, and this wait is limited.
         self.journal.flush();
-        self.fleet.encode()
+        self.fleet.write(out)
     }
 
-    fn restore(bytes: &[u8]) -> Result<Self, Stop> {
-        Fleet::decode(bytes).map(Self::new).map_err(|error| Stop(error.to_string()))
+    fn restore(from: &mut dyn Read) -> Result<Self, Stop> {
+        Fleet::read(from).map(Self::new).map_err(|error| Stop(error.to_string()))
     }
 }
 
@@ -124,9 +126,10 @@ impl FleetState {
         &self.machine.fleet
     }
 
-    /// Fleet at the last revision at which replicas compare state digests.
-    pub fn checkpoint(&self) -> Option<Arc<Fleet>> {
-        self.machine.checkpoint.clone()
+    /// Fleet at the last revision at which replicas compare state digests. It is returned only once, because it can hold
+    /// much that the current state no longer has, such as the staged parts of a publish.
+    pub fn take_checkpoint(&self) -> Option<Fleet> {
+        self.machine.checkpoint.lock().take()
     }
 
     pub(crate) fn journal(&self) -> Journal {
