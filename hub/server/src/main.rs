@@ -1,5 +1,7 @@
 //! The `drover-hub` binary: reads Git, computes what each cluster should run, and streams it to the spokes.
 
+mod heap;
+
 use std::fs::File;
 use std::io::{IsTerminal as _, Read};
 use std::process::ExitCode;
@@ -21,6 +23,7 @@ fn main() -> ExitCode {
     if let Some(code) = hub_git::child_main().or_else(hub_render::child_main) {
         return code;
     }
+    heap::configure();
     let cli = Cli::parse_from(with_default_command(std::env::args_os()));
     log_to_stderr(cli.log_format);
     if let Some(parent) = cli.die_with_parent {
@@ -86,6 +89,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Run(args) => {
             let print_ready = args.print_ready;
             let stop = stop_requested()?;
+            tokio::spawn(heap::trim_after_work());
             let mut hub = hub_server::start(*args).await?;
             if print_ready {
                 print_line(&serde_json::json!({
