@@ -6,11 +6,36 @@ use crate::show;
 use crate::standalone_hub::{CommitTiming, StandaloneHub};
 use crate::stats::Times;
 
-/// Declared clusters; each runs every bundle.
-const CLUSTERS: usize = 1_000;
-/// The number of bundles in the large repository, and of ConfigMaps per bundle.
-const BUNDLES: usize = 1_000;
-const OBJECTS: usize = 4;
+/// Keeps a file of declarations below its size limit.
+const CLUSTERS_PER_FILE: usize = 1_000;
+
+// Not a doc comment, because clap would show it as the program's description.
+#[derive(Clone, Copy, clap::Args)]
+pub(crate) struct FleetSize {
+    /// Number of declared clusters in `restart` and `commits`
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..))]
+    fleet_clusters: u16,
+    /// Number of bundles on each cluster in `restart` and `commits`
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..))]
+    fleet_bundles: u16,
+    /// Number of objects per bundle [default: 100 in `restart`, 4 in `commits`]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    fleet_objects: Option<u16>,
+}
+
+impl FleetSize {
+    pub(crate) fn clusters(self) -> usize {
+        self.fleet_clusters.into()
+    }
+
+    pub(crate) fn bundles(self) -> usize {
+        self.fleet_bundles.into()
+    }
+
+    pub(crate) fn objects_or(self, default: u16) -> usize {
+        self.fleet_objects.unwrap_or(default).into()
+    }
+}
 
 #[derive(Default)]
 struct Cost {
@@ -25,9 +50,9 @@ impl Cost {
     }
 }
 
-pub(crate) fn run(rounds: usize) -> Result<()> {
-    let (small, _) = StandaloneHub::start(&files(1), &[])?;
-    let (large, first) = StandaloneHub::start(&files(BUNDLES), &[])?;
+pub(crate) fn run(size: FleetSize, rounds: usize) -> Result<()> {
+    let (small, _) = StandaloneHub::start(&files(size, 1), &[])?;
+    let (large, first) = StandaloneHub::start(&files(size, size.bundles()), &[])?;
     let (mut one, mut many) = (Cost::default(), Cost::default());
     // Alternate, so that both hubs see the same machine load. The first round is a warm-up.
     for round in 0..=rounds {
@@ -40,7 +65,7 @@ pub(crate) fn run(rounds: usize) -> Result<()> {
     }
     let ratio = |many: &Times, one: &Times| format!("{:.2}", many.median() / one.median());
     show(&[
-        ("declared clusters, bundles per cluster", format!("{CLUSTERS}, 1 and {BUNDLES}")),
+        ("declared clusters, bundles per cluster", format!("{}, 1 and {}", size.clusters(), size.bundles())),
         ("seen -> log idle, 1 bundle", one.until_idle.to_string()),
         ("seen -> log idle, all bundles", many.until_idle.to_string()),
         ("  ratio of the medians", ratio(&many.until_idle, &one.until_idle)),
@@ -59,25 +84,34 @@ fn mib(hub: &StandaloneHub) -> Result<String> {
 }
 
 /// Declares `count` clusters, each with its own `site` variable.
-pub(crate) fn clusters(count: usize) -> (String, String) {
+pub(crate) fn clusters(count: usize) -> Vec<(String, String)> {
     let declaration = |cluster| {
         format!(
             "---\napiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {{name: cluster-{cluster:04}}}\n\
              spec: {{variables: {{site: s{cluster}}}}}\n"
         )
     };
-    ("clusters.drover.yaml".to_owned(), (0..count).map(declaration).collect())
+    let file = |first: usize| {
+        let numbers = first..count.min(first + CLUSTERS_PER_FILE);
+        (format!("clusters-{first}.drover.yaml"), numbers.map(declaration).collect::<String>())
+    };
+    (0..count).step_by(CLUSTERS_PER_FILE).map(file).collect()
 }
 
-fn files(bundles: usize) -> Vec<(String, String)> {
-    let mut files = vec![clusters(CLUSTERS)];
-    for bundle in 0..bundles {
-        let declaration = format!(
-            "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: bundle-{bundle:04}}}\n\
-             spec: {{namespace: shop, variables: {{site: {{}}}}, targets: [{{name: all, selector: {{}}}}]}}\n"
-        );
-        files.push((format!("bundle-{bundle:04}/drover.yaml"), declaration));
-        files.extend((0..OBJECTS).map(|number| object(bundle, number, "first")));
+/// Declares a bundle for all clusters that uses the `site` variable.
+pub(crate) fn bundle(number: usize) -> (String, String) {
+    let declaration = format!(
+        "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: bundle-{number:04}}}\n\
+         spec: {{namespace: shop, variables: {{site: {{}}}}, targets: [{{name: all, selector: {{}}}}]}}\n"
+    );
+    (format!("bundle-{number:04}/drover.yaml"), declaration)
+}
+
+fn files(size: FleetSize, bundles: usize) -> Vec<(String, String)> {
+    let mut files = clusters(size.clusters());
+    for one in 0..bundles {
+        files.push(bundle(one));
+        files.extend((0..size.objects_or(4)).map(|number| object(one, number, "first")));
     }
     files
 }

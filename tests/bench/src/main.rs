@@ -74,6 +74,8 @@ struct Args {
     kills: usize,
     #[command(flatten)]
     status: status::Size,
+    #[command(flatten)]
+    fleet: commits::FleetSize,
     #[command(subcommand)]
     part: Option<ChildRole>,
 }
@@ -88,7 +90,7 @@ enum Measure {
     Behind,
     /// Latency and throughput of the replicated log, against a synced file
     Entries,
-    /// Restart time of a hub with 1,000 bundles on 1,000 clusters
+    /// Memory and restart time of a hub with 1,000 bundles on 1,000 clusters
     Restart,
     /// Planning time per report and per clock tick, with 10,000 clusters and 100 bundles
     Planner,
@@ -179,12 +181,12 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Failover => runtime(2)?.block_on(failover::run(shape, args.kills))?,
             Measure::Behind => lagging_replica::run(args.kills)?,
             Measure::Entries => runtime(2)?.block_on(log_append::run())?,
-            Measure::Restart => runtime(2)?.block_on(restart::run())?,
+            Measure::Restart => runtime(2)?.block_on(restart::run(args.fleet))?,
             Measure::Planner => planner::run()?,
             Measure::Waves => runtime(2)?.block_on(waves::run(RunSize { spokes: args.wave, ..shape }))?,
             Measure::Status => runtime(2)?.block_on(status::run(args.status, shape))?,
             Measure::Console => runtime(2)?.block_on(status::console::run(args.status, shape))?,
-            Measure::Commits => commits::run(args.rounds)?,
+            Measure::Commits => commits::run(args.fleet, args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds))?,

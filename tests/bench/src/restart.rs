@@ -1,75 +1,134 @@
-//! Benchmarks restarting the hub of a large fleet: log bytes per bundle and cluster, time until the first response,
-//! memory use and snapshot size.
+//! Benchmarks the hub of a large fleet: its memory after commits, queries and restarts, the time until the first response
+//! after a restart, and the size of the log and the snapshot.
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use hub_core::state::Fleet;
 use hub_server::storage::state_machine::FleetMachine;
 use proto_wire::control::StatusRequest;
+use proto_wire::status::GetSummaryRequest;
+use tests_wire::{procfs, status_client};
 
-use crate::commits::clusters;
+use crate::commits::{FleetSize, bundle, clusters};
 use crate::show;
-use crate::standalone_hub::StandaloneHub;
+use crate::standalone_hub::{CommitTiming, StandaloneHub};
 
-/// The number of clusters, of bundles on each cluster, and of objects per bundle.
-const CLUSTERS: usize = 1_000;
-const BUNDLES: usize = 1_000;
-const OBJECTS: usize = 100;
-/// The wait between the first response and measuring memory.
-const SETTLE: Duration = Duration::from_secs(5);
+/// Memory is read once the hub has used at most `QUIET_CPU` within `SETTLE`.
+const SETTLE: Duration = Duration::from_secs(3);
+const QUIET_CPU: Duration = Duration::from_millis(300);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
-pub(crate) async fn run() -> Result<()> {
-    let (mut standalone, first) = StandaloneHub::start(&files(), &[])?;
-    let (bytes, before) = (standalone.metric("entry_bytes_total")?, standalone.rss_bytes()?);
-    let start = Instant::now();
-    standalone.hub.restart()?;
-    let ready = start.elapsed();
-    let mut control = standalone.hub.control(Some(&standalone.hub.admin()))?;
-    control.status(StatusRequest { clusters: vec!["cluster-0000".into()], ..StatusRequest::default() }).await?;
-    let answered = start.elapsed();
-    tokio::time::sleep(SETTLE).await;
-    let after = standalone.rss_bytes()?;
+pub(crate) async fn run(size: FleetSize) -> Result<()> {
+    let (count, bundles, per_bundle) = (size.clusters(), size.bundles(), size.objects_or(100));
+    show(&[("clusters, bundles, objects per bundle", format!("{count}, {bundles}, {per_bundle}"))]);
+    let objects =
+        |bundles: usize, value: &str| (0..bundles).map(|one| config_maps(one, per_bundle, value)).collect::<Vec<_>>();
+    let files = [clusters(count), (0..bundles).map(bundle).collect(), objects(bundles, "first")].concat();
+    let (mut standalone, first) = StandaloneHub::start(&files, &[])?;
+    show_commit(&standalone, "first publish", first).await?;
+    let bytes = standalone.metric("entry_bytes_total")? as f64 / (count * bundles) as f64;
+    show(&[("  log bytes per bundle and cluster", format!("{bytes:.1}"))]);
+    show_commit(&standalone, "commit to one bundle", standalone.commit(&objects(1, "second"))?).await?;
+    query_all(&standalone, size).await?;
+    restart(&mut standalone, size).await?;
+    query_all(&standalone, size).await?;
+    // At the default size, these make the log long enough for a snapshot.
+    for value in ["third", "fourth"] {
+        show_commit(&standalone, "commit to every bundle", standalone.commit(&objects(bundles, value))?).await?;
+    }
+    restart(&mut standalone, size).await?;
+    query_all(&standalone, size).await?;
     standalone.hub.fleet.kill_hub();
+    show_snapshot(&standalone, size)
+}
+
+async fn show_commit(standalone: &StandaloneHub, name: &str, timing: CommitTiming) -> Result<()> {
+    let (elapsed, cpu) = (timing.until_idle.as_secs_f64(), timing.cpu.as_secs_f64());
+    show(&[(&format!("{name}: seen -> log idle"), format!("{elapsed:.1} s; {cpu:.1} s of CPU"))]);
+    show_memory(standalone).await
+}
+
+/// Makes the hub build its status index.
+async fn query_all(standalone: &StandaloneHub, size: FleetSize) -> Result<()> {
+    let (hub, start) = (&standalone.hub, Instant::now());
+    let summary = status_client::client(&hub.context, hub.address()?)?.get_summary(GetSummaryRequest::default()).await;
+    if summary.as_ref().is_err_and(|status| status.code() == tonic::Code::Unimplemented) {
+        return Ok(());
+    }
+    let total = summary?.into_inner().total.unwrap_or_default();
+    ensure!(total.up_to_date as usize == size.clusters() * size.bundles(), "not all are up to date: {total:?}");
+    show(&[("summary of the whole fleet", format!("{:.2} s", start.elapsed().as_secs_f64()))]);
+    show_memory(standalone).await
+}
+
+async fn restart(standalone: &mut StandaloneHub, size: FleetSize) -> Result<()> {
+    let snapshots = std::fs::read_dir(standalone.hub.fleet.hub_dir().join("raft/snapshots"))?.count();
+    let start = Instant::now();
+    standalone.restart()?;
+    let ready = start.elapsed().as_secs_f64();
+    let mut control = standalone.hub.control(Some(&standalone.hub.admin()))?;
+    let request = StatusRequest { clusters: vec!["cluster-0000".into()], ..StatusRequest::default() };
+    let status = control.status(request).await?.into_inner();
+    let answered = start.elapsed().as_secs_f64();
+    let listed: usize = status.clusters.iter().map(|cluster| cluster.bundles.len()).sum();
+    ensure!(listed == size.bundles(), "the first response has {listed} of {} bundles", size.bundles());
+    let name = if snapshots == 0 { "restart from the log" } else { "restart from a snapshot" };
+    show(&[(&format!("{name}: ready, first status"), format!("{ready:.2} s, {answered:.2} s"))]);
+    standalone.wait_until_read_again()?;
+    show_memory(standalone).await
+}
+
+async fn show_memory(standalone: &StandaloneHub) -> Result<()> {
+    let (pid, start) = (standalone.hub.pid()?, Instant::now());
+    loop {
+        let before = procfs::cpu_time(pid)?.own;
+        tokio::time::sleep(SETTLE).await;
+        if procfs::cpu_time(pid)?.own.saturating_sub(before) <= QUIET_CPU {
+            break;
+        }
+        ensure!(start.elapsed() < TIMEOUT, "timed out waiting for the hub to stop using the CPU");
+    }
+    let (resident, peak) = (mib(standalone.rss_bytes()?), mib(procfs::peak_rss_bytes(pid)?));
+    show(&[("  memory: resident, peak since the start", format!("{resident}, {peak}"))]);
+    Ok(())
+}
+
+/// Reads the state of the stopped hub from its disk, and checks that every pair is assigned there.
+fn show_snapshot(standalone: &StandaloneHub, size: FleetSize) -> Result<()> {
     let log = standalone.hub.fleet.hub_dir().join("raft");
     let stored = hub_raft::read(&log, FleetMachine::new(Fleet::new("none"))).context("the log cannot be read")?;
     let fleet = stored.machine.into_fleet();
+    let complete = fleet.bundles.values().filter(|one| one.is_at_goal() && one.assigned.len() == size.clusters());
+    let complete = complete.count();
+    ensure!(complete == size.bundles(), "{complete} of {} bundles are assigned to every cluster", size.bundles());
     let start = Instant::now();
     let snapshot = fleet.encode();
     let written = start.elapsed();
-    let start = Instant::now();
-    drop(Fleet::decode(&snapshot)?);
-    let read = start.elapsed();
-    let mib = |bytes: u64| format!("{:.0} MiB", bytes as f64 / 1024.0 / 1024.0);
+    let decoded = Fleet::decode(&snapshot)?;
+    let read = start.elapsed() - written;
+    ensure!(decoded == fleet, "the snapshot differs from the state");
     show(&[
-        ("clusters, bundles, objects per bundle", format!("{CLUSTERS}, {BUNDLES}, {OBJECTS}")),
-        ("first publish: seen -> log idle", format!("{:.1} s", first.until_idle.as_secs_f64())),
-        ("log bytes per bundle and cluster", format!("{:.1}", bytes as f64 / (CLUSTERS * BUNDLES) as f64)),
-        ("killed and started -> ready", format!("{:.2} s", ready.as_secs_f64())),
-        ("killed and started -> first status answered", format!("{:.2} s", answered.as_secs_f64())),
-        ("memory before, and after the start", format!("{}, {}", mib(before), mib(after))),
         ("snapshot", mib(snapshot.len() as u64)),
+        ("  pairs in it, with those not yet swept", fleet.pairs.iter().count().to_string()),
         ("  written, read", format!("{} ms, {} ms", written.as_millis(), read.as_millis())),
     ]);
     Ok(())
 }
 
-fn files() -> Vec<(String, String)> {
-    let mut files = vec![clusters(CLUSTERS)];
-    for bundle in 0..BUNDLES {
-        let mut objects = String::new();
-        for number in 0..OBJECTS {
-            objects.push_str(&format!(
-                "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: object-{bundle}-{number}}}\n\
-                 data: {{site: \"${{site}}\", value: \"{bundle} {number}\"}}\n"
-            ));
-        }
-        let declaration = format!(
-            "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: bundle-{bundle:04}}}\n\
-             spec: {{namespace: shop, variables: {{site: {{}}}}, targets: [{{name: all, selector: {{}}}}]}}\n"
-        );
-        files.push((format!("bundle-{bundle:04}/drover.yaml"), declaration));
-        files.push((format!("bundle-{bundle:04}/objects.yaml"), objects));
-    }
-    files
+fn mib(bytes: u64) -> String {
+    format!("{:.0} MiB", bytes as f64 / 1024.0 / 1024.0)
+}
+
+/// The file with a bundle's ConfigMaps, whose content differs per cluster.
+fn config_maps(bundle: usize, count: usize, value: &str) -> (String, String) {
+    let object = |number| {
+        format!(
+            "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: object-{bundle}-{number}}}\n\
+             data: {{site: \"${{site}}\", value: \"{bundle} {}\"}}\n",
+            // A commit changes one object of the bundle.
+            if number == 0 { value } else { "fixed" }
+        )
+    };
+    (format!("bundle-{bundle:04}/objects.yaml"), (0..count).map(object).collect())
 }

@@ -59,6 +59,20 @@ impl StandaloneHub {
         self.measure_commit(&head, before)
     }
 
+    /// Kills the hub and starts it again.
+    pub(crate) fn restart(&mut self) -> Result<()> {
+        self.hub.restart()?;
+        self.metrics = log::metrics_address(&self.hub)?;
+        Ok(())
+    }
+
+    /// Waits until a restarted hub has read its repository, and checks that everything is still assigned.
+    pub(crate) fn wait_until_read_again(&self) -> Result<()> {
+        let head = self.hub.head()?;
+        self.wait_for_log(|| log::rendered(&self.hub, &head))?;
+        self.check_assigned(&head)
+    }
+
     #[must_use]
     pub(crate) fn repository(&self) -> &std::path::Path {
         self.hub.fleet.repo.dir()
