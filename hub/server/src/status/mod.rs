@@ -9,6 +9,7 @@ mod indexer;
 mod planner_inputs;
 mod queries;
 mod remote;
+mod reports;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use hub_core::status::Connection;
 use parking_lot::Mutex;
 use proto_model::delta::{Hello, reports_digest};
 use proto_model::protocol_text::SUSPENDED_LOCALLY;
-use proto_model::{Digest, Health, Report, Sync, limits, suspend};
+use proto_model::{Digest, Report, suspend};
 use tokio::sync::watch;
 
 use crate::runtime::unix_millis;
@@ -27,6 +28,7 @@ use crate::storage::BodyCache;
 
 use change_log::ChangeLog;
 use planner_inputs::LatestInputs;
+use reports::Reports;
 
 pub(crate) use gauges::FleetGauges;
 pub(crate) use indexer::{Indexer, SourceSummary};
@@ -48,20 +50,13 @@ pub(crate) struct StatusStore {
 #[derive(Default)]
 struct ClusterStatus {
     connection: Connection,
-    reports: BTreeMap<String, Arc<Report>>,
-    /// By bundle, the reported state and when it was first reported. Kept apart from `reports`, which must match the
-    /// spoke's digest and which a restarted spoke resends with new timestamps.
-    since: BTreeMap<String, (ReportedState, u64)>,
-
+    reports: Reports,
     /// The last session opened here, to which `reports` belong.
     session: SessionId,
 
     /// The value of the change counter at this cluster's last change.
     changed_at: u64,
 }
-
-/// Variant, variables, sync status and health.
-type ReportedState = (Option<Digest>, Digest, Sync, Health);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SourceState {
@@ -134,8 +129,8 @@ impl StatusStore {
     /// resends them.
     pub(crate) fn open_session(&self, cluster: &str, session: SessionId, hello: &Hello) {
         self.update(cluster, |entry| {
-            if reports_digest(entry.reports.values().map(|report| &**report)) != hello.reports_digest {
-                entry.reports.clear();
+            if reports_digest(entry.reports.iter().map(|report| &**report)) != hello.reports_digest {
+                entry.reports.invalidate();
             }
             entry.session = session;
             entry.connection = Connection {
@@ -169,13 +164,13 @@ impl StatusStore {
     pub(crate) fn report_digest(&self, cluster: &str) -> Option<Digest> {
         let clusters = self.clusters.lock();
         let entry = clusters.get(cluster)?;
-        Some(reports_digest(entry.reports.values().map(|report| &**report)))
+        Some(reports_digest(entry.reports.iter().map(|report| &**report)))
     }
 
     /// The bundles that the spoke reports as suspended locally, optionally restricted to `bundle`.
     pub(crate) fn locally_suspended(&self, cluster: &str, bundle: Option<&str>) -> Vec<String> {
         let clusters = self.clusters.lock();
-        let reports = clusters.get(cluster).into_iter().flat_map(|entry| entry.reports.values());
+        let reports = clusters.get(cluster).into_iter().flat_map(|entry| entry.reports.iter());
         let is_selected = |report: &&Arc<Report>| bundle.is_none_or(|name| report.bundle == name);
         let is_local = |report: &&Arc<Report>| {
             let mut problems = report.problems.iter();
@@ -188,27 +183,23 @@ impl StatusStore {
     pub(crate) fn reports(&self) -> Vec<(String, SessionId, Arc<Report>)> {
         let clusters = self.clusters.lock();
         let of = |(name, entry): (&String, &ClusterStatus)| {
-            entry.reports.values().map(|report| (name.clone(), entry.session, Arc::clone(report))).collect::<Vec<_>>()
+            entry.reports.iter().map(|report| (name.clone(), entry.session, Arc::clone(report))).collect::<Vec<_>>()
         };
         clusters.iter().flat_map(of).collect()
     }
 
     pub(crate) fn reports_of(&self, cluster: &str) -> Vec<Arc<Report>> {
-        self.clusters.lock().get(cluster).map(|entry| entry.reports.values().cloned().collect()).unwrap_or_default()
+        self.clusters.lock().get(cluster).map(|entry| entry.reports.iter().cloned().collect()).unwrap_or_default()
     }
 
     /// Stores a report. Returns `false` if the cluster would exceed the bundle limit.
     pub(crate) fn record_report(&self, cluster: &str, report: &Report) -> bool {
         let mut is_stored = true;
         self.update(cluster, |entry| {
-            let known = entry.reports.contains_key(&report.bundle);
-            if !known && entry.reports.len() >= limits::BUNDLES_PER_CLUSTER_MAX {
-                is_stored = false;
-                return;
+            is_stored = entry.reports.record(report, unix_millis());
+            if is_stored {
+                self.change_log.report(cluster, &report.bundle);
             }
-            entry.record_since(report, unix_millis());
-            entry.reports.insert(report.bundle.clone(), Arc::new(report.clone()));
-            self.change_log.report(cluster, &report.bundle);
         });
         is_stored
     }
@@ -292,60 +283,7 @@ impl StatusStore {
 
 impl ClusterStatus {
     fn snapshot(&self) -> ClusterSnapshot {
-        let since = |bundle: &String| self.since.get(bundle).map_or(0, |(_, since)| *since);
-        let reports = self.reports.iter().map(|(bundle, one)| (bundle.clone(), (Arc::clone(one), since(bundle))));
+        let reports = self.reports.with_times().map(|(one, since)| (one.bundle.clone(), (Arc::clone(one), since)));
         ClusterSnapshot { session: self.session, connection: self.connection.clone(), reports: reports.collect() }
-    }
-
-    /// Records when a state was first reported, even if a restarted spoke reports it again with a later time. Times in
-    /// the future are clamped, because the spoke's clock may be wrong.
-    fn record_since(&mut self, report: &Report, now_unix_millis: u64) {
-        let state = (report.variant, report.variables, report.sync, report.health);
-        if self.since.get(&report.bundle).is_some_and(|(known, _)| *known == state) {
-            return;
-        }
-        if self.since.len() >= limits::BUNDLES_PER_CLUSTER_MAX {
-            let reports = &self.reports;
-            self.since.retain(|bundle, _| reports.contains_key(bundle));
-        }
-        self.since.insert(report.bundle.clone(), (state, report.since_unix_millis.min(now_unix_millis)));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn report(health: Health, since_unix_millis: u64) -> Report {
-        Report {
-            bundle: "main/web".into(),
-            generation: 1,
-            variant: Some(Digest::of(b"v")),
-            variables: Digest::of(b""),
-            sync: Sync::Applied,
-            health,
-            drifted: false,
-            suspended: false,
-            installed: true,
-            objects: 1,
-            problems: Vec::new(),
-            problems_more: 0,
-            since_unix_millis,
-        }
-    }
-
-    #[test]
-    fn state_keeps_first_reported_time_across_spoke_restarts() {
-        let mut entry = ClusterStatus::default();
-        let mut since = |health, at, now| {
-            entry.reports.clear();
-            entry.record_since(&report(health, at), now);
-            entry.since["main/web"].1
-        };
-        assert_eq!(since(Health::Healthy, 1000, 5000), 1000);
-        assert_eq!(since(Health::Healthy, 6000, 6000), 1000);
-        assert_eq!(since(Health::Degraded, 7000, 7000), 7000);
-        assert_eq!(since(Health::Healthy, 8000, 8000), 8000);
-        assert_eq!(since(Health::Degraded, 99_000, 9000), 9000, "the spoke's clock is ahead");
     }
 }

@@ -69,7 +69,7 @@ impl StatusSource for StatusStore {
     fn since_unix_millis(&self, cluster: &str, bundle: &str) -> Option<u64> {
         let since = match self.is_remote(cluster) {
             true => self.remote.with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(_, since)| *since))?,
-            false => self.clusters.lock().get(cluster)?.since.get(bundle).map(|(_, since)| *since),
+            false => self.clusters.lock().get(cluster)?.reports.since_unix_millis(bundle),
         };
         since.filter(|at| *at > 0)
     }
