@@ -12,6 +12,7 @@ use crate::assign::{Entry, Fence};
 use crate::live_diff::LiveDiffResponse;
 use crate::object_list::{ObjectListResponse, ObjectQuery};
 use crate::report::Report;
+use crate::resume::{Interrupted, ReceivedVariants};
 use crate::suspend::Suspensions;
 use crate::{Digest, Identity, RuleVersions};
 
@@ -52,6 +53,7 @@ pub struct Hello {
     /// The supported [`crate::object_list::VERSION`], or 0 if the spoke cannot list objects.
     pub object_list_version: u32,
     pub backend: Backend,
+    pub interrupted: Interrupted,
 }
 
 /// From the hub to a spoke.
@@ -70,6 +72,8 @@ pub enum ToSpoke {
         /// Addresses of the hub's replicas; empty if unchanged.
         addresses: Vec<String>,
     },
+    /// Requests [`ToHub::Resume`]. Sent only to a spoke whose Hello announced kept parts.
+    ResumeRequest,
     /// A change of assignments. Variants and bodies follow, and the change takes effect once all have arrived.
     Delta(Delta),
     /// A variant, in full or as a difference from one that the spoke already has.
@@ -185,6 +189,8 @@ pub enum ToHub {
     /// The entries in the spoke's ledger, by bundle.
     Holding(BTreeMap<String, HeldEntry>),
     Recount(Recount),
+    /// The parts that the spoke kept from an interrupted delta.
+    Resume(ReceivedVariants),
     /// The variants and bodies that the spoke still needs to complete the current delta.
     Need {
         variants: Vec<Digest>,

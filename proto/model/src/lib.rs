@@ -27,6 +27,7 @@ pub mod object_list;
 pub mod printable;
 pub mod protocol_text;
 pub mod report;
+pub mod resume;
 pub mod suspend;
 pub mod time;
 pub mod token;

@@ -67,6 +67,8 @@ pub const SYNC_CHUNK_BYTES_MAX: usize = 3 * 1024 + 512;
 pub const SYNC_BLOB_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Largest list of ledger entries that a spoke may send.
 pub const SYNC_HOLDING_BYTES_MAX: usize = 256 * 1024;
+/// Largest list of the parts that a spoke kept from an interrupted delta.
+pub const SYNC_RESUME_BYTES_MAX: usize = 256 * 1024;
 /// Largest recount of one bundle.
 pub const SYNC_RECOUNT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Total size of the recounts that the hub buffers for one spoke.
@@ -117,6 +119,10 @@ pub const SYNC_PING_SECS_MAX: u64 = 25;
 pub const KEEPALIVE_SECS_MAX: u64 = 300;
 /// Time to wait for a ping response before the connection counts as lost.
 pub const SYNC_PING_TIMEOUT_SECS: u64 = 20;
+/// The slowest link that the timeouts allow for: 64 kbit/s.
+pub const THIN_LINK_BYTES_PER_SEC: u64 = 8_000;
+/// The delay of that link, in each direction.
+pub const THIN_LINK_DELAY_MILLIS: u64 = 600;
 
 pub const TLS_HANDSHAKE_SECS_MAX: u64 = 10;
 /// Concurrent TLS handshakes per listener.
@@ -371,6 +377,10 @@ pub const JOIN_TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// Join tokens that a hub keeps.
 pub const JOIN_TOKENS_MAX: usize = 1_000;
 
+const fn thin_link_millis(bytes: u64, round_trips: u64) -> u64 {
+    bytes * 1_000 / THIN_LINK_BYTES_PER_SEC + round_trips * 2 * THIN_LINK_DELAY_MILLIS
+}
+
 const _: () = assert!(STATUS_BYTES_MAX < 1024 * 1024 / 2);
 const _: () = assert!(BUNDLES_PER_CLUSTER_MAX <= LOCAL_BUNDLES_MAX);
 // Each line has room for the longest name, a reason and a failure.
@@ -382,6 +392,16 @@ const _: () = assert!(LEASE_SECS / 3 >= 60 / 3);
 const _: () = assert!(LEASE_SECS as u64 * 3 / 5 + API_REQUEST_SECS_MAX <= LEASE_SECS as u64);
 const _: () = assert!(SYNC_CHUNK_BYTES_MAX + 128 <= SYNC_MESSAGE_BYTES_MAX);
 const _: () = assert!(SYNC_MESSAGE_BYTES_MAX <= SYNC_SEND_BUFFER_BYTES);
+// On a thin link, a ping waits behind a full window. The factor allows for framing and retransmissions.
+const _: () = assert!(2 * thin_link_millis(SYNC_WINDOW_BYTES as u64, 1) <= SYNC_PING_TIMEOUT_SECS * 1_000);
+// The window keeps that link busy, although it is only reopened when half of it has been read.
+const _: () = assert!(thin_link_millis(0, 1) <= thin_link_millis(SYNC_WINDOW_BYTES as u64 / 2, 0));
+// Each step of opening a stream takes at most two round trips and 8 KiB.
+const OPENING_STEP_SECS: u64 = (2 * thin_link_millis(8 * 1024, 2)).div_ceil(1_000);
+const _: () = assert!(OPENING_STEP_SECS <= CONNECT_SECS_MAX && OPENING_STEP_SECS <= TLS_HANDSHAKE_SECS_MAX);
+const _: () = assert!(OPENING_STEP_SECS <= HELLO_SECS_MAX && OPENING_STEP_SECS <= WELCOME_SECS_MAX);
+// Chunks arrive in TLS records of up to 16 KiB, and the wait for one must not look like silence.
+const _: () = assert!(2 * thin_link_millis(16 * 1024, 1) + RECEIVING_MILLIS_MIN <= NEED_MILLIS_MAX);
 // A window full of the smallest messages: a five-byte header and a minimal payload.
 const _: () = assert!(SYNC_WINDOW_BYTES / 8 * 256 <= SYNC_CONNECTION_WINDOW_BYTES / 2);
 const _: () = assert!("drover//".len() + SOURCE_NAME_BYTES_MAX + BUNDLE_NAME_BYTES_MAX <= FIELD_MANAGER_BYTES_MAX);

@@ -15,7 +15,12 @@ pub struct Encoded<M>(Form<M>);
 #[derive(Clone, Debug)]
 enum Form<M> {
     Single(M),
-    Blob { wrap: fn(Chunk) -> M, bytes: Bytes },
+    /// `first` wraps the next chunk, and `wrap` those after it.
+    Blob {
+        first: fn(Chunk) -> M,
+        wrap: fn(Chunk) -> M,
+        bytes: Bytes,
+    },
 }
 
 impl<M> Encoded<M> {
@@ -24,7 +29,17 @@ impl<M> Encoded<M> {
     }
 
     pub(crate) fn blob(wrap: fn(Chunk) -> M, bytes: Bytes) -> Self {
-        Self(Form::Blob { wrap, bytes })
+        Self(Form::Blob { first: wrap, wrap, bytes })
+    }
+
+    /// Leaves out the first `length` bytes of a blob, and wraps the chunk after them with `first`.
+    pub(crate) fn skip(self, length: usize, first: fn(Chunk) -> M) -> Self {
+        match self.0 {
+            Form::Blob { wrap, bytes, .. } => {
+                Self(Form::Blob { first, wrap, bytes: bytes.slice(length.min(bytes.len())..) })
+            }
+            single => Self(single),
+        }
     }
 
     /// Yields the messages lazily, in sending order.
@@ -39,9 +54,13 @@ impl<M> Encoded<M> {
     /// The size of the blob without chunk overhead; 0 for a payload that is a single message.
     #[must_use]
     pub fn blob_bytes(&self) -> usize {
+        self.blob_data().len()
+    }
+
+    pub(crate) fn blob_data(&self) -> &[u8] {
         match &self.0 {
-            Form::Single(_) => 0,
-            Form::Blob { bytes, .. } => bytes.len(),
+            Form::Single(_) => &[],
+            Form::Blob { bytes, .. } => bytes,
         }
     }
 }
@@ -56,13 +75,13 @@ impl<M> Iterator for Messages<M> {
     fn next(&mut self) -> Option<M> {
         match self.0.take()? {
             Form::Single(message) => Some(message),
-            Form::Blob { wrap, mut bytes } => {
+            Form::Blob { first, wrap, mut bytes } => {
                 let data = bytes.split_to(bytes.len().min(limits::SYNC_CHUNK_BYTES_MAX));
                 let last = bytes.is_empty();
                 if !last {
-                    self.0 = Some(Form::Blob { wrap, bytes });
+                    self.0 = Some(Form::Blob { first: wrap, wrap, bytes });
                 }
-                Some(wrap(Chunk { data, last }))
+                Some(first(Chunk { data, last }))
             }
         }
     }
@@ -116,6 +135,18 @@ impl<K: Copy + PartialEq> Assembler<K> {
         }
         self.incomplete = Some((kind, bytes));
         Ok(None)
+    }
+
+    /// Removes the blob whose last chunk has not arrived.
+    pub(crate) fn take_incomplete(&mut self) -> Option<(K, BytesMut)> {
+        self.incomplete.take()
+    }
+
+    /// Makes the next chunk continue a blob from [`Self::take_incomplete`].
+    pub(crate) fn continue_blob(&mut self, kind: K, start: BytesMut) -> Result<(), ChunkError> {
+        self.expect_idle()?;
+        self.incomplete = Some((kind, start));
+        Ok(())
     }
 
     /// Call this before handling a message that is not a chunk. Fails, and discards the blob, if one is incomplete.

@@ -8,7 +8,9 @@ use proto_model::object_list::ObjectListResponse;
 use proto_model::{Digest, Report, limits, report};
 
 use crate::chunk::{Assembler, Encoded};
-use crate::convert::{WireError, at_most, decode_strict, digest, digest_bytes, read_holding, write_holding};
+use crate::convert::{
+    WireError, at_most, decode_strict, digest, digest_bytes, read_holding, read_resume, write_holding, write_resume,
+};
 use crate::sync as msg;
 use crate::sync::spoke_message::Kind;
 
@@ -26,6 +28,7 @@ pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, Wire
         }
         ToHub::Holding(holding) => (Blob::Holding, write_holding(holding).encode_to_vec().into()),
         ToHub::Recount(recount) => (Blob::Recount, msg::Recount::from(recount).encode_to_vec().into()),
+        ToHub::Resume(received) => (Blob::Resume, write_resume(received).encode_to_vec().into()),
         ToHub::Need { variants, bodies } => {
             let need = msg::Need {
                 variants: variants.iter().map(digest_bytes).collect(),
@@ -60,6 +63,7 @@ impl Reader {
         let (blob, chunk) = match kind {
             Kind::Holding(chunk) => (Blob::Holding, chunk),
             Kind::Recount(chunk) => (Blob::Recount, chunk),
+            Kind::Resume(chunk) => (Blob::Resume, chunk),
             Kind::Need(chunk) => (Blob::Need, chunk),
             Kind::Report(chunk) => (Blob::Report, chunk),
             Kind::Renew(chunk) => (Blob::Renew, chunk),
@@ -79,6 +83,7 @@ impl Reader {
 enum Blob {
     Holding,
     Recount,
+    Resume,
     Need,
     Report,
     Renew,
@@ -91,6 +96,7 @@ impl Blob {
         match self {
             Self::Holding => "holding",
             Self::Recount => "recount",
+            Self::Resume => "resume",
             Self::Need => "need",
             Self::Report => "report",
             Self::Renew => "renew",
@@ -103,6 +109,7 @@ impl Blob {
         match self {
             Self::Holding => |chunk| msg::SpokeMessage { kind: Some(Kind::Holding(chunk)) },
             Self::Recount => |chunk| msg::SpokeMessage { kind: Some(Kind::Recount(chunk)) },
+            Self::Resume => |chunk| msg::SpokeMessage { kind: Some(Kind::Resume(chunk)) },
             Self::Need => |chunk| msg::SpokeMessage { kind: Some(Kind::Need(chunk)) },
             Self::Report => |chunk| msg::SpokeMessage { kind: Some(Kind::Report(chunk)) },
             Self::Renew => |chunk| msg::SpokeMessage { kind: Some(Kind::Renew(chunk)) },
@@ -116,6 +123,7 @@ impl Blob {
         match self {
             Self::Holding => limits::SYNC_HOLDING_BYTES_MAX,
             Self::Recount => limits::SYNC_RECOUNT_BYTES_MAX,
+            Self::Resume => limits::SYNC_RESUME_BYTES_MAX,
             Self::Need => limits::SYNC_NEED_BYTES_MAX,
             Self::Report => limits::SYNC_REPORT_BYTES_MAX,
             Self::Renew => limits::SYNC_CERTIFICATE_BYTES_MAX,
@@ -141,6 +149,7 @@ fn read_single(kind: Kind) -> Result<ToHub, WireError> {
         }
         Kind::Holding(_)
         | Kind::Recount(_)
+        | Kind::Resume(_)
         | Kind::Need(_)
         | Kind::Report(_)
         | Kind::Renew(_)
@@ -156,6 +165,7 @@ fn read_blob(blob: Blob, bytes: Bytes) -> Result<ToHub, WireError> {
     Ok(match blob {
         Blob::Holding => ToHub::Holding(read_holding(decode_strict(name, bytes)?)?),
         Blob::Recount => ToHub::Recount(Recount::try_from(decode_strict::<msg::Recount>(name, bytes)?)?),
+        Blob::Resume => ToHub::Resume(read_resume(decode_strict(name, bytes)?)?),
         Blob::Need => {
             let need: msg::Need = decode_strict(name, bytes)?;
             ToHub::Need {

@@ -1,10 +1,11 @@
 //! Encodes and decodes the messages that the hub sends to a spoke.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use proto_model::delta::{BodyPart, Delta, ToSpoke, VariantPart};
 use proto_model::limits;
 use proto_model::name::check_full_bundle;
+use proto_model::resume::PartialPart;
 
 use crate::chunk::{Assembler, Encoded};
 use crate::convert::{
@@ -28,6 +29,7 @@ pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, Wire
                 addresses: addresses.clone(),
             })));
         }
+        ToSpoke::ResumeRequest => return Ok(single(Kind::ResumeRequest(msg::ResumeRequest {}))),
         ToSpoke::Refused(refusal) => return Ok(single(Kind::Refused((*refusal).into()))),
         ToSpoke::LiveDiffRequest { id, bundle } => {
             return Ok(single(Kind::Ask(msg::Ask { id: *id, bundle: bundle.clone() })));
@@ -68,13 +70,23 @@ pub enum FromHub {
     Move(Vec<String>),
 }
 
-/// Decodes the hub's messages on one stream, in the spoke.
+/// Decodes the hub's messages, in the spoke.
 #[derive(Debug, Default)]
 pub struct Reader {
     assembler: Assembler<Blob>,
+    /// The start of the last variant or body that the end of a stream interrupted.
+    interrupted: Option<(Blob, BytesMut)>,
 }
 
 impl Reader {
+    /// Prepares for a new stream. Returns the interrupted part to announce in its Hello.
+    pub fn restart(&mut self) -> Option<PartialPart> {
+        if let Some(start @ (Blob::Variant | Blob::Body, _)) = self.assembler.take_incomplete() {
+            self.interrupted = Some(start);
+        }
+        crate::partial::describe(&self.interrupted.as_ref()?.1)
+    }
+
     /// Returns a payload once its last message has arrived. After an error, the stream must be closed.
     pub fn accept(&mut self, message: msg::HubMessage) -> Result<Option<FromHub>, WireError> {
         let kind = message.kind.ok_or(WireError::UnknownField("hub message"))?;
@@ -94,6 +106,15 @@ impl Reader {
             Kind::Welcome(welcome) => {
                 self.assembler.expect_idle()?;
                 return received(read_welcome(welcome)?);
+            }
+            Kind::ResumeRequest(_) => {
+                self.assembler.expect_idle()?;
+                return received(ToSpoke::ResumeRequest);
+            }
+            Kind::Continued(chunk) => {
+                let (blob, start) = required("the start of a continued part", self.interrupted.take())?;
+                self.assembler.continue_blob(blob, start)?;
+                (blob, chunk)
             }
             Kind::Delta(chunk) => (Blob::Delta, chunk),
             Kind::Variant(chunk) => (Blob::Variant, chunk),

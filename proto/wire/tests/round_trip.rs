@@ -11,6 +11,7 @@ use proto_model::annotations::Prune;
 use proto_model::assign::Entry;
 use proto_model::delta::{BodyPart, Delta, HeldEntry, Hello, Recount, Refusal, ToHub, ToSpoke, VariantPart};
 use proto_model::live_diff::{BundleDiff, Change, FieldDiff, LiveDiffResponse, ObjectDiff};
+use proto_model::resume::{Interrupted, PartialPart, ReceivedVariant};
 use proto_model::suspend::{self, Suspension, Suspensions};
 use proto_model::{
     Assignment, Digest, Fence, GroupKind, Health, Identity, ObjectProblem, Permit, Report, RuleVersions, Sync, Value,
@@ -122,6 +123,7 @@ fn to_spoke_payload() -> impl Strategy<Value = ToSpoke> {
         part().prop_map(|(digest, base, bytes)| ToSpoke::Variant(VariantPart { digest, base, bytes })),
         part().prop_map(|(digest, base, bytes)| ToSpoke::Body(BodyPart { digest, base, bytes })),
         bytes(limits::SYNC_CERTIFICATE_BYTES_MAX).prop_map(ToSpoke::Certificate),
+        Just(ToSpoke::ResumeRequest),
         refusal().prop_map(ToSpoke::Refused),
         suspensions().prop_map(ToSpoke::Suspensions),
     ]
@@ -169,6 +171,12 @@ fn hello() -> impl Strategy<Value = Hello> {
             recount_version: features.3,
             apply_rules: features.3 / 2,
             object_list_version: features.0 / 2,
+            interrupted: Interrupted {
+                has_parts: features.1 % 2 == 0,
+                partial: features
+                    .2
+                    .then(|| Box::new(PartialPart { digest: root, length: features.3.into(), checksum: level })),
+            },
             backend: if features.0 % 2 == 0 {
                 proto_model::ansible::Backend::Kubernetes
             } else {
@@ -223,7 +231,10 @@ fn recount() -> impl Strategy<Value = Recount> {
 
 fn to_hub_payload() -> impl Strategy<Value = ToHub> {
     let held = (digest(), proptest::option::of(digest())).prop_map(|(digest, variant)| HeldEntry { digest, variant });
+    let received =
+        (digest(), vec(any::<u8>(), 0..200)).prop_map(|(variant, missing)| ReceivedVariant { variant, missing });
     prop_oneof![
+        btree_map(bundle(), received, 0..80).prop_map(ToHub::Resume),
         hello().prop_map(ToHub::Hello),
         btree_map(bundle(), held, 0..80).prop_map(ToHub::Holding),
         recount().prop_map(ToHub::Recount),

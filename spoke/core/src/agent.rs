@@ -192,6 +192,7 @@ impl Agent {
             Event::Connected => self.session.set_connected(true),
             Event::Disconnected => self.session.set_connected(false),
             Event::Hub(message) => self.on_hub_message(message),
+            Event::Receiving => self.session.on_receiving(self.cx.now()),
             Event::Stored { token, result } => self.on_stored(token, result),
             Event::Done { id, outcome } => self.with_backend(|backend, env| backend.on_response(env, id, outcome)),
             Event::Observed(event) => self.with_backend(|backend, env| backend.on_watch_event(env, event)),
@@ -323,6 +324,10 @@ impl Agent {
                     self.on_hub_suspensions(suspend::Suspensions::new());
                 }
                 self.session.end(&mut self.cx, refusal.message());
+            }
+            ToSpoke::ResumeRequest => {
+                self.session.on_resume_request();
+                self.resume_session();
             }
             ToSpoke::Suspensions(all) => self.on_hub_suspensions(all),
             ToSpoke::LiveDiffRequest { id, bundle } => self.session.on_diff_request(id, bundle),

@@ -36,6 +36,8 @@ pub enum Event {
     Disconnected,
     /// A message from the hub. `Certificate` is handled by the runtime and ignored here.
     Hub(ToSpoke),
+    /// Chunks of a large message from the hub are arriving.
+    Receiving,
     /// Response to [`Effect::Store`]. `Ok` means that the whole write is durable.
     Stored {
         token: u64,

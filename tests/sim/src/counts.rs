@@ -181,6 +181,8 @@ counted! {
         Nacked,
         /// A spoke requested missing bodies.
         Needed,
+        /// A spoke listed the parts that it kept from an interrupted delta.
+        DeltaResumed,
         /// A spoke reconnected and was already up to date.
         Current,
     }

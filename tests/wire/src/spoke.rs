@@ -68,6 +68,7 @@ impl Spoke {
             version: "test".into(),
             live_diff_version: live_diff::VERSION,
             object_list_version: 0,
+            interrupted: Default::default(),
             backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: suspend::VERSION,
             age_recipients: Default::default(),

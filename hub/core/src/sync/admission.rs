@@ -228,6 +228,7 @@ mod tests {
             version: "1".into(),
             live_diff_version: 0,
             object_list_version: 0,
+            interrupted: Default::default(),
             backend: Backend::Kubernetes,
             suspend_version: 0,
             suspended: false,

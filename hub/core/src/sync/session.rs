@@ -4,6 +4,8 @@
 //! the shared bytes when the transport is ready. One delta is in flight at a time, and later changes are merged into
 //! the next.
 
+mod parts;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -11,11 +13,13 @@ use proto_model::assign::{self, Entry};
 use proto_model::delta::{Delta, Hello, Recount, Refusal, ToHub};
 use proto_model::live_diff::LiveDiffResponse;
 use proto_model::object_list::ObjectListResponse;
+use proto_model::resume::ReceivedVariants;
 use proto_model::{Digest, Fence, Report, Variables, limits, suspend};
 
 use super::target::Holding;
 use crate::planner::facts::InMemoryFacts;
 use crate::state::{Cluster, Fleet, Suspensions};
+use parts::ChangedBundle;
 
 pub use super::target::Target;
 
@@ -41,6 +45,8 @@ pub enum Item {
         /// Whether the spoke must first send each assignment in full, for a resync.
         want_recount: bool,
     },
+    /// Asks the spoke for the parts that it kept from an interrupted delta.
+    ResumeRequest,
     /// The header of a delta. The server adds the MAC over its fence.
     Delta(Delta),
     /// A variant, encoded as a diff against `base` if the spoke has one.
@@ -93,10 +99,10 @@ struct InFlightDelta {
     root: Digest,
     held: Holding,
     claimed: BTreeSet<Digest>,
-    /// Variants that still have to be sent, each with the variant that it replaces.
-    bundles: VecDeque<(Digest, Option<Digest>)>,
+    /// Bundles whose parts still have to be sent.
+    bundles: VecDeque<ChangedBundle>,
     sent: BTreeSet<Digest>,
-    /// Parts that the spoke requested. A set, so that a repeated request is answered once.
+    /// The unanswered parts of the spoke's latest request.
     needed: BTreeSet<(Part, Digest)>,
     /// The bodies that the spoke may request, computed on its first request.
     allowed_bodies: Option<BTreeSet<Digest>>,
@@ -135,6 +141,8 @@ pub struct Session {
     is_resynced: bool,
     fence: Fence,
     held: Option<Holding>,
+    /// The parts that the spoke kept from an interrupted delta; `None` until it has listed them.
+    received: Option<ReceivedVariants>,
     items: VecDeque<Item>,
     in_flight: Option<InFlightDelta>,
     refused: Option<u64>,
@@ -177,7 +185,8 @@ impl Session {
             is_resynced: false,
             fence: hello.fence.clone(),
             held,
-            items: VecDeque::from([welcome]),
+            received: (!hello.interrupted.has_parts).then(ReceivedVariants::new),
+            items: std::iter::once(welcome).chain(hello.interrupted.has_parts.then_some(Item::ResumeRequest)).collect(),
             in_flight: None,
             refused: None,
             relisted_generation: None,
@@ -246,13 +255,17 @@ impl Session {
                 Some(SessionEvent::ProtocolError("unrequested Recount message"))
             }
             ToHub::Recount(recount) => Some(SessionEvent::ResyncItem(recount)),
+            ToHub::Resume(received) => {
+                self.received.get_or_insert(received);
+                None
+            }
             ToHub::Need { variants, bodies } => {
                 let Some(in_flight) = &mut self.in_flight else {
                     return Some(SessionEvent::ProtocolError("Need message without a delta in flight"));
                 };
                 let variants = variants.into_iter().map(|digest| (Part::Variant, digest));
                 let bodies = bodies.into_iter().map(|digest| (Part::Body, digest));
-                in_flight.needed.extend(variants.chain(bodies));
+                in_flight.needed = variants.chain(bodies).collect();
                 (in_flight.needed.len() > limits::SYNC_NEED_DIGESTS_MAX).then_some(SessionEvent::ProtocolError(
                     "Need message requests more digests than a delta can contain",
                 ))
@@ -286,12 +299,14 @@ impl Session {
                 return Some(item);
             }
             let in_flight = self.in_flight.as_mut()?;
-            if let Some(needed) = in_flight.needed.pop_first() {
-                self.items.extend(in_flight.part(needed, variants));
+            let received = self.received.as_ref()?;
+            if let Some(bundle) = in_flight.bundles.pop_front() {
+                self.items = bundle.parts(received.get(&bundle.name), &mut in_flight.sent, variants);
                 continue;
             }
-            let (variant, replaced) = in_flight.bundles.pop_front()?;
-            self.items = parts(in_flight, variant, replaced, variants);
+            // Requests come last, because an older spoke on a slow link also requests parts that are on their way.
+            let needed = in_flight.needed.pop_first()?;
+            self.items.extend(in_flight.part(needed, variants));
         }
     }
 
@@ -320,8 +335,7 @@ impl Session {
         }
         self.held = Some(in_flight.held);
         self.fence = in_flight.fence;
-        // Most streams are idle most of the time, so the queue's memory is freed too.
-        self.items = VecDeque::new();
+        self.end_delta();
         self.advance();
         Some(SessionEvent::Acked(generation))
     }
@@ -330,7 +344,7 @@ impl Session {
     /// twice is not resent until [`Self::retry_rejected`].
     fn nacked(&mut self, generation: u64, message: String) -> Option<SessionEvent> {
         self.in_flight.take()?;
-        self.items.clear();
+        self.end_delta();
         if self.relisted_generation == Some(generation) {
             self.refused = Some(generation);
         } else {
@@ -339,6 +353,13 @@ impl Session {
             self.items.push_back(Item::Welcome { want_holding: true, want_reports: false, want_recount: false });
         }
         Some(SessionEvent::Nacked(generation, message))
+    }
+
+    /// The spoke drops its kept parts when it answers a delta.
+    fn end_delta(&mut self) {
+        // Most streams are idle most of the time, so the queue's memory is freed too.
+        self.items = VecDeque::new();
+        self.received = Some(ReceivedVariants::new());
     }
 
     /// Starts a delta if the spoke is behind the target and none is in flight.
@@ -356,7 +377,11 @@ impl Session {
             .filter_map(|(name, entry)| match entry {
                 Entry::Run(run) => {
                     let replaced = held.get(name).and_then(|one| one.variant);
-                    (replaced != Some(run.variant)).then_some((run.variant, replaced))
+                    (replaced != Some(run.variant)).then(|| ChangedBundle {
+                        name: name.clone(),
+                        variant: run.variant,
+                        replaced,
+                    })
                 }
                 Entry::Remove(_) => None,
             })
@@ -382,30 +407,6 @@ impl Session {
             allowed_bodies: None,
         });
     }
-}
-
-/// The items for a variant and for those of its bodies that the replaced variant lacks.
-fn parts(
-    in_flight: &mut InFlightDelta,
-    variant: Digest,
-    replaced: Option<Digest>,
-    variants: &impl Variants,
-) -> VecDeque<Item> {
-    let mut items = VecDeque::new();
-    let old = replaced.and_then(|digest| variants.objects(&digest));
-    let old: BTreeMap<&str, Digest> =
-        old.iter().flat_map(|list| list.iter().map(|(digest, key)| (&**key, *digest))).collect();
-    let held: BTreeSet<Digest> = old.values().copied().collect();
-    if in_flight.sent.insert(variant) {
-        let base = replaced.filter(|_| !old.is_empty());
-        items.push_back(Item::Variant { digest: variant, base });
-    }
-    for (digest, key) in variants.objects(&variant).iter().flat_map(|list| list.iter()) {
-        if !held.contains(digest) && in_flight.sent.insert(*digest) {
-            items.push_back(Item::Body { digest: *digest, base: old.get(&**key).copied() });
-        }
-    }
-    items
 }
 
 #[cfg(test)]

@@ -9,7 +9,9 @@ use hub_core::state::{Cluster, Fleet, SessionId};
 use hub_core::sync::admission;
 use hub_core::sync::session::{Item, Session, SessionEvent, Target, remaining_suspensions};
 use proto_model::delta::{Hello, Refusal, ToHub, ToSpoke};
+use proto_model::resume::PartialPart;
 use proto_model::{Fence, Report, limits};
+use proto_wire::partial::skip_received;
 use proto_wire::sync::{HubMessage, SpokeMessage};
 use proto_wire::{Encoded, Messages, to_hub, to_spoke};
 use tokio::sync::mpsc;
@@ -145,6 +147,8 @@ struct SpokeStream<'a> {
     session: Session,
     fence: Fence,
     sending: Option<Sending>,
+    /// The start of a part that the spoke received on an earlier stream.
+    partial: Option<Box<PartialPart>>,
     /// A renewed certificate to send next, in PEM.
     certificate: Option<Vec<u8>>,
     /// Whether the cluster's departure has been recorded in the log.
@@ -227,6 +231,7 @@ impl<'a> SpokeStream<'a> {
             session,
             fence,
             sending: None,
+            partial: hello.interrupted.partial.clone(),
             certificate: None,
             departure_recorded: false,
             // Without a hub id, the generation is not covered by a MAC.
@@ -290,7 +295,8 @@ impl<'a> SpokeStream<'a> {
             }
             return Ok(());
         };
-        let bodies = &self.server.bodies;
+        let (bodies, partial) = (&self.server.bodies, &mut self.partial);
+        let mut part = |part, digest| require_part(part, &digest).map(|part| skip_received(part, partial));
         self.sending = Some(match item {
             Item::Welcome { want_holding, want_reports, want_recount } => {
                 let mac = &self.server.identity.mac;
@@ -299,12 +305,13 @@ impl<'a> SpokeStream<'a> {
                 let welcome = ToSpoke::Welcome { session_token, want_holding, want_reports, want_recount, addresses };
                 sending(&encoded(&welcome)?, false)
             }
+            Item::ResumeRequest => sending(&encoded(&ToSpoke::ResumeRequest)?, false),
             Item::Delta(mut delta) => {
                 delta.fence_mac = self.server.identity.mac.fence(self.cluster, &delta.fence);
                 sending(&encoded(&ToSpoke::Delta(delta))?, true)
             }
-            Item::Variant { digest, base } => sending(&require_part(bodies.variant_part(digest, base), &digest)?, true),
-            Item::Body { digest, base } => sending(&require_part(bodies.body_part(digest, base), &digest)?, true),
+            Item::Variant { digest, base } => sending(&part(bodies.variant_part(digest, base), digest)?, true),
+            Item::Body { digest, base } => sending(&part(bodies.body_part(digest, base), digest)?, true),
             Item::Suspensions(all) => {
                 sending(&encoded(&ToSpoke::Suspensions(remaining_suspensions(&all, unix_millis())))?, false)
             }

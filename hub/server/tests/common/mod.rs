@@ -267,6 +267,7 @@ impl Spoke {
             version: "test".into(),
             live_diff_version: self.asks,
             object_list_version: 0,
+            interrupted: Default::default(),
             backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: 0,
             age_recipients: Default::default(),

@@ -90,10 +90,12 @@ pub const CONFLICT_WINDOW_MILLIS: u64 = 600_000;
 pub const STATUS_WAIT_MILLIS: u64 = 60_000;
 /// Unexplained dry-run failures of one object after which the real write is attempted anyway.
 pub const DRY_RUNS_MAX: u32 = 3;
-/// How long a spoke waits for the parts of a delta before it requests the missing ones.
+/// Delay before a spoke requests parts that it could not decompress against their base; doubles each time.
 pub const NEED_MILLIS_MIN: u64 = 1_000;
-/// Maximum backoff between those requests.
+/// Maximum of that delay, and the silence after which a spoke requests parts that have not arrived at all.
 pub const NEED_MILLIS_MAX: u64 = 10_000;
+/// Minimum interval at which the spoke's runtime tells the agent that a large message is still arriving.
+pub const RECEIVING_MILLIS_MIN: u64 = 250;
 /// Total size of the variants and bodies of one delta.
 pub const DELTA_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Hub messages queued while a delta is being written to the ledger.
@@ -117,7 +119,7 @@ pub const WELCOME_SECS_MAX: u64 = 30;
 pub const RENEWAL_RETRY_SECS: u64 = 600;
 /// Addresses of a hub that a spoke keeps.
 pub const HUB_ADDRESSES_MAX: usize = 16;
-/// Messages other than reports that a spoke queues for the hub.
+/// Messages other than reports and recounts that a spoke queues for the hub.
 pub const SPOKE_OUTBOX_MAX: usize = 64;
 /// Hub messages queued for a spoke's event loop.
 pub const SPOKE_INBOX_MAX: usize = 16;

@@ -8,6 +8,7 @@ use proto_model::delta::{HeldEntry, Hello, Refusal};
 use proto_model::encrypted::{AgeRecipients, is_classic_recipient};
 use proto_model::limits;
 use proto_model::name::check_full_bundle;
+use proto_model::resume::{Interrupted, PartialPart};
 
 use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
 use crate::{PROTOCOL, sync as msg};
@@ -35,6 +36,8 @@ impl From<&Hello> for msg::Hello {
             object_lists: hello.object_list_version,
             apply_rules: hello.apply_rules,
             ansible: hello.backend == Backend::Ansible,
+            has_parts: hello.interrupted.has_parts,
+            partial: hello.interrupted.partial.as_deref().map(Into::into),
         }
     }
 }
@@ -68,6 +71,10 @@ impl TryFrom<msg::Hello> for Hello {
             object_list_version: hello.object_lists,
             apply_rules: hello.apply_rules,
             backend: if hello.ansible { Backend::Ansible } else { Backend::Kubernetes },
+            interrupted: Interrupted {
+                has_parts: hello.has_parts,
+                partial: hello.partial.map(PartialPart::try_from).transpose()?.map(Box::new),
+            },
         })
     }
 }

@@ -10,6 +10,7 @@ mod live_diff;
 mod object_list;
 mod recount;
 mod report;
+mod resume;
 mod suspend;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use crate::sync as msg;
 
 pub(crate) use hello::{read_holding, write_holding};
 pub(crate) use object_list::{read_object_query, write_object_query};
+pub(crate) use resume::{read_resume, write_resume};
 pub(crate) use suspend::{read_suspensions, write_suspensions};
 
 /// Why a message is invalid. Errors name fields and never include their content.

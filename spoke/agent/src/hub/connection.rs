@@ -17,6 +17,8 @@ pub(crate) enum HubEvent {
     /// A connection is open. Messages pushed to this outbox are sent on it.
     Connected(Arc<Outbox>),
     Message(ToSpoke),
+    /// Chunks of a large message are arriving.
+    Receiving,
     Disconnected,
     /// The reason why the last attempt failed or the last stream ended.
     Error(String),
@@ -56,6 +58,7 @@ impl HubConnection {
                 Some(Event::Connected)
             }
             HubEvent::Message(message) => Some(Event::Hub(message)),
+            HubEvent::Receiving => Some(Event::Receiving),
             HubEvent::Disconnected => {
                 self.outbox = None;
                 Some(Event::Disconnected)

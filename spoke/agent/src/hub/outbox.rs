@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker};
 use futures::Stream;
 use parking_lot::Mutex;
 use proto_model::delta::ToHub;
+use proto_model::resume::PartialPart;
 use proto_model::{Report, limits};
 use proto_wire::sync::SpokeMessage;
 use proto_wire::{Messages, to_hub};
@@ -33,7 +34,9 @@ impl Queue {
             return true;
         }
         self.messages.push_back(message);
-        self.messages.len() <= limits::SPOKE_OUTBOX_MAX
+        // A resync queues the recounts of all bundles at once.
+        let recounts = self.messages.iter().filter(|message| matches!(message, ToHub::Recount(_))).count();
+        self.messages.len() - recounts.min(limits::BUNDLES_PER_CLUSTER_MAX) <= limits::SPOKE_OUTBOX_MAX
     }
 
     fn pop(&mut self) -> Option<ToHub> {
@@ -59,11 +62,20 @@ struct State {
 pub(crate) struct Outbox {
     state: Mutex<State>,
     closed: Notify,
+    partial: Option<Box<PartialPart>>,
 }
 
 impl Outbox {
+    /// `partial` is added to the Hello, because the agent sees only complete messages.
+    pub(crate) fn new(partial: Option<PartialPart>) -> Self {
+        Self { partial: partial.map(Box::new), ..Self::default() }
+    }
+
     /// Queues a message, or drops it if the session is closed.
-    pub(crate) fn push(&self, message: ToHub) {
+    pub(crate) fn push(&self, mut message: ToHub) {
+        if let ToHub::Hello(hello) = &mut message {
+            hello.interrupted.partial.clone_from(&self.partial);
+        }
         let mut state = self.state.lock();
         if state.closed.is_some() {
             return;
@@ -143,7 +155,9 @@ impl Stream for Outgoing {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-    use proto_model::{Digest, Health, Sync};
+    use proto_model::assign::Entry;
+    use proto_model::delta::Recount;
+    use proto_model::{Digest, Health, Permit, Sync};
 
     use super::*;
 
@@ -208,6 +222,17 @@ mod tests {
             out.extend(reader.accept(message).unwrap());
         }
         assert_eq!(out, [ToHub::Need { variants: Vec::new(), bodies }, ack(1)]);
+    }
+
+    #[test]
+    fn recounts_of_all_bundles_fit_before_any_is_sent() {
+        let outbox = Outbox::default();
+        for number in 0..limits::BUNDLES_PER_CLUSTER_MAX {
+            let (bundle, entry) = (format!("main/b{number}"), Entry::Remove(Permit::default()));
+            outbox.push(ToHub::Recount(Recount { bundle, entry, objects: BTreeMap::new(), orphans: false }));
+        }
+        outbox.push(ToHub::Holding(BTreeMap::new()));
+        assert_eq!(drain(&outbox).len(), limits::BUNDLES_PER_CLUSTER_MAX + 1);
     }
 
     #[tokio::test]

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use proto_dial::Tls;
 use proto_model::delta::Refusal;
 use proto_model::token::JoinToken;
+use proto_wire::to_spoke::Reader;
 use tokio::sync::{mpsc, watch};
 use tonic::Code;
 use tonic::transport::Channel;
@@ -57,6 +58,8 @@ pub(crate) struct Reconnector {
     /// The TLS configuration and the chain that it presents. Cached because it holds the TLS session tickets.
     tls: Option<(String, Tls)>,
     channel: watch::Sender<Option<Channel>>,
+    /// Shared by all streams, because it holds the start of an interrupted part.
+    reader: Reader,
 }
 
 impl Reconnector {
@@ -83,6 +86,7 @@ impl Reconnector {
             has_warned_of_ca: false,
             tls: None,
             channel: watch::Sender::default(),
+            reader: Reader::default(),
         }
     }
 
@@ -122,14 +126,14 @@ impl Reconnector {
         }
         let (tls, validity) = self.tls()?;
         let channel = channel::connect(address, tls).await.map_err(|error| ConnectError::new(error.to_string()))?;
-        let outbox = Arc::new(Outbox::default());
+        let outbox = Arc::new(Outbox::new(self.reader.restart()));
         if self.events.send(HubEvent::Connected(Arc::clone(&outbox))).await.is_err() {
             return Err(ConnectError::new(SHUTTING_DOWN));
         }
         let (identity, events) = (&mut self.identity, &self.events);
         let stream = SyncStream { identity, outbox: &outbox, events, validity, address, reporter: &mut self.reporter };
         self.channel.send_replace(Some(channel.clone()));
-        let end = Box::pin(stream.run(channel)).await;
+        let end = Box::pin(stream.run(channel, &mut self.reader)).await;
         self.channel.send_replace(None);
         outbox.close("the stream is closed");
         // Fails only if the event loop has stopped.

@@ -97,7 +97,7 @@ pub(super) struct SyncStream<'a> {
 
 impl SyncStream<'_> {
     /// Runs the stream until it ends. Ending before the hub's Welcome is an error.
-    pub(super) async fn run(mut self, channel: Channel) -> Result<StreamEnd, ConnectError> {
+    pub(super) async fn run(mut self, channel: Channel, reader: &mut Reader) -> Result<StreamEnd, ConnectError> {
         let welcome_deadline = Instant::now() + Duration::from_secs(limits::WELCOME_SECS_MAX);
         let response = tokio::select! {
             opened = open(channel, self.outbox) => opened?,
@@ -107,10 +107,9 @@ impl SyncStream<'_> {
         let is_behind = |ca| self.identity.enrollment().is_some_and(|own| !roots::is_only(&own.roots, ca));
         let must_move = proto_wire::current_ca(response.metadata()).is_some_and(is_behind);
         let (mut messages, mut move_at) = (response.into_inner(), Instant::now());
-        let mut reader = Reader::default();
         let mut renewal = Renewal { at: self.validity.renew_at(rand::random()) };
         let mut is_established = false;
-        let mut tick = Instant::now();
+        let (mut tick, mut receiving_at) = (Instant::now(), Instant::now());
         loop {
             let message = tokio::select! {
                 reason = self.outbox.closed() => return closed(is_established, reason),
@@ -140,7 +139,7 @@ impl SyncStream<'_> {
                 Err(status) => return Err(ConnectError::caused_by(&status, status_reason(&status))),
             };
             match decoded.map_err(|error| decode_error(&error))? {
-                None => {}
+                None => self.report_receiving(&mut receiving_at),
                 Some(FromHub::Move(addresses)) => return Ok(StreamEnd::Redirected(addresses)),
                 Some(FromHub::Payload(message)) => {
                     if let Some(end) = self.handle_message(message, &mut is_established).await? {
@@ -148,6 +147,14 @@ impl SyncStream<'_> {
                     }
                 }
             }
+        }
+    }
+
+    /// Rate-limited, because each event makes the agent take a step.
+    fn report_receiving(&self, due: &mut Instant) {
+        let now = Instant::now();
+        if now >= *due && self.events.try_send(HubEvent::Receiving).is_ok() {
+            *due = now + Duration::from_millis(limits::RECEIVING_MILLIS_MIN);
         }
     }
 

@@ -24,6 +24,7 @@ mod races;
 mod random_faults;
 mod recorder;
 mod removal;
+mod resume;
 mod safety;
 mod session;
 mod suspend;

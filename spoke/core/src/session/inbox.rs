@@ -14,10 +14,9 @@ use proto_model::{Digest, Fence, Object, Variant, limits};
 
 use crate::ledger::pack::Content;
 use crate::ledger::{self, Ledger};
+pub use crate::session::received::Contents;
+use crate::session::received::Received;
 use crate::session::unpack::unpack;
-
-/// The spoke's stored variants with their bodies, by bundle.
-pub type Contents = BTreeMap<String, Content>;
 
 /// A complete, verified delta, ready to be written to the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,13 +35,11 @@ pub struct Change {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inbox {
     delta: Delta,
-    variants: BTreeMap<Digest, Variant>,
-    bodies: BTreeMap<Digest, Arc<[u8]>>,
+    received: Received,
     missing_variants: BTreeSet<Digest>,
     missing_bodies: BTreeSet<Digest>,
     // Parts that failed to decompress against their base once. A second failure is an error.
     base_mismatches: BTreeSet<Digest>,
-    bytes: usize,
 }
 
 impl Inbox {
@@ -53,6 +50,16 @@ impl Inbox {
 
     /// Validates a delta's header against the ledger; `None` if the ledger already contains the delta.
     pub fn open(delta: Delta, ledger: &Ledger, contents: &Contents) -> Result<Option<Self>, String> {
+        Self::resume(delta, Received::default(), ledger, contents)
+    }
+
+    /// Like [`Self::open`], with the parts from [`Self::interrupt`]. They may belong to another delta.
+    pub fn resume(
+        delta: Delta,
+        received: Received,
+        ledger: &Ledger,
+        contents: &Contents,
+    ) -> Result<Option<Self>, String> {
         let root = ledger.root();
         let is_same = delta.root == root || Some(delta.root) == ledger.root_with_lost();
         ledger.fence.admits(&delta.fence, is_same).map_err(|error| error.to_string())?;
@@ -71,16 +78,23 @@ impl Inbox {
         }
         let mut inbox = Self {
             delta,
-            variants: BTreeMap::new(),
-            bodies: BTreeMap::new(),
+            received,
             missing_variants: BTreeSet::new(),
             missing_bodies: BTreeSet::new(),
             base_mismatches: BTreeSet::new(),
-            bytes: 0,
         };
         inbox.check_entries(ledger)?;
-        inbox.find_missing_variants(contents);
+        inbox.find_missing_parts(contents);
         Ok(Some(inbox))
+    }
+
+    /// Abandons the delta and returns the parts that are worth keeping for the next one.
+    #[must_use]
+    pub fn interrupt(mut self, contents: &Contents) -> Received {
+        let wanted = self.delta.set.into_iter().filter_map(|(name, entry)| Some((name, ledger::variant(&entry)?)));
+        let is_new = |(name, digest): &(String, Digest)| contents.get(name).map(Content::digest) != Some(*digest);
+        self.received.retain(wanted.filter(is_new), contents);
+        self.received
     }
 
     #[must_use]
@@ -91,6 +105,12 @@ impl Inbox {
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.missing_variants.is_empty() && self.missing_bodies.is_empty()
+    }
+
+    /// Whether every missing part has arrived with an unusable base, so that none is still on its way.
+    #[must_use]
+    pub fn awaits_only_retries(&self) -> bool {
+        self.missing_variants.is_subset(&self.base_mismatches) && self.missing_bodies.is_subset(&self.base_mismatches)
     }
 
     /// The missing variants and bodies, at most [`limits::SYNC_NEED_DIGESTS_MAX`] digests in total.
@@ -109,7 +129,7 @@ impl Inbox {
         }
         let base = match part.base {
             None => Some(Vec::new()),
-            Some(base) => find_variant(contents, &base).map(Variant::encode),
+            Some(base) => self.received.variant(&base, contents).map(Variant::encode),
         };
         let label = format!("variant {}", part.digest.short());
         let Some(bytes) = self.unpacked(&label, part.digest, &part.bytes, base.as_deref())? else {
@@ -129,21 +149,21 @@ impl Inbox {
             return Err(format!("{label} has too many objects ({})", variant.objects.len()));
         }
         self.missing_variants.remove(&part.digest);
-        self.find_missing_bodies(&variant, contents);
-        self.variants.insert(part.digest, variant);
+        self.received.add_variant(part.digest, variant, bytes.len());
+        self.find_missing_parts_of(part.digest, contents);
         Ok(())
     }
 
     /// Adds a body. One that the delta does not need is ignored, unless it may belong to a variant that has yet to
     /// arrive.
     pub fn take_body(&mut self, part: &BodyPart, contents: &Contents) -> Result<(), String> {
-        let is_early = !self.missing_variants.is_empty() && !self.bodies.contains_key(&part.digest);
+        let is_early = !self.missing_variants.is_empty() && self.received.body(&part.digest, contents).is_none();
         if !self.missing_bodies.contains(&part.digest) && !is_early {
             return Ok(());
         }
         let base = match part.base {
             None => Some(Arc::from([])),
-            Some(base) => self.bodies.get(&base).or_else(|| find_body(contents, &base)).cloned(),
+            Some(base) => self.received.body(&base, contents).cloned(),
         };
         let label = format!("object {}", part.digest.short());
         let Some(bytes) = self.unpacked(&label, part.digest, &part.bytes, base.as_deref())? else {
@@ -151,7 +171,7 @@ impl Inbox {
         };
         let object = Object::from_body(bytes).map_err(|error| format!("{label} {error}"))?;
         self.missing_bodies.remove(&part.digest);
-        self.bodies.insert(part.digest, object.body);
+        self.received.add_body(part.digest, object.body);
         Ok(())
     }
 
@@ -165,11 +185,9 @@ impl Inbox {
             if contents.get(name).is_some_and(|content| content.digest() == digest) {
                 continue;
             }
-            let variant = self.variants.get(&digest).or_else(|| find_variant(contents, &digest)).cloned();
+            let variant = self.received.variant(&digest, contents).cloned();
             let variant = variant.ok_or_else(|| format!("variant {} is missing", digest.short()))?;
-            let content = Content::new(variant, |digest| {
-                self.bodies.get(digest).or_else(|| find_body(contents, digest)).cloned()
-            });
+            let content = Content::new(variant, |digest| self.received.body(digest, contents).cloned());
             let content = content.map_err(|digest| format!("object {} is missing", digest.short()))?;
             fresh.insert(name.clone(), content);
         }
@@ -219,22 +237,22 @@ impl Inbox {
         Ok(())
     }
 
-    fn find_missing_variants(&mut self, contents: &Contents) {
-        let needed: Vec<Digest> = self.delta.set.values().filter_map(ledger::variant).collect();
-        for digest in needed {
-            // A stored variant is complete, so its bodies are stored too.
-            if find_variant(contents, &digest).is_none() {
-                self.missing_variants.insert(digest);
-            }
+    fn find_missing_parts(&mut self, contents: &Contents) {
+        let stored: BTreeSet<Digest> = contents.values().map(Content::digest).collect();
+        let needed: BTreeSet<Digest> = self.delta.set.values().filter_map(ledger::variant).collect();
+        // A stored variant is complete, so its bodies are stored too.
+        for digest in needed.difference(&stored) {
+            self.find_missing_parts_of(*digest, contents);
         }
     }
 
-    fn find_missing_bodies(&mut self, variant: &Variant, contents: &Contents) {
-        for digest in &variant.objects {
-            if !self.bodies.contains_key(digest) && find_body(contents, digest).is_none() {
-                self.missing_bodies.insert(*digest);
-            }
-        }
+    fn find_missing_parts_of(&mut self, digest: Digest, contents: &Contents) {
+        let Some(variant) = self.received.variant(&digest, contents) else {
+            self.missing_variants.insert(digest);
+            return;
+        };
+        let is_missing = |body: &&Digest| self.received.body(body, contents).is_none();
+        self.missing_bodies.extend(variant.objects.iter().filter(is_missing));
     }
 
     /// Decompresses and verifies a part; `None` if it must be requested again without a base.
@@ -248,8 +266,7 @@ impl Inbox {
         let plain = base.map(|base| unpack(bytes, base, limits::SYNC_BLOB_BYTES_MAX));
         let error = match plain {
             Some(Ok(plain)) if Digest::of(&plain) == digest => {
-                self.bytes += plain.len();
-                if self.bytes > limits::DELTA_BYTES_MAX {
+                if self.received.bytes() + plain.len() > limits::DELTA_BYTES_MAX {
                     return Err(format!("the delta is larger than {} bytes", limits::DELTA_BYTES_MAX));
                 }
                 return Ok(Some(plain));
@@ -271,14 +288,6 @@ fn entries_after(delta: &Delta, ledger: &Ledger) -> BTreeMap<String, Entry> {
     entries.extend(delta.set.clone());
     entries.retain(|name, _| !delta.forget.contains(name));
     entries
-}
-
-fn find_variant<'a>(contents: &'a Contents, digest: &Digest) -> Option<&'a Variant> {
-    contents.values().find(|content| content.digest() == *digest).map(Content::variant)
-}
-
-fn find_body<'a>(contents: &'a Contents, digest: &Digest) -> Option<&'a Arc<[u8]>> {
-    contents.values().find_map(|content| content.body(digest))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The spoke's side of the sync protocol: the handshake, receiving changes and sending reports.
 
 pub mod inbox;
+pub mod received;
 pub mod unpack;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -9,6 +10,7 @@ use proto_model::annotations::Prune;
 use proto_model::assign::{Entry, RULES};
 use proto_model::delta::{self, Delta, Hello, Recount, ToHub, ToSpoke};
 use proto_model::object_list::{self, ObjectListResponse, ObjectPage, ObjectQuery};
+use proto_model::resume::{Interrupted, ReceivedVariants};
 use proto_model::variant::{APPLY_RULES, OnRemoval};
 use proto_model::{Digest, Fence, Identity, Report, limits, live_diff, report, suspend};
 
@@ -20,12 +22,15 @@ use crate::ledger_store::{Commit, LedgerStore};
 use crate::lifecycle::Lifecycle;
 use crate::status::ReportState;
 use inbox::Inbox;
+use received::Received;
 
 #[derive(Debug, Default)]
 pub(crate) struct HubSession {
     is_connected: bool,
     /// Set from Hello until the stream ends.
     stream: Option<Stream>,
+    /// The last stream, until the next one takes over the parts that it received.
+    ended: Option<Stream>,
     /// Bundles whose report may differ from the hub's copy.
     changed_reports: BTreeSet<String>,
 }
@@ -38,6 +43,11 @@ struct Stream {
     owes_holding: bool,
     /// The hub was restored to an earlier state and asked for all entries and their objects.
     owes_recount: bool,
+    /// The hub asked for `kept_summary`.
+    owes_resume: bool,
+    /// Parts from earlier streams, until the inbox of the next delta takes them.
+    kept: Received,
+    kept_summary: ReceivedVariants,
     /// The hub's copy of each bundle's report.
     sent_reports: BTreeMap<String, SentReport>,
     /// When the first rate-limited report may be sent.
@@ -81,7 +91,7 @@ impl HubSession {
 
     pub(crate) fn set_connected(&mut self, is_connected: bool) {
         self.is_connected = is_connected;
-        self.stream = None;
+        self.ended = self.stream.take().or(self.ended.take());
     }
 
     /// Closes the stream if a session is open on it.
@@ -114,6 +124,8 @@ impl HubSession {
             true => (ledger.fence.clone(), ledger.fence_mac.clone()),
             false => Default::default(),
         };
+        let kept = self.ended.take().map(|ended| ended.into_received(store)).unwrap_or_default();
+        let kept_summary = kept.summary(store.contents());
         let hello = Hello {
             fence,
             fence_mac,
@@ -131,10 +143,17 @@ impl HubSession {
             apply_rules: APPLY_RULES,
             object_list_version: object_list::VERSION,
             backend: backend.kind(),
+            interrupted: Interrupted { has_parts: !kept_summary.is_empty(), partial: None },
         };
         let sent_reports =
             reports.map(|report| (report.bundle.clone(), SentReport { digest: report.digest(), last: None }));
-        self.stream = Some(Stream { id: cx.next_id(), sent_reports: sent_reports.collect(), ..Stream::default() });
+        self.stream = Some(Stream {
+            id: cx.next_id(),
+            sent_reports: sent_reports.collect(),
+            kept,
+            kept_summary,
+            ..Stream::default()
+        });
         cx.emit(Effect::Send(ToHub::Hello(hello)));
     }
 
@@ -143,6 +162,19 @@ impl HubSession {
         (stream.is_welcomed, stream.owes_holding, stream.owes_recount) = (true, wants_holding, wants_recount);
         if wants_reports {
             stream.sent_reports.clear();
+        }
+    }
+
+    pub(crate) fn on_resume_request(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            stream.owes_resume = true;
+        }
+    }
+
+    /// The hub is still sending, so a request for missing parts would only have them sent twice.
+    pub(crate) fn on_receiving(&mut self, now: u64) {
+        if let Some(stream) = &mut self.stream {
+            stream.request_missing_at = now + limits::NEED_MILLIS_MAX;
         }
     }
 
@@ -155,6 +187,9 @@ impl HubSession {
     ) {
         let Some(stream) = self.ready_stream(store) else { return };
         let ledger = store.ledger();
+        if std::mem::take(&mut stream.owes_resume) {
+            cx.emit(Effect::Send(ToHub::Resume(std::mem::take(&mut stream.kept_summary))));
+        }
         if std::mem::take(&mut stream.owes_recount) {
             // Lost entries are included, because their objects still exist.
             for (name, entry) in ledger.entries.iter().chain(&ledger.lost) {
@@ -303,8 +338,6 @@ impl Stream {
     fn process_backlog(&mut self, cx: &mut Context, store: &mut LedgerStore) {
         while !store.has_pending_change() && self.is_ready(store) {
             let Some(message) = self.backlog.pop_front() else { return };
-            self.request_missing_backoff = limits::NEED_MILLIS_MIN;
-            self.request_missing_at = cx.now() + limits::NEED_MILLIS_MIN;
             let (generation, result) = match (message, &mut self.inbox) {
                 (ToSpoke::Delta(delta), _) => (delta.fence.generation, self.begin_change(cx, store, delta)),
                 (ToSpoke::Variant(part), Some(inbox)) => {
@@ -323,6 +356,36 @@ impl Stream {
                     Err(message) => reject(cx, generation, &message),
                 }
             }
+            self.request_missing_backoff = match self.inbox.as_ref().is_some_and(Inbox::awaits_only_retries) {
+                true => limits::NEED_MILLIS_MIN,
+                false => limits::NEED_MILLIS_MAX,
+            };
+            self.request_missing_at = cx.now() + self.request_missing_backoff;
+        }
+    }
+
+    /// The parts that an ended stream received, including those that still waited for a ledger write.
+    fn into_received(mut self, store: &LedgerStore) -> Received {
+        for message in std::mem::take(&mut self.backlog) {
+            // An invalid part is not kept. The hub sends it again, and is told about the error then.
+            match (message, &mut self.inbox) {
+                (ToSpoke::Delta(delta), _) => {
+                    let received = self.take_received(store);
+                    self.inbox = Inbox::resume(delta, received, store.ledger(), store.contents()).ok().flatten();
+                }
+                (ToSpoke::Variant(part), Some(inbox)) => drop(inbox.take_variant(&part, store.contents())),
+                (ToSpoke::Body(part), Some(inbox)) => drop(inbox.take_body(&part, store.contents())),
+                _ => {}
+            }
+        }
+        self.take_received(store)
+    }
+
+    /// Abandons the delta that is being received, and returns the parts that the next one can use.
+    fn take_received(&mut self, store: &LedgerStore) -> Received {
+        match self.inbox.take() {
+            Some(inbox) => inbox.interrupt(store.contents()),
+            None => std::mem::take(&mut self.kept),
         }
     }
 
@@ -333,7 +396,8 @@ impl Stream {
             return Ok(());
         }
         let (generation, is_deferred) = (delta.fence.generation, store.is_deferred(&delta));
-        self.inbox = Inbox::open(delta, store.ledger(), store.contents())?;
+        let received = self.take_received(store);
+        self.inbox = Inbox::resume(delta, received, store.ledger(), store.contents())?;
         if is_deferred {
             self.inbox = None;
             return store.retry_deferred(self.id, cx.now());

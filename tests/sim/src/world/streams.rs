@@ -82,8 +82,10 @@ impl World {
         let session_id = served.session;
         let Stage::Open(session) = &mut served.state else { return };
         node.confirmed.insert(cluster.clone(), session_id);
-        if matches!(message, ToHub::Need { .. }) {
-            self.counts.event(Event::Needed);
+        match message {
+            ToHub::Need { .. } => self.counts.event(Event::Needed),
+            ToHub::Resume(_) => self.counts.event(Event::DeltaResumed),
+            _ => {}
         }
         let is_answer = matches!(message, ToHub::Ack { .. } | ToHub::Nack { .. });
         let news = session.receive(message);
@@ -322,6 +324,7 @@ impl World {
                     let addresses = Vec::new();
                     ToSpoke::Welcome { session_token: token, want_holding, want_reports, want_recount, addresses }
                 }
+                Item::ResumeRequest => ToSpoke::ResumeRequest,
                 Item::Delta(mut delta) => {
                     delta.fence_mac = fence_mac(&cluster, &delta.fence);
                     if self.bug == Some(Bug::WrongBase) {

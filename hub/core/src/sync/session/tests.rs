@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use proto_model::assign::RULES;
+use proto_model::resume::ReceivedVariant;
 
 use super::*;
 use crate::state::Suspension;
@@ -48,6 +49,7 @@ fn hello(fence: Fence, root: Digest) -> Hello {
         version: "0".into(),
         live_diff_version: 0,
         object_list_version: 0,
+        interrupted: Default::default(),
         backend: proto_model::ansible::Backend::Kubernetes,
         suspend_version: 0,
         suspended: false,
@@ -240,6 +242,73 @@ fn requested_body_is_sent_in_full() {
     drain(&mut session);
     session.receive(ToHub::Need { variants: vec![], bodies: vec![digest("b1")] });
     assert_eq!(drain(&mut session), [Item::Body { digest: digest("b1"), base: None }]);
+}
+
+#[test]
+fn request_for_parts_on_their_way_does_not_delay_other_bundles() {
+    let mut session = open(None, target(1, &[("main/db", "v1"), ("main/web", "v2")]));
+    session.receive(ToHub::Need { variants: vec![digest("v2")], bodies: vec![digest("a1"), digest("b1")] });
+    session.receive(ToHub::Need { variants: vec![], bodies: vec![digest("a2")] });
+    let items = drain(&mut session);
+    assert_eq!(
+        items[2..],
+        [
+            variant("v1", None),
+            body("a1", None),
+            body("b1", None),
+            variant("v2", None),
+            body("a2", None),
+            body("a2", None)
+        ]
+    );
+}
+
+fn variant(name: &str, base: Option<&str>) -> Item {
+    Item::Variant { digest: digest(name), base: base.map(digest) }
+}
+
+fn body(name: &str, base: Option<&str>) -> Item {
+    Item::Body { digest: digest(name), base: base.map(digest) }
+}
+
+/// The session of an empty spoke that kept a variant of `main/db` and some of its objects.
+fn resumed(target: Target, kept: &str, is_missing: [bool; 2]) -> Session {
+    let mut hello = hello(Fence::default(), assign::root(&BTreeMap::new()));
+    hello.interrupted.has_parts = true;
+    let mut session = Session::open(&hello, Some(target), None).unwrap();
+    let items = drain(&mut session);
+    assert!(matches!(items[..], [Item::Welcome { .. }, Item::ResumeRequest, Item::Delta(_)]), "{items:?}");
+    let received = ReceivedVariant::new(digest(kept), is_missing.into_iter());
+    session.receive(ToHub::Resume([("main/db".to_owned(), received)].into()));
+    session
+}
+
+#[test]
+fn interrupted_delta_continues_with_the_missing_parts() {
+    let rest = |bundles: &[(&str, &str)], kept, missing| drain(&mut resumed(target(1, bundles), kept, missing));
+    assert_eq!(rest(&[("main/db", "v1")], "v1", [false, true]), [body("b1", None)]);
+    assert_eq!(
+        rest(&[("main/db", "v1"), ("main/web", "v2")], "v1", [false, false]),
+        [variant("v2", None), body("a2", None)],
+        "a kept body is not sent for another bundle either"
+    );
+    assert_eq!(
+        rest(&[("main/db", "v2")], "v1", [false, true]),
+        [variant("v2", Some("v1")), body("a2", Some("a1")), body("b1", None)],
+        "after a commit, the kept parts are the bases"
+    );
+    assert_eq!(
+        rest(&[("main/db", "v1")], "unknown", [false, false]),
+        [variant("v1", None), body("a1", None), body("b1", None)]
+    );
+}
+
+#[test]
+fn kept_parts_do_not_count_after_a_nack() {
+    let mut session = resumed(target(1, &[("main/db", "v1")]), "v1", [false, false]);
+    session.receive(ToHub::Nack { generation: 1, message: "no".into() });
+    session.receive(ToHub::Holding(BTreeMap::new()));
+    assert_eq!(drain(&mut session)[2..], [variant("v1", None), body("a1", None), body("b1", None)]);
 }
 
 fn suspended(id: u64) -> Suspensions {

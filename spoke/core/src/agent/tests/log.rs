@@ -57,6 +57,9 @@ impl World {
             ToHub::Report(report) => {
                 format!("send Report {} {} {}", report.bundle, report.sync, report.health)
             }
+            ToHub::Resume(received) => {
+                format!("send Resume {}", received.keys().cloned().collect::<Vec<_>>().join(" "))
+            }
             ToHub::Renew(_) => "send Renew".into(),
             ToHub::LiveDiffResponse(response) => format!("send LiveDiffResponse {}", response.id),
             ToHub::ObjectListResponse(response) => format!("send ObjectListResponse {}", response.id),

@@ -120,13 +120,13 @@ fn requests_missing_parts() {
     let content = parts(Settings::default(), &[config("a", "1"), config("b", "1")]);
     let delta = world.delta(&[("main/web", run(&content.variant, permit(0)))], &[]);
     world.hub(ToSpoke::Delta(delta));
-    world.advance(limits::NEED_MILLIS_MIN - 1);
+    world.advance(limits::NEED_MILLIS_MAX - 1);
     assert!(world.log().is_empty());
     world.advance(1);
     assert_eq!(world.log(), ["send Need 1 variants, 0 bodies"]);
     world.hub(variant_part(&content.variant));
     world.hub(body_part(&content.bodies[0]));
-    world.advance(limits::NEED_MILLIS_MIN);
+    world.advance(limits::NEED_MILLIS_MAX);
     assert_eq!(world.log(), ["send Need 0 variants, 1 bodies"]);
     world.hub(body_part(&content.bodies[1]));
     assert_eq!(world.summary("main/web"), "Applied Healthy");
