@@ -26,6 +26,7 @@ mod spokes;
 mod standalone_hub;
 mod stats;
 mod status;
+mod thin_link;
 mod waves;
 
 use std::path::PathBuf;
@@ -110,6 +111,8 @@ enum Measure {
     Push,
     /// Resource use of an idle and a busy spoke on a real API server, against a minimal apply loop
     Spoke,
+    /// Bytes and time for a first sync and one change at 64 kbit/s with 600 ms delay and disconnects, against the ideal
+    ThinLink,
     /// Time from a commit until hosts are configured, against plain ansible-playbook; an idle host spoke's memory
     Ansible,
 }
@@ -190,6 +193,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds))?,
+            Measure::ThinLink => thin_link::run()?,
             Measure::Ansible => ansible::run(args.rounds, Duration::from_secs(args.idle_secs))?,
             Measure::Spoke => {
                 for objects in &args.objects {

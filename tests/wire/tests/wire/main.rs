@@ -55,6 +55,7 @@ mod spoke_monitoring;
 mod status_api;
 mod status_index;
 mod suspend_and_remove;
+mod thin_link;
 mod traces;
 mod up;
 mod wait;
