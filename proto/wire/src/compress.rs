@@ -35,6 +35,8 @@ pub fn compress(bytes: &[u8], prefix: Option<&[u8]>) -> io::Result<Vec<u8>> {
     if size_log > HASH_LOG_DEFAULT + 3 {
         encoder.set_parameter(raw::CParameter::HashLog(size_log.min(WINDOW_LOG_MAX) - 2))?;
     }
+    // In repetitive text the normal search ends at the nearest short matches, and never finds the old version.
+    encoder.set_parameter(raw::CParameter::EnableLongDistanceMatching(!prefix.is_empty()))?;
     encoder.set_pledged_src_size(Some(bytes.len() as u64))?;
     let mut out = write::Encoder::with_encoder(Vec::with_capacity(bytes.len() / 4), encoder);
     out.write_all(bytes)?;
@@ -72,6 +74,25 @@ mod tests {
         );
         assert_eq!(decompress(&with_prefix, Some(&old), new.len()).unwrap(), new);
         assert_eq!(decompress(&without_prefix, None, new.len()).unwrap(), new);
+    }
+
+    #[test]
+    fn small_change_in_repetitive_text_stays_small() {
+        let mut state = 1_u64;
+        let mut line = || {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            format!(r#"{{"name":"setting-{}","type":"string","value":{}}},"#, (state >> 33) % 50, (state >> 50) % 9)
+        };
+        for lines in [2_000, 30_000] {
+            let old: String = (0..lines).map(|_| line()).collect();
+            for at in [10, old.len() / 2, old.len() - 50] {
+                let mut new = old.clone();
+                new.replace_range(at..at + 3, "a new value");
+                let patch = compress(new.as_bytes(), Some(old.as_bytes())).unwrap();
+                assert!(patch.len() < 300, "{} bytes for a change at {at} of {}", patch.len(), old.len());
+                assert_eq!(decompress(&patch, Some(old.as_bytes()), new.len()).unwrap(), new.as_bytes());
+            }
+        }
     }
 
     #[test]
