@@ -43,7 +43,7 @@ help:
 	@echo 'make test-upgrade         test upgrading a running fleet from the baseline release'
 	@echo 'make test-full            run all tests with complete sweeps, and the upgrade and package tests'
 	@echo 'make lint                 check formatting, clippy, scripts, the example declarations and licences'
-	@echo 'make bench                run the benchmarks (about an hour)'
+	@echo 'make bench                run the benchmarks and the soak test (about an hour and a half)'
 
 build:
 	$(CARGO) build -p hub-server -p hub-cli -p spoke-agent

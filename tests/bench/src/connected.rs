@@ -22,6 +22,7 @@ const JOINS_PER_SEC: u64 = limits::ENROLMENTS_PER_SEC_MAX as u64 * 24 / 25;
 /// Bounds of the interval between polls. Within them it is 2 % of the time waited so far.
 const POLL_MIN: Duration = Duration::from_millis(2);
 const POLL_MAX: Duration = Duration::from_millis(250);
+const SCRAPE_INTERVAL_PER_SPOKE: Duration = Duration::from_micros(4);
 /// How long the metrics must stay unchanged for the fleet to count as idle.
 const IDLE_AFTER: Duration = Duration::from_millis(1_500);
 
@@ -67,7 +68,7 @@ fn poll_spokes(spokes: &mut [Child], command: &str, timeout: Duration, is_done: 
                 break;
             }
             ensure!(start.elapsed() < timeout, "timed out waiting for the spokes; `{command}` returns {response}");
-            pause(start);
+            std::thread::sleep(poll_interval(start));
         }
     }
     Ok(())
@@ -90,8 +91,8 @@ pub(crate) fn wait_applied(spokes: &mut [Child], name: &str, value: &str, timeou
     poll_spokes(spokes, &format!("lacking {name} {value}"), timeout, Json::is_null)
 }
 
-fn pause(start: Instant) {
-    std::thread::sleep((start.elapsed() / 50).clamp(POLL_MIN, POLL_MAX));
+fn poll_interval(start: Instant) -> Duration {
+    (start.elapsed() / 50).clamp(POLL_MIN, POLL_MAX)
 }
 
 impl Connected {
@@ -124,7 +125,7 @@ impl Connected {
                 return Ok(now);
             }
             ensure!(start.elapsed() < self.shape.timeout(), "timed out waiting until {condition}\n{now:#?}");
-            pause(start);
+            std::thread::sleep(poll_interval(start).max(SCRAPE_INTERVAL_PER_SPOKE * self.shape.spokes as u32));
         }
     }
 

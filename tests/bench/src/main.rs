@@ -1,5 +1,6 @@
 //! Drover's benchmarks. They cover commit delivery, failover, the replicated log, planning, large repositories, Helm
-//! rendering, the status API and a spoke's resource use. Most compare with a reference measured in the same run.
+//! rendering, the status API, a spoke's resource use and a soak test. Most compare with a reference measured in the same
+//! run. Each fails instead of printing a figure if its work did not finish.
 //!
 //! `make bench` runs all of them in the release profile. Hubs, spokes and references run as separate processes.
 
@@ -21,6 +22,7 @@ mod push;
 mod reference;
 mod renders;
 mod restart;
+mod soak;
 mod spoke;
 mod spokes;
 mod standalone_hub;
@@ -76,6 +78,8 @@ struct Args {
     #[command(flatten)]
     status: status::Size,
     #[command(flatten)]
+    soak: soak::Size,
+    #[command(flatten)]
     fleet: commits::FleetSize,
     #[command(subcommand)]
     part: Option<ChildRole>,
@@ -115,6 +119,8 @@ enum Measure {
     ThinLink,
     /// Time from a commit until hosts are configured, against plain ansible-playbook; an idle host spoke's memory
     Ansible,
+    /// Ten minutes of commits to 10,000 clusters on three replicas, with a leader kill, a reconnect storm and stalled spokes
+    Soak,
 }
 
 /// Subcommands that this program uses to start its child processes.
@@ -195,6 +201,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds))?,
             Measure::ThinLink => thin_link::run()?,
             Measure::Ansible => ansible::run(args.rounds, Duration::from_secs(args.idle_secs))?,
+            Measure::Soak => soak::run(args.soak, shape)?,
             Measure::Spoke => {
                 for objects in &args.objects {
                     let size = spoke::Size { objects: *objects as usize, kinds: usize::from(args.kinds) };

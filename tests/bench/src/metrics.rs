@@ -1,6 +1,4 @@
 //! Scrapes the hub's Prometheus metrics.
-//!
-//! A scrape makes the hub update its status index, so frequent scrapes distort its CPU time.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -14,10 +12,19 @@ use anyhow::{Context as _, Result, ensure};
 pub(crate) struct Scrape(BTreeMap<String, f64>);
 
 impl Scrape {
+    /// Leaves out the fleet gauges, which would add to the hub's CPU time and memory.
     pub(crate) fn fetch(address: SocketAddr) -> Result<Self> {
+        Self::fetch_path(address, "/metrics?fleet=false")
+    }
+
+    pub(crate) fn fetch_all(address: SocketAddr) -> Result<Self> {
+        Self::fetch_path(address, "/metrics")
+    }
+
+    fn fetch_path(address: SocketAddr, path: &str) -> Result<Self> {
         let mut socket = TcpStream::connect(address).context("cannot connect to the metrics endpoint")?;
         socket.set_read_timeout(Some(Duration::from_secs(30)))?;
-        socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: hub\r\nConnection: close\r\n\r\n")?;
+        socket.write_all(format!("GET {path} HTTP/1.1\r\nHost: hub\r\nConnection: close\r\n\r\n").as_bytes())?;
         let mut text = String::new();
         socket.read_to_string(&mut text).context("cannot read the metrics")?;
         // Otherwise every metric of a truncated response would read as 0.

@@ -101,7 +101,7 @@ fn cluster_name(number: usize) -> String {
 /// | `block`, `unblock` | Stops and resumes API requests |
 /// | `lacking NAME VALUE` | A cluster whose ConfigMap `shop/NAME` lacks the value, or null |
 /// | `disconnect` | Breaks every connection to the hub |
-/// | `nice` | Lowers the CPU priority of the process |
+/// | `nice VALUE` | Sets the nice value of the process |
 fn execute(command: &str, shared: &Shared, clusters: &[Arc<CountingCluster>]) -> Result<Json> {
     match command.splitn(3, ' ').collect::<Vec<_>>()[..] {
         ["mark"] => *shared.stored.lock() = StoredDeltas::default(),
@@ -116,7 +116,7 @@ fn execute(command: &str, shared: &Shared, clusters: &[Arc<CountingCluster>]) ->
             return Ok(json!(lacking.map(|cluster| cluster_name(cluster.number))));
         }
         ["disconnect"] => return Ok(json!(sys::shut_down_connections()?)),
-        ["nice"] => sys::set_nice(10)?,
+        ["nice", value] => sys::set_nice(value.parse()?)?,
         _ => bail!("unknown command {command:?}"),
     }
     Ok(json!({}))

@@ -12,6 +12,10 @@ impl Times {
         self.0.push(time.as_secs_f64() * 1000.0);
     }
 
+    pub(crate) fn extend(&mut self, other: &Self) {
+        self.0.extend(&other.0);
+    }
+
     #[must_use]
     pub(crate) fn count(&self) -> usize {
         self.0.len()

@@ -130,7 +130,9 @@ impl Replicas {
         self.starts += 1;
         let log = self.fleet.dir().join(format!("replica-{number}-{}.log", self.starts));
         let mut command = self.fleet.command("drover-hub");
-        command.args(["run", "--listen", "127.0.0.1:0", "--ref", "main", "--dir"]).arg(self.dir(number));
+        command
+            .args(["run", "--listen", "127.0.0.1:0", "--ref", "main", "--print-ready", "--dir"])
+            .arg(self.dir(number));
         command.arg("--source").arg(self.fleet.repo.dir()).args(&self.args);
         if let Some(injector) = &mut self.injector {
             command.envs(injector.environment(number, self.fleet.dir())?);
@@ -180,6 +182,15 @@ impl Replicas {
             ensure!(line.is_none(), "unexpected log line: {}", line.unwrap_or_default());
         }
         Ok(())
+    }
+
+    /// The log of a running replica since its last start.
+    #[must_use]
+    pub fn log(&self, number: usize) -> String {
+        if number == 1 {
+            return self.fleet.hub_log();
+        }
+        self.others.get(&number).and_then(|process| std::fs::read_to_string(process.log()).ok()).unwrap_or_default()
     }
 
     /// The concatenated logs of all processes, across restarts.

@@ -15,6 +15,7 @@ use rcgen::KeyPair;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use crate::hub::{Credentials, Hub};
@@ -57,6 +58,12 @@ impl Spoke {
         let token = hub.token(cluster, 1, 0).await?;
         let key = KeyPair::generate()?;
         let joined = hub.join(&token, cluster, &key).await?;
+        Ok(Self::new(cluster, String::from_utf8(joined.certificates.to_vec())?, key))
+    }
+
+    /// A spoke that has enrolled and never connected.
+    #[must_use]
+    pub fn new(cluster: &str, certificate: String, key: KeyPair) -> Self {
         let hello = Hello {
             fence: Fence::default(),
             fence_mac: Vec::new(),
@@ -76,9 +83,9 @@ impl Spoke {
             apply_rules: 0,
             suspended: false,
         };
-        Ok(Self {
+        Self {
             cluster: cluster.into(),
-            certificate: String::from_utf8(joined.certificates.to_vec())?,
+            certificate,
             key,
             hello,
             entries: BTreeMap::new(),
@@ -86,7 +93,7 @@ impl Spoke {
             bodies: BTreeMap::new(),
             deltas: 0,
             is_silent: false,
-        })
+        }
     }
 
     #[must_use]
@@ -112,9 +119,7 @@ impl Spoke {
     /// Connects without sending Hello.
     pub async fn open(&self, hub: &Hub) -> Result<Stream, Status> {
         let channel = hub.channel(Some(&self.credentials())).map_err(|error| Status::internal(error.to_string()))?;
-        let (out, messages) = mpsc::channel(16);
-        let messages = raw::connect(channel, ReceiverStream::new(messages)).await?;
-        Ok(Stream { out, messages, reader: Reader::default(), count: 0, largest_bytes: 0 })
+        Stream::open(channel).await
     }
 
     /// Processes the hub's messages until `done` returns true.
@@ -230,6 +235,13 @@ fn healthy_report(bundle: &str, entry: &Entry, generation: u64) -> Report {
 }
 
 impl Stream {
+    /// Opens a stream without sending Hello.
+    pub async fn open(channel: Channel) -> Result<Self, Status> {
+        let (out, messages) = mpsc::channel(16);
+        let messages = raw::connect(channel, ReceiverStream::new(messages)).await?;
+        Ok(Self { out, messages, reader: Reader::default(), count: 0, largest_bytes: 0 })
+    }
+
     /// Sends a message. It is dropped if the hub has closed the stream.
     pub async fn send(&self, payload: &ToHub) {
         for message in to_hub::encode(payload).unwrap_or_default() {

@@ -12,13 +12,13 @@ const STACK_KIB: u64 = 2 * 1024;
 /// Memory of one process, in KiB.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Memory {
-    pub(super) resident: u64,
+    pub(crate) resident: u64,
     /// Resident memory that is not backed by a file.
     pub(super) anonymous: u64,
     /// Resident file-backed memory, which other processes may share.
     pub(super) file: u64,
     /// Peak resident memory.
-    pub(super) peak: u64,
+    pub(crate) peak: u64,
     /// Proportional set size (PSS).
     pub(super) proportional: u64,
     pub(super) threads: u64,
