@@ -11,6 +11,7 @@ use anyhow::{Context as _, anyhow};
 use futures::future::select_all;
 use hub_core::state::Fleet;
 use hub_git::Fetcher;
+use hub_listener::raise_file_limit;
 use hub_raft::Options;
 use hub_render::{ChartCache, DecryptionKeys, Programs, Renderer, Tool};
 use hub_store::{SealingKey, Store};
@@ -28,6 +29,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
+use tonic_health::pb::health_server::{Health, HealthServer};
 use tracing::{info, warn};
 
 use crate::api::status::{FleetQueries, HistoryQueries, ObjectQueries, RolloutQueries, StatusService};
@@ -216,7 +218,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         None => Tracer::default(),
     };
     let services = hub.services(renderer(&args, &dir), tracer);
-    let metrics_address = hub.serve_metrics(args.metrics, &services).await?;
+    let metrics_address = hub.serve_metrics(args.metrics, &services)?;
     let hooks_address = match args.hooks {
         Some(address) => Some(hub.webhooks(&services).serve(address, args.hooks_tls.clone()).await?),
         None => None,
@@ -225,14 +227,14 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let (trust, renewal) = Trust::follow(hub.identity.authorities(), hosts(&hub.identity.hub.advertise)?)?;
     let (routes, metrics) = (hub.routes(&services, web.as_ref().map(WebListener::url))?, Arc::clone(&hub.metrics));
     let web = hub.serve_web(web, routes.clone()).await?;
-    let acceptor = Acceptor::new(trust, routes, tls::Limits::new(args.keepalive), metrics);
+    let acceptor = Acceptor::new(trust, routes, tls::Limits::new(args.keepalive, raise_file_limit()), metrics);
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services, &dir));
     tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
     tasks.push(tokio::spawn(hub.history_sync().run()));
     tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
     tasks.push(tokio::spawn(hub.notifier(&args).run()));
-    tasks.extend(hub.serve_bootstrap(&args.peers).await?);
+    tasks.extend(hub.serve_bootstrap(&args.peers)?);
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
@@ -270,13 +272,13 @@ const PORT_WAIT: Duration = Duration::from_millis(100);
 /// Binds the listener. Port 0 reuses the port of the previous start if possible, so that spokes find the hub again.
 async fn listen(port_file: &Path, wanted: SocketAddr) -> anyhow::Result<TcpListener> {
     if wanted.port() != 0 {
-        return TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"));
+        return hub_listener::bind(wanted).with_context(|| format!("listen on {wanted}"));
     }
     let last = std::fs::read_to_string(port_file).ok();
     if let Some(port) = last.and_then(|text| text.trim().parse::<u16>().ok()) {
         let previous = SocketAddr::new(wanted.ip(), port);
         for _ in 0..PORT_TRIES {
-            match TcpListener::bind(previous).await {
+            match hub_listener::bind(previous) {
                 Ok(listener) => return Ok(listener),
                 // The port may be in use only briefly, and spokes know no other.
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => tokio::time::sleep(PORT_WAIT).await,
@@ -285,7 +287,7 @@ async fn listen(port_file: &Path, wanted: SocketAddr) -> anyhow::Result<TcpListe
         }
         warn!(address = %previous, "the port of the previous start is in use; choosing another");
     }
-    let listener = TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"))?;
+    let listener = hub_listener::bind(wanted).with_context(|| format!("listen on {wanted}"))?;
     let port = listener.local_addr()?.port();
     write_durably(port_file, port.to_string().as_bytes()).with_context(|| format!("write {}", port_file.display()))?;
     Ok(listener)
@@ -346,23 +348,19 @@ impl Hub {
         WebhookServer::new(services.sources.triggers(), self.replicas.clone(), self.metrics.clone(), self.stop.clone())
     }
 
-    async fn serve_metrics(
-        &self,
-        address: Option<SocketAddr>,
-        services: &Services,
-    ) -> anyhow::Result<Option<SocketAddr>> {
+    fn serve_metrics(&self, address: Option<SocketAddr>, services: &Services) -> anyhow::Result<Option<SocketAddr>> {
         let Some(address) = address else { return Ok(None) };
         let Self { metrics, replicas, stop, .. } = self.clone();
         let serving = api::metrics::serve(address, metrics, replicas, services.body_sync.clone(), stop);
-        Ok(Some(serving.await.with_context(|| format!("serve metrics on {address}"))?))
+        Ok(Some(serving.with_context(|| format!("serve metrics on {address}"))?))
     }
 
-    async fn serve_bootstrap(&self, args: &Peers) -> anyhow::Result<Option<JoinHandle<()>>> {
+    fn serve_bootstrap(&self, args: &Peers) -> anyhow::Result<Option<JoinHandle<()>>> {
         let Some((address, file)) = args.bootstrap_listen.zip(args.bootstrap_secret_file.as_ref()) else {
             return Ok(None);
         };
         let Self { identity, replicas, status, leader, .. } = self.clone();
-        let serving = SharedSecret::read(file)?.serve(address, Inviter { identity, replicas, status, leader }).await?;
+        let serving = SharedSecret::read(file)?.serve(address, Inviter { identity, replicas, status, leader })?;
         Ok(Some(tokio::spawn(serving)))
     }
 
@@ -403,7 +401,7 @@ impl Hub {
         let peer = PeerService::new(replicas, bodies, leader, syncs, spokes.clone(), sources.triggers());
         let Self { auth, identity, replicas, leader, .. } = self.clone();
         let access = api::AccessService::new(auth, identity, replicas, leader).with_web_url(web_url);
-        let access = AccessServiceServer::new(access);
+        let access = AccessServiceServer::new(access).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX);
         let status = StatusService {
             auth: self.auth.clone(),
             fleet: FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone()),
@@ -418,14 +416,8 @@ impl Hub {
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
             .build_v1()
             .context("build the gRPC reflection service")?;
-        let (reporter, health) = tonic_health::server::health_reporter();
-        tokio::spawn(async move {
-            reporter.set_serving::<ControlServer<ControlService>>().await;
-            reporter.set_serving::<StatusServiceServer<StatusService>>().await;
-            reporter.set_serving::<AccessServiceServer<api::AccessService>>().await;
-            reporter.set_serving::<SyncService>().await;
-            reporter.set_serving::<EnrollServer<EnrollService>>().await;
-        });
+        let control = ControlServer::new(control).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX);
+        let status = StatusServiceServer::new(status).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX);
         let peer = PeerServer::new(peer)
             .max_decoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX);
@@ -438,16 +430,28 @@ impl Hub {
                 EnrollServer::from_arc(enroll.clone()).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX),
             )
             .add_service(provision.max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX))
-            .add_service(ControlServer::new(control).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
-            .add_service(StatusServiceServer::new(status).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
-            .add_service(access.max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
-            // Authorize in an interceptor, before a possibly large message is read.
+            // Authenticate in an interceptor, before a possibly large message is read.
+            .add_service(InterceptedService::new(control, self.auth.clone().require_credential()))
+            .add_service(InterceptedService::new(status, self.auth.clone().require_credential()))
+            .add_service(InterceptedService::new(access, self.auth.clone().allow_anonymous()))
             .add_service(InterceptedService::new(peer, auth::only_replicas))
             .add_service(AdmissionServer::from_arc(enroll).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX))
             .add_service(InterceptedService::new(reflection, self.auth.clone().only_operators()))
-            .add_service(health);
+            .add_service(health_service().max_decoding_message_size(limits::HEALTH_MESSAGE_BYTES_MAX));
         Ok(routes.routes())
     }
+}
+
+fn health_service() -> HealthServer<impl Health> {
+    let (reporter, health) = tonic_health::server::health_reporter();
+    tokio::spawn(async move {
+        reporter.set_serving::<ControlServer<ControlService>>().await;
+        reporter.set_serving::<StatusServiceServer<StatusService>>().await;
+        reporter.set_serving::<AccessServiceServer<api::AccessService>>().await;
+        reporter.set_serving::<SyncService>().await;
+        reporter.set_serving::<EnrollServer<EnrollService>>().await;
+    });
+    health
 }
 
 fn renderer(args: &Run, dir: &DataDir) -> Renderer {

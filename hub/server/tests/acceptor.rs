@@ -109,8 +109,8 @@ async fn closes_idle_client_while_serving_others() {
 }
 
 #[tokio::test]
-async fn idle_clients_release_handshake_slots_after_timeout() {
-    let limits = Limits { handshake: HANDSHAKE, handshakes: 2, ..Limits::default() };
+async fn new_handshake_evicts_an_idle_one() {
+    let limits = Limits { handshake: 10 * TIMEOUT, handshakes: 2, ..Limits::default() };
     let server = server(limits).await;
     let mut silent = Vec::new();
     for _ in 0..2 {
@@ -119,7 +119,23 @@ async fn idle_clients_release_handshake_slots_after_timeout() {
     let connector = client(&server.authority, None);
     let late = timeout(TIMEOUT, connect(&connector, server.address)).await;
     assert!(is_served(&mut late.expect("a handshake slot is freed").unwrap()).await);
-    assert!(server.metrics.handshakes_failed.get() >= 1, "an idle client must time out first");
+    is_closed(silent.remove(0)).await;
+    assert_eq!(server.metrics.handshakes_failed.get(), 1);
+}
+
+#[tokio::test]
+async fn anonymous_connection_evicts_only_another_anonymous_one() {
+    let server =
+        server(Limits { handshake: 10 * TIMEOUT, anonymous: 1, grace: Duration::ZERO, ..Limits::default() }).await;
+    let mut known = connect(&client(&server.authority, Some(&server.authority)), server.address).await.unwrap();
+    assert!(is_served(&mut known).await);
+    let connector = client(&server.authority, None);
+    let mut first = connect(&connector, server.address).await.unwrap();
+    assert!(is_served(&mut first).await);
+    let mut second = connect(&connector, server.address).await.unwrap();
+    assert!(is_served(&mut second).await);
+    timeout(TIMEOUT, first.read_to_end(&mut Vec::new())).await.expect("the server closes").ok();
+    assert_eq!((server.metrics.connections_refused.get(), server.metrics.connections.get()), (1, 2));
 }
 
 #[tokio::test]

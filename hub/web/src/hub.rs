@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::{HeaderValue, header};
 use hub_console::Api;
+use hub_listener::Slot;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -32,11 +33,16 @@ pub struct SessionToken {
     pub expires_unix_millis: u64,
 }
 
-/// A connection to the gRPC services whose calls carry this `authorization`.
-pub(crate) fn connect(hub: &dyn Hub, mut authorization: Option<HeaderValue>) -> Api {
+/// A connection to the gRPC services whose calls carry this `authorization`. If it is valid, the services release
+/// `slot`, which is that of the client's connection.
+pub(crate) fn connect(hub: &dyn Hub, mut authorization: Option<HeaderValue>, slot: Option<&Slot>) -> Api {
+    let slot = slot.cloned();
     authorization.iter_mut().for_each(|value| value.set_sensitive(true));
     Api::new(hub.services().map_request(move |mut request: http::Request<Body>| {
         request.headers_mut().extend(authorization.clone().map(|value| (header::AUTHORIZATION, value)));
+        if let Some(slot) = &slot {
+            request.extensions_mut().insert(slot.clone());
+        }
         request
     }))
 }

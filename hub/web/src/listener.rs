@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
+use hub_listener::{BodyBudget, Listener, Pool, Slot};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -18,29 +19,26 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
-use tracing::{debug, warn};
+use tracing::debug;
 
 /// Serves until `stop` becomes true, then lets open requests finish for at most `limits::DRAIN_SECS_MAX`.
 pub async fn serve(listener: TcpListener, tls: Option<TlsAcceptor>, router: Router, stop: watch::Receiver<bool>) {
+    let grace = Duration::from_millis(limits::CONNECTION_GRACE_MILLIS);
+    let mut listener = Listener::new(listener, Pool::new(limits::WEB_ANONYMOUS_CONNECTIONS_MAX, grace));
     let mut connections = JoinSet::new();
     loop {
-        let accepted = tokio::select! {
+        let (socket, _, slot) = tokio::select! {
             biased;
             () = stopping(stop.clone()) => break,
             Some(_) = connections.join_next() => continue,
             accepted = listener.accept() => accepted,
         };
-        match accepted {
-            Ok(_) if connections.len() >= limits::WEB_CONNECTIONS_MAX => debug!("too many web connections"),
-            Ok((socket, _)) => {
-                connections.spawn(connection(socket, tls.clone(), router.clone(), stop.clone()));
-            }
-            Err(error) => {
-                // Probably out of file descriptors; wait for open connections to close.
-                warn!(%error, "cannot accept a web connection");
-                sleep(Duration::from_millis(100)).await;
-            }
+        if connections.len() >= limits::WEB_CONNECTIONS_MAX {
+            debug!("too many web connections");
+            continue;
         }
+        let served = Box::pin(connection(socket, slot.clone(), tls.clone(), router.clone(), stop.clone()));
+        connections.spawn(async move { slot.run(served).await });
     }
     drop(listener);
     let drained = async { while connections.join_next().await.is_some() {} };
@@ -51,11 +49,17 @@ async fn stopping(mut stop: watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-async fn connection(socket: TcpStream, tls: Option<TlsAcceptor>, router: Router, stop: watch::Receiver<bool>) {
+async fn connection(
+    socket: TcpStream,
+    slot: Slot,
+    tls: Option<TlsAcceptor>,
+    router: Router,
+    stop: watch::Receiver<bool>,
+) {
     let _ = socket.set_nodelay(true);
-    let Some(tls) = tls else { return Box::pin(http(socket, router, stop)).await };
+    let Some(tls) = tls else { return Box::pin(http(socket, slot, router, stop)).await };
     match timeout(Duration::from_secs(limits::TLS_HANDSHAKE_SECS_MAX), tls.accept(socket)).await {
-        Ok(Ok(stream)) => Box::pin(http(stream, router, stop)).await,
+        Ok(Ok(stream)) => Box::pin(http(stream, slot, router, stop)).await,
         Ok(Err(error)) => debug!(%error, "web TLS handshake failed"),
         Err(_) => debug!("web TLS handshake timed out"),
     }
@@ -63,6 +67,7 @@ async fn connection(socket: TcpStream, tls: Option<TlsAcceptor>, router: Router,
 
 async fn http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    slot: Slot,
     router: Router,
     stop: watch::Receiver<bool>,
 ) {
@@ -76,13 +81,16 @@ async fn http(
     builder
         .http2()
         .timer(TokioTimer::new())
+        .initial_stream_window_size(limits::WEB_WINDOW_BYTES)
+        .initial_connection_window_size(limits::WEB_WINDOW_BYTES)
         .max_concurrent_streams(limits::STREAMS_PER_CONNECTION_MAX)
         .max_header_list_size(limits::WEB_HEADER_BYTES_MAX as u32)
         .keep_alive_interval(header_timeout);
     let has_request = Arc::new(AtomicBool::new(false));
+    let budget = BodyBudget::new(slot, limits::WEB_ANONYMOUS_BODIES_BYTES_MAX);
     let service = service_fn(|request: http::Request<Incoming>| {
         has_request.store(true, Ordering::Relaxed);
-        router.clone().oneshot(request)
+        router.clone().oneshot(budget.limit(request))
     });
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     let retire = async {

@@ -108,6 +108,7 @@ async fn every_request(State(web): Shared, mut request: Request, next: Next) -> 
 }
 
 async fn call(State(web): Shared, request: Request) -> Response {
-    let api = hub::connect(&*web.hub, request.headers().get(header::AUTHORIZATION).cloned());
+    let api =
+        hub::connect(&*web.hub, request.headers().get(header::AUTHORIZATION).cloned(), request.extensions().get());
     web.json.handle(api, request).await
 }

@@ -66,7 +66,7 @@ pub(crate) async fn require(State(web): Shared, mut request: Request, next: Next
     let token = web.cookies.session(request.headers());
     let bearer = token.as_ref().and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
     let Some((token, bearer)) = token.zip(bearer) else { return sign_in_first(&web.site, &request) };
-    let api = hub::connect(&*web.hub, Some(bearer));
+    let api = hub::connect(&*web.hub, Some(bearer), request.extensions().get());
     let mut client = AccessServiceClient::new(api.clone());
     let limit = Duration::from_secs(limits::WEB_SESSION_CHECK_SECS_MAX);
     let checked = tokio::time::timeout(limit, client.get_caller(GetCallerRequest::default())).await;

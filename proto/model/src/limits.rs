@@ -54,6 +54,10 @@ mod replica;
 
 pub use replica::*;
 
+mod listeners;
+
+pub use listeners::*;
+
 mod web;
 
 pub use web::*;
@@ -124,9 +128,6 @@ pub const THIN_LINK_BYTES_PER_SEC: u64 = 8_000;
 /// The delay of that link, in each direction.
 pub const THIN_LINK_DELAY_MILLIS: u64 = 600;
 
-pub const TLS_HANDSHAKE_SECS_MAX: u64 = 10;
-/// Concurrent TLS handshakes per listener.
-pub const TLS_HANDSHAKES_MAX: usize = 256;
 /// Open connections per replica; further ones are closed on accept.
 pub const CONNECTIONS_MAX: usize = 18_000;
 /// New sync streams per second and replica; further spokes are asked to retry.

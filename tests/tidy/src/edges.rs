@@ -16,6 +16,7 @@ const LAYERS: &[&[&str]] = &[
     &[
         "hub-git",
         "hub-import",
+        "hub-listener",
         "hub-registry",
         "hub-render",
         "hub-store",

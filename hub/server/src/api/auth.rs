@@ -11,6 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use hub_core::access::{Denial, Principal, Subject, SubjectKind};
 use hub_core::state::Fleet;
+use hub_listener::Slot;
 use hub_raft::Leader;
 use proto_model::{Digest, limits};
 use proto_wire::access::Authentication;
@@ -89,6 +90,19 @@ impl Authenticator {
         move |request| Caller::new(self.presented(&request)?, self.replicas.log().state(), false).map(|_| request)
     }
 
+    /// An interceptor that refuses a request without a credential of this hub. The handler still has to authorize it.
+    pub(crate) fn require_credential(self) -> impl FnMut(Request<()>) -> Result<Request<()>, Status> + Clone {
+        move |request| self.presented(&request).map(|_| request)
+    }
+
+    /// An interceptor that refuses nothing, but lifts the limits of an anonymous connection if there is a credential.
+    pub(crate) fn allow_anonymous(self) -> impl FnMut(Request<()>) -> Result<Request<()>, Status> + Clone {
+        move |request| {
+            let _ = self.presented(&request);
+            Ok(request)
+        }
+    }
+
     /// The state to read from, and whether it may be stale because no leader answered.
     async fn state_at(&self, min_applied_index: u64) -> Result<(FleetState, bool), Status> {
         let (min_applied_index, is_stale) = match min_applied_index {
@@ -117,13 +131,18 @@ impl Authenticator {
         api_token.or_else(|| session().filter(|one| matches!(one, Bearer::Session(_))))
     }
 
-    /// A token takes precedence, and an invalid one is not replaced by the certificate.
+    /// A token takes precedence, and an invalid one is not replaced by the certificate. After a valid one, its
+    /// connection no longer counts as anonymous.
     fn presented<T>(&self, request: &Request<T>) -> Result<Presented, Status> {
         if let Some(header) = request.metadata().get("authorization") {
             let parts = header.to_str().ok().and_then(|text| text.split_once(' '));
             let token =
                 parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, token)| token.trim());
-            return token.and_then(|token| self.verify(token)).map(Presented::Bearer).ok_or_else(|| {
+            let bearer = token.and_then(|token| self.verify(token));
+            if let Some(slot) = request.extensions().get::<Slot>().filter(|_| bearer.is_some()) {
+                slot.release();
+            }
+            return bearer.map(Presented::Bearer).ok_or_else(|| {
                 let hint = match self.identity.authority().sealed() {
                     Some(_) => ". Sessions end with the overlap of a CA rotation; sign in again",
                     None => "",

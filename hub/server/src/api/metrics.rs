@@ -4,14 +4,17 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http_body_util::Full;
+use hub_listener::{Listener, Pool};
 use hyper::body::{Bytes, Incoming};
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use proto_model::limits;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tracing::debug;
 
 use super::readiness::{self, Readiness};
@@ -19,11 +22,6 @@ use crate::metrics::Metrics;
 use crate::replicas::{BodySync, Replicas};
 use crate::runtime::StopSignal;
 use crate::storage::LogReader;
-
-/// Scrapes and probes share these, so a few slow scrapers must not use them up.
-const CONNECTIONS_MAX: usize = 64;
-
-const SCRAPE_SECS_MAX: u64 = 10;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
@@ -35,14 +33,14 @@ struct Endpoints {
 }
 
 /// Serves `/metrics`, `/healthz` and `/readyz` until the replica has stopped, and returns the bound address.
-pub(crate) async fn serve(
+pub(crate) fn serve(
     address: SocketAddr,
     metrics: Arc<Metrics>,
     replicas: Replicas,
     body_sync: BodySync,
     stop: StopSignal,
 ) -> io::Result<SocketAddr> {
-    let listener = TcpListener::bind(address).await?;
+    let listener = hub_listener::bind(address)?;
     let bound = listener.local_addr()?;
     let log = replicas.log();
     let readiness = readiness::track(replicas, body_sync, Arc::clone(&metrics), stop.clone());
@@ -51,16 +49,13 @@ pub(crate) async fn serve(
 }
 
 async fn accept(endpoints: Arc<Endpoints>, listener: TcpListener, mut stop: StopSignal) {
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let pool = Pool::new(limits::METRICS_CONNECTIONS_MAX, Duration::from_millis(limits::METRICS_GRACE_MILLIS));
+    let mut listener = Listener::new(listener, pool);
     loop {
-        let accepted = tokio::select! {
+        let (socket, _, slot) = tokio::select! {
             accepted = listener.accept() => accepted,
             // Probes are answered while the replica drains, until the signal's sender is dropped.
             _ = stop.wait_for(|_| false) => return,
-        };
-        let (Ok((socket, _)), Ok(permit)) = (accepted, Arc::clone(&permits).try_acquire_owned()) else {
-            tokio::task::yield_now().await;
-            continue;
         };
         let endpoints = Arc::clone(&endpoints);
         tokio::spawn(async move {
@@ -69,13 +64,12 @@ async fn accept(endpoints: Arc<Endpoints>, listener: TcpListener, mut stop: Stop
                 async move { Ok::<_, Infallible>(response) }
             });
             let mut http = hyper::server::conn::http1::Builder::new();
-            http.timer(TokioTimer::new()).keep_alive(false);
+            http.timer(TokioTimer::new()).keep_alive(false).max_buf_size(limits::METRICS_REQUEST_BYTES_MAX);
             let served = http.serve_connection(TokioIo::new(socket), service);
-            let limit = std::time::Duration::from_secs(SCRAPE_SECS_MAX);
-            if let Ok(Err(error)) = tokio::time::timeout(limit, served).await {
+            if let Some(Ok(Err(error))) = slot.run(timeout(Duration::from_secs(limits::METRICS_SECS_MAX), served)).await
+            {
                 debug!(%error, "metrics connection ended");
             }
-            drop(permit);
         });
     }
 }

@@ -49,7 +49,7 @@ pub async fn run(args: &args::Bootstrap) -> Result<String> {
         return Err(identity::Error::Foreign(args.dir.clone()).into());
     }
     if state(&dir)? == State::Empty {
-        let server = tokio::spawn(secret.serve(args.listen, NoData).await?);
+        let server = tokio::spawn(secret.serve(args.listen, NoData)?);
         let result = initialize(&dir, args, &secret).await;
         server.abort();
         result?;

@@ -1,28 +1,33 @@
 //! Accepts TLS connections and serves gRPC on them.
 //!
-//! Each handshake has its own task and timeout. Handshakes and connections are capped, and HTTP/2 buffers are small.
+//! Each handshake has its own task and timeout, and HTTP/2 buffers are small. Handshakes and anonymous connections have
+//! a pool each, so that neither can take the connections that spokes need.
 
 use std::convert::Infallible;
 use std::future::Future;
+use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use http_body_util::BodyExt as _;
+use hub_listener::{BodyBudget, BodyError, Listener, Pool, Slot};
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use proto_model::limits;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tower::Service as _;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::trust::{Trust, outdated};
 use crate::identity::{Name, Peer};
@@ -31,10 +36,14 @@ use crate::runtime::stopping;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Timeout for one handshake.
+    /// Timeout for one handshake, for the first request, and for the body of an anonymous request.
     pub handshake: Duration,
-    /// Concurrent handshakes.
+    /// Unfinished handshakes.
     pub handshakes: usize,
+    /// Connections that have presented neither a certificate nor a token.
+    pub anonymous: usize,
+    /// How long a handshake or an anonymous connection is safe from being closed to make room.
+    pub grace: Duration,
     /// Open connections, including those still in the handshake.
     pub connections: usize,
     /// The longest time that an idle connection goes without a ping.
@@ -42,8 +51,20 @@ pub struct Limits {
 }
 
 impl Limits {
-    pub fn new(keepalive: Duration) -> Self {
-        Self { keepalive, ..Self::default() }
+    /// The limits of a process that may open `open_files` files. Connections must leave some for the log and for Git.
+    pub fn new(keepalive: Duration, open_files: u64) -> Self {
+        let Self { handshakes, anonymous, connections: wanted, .. } = Self::default();
+        let available = open_files - limits::OPEN_FILES_RESERVED.min(open_files / 2);
+        let connections = wanted.min(usize::try_from(available).unwrap_or(usize::MAX));
+        if connections < wanted {
+            let needed = wanted as u64 + limits::OPEN_FILES_RESERVED;
+            warn!(
+                "the open file limit of {open_files} allows only {connections} connections; for more, raise the hard \
+                 limit to {needed} (ulimit -Hn, or LimitNOFILE in a systemd unit)"
+            );
+        }
+        let (handshakes, anonymous) = (handshakes.min(connections / 4), anonymous.min(connections / 4));
+        Self { handshakes, anonymous, connections, keepalive, ..Self::default() }
     }
 }
 
@@ -52,6 +73,8 @@ impl Default for Limits {
         Self {
             handshake: Duration::from_secs(limits::TLS_HANDSHAKE_SECS_MAX),
             handshakes: limits::TLS_HANDSHAKES_MAX,
+            anonymous: limits::ANONYMOUS_CONNECTIONS_MAX,
+            grace: Duration::from_millis(limits::CONNECTION_GRACE_MILLIS),
             connections: limits::CONNECTIONS_MAX,
             keepalive: Duration::from_secs(limits::SYNC_PING_SECS_MAX),
         }
@@ -70,24 +93,26 @@ pub struct Acceptor {
     trust: watch::Receiver<Trust>,
     routes: Routes,
     limits: Limits,
+    anonymous: Pool,
     metrics: Arc<Metrics>,
 }
 
 impl Acceptor {
     pub fn new(trust: watch::Receiver<Trust>, routes: Routes, limits: Limits, metrics: Arc<Metrics>) -> Self {
-        Self { trust, routes: routes.prepare(), limits, metrics }
+        let anonymous = Pool::new(limits.anonymous, limits.grace);
+        Self { trust, routes: routes.prepare(), limits, anonymous, metrics }
     }
 
     /// Accepts until `stop` becomes true, then drains connections for at most `limits::DRAIN_SECS_MAX`.
     pub async fn serve(self, listener: TcpListener, stop: watch::Receiver<bool>) {
         let this = Arc::new(self);
-        let handshakes = Arc::new(Semaphore::new(this.limits.handshakes));
+        let mut listener = Listener::new(listener, Pool::new(this.limits.handshakes, this.limits.grace));
         let connections = Arc::new(Semaphore::new(this.limits.connections));
         let mut tasks = JoinSet::new();
         let mut stopped = stop.clone();
         loop {
             let accepted = tokio::select! {
-                accepted = this.next(&listener, &handshakes) => accepted,
+                accepted = listener.accept() => accepted,
                 _ = stopped.wait_for(|stop| *stop) => break,
                 Some(_) = tasks.join_next() => continue,
             };
@@ -109,52 +134,36 @@ impl Acceptor {
         let _ = tokio::time::timeout(Duration::from_secs(limits::DRAIN_SECS_MAX), drained).await;
     }
 
-    /// Waits for a handshake permit, then accepts a socket. A silent client holds the permit until the handshake
-    /// timeout.
-    async fn next(
-        &self,
-        listener: &TcpListener,
-        handshakes: &Arc<Semaphore>,
-    ) -> (TcpStream, SocketAddr, Option<OwnedSemaphorePermit>) {
-        // The semaphore is never closed.
-        let permit = Arc::clone(handshakes).acquire_owned().await.ok();
-        loop {
-            match listener.accept().await {
-                Ok((socket, address)) => return (socket, address, permit),
-                Err(error) => {
-                    // Out of file descriptors, or the client already disconnected. Do not spin.
-                    debug!(%error, "cannot accept a connection");
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
-            }
-        }
-    }
-
-    async fn connection(
+    /// Returns the stream, with its slot among the anonymous connections if the client has no certificate.
+    async fn handshake(
         &self,
         socket: TcpStream,
-        address: SocketAddr,
-        handshake: Option<OwnedSemaphorePermit>,
-        stop: watch::Receiver<bool>,
-    ) {
+        trust: &Trust,
+        slot: Slot,
+    ) -> io::Result<(TlsStream<TcpStream>, Option<Slot>)> {
+        let steps = async {
+            let stream = TlsAcceptor::from(Arc::clone(&trust.config)).accept(socket).await?;
+            let is_anonymous = stream.get_ref().1.peer_certificates().is_none();
+            let anonymous = if is_anonymous { Some(self.anonymous.admit().await) } else { None };
+            Ok::<_, io::Error>((stream, anonymous))
+        };
+        let ended = slot.run(tokio::time::timeout(self.limits.handshake, steps)).await;
+        ended.ok_or_else(|| io::Error::other("closed to make room for another handshake"))??
+    }
+
+    async fn connection(&self, socket: TcpStream, address: SocketAddr, slot: Slot, stop: watch::Receiver<bool>) {
         let _ = socket.set_nodelay(true);
         let mut changes = self.trust.clone();
         let trust = changes.borrow_and_update().clone();
-        let accept = TlsAcceptor::from(Arc::clone(&trust.config)).accept(socket);
-        let stream = match tokio::time::timeout(self.limits.handshake, accept).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => {
+        // Boxed, so that an established connection does not keep the memory of its handshake.
+        let (stream, anonymous) = match Box::pin(self.handshake(socket, &trust, slot)).await {
+            Ok(established) => established,
+            Err(error) => {
                 self.metrics.handshakes_failed.inc();
                 debug!(%address, %error, "TLS handshake failed");
                 return;
             }
-            Err(_) => {
-                self.metrics.handshakes_failed.inc();
-                debug!(%address, "TLS handshake timed out");
-                return;
-            }
         };
-        drop(handshake);
         self.metrics.connections.inc();
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
         let peer = leaf.as_ref().and_then(|leaf| {
@@ -164,7 +173,9 @@ impl Acceptor {
         let is_spoke = peer.as_ref().is_some_and(|peer| matches!(peer.name, Name::Cluster(_)));
         let ca = trust.authority.sealed().and_then(|_| trust.authority.digest().to_string().parse().ok());
         let remote = Remote { address, peer };
-        let service = WithRemote { routes: self.routes.clone(), remote, ca, has_request: Arc::default() };
+        let budget = anonymous.clone().map(|slot| BodyBudget::new(slot, limits::ANONYMOUS_BODIES_BYTES_MAX));
+        let budget = budget.map(|budget| (budget, self.limits.handshake));
+        let service = WithRemote { routes: self.routes.clone(), remote, ca, budget, has_request: Arc::default() };
         let (close, closing) = watch::channel(false);
         let cut_off = async {
             let drain = outdated(changes, leaf, is_spoke, &self.metrics).await;
@@ -176,8 +187,19 @@ impl Acceptor {
                 debug!(%address, %error, "connection ended");
             },
             () = cut_off => debug!(%address, "closed a connection after a change of the CA"),
+            () = evicted(anonymous) => {
+                self.metrics.connections_refused.inc();
+                debug!(%address, "closed an anonymous connection to make room for another");
+            }
         }
         self.metrics.connections.dec();
+    }
+}
+
+async fn evicted(slot: Option<Slot>) {
+    match slot {
+        Some(slot) => Box::pin(slot.evicted()).await,
+        None => std::future::pending().await,
     }
 }
 
@@ -219,8 +241,6 @@ async fn serve_http(
         ended = connection.as_mut() => return ended,
         () = stopped.as_mut() => connection.as_mut().graceful_shutdown(),
         () = tokio::time::sleep(request_timeout) => {
-            // A handshake needs no certificate, so close connections that send no request: they would take a spoke's
-            // slot.
             if !has_request.load(Ordering::Relaxed) {
                 debug!("closing a connection that sent no request in time");
                 return Ok(());
@@ -247,6 +267,8 @@ struct WithRemote {
     remote: Remote,
     /// The value of [`proto_wire::CURRENT_CA`], as of the handshake.
     ca: Option<HeaderValue>,
+    /// The limits on the size and duration of request bodies, if the client has no certificate.
+    budget: Option<(BodyBudget, Duration)>,
     has_request: Arc<AtomicBool>,
 }
 
@@ -257,7 +279,12 @@ impl hyper::service::Service<hyper::Request<Incoming>> for WithRemote {
 
     fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
         self.has_request.store(true, Ordering::Relaxed);
-        let mut request = request.map(Body::new);
+        let mut request = match &self.budget {
+            Some((budget, timeout)) => {
+                budget.limit(request).map(|body| Body::new(body.with_timeout(*timeout).map_err(to_status)))
+            }
+            None => request.map(Body::new),
+        };
         request.extensions_mut().insert(self.remote.clone());
         let (mut routes, ca) = (self.routes.clone(), self.ca.clone());
         Box::pin(async move {
@@ -270,9 +297,28 @@ impl hyper::service::Service<hyper::Request<Incoming>> for WithRemote {
     }
 }
 
+fn to_status(error: BodyError) -> Status {
+    match error {
+        BodyError::TooLarge(_) => Status::resource_exhausted(error.to_string()),
+        BodyError::TooSlow => Status::deadline_exceeded(error.to_string()),
+        BodyError::Transport(error) => Status::from_error(error),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn connections_stay_below_the_open_file_limit() {
+        let of = |open_files| {
+            let Limits { connections, handshakes, anonymous, .. } = Limits::new(Duration::ZERO, open_files);
+            (connections, handshakes, anonymous)
+        };
+        assert_eq!(of(1_024), (512, 128, 128));
+        assert_eq!(of(4_096), (2_096, 524, 256));
+        assert_eq!([of(20_000), of(u64::MAX)], [(18_000, 2_048, 256); 2]);
+    }
 
     #[test]
     fn pings_are_spread_below_the_keepalive_setting() {

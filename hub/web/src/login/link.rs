@@ -38,7 +38,7 @@ pub(crate) async fn redeem(State(web): Shared, form: Body) -> Response {
         Ok(form) => body::field(form, "code").unwrap_or_default().trim().to_owned(),
         Err((status, cause)) => return session::refused(status, &cause),
     };
-    let mut client = AccessServiceClient::new(hub::connect(&*web.hub, None));
+    let mut client = AccessServiceClient::new(hub::connect(&*web.hub, None, None));
     match client.create_session(CreateSessionRequest { code }).await.map(tonic::Response::into_inner) {
         Ok(session) => {
             let expires_unix_millis = session.expire_time.as_ref().map_or(0, proto_wire::unix_millis);

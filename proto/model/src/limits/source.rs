@@ -66,8 +66,9 @@ pub const LARGE_WEBHOOKS_MAX: usize = 2;
 /// Webhook signatures verified concurrently; further ones wait.
 pub const WEBHOOK_VERIFICATIONS_MAX: usize = 2;
 pub const WEBHOOK_HEADER_BYTES_MAX: usize = 16 * 1024;
-/// Open webhook connections; further ones are closed.
+/// Open webhook connections. One more closes the oldest, once that has had its grace period.
 pub const WEBHOOK_CONNECTIONS_MAX: usize = 64;
+pub const WEBHOOK_GRACE_MILLIS: u64 = 1_000;
 pub const WEBHOOK_HEADER_SECS_MAX: u64 = 3;
 pub const WEBHOOK_BODY_SECS_MAX: u64 = 8;
 /// Total time for one webhook connection, including the TLS handshake and the response.

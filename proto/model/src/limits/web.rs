@@ -2,6 +2,12 @@
 
 /// Open connections per replica. Further ones are closed.
 pub const WEB_CONNECTIONS_MAX: usize = 1_024;
+/// Those of them that have not presented a session or token. One more closes the oldest, after its grace period.
+pub const WEB_ANONYMOUS_CONNECTIONS_MAX: usize = 512;
+/// The unfinished request bodies of one such connection, together.
+pub const WEB_ANONYMOUS_BODIES_BYTES_MAX: usize = 2 * WEB_BODY_BYTES_MAX;
+/// The HTTP/2 flow-control window of a connection.
+pub const WEB_WINDOW_BYTES: u32 = 128 * 1024;
 /// The head of one request. Browsers send the cookies of every program on localhost, whatever its port.
 pub const WEB_HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Time for the head of a request, which also limits how long an HTTP/1 connection may be idle.

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt as _, Full};
+use hub_listener::{Listener, Pool};
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, header};
@@ -31,7 +32,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use super::tls_files;
 use crate::args::TlsFiles;
@@ -70,7 +71,7 @@ impl WebhookServer {
     /// Serves webhooks until the hub stops, and returns the bound address. Without `tls` it serves plain HTTP, for use
     /// behind a proxy.
     pub(crate) async fn serve(mut self, address: SocketAddr, tls: Option<TlsFiles>) -> anyhow::Result<SocketAddr> {
-        let listener = TcpListener::bind(address).await.with_context(|| format!("serve webhooks on {address}"))?;
+        let listener = hub_listener::bind(address).with_context(|| format!("serve webhooks on {address}"))?;
         let bound = listener.local_addr()?;
         self.tls = match tls {
             Some(files) => Some(tls_files::acceptor("--hooks-tls", files, &["http/1.1"], self.stop.clone()).await?),
@@ -83,33 +84,22 @@ impl WebhookServer {
 }
 
 async fn accept(server: Arc<WebhookServer>, listener: TcpListener) {
-    let permits = Arc::new(Semaphore::new(limits::WEBHOOK_CONNECTIONS_MAX));
+    let pool = Pool::new(limits::WEBHOOK_CONNECTIONS_MAX, Duration::from_millis(limits::WEBHOOK_GRACE_MILLIS));
+    let mut listener = Listener::new(listener, pool);
     let mut stop = server.stop.clone();
     loop {
-        let accepted = tokio::select! {
+        let (socket, _, slot) = tokio::select! {
             accepted = listener.accept() => accepted,
             _ = stop.wait_for(|stop| *stop) => return,
-        };
-        let socket = match accepted {
-            Ok((socket, _)) => socket,
-            Err(error) => {
-                // Probably out of file descriptors; wait for open connections to close.
-                warn!(%error, "cannot accept a webhook connection");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            }
-        };
-        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
-            server.count(None, Outcome::TooMany);
-            continue;
         };
         let server = Arc::clone(&server);
         tokio::spawn(async move {
             let limit = Duration::from_secs(limits::WEBHOOK_SECS_MAX);
-            if timeout(limit, connection(server, socket)).await.is_err() {
-                debug!("webhook connection timed out");
+            match slot.run(timeout(limit, Box::pin(connection(Arc::clone(&server), socket)))).await {
+                Some(Ok(())) => {}
+                Some(Err(_)) => debug!("webhook connection timed out"),
+                None => server.count(None, Outcome::TooMany),
             }
-            drop(permit);
         });
     }
 }

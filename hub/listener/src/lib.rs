@@ -1,0 +1,14 @@
+//! Accepts TCP connections on the hub's ports, and bounds what a client can hold before it has authenticated.
+//!
+//! Every new connection gets a [`Slot`] in a [`Pool`], and keeps it until it authenticates or ends. A full pool closes
+//! its oldest connection, because refusing new ones would let idle sockets lock everybody else out.
+
+mod accept;
+mod body;
+mod file_limit;
+mod pool;
+
+pub use accept::{Listener, bind};
+pub use body::{BodyBudget, BodyError, LimitedBody};
+pub use file_limit::raise_file_limit;
+pub use pool::{Pool, Slot};
