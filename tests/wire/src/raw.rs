@@ -1,4 +1,4 @@
-//! A sync service client that sends arbitrary bytes as messages.
+//! A gRPC client that sends arbitrary bytes as messages.
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message as _;
@@ -10,14 +10,23 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
-/// Opens a stream that sends these bytes, each item as one gRPC message.
+/// Opens a sync stream that sends these bytes, each item as one gRPC message.
 pub async fn connect(
     channel: Channel,
     messages: impl Stream<Item = Bytes> + Send + 'static,
 ) -> Result<Streaming<HubMessage>, Status> {
+    open(channel, "/drover.sync.v1.Sync/Connect", messages).await
+}
+
+/// Like [`connect`], for any method. Only the responses of the sync service can be read.
+pub async fn open(
+    channel: Channel,
+    path: &'static str,
+    messages: impl Stream<Item = Bytes> + Send + 'static,
+) -> Result<Streaming<HubMessage>, Status> {
     let mut client = Grpc::new(channel);
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let path = PathAndQuery::from_static("/drover.sync.v1.Sync/Connect");
+    let path = PathAndQuery::from_static(path);
     client.streaming(Request::new(messages), path, Raw).await.map(tonic::Response::into_inner)
 }
 
