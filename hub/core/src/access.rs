@@ -5,12 +5,14 @@
 //! **Invariant:** [`authorize`] denies whatever no grant allows, and gives the same answer for a name outside the
 //! caller's scope as for one that does not exist.
 
+mod bearer;
 mod policy;
 mod rights;
 mod scope;
 #[cfg(test)]
 mod tests;
 
+pub use bearer::{Bearer, BearerMac, Claims};
 pub use policy::{Action, Denial, authorize};
 pub use rights::{Grant, Principal, Rights};
 pub use scope::{Coverage, Scope, Visible};

@@ -10,6 +10,7 @@ mod hold;
 mod host_holds;
 pub mod index;
 mod names;
+pub mod page_token;
 mod rollout;
 pub(crate) mod rollout_cause;
 mod rollout_holds;

@@ -9,7 +9,7 @@ mod sessions;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use hub_core::access::{Denial, Principal, Subject, SubjectKind};
+use hub_core::access::{Bearer, Claims, Denial, Principal, Subject, SubjectKind};
 use hub_core::state::Fleet;
 use hub_listener::Slot;
 use hub_raft::Leader;
@@ -17,7 +17,6 @@ use proto_model::{Digest, limits};
 use proto_wire::access::Authentication;
 use tonic::{Request, Status};
 
-use crate::identity::bearer::{Bearer, Claims};
 use crate::identity::{Identity, Name, Peer};
 use crate::leader::CommandError;
 use crate::replicas::Replicas;

@@ -1,6 +1,7 @@
 //! Computes MACs over fences, session counters and bearer tokens, so that the hub can tell values it issued from forged ones.
 
 use aws_lc_rs::hmac;
+use hub_core::access::BearerMac;
 use hub_core::sync::admission::MacVerifier;
 use hub_store::{SealError, SealingKey};
 use proto_model::Fence;
@@ -56,13 +57,12 @@ impl Mac {
     }
 }
 
-/// Bearer tokens. `purpose` is a token's prefix, so that one kind is never accepted as another.
-impl Mac {
-    pub fn sign_bearer(&self, purpose: &str, content: &str) -> Vec<u8> {
+impl BearerMac for Mac {
+    fn sign_bearer(&self, purpose: &str, content: &str) -> Vec<u8> {
         hmac::sign(&self.key, &bearer_message(purpose, content)).as_ref().to_vec()
     }
 
-    pub fn knows_bearer(&self, purpose: &str, content: &str, tag: &[u8]) -> bool {
+    fn knows_bearer(&self, purpose: &str, content: &str, tag: &[u8]) -> bool {
         hmac::verify(&self.key, &bearer_message(purpose, content), tag).is_ok()
     }
 }
@@ -112,6 +112,16 @@ mod tests {
         assert!(!mac(1).knows_fence("b", &fence, &tag));
         assert!(!mac(1).knows_fence("a", &Fence { generation: 8, ..fence.clone() }, &tag));
         assert!(!mac(1).knows_fence("a", &fence, b""));
+    }
+
+    #[test]
+    fn verifies_only_own_bearer_tokens_for_their_own_purpose() {
+        let tag = mac(1).sign_bearer("api", "a");
+        assert!(mac(1).knows_bearer("api", "a", &tag));
+        assert!(!mac(2).knows_bearer("api", "a", &tag));
+        assert!(!mac(1).knows_bearer("session", "a", &tag));
+        assert!(!mac(1).knows_bearer("api", "b", &tag));
+        assert!(!mac(1).knows_bearer("api", "a", &tag[..tag.len() - 1]));
     }
 
     #[test]

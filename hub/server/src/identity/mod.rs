@@ -1,7 +1,6 @@
 //! Loads and creates the hub's identity: its id, CA and keys.
 
 pub mod authority;
-pub mod bearer;
 pub mod context;
 mod init;
 pub mod mac;
@@ -80,8 +79,6 @@ pub enum Error {
     SealingKey(#[from] hub_store::KeyError),
     #[error(transparent)]
     Log(#[from] hub_raft::InitError),
-    #[error("invalid replica token; check that it was copied completely, or create one with `drover hub add`")]
-    BadToken,
     #[error("cannot join the hub: {0}; remove the data directory before you try again")]
     NotAdmitted(String),
     #[error(transparent)]

@@ -34,7 +34,7 @@ use consistency::DigestHistory;
 pub(crate) use bodies::{BodySync, ReplicaId};
 pub(crate) use connections::{PeerConnections, REMOVED};
 pub(crate) use history_sync::HistorySync;
-pub use join::{ReplicaToken, join};
+pub use join::join;
 pub(crate) use status_sync::StatusSync;
 
 /// This replica's view of the replica set. Clones share their state.

@@ -3,8 +3,7 @@
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::access::{Principal, Subject, SubjectKind};
-use hub_server::identity::bearer::{Bearer, Claims};
+use hub_core::access::{Bearer, Claims, Principal, Subject, SubjectKind};
 use hub_server::identity::{self, Context, Role};
 use hub_server::storage::data_dir::DataDir;
 use prost::Message as _;

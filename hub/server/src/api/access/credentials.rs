@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use hub_core::access::{Subject, SubjectKind};
+use hub_core::access::{Bearer, Subject, SubjectKind};
 use hub_core::state::Credential;
 use hub_core::state::command::{AccessAction, OperatorAction, OperatorRequest};
 use proto_model::{Digest, limits};
@@ -15,7 +15,6 @@ use tonic::Status;
 use super::{convert, lifetime};
 use crate::api::auth::{Caller, credential_id};
 use crate::api::control::validate;
-use crate::identity::bearer::Bearer;
 use crate::identity::{Identity, Name, Role, authority};
 use crate::leader::{CommandOutput, LeaderHandle};
 use crate::runtime::unix_millis;

@@ -4,13 +4,12 @@
 
 use std::time::Duration;
 
-use hub_core::access::{Action, Principal, Subject, SubjectKind, authorize};
+use hub_core::access::{Action, Bearer, Claims, Principal, Subject, SubjectKind, authorize};
 use hub_core::source::catalog::spec::BindingSubjectKind;
 use proto_model::limits;
 use tonic::Status;
 
 use super::{Authenticator, Caller, to_status};
-use crate::identity::bearer::{Bearer, Claims};
 use crate::runtime::unix_millis;
 
 /// A session token or sign-in code. Does not implement `Debug`, because it is a secret.

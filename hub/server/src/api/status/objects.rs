@@ -1,5 +1,6 @@
 //! Serves `ListObjects`: asks a cluster's spoke for one page of a deployment's objects.
 
+use hub_core::status::page_token::InvalidPageToken;
 use prost::Message as _;
 use proto_model::object_list::{self, Cursor, ObjectHealth, ObjectQuery};
 use proto_model::{Health, limits};
@@ -74,9 +75,7 @@ impl ObjectQueries {
         let after = Page::<Cursor>::new(page_size, &page_token, &scope)?.after;
         // The spoke would close its stream on such a cursor.
         if after.as_ref().is_some_and(|(_, identity)| !object_list::is_listable(identity)) {
-            return Err(Status::invalid_argument(
-                "page_token is not a token that this call returned; omit it to start at the first page",
-            ));
+            return Err(Status::invalid_argument(InvalidPageToken::Malformed.to_string()));
         }
         let limit = if page_size == 0 { limits::PAGE_ITEMS_DEFAULT as u32 } else { page_size.unsigned_abs() };
         let query = ObjectQuery { bundle: scope.bundle.clone(), after, limit };

@@ -1,9 +1,6 @@
-//! Page sizes and page tokens.
-//!
-//! A token holds the sort key of the last item, so it works on any replica, and a digest of the query that it continues.
+//! Cuts a sorted list into pages.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use hub_core::status::page_token;
 use prost::Message;
 use proto_model::{Digest, limits};
 use serde::Serialize;
@@ -20,7 +17,7 @@ pub(super) struct Page<K> {
 
 impl<K: Serialize + DeserializeOwned> Page<K> {
     /// `query` is the request with its page size and token cleared.
-    pub(super) fn new(page_size: i32, page_token: &str, query: &impl Message) -> Result<Self, Status> {
+    pub(super) fn new(page_size: i32, token: &str, query: &impl Message) -> Result<Self, Status> {
         let size = match usize::try_from(page_size) {
             Ok(0) => limits::PAGE_ITEMS_DEFAULT,
             Ok(size) => size.min(limits::PAGE_ITEMS_MAX),
@@ -29,7 +26,8 @@ impl<K: Serialize + DeserializeOwned> Page<K> {
             }
         };
         let query = Digest::of(&query.encode_to_vec()).short();
-        let after = (!page_token.is_empty()).then(|| decode(page_token, &query)).transpose()?;
+        let after = (!token.is_empty()).then(|| page_token::decode(&query, token)).transpose();
+        let after = after.map_err(|error| Status::invalid_argument(error.to_string()))?;
         Ok(Self { size, query, after })
     }
 
@@ -39,21 +37,13 @@ impl<K: Serialize + DeserializeOwned> Page<K> {
         for (key, item) in items {
             bytes += item.encoded_len();
             if page.len() == self.size || (bytes > limits::PAGE_BYTES_MAX && !page.is_empty()) {
-                return (page, URL_SAFE_NO_PAD.encode(serde_json::to_vec(&(&self.query, last)).unwrap_or_default()));
+                return (page, page_token::encode(&self.query, &last));
             }
             page.push(item);
             last = Some(key);
         }
         (page, String::new())
     }
-}
-
-fn decode<K: DeserializeOwned>(token: &str, query: &str) -> Result<K, Status> {
-    let invalid = |cause| Status::invalid_argument(format!("page_token {cause}; omit it to start at the first page"));
-    let bytes = URL_SAFE_NO_PAD.decode(token).ok();
-    let decoded = bytes.and_then(|bytes| serde_json::from_slice::<(String, K)>(&bytes).ok());
-    let (token_query, key) = decoded.ok_or_else(|| invalid("is not a token that this call returned"))?;
-    if token_query == query { Ok(key) } else { Err(invalid("belongs to a request with other parameters")) }
 }
 
 #[cfg(test)]

@@ -5,15 +5,21 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hub_core::access::Principal;
 use proto_model::limits;
 use serde::{Deserialize, Serialize};
 
-use super::Mac;
+use super::Principal;
 
 const API_TOKEN: &str = "drover_api_";
 const SESSION: &str = "drover_session_";
 const SIGN_IN_CODE: &str = "drover_code_";
+
+/// The hub's MAC key. `purpose` is a token's prefix, so that one kind is never accepted as another.
+pub trait BearerMac {
+    fn sign_bearer(&self, purpose: &str, content: &str) -> Vec<u8>;
+    /// Must compare in constant time.
+    fn knows_bearer(&self, purpose: &str, content: &str, tag: &[u8]) -> bool;
+}
 
 /// The content of a session token or sign-in code. Replicas of different releases read it, so only add optional fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +44,7 @@ pub enum Bearer {
 }
 
 impl Bearer {
-    pub fn encode(&self, mac: &Mac) -> String {
+    pub fn encode(&self, mac: &impl BearerMac) -> String {
         match self {
             Self::ApiToken(id, created_unix_millis) => seal(mac, API_TOKEN, &format!("{id}-{created_unix_millis}")),
             Self::Session(claims) => seal(mac, SESSION, &claims.encode()),
@@ -46,7 +52,7 @@ impl Bearer {
     }
 
     /// `None` unless this hub issued the token. Does not check expiry or revocation.
-    pub fn verify(mac: &Mac, token: &str) -> Option<Self> {
+    pub fn verify(mac: &impl BearerMac, token: &str) -> Option<Self> {
         match open(mac, API_TOKEN, token).and_then(|content| content.split_once('-')) {
             Some((id, created)) => Some(Self::ApiToken(id.to_owned(), created.parse().ok()?)),
             None => Claims::decode(open(mac, SESSION, token)?).map(Self::Session),
@@ -55,12 +61,12 @@ impl Bearer {
 }
 
 impl Claims {
-    pub fn to_sign_in_code(&self, mac: &Mac) -> String {
+    pub fn to_sign_in_code(&self, mac: &impl BearerMac) -> String {
         seal(mac, SIGN_IN_CODE, &self.encode())
     }
 
     /// Like [`Bearer::verify`].
-    pub fn from_sign_in_code(mac: &Mac, code: &str) -> Option<Self> {
+    pub fn from_sign_in_code(mac: &impl BearerMac, code: &str) -> Option<Self> {
         Self::decode(open(mac, SIGN_IN_CODE, code)?)
     }
 
@@ -74,11 +80,11 @@ impl Claims {
     }
 }
 
-fn seal(mac: &Mac, prefix: &str, content: &str) -> String {
+fn seal(mac: &impl BearerMac, prefix: &str, content: &str) -> String {
     format!("{prefix}{content}.{}", URL_SAFE_NO_PAD.encode(mac.sign_bearer(prefix, content)))
 }
 
-fn open<'a>(mac: &Mac, prefix: &str, token: &'a str) -> Option<&'a str> {
+fn open<'a>(mac: &impl BearerMac, prefix: &str, token: &'a str) -> Option<&'a str> {
     let rest = token.strip_prefix(prefix).filter(|_| token.len() <= limits::BEARER_TOKEN_BYTES_MAX)?;
     let (content, tag) = rest.split_once('.')?;
     mac.knows_bearer(prefix, content, &URL_SAFE_NO_PAD.decode(tag).ok()?).then_some(content)
@@ -86,12 +92,21 @@ fn open<'a>(mac: &Mac, prefix: &str, token: &'a str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use hub_core::access::{Role, Subject, SubjectKind};
+    use proto_model::Digest;
 
     use super::*;
+    use crate::access::{Role, Subject, SubjectKind};
 
-    fn mac(byte: u8) -> Mac {
-        Mac::new(&vec![byte; 32].into())
+    struct Key(u8);
+
+    impl BearerMac for Key {
+        fn sign_bearer(&self, purpose: &str, content: &str) -> Vec<u8> {
+            Digest::of_parts([[self.0].as_slice(), purpose.as_bytes(), content.as_bytes()]).0.to_vec()
+        }
+
+        fn knows_bearer(&self, purpose: &str, content: &str, tag: &[u8]) -> bool {
+            self.sign_bearer(purpose, content) == tag
+        }
     }
 
     fn claims(role: Role) -> Claims {
@@ -110,18 +125,18 @@ mod tests {
     fn accepts_only_own_unchanged_tokens_for_their_own_purpose() {
         let viewer = claims(Role::Viewer);
         for bearer in [Bearer::Session(viewer.clone()), Bearer::ApiToken("ab".into(), 1)] {
-            let token = bearer.encode(&mac(1));
-            assert_eq!(Bearer::verify(&mac(1), &token), Some(bearer));
-            assert_eq!(Bearer::verify(&mac(2), &token), None);
-            assert_eq!(Bearer::verify(&mac(1), &token[..token.len() - 1]), None);
-            assert_eq!(Claims::from_sign_in_code(&mac(1), &token), None);
+            let token = bearer.encode(&Key(1));
+            assert_eq!(Bearer::verify(&Key(1), &token), Some(bearer));
+            assert_eq!(Bearer::verify(&Key(2), &token), None);
+            assert_eq!(Bearer::verify(&Key(1), &token[..token.len() - 1]), None);
+            assert_eq!(Claims::from_sign_in_code(&Key(1), &token), None);
         }
-        let session = Bearer::Session(viewer.clone()).encode(&mac(1));
-        assert_eq!(Bearer::verify(&mac(1), &session.replace(&viewer.encode(), &claims(Role::Admin).encode())), None);
-        let code = viewer.to_sign_in_code(&mac(1));
-        assert_eq!(Claims::from_sign_in_code(&mac(1), &code), Some(viewer));
-        assert_eq!(Bearer::verify(&mac(1), &code), None);
-        assert_eq!(Bearer::verify(&mac(1), &code.replace(SIGN_IN_CODE, SESSION)), None);
+        let session = Bearer::Session(viewer.clone()).encode(&Key(1));
+        assert_eq!(Bearer::verify(&Key(1), &session.replace(&viewer.encode(), &claims(Role::Admin).encode())), None);
+        let code = viewer.to_sign_in_code(&Key(1));
+        assert_eq!(Claims::from_sign_in_code(&Key(1), &code), Some(viewer));
+        assert_eq!(Bearer::verify(&Key(1), &code), None);
+        assert_eq!(Bearer::verify(&Key(1), &code.replace(SIGN_IN_CODE, SESSION)), None);
     }
 
     #[test]
