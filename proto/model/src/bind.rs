@@ -22,7 +22,7 @@ use serde_json::Value as Json;
 
 use crate::object::{self, annotation};
 use crate::variant::Binds;
-use crate::{GroupKind, Value, Variables};
+use crate::{GroupKind, Value, Variables, limits};
 
 pub use scan::{CLUSTER, Form, check_name};
 use scan::{Site, sites};
@@ -75,6 +75,11 @@ pub enum Problem {
     /// An unencoded reference in the `data` of a Secret.
     #[error("is not valid base64; move the value to stringData, or encode it")]
     NotBase64,
+    #[error(
+        "the object's variable references expand to more than {} bytes; use fewer references or shorter values",
+        limits::BINDING_BYTES_MAX
+    )]
+    TooLarge,
 }
 
 /// A value that cannot be converted to the requested type. Never contains the value.
@@ -84,6 +89,19 @@ pub struct InvalidValue {
     pub form: Form,
     /// Describes the valid values.
     pub expected: &'static str,
+}
+
+/// Bounds a size that grows with the product of two inputs, such as the number of references and a value's length.
+#[derive(Default)]
+struct Budget {
+    spent_bytes: usize,
+}
+
+impl Budget {
+    fn spend(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.spent_bytes = self.spent_bytes.saturating_add(bytes);
+        if self.spent_bytes > limits::BINDING_BYTES_MAX { Err(Problem::TooLarge) } else { Ok(()) }
+    }
 }
 
 /// Checks that a value can be converted to the type of `form`.
@@ -121,8 +139,10 @@ fn typed(form: Form, value: &Value) -> Result<Json, InvalidValue> {
 /// Binds variables into a manifest.
 pub fn bind(manifest: &Json, variables: &Variables, binds: &BTreeMap<String, Binds>) -> Result<Json, BindError> {
     let mut bound = manifest.clone();
+    let mut budget = Budget::default();
     for site in sites_of(manifest, binds)? {
-        let value = replacement(&site, variables).map_err(|problem| error(manifest, &site.pointer, problem))?;
+        let value =
+            replacement(&site, variables, &mut budget).map_err(|problem| error(manifest, &site.pointer, problem))?;
         if let Some(scalar) = bound.pointer_mut(&site.pointer) {
             *scalar = value;
         }
@@ -183,7 +203,7 @@ fn error(manifest: &Json, pointer: &str, problem: Problem) -> BindError {
 }
 
 // The scalar's value after binding.
-fn replacement(site: &Site, variables: &Variables) -> Result<Json, Problem> {
+fn replacement(site: &Site, variables: &Variables, budget: &mut Budget) -> Result<Json, Problem> {
     let mut out = Vec::with_capacity(site.text.len());
     let mut from = 0;
     for reference in &site.refs {
@@ -198,6 +218,7 @@ fn replacement(site: &Site, variables: &Variables) -> Result<Json, Problem> {
             continue;
         }
         let value = value.ok_or_else(|| Problem::Missing(name.clone()))?;
+        budget.spend(value.text().len())?;
         let converted = typed(reference.form, value).map_err(|bad| Problem::BadValue { name: name.clone(), bad })?;
         if reference.form != Form::Text && !site.encoded {
             return Ok(converted);

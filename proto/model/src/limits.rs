@@ -245,6 +245,9 @@ pub const VARIABLES_PER_SET_MAX: usize = 1_000;
 /// Variable sets of one source.
 pub const VARIABLE_SETS_PER_SOURCE_MAX: usize = 1_000;
 pub const VARIABLE_BYTES_MAX: usize = 64 * 1024;
+/// The values that are substituted into one document, counted once per reference, and likewise the paths of the
+/// references. Above what the API server accepts, so that it stops only objects that could not be applied anyway.
+pub const BINDING_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Length of a numeric variable as written.
 pub const NUMBER_BYTES_MAX: usize = 64;
 pub const HEALTH_EXPRESSION_BYTES_MAX: usize = 2_048;

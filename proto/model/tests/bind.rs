@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proto_model::bind::{BindError, Form, Problem, bind, check_name, check_value, stamp, uses};
 use proto_model::variant::Binds;
-use proto_model::{Value, Variables};
+use proto_model::{Value, Variables, limits};
 use serde_json::{Value as Json, json};
 
 fn binds() -> BTreeMap<String, Binds> {
@@ -187,6 +187,18 @@ fn errors_name_the_object_and_field() {
     let (_, bad) = problem(&config(json!("${a|bool}")));
     assert!(matches!(bad, Problem::BadValue { .. }), "{bad}");
     assert!(!bad.to_string().contains('"'), "the error reveals a value: {bad}");
+}
+
+#[test]
+fn small_object_cannot_expand_without_bound() {
+    let long = "x".repeat(limits::VARIABLE_BYTES_MAX);
+    let (variables, fitting) = (table(&long), limits::BINDING_BYTES_MAX / long.len());
+    let problem = |value: Json| bind(&config(value), &variables, &binds()).err().map(|error| error.problem);
+    assert_eq!(problem("${a}".repeat(fitting).into()), None);
+    assert_eq!(problem("${a}".repeat(fitting + 1).into()), Some(Problem::TooLarge));
+    assert_eq!(problem(vec!["${a}"; fitting + 1].into()), Some(Problem::TooLarge));
+    let long_paths = config(json!({long: vec!["${a}"; fitting]}));
+    assert_eq!(uses(&long_paths, &binds()).err().map(|error| error.problem), Some(Problem::TooLarge));
 }
 
 #[test]

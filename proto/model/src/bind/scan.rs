@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value as Json;
 
-use super::{Problem, is_flux, kind_of};
+use super::{Budget, Problem, is_flux, kind_of};
 use crate::variant::Binds;
 
 /// The name by which a bundle lists `cluster.name` and `cluster.labels.x`.
@@ -100,7 +100,7 @@ pub(super) struct Site {
 /// Finds every scalar that contains a reference. An error includes the JSON pointer of the invalid scalar.
 pub(super) fn sites(manifest: &Json, binds: &BTreeMap<String, Binds>) -> Result<Vec<Site>, (String, Problem)> {
     let is_secret = kind_of(manifest).is("", "Secret");
-    let mut walk = Walk { binds, is_secret, pointer: String::new(), sites: Vec::new() };
+    let mut walk = Walk { binds, is_secret, pointer: String::new(), sites: Vec::new(), budget: Budget::default() };
     walk.value(manifest)?;
     Ok(walk.sites)
 }
@@ -110,6 +110,8 @@ struct Walk<'a> {
     is_secret: bool,
     pointer: String,
     sites: Vec<Site>,
+    /// For the pointers, of which each use of a variable gets a copy.
+    budget: Budget,
 }
 
 impl Walk<'_> {
@@ -149,7 +151,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn scalar(&self, text: &str) -> Result<Option<Site>, Problem> {
+    fn scalar(&mut self, text: &str) -> Result<Option<Site>, Problem> {
         let pointer = self.pointer.as_str();
         if pointer == "/apiVersion" || pointer == "/kind" {
             return Ok(None);
@@ -175,6 +177,7 @@ impl Walk<'_> {
         if refs.is_empty() {
             return Ok(None);
         }
+        self.budget.spend(pointer.len().saturating_mul(refs.len()))?;
         let identity = pointer == "/metadata/name" || pointer == "/metadata/namespace";
         for reference in &refs {
             self.check(reference, identity, scanned.len())?;
