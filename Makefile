@@ -16,6 +16,10 @@ endif
 # A nextest filterset, for example ONLY='package(hub-core) and test(rollout)'.
 ONLY ?=
 
+# The fuzz targets that `make fuzz` runs, and the seconds for each.
+FUZZ ?= deltas chunks tokens binding page-tokens
+FUZZ_SECS ?= 600
+
 # `make install` writes to $(DESTDIR)$(PREFIX)/bin.
 PREFIX ?= $(HOME)/.local
 HOST = $(shell rustc -vV | sed -n 's/^host: //p')
@@ -28,7 +32,7 @@ SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
 UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 
-.PHONY: help build release spoke install dist demo test test-dist test-upgrade test-full build-tests lint bench
+.PHONY: help build release spoke install dist demo test test-dist test-upgrade test-full build-tests lint fuzz bench
 
 help:
 	@echo 'make demo                 run a hub and six in-memory clusters on this machine'
@@ -43,6 +47,7 @@ help:
 	@echo 'make test-upgrade         test upgrading a running fleet from the baseline release'
 	@echo 'make test-full            run all tests with complete sweeps, and the upgrade and package tests'
 	@echo 'make lint                 check formatting, clippy, scripts, the example declarations and licences'
+	@echo 'make fuzz                 fuzz five parsers for ten minutes each; FUZZ=NAME and FUZZ_SECS=SECONDS change that'
 	@echo 'make bench                run the benchmarks and the soak test (about an hour and a half)'
 
 build:
@@ -111,6 +116,20 @@ lint: build-tests
 	$(DROVER) lint examples/retail
 	@if command -v cargo-deny >/dev/null; then cargo deny check bans licenses sources; \
 	else echo 'cargo-deny is not installed, so licences were not checked (cargo install cargo-deny)' >&2; fi
+
+# SanitizerCoverage works on stable Rust. With an explicit --target, it does not apply to build scripts.
+FUZZ_RUSTFLAGS = -C passes=sancov-module -C llvm-args=-sanitizer-coverage-level=4 \
+  -C llvm-args=-sanitizer-coverage-inline-8bit-counters -C llvm-args=-sanitizer-coverage-pc-table \
+  -C llvm-args=-sanitizer-coverage-trace-compares
+CORPUS = $(CARGO_TARGET_DIR)/corpus
+
+# A failing input is saved in its target's corpus, so every later run fails until the fault is fixed.
+fuzz:
+	RUSTFLAGS='$(FUZZ_RUSTFLAGS)' $(CARGO) build --locked --profile fuzz --target $(HOST) -p tests-fuzz --features libfuzzer
+	for name in $(FUZZ); do \
+	  $(CARGO_TARGET_DIR)/$(HOST)/fuzz/fuzz -max_total_time=$(FUZZ_SECS) -max_len=8192 -timeout=10 -rss_limit_mb=1024 \
+	    -artifact_prefix=$(CORPUS)/$$name/ $(CORPUS)/$$name || exit; \
+	done
 
 # Benchmarks use release builds, a separate hub process and the static spoke.
 bench: spoke
