@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use tests_wire::hub::Hub;
 use tests_wire::procfs;
 
-use crate::connected::Connected;
+use crate::connected::{self, Connected};
+use crate::metrics::Scrape;
 use crate::stats::Times;
 use crate::{RunSize, log, reference, show};
 
@@ -23,7 +24,10 @@ pub(crate) struct Figures {
     /// The same, with API requests blocked so that applies do not compete for CPU. In production, spokes run on other
     /// machines.
     pub(crate) last_ack_without_applies: Times,
-    /// From seeing the commit until half of the spokes have acked.
+    /// The CPU time of the hub and of all spokes during that time.
+    pub(crate) hub_cpu_until_acked: Times,
+    pub(crate) spokes_cpu_until_acked: Times,
+    /// From seeing the commit until half of the spokes have stored it.
     pub(crate) half_acked: Times,
     /// From seeing the commit until it is rendered.
     pub(crate) prepared: Times,
@@ -41,7 +45,7 @@ pub(crate) struct Figures {
     pub(crate) delta_bytes: u64,
     /// Reports from all spokes per commit.
     pub(crate) reports: u64,
-    /// Log entries per commit.
+    /// The most log entries for one commit.
     pub(crate) entries: u64,
     /// Bytes of the record that a spoke writes before it acks.
     pub(crate) record_bytes: u64,
@@ -51,6 +55,9 @@ pub(crate) struct Figures {
     pub(crate) rss_connected: u64,
     /// The growth in resident bytes from before the first join until after the last commit.
     pub(crate) rss_used: u64,
+    /// The hub's resident bytes at that point, and their peak.
+    pub(crate) rss_after: u64,
+    pub(crate) rss_peak: u64,
     /// The number of streams behind `rss_connected` and `rss_used`.
     pub(crate) streams: u64,
     /// From the hub's restart until all spokes have reconnected.
@@ -90,6 +97,8 @@ impl Figures {
                 "  ratio of the medians",
                 format!("{:.2}", self.last_ack_without_applies.median() / reference.last_ack.median()),
             ),
+            ("  hub's CPU meanwhile", self.hub_cpu_until_acked.to_string()),
+            ("  spokes' CPU meanwhile", self.spokes_cpu_until_acked.to_string()),
             ("  stage: seen -> read and rendered", self.prepared.to_string()),
             ("  stage: seen -> publishing", self.publishing.to_string()),
             ("  stage: seen -> half acked", self.half_acked.to_string()),
@@ -98,7 +107,8 @@ impl Figures {
             ("hub's CPU for one commit", self.commit_cpu.to_string()),
             ("spokes' CPU for one commit, all of them", self.spokes_cpu.to_string()),
             ("reference's CPU for one broadcast", reference.cpu.to_string()),
-            ("reports, log entries per commit", format!("{}, {}", self.reports, self.entries)),
+            ("reference clients' CPU for one broadcast", reference.clients_cpu.to_string()),
+            ("reports, most log entries per commit", format!("{}, {}", self.reports, self.entries)),
             ("delta bytes per spoke", format!("{} bytes", self.delta_bytes)),
             ("ledger record per spoke, before its ack", format!("{} bytes", self.record_bytes)),
             ("hub's memory, no spokes connected", mib(self.rss_disconnected)),
@@ -106,6 +116,8 @@ impl Figures {
             ("  per connected stream", kib(self.rss_per_stream())),
             ("  per connected stream, after the commits", kib(self.rss_per_stream_used())),
             ("reference's memory per connected stream", kib(reference.rss_per_stream)),
+            ("  after the broadcasts", kib(reference.rss_per_stream_used)),
+            ("hub's memory after the commits, peak", format!("{}, {}", mib(self.rss_after), mib(self.rss_peak))),
             ("all reconnected after a hub restart", format!("{:.2} s", self.reconnect_secs)),
             ("  delta bytes sent on reconnect", format!("{} bytes", self.reconnect_bytes)),
             ("idle CPU of the hub, 10 s", format!("{:.2} % of a core", self.idle_percent)),
@@ -131,8 +143,10 @@ pub(crate) async fn measure(shape: RunSize) -> Result<Figures> {
     for round in 1..=shape.rounds {
         run.commit_without_applies(shape.rounds + round, &mut figures)?;
     }
-    figures.rss_used = procfs::rss_bytes(run.0.hub.pid()?)?.saturating_sub(before);
     run.idle(&mut figures)?;
+    let pid = run.0.hub.pid()?;
+    (figures.rss_after, figures.rss_peak) = (procfs::rss_bytes(pid)?, procfs::peak_rss_bytes(pid)?);
+    figures.rss_used = figures.rss_after.saturating_sub(before);
     run.restart(&mut figures)?;
     Ok(figures)
 }
@@ -170,13 +184,14 @@ impl Run {
         let before = self.0.read()?;
         let (hub_cpu, spokes_cpu) = (procfs::cpu_time(self.0.hub.pid()?)?.own, self.0.spokes_cpu()?);
         let (head, made) = self.change(round)?;
-        let (all, base) = (self.0.shape.spokes as u64, before.get("acks_total"));
-        self.0.wait_until("half acked", |now| now.get("acks_total") - base >= all / 2)?;
-        let half = SystemTime::now();
-        self.0.wait_until("all acked", |now| now.get("acks_total") - base >= all)?;
-        let last = SystemTime::now();
+        let all = self.0.shape.spokes as u64;
+        let (half, last) = self.wait_acked(&before)?;
         let idle_at = self.0.wait_idle()?;
-        let after = self.0.read()?;
+        // A monitored hub is scraped after each commit, which brings its status index up to date.
+        let after = Scrape::fetch_all(self.0.metrics)?;
+        figures.commit_cpu.push(procfs::cpu_time(self.0.hub.pid()?)?.own.saturating_sub(hub_cpu));
+        figures.spokes_cpu.push(self.0.spokes_cpu()?.saturating_sub(spokes_cpu));
+        self.check_applied(round, &head)?;
 
         let seen = log::of_commit(&self.0.hub, "fetched a new commit", &head)?;
         let since = |later: SystemTime| later.duration_since(seen).unwrap_or_default();
@@ -186,11 +201,9 @@ impl Run {
         figures.half_acked.push(since(half));
         figures.last_ack.push(since(last));
         figures.until_idle.push(since(idle_at));
-        figures.commit_cpu.push(procfs::cpu_time(self.0.hub.pid()?)?.own.saturating_sub(hub_cpu));
-        figures.spokes_cpu.push(self.0.spokes_cpu()?.saturating_sub(spokes_cpu));
         figures.delta_bytes = (after.get("sync_delta_bytes_total") - before.get("sync_delta_bytes_total")) / all;
         figures.reports = after.get("reports_total") - before.get("reports_total");
-        figures.entries = after.get("entries_total") - before.get("entries_total");
+        figures.entries = figures.entries.max(after.get("entries_total") - before.get("entries_total"));
         let (mut writes, mut bytes) = (0, 0);
         for spokes in &mut self.0.spokes {
             let counted = spokes.request("counted")?;
@@ -205,15 +218,36 @@ impl Run {
     /// Measures a commit while API requests are blocked, then unblocks them.
     fn commit_without_applies(&mut self, round: usize, figures: &mut Figures) -> Result<()> {
         self.0.broadcast("block")?;
-        let base = self.0.read()?.get("acks_total");
+        self.0.broadcast("mark")?;
+        let before = self.0.read()?;
+        let cpu = |run: &Self| anyhow::Ok((procfs::cpu_time(run.0.hub.pid()?)?.own, run.0.spokes_cpu()?));
+        let cpu_before = cpu(self)?;
         let (head, _) = self.change(round)?;
-        let all = self.0.shape.spokes as u64;
-        self.0.wait_until("all acked", |now| now.get("acks_total") - base >= all)?;
-        let last = SystemTime::now();
+        let (_, last) = self.wait_acked(&before)?;
+        let cpu_after = cpu(self)?;
+        figures.hub_cpu_until_acked.push(cpu_after.0.saturating_sub(cpu_before.0));
+        figures.spokes_cpu_until_acked.push(cpu_after.1.saturating_sub(cpu_before.1));
         let seen = log::of_commit(&self.0.hub, "fetched a new commit", &head)?;
         figures.last_ack_without_applies.push(last.duration_since(seen).unwrap_or_default());
         self.0.broadcast("unblock")?;
-        self.0.wait_idle().map(drop)
+        self.0.wait_settled(&head)?;
+        self.check_applied(round, &head)
+    }
+
+    /// Returns when half of the spokes had stored the delta, and when the hub had the last ack.
+    fn wait_acked(&mut self, before: &Scrape) -> Result<(SystemTime, SystemTime)> {
+        let stored = self.0.wait_stored()?;
+        let expected = before.get("acks_total") + self.0.shape.spokes as u64;
+        let acks = self.0.wait_until("all acked", |now| now.get("acks_total") >= expected)?.get("acks_total");
+        ensure!(acks == expected, "some spokes acked more than one delta for one commit");
+        Ok((*stored.get(stored.len() / 2).context("there are no spokes")?, SystemTime::now()))
+    }
+
+    /// Fails unless the hub shows the commit as applied everywhere, and every cluster has the changed object.
+    fn check_applied(&mut self, round: usize, head: &str) -> Result<()> {
+        self.0.check_settled(head)?;
+        let (name, value) = (format!("object-{}-0", round % BUNDLES), format!("round-{round}"));
+        connected::wait_applied(&mut self.0.spokes, &name, &value, Duration::ZERO)
     }
 
     /// Commits a change to one object, and returns the commit id and time.

@@ -5,7 +5,7 @@
 pub(crate) mod clients;
 pub(crate) mod server;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use std::path::Path;
 use std::time::Duration;
@@ -16,13 +16,17 @@ use crate::child::Child;
 use crate::stats::Times;
 use crate::{RunSize, folder};
 
+#[derive(Default)]
 pub(crate) struct Figures {
     /// From the first send to the last ack.
     pub(crate) last_ack: Times,
     /// The server's CPU time per broadcast.
     pub(crate) cpu: Times,
-    /// The server's memory for one connected stream, in bytes.
+    /// The CPU time of all clients per broadcast.
+    pub(crate) clients_cpu: Times,
+    /// The server's memory for one connected stream, in bytes, before and after the broadcasts.
     pub(crate) rss_per_stream: u64,
+    pub(crate) rss_per_stream_used: u64,
 }
 
 pub(crate) fn measure(shape: RunSize, delta_bytes: u64, record_bytes: u64) -> Result<Figures> {
@@ -52,25 +56,26 @@ pub(crate) fn measure(shape: RunSize, delta_bytes: u64, record_bytes: u64) -> Re
         ])?);
     }
     for client in &mut clients {
-        client.receive().context("the reference clients failed to start")?;
+        client.receive_within(shape.timeout()).context("the reference clients failed to start")?;
     }
-    let connected = procfs::rss_bytes(server.pid())?;
-    let mut figures = Figures {
-        last_ack: Times::default(),
-        cpu: Times::default(),
-        rss_per_stream: connected.saturating_sub(disconnected) / shape.spokes.max(1) as u64,
-    };
+    let per_stream =
+        |pid| anyhow::Ok(procfs::rss_bytes(pid)?.saturating_sub(disconnected) / shape.spokes.max(1) as u64);
+    let mut figures = Figures { rss_per_stream: per_stream(server.pid())?, ..Figures::default() };
+    let clients_cpu = || clients.iter().map(|one| Ok(procfs::cpu_time(one.pid())?.own)).sum::<Result<Duration>>();
     for round in 0..=shape.rounds {
-        let cpu = procfs::cpu_time(server.pid())?.own;
+        let cpu = (procfs::cpu_time(server.pid())?.own, clients_cpu()?);
         let answer = server.request("go")?;
+        ensure!(answer["acks"] == shape.spokes, "not every reference client acked once: {answer}");
         let micros = answer["micros"].as_u64().context("the reference server returned no duration")?;
         // The first round warms up connections and files.
         if round > 0 {
             figures.last_ack.push(Duration::from_micros(micros));
-            figures.cpu.push(procfs::cpu_time(server.pid())?.own.saturating_sub(cpu));
+            figures.cpu.push(procfs::cpu_time(server.pid())?.own.saturating_sub(cpu.0));
+            figures.clients_cpu.push(clients_cpu()?.saturating_sub(cpu.1));
         }
         std::thread::sleep(Duration::from_millis(300));
     }
+    figures.rss_per_stream_used = per_stream(server.pid())?;
     Ok(figures)
 }
 

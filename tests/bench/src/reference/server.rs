@@ -14,7 +14,8 @@ use proto_wire::sync::{Chunk, HubMessage, SpokeMessage, hub_message::Kind};
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
-use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -80,14 +81,13 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         .tls_config(tls)?
         .initial_stream_window_size(limits::SYNC_WINDOW_BYTES)
         .initial_connection_window_size(limits::SYNC_WINDOW_BYTES)
-        .tcp_nodelay(true)
         .add_service(SyncServer::new(Service(Arc::clone(&shared))));
-    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+    tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))));
     child::respond(&json!({"address": address}));
     let mut commands = child::commands();
     while commands.recv().await.is_some() {
         let micros = broadcast(&shared, args.bytes).await;
-        child::respond(&json!({"micros": micros}));
+        child::respond(&json!({"micros": micros, "acks": shared.acks.load(Ordering::SeqCst)}));
     }
     Ok(())
 }
