@@ -94,3 +94,18 @@ pub fn annotation<'a>(manifest: &'a Json, name: &str) -> Option<&'a str> {
 pub fn label<'a>(manifest: &'a Json, name: &str) -> Option<&'a str> {
     manifest.get("metadata")?.get("labels")?.get(name)?.as_str()
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn floats_survive_the_body() -> Result<(), InvalidObject> {
+        let ratios: Vec<f64> = (1..100).map(|count| 1.0 / f64::from(count)).chain([1e-23, f64::MAX]).collect();
+        let manifest = json!({"apiVersion": "v1", "kind": "Rule", "metadata": {"name": "a"}, "spec": ratios});
+        assert_eq!(Object::from_body(Object::new(&manifest)?.body)?.manifest(), manifest);
+        Ok(())
+    }
+}
