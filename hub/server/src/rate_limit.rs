@@ -1,6 +1,6 @@
 //! A token bucket rate limiter, and random jitter.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
@@ -18,21 +18,27 @@ impl RateLimiter {
 
     /// Takes a token if one is available.
     pub(crate) fn take(&self, now: Instant) -> bool {
+        self.reserve(now, Duration::ZERO).is_some()
+    }
+
+    /// Takes the next token that becomes available within `wait_max`, and returns the time until then.
+    pub(crate) fn reserve(&self, now: Instant, wait_max: Duration) -> Option<Duration> {
         let mut state = self.state.lock();
         let (level, at) = &mut *state;
         let passed = now.saturating_duration_since(*at);
         *level = (*level + passed.as_secs_f64() * self.per_sec).min(self.per_sec);
         *at = now.max(*at);
-        if *level < 1.0 {
-            return false;
+        let wait = Duration::try_from_secs_f64((1.0 - *level).max(0.0) / self.per_sec).ok()?;
+        if wait > wait_max {
+            return None;
         }
         *level -= 1.0;
-        true
+        Some(wait)
     }
 }
 
 /// A random number below `max`; zero if the system has no randomness.
-pub(crate) fn jitter_millis(max: u64) -> u64 {
+pub(crate) fn random_below(max: u64) -> u64 {
     let mut bytes = [0; 8];
     if max == 0 || aws_lc_rs::rand::fill(&mut bytes).is_err() {
         return 0;
@@ -42,8 +48,6 @@ pub(crate) fn jitter_millis(max: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
@@ -56,5 +60,14 @@ mod tests {
         assert_eq!(taken(start + Duration::from_secs(60)), 3);
         // A clock that goes backwards adds no tokens.
         assert_eq!(taken(start), 0);
+    }
+
+    #[test]
+    fn reservations_queue_up_to_the_longest_wait() {
+        let (start, longest) = (Instant::now(), Duration::from_secs(1));
+        let rate = RateLimiter::new(2, start);
+        let waits: Vec<_> = (0..6).map(|_| rate.reserve(start, longest).map(|wait| wait.as_millis())).collect();
+        assert_eq!(waits, [Some(0), Some(0), Some(500), Some(1_000), None, None]);
+        assert_eq!(rate.reserve(start + longest, longest), Some(longest / 2), "a refusal takes no token");
     }
 }

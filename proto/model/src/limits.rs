@@ -132,6 +132,9 @@ pub const THIN_LINK_DELAY_MILLIS: u64 = 600;
 pub const CONNECTIONS_MAX: usize = 18_000;
 /// New sync streams per second and replica; further spokes are asked to retry.
 pub const ATTACHES_PER_SEC_MAX: u32 = 500;
+/// How long a stream waits for its turn under that rate. Refusing it would cost another TLS handshake.
+pub const ATTACH_WAIT_SECS_MAX: u64 = 20;
+const _: () = assert!(ATTACH_WAIT_SECS_MAX + HELLO_SECS_MAX <= WELCOME_SECS_MAX);
 /// Enrolments per second and replica.
 pub const ENROLMENTS_PER_SEC_MAX: u32 = 50;
 /// Largest enrolment request. Small, because the sender is not authenticated yet.

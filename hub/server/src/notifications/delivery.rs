@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use super::Queues;
 use super::client::Client;
 use crate::metrics::notifications::Outcome;
-use crate::rate_limit::jitter_millis;
+use crate::rate_limit::random_below;
 use crate::runtime::{panicked, unix_millis};
 use crate::storage::state_machine;
 
@@ -137,7 +137,7 @@ impl Delivery {
                 }
                 (self.problem, self.failures) = (Some(reason), failures);
                 let millis = notifications::retry_delay_secs(failures, after_secs) * 1_000;
-                (Outcome::Retried, Some(Duration::from_millis(millis + jitter_millis(millis / 4))))
+                (Outcome::Retried, Some(Duration::from_millis(millis + random_below(millis / 4))))
             }
         };
         self.queues.metrics.notifications.count(receiver, outcome, 1);

@@ -13,7 +13,7 @@ use super::prepare::Preparer;
 use super::{SourceConfig, SourceService};
 use crate::ROOT_SOURCE;
 use crate::leader::{PreparedCommit, RenderRequest};
-use crate::rate_limit::jitter_millis;
+use crate::rate_limit::random_below;
 use crate::runtime::{sleep_until_some, unix_millis};
 use crate::storage::state_machine;
 use crate::traces::NewCommit;
@@ -74,7 +74,7 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
                 Wakeup::Poll
             }
         };
-        let jitter = jitter_millis(1 << 20) as f64 / f64::from(1 << 20);
+        let jitter = random_below(1 << 20) as f64 / f64::from(1 << 20);
         match wakeup {
             Wakeup::Poll => {}
             Wakeup::RenderMore(_) | Wakeup::Retry | Wakeup::LateResults => {

@@ -13,7 +13,7 @@ mod resync;
 mod stream;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use imbl::ordmap::DiffItem;
 use proto_model::delta::Refusal;
@@ -69,11 +69,12 @@ impl SpokeServer {
         Arc::clone(&self.registry)
     }
 
-    /// Starts the task for an authorized spoke's stream, or tells the spoke to retry if too many connect at once.
+    /// Starts the task for an authorized spoke's stream. If many connect at once they wait their turn, and if there
+    /// are too many even for that, the spoke is told to retry.
     pub(crate) fn accept(self: &Arc<Self>, peer: Arc<Peer>, inbound: Streaming<SpokeMessage>) -> Outgoing {
         let (out, outgoing) = outgoing::channel();
-        if self.attaches.take(Instant::now()) {
-            tokio::spawn(stream::serve(Arc::clone(self), peer.name.common_name(), peer, inbound, out));
+        if let Some(wait) = self.attaches.reserve(Instant::now(), Duration::from_secs(limits::ATTACH_WAIT_SECS_MAX)) {
+            tokio::spawn(stream::serve(Arc::clone(self), peer, wait, inbound, out));
         } else {
             self.metrics.streams_refused.inc();
             // A new channel always has capacity for one message.

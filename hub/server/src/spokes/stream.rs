@@ -26,6 +26,7 @@ use super::registry::StreamHandle;
 use super::resync::Resync;
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
+use crate::rate_limit::random_below;
 use crate::runtime::{stopping, unix_millis};
 use crate::storage::EncodedPart;
 
@@ -49,14 +50,19 @@ pub(super) fn refused(reason: Refusal) -> HubMessage {
 
 pub(super) async fn serve(
     server: Arc<SpokeServer>,
-    cluster: String,
     peer: Arc<Peer>,
+    wait: Duration,
     inbound: Streaming<SpokeMessage>,
     out: Out,
 ) {
+    let cluster = peer.name.common_name();
     let mut inbound = Inbound { messages: inbound, reader: to_hub::Reader::default() };
     // Rare steps are boxed here and below, so that their state does not enlarge every stream's task.
-    let end = match Box::pin(SpokeStream::attach(&server, &cluster, &peer, &mut inbound)).await {
+    let attached = Box::pin(async {
+        wait_turn(&server, wait, &out).await?;
+        SpokeStream::attach(&server, &cluster, &peer, &mut inbound).await
+    });
+    let end = match attached.await {
         Ok(mut connection) => {
             info!(cluster, session = connection.id.number, "spoke connected");
             server.metrics.streams.inc();
@@ -90,12 +96,28 @@ pub(super) async fn serve(
         }
         End::Redirect => {
             debug!(cluster, "redirected a spoke to another replica");
-            let others = server.replicas.other_addresses().into_iter().take(limits::HUB_ADDRESSES_MAX).collect();
+            let mut others = server.replicas.other_addresses();
+            // Spokes try the list in order, and must not all move to the same replica.
+            let first = random_below(others.len() as u64) as usize;
+            others.rotate_left(first);
+            others.truncate(limits::HUB_ADDRESSES_MAX);
             Ok(to_spoke::encode_move(others).unwrap_or_default())
         }
     };
     // A spoke that does not read must not keep this task alive.
     let _ = timeout(Duration::from_secs(limits::HELLO_SECS_MAX), out.send(last.map(Batch::of))).await;
+}
+
+async fn wait_turn(server: &SpokeServer, wait: Duration, out: &Out) -> Result<(), End> {
+    if wait.is_zero() {
+        return Ok(());
+    }
+    let mut stop = server.stop.clone();
+    tokio::select! {
+        () = tokio::time::sleep(wait) => Ok(()),
+        () = stopping(&mut stop) => Err(End::Redirect),
+        () = out.closed() => Err(End::Disconnected),
+    }
 }
 
 /// Reassembles a spoke's messages from their chunks.

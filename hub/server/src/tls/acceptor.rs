@@ -257,7 +257,7 @@ async fn serve_http(
 /// At most `longest`. The jitter keeps connections from being pinged all at once.
 fn ping_interval(longest: Duration) -> Duration {
     let range_millis = (limits::SYNC_PING_SECS_MAX - limits::SYNC_PING_SECS_MIN) * 1000;
-    let jitter = Duration::from_millis(crate::rate_limit::jitter_millis(range_millis));
+    let jitter = Duration::from_millis(crate::rate_limit::random_below(range_millis));
     longest.mul_f64(1.0 - jitter.as_secs_f64() / limits::SYNC_PING_SECS_MAX as f64)
 }
 

@@ -13,7 +13,7 @@ use tracing::error;
 use super::{Certificate, config};
 use crate::identity::{Authority, Error};
 use crate::metrics::Metrics;
-use crate::rate_limit::jitter_millis;
+use crate::rate_limit::random_below;
 
 /// A TLS configuration and the CA that it was built from.
 #[derive(Clone)]
@@ -93,7 +93,7 @@ pub(super) async fn outdated(
         }
         if is_spoke {
             let spread = u64::try_from(metrics.streams.get()).unwrap_or(0) * limits::CA_RECONNECT_SPACING_MILLIS;
-            let _ = tokio::time::timeout(Duration::from_millis(jitter_millis(spread)), trust.changed()).await;
+            let _ = tokio::time::timeout(Duration::from_millis(random_below(spread)), trust.changed()).await;
             return Duration::ZERO;
         }
     }
