@@ -19,6 +19,12 @@ impl Backoff {
         Duration::from_millis(ceiling).mul_f64(random.clamp(0.0, 1.0))
     }
 
+    /// Like [`Self::next`], but skips the two shortest delays.
+    pub(crate) fn busy(&mut self, random: f64) -> Duration {
+        self.attempts = self.attempts.max(2);
+        self.next(random)
+    }
+
     /// Returns a delay near the maximum, for failures that an early retry cannot fix.
     pub(crate) fn slow(&mut self, random: f64) -> Duration {
         self.attempts = 16;
@@ -53,6 +59,7 @@ mod tests {
         assert_eq!(backoff.next(1.0), max);
         backoff.reset();
         assert_eq!(backoff.next(1.0), first);
+        assert_eq!([backoff.busy(1.0), backoff.busy(1.0)], [first * 4, first * 8]);
         assert!(backoff.slow(0.0) >= max / 2 && backoff.slow(1.0) <= max);
     }
 }

@@ -222,7 +222,10 @@ impl Reconnector {
     fn after_stream(&mut self, end: StreamEnd, address: &str) -> Duration {
         self.renewed_cert_failed = false;
         self.has_warned_of_ca = false;
-        self.backoff.reset();
+        // Each attempt costs a busy hub a TLS handshake, so the delay keeps growing until a stream is accepted.
+        if !matches!(end, StreamEnd::Busy) {
+            self.backoff.reset();
+        }
         if let Some(enrollment) = self.identity.enrollment() {
             self.addresses.update(&enrollment.addresses);
         }
@@ -241,11 +244,9 @@ impl Reconnector {
                 self.addresses.redirect(addresses, address);
                 self.backoff.next(rand::random())
             }
-            StreamEnd::Refused(Refusal::Retry) => {
+            StreamEnd::Busy | StreamEnd::Refused(Refusal::Retry) => {
                 debug!(address, "the hub is busy; backing off");
-                self.backoff.next(0.5);
-                self.backoff.next(0.5);
-                self.backoff.next(rand::random())
+                self.backoff.busy(rand::random())
             }
             StreamEnd::Refused(refusal) => {
                 warn!(address, "the hub closed the session: {}", refusal.message());

@@ -51,6 +51,8 @@ pub(super) enum StreamEnd {
     /// The connection was lost, or the hub or the agent closed it.
     Closed(String),
     Refused(Refusal),
+    /// The hub asked for a retry instead of accepting the stream.
+    Busy,
     /// The hub redirects to one of these addresses, or to any other replica if there are none.
     Redirected(Vec<String>),
     /// The certificate was renewed; the spoke reconnects to use it.
@@ -62,6 +64,7 @@ impl StreamEnd {
         match self {
             Self::Closed(reason) => reason.clone(),
             Self::Refused(refusal) => format!("the hub closed the session: {}", refusal.message()),
+            Self::Busy => Self::Refused(Refusal::Retry).reason(),
             Self::Redirected(_) => "the hub redirected this spoke to another replica".into(),
             Self::Renewed => "reconnecting with the renewed certificate".into(),
         }
@@ -176,6 +179,7 @@ impl SyncStream<'_> {
                 }
                 None
             }
+            ToSpoke::Refused(Refusal::Retry) if !*is_established => Some(StreamEnd::Busy),
             ToSpoke::Refused(refusal) => Some(StreamEnd::Refused(*refusal)),
             _ => None,
         };
