@@ -10,8 +10,12 @@
 //!
 //! A single-replica hub runs the same code with one voter. Further replicas are [added](Raft::add_learner) as learners
 //! and then [promoted](Raft::promote). The caller provides the [`Network`], with its connections and certificates.
+//!
+//! openraft replicates the log and counts votes. Failure detection, pre-vote and [leader transfer](Raft::hand_over) are
+//! this crate's own.
 
 mod disk;
+mod election;
 mod error;
 mod format;
 mod log;
@@ -24,6 +28,7 @@ mod raft;
 mod recover;
 mod snapshot;
 mod state;
+mod transfer;
 mod types;
 mod writer;
 

@@ -14,13 +14,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::{self, LogIdRecord, Malformed, MembershipRecord, VoteRecord};
 use crate::snapshot;
-use crate::types::{StoredMembership, Types};
+use crate::types::{LogId, StoredMembership, Types, Vote};
 
 /// A Raft RPC request.
 pub(crate) enum PeerRequest {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
     Snapshot(InstallSnapshotRequest<Types>),
+    /// Asks whether the receiver would vote for a replica whose log ends at `last`.
+    PreVote {
+        from: u64,
+        last: Option<LogId>,
+    },
+    /// The leader with this vote asks the receiver to start an election.
+    Transfer(Vote),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -44,6 +51,14 @@ enum Head {
         offset: u64,
         done: bool,
     },
+    /// Older releases reject this and `Transfer` as malformed, and never see the replies to them.
+    PreVote {
+        from: u64,
+        last: Option<LogIdRecord>,
+    },
+    Transfer {
+        vote: VoteRecord,
+    },
 }
 
 /// A Raft RPC response. Variant names are part of the wire format.
@@ -58,13 +73,22 @@ pub(crate) enum Reply {
     /// The follower has seen a higher vote.
     Outvoted(VoteRecord),
     /// The response to a vote request.
-    Voted { vote: VoteRecord, last: Option<LogIdRecord>, is_granted: bool },
+    Voted {
+        vote: VoteRecord,
+        last: Option<LogIdRecord>,
+        is_granted: bool,
+    },
     /// A snapshot chunk was accepted.
     Received(VoteRecord),
     /// Earlier chunks are missing, so the transfer must restart.
     BeginAgain,
     /// The replica has stopped.
     Stopped(String),
+    /// A pre-vote or a transfer is accepted.
+    Granted,
+    Refused,
+    /// The response to a pre-vote of a leader that has a majority.
+    Leading,
 }
 
 impl PeerRequest {
@@ -74,6 +98,8 @@ impl PeerRequest {
             Self::Append(append) => &append.vote,
             Self::Vote(vote) => &vote.vote,
             Self::Snapshot(snapshot) => &snapshot.vote,
+            Self::PreVote { from, .. } => return *from,
+            Self::Transfer(vote) => vote,
         };
         vote.leader_id.node_id
     }
@@ -108,6 +134,8 @@ impl PeerRequest {
                 };
                 framed(&head, [part.data.as_slice()])
             }
+            Self::PreVote { from, last } => framed(&Head::PreVote { from: *from, last: last.map(Into::into) }, []),
+            Self::Transfer(vote) => framed(&Head::Transfer { vote: (*vote).into() }, []),
         }
     }
 
@@ -136,6 +164,8 @@ impl PeerRequest {
                 let (vote, data) = (vote.into(), rest.to_vec());
                 Self::Snapshot(InstallSnapshotRequest { vote, meta, offset, data, done })
             }
+            Head::PreVote { from, last } => Self::PreVote { from, last: last.map(Into::into) },
+            Head::Transfer { vote } => Self::Transfer(vote.into()),
         })
     }
 }
@@ -192,7 +222,7 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::types::{Entry, LogId, Payload, Vote};
+    use crate::types::{Entry, Payload};
 
     fn id(index: u64) -> LogId {
         LogIdRecord { term: 3, node: 9, index }.into()
@@ -252,6 +282,20 @@ mod tests {
         let encoded = requests.iter().map(PeerRequest::encode).chain(replies.iter().map(format::encode));
         let text: String = encoded.map(|bytes| format!("{}\n", bytes.escape_ascii())).collect();
         assert!(text == include_str!("../tests/peer-messages-v1.txt"), "messages are now written as\n{text}");
+    }
+
+    #[test]
+    fn election_messages_keep_their_bytes() {
+        let requests =
+            [PeerRequest::PreVote { from: 9, last: Some(id(6)) }, PeerRequest::Transfer(Vote::new_committed(3, 9))];
+        for request in &requests {
+            let decoded = PeerRequest::decode(&request.encode()).unwrap();
+            assert_eq!((decoded.sender(), decoded.encode()), (9, request.encode()));
+        }
+        let replies = [Reply::Granted, Reply::Refused, Reply::Leading];
+        let encoded = requests.iter().map(PeerRequest::encode).chain(replies.iter().map(Reply::encode));
+        let text: String = encoded.map(|bytes| format!("{}\n", bytes.escape_ascii())).collect();
+        assert!(text == include_str!("../tests/election-messages-v1.txt"), "messages are now written as\n{text}");
     }
 
     #[test]

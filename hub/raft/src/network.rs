@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::error::{
-    Fatal, InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, SnapshotMismatch, Unreachable,
+    InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, SnapshotMismatch, Unreachable,
 };
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
@@ -27,6 +27,7 @@ use crate::types::Types;
 pub enum Lane {
     /// Entries and heartbeats.
     Log,
+    /// Votes, pre-votes and leader transfers.
     Votes,
     Snapshots,
 }
@@ -39,6 +40,9 @@ pub enum SendError {
     Unreachable(String),
     #[error("this replica was removed from the hub")]
     Removed,
+    /// The peer is running, but [`Raft::handle`](crate::Raft::handle) rejected the message: its release does not know it.
+    #[error("the replica does not support this Raft message")]
+    Unsupported,
 }
 
 /// Delivers messages to other replicas, which pass them to [`Raft::handle`](crate::Raft::handle).
@@ -63,6 +67,7 @@ impl Network for NoPeers {
     }
 }
 
+#[derive(Clone)]
 pub(crate) struct Links<N> {
     pub(crate) network: N,
     /// Set when a peer reports that this replica was removed.
@@ -77,31 +82,38 @@ pub(crate) struct Link<N> {
     address: String,
 }
 
+impl<N: Network> Links<N> {
+    pub(crate) fn to(&self, target: u64, node: &BasicNode) -> Link<N> {
+        let (network, stop_reason) = (self.network.clone(), Arc::clone(&self.stop_reason));
+        Link { network, stop_reason, target, address: node.addr.clone() }
+    }
+}
+
 impl<N: Network> RaftNetworkFactory<Types> for Links<N> {
     type Network = Link<N>;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Link<N> {
-        let (network, stop_reason) = (self.network.clone(), Arc::clone(&self.stop_reason));
-        Link { network, stop_reason, target, address: node.addr.clone() }
+        self.to(target, node)
     }
 }
 
 type Failed<E> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 
 impl<N: Network> Link<N> {
-    async fn send<E: std::error::Error>(&self, lane: Lane, rpc: PeerRequest) -> Result<Reply, Failed<E>> {
+    pub(crate) async fn call(&self, lane: Lane, rpc: PeerRequest) -> Result<Reply, SendError> {
         let response = self.network.call(self.target, &self.address, lane, rpc.encode()).await;
-        let response = response.map_err(|error| {
-            if error == SendError::Removed {
-                self.stop_reason.send_replace(Some(REMOVED));
-            }
-            Unreachable::new(&error)
-        })?;
-        match Reply::decode(&response) {
-            Ok(Reply::Stopped(error)) => Err(Unreachable::new(&SendError::Unreachable(error)).into()),
-            Ok(reply) => Ok(reply),
-            Err(malformed) => Err(NetworkError::new(&malformed).into()),
+        if response == Err(SendError::Removed) {
+            self.stop_reason.send_replace(Some(REMOVED));
         }
+        match Reply::decode(&response?) {
+            Ok(Reply::Stopped(error)) => Err(SendError::Unreachable(error)),
+            Ok(reply) => Ok(reply),
+            Err(malformed) => Err(SendError::Unreachable(format!("the reply {malformed}"))),
+        }
+    }
+
+    async fn send<E: std::error::Error>(&self, lane: Lane, rpc: PeerRequest) -> Result<Reply, Failed<E>> {
+        self.call(lane, rpc).await.map_err(|error| Unreachable::new(&error).into())
     }
 
     /// The error for a reply of the wrong type.
@@ -153,29 +165,8 @@ impl<N: Network> RaftNetwork<Types> for Link<N> {
         }
     }
 
-    /// Retries often: a restarted replica must hear from the leader before its election timeout, or it forces an
-    /// election.
+    /// Retries often: a restarted replica serves nothing current until it hears from the leader.
     fn backoff(&self) -> Backoff {
         Backoff::new(iter::repeat(Duration::from_millis(limits::REPLICA_RETRY_MILLIS)))
-    }
-}
-
-/// Passes a peer's request to the local openraft instance.
-pub(crate) async fn dispatch(raft: &openraft::Raft<Types>, rpc: PeerRequest) -> Reply {
-    let stopped = |fatal: &Fatal<u64>| Reply::Stopped(fatal.to_string());
-    match rpc {
-        PeerRequest::Append(request) => match raft.append_entries(request).await {
-            Ok(response) => response.into(),
-            Err(RaftError::Fatal(fatal)) => stopped(&fatal),
-        },
-        PeerRequest::Vote(request) => match raft.vote(request).await {
-            Ok(response) => response.into(),
-            Err(RaftError::Fatal(fatal)) => stopped(&fatal),
-        },
-        PeerRequest::Snapshot(request) => match raft.install_snapshot(request).await {
-            Ok(response) => response.into(),
-            Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(_))) => Reply::BeginAgain,
-            Err(RaftError::Fatal(fatal)) => stopped(&fatal),
-        },
     }
 }

@@ -1,5 +1,7 @@
 //! Raft timeouts and snapshot settings.
 
+use std::time::Duration;
+
 use openraft::{Config, SnapshotPolicy};
 use proto_model::limits;
 
@@ -7,21 +9,37 @@ use proto_model::limits;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Timeouts {
     /// All replicas within one site: round trips of at most a few milliseconds, appends that
-    /// reach the disk within 50 ms. A lost leader is replaced in about two seconds.
+    /// reach the disk within 50 ms. A lost leader is replaced within a second.
     #[default]
     OneSite,
     /// Replicas in several regions: round trips of up to 200 ms. A lost leader is replaced in about
-    /// ten seconds.
+    /// five seconds.
     Regions,
 }
 
+/// The durations behind a preset.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Timing {
+    /// The timeout of an append. openraft sends a heartbeat every 1.5 times this.
+    pub(crate) heartbeat: Duration,
+    /// For this long after a message from its leader, a follower neither campaigns nor votes. It is also the timeout of
+    /// a vote, which includes an fsync. No read relies on it.
+    pub(crate) lease: Duration,
+    /// The timeout of a pre-vote. A leader that does not answer within it counts as dead.
+    pub(crate) answer: Duration,
+    /// How long a leader that still answers may send no heartbeats, or lack a majority, before it is given up. It must
+    /// exceed the lease of releases without pre-vote: 900 ms and 5 s.
+    pub(crate) stall: Duration,
+}
+
 impl Timeouts {
-    /// The heartbeat interval and the minimum and maximum election timeout, in milliseconds.
-    fn millis(self) -> (u64, u64, u64) {
-        match self {
-            Self::OneSite => (150, 500, 900),
-            Self::Regions => (1_000, 3_000, 5_000),
-        }
+    pub(crate) fn timing(self) -> Timing {
+        let millis = match self {
+            Self::OneSite => [150, 400, 400, 2_000],
+            Self::Regions => [1_000, 3_000, 2_000, 10_000],
+        };
+        let [heartbeat, lease, answer, stall] = millis.map(Duration::from_millis);
+        Timing { heartbeat, lease, answer, stall }
     }
 }
 
@@ -47,12 +65,16 @@ impl Default for Options {
 
 impl Options {
     pub(crate) fn config(&self) -> Config {
-        let (heartbeat_interval, election_timeout_min, election_timeout_max) = self.timeouts.millis();
+        let Timing { heartbeat, lease, .. } = self.timeouts.timing();
+        let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         Config {
             cluster_name: "drover".to_owned(),
-            heartbeat_interval,
-            election_timeout_min,
-            election_timeout_max,
+            heartbeat_interval: millis(heartbeat),
+            // `election` starts the elections. That leaves the minimum as the timeout of a vote, and the maximum, which
+            // must be larger, as the lease.
+            enable_elect: false,
+            election_timeout_min: millis(lease) - 1,
+            election_timeout_max: millis(lease),
             // With openraft's default of 200 ms, a large snapshot would restart forever.
             install_snapshot_timeout: limits::SNAPSHOT_INSTALL_SECS_MAX * 1000,
             snapshot_max_chunk_size: limits::SNAPSHOT_PART_BYTES as u64,

@@ -3,29 +3,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use openraft::error::{ClientWriteError, Fatal, RaftError};
-use openraft::{BasicNode, RaftMetrics, ServerState};
+use openraft::error::{ClientWriteError, Fatal, InstallSnapshotError, RaftError};
+use openraft::{BasicNode, ServerState};
 use proto_model::limits;
 use tokio::sync::{Mutex, Semaphore, oneshot, watch};
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::disk::{Disk, SNAPSHOTS};
+use crate::election::{Campaign, Voter};
 use crate::error::{DiskError, OpenError, ProposeError};
 use crate::log::Log;
 use crate::machine::{Applied, Machine};
-use crate::message::PeerRequest;
-use crate::network::{self, Links, Network};
+use crate::message::{PeerRequest, Reply};
+use crate::network::{Links, Network};
 use crate::options::Options;
 use crate::snapshot::Snapshots;
 use crate::state::State;
-use crate::types::{Payload, Types};
+use crate::transfer;
+use crate::types::{Metrics, Payload, Types, Vote};
 use crate::writer::Writer;
 
 const SHUT_DOWN: &str = "it was shut down";
 pub(crate) const REMOVED: &str = "it was removed from the hub; its data directory cannot be reused";
-
-type Metrics = RaftMetrics<u64, BasicNode>;
 
 /// The current leader, as this replica sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,8 +55,9 @@ pub struct Raft<M: Machine> {
 }
 
 struct Inner<M: Machine> {
-    id: u64,
-    raft: openraft::Raft<Types>,
+    voter: Voter,
+    /// Set by [`Raft::hand_over`]. The election task holds the only receiver, and also ends when this is dropped.
+    is_leaving: watch::Sender<bool>,
     applied: watch::Receiver<Applied<M>>,
     leader: watch::Receiver<Leader>,
     stopped: watch::Receiver<Option<Arc<str>>>,
@@ -95,20 +98,19 @@ impl<M: Machine> Raft<M> {
         let (id, is_bootstrap) = (disk.replica, disk.is_bootstrap);
         let started = Writer::start(Arc::clone(&disk));
         let (writer, closed) = started.map_err(|source| DiskError::io(&disk.path, source))?;
-        let config = options.config();
-        // A leader without a quorum for this long stops acting as one, because the others have elected a new leader.
-        let quorum_timeout = 3 * config.election_timeout_max;
-        let config = Arc::new(config);
+        let (config, timing) = (Arc::new(options.config()), options.timeouts.timing());
         let (stop_reason, stop_requested) = watch::channel(None);
         let stop_reason = Arc::new(stop_reason);
         let links = Links { network, stop_reason: Arc::clone(&stop_reason) };
-        let raft = openraft::Raft::new(id, config, links, Log::new(disk, writer, Arc::clone(&snapshots)), state).await;
+        let log = Log::new(disk, writer, Arc::clone(&snapshots));
+        let raft = openraft::Raft::new(id, config, links.clone(), log, state).await;
         let raft = raft.map_err(|fatal| OpenError::Stopped { reason: reason(&fatal) })?;
 
-        let (leader, stopped) = observe(raft.metrics(), stop_requested, quorum_timeout);
+        let ((lost_leader, lost), (is_leaving, leaving)) = (watch::channel(None), watch::channel(false));
+        let (leader, stopped) = observe(raft.metrics(), stop_requested, lost, timing.stall);
         let inner = Inner {
-            id,
-            raft,
+            voter: Voter { id, raft, timing },
+            is_leaving,
             applied,
             leader,
             stopped,
@@ -120,13 +122,14 @@ impl<M: Machine> Raft<M> {
         };
         let replica = Self { inner: Arc::new(inner) };
         replica.bootstrap_or_elect(is_bootstrap).await?;
+        tokio::spawn(run_elections(replica.inner.voter.clone(), links, lost_leader, leaving));
         Ok(replica)
     }
 
     /// This replica's random id.
     #[must_use]
     pub fn id(&self) -> u64 {
-        self.inner.id
+        self.inner.voter.id
     }
 
     /// Writes an entry of at most [`limits::ENTRY_BYTES_MAX`] and waits until it is durable and applied. The entry may
@@ -137,7 +140,7 @@ impl<M: Machine> Raft<M> {
         }
         let permit = self.inner.proposals.acquire().await;
         let _permit = permit.map_err(|_| ProposeError::Stopped { reason: SHUT_DOWN.to_owned() })?;
-        match self.inner.raft.client_write(Payload(entry)).await {
+        match self.openraft().client_write(Payload(entry)).await {
             Ok(written) => Ok(Proposed { index: written.log_id.index, response: written.data.0.unwrap_or_default() }),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
                 Err(ProposeError::NotLeader { leader: forward.leader_id })
@@ -153,11 +156,52 @@ impl<M: Machine> Raft<M> {
     /// or claims another sender.
     pub async fn handle(&self, from: u64, message: &[u8]) -> Option<Vec<u8>> {
         let request = PeerRequest::decode(message).ok().filter(|request| request.sender() == from)?;
-        Some(network::dispatch(&self.inner.raft, request).await.encode())
+        let reply = self.dispatch(request).await;
+        Some(reply.unwrap_or_else(|fatal| Reply::Stopped(fatal.to_string())).encode())
+    }
+
+    async fn dispatch(&self, request: PeerRequest) -> Result<Reply, Fatal<u64>> {
+        let (raft, voter) = (self.openraft(), &self.inner.voter);
+        match request {
+            PeerRequest::Append(request) => match raft.append_entries(request).await {
+                Ok(response) => Ok(response.into()),
+                Err(RaftError::Fatal(fatal)) => Err(fatal),
+            },
+            PeerRequest::Vote(request) => match raft.vote(request).await {
+                Ok(response) => Ok(response.into()),
+                Err(RaftError::Fatal(fatal)) => Err(fatal),
+            },
+            PeerRequest::Snapshot(request) => match raft.install_snapshot(request).await {
+                Ok(response) => Ok(response.into()),
+                Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(_))) => Ok(Reply::BeginAgain),
+                Err(RaftError::Fatal(fatal)) => Err(fatal),
+            },
+            PeerRequest::PreVote { last, .. } => voter.pre_vote(last).await,
+            PeerRequest::Transfer(_) if *self.inner.is_leaving.borrow() => Ok(Reply::Refused),
+            PeerRequest::Transfer(vote) => transfer::accept(voter, vote).await,
+        }
+    }
+
+    /// Prepares a planned stop: this replica never campaigns again, and if it leads, it makes another voter the leader.
+    /// Returns that voter's id. It gives up within a few seconds if none can take over.
+    ///
+    /// Proposals in flight are completed first. Later ones wait, and then fail with [`ProposeError::NotLeader`].
+    pub async fn hand_over(&self) -> Option<u64> {
+        let leader = || self.openraft().metrics().borrow().current_leader;
+        let was_leader = leader() == Some(self.id());
+        let transfer = async {
+            let all = u32::try_from(limits::PROPOSALS_MAX).unwrap_or(u32::MAX);
+            let _paused = self.inner.proposals.acquire_many(all).await;
+            self.inner.is_leaving.send_replace(true);
+            self.inner.is_leaving.closed().await;
+        };
+        let _ = timeout(self.inner.voter.timing.stall, transfer).await;
+        self.inner.is_leaving.send_replace(true);
+        leader().filter(|leader| was_leader && *leader != self.id())
     }
 
     /// Whether a replica is known to be removed. Callers must reject its messages and tell it so, or it would keep
-    /// starting elections.
+    /// running.
     #[must_use]
     pub fn was_removed(&self, id: u64) -> bool {
         self.inner.removed.borrow().contains(&id)
@@ -174,7 +218,7 @@ impl<M: Machine> Raft<M> {
     }
 
     pub(crate) fn openraft(&self) -> &openraft::Raft<Types> {
-        &self.inner.raft
+        &self.inner.voter.raft
     }
 
     /// Watches the applied state. A slow watcher skips states and never blocks the log.
@@ -199,7 +243,7 @@ impl<M: Machine> Raft<M> {
     pub async fn shutdown(&self) {
         self.inner.proposals.close();
         // This fails only if the task panicked, which `stopped` reports.
-        let _ = self.inner.raft.shutdown().await;
+        let _ = self.openraft().shutdown().await;
         let snapshots = Arc::clone(&self.inner.snapshots);
         let _ = spawn_blocking(move || snapshots.close()).await;
         let mut closed = self.inner.closed.lock().await;
@@ -209,14 +253,14 @@ impl<M: Machine> Raft<M> {
     }
 
     async fn bootstrap_or_elect(&self, is_bootstrap: bool) -> Result<(), OpenError> {
-        let raft = &self.inner.raft;
+        let raft = self.openraft();
         let stopped = |fatal: &Fatal<u64>| OpenError::Stopped { reason: reason(fatal) };
         let bootstraps = is_bootstrap && !raft.is_initialized().await.map_err(|fatal| stopped(&fatal))?;
         if bootstraps {
-            let me = BTreeMap::from([(self.inner.id, BasicNode::default())]);
+            let me = BTreeMap::from([(self.id(), BasicNode::default())]);
             raft.initialize(me).await.map_err(|e| OpenError::Stopped { reason: e.to_string() })?;
         }
-        let id = self.inner.id;
+        let id = self.id();
         let alone = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([id]));
         if !alone.await.map_err(|fatal| stopped(&fatal))? {
             return Ok(());
@@ -265,11 +309,30 @@ fn recover<M: Machine>(dir: &Path, initial: M) -> Result<Recovered<M>, OpenError
     Ok(Recovered { disk, snapshots, state, applied, removed })
 }
 
+/// Campaigns until the replica is leaving, and then transfers its leadership.
+async fn run_elections<N: Network>(
+    voter: Voter,
+    links: Links<N>,
+    lost_leader: watch::Sender<Option<Vote>>,
+    mut is_leaving: watch::Receiver<bool>,
+) {
+    let campaign = Campaign { voter: &voter, links: &links, lost_leader };
+    // Errors mean that openraft has stopped, which `observe` reports.
+    let must_hand_over = tokio::select! {
+        _ = campaign.run() => false,
+        leaving = is_leaving.wait_for(|is_leaving| *is_leaving) => leaving.is_ok(),
+    };
+    if must_hand_over {
+        let _ = timeout(voter.timing.stall, transfer::hand_over(&voter, &links)).await;
+    }
+}
+
 /// Derives the leader and stop-reason watches from openraft's metrics, until the replica stops.
 fn observe(
     mut metrics: watch::Receiver<Metrics>,
     mut stop_reason: watch::Receiver<Option<&'static str>>,
-    quorum_timeout: u64,
+    mut lost_leader: watch::Receiver<Option<Vote>>,
+    quorum_timeout: Duration,
 ) -> (watch::Receiver<Leader>, watch::Receiver<Option<Arc<str>>>) {
     let (leader, leading) = watch::channel(Leader::Unknown);
     let (stopped, stopping) = watch::channel(None);
@@ -279,7 +342,7 @@ fn observe(
                 let metrics = metrics.borrow_and_update();
                 let stop_requested = stop_reason.borrow_and_update().map(str::to_owned);
                 (
-                    leader_of(&metrics, quorum_timeout),
+                    leader_of(&metrics, *lost_leader.borrow_and_update(), quorum_timeout),
                     metrics.running_state.as_ref().err().map(reason).or(stop_requested),
                 )
             };
@@ -292,6 +355,7 @@ fn observe(
             let is_closed = tokio::select! {
                 changed = metrics.changed() => changed.is_err(),
                 Ok(()) = stop_reason.changed() => false,
+                Ok(()) = lost_leader.changed() => false,
             };
             if is_closed {
                 stopped.send_replace(Some(SHUT_DOWN.into()));
@@ -302,9 +366,11 @@ fn observe(
     (leading, stopping)
 }
 
-fn leader_of(metrics: &Metrics, quorum_timeout: u64) -> Leader {
+/// A leader without a majority for `quorum_timeout` stops acting as one, because the others may have replaced it.
+fn leader_of(metrics: &Metrics, lost_leader: Option<Vote>, quorum_timeout: Duration) -> Leader {
     let is_alone = metrics.membership_config.membership().voter_ids().eq([metrics.id]);
-    let is_cut_off = metrics.millis_since_quorum_ack.is_some_and(|millis| millis > quorum_timeout) && !is_alone;
+    let is_cut_off =
+        metrics.millis_since_quorum_ack.is_some_and(|ago| Duration::from_millis(ago) > quorum_timeout) && !is_alone;
     match metrics.current_leader {
         Some(id) if id == metrics.id && is_cut_off => Leader::Unknown,
         // Once an entry of its own term is applied, so are all earlier ones.
@@ -314,8 +380,8 @@ fn leader_of(metrics: &Metrics, quorum_timeout: u64) -> Leader {
             }
             _ => Leader::Unknown,
         },
-        Some(id) => Leader::Other(id),
-        None => Leader::Unknown,
+        Some(id) if lost_leader != Some(metrics.vote) => Leader::Other(id),
+        _ => Leader::Unknown,
     }
 }
 

@@ -28,5 +28,6 @@ pub(crate) type Vote = openraft::Vote<u64>;
 pub(crate) type Membership = openraft::Membership<u64, openraft::BasicNode>;
 pub(crate) type StoredMembership = openraft::StoredMembership<u64, openraft::BasicNode>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, openraft::BasicNode>;
+pub(crate) type Metrics = openraft::RaftMetrics<u64, openraft::BasicNode>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 pub(crate) type StorageIOError = openraft::StorageIOError<u64>;

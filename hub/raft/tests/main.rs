@@ -2,5 +2,7 @@
 
 mod common;
 mod crash;
+mod elections;
+mod hub;
 mod quorum;
 mod replica;

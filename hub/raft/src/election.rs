@@ -1,0 +1,190 @@
+//! Detects a lost leader and starts elections, with a pre-vote (Ongaro, "Consensus: Bridging Theory and Practice", 9.6).
+//!
+//! openraft's own election timer is off: it has no pre-vote, and cannot tell a dead leader from one that is waiting for
+//! its disk, because both send no heartbeats. Here, a follower whose leader lease has expired first asks every voter,
+//! which changes no term. It starts an election only if a majority would vote for it and no leader answers. A leader
+//! answers without touching its disk.
+//!
+//! **Invariant:** this module decides only when an election starts. Votes are openraft's, so a wrong answer here can cost
+//! an election but never an entry.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::error::Fatal;
+use openraft::{BasicNode, EffectiveMembership, ServerState};
+use proto_model::limits;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use crate::message::{PeerRequest, Reply};
+use crate::network::{Lane, Links, Network, SendError};
+use crate::options::Timing;
+use crate::types::{LogId, Metrics, Types, Vote};
+
+/// Delay between two pre-votes.
+const RETRY_DELAY: Duration = Duration::from_millis(limits::REPLICA_RETRY_MILLIS);
+
+/// This replica's side of elections: its own state, and its answers to the others.
+#[derive(Clone)]
+pub(crate) struct Voter {
+    pub(crate) id: u64,
+    pub(crate) raft: openraft::Raft<Types>,
+    pub(crate) timing: Timing,
+}
+
+/// The part of openraft's state that elections depend on.
+pub(crate) struct VoterState {
+    pub(crate) vote: Vote,
+    /// When this replica last heard from its leader or cast a vote. The lease runs from here.
+    pub(crate) renewed: Instant,
+    pub(crate) is_leader: bool,
+    pub(crate) last: Option<LogId>,
+    pub(crate) membership: Arc<EffectiveMembership<u64, BasicNode>>,
+}
+
+impl VoterState {
+    fn leader(&self) -> Option<u64> {
+        self.vote.committed.then_some(self.vote.leader_id.node_id)
+    }
+
+    /// During a membership change, both the old and the new voters need a majority.
+    fn is_quorum(&self, ids: &BTreeSet<u64>) -> bool {
+        let is_majority = |voters: &BTreeSet<u64>| 2 * voters.intersection(ids).count() > voters.len();
+        self.membership.membership().get_joint_config().iter().all(is_majority)
+    }
+}
+
+impl Voter {
+    /// Queues behind openraft's disk writes, so a replica with a stalled disk neither campaigns nor supports others.
+    pub(crate) async fn state(&self) -> Result<VoterState, Fatal<u64>> {
+        let data = self.raft.data_metrics();
+        let read = self.raft.with_raft_state(move |state| VoterState {
+            vote: *state.vote_ref(),
+            renewed: state.vote_last_modified().unwrap_or_else(Instant::now),
+            is_leader: state.server_state == ServerState::Leader,
+            last: data.borrow().last_log,
+            membership: Arc::clone(state.membership_state.effective()),
+        });
+        read.await
+    }
+
+    /// Answers a pre-vote of a replica whose log ends at `last`.
+    pub(crate) async fn pre_vote(&self, last: Option<LogId>) -> Result<Reply, Fatal<u64>> {
+        if is_leading(&self.raft.metrics().borrow(), self.timing) {
+            return Ok(Reply::Leading);
+        }
+        let state = self.state().await?;
+        let would_vote = state.renewed.elapsed() > self.timing.lease && last >= state.last;
+        Ok(if would_vote { Reply::Granted } else { Reply::Refused })
+    }
+
+    /// Sends a pre-vote request to each of the other voters that `is_wanted`.
+    pub(crate) fn ask<N: Network>(
+        &self,
+        links: &Links<N>,
+        state: &VoterState,
+        is_wanted: impl Fn(u64) -> bool,
+    ) -> JoinSet<(u64, Result<Reply, SendError>)> {
+        let mut replies = JoinSet::new();
+        for id in state.membership.voter_ids().filter(|id| *id != self.id && is_wanted(*id)) {
+            let Some(node) = state.membership.get_node(&id) else { continue };
+            let (link, request) = (links.to(id, node), PeerRequest::PreVote { from: self.id, last: state.last });
+            replies.spawn(async move { (id, link.call(Lane::Votes, request).await) });
+        }
+        replies
+    }
+}
+
+/// Whether this replica leads, and a majority has recently confirmed it.
+fn is_leading(metrics: &Metrics, timing: Timing) -> bool {
+    let is_confirmed = metrics.millis_since_quorum_ack.is_some_and(|ago| Duration::from_millis(ago) <= timing.stall);
+    metrics.state == ServerState::Leader && is_confirmed
+}
+
+/// The result of a pre-vote.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    LeaderAlive,
+    Won,
+    Lost,
+}
+
+/// Watches the leader, and campaigns when it is gone.
+pub(crate) struct Campaign<'a, N> {
+    pub(crate) voter: &'a Voter,
+    pub(crate) links: &'a Links<N>,
+    /// The vote of a leader that this replica has given up on. openraft keeps naming it until there is a new term.
+    pub(crate) lost_leader: watch::Sender<Option<Vote>>,
+}
+
+impl<N: Network> Campaign<'_, N> {
+    /// Returns only when the replica stops.
+    pub(crate) async fn run(&self) -> Result<(), Fatal<u64>> {
+        let Timing { lease, stall, .. } = self.voter.timing;
+        let mut led = Instant::now();
+        loop {
+            let state = self.voter.state().await?;
+            self.check_quorum();
+            if state.leader().is_some() {
+                led = if state.is_leader { Instant::now() } else { state.renewed };
+            }
+            if state.is_leader || state.renewed.elapsed() <= lease {
+                self.set_lost(None);
+                let from = if state.is_leader { led } else { state.renewed };
+                // The jitter makes it rare that two followers campaign at once.
+                sleep_until(from + lease + (lease / 8).mul_f64(rand::random())).await;
+                continue;
+            }
+            let outcome = self.pre_vote(&state, led.elapsed() > stall).await;
+            // A leader or another candidate may have been heard in the meantime.
+            if self.voter.state().await?.renewed != state.renewed {
+                continue;
+            }
+            self.set_lost((outcome != Outcome::LeaderAlive).then_some(state.vote));
+            if outcome == Outcome::Won {
+                // A learner ignores this.
+                self.voter.raft.trigger().elect().await?;
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Asks the other voters. Once `is_overdue`, a leader that answers but sends no heartbeats is replaced all the same.
+    ///
+    /// A replica of a release without pre-vote cannot say how it would vote. It counts as a supporter only when
+    /// `is_overdue`, by when its own, longer lease has expired.
+    async fn pre_vote(&self, state: &VoterState, is_overdue: bool) -> Outcome {
+        let deadline = Instant::now() + self.voter.timing.answer;
+        let mut replies = self.voter.ask(self.links, state, |_| true);
+        let mut supporters = BTreeSet::from([self.voter.id]);
+        let is_asked = |id: &u64| *id != self.voter.id && state.membership.voter_ids().any(|voter| voter == *id);
+        let mut awaited_leader = state.leader().filter(|id| !is_overdue && is_asked(id));
+        while awaited_leader.is_some() || !state.is_quorum(&supporters) {
+            let Ok(Some(Ok((id, reply)))) = timeout_at(deadline, replies.join_next()).await else { break };
+            let is_leader = awaited_leader.take_if(|leader| *leader == id).is_some();
+            match reply {
+                Ok(Reply::Leading) if !is_overdue => return Outcome::LeaderAlive,
+                Err(SendError::Unsupported) if is_leader => return Outcome::LeaderAlive,
+                Err(SendError::Unsupported) if is_overdue => supporters.extend([id]),
+                Ok(Reply::Granted) => supporters.extend([id]),
+                _ => {}
+            }
+        }
+        if state.is_quorum(&supporters) { Outcome::Won } else { Outcome::Lost }
+    }
+
+    /// Pauses the heartbeats of a leader without a majority. Otherwise the followers that it still reaches would refuse
+    /// every pre-vote. The pauses alternate with heartbeats, through which it may regain its majority.
+    fn check_quorum(&self) {
+        let unconfirmed = self.voter.raft.metrics().borrow().millis_since_quorum_ack.unwrap_or(0);
+        let periods = u128::from(unconfirmed) / self.voter.timing.stall.as_millis();
+        self.voter.raft.runtime_config().heartbeat(periods.is_multiple_of(2));
+    }
+
+    fn set_lost(&self, vote: Option<Vote>) {
+        self.lost_leader.send_if_modified(|before| std::mem::replace(before, vote) != vote);
+    }
+}
