@@ -48,8 +48,9 @@ pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(20);
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to keep retrying the addresses before a command fails.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay between two passes over the addresses.
-const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Delay between two passes over the addresses. It starts short, because a leader transfer is, and then doubles.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(20);
+const RETRY_DELAY_MAX: Duration = Duration::from_millis(250);
 /// HTTP/2 keep-alive interval and timeout, which detect a dead watch.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
@@ -236,6 +237,7 @@ impl Client {
     {
         self.check_expiry(Validity::of_certificate(&self.context))?;
         let (started, header) = (Instant::now(), BearerHeader::new(&self.context)?);
+        let mut delay = RETRY_DELAY_MIN;
         loop {
             let (mut reasons, mut stale, mut slow) = (Vec::new(), None, Vec::new());
             for address in self.addresses() {
@@ -284,7 +286,8 @@ impl Client {
                 let context = self.context.path.display().to_string();
                 return Err(Error::Unreachable { reasons: reasons.join("; "), context });
             }
-            tokio::time::sleep(RETRY_DELAY).await;
+            tokio::time::sleep(delay).await;
+            delay = RETRY_DELAY_MAX.min(2 * delay);
         }
     }
 

@@ -42,7 +42,7 @@ use crate::leader::{CaRotator, LeaderHandle, LeaderLoop, MembershipManager, Metr
 use crate::metrics::Metrics;
 use crate::notifications::Notifier;
 use crate::rendering::RenderService;
-use crate::replicas::{BodySync, HistorySync, PeerConnections, Replicas, StatusSync, consistency};
+use crate::replicas::{BodySync, HistorySync, PeerConnections, ReplicaId, Replicas, StatusSync, consistency};
 use crate::runtime::StopSignal;
 use crate::sources::{self, SourceService};
 use crate::spokes::{SpokeCaller, SpokeServer};
@@ -146,9 +146,13 @@ impl Running {
         tokio::time::timeout(STOP_REASON_WAIT, log).await.unwrap_or(ended)
     }
 
-    /// Redirects spokes to other replicas, drains connections and closes the log.
+    /// Transfers leadership, redirects spokes to other replicas, drains connections and closes the log.
     pub async fn stop(self) {
         info!("stopping");
+        // First, because the transfer needs the connections that are closed next.
+        if let Some(successor) = self.hub.raft.hand_over().await {
+            info!(to = %ReplicaId(successor), "transferred leadership");
+        }
         self.stop.send_replace(true);
         if !self.acceptor.is_finished() {
             let _ = self.acceptor.await;
@@ -371,7 +375,7 @@ impl Hub {
     }
 
     /// Starts the tasks that every replica runs, whether or not it is the leader.
-    fn spawn_tasks(&self, services: &Services, dir: &DataDir) -> [JoinHandle<()>; 7] {
+    fn spawn_tasks(&self, services: &Services, dir: &DataDir) -> [JoinHandle<()>; 8] {
         let Self { raft, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
         let membership = MembershipManager::new(raft, replicas, status, bodies, leader, metrics, stop);
         let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
@@ -382,6 +386,7 @@ impl Hub {
             tokio::spawn(services.body_sync.clone().run(move || registry.wake_all())),
             tokio::spawn(services.status_sync.clone().run()),
             tokio::spawn(membership.run()),
+            tokio::spawn(replicas.clone().keep_connected()),
             tokio::spawn(self.ca_rotator(dir).run()),
             tokio::spawn(consistency::run(replicas, status, metrics, stop)),
         ]

@@ -68,8 +68,17 @@ impl PeerService {
 
     /// Rejects calls that only the leader can serve. The caller then looks up the current leader.
     fn require_leader(&self) -> Result<(), Status> {
-        if self.replicas.is_leader() { Ok(()) } else { Err(Status::unavailable("this replica is not the leader")) }
+        if self.replicas.is_leader() { Ok(()) } else { Err(not_leader()) }
     }
+
+    /// Like [`Self::require_leader`], for the calls that followers make as soon as they hear of a new leader.
+    async fn await_leadership(&self) -> Result<(), Status> {
+        if self.replicas.is_leader_once_known().await { Ok(()) } else { Err(not_leader()) }
+    }
+}
+
+fn not_leader() -> Status {
+    Status::unavailable("this replica is not the leader")
 }
 
 type RpcResult<T> = Result<Response<T>, Status>;
@@ -125,13 +134,13 @@ impl Peer for PeerService {
 
     async fn index(&self, request: Request<IndexRequest>) -> RpcResult<IndexResponse> {
         auth::require_member(&request, &self.replicas)?;
-        self.require_leader()?;
+        self.await_leadership().await?;
         Ok(Response::new(IndexResponse { applied_index: self.log.state().index }))
     }
 
     async fn command(&self, request: Request<CommandRequest>) -> RpcResult<CommandResponse> {
         auth::require_member(&request, &self.replicas)?;
-        self.require_leader()?;
+        self.await_leadership().await?;
         let entry =
             Entry::decode(&request.get_ref().entry).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let [command] = <[Command; 1]>::try_from(entry.commands)
@@ -150,7 +159,7 @@ impl Peer for PeerService {
 
     async fn report(&self, request: Request<ReportRequest>) -> RpcResult<ReportResponse> {
         auth::require_member(&request, &self.replicas)?;
-        self.require_leader()?;
+        self.await_leadership().await?;
         let now = Instant::now();
         for one in &request.get_ref().reports {
             let (session, report) = report_codec::decode(one)?;

@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 use hub_core::state::command::Command;
 use hub_raft::Leader as Role;
 use proto_model::limits;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::handle::LeaderRequest;
 use super::relay::Relay;
-use super::{CommandError, End, LeaderLoop, Responder};
+use super::{CommandError, CommandOutput, End, LeaderLoop, Responder};
 
 /// A command that has not been forwarded yet.
 struct QueuedCommand {
@@ -32,7 +34,10 @@ impl LeaderLoop {
             let leader = match role {
                 Role::This { .. } => {
                     relay.end();
-                    // The new term handles these.
+                    // The change of role ends the commands in flight. The new term handles those that can be retried.
+                    while let Some(done) = in_flight.join_next().await {
+                        queue.extend(done.ok().flatten());
+                    }
                     self.carried = queue.into_iter().map(QueuedCommand::into_request).collect();
                     return End::RoleChanged;
                 }
@@ -43,14 +48,15 @@ impl LeaderLoop {
                 }
             };
             while let Some(leader) = leader.filter(|_| in_flight.len() < limits::RELAYED_MAX) {
-                let Some(QueuedCommand { command, responder, .. }) = queue.pop_front() else { break };
-                let done = relay.command(leader, command);
-                // The caller may have given up.
-                in_flight.spawn(async move { drop(responder.send(done.await)) });
+                let Some(queued) = queue.pop_front() else { break };
+                let attempt = relay.command(leader, queued.command.clone());
+                in_flight.spawn(queued.complete(attempt, leader, self.role.clone()));
             }
             tokio::select! {
-                changed = self.role.changed() => if changed.is_err() {
-                    return End::Failed("the hub is stopping".into());
+                changed = self.role.changed() => match changed {
+                    // A new leader needs the reports at once.
+                    Ok(()) => interval.reset_immediately(),
+                    Err(_) => return End::Failed("the hub is stopping".into()),
                 },
                 request = self.requests.recv(), if queue.len() < limits::RELAYED_MAX => match request {
                     Some(LeaderRequest::Command(command, responder)) => {
@@ -66,18 +72,16 @@ impl LeaderLoop {
                 () = self.reports.queued() => {
                     let reports = self.reports.take().into_iter();
                     relay.enqueue(reports.map(|((cluster, _), one)| (cluster, one.session, one.report.into())));
-                    if let Some(leader) = leader {
-                        relay.send_reports(leader).await;
-                    }
+                    send_reports(&mut relay, leader, self.role.clone()).await;
                 }
-                Some(_) = in_flight.join_next() => {}
+                Some(done) = in_flight.join_next() => if let Ok(Some(retry)) = done {
+                    queue.push_front(retry);
+                },
                 _ = recheck.tick() => relay.requeue_unapplied(self.status.reports()),
                 _ = interval.tick() => {
-                    if let Some(leader) = leader {
-                        relay.send_reports(leader).await;
-                    }
-                    let timeout = Duration::from_secs(limits::LEADERLESS_SECS_MAX);
-                    while let Some(expired) = queue.pop_front_if(|one| one.since.elapsed() >= timeout) {
+                    send_reports(&mut relay, leader, self.role.clone()).await;
+                    let limit = Duration::from_secs(limits::LEADERLESS_SECS_MAX);
+                    while let Some(expired) = queue.pop_front_if(|one| one.since.elapsed() >= limit) {
                         let _ = expired.responder.send(Err(CommandError::NoLeader));
                     }
                 }
@@ -86,7 +90,43 @@ impl LeaderLoop {
     }
 }
 
+/// Gives up when the leader is replaced: one that has lost power would otherwise keep this replica from leading.
+async fn send_reports(relay: &mut Relay, leader: Option<u64>, mut role: watch::Receiver<Role>) {
+    let Some(leader) = leader else { return };
+    tokio::select! {
+        () = relay.send_reports(leader) => {}
+        () = replaced(&mut role, leader) => {}
+    }
+}
+
+async fn replaced(role: &mut watch::Receiver<Role>, leader: u64) {
+    // A closed channel means that the log has stopped.
+    let _ = role.wait_for(|role| *role != Role::Other(leader)).await;
+}
+
 impl QueuedCommand {
+    /// Responds with the result of `attempt`, or returns the command if the next leader should get it. Only operators'
+    /// commands are retried, because their request ids make that safe.
+    async fn complete(
+        self,
+        attempt: impl Future<Output = Result<CommandOutput, CommandError>>,
+        leader: u64,
+        mut role: watch::Receiver<Role>,
+    ) -> Option<Self> {
+        let result = tokio::select! {
+            result = attempt => result,
+            () = replaced(&mut role, leader) => Err(CommandError::NoLeader),
+        };
+        let can_retry = result == Err(CommandError::NoLeader) && matches!(self.command, Command::Operator(_));
+        let wait = Duration::from_millis(limits::RELAY_FAILOVER_MILLIS_MAX);
+        if can_retry && timeout(wait, replaced(&mut role, leader)).await.is_ok() {
+            return Some(self);
+        }
+        // The caller may have given up.
+        let _ = self.responder.send(result);
+        None
+    }
+
     fn into_request(self) -> LeaderRequest {
         match self.command {
             Command::Operator(act) => LeaderRequest::Operate(act, self.responder),

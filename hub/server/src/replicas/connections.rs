@@ -117,7 +117,11 @@ fn unanswered(status: &Status) -> SendError {
     if is_removed_error(status) {
         return SendError::Removed;
     }
-    SendError::Unreachable(status.message().to_owned())
+    match status.code() {
+        // Every release answers this way to a Raft message that it cannot decode.
+        Code::InvalidArgument => SendError::Unsupported,
+        _ => SendError::Unreachable(status.message().to_owned()),
+    }
 }
 
 /// Whether the error means that this replica was removed from the hub.

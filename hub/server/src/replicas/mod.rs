@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_raft::{ChangeError, Leader, Member};
+use futures::future::join_all;
+use hub_raft::{ChangeError, Lane, Leader, Member};
 use prost::Message as _;
 use proto_model::limits;
 use proto_wire::control::{DiffRequest, DiffResponse};
@@ -119,6 +120,14 @@ impl Replicas {
         matches!(*self.raft.leader().borrow(), Leader::This { .. })
     }
 
+    /// Like [`Self::is_leader`], but waits briefly while the role is unknown: followers learn of a new leader just before
+    /// it has applied its first entry and can serve them.
+    pub(crate) async fn is_leader_once_known(&self) -> bool {
+        let (mut role, limit) = (self.leader(), Duration::from_millis(limits::LEADER_INDEX_MILLIS_MAX));
+        let _ = timeout(limit, role.wait_for(|role| *role != Leader::Unknown)).await;
+        self.is_leader()
+    }
+
     /// The advertised addresses of all replicas, this one's first.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let others = self.other_addresses().into_iter().filter(|address| !self.addresses.contains(address));
@@ -185,22 +194,51 @@ impl Replicas {
     }
 
     /// The index that this replica must apply to be as current as the leader: 0 on the leader, `None` if no leader
-    /// responds.
+    /// responds in time. If the leader changes meanwhile, the new one is asked.
     pub(crate) async fn leader_index(&self) -> Option<u64> {
-        let mut leader = self.raft.leader();
+        let mut role = self.raft.leader();
         let query = async {
-            // A replica that has just started does not know the leader yet.
-            let found = leader.wait_for(|leader| *leader != Leader::Unknown).await.map(|leader| *leader);
-            match found {
-                Ok(Leader::Other(id)) => {
-                    Ok(Some(self.client(id)?.index(IndexRequest {}).await?.into_inner().applied_index))
+            loop {
+                let leader = *role.borrow_and_update();
+                tokio::select! {
+                    index = self.index_of(leader) => return Some(index),
+                    changed = role.changed() => changed.ok()?,
                 }
-                Ok(Leader::This { .. }) => Ok(Some(0)),
-                _ => Ok::<_, Status>(None),
             }
         };
-        let limit = Duration::from_millis(limits::LEADER_INDEX_MILLIS_MAX);
-        timeout(limit, query).await.ok().and_then(Result::ok).flatten()
+        timeout(Duration::from_millis(limits::LEADER_INDEX_MILLIS_MAX), query).await.ok().flatten()
+    }
+
+    /// Asks `leader` until it responds.
+    async fn index_of(&self, leader: Leader) -> u64 {
+        let id = match leader {
+            Leader::This { .. } => return 0,
+            Leader::Other(id) => id,
+            Leader::Unknown => return std::future::pending().await,
+        };
+        loop {
+            if let Ok(mut client) = self.client(id)
+                && let Ok(response) = client.index(IndexRequest {}).await
+            {
+                return response.into_inner().applied_index;
+            }
+            tokio::time::sleep(Duration::from_millis(limits::REPLICA_RETRY_MILLIS)).await;
+        }
+    }
+
+    /// Keeps the connections open that an election and a new leader's first write need. Opened on demand, their
+    /// handshakes would queue behind those of the failed leader's spokes.
+    pub(crate) async fn keep_connected(self) {
+        let period = Duration::from_millis(limits::REPLICA_RECONNECT_MILLIS);
+        loop {
+            let classes = [Traffic::Log(Lane::Votes), Traffic::Log(Lane::Log), Traffic::Bodies];
+            let links = self.others().into_iter().flat_map(|member| classes.map(|traffic| (member.id, traffic)));
+            let clients = links.filter_map(|(id, traffic)| self.client_for(id, traffic).ok());
+            // Any request will do, and the response does not matter.
+            let calls = clients.map(|mut client| async move { drop(client.index(IndexRequest {}).await) });
+            let calls = join_all(calls.collect::<Vec<_>>());
+            let _ = tokio::join!(timeout(period, calls), tokio::time::sleep(period));
+        }
     }
 
     /// Forwards a webhook to the leader.

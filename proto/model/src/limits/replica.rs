@@ -9,6 +9,8 @@ use super::{
 pub const SNAPSHOT_PART_BYTES: usize = 1024 * 1024;
 /// Delay before retrying an unreachable replica.
 pub const REPLICA_RETRY_MILLIS: u64 = 100;
+/// Interval at which the idle connections to the other replicas are reopened if they are closed.
+pub const REPLICA_RECONNECT_MILLIS: u64 = 1_000;
 pub const REPLICA_MESSAGE_BYTES_MAX: usize = 72 * 1024 * 1024;
 /// At this age a connection to a replica is reopened with a new certificate.
 pub const REPLICA_CONNECTION_SECS_MAX: u64 = 24 * 3600;
@@ -40,6 +42,8 @@ pub const LEADER_INDEX_MILLIS_MAX: u64 = 1_000;
 pub const LEADERLESS_SECS_MAX: u64 = 15;
 /// Timeout for a forwarded command to be committed and applied on this replica.
 pub const RELAY_SECS_MAX: u64 = 30;
+/// How long an operator's command that the leader did not answer waits for another leader, before it fails.
+pub const RELAY_FAILOVER_MILLIS_MAX: u64 = 1_000;
 /// Commands that one replica is forwarding to the leader at once.
 pub const RELAYED_MAX: usize = 256;
 /// Reports in one message to the leader.
