@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
 use tests_tools::fleet::{self, Backend, Fleet};
-use tests_tools::{Cluster, Options, Program, sys, tools};
+use tests_tools::{Cluster, Options, Program, tools};
 use tests_wire::hub::config_map;
 use tests_wire::replicas::Replicas;
 
@@ -64,6 +64,50 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout() -> Result<()> {
     upgrade.hub.check_consistency(&reasons, &CLUSTERS, &["migrate"])?;
     upgrade.restore_old_backup()?;
     upgrade.ensure_audit_contains(&audit)
+}
+
+/// Replica 1 is upgraded and replica 2 is not. With replica 3 down, each needs the other's vote and log.
+#[test]
+fn replicas_of_two_releases_form_a_quorum_with_either_as_leader() -> Result<()> {
+    let (old, new) = (tests_compat::baseline::programs()?, fleet::programs_dir()?);
+    let fleet = Fleet::with_programs(&old)?;
+    fleet.repo.write("drover.yaml", tests_wire::hub::DECLARATIONS)?;
+    fleet.repo.write("web/web.yaml", &config_map("web", "one"))?;
+    let mut hub = Replicas::start_in(fleet, 3, &[])?;
+    let start = |hub: &mut Replicas, replica| {
+        hub.fleet.use_programs(if replica == 1 { &new } else { &old });
+        let started = hub.start_replica(replica);
+        hub.fleet.use_programs(&old);
+        started
+    };
+    let mut written = Vec::new();
+    let mut write = |hub: &Replicas, reason: String| {
+        hub.leader()?;
+        hub.fleet.drover(&["cluster", "join-token", "--cluster", "unused", "--reason", &reason])?;
+        written.push(reason);
+        anyhow::Ok(())
+    };
+    hub.stop(1)?;
+    start(&mut hub, 1)?;
+    for (leader, follower) in [(1, 2), (2, 1)] {
+        hub.wait_converged()?;
+        // The follower misses a write, so it cannot win the next election.
+        hub.kill(follower);
+        write(&hub, format!("without {follower}"))?;
+        hub.kill(3);
+        hub.kill(leader);
+        start(&mut hub, leader)?;
+        start(&mut hub, follower)?;
+        ensure!(hub.leader()? == leader, "replica {follower} leads without an acknowledged write");
+        write(&hub, format!("{leader} leads {follower}"))?;
+        start(&mut hub, 3)?;
+        hub.wait_converged()?;
+        // The new leader finds no successor that knows transfers, and the old one attempts none.
+        hub.stop(leader)?;
+        write(&hub, format!("after {leader} has stopped"))?;
+        start(&mut hub, leader)?;
+    }
+    hub.check_consistency(&written, &[], &[])
 }
 
 #[test]
@@ -160,8 +204,7 @@ impl Upgrade {
     fn replicas(&mut self) -> Result<()> {
         self.hub.fleet.use_programs(&self.new);
         for replica in 1..=3 {
-            sys::send_signal(self.hub.pid(replica)?, libc::SIGTERM)?;
-            fleet::wait_for("the replica to stop", || Ok(!self.hub.is_running(replica)?))?;
+            self.hub.stop(replica)?;
             self.hub.start_replica(replica)?;
             self.hub.leader()?;
             let reason = format!("replica {replica}");

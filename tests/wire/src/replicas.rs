@@ -6,8 +6,9 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Fleet, WAIT, run};
+use tests_tools::fleet::{Fleet, WAIT, run, wait_for};
 use tests_tools::process::{self, Process};
+use tests_tools::sys;
 
 use crate::faults::{FaultConfig, Faults};
 use crate::history::History;
@@ -148,6 +149,18 @@ impl Replicas {
         } else {
             self.others.remove(&number);
         }
+    }
+
+    /// Stops a replica with SIGTERM and waits until it has exited.
+    pub fn stop(&mut self, number: usize) -> Result<()> {
+        sys::send_signal(self.pid(number)?, libc::SIGTERM)?;
+        wait_for("the replica to stop", || Ok(!self.is_running(number)?))
+    }
+
+    /// The number of terms that have had a leader.
+    #[must_use]
+    pub fn elections(&self) -> usize {
+        self.logs().matches("became leader").count()
     }
 
     /// Fails unless the replicas were started with fault injection.

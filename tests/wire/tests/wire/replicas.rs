@@ -42,6 +42,20 @@ fn survives_the_loss_of_any_replica() -> Result<()> {
     hub.check_consistency(&written, &["a", "b"], &[])
 }
 
+#[test]
+fn leader_transfers_leadership_on_sigterm() -> Result<()> {
+    let mut hub = hub()?;
+    let (leader, elections) = (hub.leader()?, hub.elections());
+    hub.stop(leader)?;
+    ensure!(hub.logs().contains("transferred leadership"), "the leader stopped without a successor: {}", hub.logs());
+    let written = ["after the transfer".to_owned()];
+    hub.fleet.drover(&["cluster", "join-token", "--names", "edge-*", "--reason", &written[0]])?;
+    hub.start_replica(leader)?;
+    hub.check_consistency(&written, &[], &[])?;
+    ensure!(hub.elections() == elections + 1, "the restart took {} elections", hub.elections() - elections);
+    Ok(())
+}
+
 /// The publishing leader has restarted and no spoke requests the bodies. Without a background fetch, only two replicas
 /// would ever have them.
 #[test]
