@@ -1,6 +1,8 @@
-//! Benchmarks leader failover with three replicas, connected spokes and one commit per second. Measures the time until
-//! the next write succeeds and until all spokes have reconnected, and checks that no acknowledged write is lost.
+//! Benchmarks leader failover with three replicas, connected spokes and one commit per second. The leader is killed,
+//! stopped or frozen. Measures the time until the next write succeeds and until all spokes have reconnected, and checks
+//! that no acknowledged write is lost and that the last commit reaches every cluster.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,17 +13,19 @@ use anyhow::{Context as _, Result, ensure};
 use hub_server::identity::Context;
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command;
-use proto_wire::control::{CreateJoinToken, ExecuteRequest};
+use proto_wire::control::get_request::What;
+use proto_wire::control::{CreateJoinToken, ExecuteRequest, GetReplicas, GetRequest};
 use serde_json::Value as Json;
-use tests_tools::fleet::Repo;
-use tests_wire::hub::{Credentials, channel, config_map};
+use tests_tools::fleet::{Repo, wait_for};
+use tests_tools::sys;
+use tests_wire::hub::config_map;
 use tests_wire::procfs;
 use tests_wire::replicas::Replicas;
 use tonic::transport::Channel;
 
 use crate::child::Child;
 use crate::stats::Times;
-use crate::{RunSize, connected, folder, show};
+use crate::{RunSize, connected, folder, progress, show};
 
 /// How long to wait for one replica before trying another.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,38 +44,88 @@ metadata: {name: web}
 spec: {path: web, namespace: shop, targets: [{name: all, selector: {}}]}
 ";
 
-/// Kills the leader `kills` times.
+/// How the leader goes away.
+#[derive(Clone, Copy, PartialEq)]
+enum Fault {
+    /// SIGKILL: its connections are closed at once.
+    Killed,
+    /// SIGTERM: a planned restart.
+    Stopped,
+    /// SIGSTOP: it stops answering, like a machine that has lost power.
+    Frozen,
+}
+
+/// Kills and stops the leader `kills` times each, and freezes it a fifth as often.
 pub(crate) async fn run(shape: RunSize, kills: usize) -> Result<()> {
     let (_temp_dir, dir) = folder()?;
     let mut hub = Replicas::start(3, &[("drover.yaml", BUNDLE), ("web/web.yaml", &config_map("web", "first"))])?;
-    let _spokes = spokes(&hub, shape, &dir)?;
+    let mut spokes = spokes(&hub, shape, &dir)?;
     wait_attached(&hub, shape.spokes)?;
     std::thread::sleep(SETTLE);
     let idle = idle(&hub)?;
+    show(&[("idle CPU of the three replicas together", format!("{:.1} % of a core", idle * 100.0))]);
     let commits = Commits::begin(hub.fleet.repo.dir().to_path_buf())?;
-    let (mut answered, mut reconnected) = (Times::default(), Times::default());
-    for number in 0..kills {
-        let (leader, operators) = (hub.leader()?, Operators::connect(&hub).await?);
-        let killed = Instant::now();
-        hub.kill(leader);
-        operators.write(&format!("write {number}")).await?;
-        answered.push(killed.elapsed());
-        wait_attached(&hub, shape.spokes)?;
-        reconnected.push(killed.elapsed());
-        hub.start_replica(leader)?;
-        hub.wait_for("all replicas are reachable", |all| all.iter().all(|member| member["answers"] == true))?;
-        check_write_recorded(&hub, number)?;
+    for (fault, name, count) in [
+        (Fault::Killed, "killed", kills),
+        (Fault::Stopped, "stopped", kills),
+        (Fault::Frozen, "frozen", kills.div_ceil(5)),
+    ] {
+        let (mut answered, mut reconnected, elections) = (Times::default(), Times::default(), hub.elections());
+        for number in 0..count {
+            let reason = format!("{name} {number}");
+            let leader = hub.leader()?;
+            let start = fail_over(&mut hub, leader, fault, &reason, &mut answered).await?;
+            wait_attached(&hub, shape.spokes)?;
+            reconnected.push(start.elapsed());
+            hub.start_replica(leader)?;
+            hub.wait_for("all replicas are reachable", |all| all.iter().all(|member| member["answers"] == true))?;
+            check_write_recorded(&hub, &reason)?;
+        }
+        let shown = |times: &Times| format!("{times}, p99 {:.0} ms", times.percentile(99));
+        show(&[
+            (&*format!("leader {name} -> next write answered"), shown(&answered)),
+            ("  -> last spoke attached", shown(&reconnected)),
+            ("  faults, elections", format!("{count}, {}", hub.elections() - elections)),
+        ]);
     }
     let commits = commits.finish()?;
-    let shown = |times: &Times| format!("{times}, p99 {:.0} ms", times.percentile(99));
-    show(&[
-        ("leaders killed, clusters, commits", format!("{kills}, {}, {commits}", shape.spokes)),
-        ("idle CPU of the three replicas together", format!("{:.1} % of a core", idle * 100.0)),
-        ("leader killed -> next write answered", shown(&answered)),
-        ("leader killed -> last spoke attached", shown(&reconnected)),
-        ("answered writes lost", "0".to_owned()),
-    ]);
+    connected::wait_applied(&mut spokes, "web", &commits.saturating_sub(1).to_string(), shape.timeout())?;
+    hub.wait_converged()?;
+    show(&[("clusters, commits, answered writes lost", format!("{}, {commits}, 0", shape.spokes))]);
     Ok(())
+}
+
+/// Takes the leader away and writes. Returns when the fault began, once the leader's process has ended.
+async fn fail_over(
+    hub: &mut Replicas,
+    leader: usize,
+    fault: Fault,
+    reason: &str,
+    answered: &mut Times,
+) -> Result<Instant> {
+    let mut operators = Operators::connect(hub).await?;
+    let address = operators.leader().await?.context("the hub has no leader")?;
+    if fault == Fault::Frozen {
+        // Otherwise this would measure the client's timeout.
+        operators.0.remove(&address);
+    }
+    let start = Instant::now();
+    match fault {
+        Fault::Killed => hub.kill(leader),
+        Fault::Frozen => sys::send_signal(hub.pid(leader)?, libc::SIGSTOP)?,
+        Fault::Stopped => {
+            sys::send_signal(hub.pid(leader)?, libc::SIGTERM)?;
+            // A write that the old leader still accepts does not count.
+            operators.wait_for_successor(&address).await?;
+        }
+    }
+    operators.write(reason).await?;
+    answered.push(start.elapsed());
+    if fault == Fault::Stopped {
+        wait_for("the leader to exit", || Ok(!hub.is_running(leader)?))?;
+    }
+    hub.kill(leader);
+    Ok(start)
 }
 
 /// The fraction of one core that all replicas use while idle.
@@ -105,29 +159,50 @@ fn wait_attached(hub: &Replicas, spokes: usize) -> Result<()> {
 }
 
 /// Checks that a write appears exactly once in the audit log.
-fn check_write_recorded(hub: &Replicas, number: usize) -> Result<()> {
+fn check_write_recorded(hub: &Replicas, reason: &str) -> Result<()> {
     let audit: Json = serde_json::from_str(&hub.fleet.drover(&["get", "audit", "-o", "json"])?)?;
     let lines = audit["audit"].as_array().context("no audit")?;
-    let count = lines.iter().filter(|line| line["why"] == format!("write {number}")).count();
-    ensure!(count == 1, "write {number} was acknowledged, but appears {count} times in the audit log");
+    let count = lines.iter().filter(|line| line["why"] == reason).count();
+    ensure!(count == 1, "the write {reason:?} was acknowledged, but appears {count} times in the audit log");
     Ok(())
 }
 
-/// An operator connection to each replica.
-struct Operators(Vec<ControlClient<Channel>>);
+/// An operator connection to each replica, by address.
+struct Operators(BTreeMap<String, ControlClient<Channel>>);
 
 impl Operators {
     async fn connect(hub: &Replicas) -> Result<Self> {
         let context: Context = serde_json::from_slice(&std::fs::read(hub.fleet.context())?)?;
-        let own = Credentials { certificate: context.certificate.clone(), key: context.key.clone() };
-        let mut all = Vec::new();
+        let mut all = BTreeMap::new();
         for address in &context.addresses {
-            let mut client = ControlClient::new(channel(&context, address, Some(&own))?);
+            let mut client = progress::control(&context, address)?;
             // Establish the connection before the measurement.
-            client.status(proto_wire::control::StatusRequest::default()).await?;
-            all.push(client);
+            client.get(list_replicas()).await?;
+            all.insert(address.clone(), client);
         }
         Ok(Self(all))
+    }
+
+    /// The address of the leader, according to the first replica that knows one.
+    async fn leader(&self) -> Result<Option<String>> {
+        for client in self.0.values() {
+            let replicas = client.clone().get(list_replicas()).await?.into_inner().replicas;
+            if let Some(leader) = replicas.into_iter().find(|replica| replica.leads) {
+                return Ok(Some(leader.address));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits until the other replicas have a leader other than the one at `address`, and stops using that one.
+    async fn wait_for_successor(&mut self, address: &str) -> Result<()> {
+        self.0.remove(address);
+        let deadline = Instant::now() + TIMEOUT;
+        while self.leader().await?.is_none_or(|leader| leader == address) {
+            ensure!(Instant::now() < deadline, "no replica succeeded {address}");
+            tokio::time::sleep(POLL / 5).await;
+        }
+        Ok(())
     }
 
     /// Tries each replica until one accepts the write. The request id makes retries idempotent.
@@ -140,7 +215,7 @@ impl Operators {
         };
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
-            for client in &self.0 {
+            for client in self.0.values() {
                 let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.clone().execute(request.clone())).await;
                 if answer.is_ok_and(|answer| answer.is_ok()) {
                     return Ok(());
@@ -150,6 +225,11 @@ impl Operators {
         }
         anyhow::bail!("{reason} was never answered")
     }
+}
+
+/// With any index above 0, a replica answers without asking the leader.
+fn list_replicas() -> GetRequest {
+    GetRequest { what: Some(What::Replicas(GetReplicas {})), min_applied_index: 1 }
 }
 
 /// A thread that commits once per second.

@@ -3,17 +3,18 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use hub_server::identity::Context;
 use proto_model::limits;
 use tests_wire::replicas::Replicas;
 
-use crate::show;
+use crate::{progress, show};
 
 /// The repository holds 200 MB in total, which compresses to about half.
 const BUNDLES: usize = 100;
 const OBJECTS: usize = 10;
 const OBJECT_BYTES: usize = 200_000;
-/// Partition lengths: below the minimum election timeout, and above the maximum.
+/// Partition lengths: below the leader lease, and above it.
 const SHORT: Duration = Duration::from_millis(300);
 const LONG: Duration = Duration::from_millis(1_500);
 /// The pause between partitions.
@@ -29,14 +30,14 @@ pub(crate) fn run(cuts: usize) -> Result<()> {
     for cut in 0..cuts {
         publishes.start_if_idle()?;
         let is_long = cut % 2 == 1;
-        let before = elected(&hub);
+        let before = hub.elections();
         partition(&hub, hub.leader()? % 3 + 1)?;
         std::thread::sleep(if is_long { LONG } else { SHORT });
         hub.fault_injector()?.network.heal();
         std::thread::sleep(PAUSE);
         hub.leader()?;
         if let Some(count) = elections.get_mut(usize::from(is_long)) {
-            *count += elected(&hub) - before;
+            *count += hub.elections() - before;
         }
     }
     publishes.wait()?;
@@ -57,6 +58,9 @@ pub(crate) fn run(cuts: usize) -> Result<()> {
         std::thread::sleep(PAUSE / 10);
     }
     let bodies_caught_up = start.elapsed();
+    for address in &publishes.context()?.addresses {
+        publishes.check_assigned(address)?;
+    }
     let [short, long] = elections;
     show(&[
         ("publishes of 200 MB", publishes.count.to_string()),
@@ -82,11 +86,6 @@ fn fetched(hub: &Replicas) -> usize {
     let logs = hub.logs();
     let lines = logs.lines().filter(|line| line.contains("fetched bodies from other replicas"));
     lines.filter_map(|line| line.split("bodies=").nth(1)?.split_whitespace().next()?.parse::<usize>().ok()).sum()
-}
-
-/// The number of leader elections so far.
-fn elected(hub: &Replicas) -> usize {
-    hub.logs().matches("became leader\n").count()
 }
 
 /// Runs publishes one after another.
@@ -124,13 +123,30 @@ impl<'a> Publishes<'a> {
         if self.head.is_empty() || self.is_published()? { self.begin() } else { Ok(()) }
     }
 
+    fn context(&self) -> Result<Context> {
+        Ok(serde_json::from_slice(&std::fs::read(self.hub.fleet.context())?)?)
+    }
+
+    /// Fails unless this replica has every bundle of the last commit rendered and assigned.
+    fn check_assigned(&self, address: &str) -> Result<()> {
+        let bundles = progress::check_assigned(&self.context()?, address, &self.head)?;
+        let assigned = bundles.iter().filter(|bundle| bundle.commit == self.head && bundle.current > 0).count();
+        ensure!(assigned == BUNDLES, "{address} has {assigned} of {BUNDLES} bundles at {}", self.head);
+        Ok(())
+    }
+
+    /// Waits until the leader has assigned the last commit.
     fn wait(&self) -> Result<()> {
         let start = Instant::now();
-        while !self.is_published()? {
-            ensure!(start.elapsed() < TIMEOUT, "timed out waiting for a publish");
-            std::thread::sleep(PAUSE / 10);
+        loop {
+            let members = self.hub.members()?;
+            let leader = members.iter().find(|member| member["role"] == "leader");
+            let address = leader.and_then(|leader| leader["address"].as_str()).context("the hub has no leader");
+            match address.and_then(|address| self.check_assigned(address)) {
+                Err(_) if start.elapsed() < TIMEOUT => std::thread::sleep(PAUSE / 10),
+                checked => return checked.context("timed out waiting for a publish"),
+            }
         }
-        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use hub_raft::{Lane, Leader, Machine, Network, Options, Raft, SendError, Stop};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -22,7 +22,7 @@ const SINGLE_WRITER_ENTRIES: usize = 2_000;
 /// The number of concurrent writers, and of entries per writer.
 const WRITERS: usize = 1_000;
 const ENTRIES_PER_WRITER: usize = 20;
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A state machine that counts its entries.
 #[derive(Clone, Default)]
@@ -124,7 +124,7 @@ async fn measure_log(replicas: usize, dir: &Path) -> Result<LogFigures> {
             None => {
                 let mut leads = raft.leader();
                 let leads = leads.wait_for(|leads| matches!(leads, Leader::This { .. }));
-                drop(tokio::time::timeout(ELECTION_TIMEOUT, leads).await.context("no leader was elected")??);
+                drop(tokio::time::timeout(TIMEOUT, leads).await.context("no leader was elected")??);
                 leader = Some(raft);
             }
         }
@@ -151,6 +151,14 @@ async fn measure_log(replicas: usize, dir: &Path) -> Result<LogFigures> {
     }
     let entries_per_sec = (WRITERS * ENTRIES_PER_WRITER) as f64 / start.elapsed().as_secs_f64();
     let all: Vec<_> = std::mem::take(&mut *network.0.lock()).into_values().collect();
+    let last = leader.applied().borrow().index;
+    for raft in &all {
+        let mut applied = raft.applied();
+        let caught_up = tokio::time::timeout(TIMEOUT, applied.wait_for(|applied| applied.index >= last));
+        let count = caught_up.await.context("a replica did not apply the whole log")??.machine.0;
+        let proposed = (SINGLE_WRITER_ENTRIES + WRITERS * ENTRIES_PER_WRITER) as u64;
+        ensure!(count == proposed, "a replica applied {count} of {proposed} entries");
+    }
     for raft in all {
         raft.shutdown().await;
     }

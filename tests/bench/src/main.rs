@@ -72,7 +72,7 @@ struct Args {
     /// Seconds for which an idle spoke is measured
     #[arg(long, default_value_t = 180)]
     idle_secs: u64,
-    /// Number of leader kills in `failover`, and of partitions in `behind`
+    /// Number of leader kills and of planned stops in `failover`, and of partitions in `behind`
     #[arg(long, default_value_t = 100)]
     kills: usize,
     #[command(flatten)]
@@ -89,7 +89,7 @@ struct Args {
 enum Measure {
     /// Time from a commit until 1,000 clusters have acked it, against plain tonic
     Delivery,
-    /// Recovery time after killing the leader of three replicas, with 1,000 connected clusters
+    /// Recovery time after killing, stopping or freezing the leader of three replicas, with 1,000 connected clusters
     Failover,
     /// Elections and catch-up time when a replica is partitioned during 200 MB publishes
     Behind,
