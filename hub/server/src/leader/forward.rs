@@ -77,7 +77,7 @@ impl LeaderLoop {
                 Some(done) = in_flight.join_next() => if let Ok(Some(retry)) = done {
                     queue.push_front(retry);
                 },
-                _ = recheck.tick() => relay.requeue_unapplied(self.status.reports()),
+                _ = recheck.tick() => relay.requeue_unapplied(&self.status),
                 _ = interval.tick() => {
                     send_reports(&mut relay, leader, self.role.clone()).await;
                     let limit = Duration::from_secs(limits::LEADERLESS_SECS_MAX);

@@ -19,6 +19,7 @@ use tracing::debug;
 
 use super::{CommandError, CommandOutput};
 use crate::replicas::{Replicas, report_codec, with_timeout};
+use crate::status::StatusStore;
 use crate::storage::{Applied, FleetState};
 
 /// A cluster and a bundle.
@@ -79,12 +80,12 @@ impl Relay {
     }
 
     /// Requeues reports that Fleet does not reflect. An older report may have reached the leader after a newer one.
-    pub(crate) fn requeue_unapplied(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
+    pub(crate) fn requeue_unapplied(&mut self, status: &StatusStore) {
         let state = FleetState::of(&self.applied.borrow());
         if std::mem::replace(&mut self.checked_index, state.index) == state.index {
             return;
         }
-        for (cluster, session, report) in reports {
+        for (cluster, session, report) in status.reports() {
             if changes_fleet(state.fleet(), &cluster, session, &report) {
                 let key = (cluster, report.bundle.clone());
                 self.pending.entry(key).or_insert(PendingReport { session, report, sent: None });
