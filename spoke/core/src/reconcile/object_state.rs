@@ -186,7 +186,8 @@ impl ObjectState {
     /// Whether the object is blocked because it has another owner. `observed` is no guide, because the watch overwrites it.
     pub(super) fn is_blocked_by_owner(&self) -> bool {
         let is_blocked = self.retry.as_ref().is_some_and(|retry| retry.operation == Operation::Get);
-        is_blocked && self.target.is_some() && self.tracked.uid.is_none()
+        // The inventory keeps the UID of an object whose transfer to this bundle was cancelled.
+        is_blocked && self.target.is_some() && (self.tracked.uid.is_none() || self.observed == LiveState::Foreign)
     }
 
     /// Whether the object is pruned before the new objects are applied.

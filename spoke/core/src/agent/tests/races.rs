@@ -282,3 +282,41 @@ fn shared_object_waits_while_its_writers_desired_state_is_unknown() {
     world.advance(120_000);
     assert_eq!(world.summary("main/two"), "Applied Healthy");
 }
+
+/// `main/old` fails while `a` moves to `main/new`, so it does not prune and never notices. Then it wants `a` again.
+fn object_taken_unnoticed() -> World {
+    let mut world = World::new();
+    world.assign("main/other", Settings::default(), &[config("conflict", "1")]);
+    world.assign("main/old", Settings::default(), &[config("a", "old")]);
+    world.resend(&[("main/new", &[config("a", "new")]), ("main/old", &[config("conflict", "2")])], permit(0));
+    world.assign("main/old", Settings::default(), &[config("a", "old")]);
+    assert!(world.summary("main/old").contains("belongs to bundle main/new"), "{}", world.summary("main/old"));
+    world
+}
+
+#[test]
+fn previous_owner_takes_object_back_as_soon_as_it_is_released() {
+    let mut world = object_taken_unnoticed();
+    world.assign("main/new", Settings::default(), &[]);
+    assert_eq!([world.summary("main/old"), world.summary("main/new")], ["Applied Healthy"; 2]);
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "old");
+}
+
+#[test]
+fn previous_owner_does_not_overwrite_object_that_lost_its_owner_labels() {
+    let mut world = object_taken_unnoticed();
+    let identity = world.find("a");
+    let stored = world.object_mut("a");
+    stored.manifest["metadata"]["labels"] = json!({});
+    stored.manifest["metadata"]["annotations"] = json!({});
+    let uid = stored.uid.clone();
+    // The owner cannot restore its labels while it is waiting for a retry.
+    world.failures.insert("apply".into(), failure(Reason::Server, "boom"));
+    world.step(Event::Observed(Observation::Gone { identity, uid }));
+    world.advance(600_000);
+    assert!(world.summary("main/old").contains("belongs to bundle main/new"), "{}", world.summary("main/old"));
+    world.failures.clear();
+    world.advance(600_000);
+    assert_eq!(world.summary("main/new"), "Applied Healthy");
+    assert_eq!(world.object_mut("a").manifest["data"]["value"], "new");
+}

@@ -49,8 +49,9 @@ impl BundleReconciler<'_> {
             self.untrack(identity);
             return None;
         }
-        if object.tracked.uid.is_some() && !object.has_uid(&live.uid) {
-            // Someone replaced our object, so nothing recorded about ours applies.
+        let is_taken = matches!(ownership, Ownership::OtherBundle(_)) && object.tracked.previous_owner.is_none();
+        if object.tracked.uid.is_some() && (is_taken || !object.has_uid(&live.uid)) {
+            // Someone replaced our object, or another bundle took it, so nothing recorded about ours applies.
             object.forget_instance();
             (object.tracked.previous_owner, object.observed, object.is_durable) = (None, LiveState::Unknown, false);
             self.mark_unsaved();
