@@ -2,8 +2,9 @@
 //! release.
 //!
 //! A fallback move deletes nothing that the guard counts and takes no objects from other bundles. If it would, the
-//! cluster waits for the goal instead.
+//! cluster waits for the goal instead. So it does if the release has failed somewhere and is healthy nowhere.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::{Digest, Permit, limits};
@@ -14,9 +15,9 @@ use super::inputs::PlannerInputs;
 use super::rollout;
 use crate::planner::guard::{self, Facts};
 use crate::source::catalog::Guard;
-use crate::state::Fleet;
 use crate::state::command::{Bits, Pair};
 use crate::state::rollout::{Rollout, State};
+use crate::state::{Bundle, Fleet};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fallback {
@@ -48,14 +49,28 @@ pub(super) fn plan_fallback(
     let mut assignments: BTreeMap<Pair, RoaringBitmap> = BTreeMap::new();
     let mut permits = Vec::new();
     let new = for_new_clusters(fleet, plan, &waiting).into_iter();
-    for (cluster, pair) in new.filter(|(cluster, pair)| can_run(fleet, facts, *cluster, pair)) {
-        assignments.entry(pair).or_default().insert(cluster);
-    }
-    for (cluster, pair, permit) in for_reconnected_clusters(fleet, (facts, hub), inputs, plan, rollout, waiting) {
+    let new = new.filter(|(cluster, pair)| can_run(fleet, facts, *cluster, pair));
+    let reconnected = for_reconnected_clusters(fleet, (facts, hub), inputs, plan, rollout, waiting);
+    let disproven = LazyCell::new(|| disproven_variants(fleet, bundle));
+    let all = new.map(|(cluster, pair)| (cluster, pair, Permit::default())).chain(reconnected);
+    for (cluster, pair, permit) in all.filter(|(_, pair, _)| !disproven.contains(&pair.variant)) {
         assignments.entry(pair).or_default().insert(cluster);
         permits.extend((permit != Permit::default()).then_some((cluster, permit, 0)));
     }
     Fallback { assignments: assignments.into_iter().map(|(pair, clusters)| (pair, Bits(clusters))).collect(), permits }
+}
+
+/// Variants that failed or were aborted in some cluster and are healthy in none. `proven` can contain them: a manual
+/// rollback proves its release without waiting for healthy clusters, and a proven release can fail later.
+fn disproven_variants(fleet: &Fleet, bundle: &Bundle) -> BTreeSet<Digest> {
+    let rejected = bundle.rejected_in.iter().filter_map(|(_, pair)| fleet.pair_of(Some(*pair)));
+    let mut variants: BTreeSet<Digest> = rejected.map(|pair| pair.variant).collect();
+    if !variants.is_empty() {
+        for pair in bundle.settled().iter().filter_map(|cluster| fleet.assigned(bundle, cluster)) {
+            variants.remove(&pair.variant);
+        }
+    }
+    variants
 }
 
 fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool {

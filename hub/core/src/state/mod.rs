@@ -91,6 +91,8 @@ pub const SPOKE_RULES_LEVEL: u32 = 4;
 pub const SKIPPED_COMMITS_LEVEL: u32 = 5;
 /// The first level at which every replica can decode a catalog or variant with a bundle's `preflight` setting.
 pub const PREFLIGHT_LEVEL: u32 = 8;
+/// The first level at which a resync assumes an unfinished transfer in unchanged assignments too.
+const RESYNC_TRANSFERS_LEVEL: u32 = 8;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

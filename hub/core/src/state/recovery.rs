@@ -154,11 +154,26 @@ impl Fleet {
             self.bundles.insert(name.clone(), Arc::new(bundle));
             self.tidy_bundle(name);
         }
+        if reported.is_last && reported.generation > known.generation && self.level >= super::RESYNC_TRANSFERS_LEVEL {
+            self.assume_transfers(&known);
+        }
         if let Some(known) = self.clusters.get_mut(name).filter(|_| reported.is_last) {
             (known.resynced_in, known.generation) = (self.epoch, held);
             moved.insert(number);
         }
         Ok(())
+    }
+
+    /// For a cluster that got updates which the hub has forgotten. An assignment that equals the recovered one may have
+    /// changed and changed back, so its bundle may still hold objects for another. The status is cleared so that the
+    /// next report is stored even if it says the same, because only a report ends a transfer.
+    fn assume_transfers(&mut self, cluster: &Cluster) {
+        let names: Vec<String> = self.bundles_in(cluster).into_iter().map(str::to_owned).collect();
+        for name in names {
+            let Some(bundle) = self.bundles.get_mut(&name).map(Arc::make_mut) else { continue };
+            bundle.transferring.0.insert(cluster.number);
+            bundle.clear_status(cluster.number);
+        }
     }
 
     pub(super) fn resume_after_recovery(&mut self) -> Result<String, Refused> {

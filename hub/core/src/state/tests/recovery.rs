@@ -173,3 +173,54 @@ fn rollback_of_resynced_content_stays_held_across_many_commits() {
         fixture.publish(&format!("c{objects}"), objects);
     }
 }
+
+/// After the backup, an object moves from `web` to `old` and starts to move back, so both have their recovered
+/// assignments again. Returns the deletions that `old` is permitted once `web` drops the object.
+fn permit_of_previous_owner(level: u32, has_settled: bool) -> u64 {
+    let mut hub = Hub::new(&["a"]);
+    hub.fleet.level = level;
+    let [both, one] = [2, 1].map(|count| hub.facts.variant("ConfigMap", &names(count)));
+    let old = hub.facts.variant("Service", &names(1));
+    hub.publish("c1", &[("web", both), ("old", old)]);
+    hub.report("a", "old", 1, Some(old));
+    recovered(&mut hub, both, old);
+    let reported = resync(&hub, "a", Vec::new(), &[]);
+    hub.queue.push(Command::Recount(reported));
+    resume(&mut hub);
+    if has_settled {
+        hub.report("a", "old", 41, Some(old));
+    }
+    hub.publish("c2", &[("web", one), ("old", old)]);
+    assert_eq!(hub.bundle("web").permit(0).deletions, 1);
+    hub.bundle("old").permit(0).deletions
+}
+
+#[test]
+fn unchanged_assignment_may_finish_a_forgotten_transfer() {
+    assert_eq!(permit_of_previous_owner(RESYNC_TRANSFERS_LEVEL, false), 1);
+    assert_eq!(permit_of_previous_owner(RESYNC_TRANSFERS_LEVEL, true), 0, "the bundle holds nothing for another");
+    assert_eq!(permit_of_previous_owner(RESYNC_TRANSFERS_LEVEL - 1, false), 0, "older replicas must agree");
+}
+
+/// A manual rollback marks its release as proven even if no cluster becomes healthy on it.
+#[test]
+fn reinstalled_cluster_gets_no_fallback_that_only_ever_failed() {
+    for is_healthy_elsewhere in [false, true] {
+        let (mut fixture, _) = rollout::RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 3}]}"#);
+        fixture.set_offline(&["b", "c"]);
+        let bad = fixture.publish("c2", 3);
+        let to = fixture.hub.bundle("web").release;
+        fixture.advance(15);
+        fixture.act(command::RolloutAction::RollBack { to }).unwrap();
+        fixture.set_offline(&[]);
+        fixture.act(command::RolloutAction::Unpin).unwrap();
+        assert_eq!((fixture.clusters_with(bad).len(), fixture.hub.bundle("web").proven.len()), (3, 2));
+        if is_healthy_elsewhere {
+            fixture.report_healthy("b", bad);
+        }
+        let reported = resync(&fixture.hub, "c", Vec::new(), &["web"]);
+        fixture.hub.queue.push(Command::Recount(reported));
+        fixture.advance(0);
+        assert_eq!(assigned(&fixture.hub, "web", "c"), is_healthy_elsewhere.then_some(bad));
+    }
+}
