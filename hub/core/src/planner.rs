@@ -10,6 +10,7 @@
 
 mod bundle_plan;
 mod cluster_index;
+pub(crate) mod deadlock;
 pub mod facts;
 mod fallback;
 pub mod guard;
@@ -34,7 +35,7 @@ use crate::state::{Bundle, Fleet};
 use bundle_plan::{BundlePlan, changes_state};
 use cluster_index::ClusterIndex;
 
-pub(crate) use handover::connected;
+pub(crate) use handover::{PendingTransfers, connected, pending_transfers};
 pub use index::PlannerIndex;
 pub use inputs::{Connectivity, Maintenance, PlannerInputs, maintenance};
 pub use rollout_gate::{check_rollback, wave_groups};

@@ -351,6 +351,8 @@ pub const GUARD_WINDOW_SECS: u64 = 24 * 3600;
 /// How often the leader records elapsed time in the log while a rollout is timing something. A leader change loses at
 /// most this much of a soak.
 pub const CLOCK_CHECKPOINT_SECS: u64 = 30;
+/// How often the leader looks for rollouts that wait in a cycle. It supersedes one that it finds twice in a row.
+pub const DEADLOCK_CHECK_SECS: u64 = 60;
 /// Time without contact after which a cluster counts as silent.
 pub const SILENCE_GRACE_SECS: u64 = 60;
 /// If more than this percentage of clusters goes silent within one grace period, the hub assumes that the fault is its

@@ -1,5 +1,6 @@
 //! The leader's unreplicated state, which is discarded when leadership ends.
 
+mod deadlocks;
 pub mod liveness;
 pub mod metric_gates;
 pub mod proposals;

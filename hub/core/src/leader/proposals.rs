@@ -23,6 +23,7 @@ use crate::state::command::{
 use crate::state::rollout::{State, Step};
 use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, SessionId, stored_text};
 
+use crate::leader::deadlocks::DeadlockBreaker;
 use crate::leader::proposals::clock::Clock;
 use crate::leader::suspension_expiry::SuspensionTimers;
 
@@ -46,6 +47,7 @@ pub struct ProposalQueue {
     moves_next: bool,
     stopped: bool,
     suspension_timers: SuspensionTimers,
+    deadlocks: DeadlockBreaker,
     clock: Clock,
     inputs: PlannerInputs,
     index: PlannerIndex,
@@ -176,6 +178,11 @@ impl ProposalQueue {
             bytes += encoded_bytes(&expiry);
             self.all_dirty = true;
             out.push(expiry);
+        }
+        if !self.stopped
+            && let Some(request) = self.deadlocks.poll(fleet, facts, self.inputs.now_millis)
+        {
+            self.commands.push_front(Command::Operator(request));
         }
         while let Some(command) = self.commands.front() {
             let size = encoded_bytes(command);

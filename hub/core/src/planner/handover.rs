@@ -5,9 +5,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::limits;
 
 use super::bundle_plan::{BundlePlan, Pull};
+use super::guard::{Facts, RemovalCache};
+use crate::state::Fleet;
 
 /// (plan index, cluster) of a move that gives objects to a bundle that is not assigned them yet.
 type OutgoingTransfer = (usize, u32);
+
+/// Pending transfers as (previous owner, new owner), by cluster.
+pub(crate) type PendingTransfers<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
+
+pub(crate) fn pending_transfers<'a>(fleet: &'a Fleet, facts: &impl Facts) -> PendingTransfers<'a> {
+    let (mut cache, mut transfers) = (RemovalCache::new(fleet, facts), PendingTransfers::new());
+    for (old_owner, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
+        let off_goal = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
+        for (cluster, removals) in cache.for_clusters(old_owner, bundle, off_goal) {
+            for (new_owner, _) in
+                removals.pending_owners.iter().filter_map(|new_owner| fleet.bundles.get_key_value(new_owner))
+            {
+                transfers.entry(cluster).or_default().push((old_owner, new_owner));
+            }
+        }
+    }
+    transfers
+}
 
 /// Delays each move whose new owners are neither in place nor moving with it.
 pub(super) fn delay_until_owners_move(plans: &mut [BundlePlan<'_>]) {

@@ -225,7 +225,10 @@ impl Command {
     /// Whether the leader generates this command itself, so that no caller waits for its result.
     #[must_use]
     pub fn is_leader_generated(&self) -> bool {
-        matches!(self, Self::Observe(_) | Self::Move(_) | Self::Lapse(_) | Self::Pass(_))
+        match self {
+            Self::Operator(request) => request.actor == super::stored_text::DEADLOCK_DETECTION,
+            _ => matches!(self, Self::Observe(_) | Self::Move(_) | Self::Lapse(_) | Self::Pass(_)),
+        }
     }
 }
 

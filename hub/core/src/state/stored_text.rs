@@ -17,6 +17,9 @@ use crate::state::rollout::WaveGroup;
 
 /// The author of audit lines that no operator caused.
 pub(crate) const HUB: &str = "drover-hub";
+/// The author of the request that supersedes a deadlocked rollout. It differs from [`HUB`], whose aborts mean that a
+/// rollout never started, and is not a valid name of an operator.
+pub(crate) const DEADLOCK_DETECTION: &str = "drover-hub (deadlock detection)";
 pub(super) const BACKUP_STARTED: &str = "the backup follows";
 pub(crate) const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
 /// The failure message of a cluster that was disconnected when it failed.

@@ -19,6 +19,7 @@ use crate::state::command::{Command, Entry, OperatorAction, OperatorRequest, Pai
 mod atomicity;
 mod budgets;
 mod corruption;
+mod deadlocks;
 mod goal_changes;
 mod handover;
 mod known_pitfalls;

@@ -9,10 +9,10 @@ use roaring::RoaringBitmap;
 
 use super::hold::{Hold, HoldKind, hold};
 use super::{BundleView, ClusterBundle, StatusSource};
-use crate::planner::guard::{QueuedTransfers, RemovalCache};
+use crate::planner::guard::QueuedTransfers;
 use crate::planner::rollout::{self, GroupMembers, RolloutInputs, WaitReason, wave_label};
 use crate::planner::sites::{self, SiteWaits};
-use crate::planner::{self, PlannerInputs};
+use crate::planner::{self, PendingTransfers, PlannerInputs, pending_transfers};
 use crate::source::window::Gate;
 use crate::state::command::SiteDependency;
 use crate::state::rollout::{Attribution, Rollout, State, WaveGroup, title};
@@ -318,24 +318,6 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
     let reason = format!("Git still asks for a release that {outcome}");
     let state = State::Aborted(Attribution { actor: stored_text::HUB.into(), reason });
     Arc::new(Rollout { state, ..(**rollout).clone() })
-}
-
-/// Pending transfers as (previous owner, new owner), by cluster.
-type PendingTransfers<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
-
-fn pending_transfers<'a>(fleet: &'a Fleet, replica: &impl StatusSource) -> PendingTransfers<'a> {
-    let (mut cache, mut transfers) = (RemovalCache::new(fleet, replica), PendingTransfers::new());
-    for (old_owner, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
-        let off_goal = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
-        for (cluster, removals) in cache.for_clusters(old_owner, bundle, off_goal) {
-            for (new_owner, _) in
-                removals.pending_owners.iter().filter_map(|new_owner| fleet.bundles.get_key_value(new_owner))
-            {
-                transfers.entry(cluster).or_default().push((old_owner, new_owner));
-            }
-        }
-    }
-    transfers
 }
 
 fn pinned_hold(bundle: &str, (release, attribution): &(Digest, Attribution)) -> Hold {

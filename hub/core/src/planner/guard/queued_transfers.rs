@@ -55,6 +55,29 @@ impl QueuedTransfers {
             others.map(|(other, next)| (other, own.transfers_with(next))).filter(|(_, clusters)| !clusters.is_empty());
         found.map(|(other, clusters)| (other.clone(), clusters)).collect()
     }
+
+    /// The bundles whose queued goals give up an object that this bundle is already assigned in one of `clusters`, as of
+    /// the last `update`. Git declared such an object twice, and no longer does.
+    pub(crate) fn releasing<'a>(
+        &'a self,
+        fleet: &'a Fleet,
+        facts: &'a impl Facts,
+        (name, bundle): (&'a str, &'a Bundle),
+        clusters: &'a RoaringBitmap,
+    ) -> impl Iterator<Item = &'a str> {
+        let is_assigned = move |identity: &Identity, cluster: u32| {
+            let named = fleet.assigned(bundle, cluster).and_then(|pair| identities(fleet, facts, &pair));
+            named.is_some_and(|named| named.objects.contains_key(identity))
+        };
+        let releases = move |next: &ObjectChanges| {
+            let mut exclusive = next.removed.iter().filter(|(identity, _)| !identity.kind.is_shared());
+            exclusive.any(|(identity, there)| (there & clusters).iter().any(|cluster| is_assigned(identity, cluster)))
+        };
+        self.queued
+            .iter()
+            .filter(move |(other, next)| *other != name && releases(next))
+            .map(|(other, _)| other.as_str())
+    }
 }
 
 /// The objects that are added and removed between two sets of pairs, and in which clusters.
