@@ -165,7 +165,7 @@ fn host_commands() -> Result<Log> {
     Ok(log)
 }
 
-/// Raises the level, then runs one rotation that expires, and one that is extended and finished.
+/// Runs one rotation that expires, and one that is extended and finished.
 fn ca_rotation(cluster: &str, session: SessionId, operator: impl Fn(OperatorAction) -> Command) -> Vec<Command> {
     let ca = |name: &str| SealedCa { certificate: name.into(), sealed_key: "00".into() };
     let previous = PreviousCa { ca: ca("old"), cross_certificate: "cross".into() };
@@ -173,7 +173,6 @@ fn ca_rotation(cluster: &str, session: SessionId, operator: impl Fn(OperatorActi
     let change = |action| operator(OperatorAction::Ca(action));
     let SessionId { incarnation, number: session } = session;
     vec![
-        Command::Level(hub_core::state::LEVEL),
         change(CaAction::Start { keys: keys(1), overlap_secs: 0 }),
         Command::Ca(CaEvent::Expired { serial: 1 }),
         change(CaAction::Start { keys: keys(2), overlap_secs: 60 }),
