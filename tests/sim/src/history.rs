@@ -12,7 +12,7 @@ use spoke_core::ledger::{Ledger, ROOT_KEY};
 
 use crate::bodies::{Bodies, Expected};
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Root {
     pub fence: Fence,
     /// The digest over its entries.
@@ -68,7 +68,13 @@ impl History {
 
     /// Roots that the spoke may be acting on: the newest that it knows of, and those after it.
     pub fn current(&self) -> &[Root] {
-        &self.roots[self.acknowledged.saturating_sub(1).min(self.roots.len())..]
+        &self.roots[self.first_current()..]
+    }
+
+    /// The index of the first of [`Self::current`].
+    #[must_use]
+    pub fn first_current(&self) -> usize {
+        self.acknowledged.saturating_sub(1).min(self.roots.len())
     }
 
     /// The index of the first root in the unbroken run, ending at `root`, in which the bundle's entry is unchanged.

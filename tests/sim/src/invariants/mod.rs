@@ -9,7 +9,7 @@
 //! | 6 | [`applied_reports`] | a spoke reports Applied only after applying the assignment |
 //! | 9 | [`ledger_first`] | only durable assignments are applied, and fences never regress |
 //! | 10 | [`hub_loss`] | clusters keep reconciling without the hub |
-//! | 11 | [`one_owner`] | no bundle overwrites an object of another bundle or client |
+//! | 11 | [`one_owner`] | an object has one owner, which changes only by a transfer or an adoption |
 //! | 12 | [`deletes`] | every deletion meets its five conditions |
 //! | 13 | [`guard`] | deletions stay within the guard or are approved |
 //! | 15 | [`lease`] | a spoke sends requests only while it holds the Lease |
@@ -130,6 +130,8 @@ pub enum Occurrence<'a> {
     },
     /// A request completed.
     RequestCompleted { cluster: &'a str, op: &'a Op, outcome: &'a Outcome },
+    /// A spoke received the response to a request.
+    ResponseReceived { cluster: &'a str, outcome: &'a Outcome },
     /// A ledger record was durably written or deleted.
     Durable {
         cluster: &'a str,

@@ -38,6 +38,9 @@ impl World {
     }
 
     pub(super) fn deliver_response(&mut self, cluster: &str, boot: u64, id: u64, outcome: Outcome) {
+        if self.sites.get(cluster).is_some_and(|site| site.boot == boot) {
+            self.check_invariants(&Occurrence::ResponseReceived { cluster, outcome: &outcome });
+        }
         self.step(cluster, boot, Event::Done { id, outcome });
     }
 
