@@ -6,13 +6,13 @@ use super::bundle_state::{Bundle, Bundles};
 use super::queue::WorkQueue;
 use super::scheduler::RequestScheduler;
 use crate::ledger::Ledger;
-use crate::ledger::inventory::Inventory;
+use crate::ledger::inventory::{Inventory, Tracked};
 use crate::port::Write;
 
 #[derive(Debug, Default)]
 pub(super) struct InventoryWriter {
-    /// The bundles in the write in flight, each with the objects that it makes durable.
-    in_flight: Vec<(String, Vec<Identity>)>,
+    /// The bundles in the write in flight, each with the records that it makes durable.
+    in_flight: Vec<(String, Vec<(Identity, Tracked)>)>,
 }
 
 impl InventoryWriter {
@@ -50,20 +50,24 @@ impl InventoryWriter {
     fn begin(&mut self, name: &str, bundle: &mut Bundle) {
         bundle.unsaved_since = None;
         let unsaved = bundle.objects.iter().filter(|(_, object)| !object.is_durable);
-        self.in_flight.push((name.to_owned(), unsaved.map(|(identity, _)| identity.clone()).collect()));
+        let records = unsaved.map(|(identity, object)| (identity.clone(), object.tracked.clone()));
+        self.in_flight.push((name.to_owned(), records.collect()));
     }
 
     pub(super) fn on_written(&mut self, bundles: &mut Bundles, queue: &mut WorkQueue, is_durable: bool, now: u64) {
-        for (name, identities) in std::mem::take(&mut self.in_flight) {
+        for (name, records) in std::mem::take(&mut self.in_flight) {
             let Some(bundle) = bundles.get_mut(&name) else { continue };
             queue.push(&name);
             if !is_durable {
                 bundle.mark_unsaved(now);
                 continue;
             }
-            for identity in &identities {
-                if let Some(object) = bundle.objects.get_mut(identity) {
-                    object.is_durable = true;
+            for (identity, written) in &records {
+                match bundle.objects.get_mut(identity) {
+                    Some(object) if object.tracked == *written => object.is_durable = true,
+                    // The record changed during the write, for example by an adoption, and needs another one.
+                    Some(_) => bundle.mark_unsaved(now),
+                    None => {}
                 }
             }
         }
@@ -85,4 +89,30 @@ fn expects_more_changes(bundle: &Bundle, is_throttled: bool) -> bool {
         return bundle.objects.values().any(|object| object.needs_get && object.is_durable && object.target.is_some());
     }
     is_throttled || bundle.has_requests_in_flight()
+}
+
+#[cfg(test)]
+mod tests {
+    use proto_model::GroupKind;
+
+    use super::*;
+    use crate::ledger::inventory::PreviousOwner;
+    use crate::reconcile::object_state::ObjectState;
+
+    #[test]
+    fn record_that_changes_during_a_write_needs_another() {
+        let identity = Identity { kind: GroupKind::of("v1", "Secret"), namespace: "shop".into(), name: "a".into() };
+        let (mut bundles, mut queue, mut writer) =
+            (Bundles::default(), WorkQueue::default(), InventoryWriter::default());
+        bundles.entry("main/web".into()).or_default().objects.insert(identity.clone(), ObjectState::default());
+        for (is_adopted_meanwhile, is_durable) in [(true, false), (false, true)] {
+            assert_eq!(writer.take_all(&mut bundles).puts.len(), 1);
+            if let Some(object) = bundles.object_mut("main/web", &identity).filter(|_| is_adopted_meanwhile) {
+                object.tracked.previous_owner = Some(PreviousOwner::People);
+            }
+            writer.on_written(&mut bundles, &mut queue, true, 0);
+            assert_eq!(bundles.object("main/web", &identity).map(|object| object.is_durable), Some(is_durable));
+            assert_eq!(bundles.get("main/web").and_then(deadline).is_none(), is_durable);
+        }
+    }
 }
