@@ -68,17 +68,6 @@ fn many_seeds() {
     }
 }
 
-/// Seeds that once showed a fault. The cores' own tests pin those faults, because a seed stops showing its fault when
-/// the simulated world changes.
-#[test]
-fn seeds_of_fixed_faults() {
-    for seed in [13_015_795, 13_044_786, 13_055_582, 13_074_365, 13_093_612] {
-        if run(Settings { seed, bug: None, is_traced: false }).violation.is_some() {
-            fail(seed, None);
-        }
-    }
-}
-
 /// Replays one seed with a trace: `DROVER_SIM_SEED=7 cargo test -p tests-sim --test sim replay`.
 /// `DROVER_SIM_BUG` plants a bug by name, and `DROVER_SIM_LINES` sets the number of trace lines kept.
 #[test]
