@@ -136,6 +136,10 @@ impl World {
         if self.is_injecting_faults && self.rng.chance(10) {
             self.counts.fault(Fault::Delayed);
             wait += self.rng.between(100, 1_500);
+            // Some parts are so late that the spoke requests them. That would only hide planted bugs.
+            if self.bug.is_none() && wait > 1_000 && matches!(message, ToSpoke::Variant(_) | ToSpoke::Body(_)) {
+                wait += proto_model::limits::NEED_MILLIS_MAX;
+            }
         }
         let Some(connection) = self.streams.get_mut(&stream).filter(|connection| connection.at_hub) else { return };
         connection.to_spoke_at = connection.to_spoke_at.max(self.now + wait).max(connection.stalled_until);
