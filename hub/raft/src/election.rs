@@ -1,4 +1,5 @@
-//! Detects a lost leader and starts elections, with a pre-vote (Ongaro, "Consensus: Bridging Theory and Practice", 9.6).
+//! Sends heartbeats, detects a lost leader and starts elections, with a pre-vote (Ongaro, "Consensus: Bridging Theory
+//! and Practice", 9.6).
 //!
 //! openraft's own election timer is off: it has no pre-vote, and cannot tell a dead leader from one that is waiting for
 //! its disk, because both send no heartbeats. Here, a follower whose leader lease has expired first asks every voter,
@@ -71,6 +72,23 @@ impl Voter {
         read.await
     }
 
+    /// Sends heartbeats whenever this replica leads, until it stops.
+    ///
+    /// A leader without a majority pauses them. Otherwise the followers that it still reaches would refuse every
+    /// pre-vote. The pauses alternate with heartbeats, through which it may regain its majority.
+    pub(crate) async fn send_heartbeats(self) -> Result<(), Fatal<u64>> {
+        loop {
+            sleep(self.timing.heartbeat).await;
+            // This also keeps the metrics current, and heartbeats from piling up behind a stalled disk.
+            let is_leader = self.state().await?.is_leader;
+            let unconfirmed = self.raft.metrics().borrow().millis_since_quorum_ack.unwrap_or(0);
+            let periods = u128::from(unconfirmed) / self.timing.stall.as_millis();
+            if is_leader && periods.is_multiple_of(2) {
+                self.raft.trigger().heartbeat().await?;
+            }
+        }
+    }
+
     /// Answers a pre-vote of a replica whose log ends at `last`.
     pub(crate) async fn pre_vote(&self, last: Option<LogId>) -> Result<Reply, Fatal<u64>> {
         if is_leading(&self.raft.metrics().borrow(), self.timing) {
@@ -127,7 +145,6 @@ impl<N: Network> Campaign<'_, N> {
         let mut led = Instant::now();
         loop {
             let state = self.voter.state().await?;
-            self.check_quorum();
             if state.leader().is_some() {
                 led = if state.is_leader { Instant::now() } else { state.renewed };
             }
@@ -174,14 +191,6 @@ impl<N: Network> Campaign<'_, N> {
             }
         }
         if state.is_quorum(&supporters) { Outcome::Won } else { Outcome::Lost }
-    }
-
-    /// Pauses the heartbeats of a leader without a majority. Otherwise the followers that it still reaches would refuse
-    /// every pre-vote. The pauses alternate with heartbeats, through which it may regain its majority.
-    fn check_quorum(&self) {
-        let unconfirmed = self.voter.raft.metrics().borrow().millis_since_quorum_ack.unwrap_or(0);
-        let periods = u128::from(unconfirmed) / self.voter.timing.stall.as_millis();
-        self.voter.raft.runtime_config().heartbeat(periods.is_multiple_of(2));
     }
 
     fn set_lost(&self, vote: Option<Vote>) {

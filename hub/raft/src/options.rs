@@ -20,8 +20,10 @@ pub enum Timeouts {
 /// The durations behind a preset.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timing {
-    /// The timeout of an append. openraft sends a heartbeat every 1.5 times this.
+    /// The interval between heartbeats.
     pub(crate) heartbeat: Duration,
+    /// The timeout of an append or a heartbeat. A later reply does not count towards the leader's majority.
+    pub(crate) append: Duration,
     /// For this long after a message from its leader, a follower neither campaigns nor votes. It is also the timeout of
     /// a vote, which includes an fsync. No read relies on it.
     pub(crate) lease: Duration,
@@ -35,11 +37,11 @@ pub(crate) struct Timing {
 impl Timeouts {
     pub(crate) fn timing(self) -> Timing {
         let millis = match self {
-            Self::OneSite => [150, 400, 400, 2_000],
-            Self::Regions => [1_000, 3_000, 2_000, 10_000],
+            Self::OneSite => [200, 1_000, 400, 400, 2_000],
+            Self::Regions => [1_000, 3_000, 3_000, 2_000, 10_000],
         };
-        let [heartbeat, lease, answer, stall] = millis.map(Duration::from_millis);
-        Timing { heartbeat, lease, answer, stall }
+        let [heartbeat, append, lease, answer, stall] = millis.map(Duration::from_millis);
+        Timing { heartbeat, append, lease, answer, stall }
     }
 }
 
@@ -65,11 +67,13 @@ impl Default for Options {
 
 impl Options {
     pub(crate) fn config(&self) -> Config {
-        let Timing { heartbeat, lease, .. } = self.timeouts.timing();
+        let Timing { append, lease, .. } = self.timeouts.timing();
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         Config {
             cluster_name: "drover".to_owned(),
-            heartbeat_interval: millis(heartbeat),
+            // `election` sends the heartbeats, because openraft also uses their interval as the timeout of an append.
+            enable_heartbeat: false,
+            heartbeat_interval: millis(append),
             // `election` starts the elections. That leaves the minimum as the timeout of a vote, and the maximum, which
             // must be larger, as the lease.
             enable_elect: false,

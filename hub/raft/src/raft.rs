@@ -9,7 +9,7 @@ use openraft::error::{ClientWriteError, Fatal, InstallSnapshotError, RaftError};
 use openraft::{BasicNode, ServerState};
 use proto_model::limits;
 use tokio::sync::{Mutex, Semaphore, oneshot, watch};
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
 use crate::disk::{Disk, SNAPSHOTS};
@@ -58,6 +58,8 @@ struct Inner<M: Machine> {
     voter: Voter,
     /// Set by [`Raft::hand_over`]. The election task holds the only receiver, and also ends when this is dropped.
     is_leaving: watch::Sender<bool>,
+    /// Dropping this aborts the task, which would keep openraft running.
+    _heartbeats: JoinSet<Result<(), Fatal<u64>>>,
     applied: watch::Receiver<Applied<M>>,
     leader: watch::Receiver<Leader>,
     stopped: watch::Receiver<Option<Arc<str>>>,
@@ -108,9 +110,12 @@ impl<M: Machine> Raft<M> {
 
         let ((lost_leader, lost), (is_leaving, leaving)) = (watch::channel(None), watch::channel(false));
         let (leader, stopped) = observe(raft.metrics(), stop_requested, lost, timing.stall);
+        let (voter, mut heartbeats) = (Voter { id, raft, timing }, JoinSet::new());
+        heartbeats.spawn(voter.clone().send_heartbeats());
         let inner = Inner {
-            voter: Voter { id, raft, timing },
+            voter,
             is_leaving,
+            _heartbeats: heartbeats,
             applied,
             leader,
             stopped,

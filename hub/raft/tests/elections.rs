@@ -93,6 +93,16 @@ async fn a_silent_leader_that_still_answers_is_replaced_only_if_it_stays_silent(
     assert_ne!(leadership(&hub).await.0, leader);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replies_that_take_longer_than_a_heartbeat_still_count() {
+    let hub = Hub::of(3, Options::default()).await;
+    let (leader, term) = leadership(&hub).await;
+    hub.network().latency = Duration::from_millis(250);
+    let replica = hub.replica(leader);
+    timeout(TIMEOUT, replica.propose(vec![0; 8])).await.expect("it is committed").unwrap();
+    assert_eq!(*replica.leader().borrow(), Leader::This { term });
+}
+
 /// The leader reaches one follower, and only that follower reaches the two others that are left.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_a_majority_releases_its_followers() {

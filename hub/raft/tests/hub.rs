@@ -26,8 +26,10 @@ pub(crate) struct NetworkState {
     replicas: BTreeMap<u64, Raft<List>>,
     /// Directed pairs whose messages are dropped silently.
     pub(crate) cut: BTreeSet<(u64, u64)>,
-    /// Replicas whose entries and heartbeats are dropped, as if they were waiting for their disks.
+    /// Replicas whose entries and heartbeats are held back, as if they were waiting for their disks.
     pub(crate) silent: BTreeSet<u64>,
+    /// The delay of every response.
+    pub(crate) latency: Duration,
     /// Replicas that neither send nor understand pre-votes and transfers.
     pub(crate) old: BTreeSet<u64>,
     /// The number of pre-vote requests that each replica has sent.
@@ -44,13 +46,15 @@ struct Endpoint {
 impl Network for Endpoint {
     async fn call(&self, to: u64, address: &str, lane: Lane, message: Vec<u8>) -> Result<Vec<u8>, SendError> {
         let is = |name: &[u8]| message.windows(name.len()).any(|part| part == name);
+        while lane == Lane::Log && self.network.0.lock().unwrap().silent.contains(&self.id) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         let is_new = is(b"PreVote") || is(b"Transfer");
         let (target, is_cut, is_response_cut, is_unsupported) = {
             let mut ends = self.network.0.lock().unwrap();
             *ends.pre_votes.entry(self.id).or_default() += usize::from(is(b"PreVote"));
             let is_cut = |from, to| ends.cut.contains(&(from, to));
-            let is_unsent =
-                (lane == Lane::Log && ends.silent.contains(&self.id)) || (is_new && ends.old.contains(&self.id));
+            let is_unsent = is_new && ends.old.contains(&self.id);
             let is_unsupported = is_new && ends.old.contains(&to);
             (ends.replicas.get(&to).cloned(), is_unsent || is_cut(self.id, to), is_cut(to, self.id), is_unsupported)
         };
@@ -65,6 +69,10 @@ impl Network for Endpoint {
             return Err(SendError::Unsupported);
         }
         let response = target.handle(self.id, &message).await.expect("a valid message");
+        let latency = self.network.0.lock().unwrap().latency;
+        if !latency.is_zero() {
+            tokio::time::sleep(latency).await;
+        }
         if is_response_cut { pending().await } else { Ok(response) }
     }
 }
