@@ -319,8 +319,8 @@ pub const APPEND_BYTES_MAX: usize = 128 * 1024;
 pub const LOG_CACHE_BYTES: usize = 16 * 1024 * 1024;
 /// Largest body in the body store.
 pub const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Page cache of the body store.
-pub const BODY_CACHE_BYTES: usize = 64 * 1024 * 1024;
+/// Page cache of the body store. Bodies in use are also cached in parsed form, and the kernel caches the file.
+pub const BODY_CACHE_BYTES: usize = 16 * 1024 * 1024;
 pub const REQUEST_ID_BYTES_MAX: usize = 64;
 pub const REASON_BYTES_MAX: usize = 1_024;
 /// Operator requests whose results are retained.
