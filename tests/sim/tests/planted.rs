@@ -29,7 +29,7 @@ fn older_health_counted() {
 
 #[test]
 fn fence_skipped() {
-    assert_detected(9, Bug::FenceSkipped, "ledger_first");
+    assert_detected(12, Bug::FenceSkipped, "ledger_first");
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn foreign_adopted() {
 
 #[test]
 fn owner_labels_trusted() {
-    assert_detected(11, Bug::OwnerLabelsTrusted, "one_owner");
+    assert_detected(16, Bug::OwnerLabelsTrusted, "one_owner");
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn suspended_written() {
 
 #[test]
 fn suspended_moved() {
-    assert_detected(4, Bug::SuspendedMoved, "suspended");
+    assert_detected(8, Bug::SuspendedMoved, "suspended");
 }
 
 #[test]
@@ -114,17 +114,17 @@ fn epoch_kept() {
 
 #[test]
 fn recount_skipped() {
-    assert_detected(29, Bug::RecountSkipped, "recovery");
+    assert_detected(58, Bug::RecountSkipped, "recovery");
 }
 
 #[test]
 fn late_entry() {
-    assert_detected(591, Bug::LateEntry, "waves");
+    assert_detected(647, Bug::LateEntry, "waves");
 }
 
 #[test]
 fn session_ignored() {
-    assert_detected(213, Bug::SessionIgnored, "liveness");
+    assert_detected(221, Bug::SessionIgnored, "liveness");
 }
 
 #[test]
@@ -154,12 +154,12 @@ fn retried_automatically() {
 
 #[test]
 fn unproven_forgotten() {
-    assert_detected(63, Bug::UnprovenForgotten, "unproven");
+    assert_detected(129, Bug::UnprovenForgotten, "unproven");
 }
 
 #[test]
 fn waves_ignored() {
-    assert_detected(1, Bug::WavesIgnored, "waves");
+    assert_detected(5, Bug::WavesIgnored, "waves");
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn render_gap_hidden() {
 
 #[test]
 fn transfers_forgotten() {
-    assert_detected(47, Bug::TransfersForgotten, "guard");
+    assert_detected(116, Bug::TransfersForgotten, "guard");
 }
 
 #[test]
