@@ -51,12 +51,15 @@ pub fn unmatched(mut released: Vec<&str>, mut current: Vec<String>) -> Vec<&str>
     // The largest released type takes the smallest type that fits it, so a small type cannot take another's match.
     released.sort_by_key(|line| std::cmp::Reverse(line.split(' ').count()));
     current.sort_by_key(|line| line.split(' ').count());
-    for may_be_renamed in [false, true] {
+    // A type that changed both its crate and its name could be confused with any other.
+    for (may_be_renamed, may_have_moved) in [(false, false), (true, false), (false, true)] {
         released.retain(|old| {
             let extends = |new: &String| {
                 let (mut old, mut new) = (old.split(' '), new.split(' '));
                 let (same_crate, same_name) = (old.next() == new.next(), old.next() == new.next());
-                same_crate && (same_name || may_be_renamed) && old.all(|member| new.any(|other| other == member))
+                (same_crate || may_have_moved)
+                    && (same_name || may_be_renamed)
+                    && old.all(|member| new.any(|other| other == member))
             };
             current.iter().position(extends).map(|index| current.remove(index)).is_none()
         });
