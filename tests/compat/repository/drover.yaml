@@ -49,7 +49,7 @@ spec: {waves: [{name: all, soak: 10m, approval: required, windows: cluster}]}
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: base}
-spec: {path: base, targets: [{selector: {}}]}
+spec: {path: base, preflight: false, targets: [{selector: {}}]}
 ---
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
