@@ -169,7 +169,7 @@ impl<N: Network> Campaign<'_, N> {
         }
     }
 
-    /// Asks the other voters. Once `is_overdue`, a leader that answers but sends no heartbeats is replaced all the same.
+    /// Asks the other voters. Once `is_overdue`, a leader that answers but sends no heartbeats is still replaced.
     ///
     /// A replica of a release without pre-vote cannot say how it would vote. It counts as a supporter only when
     /// `is_overdue`, by when its own, longer lease has expired.
