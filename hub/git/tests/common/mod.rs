@@ -208,7 +208,8 @@ pub(crate) enum Fault {
     Status500,
     /// The connection closes halfway.
     Close,
-    /// Some bytes are flipped.
+    /// Some compressed bytes of the pack's first object are flipped. A flipped object header could instead declare a size
+    /// above the memory limit, which is another error.
     Corrupt,
     /// The last bytes arrive after a delay.
     Slow,
@@ -216,16 +217,15 @@ pub(crate) enum Fault {
 
 impl Fault {
     fn respond(self, stream: &mut dyn Stream, mut response: Vec<u8>) -> Vec<u8> {
-        let middle = response.len() / 2;
         match self {
             Self::Hang => loop {
                 thread::park();
             },
             Self::Status500 => b"HTTP/1.1 500 No\r\nContent-Length: 0\r\nConnection: close\r\n\r\n".to_vec(),
-            Self::Close => response[..middle].to_vec(),
+            Self::Close => response[..response.len() / 2].to_vec(),
             Self::Corrupt => {
-                for byte in &mut response[middle..middle + 100] {
-                    *byte ^= 0x55;
+                for at in &pack_offsets(&response)[20..60] {
+                    response[*at] ^= 0x55;
                 }
                 response
             }
@@ -238,6 +238,22 @@ impl Fault {
             }
         }
     }
+}
+
+/// The offsets of the pack's bytes in an HTTP response. The progress lines between them depend on timing.
+fn pack_offsets(response: &[u8]) -> Vec<usize> {
+    const PACK_BAND: u8 = 1;
+    let mut at = response.windows(4).position(|part| part == b"\r\n\r\n").unwrap() + 4;
+    let mut offsets = Vec::new();
+    while let Some(length) = response.get(at..at + 4) {
+        // Lengths below 4 are delimiters without content.
+        let length = usize::from_str_radix(str::from_utf8(length).unwrap(), 16).unwrap().max(4);
+        if length > 4 && response[at + 4] == PACK_BAND {
+            offsets.extend(at + 5..at + length);
+        }
+        at += length;
+    }
+    offsets
 }
 
 /// Starts a server on a free port. Its threads end with the test binary.
