@@ -30,13 +30,18 @@ pub fn record(folder: &Path) -> Result<()> {
     crate::save_list(&folder.join(FILE), &scan()?.0.into_iter().collect())
 }
 
-/// Checks the source against the fixture.
+/// Checks the source against the fixtures of every release.
 ///
 /// # Errors
 /// A released member was renamed, removed or reordered.
-pub fn check(folder: &Path) -> Result<()> {
+pub fn check() -> Result<()> {
+    let current = scan()?.0;
+    crate::for_each_release(|folder| check_release(folder, &current))
+}
+
+fn check_release(folder: &Path, current: &[String]) -> Result<()> {
     let released = fs::read_to_string(folder.join(FILE))?;
-    let broken = unmatched(released.lines().collect(), scan()?.0);
+    let broken = unmatched(released.lines().collect(), current.to_vec());
     ensure!(
         broken.is_empty(),
         "these types lost or reordered a serialized member; keep the old name with #[serde(rename = \"...\")]:\n{}",

@@ -25,7 +25,7 @@ fn the_ledger_loads_from_secrets_and_the_volume() -> Result<()> {
 
 #[test]
 fn serialized_names_are_kept() -> Result<()> {
-    for_each_release(serde_names::check)
+    serde_names::check()
 }
 
 #[test]
