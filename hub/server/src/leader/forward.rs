@@ -105,8 +105,9 @@ async fn replaced(role: &mut watch::Receiver<Role>, leader: u64) {
 }
 
 impl QueuedCommand {
-    /// Responds with the result of `attempt`, or returns the command if the next leader should get it. Only operators'
-    /// commands are retried, because their request ids make that safe.
+    /// Responds with the result of `attempt`, or returns the command if the next leader should get it. The old leader may
+    /// have applied it, so only two kinds are retried: an operator's command has a request id, and Fleet refuses a second
+    /// attach of the same session.
     async fn complete(
         self,
         attempt: impl Future<Output = Result<CommandOutput, CommandError>>,
@@ -117,7 +118,8 @@ impl QueuedCommand {
             result = attempt => result,
             () = replaced(&mut role, leader) => Err(CommandError::NoLeader),
         };
-        let can_retry = result == Err(CommandError::NoLeader) && matches!(self.command, Command::Operator(_));
+        let is_repeatable = matches!(self.command, Command::Operator(_) | Command::Attach { .. });
+        let can_retry = is_repeatable && result == Err(CommandError::NoLeader);
         let wait = Duration::from_millis(limits::RELAY_FAILOVER_MILLIS_MAX);
         if can_retry && timeout(wait, replaced(&mut role, leader)).await.is_ok() {
             return Some(self);
@@ -132,5 +134,33 @@ impl QueuedCommand {
             Command::Operator(act) => LeaderRequest::Operate(act, self.responder),
             other => LeaderRequest::Command(other, self.responder),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    /// Whether a command is kept for the next leader after its own has died.
+    async fn is_retried(command: Command) -> bool {
+        let (responder, mut response) = oneshot::channel();
+        let (role, roles) = watch::channel(Role::Other(1));
+        let attempt = async {
+            role.send_replace(Role::Other(2));
+            Err(CommandError::NoLeader)
+        };
+        let kept = QueuedCommand { command, responder, since: Instant::now() }.complete(attempt, 1, roles).await;
+        assert_eq!(response.try_recv().ok(), kept.is_none().then_some(Err(CommandError::NoLeader)));
+        kept.is_some()
+    }
+
+    #[tokio::test]
+    async fn attach_waits_for_the_next_leader_and_an_enrollment_does_not() {
+        let (cluster, uid, backend) = ("a".to_owned(), "u".to_owned(), <_>::default());
+        assert!(is_retried(Command::Attach { cluster, session: 1, presented: 0, uid, incarnation: 0, backend }).await);
+        let key = proto_model::Digest::of(b"a");
+        assert!(!is_retried(Command::Enrol { cluster: "a".into(), token: "t".into(), key }).await);
     }
 }

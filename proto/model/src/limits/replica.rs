@@ -42,7 +42,7 @@ pub const LEADER_INDEX_MILLIS_MAX: u64 = 1_000;
 pub const LEADERLESS_SECS_MAX: u64 = 15;
 /// Timeout for a forwarded command to be committed and applied on this replica.
 pub const RELAY_SECS_MAX: u64 = 30;
-/// How long an operator's command that the leader did not answer waits for another leader, before it fails.
+/// How long an operator's command or an attach that the leader did not answer waits for another leader, before it fails.
 pub const RELAY_FAILOVER_MILLIS_MAX: u64 = 1_000;
 /// Commands that one replica is forwarding to the leader at once.
 pub const RELAYED_MAX: usize = 256;
