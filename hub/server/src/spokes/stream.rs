@@ -57,10 +57,10 @@ pub(super) async fn serve(
 ) {
     let cluster = peer.name.common_name();
     let mut inbound = Inbound { messages: inbound, reader: to_hub::Reader::default() };
-    // Rare steps are boxed here and below, so that their state does not enlarge every stream's task.
+    // Short steps are boxed here and below, so that their state does not enlarge every stream's task.
     let attached = Box::pin(async {
         wait_turn(&server, wait, &out).await?;
-        SpokeStream::attach(&server, &cluster, &peer, &mut inbound).await
+        SpokeStream::attach(&server, &cluster, &peer, &mut inbound).await.map(Box::new)
     });
     let end = match attached.await {
         Ok(mut connection) => {
@@ -290,7 +290,7 @@ impl<'a> SpokeStream<'a> {
                     Err(_) => Err(End::Disconnected),
                 },
                 incoming = inbound.next() => match incoming {
-                    Ok(incoming) => self.receive(incoming).await,
+                    Ok(incoming) => Box::pin(self.receive(incoming)).await,
                     Err(end) => Err(end),
                 },
             };

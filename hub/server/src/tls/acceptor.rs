@@ -134,18 +134,19 @@ impl Acceptor {
         let _ = tokio::time::timeout(Duration::from_secs(limits::DRAIN_SECS_MAX), drained).await;
     }
 
-    /// Returns the stream, with its slot among the anonymous connections if the client has no certificate.
+    /// Returns the stream, with its slot among the anonymous connections if the client has no certificate. The stream is
+    /// boxed, because the connection's task would reserve its size for each function that it passes through.
     async fn handshake(
         &self,
         socket: TcpStream,
         trust: &Trust,
         slot: Slot,
-    ) -> io::Result<(TlsStream<TcpStream>, Option<Slot>)> {
+    ) -> io::Result<(Box<TlsStream<TcpStream>>, Option<Slot>)> {
         let steps = async {
             let stream = TlsAcceptor::from(Arc::clone(&trust.config)).accept(socket).await?;
             let is_anonymous = stream.get_ref().1.peer_certificates().is_none();
             let anonymous = if is_anonymous { Some(self.anonymous.admit().await) } else { None };
-            Ok::<_, io::Error>((stream, anonymous))
+            Ok::<_, io::Error>((Box::new(stream), anonymous))
         };
         let ended = slot.run(tokio::time::timeout(self.limits.handshake, steps)).await;
         ended.ok_or_else(|| io::Error::other("closed to make room for another handshake"))??
@@ -205,7 +206,7 @@ async fn evicted(slot: Option<Slot>) {
 
 /// Either of the `stop` signals shuts the connection down gracefully.
 async fn serve_http(
-    stream: TlsStream<TcpStream>,
+    stream: Box<TlsStream<TcpStream>>,
     service: WithRemote,
     Limits { handshake: request_timeout, keepalive, .. }: Limits,
     mut stop: [watch::Receiver<bool>; 2],
