@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use proto_model::ansible::Backend;
 use proto_model::{Digest, limits, name};
+use roaring::RoaringBitmap;
 
 use super::{Bundle, Cluster, Fleet, Head, SessionId, Staged};
 use crate::state::command::{
@@ -189,8 +190,11 @@ impl Fleet {
             bundle.record_release(Digest::default(), &publish.commit, at);
             self.bundles.insert(name.clone(), Arc::new(bundle));
         }
+        // A cluster's removal may have started after the goals were computed.
+        let staying =
+            self.clusters.values().filter(|known| known.leaving.is_none()).map(|known| known.number).collect();
         for part in &staged.parts {
-            self.add_goals(part)?;
+            self.add_goals(part, &staying)?;
         }
         for (name, before) in names().zip(&before) {
             self.handle_new_goal(name, before.as_deref(), &publish.commit);
@@ -240,7 +244,7 @@ impl Fleet {
         Ok(())
     }
 
-    fn add_goals(&mut self, part: &GoalPart) -> Result<(), Refused> {
+    fn add_goals(&mut self, part: &GoalPart, staying: &RoaringBitmap) -> Result<(), Refused> {
         let pairs: Vec<u32> = part.pairs.iter().map(|pair| self.pairs.intern(*pair)).collect();
         // The bodies of a pair are stored before it is published, so it is no longer lost.
         for pair in &part.pairs {
@@ -252,8 +256,7 @@ impl Fleet {
             let pair = pair.ok_or_else(|| {
                 Refused::Invalid(format!("the goal of bundle {} refers to unknown pair {index}", part.bundle))
             })?;
-            // The cluster's removal may have started after the goals were computed.
-            if self.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none()) {
+            if staying.contains(*cluster) {
                 bundle.goal.insert(*cluster, *pair);
             }
         }
