@@ -166,8 +166,11 @@ pub const SHARED_BODIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Reports queued at the leader, at most one per cluster and bundle. When the queue is full, streams stop reading.
 pub const REPORTS_WAITING_MAX: usize = 65_536;
 /// After taking a batch of reports, a replica collects the next ones for this long per report in the batch.
-pub const REPORT_PAUSE_MILLIS_PER_REPORT: u64 = 4;
-pub const REPORT_PAUSE_MILLIS_MAX: u64 = 100;
+pub const REPORT_PAUSE_MILLIS_PER_REPORT: u64 = 10;
+pub const REPORT_PAUSE_MILLIS_MAX: u64 = 200;
+/// The time between two publishes for clusters that have joined, for each 1,000 bundle-cluster pairs in the fleet.
+pub const JOIN_PAUSE_MILLIS_PER_1000_PAIRS: u64 = 40;
+pub const JOIN_PAUSE_MILLIS_MAX: u64 = 10_000;
 /// Requests (attaches, enrolments, operator commands) queued for the leader.
 pub const LEADER_REQUESTS_QUEUED_MAX: usize = 1_024;
 /// Interval between full planning passes. A deletion that the guard holds may become allowed as time passes.
@@ -315,8 +318,8 @@ pub const PROPOSALS_MAX: usize = 64;
 pub const LOG_WRITES_QUEUED_MAX: usize = 64;
 /// Size of the entries sent to a follower at once; heartbeats queue behind them.
 pub const APPEND_BYTES_MAX: usize = 128 * 1024;
-/// Page cache of the log database.
-pub const LOG_CACHE_BYTES: usize = 16 * 1024 * 1024;
+/// Page cache of the log database. Only the newest entries are read again, and the kernel caches the file.
+pub const LOG_CACHE_BYTES: usize = 2 * 1024 * 1024;
 /// Largest body in the body store.
 pub const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Page cache of the body store. Bodies in use are also cached in parsed form, and the kernel caches the file.

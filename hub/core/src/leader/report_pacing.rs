@@ -31,8 +31,8 @@ mod tests {
 
     #[test]
     fn burst_shares_few_batches_and_a_trickle_is_not_delayed() {
-        assert!(batches(2_000, Duration::from_millis(1)) <= 30);
-        assert_eq!(batches(100, Duration::from_millis(10)), 100);
+        assert!(batches(2_000, Duration::from_millis(1)) <= 15);
+        assert_eq!(batches(100, Duration::from_millis(20)), 100);
         assert_eq!(pause_after(0), Duration::ZERO);
     }
 }

@@ -4,6 +4,7 @@
 //! reports to the leader.
 
 mod ca_rotation;
+mod cluster_changes;
 mod forward;
 mod handle;
 mod membership;

@@ -6,23 +6,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use hub_core::desired::publish::{self, BundleUpdate, DesiredBundle, Head};
 use hub_core::desired::{
     self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, Renderings, SharedDeclarations, Tools,
 };
 use hub_core::source::catalog::{Catalog, Defect, Guard};
+use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry, Pair};
-use hub_core::state::{Cluster, Fleet};
 use hub_store::{Kind, StoreError};
-use imbl::OrdMap;
-use imbl::ordmap::DiffItem;
 use proto_model::{Digest, limits};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::{error, info};
 
 use super::CommandError;
+use super::cluster_changes::{ClusterChanges, facts};
 use crate::ROOT_SOURCE;
 use crate::metrics::Metrics;
 use crate::runtime::{panicked, unix_millis};
@@ -91,8 +91,7 @@ pub(super) struct Publisher {
     has_stale_bindings: bool,
     /// The source served last, for round-robin order.
     last_served: String,
-    /// The clusters for which goals were last computed.
-    clusters: OrdMap<String, Cluster>,
+    clusters: ClusterChanges,
     /// The source whose commands are in flight, and how many remain.
     in_flight: Option<(String, usize)>,
     /// The inputs of the goals in flight.
@@ -122,7 +121,7 @@ impl Publisher {
             awaiting_level: BTreeSet::new(),
             has_stale_bindings: false,
             last_served: String::new(),
-            clusters: OrdMap::new(),
+            clusters: ClusterChanges::default(),
             in_flight: None,
             pending: None,
             last: BTreeMap::new(),
@@ -175,7 +174,9 @@ impl Publisher {
             self.in_flight = Some((ROOT_SOURCE.into(), commands.len()));
             return Ok(Some(commands));
         }
-        self.track_clusters(&state.fleet().clusters);
+        if self.clusters.take_due(state.fleet(), Instant::now()) {
+            self.dirty.extend(self.heads.keys().cloned());
+        }
         let heads = &self.heads;
         let is_reached =
             |source: &String| heads.get(source).is_none_or(|head| required_level(head) <= state.fleet().level);
@@ -189,6 +190,12 @@ impl Publisher {
             }
         }
         Ok(None)
+    }
+
+    /// The time until [`Self::next`] has work even if nothing else happens.
+    pub(super) fn due_in(&self) -> Option<Duration> {
+        // The end of a publish wakes the caller anyway.
+        self.clusters.due_in(Instant::now()).filter(|_| self.in_flight.is_none())
     }
 
     /// Role bindings go first, so that nothing else in a commit can delay the removal of one.
@@ -330,21 +337,6 @@ impl Publisher {
         let parts = old.chunks(2 * RENDERINGS_PER_COMMAND);
         parts.map(|part| Command::Collect { renderings: part.to_vec() }).collect()
     }
-
-    /// Marks every source dirty if the clusters changed in a way that can affect goals.
-    fn track_clusters(&mut self, clusters: &OrdMap<String, Cluster>) {
-        let changed = self.clusters.diff(clusters).any(|change| match change {
-            DiffItem::Add(_, one) | DiffItem::Remove(_, one) => facts(one).is_some(),
-            // After a recovery, a resynced cluster may have reported bundles that their source must evaluate.
-            DiffItem::Update { old: (_, old), new: (_, new) } => {
-                facts(old) != facts(new) || old.resynced_in != new.resynced_in
-            }
-        });
-        self.clusters = clusters.clone();
-        if changed {
-            self.dirty.extend(self.heads.keys().cloned());
-        }
-    }
 }
 
 /// Round-robin order, starting after `last`, so that a busy source cannot starve the others.
@@ -357,12 +349,6 @@ fn is_publish_command(command: &Command) -> bool {
     use Command::{Collect, Declare, Goal, Heads, Publish, Rendered};
     matches!(command, Declare { .. } | Rendered { .. } | Collect { .. } | Heads(_) | Goal(_) | Publish(_))
         || matches!(command, Command::RoleBinding { .. })
-}
-
-/// The cluster's number and labels; `None` if nothing may be assigned to it.
-fn facts(cluster: &Cluster) -> Option<(u32, BTreeMap<String, String>)> {
-    let is_assignable = cluster.is_assignable() && !cluster.declaration_removed;
-    is_assignable.then(|| (cluster.number, cluster.labels()))
 }
 
 pub(crate) fn assignable(fleet: &Fleet) -> impl Iterator<Item = ClusterFacts> {

@@ -116,7 +116,8 @@ impl<'a> LeaderTerm<'a> {
         let due_millis = self.queue.poll_timers(fleet, unix_millis(), mono_millis).unwrap_or(u64::MAX);
         // Cap the wait, because the wall clock may be changed in the meantime.
         let max_wait = if has_rollouts { monitor::INTERVAL } else { Duration::from_secs(limits::REPLAN_INTERVAL_SECS) };
-        self.next_tick = max_wait.min(Duration::from_millis(due_millis));
+        self.next_tick =
+            max_wait.min(Duration::from_millis(due_millis)).min(self.publisher.due_in().unwrap_or(max_wait));
         self.shared.status.set_planner_inputs(self.queue.inputs());
         self.shared.metrics.rollouts(fleet);
         self.shared.metrics.impaired.set(i64::from(has_rollouts && self.queue.inputs().connectivity.is_impaired));

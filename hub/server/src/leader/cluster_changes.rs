@@ -1,0 +1,93 @@
+//! Tells the publisher when clusters have changed in a way that can affect goals.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use hub_core::leader::join_pacing;
+use hub_core::state::{Cluster, Fleet};
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+
+#[derive(Default)]
+pub(super) struct ClusterChanges {
+    seen: OrdMap<String, Cluster>,
+    /// Whether clusters have joined since goals were last due.
+    has_joins: bool,
+    /// Joins alone do not make goals due before this time.
+    paused_until: Option<Instant>,
+}
+
+impl ClusterChanges {
+    /// Whether all goals must be recomputed now.
+    pub(super) fn take_due(&mut self, fleet: &Fleet, now: Instant) -> bool {
+        let mut has_changed = false;
+        for change in self.seen.diff(&fleet.clusters) {
+            match change {
+                DiffItem::Add(_, new) => self.has_joins |= facts(new).is_some(),
+                DiffItem::Remove(_, old) => has_changed |= facts(old).is_some(),
+                // After a recovery, a resynced cluster may have reported bundles that their source must evaluate.
+                DiffItem::Update { old: (_, old), new: (_, new) } => {
+                    has_changed |= facts(old) != facts(new) || old.resynced_in != new.resynced_in;
+                }
+            }
+        }
+        self.seen = fleet.clusters.clone();
+        let is_due = has_changed || self.due_in(now) == Some(Duration::ZERO);
+        if is_due {
+            (self.has_joins, self.paused_until) = (false, Some(now + join_pacing::pause(fleet)));
+        }
+        is_due
+    }
+
+    /// The time until the clusters that have joined get their goals; `None` if there are none.
+    pub(super) fn due_in(&self, now: Instant) -> Option<Duration> {
+        self.has_joins.then(|| self.paused_until.map_or(Duration::ZERO, |end| end.saturating_duration_since(now)))
+    }
+}
+
+/// The cluster's number and labels; `None` if nothing may be assigned to it.
+pub(super) fn facts(cluster: &Cluster) -> Option<(u32, BTreeMap<String, String>)> {
+    let is_assignable = cluster.is_assignable() && !cluster.declaration_removed;
+    is_assignable.then(|| (cluster.number, cluster.labels()))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::collections::BTreeSet;
+    use std::sync::Arc;
+
+    use hub_core::state::Bundle;
+    use hub_core::state::command::{Command, Entry};
+
+    use super::*;
+
+    fn add(fleet: &mut Fleet, name: &str, region: &str) {
+        let declared = [(name.to_owned(), [("region".to_owned(), region.to_owned())].into())].into();
+        let commands = vec![Command::Declare { source: "main".into(), declared, undeclared: BTreeSet::new() }];
+        fleet.apply(&Entry { parent: fleet.revision, at_unix_millis: 0, commands }).unwrap();
+    }
+
+    #[test]
+    fn joins_share_a_publish_and_other_changes_do_not_wait() {
+        let (mut fleet, mut changes, start) = (Fleet::new("h"), ClusterChanges::default(), Instant::now());
+        let mut bundle = Bundle::new();
+        for cluster in 0..5_000 {
+            bundle.goal.insert(cluster, 0);
+        }
+        fleet.bundles.insert("main/web".into(), Arc::new(bundle));
+        let at = |millis| start + Duration::from_millis(millis);
+
+        add(&mut fleet, "a", "eu");
+        assert!(changes.take_due(&fleet, at(0)), "the first join is not delayed");
+        add(&mut fleet, "b", "eu");
+        assert!(!changes.take_due(&fleet, at(50)));
+        assert_eq!(changes.due_in(at(50)), Some(Duration::from_millis(150)));
+        assert!(changes.take_due(&fleet, at(200)));
+        assert_eq!(changes.due_in(at(200)), None);
+        add(&mut fleet, "b", "us");
+        assert!(changes.take_due(&fleet, at(201)), "labels changed");
+        assert!(!changes.take_due(&fleet, at(1_000)));
+    }
+}
