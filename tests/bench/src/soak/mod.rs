@@ -60,7 +60,9 @@ pub(crate) fn run(size: Size, shape: RunSize) -> Result<()> {
         ("operator writes", format!("{writes}, p99 {:.0} ms", writes.percentile(99))),
         ("acknowledged writes and commits lost", "none, on any replica".to_owned()),
         ("leader changes other than by the kill", testbed.hub.unplanned_elections()?.to_string()),
+        ("streams that timed out before their Hello", testbed.hub.hello_timeouts().to_string()),
     ]);
+    testbed.hub.check_no_faults()?;
     ensure!(growth <= memory::GROWTH_MAX, "a replica's memory did not level off: it grew {growth:.2} times");
     ensure!(latency_ratio <= LATENCY_RATIO_MAX, "stalled spokes raised the others' p99 {latency_ratio:.2} times");
     Ok(())

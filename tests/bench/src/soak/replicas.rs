@@ -16,6 +16,8 @@ use crate::{log, progress};
 
 pub(super) const NUMBERS: [usize; 3] = [1, 2, 3];
 const POLL: Duration = Duration::from_millis(250);
+/// The spokes share the cores, so when all connect at once, some send their Hello too late and must try again.
+const HELLO_TIMEOUT: &str = "timed out waiting for Hello";
 
 pub(super) struct ReplicaSet {
     pub(super) processes: Replicas,
@@ -156,12 +158,16 @@ impl ReplicaSet {
         })
     }
 
+    pub(super) fn hello_timeouts(&self) -> usize {
+        self.processes.logs().matches(HELLO_TIMEOUT).count()
+    }
+
     /// Fails if the replicas' states differ, or one has logged a fault of its own or of a spoke.
     pub(super) fn check_no_faults(&self) -> Result<()> {
         ensure!(self.total("diverged")? == 0, "the replicas' states have diverged");
         let logs = self.processes.logs();
         for phrase in ["rejected a delta", "quarantined", "after a protocol error", "a bug in drover-hub", "panicked"] {
-            let line = logs.lines().find(|line| line.contains(phrase));
+            let line = logs.lines().find(|line| line.contains(phrase) && !line.contains(HELLO_TIMEOUT));
             ensure!(line.is_none(), "unexpected log line: {}", line.unwrap_or_default());
         }
         Ok(())

@@ -174,7 +174,6 @@ impl Testbed {
         for change in self.changes.iter().rev().take(content::BUNDLES) {
             connected::wait_applied(&mut self.spokes, &change.name, &change.value, Duration::ZERO)?;
         }
-        self.wait_reported()?;
-        self.hub.check_no_faults()
+        self.wait_reported()
     }
 }
