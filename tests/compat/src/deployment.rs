@@ -111,7 +111,9 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
 /// Stored data is unreadable or changes, or a JSON field or metric is gone.
 pub fn check(folder: &Path) -> Result<()> {
     let (mut fleet, expected) = resume(folder)?;
-    crate::check_list(&folder.join(METRICS), &metrics(&fleet)?)?;
+    let check_metrics = || crate::check_list(&folder.join(METRICS), &metrics(&fleet)?);
+    // Some metrics appear only once a background task has run. After a timeout, the error names the missing ones.
+    fleet::wait_for("the released metrics", || Ok(check_metrics().is_ok())).or_else(|_| check_metrics())?;
     check_api_tokens(&fleet)?;
     crate::check_list(&folder.join(JSON_FIELDS), &json_fields(&mut fleet)?)?;
     fleet.kill_hub();
