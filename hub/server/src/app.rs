@@ -228,6 +228,8 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         None => None,
     };
     let leader = tokio::spawn(leader_loop.run());
+    // A sole voter already leads, and must not refuse its first requests for a level that it is about to raise.
+    hub.membership().raise_level().await;
     let (trust, renewal) = Trust::follow(hub.identity.authorities(), hosts(&hub.identity.hub.advertise)?)?;
     let (routes, metrics) = (hub.routes(&services, web.as_ref().map(WebListener::url))?, Arc::clone(&hub.metrics));
     let web = hub.serve_web(web, routes.clone()).await?;
@@ -329,6 +331,11 @@ impl Hub {
         Services { spokes, sources, body_sync, status_sync: StatusSync::new(status, replicas, stop) }
     }
 
+    fn membership(&self) -> MembershipManager {
+        let Self { raft, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
+        MembershipManager::new(raft, replicas, status, bodies, leader, metrics, stop)
+    }
+
     fn metric_gates(&self, args: &Run) -> MetricGates {
         let Self { replicas, status, leader, .. } = self.clone();
         MetricGates { log: replicas.log(), status, leader, credentials_dir: args.credentials_dir.clone() }
@@ -376,8 +383,6 @@ impl Hub {
 
     /// Starts the tasks that every replica runs, whether or not it is the leader.
     fn spawn_tasks(&self, services: &Services, dir: &DataDir) -> [JoinHandle<()>; 8] {
-        let Self { raft, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
-        let membership = MembershipManager::new(raft, replicas, status, bodies, leader, metrics, stop);
         let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
         let registry = services.spokes.registry();
         [
@@ -385,7 +390,7 @@ impl Hub {
             tokio::spawn(gc::run(replicas.log(), bodies, stop.clone())),
             tokio::spawn(services.body_sync.clone().run(move || registry.wake_all())),
             tokio::spawn(services.status_sync.clone().run()),
-            tokio::spawn(membership.run()),
+            tokio::spawn(self.membership().run()),
             tokio::spawn(replicas.clone().keep_connected()),
             tokio::spawn(self.ca_rotator(dir).run()),
             tokio::spawn(consistency::run(replicas, status, metrics, stop)),

@@ -123,7 +123,7 @@ fn old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves_once_upgraded(
     fleet.join_all(&["a"])?;
     let old_context = std::fs::read(fleet.context())?;
     fleet.use_programs(&new);
-    fleet::wait_for("the hub to reach level 6", || Ok(fleet.drover(&["hub", "rotate-ca"]).is_ok()))?;
+    fleet.drover(&["hub", "rotate-ca"])?;
 
     std::fs::write(fleet.context(), old_context)?;
     fleet.use_programs(&old);

@@ -115,14 +115,10 @@ pub fn binding(name: &str, role: &str, subject: &str, scope: &str) -> String {
     )
 }
 
-/// Waits until the hub has raised its level, which happens shortly after it starts, and creates an operator.
+/// Creates an operator and returns its context.
 pub fn create_operator(fleet: &Fleet, name: &str, role: &str) -> Result<Context> {
     let file = fleet.dir().join(format!("{name}.json"));
-    let create = ["operator", "create", name, "--role", role, "--file", &file.to_string_lossy()];
-    tests_tools::fleet::wait_for("the level that supports credentials", || match fleet.drover(&create) {
-        Err(error) if error.to_string().contains("feature level") => Ok(false),
-        result => result.map(|_| true),
-    })?;
+    fleet.drover(&["operator", "create", name, "--role", role, "--file", &file.to_string_lossy()])?;
     read_context(&file)
 }
 

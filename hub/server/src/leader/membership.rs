@@ -66,7 +66,7 @@ impl MembershipManager {
                 if let Err(error) = self.raft.finish_change().await {
                     debug!(%error, "a membership change is still in progress");
                 }
-                self.raise_level(&members).await;
+                self.raise_level().await;
                 for learner in members.iter().filter(|member| !member.votes) {
                     self.promote(learner, &members).await;
                 }
@@ -91,8 +91,8 @@ impl MembershipManager {
     }
 
     /// Raises the feature level once every voter supports the new one.
-    async fn raise_level(&self, members: &[Member]) {
-        let own_id = self.replicas.own_id();
+    pub(crate) async fn raise_level(&self) {
+        let (own_id, members) = (self.replicas.own_id(), self.replicas.members());
         let supports = |id| if id == own_id { Some(LEVEL) } else { self.status.remote().level(id) };
         let voters = members.iter().filter(|member| member.votes).map(|member| supports(member.id));
         let Some(level) = next_common_level(self.log.state().fleet().level, voters) else { return };
