@@ -150,7 +150,7 @@ async fn measure_log(replicas: usize, dir: &Path) -> Result<LogFigures> {
         written??;
     }
     let entries_per_sec = (WRITERS * ENTRIES_PER_WRITER) as f64 / start.elapsed().as_secs_f64();
-    let all: Vec<_> = std::mem::take(&mut *network.0.lock()).into_values().collect();
+    let all: Vec<_> = network.0.lock().values().cloned().collect();
     let last = leader.applied().borrow().index;
     for raft in &all {
         let mut applied = raft.applied();
@@ -159,6 +159,7 @@ async fn measure_log(replicas: usize, dir: &Path) -> Result<LogFigures> {
         let proposed = (SINGLE_WRITER_ENTRIES + WRITERS * ENTRIES_PER_WRITER) as u64;
         ensure!(count == proposed, "a replica applied {count} of {proposed} entries");
     }
+    network.0.lock().clear();
     for raft in all {
         raft.shutdown().await;
     }
