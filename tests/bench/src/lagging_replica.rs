@@ -49,11 +49,11 @@ pub(crate) fn run(cuts: usize) -> Result<()> {
     let published = start.elapsed();
     // Wait until the leader has stopped pushing bodies to the lagging replica.
     std::thread::sleep(Duration::from_secs(limits::STRAGGLER_SECS_MAX + 1));
-    let (start, before) = (Instant::now(), fetched(&hub));
+    let (start, before) = (Instant::now(), hub.bodies_fetched());
     hub.fault_injector()?.network.heal();
     hub.wait_converged()?;
     let log_caught_up = start.elapsed();
-    while fetched(&hub) < before + BUNDLES * OBJECTS {
+    while hub.bodies_fetched() < before + BUNDLES * OBJECTS {
         ensure!(start.elapsed() < TIMEOUT, "timed out waiting for the replica to fetch the missing bodies");
         std::thread::sleep(PAUSE / 10);
     }
@@ -79,13 +79,6 @@ fn partition(hub: &Replicas, replica: usize) -> Result<()> {
         hub.fault_injector()?.network.cut(other, replica);
     }
     Ok(())
-}
-
-/// The number of missed bodies that replicas have fetched.
-fn fetched(hub: &Replicas) -> usize {
-    let logs = hub.logs();
-    let lines = logs.lines().filter(|line| line.contains("fetched bodies from other replicas"));
-    lines.filter_map(|line| line.split("bodies=").nth(1)?.split_whitespace().next()?.parse::<usize>().ok()).sum()
 }
 
 /// Runs publishes one after another.

@@ -163,6 +163,14 @@ impl Replicas {
         self.logs().matches("became leader").count()
     }
 
+    /// The number of missed bodies that replicas have fetched from each other.
+    #[must_use]
+    pub fn bodies_fetched(&self) -> usize {
+        let logs = self.logs();
+        let lines = logs.lines().filter(|line| line.contains("fetched bodies from other replicas"));
+        lines.filter_map(|line| line.split("bodies=").nth(1)?.split_whitespace().next()?.parse::<usize>().ok()).sum()
+    }
+
     /// Fails unless the replicas were started with fault injection.
     pub fn fault_injector(&self) -> Result<&FaultInjector> {
         self.injector.as_ref().context("these replicas were started without fault injection")

@@ -154,15 +154,15 @@ impl BodySync {
             let remaining = self.replicas.fetch_anywhere(&self.bodies, wanted).await;
             if remaining.len() < count {
                 info!(bodies = count - remaining.len(), "fetched bodies from other replicas");
-                self.metrics.bodies_missing.set(i64::try_from(remaining.len()).unwrap_or(i64::MAX));
                 on_fetched();
             }
             if !remaining.is_empty() {
                 debug!(bodies = remaining.len(), "no reachable replica has the requested bodies");
                 tokio::time::sleep(Duration::from_secs(limits::MISSING_BODIES_RETRY_SECS)).await;
-                // Retry only bodies that the log references: a spoke may ask for ones that were collected long ago.
-                self.check_missing().await;
             }
+            // A fetched variant names further bodies. Of the rest, retry only those that the log references: a spoke
+            // may ask for ones that were collected long ago.
+            self.check_missing().await;
         }
     }
 

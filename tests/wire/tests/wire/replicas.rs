@@ -57,27 +57,26 @@ fn leader_transfers_leadership_on_sigterm() -> Result<()> {
 }
 
 /// The publishing leader has restarted and no spoke requests the bodies. Without a background fetch, only two replicas
-/// would ever have them.
+/// would ever have them. The log names only the variant, which in turn names the objects.
 #[test]
 fn restarted_replica_fetches_missing_bodies() -> Result<()> {
+    const OBJECTS: usize = 30;
     let mut hub = hub()?;
     let leader = hub.leader()?;
     let offline = leader % 3 + 1;
     hub.kill(offline);
-    let head = commit(&hub, "missed")?;
+    for number in 0..OBJECTS {
+        hub.fleet.repo.write(&format!("web/{number}.yaml"), &config_map(&format!("web-{number}"), "missed"))?;
+    }
+    let head = hub.fleet.repo.commit("missed")?;
     hub.fleet.wait("the commit is published", |status| status["sources"][0]["commit"] == *head)?;
     hub.kill(leader);
     hub.start_replica(leader)?;
     hub.leader()?;
-    let fetched = |hub: &Replicas| hub.logs().matches("fetched bodies from other replicas").count();
-    let before = fetched(&hub);
+    let before = hub.bodies_fetched();
     hub.start_replica(offline)?;
-    let deadline = std::time::Instant::now() + tests_tools::fleet::WAIT;
-    while fetched(&hub) == before {
-        ensure!(std::time::Instant::now() < deadline, "the replica did not fetch the missing bodies");
-        std::thread::sleep(std::time::Duration::from_millis(200));
-    }
-    Ok(())
+    let fetched = || Ok(hub.bodies_fetched() - before);
+    wait_for_value("the replica to fetch every object", fetched, |count: &usize| *count > OBJECTS).map(drop)
 }
 
 #[test]
