@@ -178,12 +178,9 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     args.web.check()?;
     let fetcher = fetcher.private(&args.dir);
     let dir = DataDir::new(&args.dir);
-    let (lock, identity, store) = spawn_blocking({
-        let dir = dir.clone();
-        move || open(&dir)
-    })
-    .await
-    .map_err(|_| anyhow!("opening the data directory panicked"))??;
+    let opening = spawn_blocking(move || open(&dir).map(|opened| (dir, opened)));
+    let (dir, (lock, identity, store)) =
+        opening.await.map_err(|_| anyhow!("opening the data directory panicked"))??;
     let listener = listen(&dir.port(), args.listen).await?;
     let web = listen_web(&dir, &args, &identity).await?;
     let address = listener.local_addr()?;
