@@ -255,6 +255,24 @@ impl Replicas {
         }
     }
 
+    /// Waits until `drover status -o json` matches on every replica. They learn of each other's spokes with a delay.
+    pub fn wait_on_each(&self, description: &str, predicate: impl Fn(&Json) -> bool) -> Result<()> {
+        let mut context: Json = serde_json::from_str(&std::fs::read_to_string(self.fleet.context())?)?;
+        let file = self.fleet.dir().join("one-replica.json");
+        // The copy has the same private mode.
+        std::fs::copy(self.fleet.context(), &file)?;
+        for replica in self.members()? {
+            context["addresses"] = vec![replica["address"].clone()].into();
+            std::fs::write(&file, context.to_string())?;
+            wait_for(description, || {
+                let mut command = self.fleet.command("drover");
+                command.args(["status", "-o", "json"]).env("DROVER_CONTEXT", &file);
+                Ok(predicate(&serde_json::from_str(&run(command)?)?))
+            })?;
+        }
+        Ok(())
+    }
+
     /// Waits until all replicas respond and have applied the same entries.
     pub fn wait_converged(&self) -> Result<()> {
         let entry = |replica: &Json| replica["entry"].as_u64().filter(|_| replica["answers"] == true);

@@ -182,6 +182,10 @@ impl LargeFleet {
     /// without them.
     fn roll_out_while_offline(&self, offline: &[String]) -> Result<String> {
         self.pool.stop_spokes(offline)?;
+        self.hub.wait_on_each("the clusters to be disconnected", |status| {
+            let clusters = status["clusters"].as_array().into_iter().flatten();
+            clusters.filter(|cluster| cluster["connected"] == false).count() >= offline.len()
+        })?;
         let third = self.commit("three")?;
         let held = self.wait(&third, "the hub to report itself impaired", |item| item["impaired"] == true)?;
         ensure!(waves(&held).iter().all(|wave| wave["began"].is_null()), "{held:#}");
