@@ -75,7 +75,7 @@ fn hold(kind: &str, message: &str) -> Hold {
 }
 
 fn problem(object: &str, is_final: bool, message: &str) -> Problem {
-    Problem { object: object.into(), r#final: is_final, message: message.into() }
+    Problem { object: object.into(), r#final: is_final, message: message.into(), reason: String::new() }
 }
 
 /// A source with a fetch error, a pending history rewrite, a defect and a note.

@@ -40,6 +40,7 @@ fn pages() -> Vec<wire::GetSummaryResponse> {
         message: message.into(),
         clusters,
         example_clusters: examples.iter().map(|name| (*name).to_owned()).collect(),
+        reason: String::new(),
     };
     let first = wire::GetSummaryResponse {
         total: counts(2000, 413, 8),

@@ -365,9 +365,7 @@ impl Worktree {
             changed.push(bound != manifest || manifest.get(proto_model::encrypted::FILES_FIELD).is_some());
             objects.push(bound);
         }
-        if !rendered.variant.settings.keeps_pods {
-            stamp(&mut objects, &changed);
-        }
+        stamp(&mut objects, &changed, &rendered.variant.settings);
         Ok(objects)
     }
 

@@ -41,6 +41,6 @@ pub use digest::Digest;
 pub use health_check::HealthCheck;
 pub use identity::{GroupKind, Identity};
 pub use object::Object;
-pub use report::{Health, ObjectProblem, Report, Sync};
+pub use report::{Health, ObjectProblem, ProblemReason, Report, Sync};
 pub use variable::{Value, Variables};
 pub use variant::{Settings, Variant};

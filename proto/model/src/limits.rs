@@ -14,6 +14,10 @@ mod ca;
 
 pub use ca::*;
 
+mod pods;
+
+pub use pods::*;
+
 mod provision;
 
 pub use provision::*;

@@ -61,6 +61,48 @@ status_enum! {
     }
 }
 
+status_enum! {
+    /// The class of an [`ObjectProblem`], for programs. A newer spoke may send values that this build does not know.
+    ProblemReason {
+        /// A container keeps exiting, or keeps being killed by its liveness probe.
+        CrashLoop,
+        /// A container exceeded its memory limit.
+        OutOfMemory,
+        /// A container exited, and is not known to do so repeatedly.
+        ContainerExited,
+        /// A container's image cannot be pulled.
+        ImagePull,
+        /// A container cannot be created, for example because a Secret is missing.
+        ContainerConfig,
+        /// No node can run a Pod.
+        Unschedulable,
+        /// A Pod is waiting for its images, volumes or init containers.
+        PodStarting,
+        /// A Pod is running but not ready.
+        NotReady,
+        /// A Pod was evicted or ended by its node.
+        PodFailed,
+        /// A StatefulSet's Pod is not ready on a revision that is no longer wanted, and Kubernetes will not replace it.
+        StuckPod,
+        /// A controller cannot create Pods, for example because of a quota or a missing service account.
+        ReplicaFailure,
+        /// A Deployment exceeded its progress deadline, and no Pod shows why.
+        ProgressDeadline,
+        /// A Job or hook failed.
+        JobFailed,
+        /// A workload is not Healthy, and the spoke is forbidden to read its Pods.
+        PodsForbidden,
+    }
+}
+
+impl ProblemReason {
+    /// The inverse of [`Self::as_str`]. `None` for an empty or unknown name.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|reason| reason.as_str() == name)
+    }
+}
+
 /// The status of one bundle in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -100,9 +142,32 @@ pub struct ObjectProblem {
     pub is_final: bool,
     /// At most `limits::PROBLEM_BYTES_MAX` bytes. Never includes object content.
     pub message: String,
+    /// `None` if no reason applies, or if the spoke or a replica that relayed the report predates it.
+    ///
+    /// Hubs and spokes of all versions must compute the same [`Report::digest`], so this and later fields are not serialized.
+    #[serde(skip)]
+    pub reason: Option<ProblemReason>,
+    /// See [`Report::has_crashing_update`].
+    #[serde(skip)]
+    pub is_crashing_update: bool,
+}
+
+impl ObjectProblem {
+    /// A problem without a reason.
+    #[must_use]
+    pub fn new(object: Option<Identity>, is_final: bool, message: String) -> Self {
+        Self { object, is_final, message, reason: None, is_crashing_update: false }
+    }
 }
 
 impl Report {
+    /// Whether a workload that ran before this release has Pods of its current revision that keep crashing. False for a
+    /// workload's first installation, for Jobs, and for Pods that cannot start or are not ready.
+    #[must_use]
+    pub fn has_crashing_update(&self) -> bool {
+        self.problems.iter().any(|problem| problem.is_crashing_update)
+    }
+
     /// Used to avoid sending the same report twice.
     #[must_use]
     pub fn digest(&self) -> Digest {

@@ -12,6 +12,12 @@ pub fn utc(unix_millis: u64) -> String {
     format!("{time:.0}")
 }
 
+/// Parses an RFC 3339 time, as Kubernetes writes it, into Unix seconds.
+#[must_use]
+pub fn parse_unix_secs(text: &str) -> Option<u64> {
+    u64::try_from(text.parse::<Timestamp>().ok()?.as_second()).ok()
+}
+
 /// Formats a duration in at most two units: `3d 4h`, `12m`, `5s`.
 #[must_use]
 pub fn format_duration(secs: u64) -> String {

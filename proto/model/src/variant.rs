@@ -84,6 +84,14 @@ pub struct Settings {
     /// If true, new content is applied without a dry-run first. Set it with [`Self::skip_preflight`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub skips_preflight: bool,
+    /// If true, pods restart when any ConfigMap or Secret of the bundle that they use changes. Set it with
+    /// [`Self::restart_on_any_change`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restarts_on_any_change: bool,
+    /// If true, a StatefulSet's Pod that is stuck on an abandoned revision is deleted. Set it with
+    /// [`Self::replace_stuck_pods`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replaces_stuck_pods: bool,
 }
 
 impl Settings {
@@ -91,6 +99,18 @@ impl Settings {
     pub fn skip_preflight(&mut self) {
         self.skips_preflight = true;
         self.apply_rules = self.apply_rules.max(SKIP_PREFLIGHT_RULES);
+    }
+
+    /// Turns on `restartOnChange: all`, and requires a spoke that can decode that setting.
+    pub fn restart_on_any_change(&mut self) {
+        self.restarts_on_any_change = true;
+        self.apply_rules = self.apply_rules.max(POD_SETTINGS_RULES);
+    }
+
+    /// Turns on `replaceStuckPods`, and requires a spoke that can decode that setting.
+    pub fn replace_stuck_pods(&mut self) {
+        self.replaces_stuck_pods = true;
+        self.apply_rules = self.apply_rules.max(POD_SETTINGS_RULES);
     }
 
     /// The kind of spoke that can run the variant.
@@ -102,7 +122,9 @@ impl Settings {
 
 /// The newest apply rules that this build supports. Raise it for every setting or annotation that older spokes would reject or
 /// ignore, and require the new version only of variants that use the feature. `docs/upgrading.md` lists the versions.
-pub const APPLY_RULES: u32 = 4;
+pub const APPLY_RULES: u32 = 5;
+/// The first apply rules with [`Settings::restarts_on_any_change`] and [`Settings::replaces_stuck_pods`].
+const POD_SETTINGS_RULES: u32 = 5;
 /// The first apply rules with [`Settings::skips_preflight`].
 const SKIP_PREFLIGHT_RULES: u32 = 4;
 /// The apply rules that every released spoke supports: the annotations of [`crate::ObjectPolicy`].

@@ -194,8 +194,16 @@ fn identity() -> impl Strategy<Value = Identity> {
 }
 
 fn problem() -> impl Strategy<Value = ObjectProblem> {
-    (proptest::option::of(identity()), any::<bool>(), "[ -~]{1,240}")
-        .prop_map(|(object, is_final, message)| ObjectProblem { object, is_final, message })
+    let reason = proptest::option::of(proptest::sample::select(proto_model::ProblemReason::ALL));
+    (proptest::option::of(identity()), any::<bool>(), "[ -~]{1,240}", reason, any::<bool>()).prop_map(
+        |(object, is_final, message, reason, is_crashing_update)| ObjectProblem {
+            object,
+            is_final,
+            message,
+            reason,
+            is_crashing_update,
+        },
+    )
 }
 
 fn report() -> impl Strategy<Value = Report> {

@@ -239,11 +239,7 @@ pub(crate) fn problem(origin: Origin, suspension: &Suspension) -> ObjectProblem 
         Origin::Cluster => SUSPENDED_LOCALLY,
         Origin::Hub => SUSPENDED_AT_HUB,
     };
-    ObjectProblem {
-        object: None,
-        is_final: false,
-        message: report::truncate_message(&format!("{prefix}{}", describe(suspension))),
-    }
+    ObjectProblem::new(None, false, report::truncate_message(&format!("{prefix}{}", describe(suspension))))
 }
 
 /// Formats `<end time>[ by <user>][: <reason>]`.

@@ -212,7 +212,7 @@ fn from_spoke() -> Result<Vec<Vec<SpokeMessage>>> {
         variables: digest,
         sync: msg::SyncState::Failed.into(),
         health: msg::Health::Degraded.into(),
-        problems: vec![msg::Problem { object: None, r#final: true, message: "denied".into() }],
+        problems: vec![msg::Problem { object: None, r#final: true, message: "denied".into(), ..Default::default() }],
         ..Default::default()
     };
     let mut end = Bytes::from(report.encode_to_vec());

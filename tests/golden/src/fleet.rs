@@ -350,11 +350,8 @@ fn report(bundle: &str, generation: u64, assigned: Option<Pair>, scripted: Optio
         (Some(_), None) => (Sync::Applied, Health::Healthy),
         (Some(_), Some(status)) => (status.sync, status.health),
     };
-    let problem = |status: &ScriptedReport| ObjectProblem {
-        object: None,
-        is_final: status.sync == Sync::Failed,
-        message: status.message.clone(),
-    };
+    let problem =
+        |status: &ScriptedReport| ObjectProblem::new(None, status.sync == Sync::Failed, status.message.clone());
     Report {
         bundle: bundle.into(),
         generation,

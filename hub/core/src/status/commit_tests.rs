@@ -163,7 +163,7 @@ impl Hub {
     fn report(&mut self, cluster: &str, bundle: &str, sync: Sync, health: Health) -> &mut Self {
         let known = &self.fleet.clusters[cluster];
         let pair = self.fleet.assigned(&self.fleet.bundles[bundle], known.number);
-        let problem = ObjectProblem { object: None, is_final: false, message: "bad image".into() };
+        let problem = ObjectProblem::new(None, false, "bad image".into());
         let report = Report {
             bundle: bundle.into(),
             generation: known.generation,

@@ -123,7 +123,7 @@ impl Fixture {
             bundles: vec!["main/web".into()],
             items: vec![Observation { cluster: 0, bundle: 0, generation, status: Some(Observed(sync, health, flags)) }],
         }));
-        let problems = problem.map(|message| ObjectProblem { object: None, is_final: false, message: message.into() });
+        let problems = problem.map(|message| ObjectProblem::new(None, false, message.into()));
         let report = Report {
             bundle: "main/web".into(),
             generation,

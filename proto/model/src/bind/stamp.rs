@@ -1,12 +1,12 @@
-//! Annotates pod templates with a digest, so that pods restart when a variable changes their ConfigMaps or Secrets.
+//! Annotates pod templates with a digest, so that pods restart when their ConfigMaps or Secrets change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value as Json};
 
 use super::kind_of;
-use crate::Digest;
 use crate::digest::canonical;
+use crate::{Digest, Settings};
 
 /// Annotation of a pod template: a digest over the bound ConfigMaps and Secrets that its pods use.
 pub const STAMP_ANNOTATION: &str = "drover.dev/bound";
@@ -16,22 +16,25 @@ type Key = (&'static str, String, String);
 
 /// Sets [`STAMP_ANNOTATION`] on each Deployment, StatefulSet and DaemonSet that uses a bound ConfigMap or Secret.
 ///
-/// `objects` are all objects of one bundle after [`super::bind`], with their namespaces filled in. `bound[i]` is true
-/// if binding changed `objects[i]`; missing entries count as false. Objects without variables are skipped, because they
-/// are the same in every cluster and no restart was requested for them. Jobs are skipped, because they read their
-/// configuration when they run and their templates are immutable. An object with decrypted values counts as bound.
-pub fn stamp(objects: &mut [Json], bound: &[bool]) {
+/// `objects` are all objects of one bundle after [`super::bind`], and `bound[i]` is true if binding changed
+/// `objects[i]`. An object with decrypted values counts as bound, and with [`Settings::restarts_on_any_change`] every
+/// object does. Jobs are skipped, because they read their configuration when they run and their templates are immutable.
+pub fn stamp(objects: &mut [Json], bound: &[bool], settings: &Settings) {
+    if settings.keeps_pods {
+        return;
+    }
+    let default_namespace = settings.namespace.as_deref().unwrap_or_default();
     let digests: BTreeMap<Key, Digest> = objects
         .iter()
         .zip(bound)
-        .filter(|(object, bound)| **bound || crate::decrypted::is_marked(object))
-        .filter_map(|(object, _)| Some((key(object)?, content(object))))
+        .filter(|(object, bound)| settings.restarts_on_any_change || **bound || crate::decrypted::is_marked(object))
+        .filter_map(|(object, _)| Some((key(object, default_namespace)?, content(object))))
         .collect();
     if digests.is_empty() {
         return;
     }
     for object in objects {
-        let used: BTreeSet<Key> = uses(object).into_iter().collect();
+        let used: BTreeSet<Key> = uses(object, default_namespace).into_iter().collect();
         let parts: Vec<Vec<u8>> = used
             .iter()
             .filter_map(|key| Some((key, digests.get(key)?)))
@@ -44,15 +47,15 @@ pub fn stamp(objects: &mut [Json], bound: &[bool]) {
     }
 }
 
-fn namespace(object: &Json) -> &str {
-    object.pointer("/metadata/namespace").and_then(Json::as_str).unwrap_or_default()
+fn namespace<'a>(object: &'a Json, default: &'a str) -> &'a str {
+    object.pointer("/metadata/namespace").and_then(Json::as_str).filter(|name| !name.is_empty()).unwrap_or(default)
 }
 
-fn key(object: &Json) -> Option<Key> {
+fn key(object: &Json, default_namespace: &str) -> Option<Key> {
     let kind = kind_of(object);
     let kind_name = ["ConfigMap", "Secret"].into_iter().find(|kind_name| kind.is("", kind_name))?;
     let name = object.pointer("/metadata/name")?.as_str()?;
-    Some((kind_name, namespace(object).to_owned(), name.to_owned()))
+    Some((kind_name, namespace(object, default_namespace).to_owned(), name.to_owned()))
 }
 
 // Covers only the data that pods can read, so a label change restarts nothing.
@@ -74,14 +77,14 @@ fn list<'a>(value: &'a Json, field: &str) -> impl Iterator<Item = &'a Json> {
 }
 
 // The ConfigMaps and Secrets that the pods of a workload read.
-fn uses(object: &Json) -> Vec<Key> {
+fn uses(object: &Json, default_namespace: &str) -> Vec<Key> {
     let mut found = Vec::new();
     let Some(pod) = object.pointer("/spec/template/spec").filter(|_| is_workload(object)) else {
         return found;
     };
     let mut add = |kind: &'static str, from: &Json, pointer: &str| {
         if let Some(name) = from.pointer(pointer).and_then(Json::as_str) {
-            found.push((kind, namespace(object).to_owned(), name.to_owned()));
+            found.push((kind, namespace(object, default_namespace).to_owned(), name.to_owned()));
         }
     };
     for volume in list(pod, "volumes") {

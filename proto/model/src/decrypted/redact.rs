@@ -24,7 +24,7 @@ const KEYWORDS: &str = "be change changed duplicate field forbidden have immutab
                         required specified specify than to updates used value when";
 
 /// The marked values of one object. `Debug` shows none of them.
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Redactor {
     values: Vec<String>,
     field_names: BTreeSet<String>,

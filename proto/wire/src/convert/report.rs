@@ -1,7 +1,7 @@
 //! Converts a spoke's bundle status reports to and from protobuf.
 
 use proto_model::name::check_full_bundle;
-use proto_model::{Health, Identity, ObjectProblem, Report, Sync, limits};
+use proto_model::{Health, Identity, ObjectProblem, ProblemReason, Report, Sync, limits};
 
 use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
 use crate::sync as msg;
@@ -55,12 +55,20 @@ fn write_problem(problem: &ObjectProblem) -> msg::Problem {
         object: problem.object.as_ref().map(write_identity),
         r#final: problem.is_final,
         message: problem.message.clone(),
+        reason: problem.reason.map(|reason| reason.to_string()).unwrap_or_default(),
+        crashing_update: problem.is_crashing_update,
     }
 }
 
 fn read_problem(problem: msg::Problem) -> Result<ObjectProblem, WireError> {
     let message = required_text("problem.message", problem.message, limits::PROBLEM_BYTES_MAX)?;
-    Ok(ObjectProblem { object: problem.object.map(read_identity).transpose()?, is_final: problem.r#final, message })
+    Ok(ObjectProblem {
+        object: problem.object.map(read_identity).transpose()?,
+        is_final: problem.r#final,
+        message,
+        reason: ProblemReason::from_name(&problem.reason),
+        is_crashing_update: problem.crashing_update,
+    })
 }
 
 pub(super) fn write_identity(identity: &Identity) -> msg::Identity {
@@ -114,4 +122,44 @@ pub(super) fn read_health(number: i32) -> Result<Health, WireError> {
 
 fn unknown(field: &'static str, number: i32) -> WireError {
     if number == 0 { WireError::Missing(field) } else { WireError::UnknownValue { field, number } }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests {
+    use proto_model::Digest;
+
+    use super::*;
+
+    #[test]
+    fn unknown_or_dropped_reasons_keep_the_digest() {
+        let problem = ObjectProblem::new(None, false, "crashes".into());
+        let report = Report {
+            bundle: "main/web".into(),
+            generation: 1,
+            variant: None,
+            variables: Digest::of(b""),
+            sync: Sync::Applied,
+            health: Health::Degraded,
+            drifted: false,
+            suspended: false,
+            installed: true,
+            objects: 1,
+            problems: vec![ObjectProblem {
+                reason: Some(ProblemReason::CrashLoop),
+                is_crashing_update: true,
+                ..problem
+            }],
+            problems_more: 0,
+            since_unix_millis: 1,
+        };
+        assert!(Report::try_from(msg::Report::from(&report)).unwrap().has_crashing_update());
+        for reason in ["", "FromALaterRelease"] {
+            let mut message = msg::Report::from(&report);
+            (message.problems[0].reason, message.problems[0].crashing_update) = (reason.into(), false);
+            let received = Report::try_from(message).unwrap();
+            assert_eq!((received.problems[0].reason, received.has_crashing_update()), (None, false));
+            assert_eq!(received.digest(), report.digest());
+        }
+    }
 }

@@ -63,7 +63,7 @@ fn is_final(bundle: &HostBundle, failure: &RunFailure) -> bool {
 
 /// The problems that belong to no host.
 pub(super) fn problems(bundles: &Bundles, store: &LedgerStore, name: &str) -> Vec<ObjectProblem> {
-    let problem = |is_final, text: &str| ObjectProblem { object: None, is_final, message: truncate_message(text) };
+    let problem = |is_final, text: &str| ObjectProblem::new(None, is_final, truncate_message(text));
     let (Some(bundle), Some(entry)) = (bundles.get(name), store.ledger().entries.get(name)) else { return Vec::new() };
     if store.settings(name).is_some_and(|settings| settings.backend() != Backend::Ansible) {
         return vec![problem(true, WRONG_BACKEND)];
@@ -92,7 +92,7 @@ fn summarize(bundle: &HostBundle, entry: &Entry, hosts: &[Identity], problems: V
     if is_given_up && summary.problems.len() < limits::PROBLEMS_PER_REPORT_MAX {
         let attempts = bundle.record.attempts;
         let message = format!("stopped after {attempts} attempts; commit a fix, or suspend and resume the bundle");
-        summary.problems.push(ObjectProblem { object: None, is_final: true, message });
+        summary.problems.push(ObjectProblem::new(None, true, message));
     }
     summary
 }

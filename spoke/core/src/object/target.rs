@@ -80,7 +80,7 @@ pub fn bind_all(
 ) -> Result<Vec<Json>, Vec<ObjectProblem>> {
     let variant = content.variant();
     if variant.settings.ansible.is_some() {
-        return Err(vec![ObjectProblem { object: None, is_final: true, message: WRONG_BACKEND.into() }]);
+        return Err(vec![ObjectProblem::new(None, true, WRONG_BACKEND.into())]);
     }
     let mut bound = Vec::with_capacity(variant.objects.len());
     let mut was_bound = Vec::with_capacity(variant.objects.len());
@@ -96,11 +96,11 @@ pub fn bind_all(
                 was_bound.push(object != manifest);
                 bound.push(object);
             }
-            Err(error) => problems.push(ObjectProblem {
-                object: object::identity(&manifest).ok(),
-                is_final: true,
-                message: truncate_message(&error.to_string()),
-            }),
+            Err(error) => problems.push(ObjectProblem::new(
+                object::identity(&manifest).ok(),
+                true,
+                truncate_message(&error.to_string()),
+            )),
         }
     }
     if !problems.is_empty() {
@@ -117,9 +117,7 @@ pub fn bind_all(
     // After binding, so that `${name}` in a password stays as it is.
     let decrypted = decrypt_all(&mut bound, keys)?;
     decrypted.iter().for_each(|(index, _)| was_bound[*index] = true);
-    if !variant.settings.keeps_pods {
-        bind::stamp(&mut bound, &was_bound);
-    }
+    bind::stamp(&mut bound, &was_bound, &variant.settings);
     decrypted.into_iter().for_each(|(index, data)| bound[index]["data"] = data);
     bound.iter_mut().for_each(secret::encode);
     Ok(bound)
@@ -132,11 +130,9 @@ fn decrypt_all(manifests: &mut [Json], keys: &AgeKeys) -> Result<Vec<(usize, Jso
     for (index, manifest) in manifests.iter_mut().enumerate() {
         match decryptor.take_data(manifest) {
             Ok(data) => decrypted.extend(data.map(|data| (index, data))),
-            Err(message) => problems.push(ObjectProblem {
-                object: object::identity(manifest).ok(),
-                is_final: true,
-                message: truncate_message(&message),
-            }),
+            Err(message) => {
+                problems.push(ObjectProblem::new(object::identity(manifest).ok(), true, truncate_message(&message)))
+            }
         }
     }
     if problems.is_empty() { Ok(decrypted) } else { Err(problems) }
@@ -201,7 +197,7 @@ pub fn desired_objects(
     let mut desired = DesiredObjects::default();
     let mut problems = Vec::new();
     let mut problem = |identity: Option<Identity>, message: String| {
-        problems.push(ObjectProblem { object: identity, is_final: true, message: truncate_message(&message) });
+        problems.push(ObjectProblem::new(identity, true, truncate_message(&message)));
     };
     for (index, manifest) in bound.iter().enumerate() {
         let (identity, kind) = match (object::identity(manifest), kind_of(manifest)) {

@@ -99,5 +99,5 @@ pub(super) fn blocks_dependencies(bundle: &Bundle) -> bool {
 }
 
 fn waiting_for(bundle: &str, detail: &str) -> ObjectProblem {
-    ObjectProblem { object: None, is_final: false, message: format!("{WAITS_FOR_BUNDLE}{bundle}{detail}") }
+    ObjectProblem::new(None, false, format!("{WAITS_FOR_BUNDLE}{bundle}{detail}"))
 }

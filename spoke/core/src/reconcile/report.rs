@@ -103,7 +103,7 @@ fn summarize(bundle: &Bundle, store: &LedgerStore, watches: &Watches) -> Summary
             "cannot write the inventory to the ledger: {}",
             error.message
         ));
-        problems.push(ObjectProblem { object: None, is_final: false, message });
+        problems.push(ObjectProblem::new(None, false, message));
     }
     problems.extend(prune_problems(bundle));
     let (is_unplanned, is_pruning) = (!bundle.is_fully_planned(), bundle.is_pruning || bundle.has_pending_hook_phase());
@@ -156,7 +156,7 @@ fn summarize_removal(bundle: &Bundle, is_scan_pending: bool) -> Summary {
     if is_scan_pending {
         let message =
             "the bundle's inventory was lost; scanning the cluster for its objects before removing them".into();
-        problems.push(ObjectProblem { object: None, is_final: false, message });
+        problems.push(ObjectProblem::new(None, false, message));
     }
     problems.sort_by_key(|problem| !problem.is_final);
     let sync = if problems.iter().any(|problem| problem.is_final) { Sync::Failed } else { Sync::Removing };

@@ -89,7 +89,7 @@ pub fn cap(mut problems: Vec<ObjectProblem>) -> (Vec<ObjectProblem>, u64) {
 /// Builds a problem for one object, truncating its message.
 #[must_use]
 pub fn problem(identity: &Identity, is_final: bool, message: &str) -> ObjectProblem {
-    ObjectProblem { object: Some(identity.clone()), is_final, message: truncate_message(message) }
+    ObjectProblem::new(Some(identity.clone()), is_final, truncate_message(message))
 }
 
 pub(crate) fn describe(problem: &ObjectProblem) -> String {

@@ -92,7 +92,7 @@ impl Regions {
         let mut report = spoke.reports[WEB].clone();
         if health == Health::Degraded {
             report.health = proto_model::Health::Degraded;
-            report.problems = vec![ObjectProblem { object: None, is_final: false, message: ERROR.into() }];
+            report.problems = vec![ObjectProblem::new(None, false, ERROR.into())];
         }
         stream.send(&ToHub::Report(report)).await;
         let filter = Filter { clusters: vec![cluster.into()], bundles: vec![WEB.into()], ..Filter::default() };

@@ -49,7 +49,7 @@ async fn wait_for_unhealthy(client: &Client, count: u32) -> Result<()> {
 
 async fn degrade((spoke, stream): &(Spoke, Stream)) {
     let message = format!("cannot pull registry.{}.example.com/web", spoke.cluster);
-    let problems = vec![ObjectProblem { object: None, is_final: false, message }];
+    let problems = vec![ObjectProblem::new(None, false, message)];
     let report = Report { health: Health::Degraded, problems, ..spoke.reports["main/web"].clone() };
     stream.send(&ToHub::Report(report)).await;
 }

@@ -62,7 +62,7 @@ impl SharedValues {
         let message = object.map_or_else(|| problem.message.clone(), |object| format!("{object}: {}", problem.message));
         let message = truncate(message, limits::STATUS_TEXT_BYTES_MAX);
         let folded = share(&mut self.texts, errors::fold(&message, cluster));
-        share(&mut self.problems, Problem { message, folded })
+        share(&mut self.problems, Problem { message, reason: problem.reason, folded })
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use proto_model::{Health, Sync, limits};
+use proto_model::{Health, ProblemReason, Sync, limits};
 use roaring::RoaringBitmap;
 
 use super::StatusIndex;
@@ -102,6 +102,7 @@ impl Group {
 pub struct ErrorCount<'a> {
     pub bundle: &'a str,
     pub message: &'a str,
+    pub reason: Option<ProblemReason>,
     pub clusters: u64,
     pub example_clusters: Vec<&'a str>,
 }
@@ -289,13 +290,14 @@ impl<'a> Selection<'a> {
             let (index, table, name): (&'a StatusIndex, &'a BundleTable, &'a Arc<str>) =
                 (self.index, bundle.table, bundle.name);
             let members = members & &bundle.clusters;
+            let first = members.min().and_then(|number| table.rows.get(&number)?.problem.as_ref());
             // Placeholders would only hide the details of an error that one cluster has.
-            let only =
-                members.min().filter(|_| clusters == 1).and_then(|number| table.rows.get(&number)?.problem.as_ref());
+            let only = first.filter(|_| clusters == 1);
             let examples = members.iter().filter_map(|number| Some(&*index.clusters.rows.get(&number)?.name));
             ErrorCount {
                 bundle: name,
                 message: only.map_or(&**folded, |problem| problem.message.as_str()),
+                reason: first.and_then(|problem| problem.reason),
                 clusters,
                 example_clusters: examples.take(limits::SUMMARY_EXAMPLE_CLUSTERS_MAX).collect(),
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto_model::ansible::Backend;
-use proto_model::{Health, Sync};
+use proto_model::{Health, ProblemReason, Sync};
 use serde::{Deserialize, Serialize};
 
 use crate::status::HoldKind;
@@ -56,6 +56,7 @@ pub struct HoldRow {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
     pub message: String,
+    pub reason: Option<ProblemReason>,
     /// The message without values that are specific to the cluster.
     pub(super) folded: Arc<str>,
 }

@@ -283,6 +283,7 @@ fn bundle(view: BundleView) -> wire::Bundle {
                 object: problem.object.as_ref().map(ToString::to_string).unwrap_or_default(),
                 r#final: problem.is_final,
                 message: problem.message.clone(),
+                reason: problem.reason.map(|reason| reason.to_string()).unwrap_or_default(),
             })
             .collect(),
         problems_more: report.map_or(0, |report| report.problems_more),

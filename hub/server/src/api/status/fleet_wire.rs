@@ -141,6 +141,7 @@ pub(super) fn error(error: ErrorCount<'_>) -> wire::ErrorCount {
         message: error.message.to_owned(),
         clusters: count(error.clusters),
         example_clusters: error.example_clusters.into_iter().map(str::to_owned).collect(),
+        reason: error.reason.map(|reason| reason.to_string()).unwrap_or_default(),
     }
 }
 
@@ -189,6 +190,7 @@ pub(super) fn deployment(cluster: &str, bundle: &str, row: &DeploymentRow) -> wi
         suspended: row.suspended,
         hold: row.hold.as_deref().map(hold),
         problem: row.problem.as_ref().map(|problem| problem.message.clone()).unwrap_or_default(),
+        problem_reason: row.problem.as_ref().and_then(|problem| Some(problem.reason?.to_string())).unwrap_or_default(),
         objects: row.objects,
         change_time: timestamp(row.changed_unix_millis),
     }

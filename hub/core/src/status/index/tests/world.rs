@@ -182,7 +182,7 @@ impl World {
     pub(super) fn report(&mut self, cluster: &str, bundle: &str, sync: Sync, health: Health) {
         let Some((known, state)) = self.fleet.clusters.get(cluster).zip(self.fleet.bundles.get(bundle)) else { return };
         let pair = self.fleet.assigned(state, known.number);
-        let problem = ObjectProblem { object: None, is_final: false, message: format!("{cluster} is {sync}") };
+        let problem = ObjectProblem::new(None, false, format!("{cluster} is {sync}"));
         let report = Report {
             bundle: bundle.into(),
             generation: known.generation,
