@@ -197,7 +197,7 @@ fn count_list<K>(counts: &BTreeMap<K, u32>, name: impl Fn(&K) -> String) -> Stri
 
 fn errors(summary: &Summary) -> String {
     let mut text = String::new();
-    for ErrorCount { bundle, message, clusters, example_clusters } in &summary.errors {
+    for ErrorCount { bundle, message, clusters, example_clusters, .. } in &summary.errors {
         output::push_line(&mut text, &format!("{}: {message}", output::count(u64::from(*clusters), "cluster")));
         let others = u64::from(*clusters).saturating_sub(example_clusters.len() as u64);
         let others = if others == 0 { String::new() } else { format!(" and {others} more") };

@@ -300,6 +300,9 @@ pub struct Problem {
     pub is_final: bool,
     /// Description of the problem.
     pub message: String,
+    /// A code for the problem, such as CrashLoop or ImagePull. Omitted if none applies. Releases may add codes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// Output of commands that change the hub's state.
@@ -512,6 +515,11 @@ impl ExplainBundle {
 
 impl From<&wire::Problem> for Problem {
     fn from(problem: &wire::Problem) -> Self {
-        Self { object: non_empty(&problem.object), is_final: problem.r#final, message: problem.message.clone() }
+        Self {
+            object: non_empty(&problem.object),
+            is_final: problem.r#final,
+            message: problem.message.clone(),
+            reason: non_empty(&problem.reason),
+        }
     }
 }

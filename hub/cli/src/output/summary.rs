@@ -77,6 +77,9 @@ pub struct ErrorCount {
     pub clusters: u32,
     /// Up to 3 of these clusters.
     pub example_clusters: Vec<String>,
+    /// A code for the error, such as CrashLoop or ImagePull. Omitted if none applies. Releases may add codes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 impl Summary {
@@ -90,11 +93,12 @@ impl Summary {
             name: non_empty(&group.name),
             counts: group.counts.unwrap_or_default().into(),
         };
-        let error = |wire::ErrorCount { bundle, message, clusters, example_clusters, .. }| ErrorCount {
+        let error = |wire::ErrorCount { bundle, message, clusters, example_clusters, reason }| ErrorCount {
             bundle,
             message,
             clusters,
             example_clusters,
+            reason: non_empty(&reason),
         };
         Self {
             total: first.total.unwrap_or_default().into(),

@@ -61,7 +61,7 @@ impl SharedValues {
         let object = problem.object.as_ref().map(ToString::to_string).filter(|name| !problem.message.contains(name));
         let message = object.map_or_else(|| problem.message.clone(), |object| format!("{object}: {}", problem.message));
         let message = truncate(message, limits::STATUS_TEXT_BYTES_MAX);
-        let folded = share(&mut self.texts, errors::fold(&message, cluster));
+        let folded = share(&mut self.texts, errors::fold(&message, problem.reason, cluster));
         share(&mut self.problems, Problem { message, reason: problem.reason, folded })
     }
 }

@@ -2,13 +2,55 @@
 
 use core::net::Ipv4Addr;
 
+use proto_model::ProblemReason;
+
 /// The characters of the suffixes that Kubernetes generates.
 const GENERATED: &str = "bcdfghjklmnpqrstvwxz2456789";
 /// A shorter cluster name without a digit could be an ordinary word.
 const NAME_BYTES_MIN: usize = 5;
 
-/// Replaces the cluster's name, IPv4 addresses and the suffixes of a Deployment's pods with placeholders.
-pub(super) fn fold(message: &str, cluster: &str) -> String {
+/// Replaces the cluster's name, IPv4 addresses and the names of Pods with placeholders. `reason` tells which other parts
+/// differ between clusters that have the same cause.
+pub(super) fn fold(message: &str, reason: Option<ProblemReason>, cluster: &str) -> String {
+    match reason {
+        None => fold_words(message, cluster),
+        Some(ProblemReason::Unschedulable) => fold_words(&without_node_counts(&without_pod_name(message)), cluster),
+        Some(ProblemReason::PodsForbidden) => fold_words(&without_counts(message), cluster),
+        // The amounts that a quota lists as used differ.
+        Some(ProblemReason::ReplicaFailure) => fold_words(message.split(", used: ").next().unwrap_or(message), cluster),
+        Some(ProblemReason::ProgressDeadline) => fold_words(&without_replica_set_name(message), cluster),
+        Some(_) => fold_words(&without_pod_name(message), cluster),
+    }
+}
+
+/// The problem names the workload, so the Pod's name adds only a suffix or an ordinal.
+fn without_pod_name(message: &str) -> String {
+    let Some((before, rest)) = message.split_once(": Pod ") else { return message.to_owned() };
+    format!("{before}: Pod <pod>{}", rest.trim_start_matches(|c| !matches!(c, ' ' | ',' | ':')))
+}
+
+/// Its hash covers variables.
+fn without_replica_set_name(message: &str) -> String {
+    let parts = message.split_once("ReplicaSet \"").and_then(|(before, rest)| Some((before, rest.split_once('"')?.1)));
+    parts.map_or_else(|| message.to_owned(), |(before, after)| format!("{before}ReplicaSet <name>{after}"))
+}
+
+fn without_counts(message: &str) -> String {
+    let words = message.split(' ').map(|word| if word.parse::<u64>().is_ok() { "<n>" } else { word });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// The scheduler writes `0/5 nodes are available: 2 Insufficient cpu, 3 node(s) had …`, sorted as text with the counts.
+fn without_node_counts(message: &str) -> String {
+    const AVAILABLE: &str = " nodes are available: ";
+    let Some((before, causes)) = message.split_once(AVAILABLE) else { return message.to_owned() };
+    let mut causes: Vec<&str> =
+        causes.split(", ").map(|cause| cause.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start()).collect();
+    causes.sort_unstable();
+    format!("{}<n>{AVAILABLE}{}", before.trim_end_matches(|c: char| c.is_ascii_digit()), causes.join(", "))
+}
+
+fn fold_words(message: &str, cluster: &str) -> String {
     let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '.';
     let mut folded = String::with_capacity(message.len());
     for part in message.split_inclusive(is_separator) {
@@ -58,8 +100,45 @@ mod tests {
             ("pod shop/web-5d8c7b9f6-x2k9p: “crashed”", "pod shop/web-<pod>: “crashed”"),
             ("store-71 has no web-https, exit code 137", "store-71 has no web-https, exit code 137"),
         ] {
-            assert_eq!(fold(message, "store-7"), folded);
+            assert_eq!(fold(message, None, "store-7"), folded);
         }
-        assert_eq!(fold("not a number", "a"), "not a number");
+        assert_eq!(fold("not a number", None, "a"), "not a number");
+    }
+
+    #[test]
+    fn equal_causes_fold_and_different_ones_do_not() {
+        use ProblemReason::{
+            CrashLoop, JobFailed, PodsForbidden, ProgressDeadline, ReplicaFailure, StuckPod, Unschedulable,
+        };
+        let crash = |pod: &str, code: u8| format!("Pod {pod}, container app: CrashLoopBackOff: exit code {code}");
+        let nodes = |pod: &str, causes: &str| format!("Pod {pod}: Unschedulable: {causes}");
+        let stuck = |pod: &str| format!("Pod {pod} is stuck on an abandoned revision; delete it");
+        let quota = |name: &str, used: u8| format!("exceeded quota: {name}, requested: cpu=1, used: cpu={used}");
+        let forbidden = |counts: &str| format!("{counts}; cannot read its Pods");
+        let late = |name: &str, text: &str| format!("ReplicaSet \"{name}\" {text}");
+        for (reason, [one, same, other]) in [
+            (CrashLoop, [crash("web-x2k9p", 1), crash("web-5d8c7b9f6-zzzzz", 1), crash("web-x2k9p", 2)]),
+            (JobFailed, [crash("migrate-0-x2k9p", 1), crash("migrate-3-b4n7q", 1), crash("migrate-0-x2k9p", 137)]),
+            (StuckPod, [stuck("db-1"), stuck("db-12"), crash("db-1", 1)]),
+            (ReplicaFailure, [quota("team", 4), quota("team", 9), quota("other", 4)]),
+            (PodsForbidden, ["0 of 2 nodes ready", "1 of 30 nodes ready", "0 of 2 nodes updated"].map(forbidden)),
+            (ProgressDeadline, [late("web-5d8", "timed out"), late("web-77c", "timed out"), late("web-5d8", "failed")]),
+            (
+                Unschedulable,
+                [
+                    nodes("db-0", "0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu"),
+                    nodes("db-2", "0/14 nodes are available: 12 Insufficient cpu, 2 node(s) were unschedulable"),
+                    nodes("db-0", "0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient memory"),
+                ],
+            ),
+        ] {
+            let folded = |text: &str, cluster| fold(&format!("Kind shop/web: {text}"), Some(reason), cluster);
+            assert_eq!(folded(&one, "store-1"), folded(&same, "store-2"));
+            assert_ne!(folded(&one, "store-1"), folded(&other, "store-1"));
+        }
+        assert_eq!(
+            fold(&format!("Job.batch shop/a: {}", crash("a-x2k9p", 1)), Some(CrashLoop), "store-1"),
+            "Job.batch shop/a: Pod <pod>, container app: CrashLoopBackOff: exit code 1"
+        );
     }
 }
