@@ -152,3 +152,23 @@ fn render_prints_in_apply_order() {
     let names: Vec<&str> = items.iter().map(|item| item["metadata"]["name"].as_str().unwrap()).collect();
     assert_eq!(names, ["shop", "first", "settings", "service", "later", "last"]);
 }
+
+#[test]
+fn plan_and_render_show_the_restart_for_a_plain_config_map_only_with_all() {
+    let container = json!({"name": "app", "image": "web:1", "envFrom": [{"configMapRef": {"name": "settings"}}]});
+    // The ConfigMap gets the same namespace from its bundle.
+    let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "shop"},
+        "spec": {"template": {"spec": {"containers": [container]}}}});
+    let repo = Repo::new(1, &[config_map("settings", json!({"mode": "a"})), web.clone()]);
+    let render = || repo.run(env!("CARGO_BIN_EXE_drover"), "render app --cluster c0");
+    assert!(!render().contains("drover.dev/bound"));
+    let path = repo.0.path().join("drover.yaml");
+    let declared =
+        fs::read_to_string(&path).unwrap().replace(r#""path":"app""#, r#""path":"app","restartOnChange":"all""#);
+    fs::write(path, declared).unwrap();
+    assert!(repo.plan("text").contains("drover.dev/bound"));
+    let stamp = || render().lines().find(|line| line.contains("drover.dev/bound")).unwrap().to_owned();
+    let before = stamp();
+    repo.set(&[config_map("settings", json!({"mode": "b"})), web]);
+    assert_ne!(stamp(), before);
+}

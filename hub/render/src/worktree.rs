@@ -365,7 +365,8 @@ impl Worktree {
             changed.push(bound != manifest || manifest.get(proto_model::encrypted::FILES_FIELD).is_some());
             objects.push(bound);
         }
-        stamp(&mut objects, &changed, &rendered.variant.settings);
+        let checked = self.goals.bundles.get(full_path).and_then(|goal| goal.checked.get(&content.variant));
+        stamp(&mut objects, &changed, &checked.map_or(&rendered.variant, |checked| &checked.variant).settings);
         Ok(objects)
     }
 

@@ -11,6 +11,7 @@ use super::combination::{Clusters, Combination, Tools};
 use super::input::RenderInput;
 use super::meta::VariantMeta;
 use super::recipe::Recipe;
+use super::settings::LateSettings;
 use super::source_recipes::SourceRecipes;
 use super::variables::{Layers, SharedDeclarations, fill_optional, layers, needed_variables, optional_names};
 use super::{ansible, health, site_dependencies, sops};
@@ -357,7 +358,7 @@ impl BundleGoalsBuilder<'_> {
     }
 
     /// The digest of a rendering's variant after adding the health checks that can apply to its objects, and the
-    /// preflight setting.
+    /// [`LateSettings`].
     fn add_checks(
         &self,
         rendering: &Rendering,
@@ -365,14 +366,12 @@ impl BundleGoalsBuilder<'_> {
     ) -> Result<Digest, Vec<Defect>> {
         let checks = health::checks(self.item, self.inputs.common.health_checks(), &rendering.meta);
         let checks = checks.map_err(|defect| vec![defect])?;
-        let skips_preflight = self.item.spec.preflight == Some(false);
-        if checks.is_empty() && !skips_preflight {
+        let late = LateSettings::of(&self.item.spec, &rendering.meta);
+        if checks.is_empty() && late == LateSettings::default() {
             return Ok(rendering.variant);
         }
         let mut variant = rendering.meta.variant(&self.recipe.settings, checks);
-        if skips_preflight {
-            variant.settings.skip_preflight();
-        }
+        late.add_to(&mut variant.settings);
         let digest = variant.digest();
         checked.insert(digest, VariantWithChecks { rendered: rendering.variant, variant });
         Ok(digest)

@@ -6,10 +6,11 @@ use proto_model::Settings;
 use proto_model::bind::CLUSTER;
 use proto_model::variant::{Adopt, Binds, Dependency, Drift, Ignore, OnRemoval};
 
+use super::meta::VariantMeta;
 use crate::source::catalog::spec::{self, BundleSpec};
 use crate::source::catalog::{Declared, full_name, service_account};
 
-/// Health checks, `preflight` and the apply rules that the objects need are added after rendering.
+/// Health checks, the apply rules that the objects need and the [`LateSettings`] are added after rendering.
 pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
     let spec = &item.spec;
     let flux = spec.variable_syntax == Some(spec::VariableSyntax::Flux);
@@ -44,10 +45,45 @@ pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
             .as_ref()
             .and_then(|text| service_account(text, spec.namespace.as_deref()).ok()),
         replaces: spec.replaces.iter().map(|old| full_name(&item.source, old)).collect(),
-        keeps_pods: !spec.restart_on_change,
+        keeps_pods: spec.restart_on_change == spec::RestartOnChange::Never,
         helm_release: spec.take_over_helm_release.clone(),
         apply_rules: if needs_rules_2 { 2 } else { 0 },
         ..Settings::default()
+    }
+}
+
+/// Settings that need a newer spoke. A variant gets those for Pods only if it has objects that they apply to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct LateSettings {
+    skips_preflight: bool,
+    restarts_on_any_change: bool,
+    replaces_stuck_pods: bool,
+}
+
+impl LateSettings {
+    pub(super) fn of(spec: &BundleSpec, meta: &VariantMeta) -> Self {
+        let has = |group: &str, kinds: &[&str]| {
+            meta.objects.iter().any(|object| kinds.iter().any(|kind| object.identity.kind.is(group, kind)))
+        };
+        Self {
+            skips_preflight: spec.preflight == Some(false),
+            restarts_on_any_change: spec.restart_on_change == spec::RestartOnChange::All
+                && has("", &["ConfigMap", "Secret"])
+                && has("apps", &["Deployment", "StatefulSet", "DaemonSet"]),
+            replaces_stuck_pods: spec.replace_stuck_pods && has("apps", &["StatefulSet"]),
+        }
+    }
+
+    pub(super) fn add_to(self, settings: &mut Settings) {
+        if self.skips_preflight {
+            settings.skip_preflight();
+        }
+        if self.restarts_on_any_change {
+            settings.restart_on_any_change();
+        }
+        if self.replaces_stuck_pods {
+            settings.replace_stuck_pods();
+        }
     }
 }
 

@@ -140,6 +140,27 @@ fn preflight_changes_the_variant_but_renders_nothing() {
     assert_eq!((settings.skips_preflight, settings.apply_rules), (true, 4));
 }
 
+#[test]
+fn pod_settings_need_apply_rules_5_only_with_objects_that_they_apply_to() {
+    let rules = |spec: serde_json::Value, kinds: &[(&str, &str)]| {
+        let object = |(version, kind): &(&str, &str)| {
+            let manifest = serde_json::json!({"apiVersion": version, "kind": kind, "metadata": {"name": "a"}});
+            proto_model::Object::new(&manifest).unwrap()
+        };
+        let (objects, mut settings): (Vec<_>, _) =
+            (kinds.iter().map(object).collect(), proto_model::Settings::default());
+        let meta = super::meta::VariantMeta::of(&settings, &objects).unwrap();
+        super::settings::LateSettings::of(&serde_json::from_value(spec).unwrap(), &meta).add_to(&mut settings);
+        (settings.restarts_on_any_change, settings.replaces_stuck_pods, settings.apply_rules)
+    };
+    let (secret, deployment, set) = (("v1", "Secret"), ("apps/v1", "Deployment"), ("apps/v1", "StatefulSet"));
+    let both = || serde_json::json!({"restartOnChange": "all", "replaceStuckPods": true});
+    assert_eq!(rules(both(), &[secret, deployment]), (true, false, 5));
+    assert_eq!(rules(both(), &[set]), (false, true, 5));
+    assert_eq!([rules(both(), &[secret]), rules(both(), &[deployment])], [(false, false, 0); 2]);
+    assert_eq!(rules(serde_json::json!({"restartOnChange": true}), &[secret, set]), (false, false, 0));
+}
+
 /// Summarizes each combination: engine, values, patches, early variables and clusters.
 fn shapes(bundle: &str, files: &[(&str, &str)], labels: &[(&str, &str)]) -> Vec<String> {
     let mut all = vec![("drover.yaml", bundle)];

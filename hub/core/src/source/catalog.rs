@@ -21,6 +21,7 @@ mod parse;
 mod permissions;
 mod policy_spec;
 mod references;
+mod restart_on_change;
 mod role_binding;
 mod scalar;
 mod schema;

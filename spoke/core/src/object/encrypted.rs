@@ -51,12 +51,7 @@ impl<'a> Decryptor<'a> {
                     .into();
             }
         }
-        secret::encode(manifest);
-        let data = manifest.get_mut("data").map(Json::take).unwrap_or_default();
-        if !data.is_null() {
-            manifest["data"] = json!({"fingerprint": self.keys.fingerprint(&canonical(&data)).to_string()});
-        }
-        Ok(Some(data).filter(|data| !data.is_null()))
+        Ok(swap_for_fingerprint(manifest, self.keys))
     }
 
     fn values(&self, file: &EncryptedFile) -> Result<BTreeMap<String, String>, proto_sops::Error> {
@@ -64,6 +59,14 @@ impl<'a> Decryptor<'a> {
         let pairs = file.ciphertexts().into_iter().zip(plaintext.secrets());
         Ok(pairs.filter_map(|(ciphertext, value)| Some((ciphertext.to_owned(), value.text()?.into()))).collect())
     }
+}
+
+/// Returns a Secret's `data`, if it has any, and leaves a keyed digest in its place.
+pub(crate) fn swap_for_fingerprint(manifest: &mut Json, keys: &AgeKeys) -> Option<Json> {
+    secret::encode(manifest);
+    let data = manifest.get_mut("data").map(Json::take).filter(|data| !data.is_null())?;
+    manifest["data"] = json!({"fingerprint": keys.fingerprint(&canonical(&data)).to_string()});
+    Some(data)
 }
 
 /// Whether a change of the keys can change the bundle's desired state.

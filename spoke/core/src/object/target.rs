@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 use crate::age_keys::AgeKeys;
 use crate::ledger::pack::Content;
-use crate::object::encrypted::Decryptor;
+use crate::object::encrypted::{self, Decryptor};
 use crate::object::hook_run::Role;
 use crate::object::live::Kind;
 use crate::object::order::{self, Stage};
@@ -115,12 +115,30 @@ pub fn bind_all(
         }
     }
     // After binding, so that `${name}` in a password stays as it is.
-    let decrypted = decrypt_all(&mut bound, keys)?;
+    let mut decrypted = decrypt_all(&mut bound, keys)?;
     decrypted.iter().for_each(|(index, _)| was_bound[*index] = true);
+    if variant.settings.restarts_on_any_change {
+        decrypted.extend(fingerprint_plain_secrets(&mut bound, &decrypted, keys));
+    }
     bind::stamp(&mut bound, &was_bound, &variant.settings);
     decrypted.into_iter().for_each(|(index, data)| bound[index]["data"] = data);
     bound.iter_mut().for_each(secret::encode);
     Ok(bound)
+}
+
+/// Anyone who may read a Pod can read its stamp, so plain Secrets enter it like encrypted ones. Returns their `data`.
+fn fingerprint_plain_secrets(
+    manifests: &mut [Json],
+    decrypted: &[(usize, Json)],
+    keys: &AgeKeys,
+) -> Vec<(usize, Json)> {
+    let is_plain = |(index, manifest): &(usize, &mut Json)| {
+        manifest["apiVersion"] == "v1"
+            && manifest["kind"] == "Secret"
+            && decrypted.iter().all(|(other, _)| other != index)
+    };
+    let secrets = manifests.iter_mut().enumerate().filter(is_plain);
+    secrets.filter_map(|(index, manifest)| Some((index, encrypted::swap_for_fingerprint(manifest, keys)?))).collect()
 }
 
 /// The plaintext `data` of each encrypted Secret, with its index.

@@ -13,6 +13,7 @@ pub use super::image_spec::*;
 pub use super::metric_spec::*;
 pub use super::notification_spec::*;
 pub use super::policy_spec::*;
+pub use super::restart_on_change::RestartOnChange;
 pub use super::role_binding::{BindingSubject, BindingSubjectKind, Role, RoleBindingSpec};
 use super::scalar::Scalar;
 pub use super::source_spec::*;
@@ -107,9 +108,10 @@ pub struct BundleSpec {
     /// Former names of this bundle in the same source. Their objects are transferred to it instead of being deleted.
     #[serde(default)]
     pub replaces: Vec<String>,
-    /// Whether to restart pods when variables change a ConfigMap or Secret of the bundle that they use.
-    #[serde(default = "default_true")]
-    pub restart_on_change: bool,
+    /// When to restart pods that use a changed ConfigMap or Secret of the bundle. `all`: always. `true`: only if it has
+    /// variables or encrypted values. `false`: never.
+    #[serde(default)]
+    pub restart_on_change: RestartOnChange,
     /// A Helm release in the bundle's namespace whose objects are adopted although the release still exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub take_over_helm_release: Option<String>,
@@ -120,6 +122,10 @@ pub struct BundleSpec {
     /// `false` halves the API requests, but a rejected bundle can be left partly applied. Defaults to `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preflight: Option<bool>,
+    /// Whether to delete a StatefulSet's Pod that is not ready on a revision that is no longer wanted. Kubernetes does
+    /// not replace such a Pod, so it blocks every rollback and fix. Defaults to `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace_stuck_pods: bool,
 }
 
 /// Syntax of variable references.
@@ -417,8 +423,4 @@ fn current_directory() -> String {
 
 fn default_include() -> Vec<String> {
     ["**/*.yaml", "**/*.yml", "**/*.json"].map(str::to_owned).into()
-}
-
-fn default_true() -> bool {
-    true
 }

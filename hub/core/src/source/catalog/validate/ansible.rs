@@ -13,7 +13,7 @@ use crate::source::selector::check_label;
 const FIELD: &str = "spec.render.ansible";
 
 /// Fields that apply only to Kubernetes objects, with the alternative if there is one.
-const KUBERNETES_ONLY: [(&str, &str); 18] = [
+const KUBERNETES_ONLY: [(&str, &str); 19] = [
     ("namespace", ""),
     ("patches", ""),
     ("ignore", ""),
@@ -23,6 +23,7 @@ const KUBERNETES_ONLY: [(&str, &str); 18] = [
     ("takeOverHelmRelease", ""),
     ("variableSyntax", ""),
     ("preflight", ""),
+    ("replaceStuckPods", ""),
     ("replaces", "; to rename a bundle without changing its hosts, drop its removalPlaybook first"),
     ("health", " and use render.ansible.healthPlaybook"),
     ("onRemoval", ", and set render.ansible.removalPlaybook if a removal should change the hosts"),
