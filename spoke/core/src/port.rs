@@ -20,6 +20,7 @@ pub use crate::object::contents::Contents;
 pub use crate::object::live::{
     Depth, Failure, FieldPath, Kind, Live, OWNER_ANNOTATION, OWNER_LABEL, OwnerMark, Reason,
 };
+pub use crate::object::pod::{Pod, PodPage};
 pub use crate::port::event::{EventSubject, KubeEvent};
 
 /// The namespace of the spoke's own objects.
@@ -83,6 +84,14 @@ pub enum Op {
         /// Labels that must match.
         labels: BTreeMap<String, String>,
     },
+    /// Lists one page of at most [`proto_model::limits::POD_PAGE_OBJECTS`] Pods, ordered by name.
+    ListPods {
+        namespace: String,
+        /// Labels that must match.
+        labels: BTreeMap<String, String>,
+        /// [`PodPage::next`] of the previous page.
+        page: Option<String>,
+    },
     /// Runs the inner request while impersonating a service account.
     As(ServiceAccount, Box<Self>),
     /// Creates a namespace if it is missing. An existing one is left unchanged.
@@ -113,6 +122,7 @@ pub enum Outcome {
     /// The object after the patch.
     Patched(Live),
     Listed(Vec<Arc<Json>>),
+    Pods(PodPage),
     NamespaceReady,
     Contents(Contents),
     Failed(Failure),

@@ -24,6 +24,8 @@ pub(crate) const METADATA_LIST: &str = "application/json;as=PartialObjectMetadat
 /// Accept header for aggregated discovery.
 pub(crate) const DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
+type Decode<T> = fn(&[u8]) -> Result<T, serde_json::Error>;
+
 pub(crate) struct Api {
     client: Client,
     permits: Arc<Semaphore>,
@@ -78,13 +80,18 @@ impl Api {
 
     /// Sends a request and parses the response. Time spent queueing counts towards the timeout.
     pub(crate) async fn call(&self, call: Call<'_>) -> Result<Json, Error> {
+        self.call_with(call, |body| serde_json::from_slice(body)).await
+    }
+
+    /// Like [`Self::call`], for a response that is decoded into its own type.
+    pub(crate) async fn call_with<T>(&self, call: Call<'_>, decode: Decode<T>) -> Result<T, Error> {
         let request = request(&call, self.user.as_ref())?;
         let secs = limits::API_REQUEST_SECS_MAX;
         let mut has_permit = false;
         let exchange = async {
             let _permit = self.permits.acquire().await.map_err(|closed| unreachable(&closed))?;
             has_permit = true;
-            self.send(request).await
+            self.send(request, decode).await
         };
         match tokio::time::timeout(Duration::from_secs(secs), exchange).await {
             Ok(exchange) => exchange,
@@ -93,13 +100,13 @@ impl Api {
         }
     }
 
-    async fn send(&self, request: Request<Body>) -> Result<Json, Error> {
+    async fn send<T>(&self, request: Request<Body>, decode: Decode<T>) -> Result<T, Error> {
         let response = self.client.send(request).await.map_err(|error| from_kube(&error))?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, limits::API_RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| unreachable(&format_args!("cannot read the response: {error}")))?.to_bytes();
         if head.status.is_success() {
-            return serde_json::from_slice(&body).map_err(|error| {
+            return decode(&body).map_err(|error| {
                 // Report only the position, never the content.
                 let at = format!("line {} column {}", error.line(), error.column());
                 Error::Failed(new_failure(Reason::Server, format!("the API server's response is invalid JSON at {at}")))

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::Method;
 use proto_model::{GroupKind, Identity, limits, object};
 use serde_json::{Value as Json, json};
-use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, Reason};
+use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, PodPage, Reason};
 
 use crate::api::{APPLY, Api, Call, JSON, MERGE, METADATA_LIST, escaped, list, next_page};
 use crate::cluster::Inner;
@@ -59,6 +59,7 @@ impl Inner {
                 self.patch(api, &identity, &version, &patch).await
             }
             Op::List { kind, namespace, name, labels } => self.list(api, &kind, &namespace, &name, &labels).await,
+            Op::ListPods { namespace, labels, page } => self.list_pods(api, &namespace, &labels, page.as_deref()).await,
             Op::EnsureNamespace(name) => self.ensure_namespace(api, &name).await.map(|()| Outcome::NamespaceReady),
             Op::Contents { of, inventoried } => self.contents(api, &of, inventoried).await,
             Op::As(..) => Err(new_failure(Reason::Invalid, "nested impersonation is not supported")),
@@ -180,10 +181,7 @@ impl Inner {
         if !name.is_empty() {
             base.push_str(&format!("&fieldSelector={}", escaped(&format!("metadata.name={name}"))));
         }
-        if !labels.is_empty() {
-            let all: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-            base.push_str(&format!("&labelSelector={}", escaped(&all.join(","))));
-        }
+        base.push_str(&label_selector(labels));
         let mut all = Vec::new();
         let mut path = base.clone();
         for _ in 0..limits::LIST_PAGES_MAX {
@@ -199,6 +197,24 @@ impl Inner {
             path = next;
         }
         Ok(Outcome::Listed(all))
+    }
+
+    async fn list_pods(
+        &self,
+        api: &Api,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+        page: Option<&str>,
+    ) -> Result<Outcome, Failure> {
+        let kind = Kind { kind: GroupKind::of("v1", "Pod"), version: "v1".into() };
+        let resource = self.discovery.find(&self.api, &kind).await?;
+        let page = page.map(|token| format!("&continue={}", escaped(token))).unwrap_or_default();
+        let (limit, selector) = (limits::POD_PAGE_OBJECTS, label_selector(labels));
+        let path = format!("{}?limit={limit}{selector}{page}", resource.path(namespace, ""));
+        let listed = api.call_with(Call::get(path), PodPage::decode).await;
+        listed
+            .map(Outcome::Pods)
+            .map_err(|error| self.failed(error, &resource.collection("list", namespace), &resource))
     }
 
     /// Creates a namespace if it is missing. The check uses the spoke's own identity, because an impersonated account
@@ -268,6 +284,12 @@ impl Inner {
         }
         failure
     }
+}
+
+/// A query parameter with its leading `&`; empty without labels.
+fn label_selector(labels: &BTreeMap<String, String>) -> String {
+    let all: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    if all.is_empty() { String::new() } else { format!("&labelSelector={}", escaped(&all.join(","))) }
 }
 
 fn full_object(resource: &Resource, object: Json) -> Live {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proto_model::{Identity, limits, object};
 use serde_json::{Map, Value as Json};
-use spoke_core::port::{Failure, Kind, Outcome, Reason};
+use spoke_core::port::{Failure, Kind, Outcome, Pod, PodPage, Reason};
 
 use crate::fault::Verb;
 use crate::managed_fields::Editor;
@@ -73,6 +73,28 @@ impl State {
         let identities = self.identities().filter(|identity| is_match(identity));
         let objects = identities.filter_map(|identity| self.object(identity)).filter(has_labels);
         Ok(Outcome::Listed(objects.take(limits::LIST_PAGES_MAX * limits::LIST_OBJECTS_MAX).map(Arc::new).collect()))
+    }
+
+    /// The token of a page is the name of the last Pod before it.
+    pub(crate) fn list_pods(
+        &mut self,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+        after: Option<&str>,
+    ) -> Result<Outcome, Failure> {
+        let kind = proto_model::GroupKind::of("v1", "Pod");
+        self.check_faults(
+            Verb::List,
+            &Identity { kind: kind.clone(), namespace: namespace.into(), name: String::new() },
+        )?;
+        let is_listed = |identity: &Identity| identity.namespace == namespace && Some(identity.name.as_str()) > after;
+        let has_labels =
+            |object: &Json| labels.iter().all(|(key, value)| object::label(object, key) == Some(value.as_str()));
+        let objects = self.of_kind(&kind).filter(|(identity, _)| is_listed(identity)).map(|(_, stored)| stored.json());
+        let mut matches = objects.filter(has_labels).filter_map(|object| Pod::read(&object));
+        let pods: Vec<Pod> = matches.by_ref().take(limits::POD_PAGE_OBJECTS).collect();
+        let next = matches.next().and(pods.last()).map(|last| last.name().to_owned());
+        Ok(Outcome::Pods(PodPage { pods, next }))
     }
 }
 

@@ -165,6 +165,7 @@ impl State {
                 self.patch(&PatchTarget { identity, version, uid, resource_version }, patch, now_millis)
             }
             Op::List { kind, namespace, name, labels } => self.list(kind, namespace, name, labels),
+            Op::ListPods { namespace, labels, page } => self.list_pods(namespace, labels, page.as_deref()),
             Op::EnsureNamespace(name) => self.ensure_namespace(name, now_millis),
             Op::Contents { of, inventoried } => self.contents(of, inventoried),
             // There is no RBAC, so impersonation has no effect.

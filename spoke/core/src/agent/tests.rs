@@ -18,6 +18,7 @@ mod local;
 mod objects;
 mod offline;
 mod permit;
+mod pods;
 mod preflight;
 mod preflight_off;
 mod races;

@@ -48,6 +48,8 @@ pub(super) fn summarize_host<'a>(bundle: &'a HostBundle, entry: &Entry, identity
         is_applied: is_started && (is_complete || failure.is_some()),
         health,
         message,
+        reason: None,
+        is_crashing_update: false,
         is_drifted: drift.is_some(),
         failure: failure.map(|failure| (failure.message.as_str(), is_final(bundle, failure))),
     }

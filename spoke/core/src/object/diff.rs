@@ -7,7 +7,7 @@ use proto_model::Digest;
 use proto_model::annotations::Prune;
 
 use crate::ledger::inventory::Tracked;
-use crate::object::health::{self, Assessment, Checks};
+use crate::object::health::{self, Assessment, Checks, Workload};
 use crate::object::live::{FieldPath, Live, OWNER_LABEL};
 
 /// The last observed state of a live object.
@@ -49,6 +49,8 @@ pub struct LiveSummary {
     /// Whether it lacks the owner label, which watches select on.
     pub is_unlabelled: bool,
     pub assessment: Assessment,
+    /// Set if its Pods can explain its health.
+    pub workload: Option<Box<Workload>>,
 }
 
 /// A controller's message may quote a decrypted value of its object.
@@ -78,6 +80,13 @@ impl LiveSummary {
                 }
                 (None, _) => Assessment::unknown("status has not been read yet"),
             };
+        let workload = match (&live.object, before) {
+            (Some(object), _) => Workload::of(&live.identity.kind, object, checks).map(Box::new),
+            (None, LiveState::Live(seen)) if seen.uid == live.uid && seen.resource_version == resource_version => {
+                seen.workload.clone()
+            }
+            (None, _) => None,
+        };
         Self {
             uid: live.uid.clone(),
             resource_version,
@@ -95,6 +104,7 @@ impl LiveSummary {
                 .as_ref()
                 .is_some_and(|object| object["metadata"]["labels"][OWNER_LABEL].is_null()),
             assessment,
+            workload,
         }
     }
 }
@@ -181,6 +191,7 @@ mod tests {
             is_kept: false,
             is_unlabelled: false,
             assessment: Assessment::healthy(),
+            workload: None,
         }
     }
 

@@ -15,6 +15,7 @@ pub(crate) mod managed_fields;
 pub(crate) mod manual_fields;
 pub mod order;
 pub mod owner;
+pub mod pod;
 pub mod prune;
 pub(crate) mod scaler;
 pub(crate) mod secret;

@@ -15,6 +15,7 @@ mod object_list;
 mod object_state;
 mod ownership;
 mod permit;
+mod pod_monitor;
 mod queue;
 mod recovery;
 mod report;
@@ -121,11 +122,12 @@ impl Backend for Reconciler {
         self.queue.release_commit_waiters();
     }
 
-    /// Plans the bundles with encrypted Secrets again.
+    /// Plans the bundles with encrypted or fingerprinted Secrets again.
     fn on_age_keys_changed(&mut self, store: &LedgerStore, _now: Now) {
         for (name, content) in store.contents() {
             let is_assigned = matches!(store.ledger().entries.get(name), Some(Entry::Run(_)));
-            if let Some(bundle) = self.bundles.get_mut(name).filter(|_| is_assigned && has_encrypted(content)) {
+            let uses_keys = || content.variant().settings.restarts_on_any_change || has_encrypted(content);
+            if let Some(bundle) = self.bundles.get_mut(name).filter(|_| is_assigned && uses_keys()) {
                 bundle.invalidate_plan();
                 self.queue.push(name);
             }
@@ -192,6 +194,9 @@ impl Backend for Reconciler {
             Request::ListApiServices { kind, .. } => discovery.on_api_services(&kind, outcome),
             Request::Diff(comparison) => live_diff.on_response(env, bundles, requests, discovery, comparison, outcome),
             Request::CreateNamespace { bundle } => self.bundle(env, &bundle).on_namespace_created(outcome),
+            Request::Pods { bundle, identity, read, step } => {
+                self.bundle(env, &bundle).on_pod_response(&identity, read, step, outcome)
+            }
             Request::Object { bundle, identity, action } => {
                 self.bundle(env, &bundle).on_response(&identity, action, outcome)
             }

@@ -1,18 +1,21 @@
 //! The desired, recorded and observed state of one object, and the status that follows from them.
 
 use proto_model::annotations::{Prune, Replace};
-use proto_model::{Digest, Health, Identity, ObjectPolicy, limits, name as names};
+use proto_model::{Digest, Health, Identity, ObjectPolicy, ProblemReason, limits, name as names};
 
 use super::drift::DriftHistory;
+use super::pod_monitor::{PodMonitor, Verdict};
 use crate::ledger::inventory::{PreviousOwner, Tracked};
 use crate::object::diff::{self, ApplyReason, LiveState, LiveSummary, SyncAction};
-use crate::object::health::Checks;
+use crate::object::health::{Checks, Workload};
 use crate::object::hook_run::Role;
 use crate::object::leftover_fields::Rejection;
 use crate::object::target::Target;
 use crate::object::{manual_fields, order};
 use crate::port::{FieldPath, Live};
 use crate::retry_state::{Operation, RetryState};
+
+const FAILED_AND_DELETED: &str = "failed and was deleted; change it in Git to run it again";
 
 #[derive(Debug, Default)]
 pub(super) struct ObjectState {
@@ -66,6 +69,10 @@ pub(super) struct ObjectState {
     /// The field manager that caused the current drift.
     pub(super) changed_by: Option<String>,
     pub(super) overridden: Override,
+    /// Set for a workload.
+    pub(super) pods: Option<Box<PodMonitor>>,
+    /// The message for a failed Job or hook Pod once it has been deleted.
+    pub(super) message_when_deleted: Option<Box<str>>,
 }
 
 /// Whether another bundle's manifest for a shared object is applied instead of this bundle's. Holds the status message.
@@ -283,6 +290,9 @@ impl ObjectState {
 
     /// The health of the live object, whichever content it has, and the reason.
     pub(super) fn health(&self) -> (Health, &str) {
+        if let Some(verdict) = self.verdict() {
+            return (verdict.health, &verdict.message);
+        }
         match &self.observed {
             _ if self.is_preexisting || self.is_idle_hook() => (Health::Healthy, ""),
             LiveState::Unknown => (Health::Unknown, "has not been observed since the spoke started"),
@@ -301,10 +311,46 @@ impl ObjectState {
             },
             LiveState::Absent => match self.tracked.finished {
                 Some(true) => (Health::Healthy, ""),
-                Some(false) => (Health::Degraded, "failed and was deleted; change it in Git to run it again"),
+                Some(false) => (Health::Degraded, self.message_when_deleted.as_deref().unwrap_or(FAILED_AND_DELETED)),
                 None => (Health::Progressing, "is missing"),
             },
         }
+    }
+
+    /// The code for the message of [`Self::health`].
+    pub(super) fn reason(&self) -> Option<ProblemReason> {
+        match (self.verdict(), &self.observed) {
+            (Some(verdict), _) => verdict.reason,
+            _ if self.is_healthy() => None,
+            (None, LiveState::Live(live)) => live.assessment.reason,
+            (None, LiveState::Absent) => self.tracked.finished.map(|_| ProblemReason::JobFailed),
+            (None, _) => None,
+        }
+    }
+
+    pub(super) fn is_crashing_update(&self) -> bool {
+        self.verdict().is_some_and(|verdict| verdict.is_crashing_update)
+    }
+
+    fn workload(&self) -> Option<&Workload> {
+        self.live()?.workload.as_deref()
+    }
+
+    fn verdict(&self) -> Option<&Verdict> {
+        let monitor =
+            self.pods.as_ref().filter(|_| self.target.is_some() && !self.is_preexisting && !self.is_idle_hook())?;
+        monitor.verdict(self.workload()?, &self.live()?.assessment)
+    }
+
+    /// Whether it is a Job that has not failed. Such a Job can be Degraded by its Pods, and can still succeed.
+    pub(super) fn is_running_job(&self) -> bool {
+        self.workload().is_some_and(|workload| workload.is_job() && !workload.is_failed_job())
+    }
+
+    /// Whether it is a failed Job whose Pods have not been read. Deleting it would delete them.
+    pub(super) fn has_unexplained_failure(&self) -> bool {
+        let failed = self.workload().filter(|workload| workload.is_failed_job());
+        failed.zip(self.pods.as_ref()).is_some_and(|(workload, monitor)| !monitor.has_explained(workload))
     }
 
     pub(super) fn is_healthy(&self) -> bool {
@@ -325,6 +371,33 @@ impl ObjectState {
         if !self.live().is_some_and(|known| known.uid == new.uid && known.resource_version > new.resource_version) {
             self.observed = LiveState::Live(new);
         }
+    }
+
+    pub(super) fn monitored(&mut self) -> Option<(&Workload, &mut PodMonitor)> {
+        let LiveState::Live(live) = &self.observed else { return None };
+        live.workload.as_deref().zip(self.pods.as_deref_mut())
+    }
+
+    pub(super) fn on_new_release(&mut self) {
+        let is_healthy = self.is_healthy();
+        let is_working = is_healthy && self.workload().is_some_and(|workload| !workload.is_idle);
+        if let Some(monitor) = &mut self.pods {
+            monitor.on_new_release(is_working);
+        }
+    }
+
+    /// Keeps the cause of a failed Job or hook Pod that is about to be deleted.
+    pub(super) fn remember_failure(&mut self, identity: &Identity) {
+        let Some(live) = self.live().filter(|live| self.tracked.finished == Some(false) && live.deleting.is_none())
+        else {
+            return;
+        };
+        let cause = match self.pods.as_ref().and_then(|monitor| monitor.finding()) {
+            Some(finding) => &finding.message,
+            None if identity.kind.is("", "Pod") => &live.assessment.message,
+            None => return,
+        };
+        self.message_when_deleted = Some(format!("{FAILED_AND_DELETED}. Cause: {cause}").into());
     }
 
     /// Resets everything that was learned about the previous desired state. Returns whether the digest changed.
@@ -382,6 +455,7 @@ impl ObjectState {
     pub(super) fn clear_completion(&mut self) {
         self.tracked.finished = None;
         self.tracked.finished_content = None;
+        self.message_when_deleted = None;
     }
 
     pub(super) fn complete(&mut self, has_succeeded: bool) {

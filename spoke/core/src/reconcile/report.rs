@@ -123,15 +123,18 @@ pub(super) fn summarize_object<'a>(
     object: &'a ObjectState,
     watch_failure: Option<&'a Failure>,
 ) -> report::ObjectSummary<'a> {
-    let (health, mut message) = match watch_failure {
+    let (health, mut message, mut reason) = match watch_failure {
         // A kind that may not be watched is polled, so its health is still known.
         Some(failure) if failure.reason != Reason::Forbidden || object.observed == LiveState::Unknown => {
-            (Health::Unknown, &*failure.message)
+            (Health::Unknown, &*failure.message, None)
         }
-        _ => object.health(),
+        _ => {
+            let (health, message) = object.health();
+            (health, message, object.reason())
+        }
     };
     if object.is_contested() {
-        message = object.conflict_message().unwrap_or(CONTESTED);
+        (message, reason) = (object.conflict_message().unwrap_or(CONTESTED), None);
     } else if object.is_reconcile_disabled() && message.is_empty() {
         message = prune::RECONCILE_DISABLED;
     }
@@ -146,6 +149,8 @@ pub(super) fn summarize_object<'a>(
         is_applied: object.is_applied(),
         health,
         message,
+        reason,
+        is_crashing_update: health != Health::Unknown && object.is_crashing_update(),
         is_drifted: object.is_drifted(),
         failure,
     }

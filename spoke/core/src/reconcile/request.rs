@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 
 use crate::object::diff::ApplyReason;
 use crate::object::foreign_owner::ForeignOwner;
+use crate::object::health::pods::PodScan;
 use crate::port::{Failure, Kind, Live, Outcome, Reason};
 use crate::retry_state::RetryState;
 
@@ -18,6 +19,23 @@ pub(super) enum Request {
     CreateNamespace { bundle: String },
     Diff(Comparison),
     Object { bundle: String, identity: Identity, action: Action },
+    Pods { bundle: String, identity: Identity, read: PodRead, step: PodStep },
+}
+
+/// The state of a workload when a read of its Pods began.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PodRead {
+    pub(super) subject: Digest,
+    /// It was a failed Job.
+    pub(super) had_failed: bool,
+}
+
+#[derive(Debug)]
+pub(super) enum PodStep {
+    ListRevisions(GroupKind),
+    ListPods(Box<PodScan>),
+    /// Deletes the stuck Pod with this name.
+    Delete(String),
 }
 
 /// A request on behalf of one object of a bundle.
@@ -118,6 +136,7 @@ impl Request {
             Self::ListApiServices { bundle, .. }
             | Self::CreateNamespace { bundle }
             | Self::Diff(Comparison { bundle, .. })
+            | Self::Pods { bundle, .. }
             | Self::Object { bundle, .. } => Some(bundle),
         }
     }

@@ -300,10 +300,9 @@ impl HubSession {
             if sent.is_some_and(|sent| sent.digest == digest) {
                 continue;
             }
-            // Counts and messages can change with every object, so reports that differ only in those are rate-limited.
             if let Some((sent_state, was_suspended, sent_at)) = sent.and_then(|sent| sent.last)
-                && (sent_state, was_suspended) == (state, report.suspended)
-                && let due = sent_at + limits::REPORT_MILLIS_MIN
+                && was_suspended == report.suspended
+                && let due = sent_at + sent_state.delay_millis(report)
                 && cx.now() < due
             {
                 stream.reports_due_at = Some(stream.reports_due_at.map_or(due, |at| at.min(due)));

@@ -34,6 +34,7 @@ impl EventReason {
     pub(crate) const HUB_LOST: Self = Self::Warning("HubLost");
     pub(crate) const LEDGER_REWRITTEN: Self = Self::Warning("LedgerRewritten");
     pub(crate) const RESUMED: Self = Self::Normal("Resumed");
+    pub(crate) const STUCK_POD_DELETED: Self = Self::Normal("StuckPodDeleted");
     pub(crate) const SUSPENDED: Self = Self::Normal("Suspended");
 }
 

@@ -1,7 +1,7 @@
 //! Aggregates the states of a bundle's objects into its sync status, health, drift flag and problems.
 
 use proto_model::report::truncate_message;
-use proto_model::{Health, Identity, ObjectProblem, Sync, limits};
+use proto_model::{Health, Identity, ObjectProblem, ProblemReason, Sync, limits};
 
 /// The state of one desired object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,6 +13,9 @@ pub struct ObjectSummary<'a> {
     pub health: Health,
     /// The reason that it is not Healthy; empty if it is.
     pub message: &'a str,
+    /// The code for `message`.
+    pub reason: Option<ProblemReason>,
+    pub is_crashing_update: bool,
     /// Whether it was changed or deleted and has not been corrected.
     pub is_drifted: bool,
     /// The last failure's message, and whether it is permanent.
@@ -51,7 +54,10 @@ pub fn summarize(objects: &[ObjectSummary<'_>], bundle: BundleConditions) -> Sum
         if let Some((message, is_final)) = object.failure {
             failed.push(problem(object.identity, is_final, message));
         } else if object.is_applied && !object.message.is_empty() {
-            unhealthy.push((object.health, problem(object.identity, false, object.message)));
+            let ObjectSummary { reason, is_crashing_update, .. } = *object;
+            let problem =
+                ObjectProblem { reason, is_crashing_update, ..problem(object.identity, false, object.message) };
+            unhealthy.push((object.health, problem));
         }
     }
     let is_incomplete = bundle.is_unplanned || bundle.is_pruning || objects.iter().any(|object| !object.is_applied);
@@ -64,9 +70,12 @@ pub fn summarize(objects: &[ObjectSummary<'_>], bundle: BundleConditions) -> Sum
     } else {
         Sync::Applied
     };
-    // Order: permanent failures, transient failures, Degraded objects, then the other unhealthy ones.
+    // Order: permanent failures, transient failures, Degraded objects, then the other unhealthy ones. Among the
+    // last two, a known cause precedes objects that may only be waiting for it.
     failed.sort_by_key(|problem| !problem.is_final);
-    unhealthy.sort_by_key(|(health, _)| *health != Health::Degraded);
+    unhealthy.sort_by_key(|(health, problem)| {
+        (!problem.is_crashing_update, *health != Health::Degraded, cause_rank(problem.reason))
+    });
     failed.extend(unhealthy.into_iter().map(|(_, problem)| problem));
     let (problems, problems_more) = cap(failed);
     Summary {
@@ -75,6 +84,15 @@ pub fn summarize(objects: &[ObjectSummary<'_>], bundle: BundleConditions) -> Sum
         drifted: objects.iter().any(|object| object.is_drifted),
         problems,
         problems_more,
+    }
+}
+
+fn cause_rank(reason: Option<ProblemReason>) -> u8 {
+    match reason {
+        None | Some(ProblemReason::PodsForbidden) => 3,
+        Some(ProblemReason::ProgressDeadline) => 2,
+        Some(ProblemReason::PodStarting | ProblemReason::NotReady | ProblemReason::PodFailed) => 1,
+        Some(_) => 0,
     }
 }
 
@@ -129,6 +147,8 @@ mod tests {
             is_applied: true,
             health: Health::Healthy,
             message: "",
+            reason: None,
+            is_crashing_update: false,
             is_drifted: false,
             failure: None,
         }

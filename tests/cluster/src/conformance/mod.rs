@@ -126,6 +126,7 @@ macro_rules! conformance_cases {
             workloads: a_stateful_set_becomes_ready
             workloads: a_daemon_set_becomes_ready
             workloads: a_job_completes
+            workloads: pods_are_listed_by_label_in_pages
             workloads: finished_job_is_deleted_after_its_ttl
             workloads: a_suspended_job_waits
             watch: watch_lists_objects_then_streams_changes

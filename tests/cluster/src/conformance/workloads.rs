@@ -1,7 +1,9 @@
 //! Conformance cases for the status that controllers write to workloads.
 
 use proto_model::Identity;
+use proto_model::limits::POD_PAGE_OBJECTS;
 use serde_json::{Value as Json, json};
+use spoke_core::port::{Op, Outcome};
 
 use super::World;
 use super::manifests::workload;
@@ -110,4 +112,26 @@ pub async fn a_suspended_job_waits(world: &World) {
     manifest["spec"]["suspend"] = false.into();
     world.applied(&manifest).await;
     status_until(world, &live.identity, "the Job is complete", |object| condition(object, "Complete")).await;
+}
+
+pub async fn pods_are_listed_by_label_in_pages(world: &World) {
+    world.applied(&world.manifest("v1", "ServiceAccount", "pods", json!({}))).await;
+    let names: Vec<String> = (0..=POD_PAGE_OBJECTS).map(|number| format!("web-{number:03}")).collect();
+    for (name, app) in names.iter().map(|name| (name.as_str(), "web")).chain([("other", "db")]) {
+        // No scheduler has this name, so the Pods take no room on the shared node.
+        let spec = json!({"serviceAccountName": "pods", "schedulerName": "none",
+            "containers": [{"name": "main", "image": "registry.example/web:1"}]});
+        let mut pod = world.manifest("v1", "Pod", name, json!({"spec": spec}));
+        pod["metadata"]["labels"]["app"] = app.into();
+        world.apply_when_served(&pod).await;
+    }
+    let (mut page, mut pages) = (None, Vec::new());
+    while page.is_some() || pages.is_empty() {
+        let labels = [("app".to_owned(), "web".to_owned())].into();
+        let outcome = world.run(Op::ListPods { namespace: world.namespace.clone(), labels, page }).await;
+        let Outcome::Pods(listed) = outcome else { panic!("{outcome:?}") };
+        pages.push(listed.pods.iter().map(|pod| pod.name().to_owned()).collect::<Vec<_>>());
+        page = listed.next;
+    }
+    assert_eq!(pages, names.chunks(POD_PAGE_OBJECTS).collect::<Vec<_>>());
 }

@@ -46,5 +46,6 @@ mod shared_objects;
 mod soak;
 mod spoke_crash;
 mod spoke_identity;
+mod stuck_pods;
 mod unattended;
 mod up;

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::{Digest, Identity, object};
+use proto_model::{Digest, Identity, limits, object};
 use serde_json::Value as Json;
 
 use super::fake::{StoredObject, World, failure};
 use super::log::describe;
 use crate::agent::{Effect, Event};
 use crate::object::contents::{Contents, ContentsScan, ListedObject};
-use crate::port::{Failure, Kind, Live, Marked, OWNER_ANNOTATION, Observation, Op, Outcome, OwnerMark, Reason, Write};
+use crate::port::{
+    Failure, Kind, Live, Marked, OWNER_ANNOTATION, Observation, Op, Outcome, OwnerMark, Pod, PodPage, Reason, Write,
+};
 
 impl World {
     pub(super) fn run_effect(&mut self, effect: Effect) -> Vec<Event> {
@@ -134,9 +136,30 @@ impl World {
             Op::Patch { identity, uid, resource_version, patch, .. } => {
                 vec![done(self.patch(&identity, &uid, &resource_version, &patch))]
             }
-            Op::List { .. } => vec![done(Outcome::Listed(Vec::new()))],
+            Op::List { kind, .. } => {
+                let sets =
+                    self.objects.iter().filter(|(one, _)| one.kind == kind.kind && one.kind.kind == "ReplicaSet");
+                vec![done(Outcome::Listed(sets.map(|(_, set)| Arc::new(set.manifest.clone())).collect()))]
+            }
+            Op::ListPods { labels, page, .. } => vec![done(Outcome::Pods(self.pods(&labels, page.as_deref())))],
             Op::As(_, op) => self.execute(id, *op),
         }
+    }
+
+    fn pods(&self, labels: &BTreeMap<String, String>, after: Option<&str>) -> PodPage {
+        let matches = self.objects.iter().filter(|(identity, stored)| {
+            let has_labels = labels.iter().all(|(key, value)| object::label(&stored.manifest, key) == Some(value));
+            identity.kind.is("", "Pod") && Some(identity.name.as_str()) > after && has_labels
+        });
+        let read = |(_, stored): (_, &StoredObject)| {
+            let mut pod = Pod::read(&stored.manifest).unwrap();
+            (pod.metadata.uid, pod.metadata.resource_version) =
+                (stored.uid.clone(), stored.resource_version.to_string());
+            pod
+        };
+        let pods: Vec<Pod> = matches.take(limits::POD_PAGE_OBJECTS).map(read).collect();
+        let next = pods.get(limits::POD_PAGE_OBJECTS - 1).map(|last| last.name().to_owned());
+        PodPage { pods, next }
     }
 
     /// Lists the objects in a namespace, or in the API group of a CRD.

@@ -80,6 +80,7 @@ pub(super) fn describe(op: &Op) -> String {
         Op::EnsureNamespace(name) => format!("ensure namespace {name}"),
         Op::Patch { identity, .. } => format!("patch {identity}"),
         Op::List { kind, .. } => format!("list {}", kind.kind),
+        Op::ListPods { .. } => "list Pod".into(),
         Op::As(account, op) => format!("as {}: {}", account.name, describe(op)),
     }
 }

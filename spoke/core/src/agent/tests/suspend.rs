@@ -23,7 +23,7 @@ fn web() -> World {
     world
 }
 
-fn suspend(world: &mut World, bundle: Option<&str>, duration_millis: u64) {
+pub(super) fn suspend(world: &mut World, bundle: Option<&str>, duration_millis: u64) {
     let (reason, by) = ("night".to_owned(), "an operator".to_owned());
     let request = SuspensionRequest::Suspend { bundle: bundle.map(Into::into), duration_millis, reason, by };
     world.step(Event::SuspensionRequest { id: 7, request });

@@ -10,14 +10,16 @@ mod checks;
 mod conditions;
 mod generic;
 mod library;
+pub(crate) mod pods;
 mod workload;
 
-use proto_model::{GroupKind, Health, object};
+use proto_model::{GroupKind, Health, ProblemReason, object};
 use serde_json::Value as Json;
 
 use crate::object::live::Depth;
 pub use checks::Checks;
 use conditions::Conditions;
+pub use pods::Workload;
 
 /// The health of one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +27,7 @@ pub struct Assessment {
     pub health: Health,
     /// The reason it is not Healthy; empty if it is.
     pub message: String,
+    pub reason: Option<ProblemReason>,
     /// For a finished Job or hook Pod that may be cleaned up: whether it succeeded.
     pub finished: Option<bool>,
     /// The object has no status yet, although a controller may write one. It counts as Healthy unless its kind has a
@@ -37,7 +40,11 @@ pub struct Assessment {
 
 impl Assessment {
     fn new(health: Health, message: String) -> Self {
-        Self { health, message, finished: None, lacks_status: false, storage_class: None }
+        Self { health, message, reason: None, finished: None, lacks_status: false, storage_class: None }
+    }
+
+    fn because(self, reason: ProblemReason) -> Self {
+        Self { reason: Some(reason), ..self }
     }
 
     #[must_use]

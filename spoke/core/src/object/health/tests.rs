@@ -41,7 +41,12 @@ fn deployment_counts_updated_old_and_available_replicas() {
         "1 of 3 replicas updated",
     );
     check(
-        deployment(json!({"observedGeneration": 2, "replicas": 4, "updatedReplicas": 3})),
+        deployment(json!({"observedGeneration": 2, "replicas": 4, "updatedReplicas": 3, "availableReplicas": 3})),
+        Health::Progressing,
+        "2 of 3 updated replicas available",
+    );
+    check(
+        deployment(json!({"observedGeneration": 2, "replicas": 4, "updatedReplicas": 3, "availableReplicas": 4})),
         Health::Progressing,
         "1 old replicas pending termination",
     );
@@ -168,7 +173,7 @@ fn pods_name_the_container_that_does_not_start() {
         pod(json!({"phase": "Running", "containerStatuses": [
             {"name": "web", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]})),
         Health::Degraded,
-        "container web is waiting: CrashLoopBackOff",
+        "container web: CrashLoopBackOff",
     );
     check(
         pod(json!({"phase": "Pending", "conditions": [

@@ -1,9 +1,14 @@
 //! Health rules for Pods and the built-in workload kinds.
 
+use proto_model::ProblemReason;
+use proto_model::decrypted::Redactor;
+use proto_model::report::truncate_message;
 use serde_json::Value as Json;
 
 use super::conditions::Conditions;
+use super::pods::{Finding, Inspector};
 use super::{Assessment, number, text};
+use crate::object::pod::Pod;
 
 // Waiting reasons of a container that will not start without intervention.
 const FATAL_WAITING_REASONS: [&str; 6] = [
@@ -48,16 +53,26 @@ pub(super) fn deployment(object: &Json, conditions: &Conditions<'_>) -> Assessme
     if !is_observed(object) {
         return not_observed();
     }
+    // ReplicaFailure explains a shortfall, for example by a quota or a webhook.
+    let replica_failure = replica_failure(conditions);
     if let Some(condition) = conditions.get("Progressing")
         && condition.reason == "ProgressDeadlineExceeded"
     {
-        return Assessment::degraded(condition.describe());
+        return match replica_failure {
+            Some(failure) => Assessment::degraded(failure.message).because(ProblemReason::ReplicaFailure),
+            None => Assessment::degraded(condition.describe()).because(ProblemReason::ProgressDeadline),
+        };
     }
     let updated = count(object, "/status/updatedReplicas");
     let shortfall = first_shortfall(desired, &[("updated", updated)]);
     let shortfall = shortfall.or_else(|| {
         let old = count(object, "/status/replicas") - updated;
-        (old > 0).then(|| Assessment::progressing(format!("{old} old replicas pending termination")))
+        // The status does not say which replicas are available. Old ones stay only while they are.
+        let available = (count(object, "/status/availableReplicas") - old).max(0);
+        (old > 0).then(|| match available < desired {
+            true => Assessment::progressing(format!("{available} of {desired} updated replicas available")),
+            false => Assessment::progressing(format!("{old} old replicas pending termination")),
+        })
     });
     let shortfall = shortfall.or_else(|| {
         first_shortfall(
@@ -71,11 +86,13 @@ pub(super) fn deployment(object: &Json, conditions: &Conditions<'_>) -> Assessme
     match shortfall {
         None if desired == 0 => Assessment::healthy(),
         None => deployment_conditions(object, conditions),
-        // ReplicaFailure explains the shortfall, for example a quota or a webhook.
-        Some(shortfall) => conditions
-            .when_true("ReplicaFailure")
-            .map_or(shortfall, |condition| Assessment::progressing(condition.describe())),
+        Some(shortfall) => replica_failure.unwrap_or(shortfall),
     }
+}
+
+fn replica_failure(conditions: &Conditions<'_>) -> Option<Assessment> {
+    let condition = conditions.when_true("ReplicaFailure")?;
+    Some(Assessment::progressing(condition.describe()).because(ProblemReason::ReplicaFailure))
 }
 
 /// Assesses the conditions of a Deployment that has all of its replicas.
@@ -98,8 +115,8 @@ pub(super) fn replica_set(object: &Json, conditions: &Conditions<'_>) -> Assessm
     if !is_observed(object) {
         return not_observed();
     }
-    if let Some(condition) = conditions.when_true("ReplicaFailure") {
-        return Assessment::progressing(condition.describe());
+    if let Some(failure) = replica_failure(conditions) {
+        return failure;
     }
     let counts =
         [("available", count(object, "/status/availableReplicas")), ("ready", count(object, "/status/readyReplicas"))];
@@ -150,7 +167,8 @@ pub(super) fn job(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     if let Some(condition) = conditions.when_true("Failed") {
         // Without a TTL only a person deletes a failed Job, and that is a request to run it again.
         let has_ttl = object.pointer("/spec/ttlSecondsAfterFinished").is_some_and(|ttl| !ttl.is_null());
-        return Assessment { finished: has_ttl.then_some(false), ..Assessment::degraded(condition.describe()) };
+        let failed = Assessment::degraded(condition.describe()).because(ProblemReason::JobFailed);
+        return Assessment { finished: has_ttl.then_some(false), ..failed };
     }
     if object.pointer("/spec/suspend").and_then(Json::as_bool).unwrap_or(false) {
         return Assessment::healthy();
@@ -160,28 +178,36 @@ pub(super) fn job(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     Assessment::progressing(format!("has no condition Complete yet: {done} of {desired} succeeded, {failed} failed"))
 }
 
+fn inspect(object: &Json) -> Option<Finding> {
+    let (pod, redactor) = (Pod::read(object)?, Redactor::of(object));
+    Inspector { pod: &pod, names_pod: false, redactor: redactor.as_ref(), now: None }.inspect()
+}
+
 pub(super) fn pod(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     match text(object, "/status/phase") {
         "Succeeded" => return Assessment::healthy(),
         "Failed" => {
-            let reason = text(object, "/status/reason");
-            return Assessment::degraded(format!("phase Failed {reason}").trim_end().to_owned());
+            let exit = inspect(object).filter(|finding| finding.cause.is_exit());
+            let message = match &exit {
+                Some(exit) => truncate_message(&format!("phase Failed: {}", exit.message)),
+                None => format!("phase Failed {}", text(object, "/status/reason")).trim_end().to_owned(),
+            };
+            let reason = exit.map_or(ProblemReason::PodFailed, |exit| exit.cause.reason());
+            return Assessment::degraded(message).because(reason);
         }
         _ => {}
     }
-    let containers = ["/status/initContainerStatuses", "/status/containerStatuses"]
+    let mut containers = ["/status/initContainerStatuses", "/status/containerStatuses"]
         .into_iter()
         .filter_map(|pointer| object.pointer(pointer).and_then(Json::as_array))
         .flatten();
-    for container in containers {
-        let reason = text(container, "/state/waiting/reason");
-        if FATAL_WAITING_REASONS.contains(&reason) {
-            let name = text(container, "/name");
-            return Assessment::degraded(format!("container {name} is waiting: {reason}"));
-        }
+    if containers.any(|container| FATAL_WAITING_REASONS.contains(&text(container, "/state/waiting/reason")))
+        && let Some(finding) = inspect(object)
+    {
+        return Assessment::degraded(finding.message).because(finding.cause.reason());
     }
     match conditions.get("PodScheduled").filter(|condition| condition.status == "False") {
-        Some(condition) => Assessment::progressing(condition.describe()),
+        Some(condition) => Assessment::progressing(condition.describe()).because(ProblemReason::Unschedulable),
         None => conditions.must_be_true("Ready"),
     }
 }
@@ -192,11 +218,14 @@ pub(super) fn hook_pod(object: &Json, conditions: &Conditions<'_>) -> Assessment
     match text(object, "/status/phase") {
         "Succeeded" => Assessment { finished: Some(true), ..found },
         // Like a failed Job, it runs again when it is deleted.
-        "Failed" => found,
+        "Failed" => found.because(ProblemReason::JobFailed),
         _ if found.message.is_empty() => Assessment::progressing("hook has not finished"),
-        _ => Assessment::progressing(proto_model::report::truncate_message(&format!(
-            "hook has not finished: {}",
-            found.message
-        ))),
+        _ => {
+            // The end of a full message is its cause.
+            let prefixed = format!("hook has not finished: {}", found.message);
+            let message =
+                if prefixed.len() <= proto_model::limits::PROBLEM_BYTES_MAX { prefixed } else { found.message };
+            Assessment { reason: found.reason, ..Assessment::progressing(message) }
+        }
     }
 }

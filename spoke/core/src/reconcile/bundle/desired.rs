@@ -48,7 +48,11 @@ impl BundleReconciler<'_> {
         };
         // New inputs get a new preflight.
         let inputs = Digest::of_parts([&content.digest().0[..], &assignment.variables.digest().0[..]]);
-        bundle.has_started_writing &= bundle.planned_inputs.replace(inputs) == Some(inputs);
+        let previous = bundle.planned_inputs.replace(inputs);
+        bundle.has_started_writing &= previous == Some(inputs);
+        if previous.is_some_and(|previous| previous != inputs) {
+            bundle.objects.values_mut().for_each(ObjectState::on_new_release);
+        }
         // With unknown kinds another plan follows, and one inventory write covers both.
         if bundle.variant.replace(content.digest()) != Some(content.digest()) && objects.unknown.is_empty() {
             bundle.mark_unsaved(self.now);
@@ -123,6 +127,7 @@ fn replace_health_checks(bundle: &mut Bundle, checks: &[HealthCheck]) {
             && (previous.applies_to_kind(&identity.kind) || bundle.checks.applies_to_kind(&identity.kind))
         {
             live.assessment = Assessment::progressing("has not been evaluated since its health checks changed");
+            live.workload = None;
             object.needs_get = true;
         }
     }

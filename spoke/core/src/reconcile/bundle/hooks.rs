@@ -74,6 +74,7 @@ impl BundleReconciler<'_> {
         let (now, budget) = (self.now, self.requests.step_budget());
         loop {
             self.plan_delete_hooks();
+            self.monitor_pods();
             let Some(bundle) = self.bundles.get_mut(self.name) else { return false };
             let Some(run) = bundle.hooks.run.clone() else { return false };
             let may_remain =
@@ -214,11 +215,12 @@ fn hook_problem((identity, hook): (&Identity, &ObjectState)) -> Option<ObjectPro
     let (is_final, message) = match (&hook.retry, hook.health()) {
         (Some(retry), _) => (retry.is_final, format!("delete hook cannot be applied: {}", retry.message)),
         _ if !hook.is_applied() => return None,
-        (None, (Health::Degraded, cause)) => {
+        (None, (Health::Degraded, cause)) if !hook.is_running_job() => {
             let next_step = "delete it to retry, or annotate it drover.dev/reconcile=disabled to skip it";
             (true, format!("delete hook failed; {next_step}. Cause: {cause}"))
         }
         (None, (_, state)) => (false, format!("delete hook is running: {state}")),
     };
-    Some(report::problem(identity, is_final, &message))
+    let reason = hook.reason().filter(|_| hook.retry.is_none());
+    Some(ObjectProblem { reason, ..report::problem(identity, is_final, &message) })
 }

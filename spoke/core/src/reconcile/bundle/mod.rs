@@ -10,6 +10,7 @@ mod desired;
 mod get;
 mod hooks;
 mod marks;
+mod pods;
 mod preflight;
 mod prune;
 mod readiness;
@@ -146,6 +147,7 @@ impl<'a> BundleReconciler<'a> {
 
     fn reconcile_assigned(&mut self, permit: &Permit) {
         let Some(settings) = self.env.store.settings(self.name) else { return };
+        self.monitor_pods();
         self.advance_hook_run();
         self.poll_unwatched();
         self.check_storage_classes();
@@ -187,6 +189,7 @@ impl<'a> BundleReconciler<'a> {
 
     /// Keeps the status up to date and changes nothing.
     fn reconcile_suspended(&mut self) {
+        self.monitor_pods();
         self.poll_unwatched();
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         begin_pass(bundle, self.now);

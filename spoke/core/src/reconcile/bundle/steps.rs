@@ -102,7 +102,7 @@ fn next_step(
         return None;
     }
     let action = object.next_action();
-    if (object.recreate || object.needs_cleanup())
+    if (object.recreate || object.needs_cleanup() && !object.has_unexplained_failure())
         && object.live().is_some()
         && !object.needs_get
         && action != SyncAction::AwaitDeletion

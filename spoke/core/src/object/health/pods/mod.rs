@@ -1,0 +1,19 @@
+//! Explains a workload's health by its Pods.
+//!
+//! A [`Workload`] says which Pods belong to an object. A [`PodScan`] goes through them page by page and keeps the worst
+//! [`Finding`], such as `Pod web-6f6, container app: CrashLoopBackOff: exit code 1`.
+
+mod finding;
+mod scan;
+mod stuck;
+mod wording;
+mod workload;
+
+pub(crate) use finding::{Cause, Finding, Inspector};
+pub(crate) use scan::PodScan;
+pub(crate) use stuck::StuckPod;
+pub use workload::Workload;
+pub(crate) use workload::{Controller, Revision};
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,85 @@
+//! Reduces a workload's Pods to the worst finding, one page at a time, so that memory does not grow with their number.
+
+use super::stuck::{PodState, StuckPod, StuckSearch};
+use super::{Cause, Controller, Finding, Inspector, Revision, Workload, wording};
+use crate::object::pod::Pod;
+
+#[derive(Debug)]
+pub(crate) struct PodScan {
+    pub(crate) revision: Revision,
+    pub(crate) pages: usize,
+    /// The Pod that is being reported. It wins among equals, so that the report does not change.
+    reported: Option<String>,
+    /// With its Pod's creation time.
+    worst: Option<(Finding, Option<u64>)>,
+    stuck: StuckSearch,
+}
+
+impl PodScan {
+    pub(crate) fn new(revision: Revision, reported: Option<String>) -> Self {
+        Self { revision, pages: 0, reported, worst: None, stuck: StuckSearch::default() }
+    }
+
+    /// `now` is in Unix seconds.
+    pub(crate) fn add_page(&mut self, workload: &Workload, pods: &[Pod], now: u64) {
+        self.pages += 1;
+        for pod in pods {
+            if pod.is_controlled_by(&self.revision.owner) {
+                self.add(workload, pod, now);
+            }
+        }
+    }
+
+    fn add(&mut self, workload: &Workload, pod: &Pod, now: u64) {
+        let is_updated = workload.controller == Controller::Deployment
+            || self.revision.label.as_ref().is_none_or(|(_, current)| pod.revision() == current);
+        let finding =
+            Inspector { pod, names_pod: true, redactor: workload.redactor.as_ref(), now: Some(now) }.inspect();
+        if let Some(update) = &workload.rolling_update {
+            let cause = finding.as_ref().map(|finding| finding.cause);
+            // A Pod in a crash loop is ready for moments.
+            let since = finding.as_ref().map_or_else(|| pod.not_ready_since(), |finding| finding.since);
+            let not_ready_secs = since.map_or(0, |since| now.saturating_sub(since));
+            self.stuck.add(update, pod, &PodState { is_updated, cause, not_ready_secs });
+        }
+        let Some(finding) = finding.filter(|finding| is_relevant(workload, pod, finding.cause, is_updated)) else {
+            return;
+        };
+        let found = (Finding { is_outdated: !is_updated, ..finding }, pod.metadata.creation_timestamp.0);
+        let rank = |(finding, created): &(Finding, Option<u64>)| {
+            (!finding.is_outdated, finding.cause, self.reported.as_ref() == Some(&finding.pod), *created)
+        };
+        if self.worst.as_ref().is_none_or(|worst| rank(&found) > rank(worst)) {
+            self.worst = Some(found);
+        }
+    }
+
+    /// The worst finding, and the Pod that blocks a StatefulSet's update.
+    pub(crate) fn finish(self, workload: &Workload, replaces_stuck_pods: bool) -> (Option<Finding>, Option<StuckPod>) {
+        let stuck = workload.rolling_update.as_ref().and_then(|update| self.stuck.finish(update));
+        let worst = self.worst.map(|(finding, _)| finding);
+        let is_worse = |finding: &Finding| !finding.is_outdated && finding.cause > Cause::Stuck;
+        let Some(pod) = stuck.as_ref().filter(|_| !worst.as_ref().is_some_and(is_worse)) else { return (worst, stuck) };
+        let remedy = if replaces_stuck_pods { "replacing it" } else { "delete it, or set replaceStuckPods" };
+        let finding = Finding {
+            cause: Cause::Stuck,
+            pod: pod.name.clone(),
+            message: format!("{} is stuck on an abandoned revision; {remedy}", wording::pod(&pod.name)),
+            since: None,
+            is_vague: false,
+            is_outdated: true,
+        };
+        (Some(finding), stuck)
+    }
+}
+
+fn is_relevant(workload: &Workload, pod: &Pod, cause: Cause, is_updated: bool) -> bool {
+    match cause {
+        // A Job that restarts its containers deletes its Pod when it fails.
+        _ if pod.is_terminating() => workload.is_failed_job() && cause.is_exit(),
+        _ if workload.is_job() => cause != Cause::NotReady,
+        // Such a Pod has been replaced, and explains only a lack of Pods.
+        _ if pod.status.phase == "Failed" => is_updated && cause == Cause::Evicted && workload.lacks_ready_pods,
+        _ => is_updated || workload.keeps_old_pods,
+    }
+}

@@ -1,0 +1,156 @@
+//! What is kept of a workload to find its Pods and to tell which of them have its current revision.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto_model::decrypted::Redactor;
+use proto_model::{Digest, GroupKind, limits, object};
+use serde_json::Value as Json;
+
+use super::stuck::RollingUpdate;
+use crate::object::health::conditions::Conditions;
+use crate::object::health::{Checks, number, text};
+use crate::object::live::Kind;
+use crate::object::pod::REVISION_LABEL;
+
+const DEPLOYMENT_REVISION: &str = "deployment.kubernetes.io/revision";
+const DAEMON_SET_REVISION: &str = "deprecated.daemonset.template.generation";
+const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
+
+/// An object whose controller creates Pods.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Workload {
+    pub(crate) controller: Controller,
+    /// Identifies the object and its Pod template. Findings about one subject say nothing about another.
+    pub(crate) subject: Digest,
+    pub(super) uid: String,
+    /// The selector's `matchLabels`. Ownership decides, so expressions are not needed.
+    pub(crate) labels: BTreeMap<String, String>,
+    /// Changes with the current revision: its number, or for a StatefulSet its name.
+    pub(crate) revision_marker: String,
+    /// Whether the status, and with it the current revision, reflects the spec.
+    pub(crate) is_observed: bool,
+    /// Whether it has had an earlier revision.
+    pub(crate) is_revised: bool,
+    /// Paused or scaled to zero.
+    pub(crate) is_idle: bool,
+    pub(crate) lacks_ready_pods: bool,
+    pub(crate) has_readiness_probe: bool,
+    /// How long it may be down before it is Degraded.
+    pub(crate) deadline_secs: u64,
+    /// Whether Pods of earlier revisions stay by design: under `OnDelete`, or below a partition.
+    pub(super) keeps_old_pods: bool,
+    pub(super) rolling_update: Option<RollingUpdate>,
+    pub(super) redactor: Option<Redactor>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Controller {
+    Deployment,
+    StatefulSet,
+    DaemonSet,
+    ReplicaSet,
+    Job { has_failed: bool },
+}
+
+/// Identifies the Pods of a workload's current revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Revision {
+    /// The uid of the Pods' controller.
+    pub(super) owner: String,
+    /// The label that tells revisions apart, and its current value.
+    pub(super) label: Option<(&'static str, String)>,
+}
+
+impl Workload {
+    /// `None` for other kinds, for an object that is being deleted, and if a custom check decides its health.
+    #[must_use]
+    pub fn of(kind: &GroupKind, object: &Json, checks: &Checks) -> Option<Self> {
+        let controller = match (kind.group.as_str(), kind.kind.as_str()) {
+            ("apps", "Deployment") => Controller::Deployment,
+            ("apps", "StatefulSet") => Controller::StatefulSet,
+            ("apps", "DaemonSet") => Controller::DaemonSet,
+            ("apps", "ReplicaSet") => Controller::ReplicaSet,
+            ("batch", "Job") => Controller::Job { has_failed: Conditions::of(object).when_true("Failed").is_some() },
+            _ => return None,
+        };
+        let (spec, uid) = (&object["spec"], text(object, "/metadata/uid"));
+        if checks.for_object(kind, object).is_some() || !object["metadata"]["deletionTimestamp"].is_null() {
+            return None;
+        }
+        let count = |pointer| number(object, pointer).unwrap_or(0);
+        let generation = count("/metadata/generation");
+        let (desired, ready) = match controller {
+            Controller::DaemonSet => (count("/status/desiredNumberScheduled"), count("/status/numberReady")),
+            _ => (number(object, "/spec/replicas").unwrap_or(1), count("/status/readyReplicas")),
+        };
+        let marker = match controller {
+            Controller::Deployment => object::annotation(object, DEPLOYMENT_REVISION).unwrap_or_default(),
+            Controller::DaemonSet => object::annotation(object, DAEMON_SET_REVISION).unwrap_or_default(),
+            _ => text(object, "/status/updateRevision"),
+        };
+        let labels = spec["selector"]["matchLabels"].as_object().into_iter().flatten();
+        let mut containers = spec["template"]["spec"]["containers"].as_array().into_iter().flatten();
+        let deadline = number(object, "/spec/progressDeadlineSeconds").filter(|secs| *secs < i64::from(i32::MAX));
+        let is_job = matches!(controller, Controller::Job { .. });
+        Some(Self {
+            controller,
+            subject: Digest::of_parts([uid.as_bytes(), &Digest::of_json(&spec["template"]).0[..]]),
+            uid: uid.to_owned(),
+            labels: labels.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect(),
+            revision_marker: marker.to_owned(),
+            is_observed: is_job || number(object, "/status/observedGeneration").is_some_and(|seen| seen >= generation),
+            is_revised: marker.parse().unwrap_or(generation) > 1,
+            is_idle: desired == 0 || spec["paused"] == true,
+            lacks_ready_pods: !is_job && ready < desired,
+            has_readiness_probe: containers.any(|container| container["readinessProbe"].is_object()),
+            deadline_secs: deadline.and_then(|secs| secs.try_into().ok()).unwrap_or(limits::WORKLOAD_DOWN_SECS),
+            keeps_old_pods: spec["updateStrategy"]["type"] == "OnDelete"
+                || count("/spec/updateStrategy/rollingUpdate/partition") > 0,
+            rolling_update: RollingUpdate::of(object).filter(|_| controller == Controller::StatefulSet),
+            redactor: Redactor::of(object),
+        })
+    }
+
+    pub(crate) fn is_job(&self) -> bool {
+        matches!(self.controller, Controller::Job { .. })
+    }
+
+    pub(crate) fn is_failed_job(&self) -> bool {
+        self.controller == Controller::Job { has_failed: true }
+    }
+
+    /// The current revision or, if the object does not name it, the kind to list for [`Self::newest_revision`].
+    pub(crate) fn revision(&self) -> Result<Revision, Kind> {
+        let history = |kind| Err(Kind { kind: GroupKind::of("apps/v1", kind), version: "v1".into() });
+        let label = match self.controller {
+            Controller::Deployment => return history("ReplicaSet"),
+            Controller::DaemonSet => return history("ControllerRevision"),
+            Controller::StatefulSet => Some((REVISION_LABEL, self.revision_marker.clone())),
+            Controller::ReplicaSet | Controller::Job { .. } => None,
+        };
+        Ok(Revision { owner: self.uid.clone(), label })
+    }
+
+    /// Picks the current revision from ReplicaSets or ControllerRevisions. A rollback renumbers the old revision.
+    pub(crate) fn newest_revision(&self, history: &[Arc<Json>]) -> Option<Revision> {
+        let is_owned = |item: &&Arc<Json>| {
+            let mut owners = item["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+            owners.any(|owner| owner["uid"] == *self.uid)
+        };
+        let newest = history.iter().filter(is_owned).max_by_key(|item| {
+            number(item, "/revision").or_else(|| object::annotation(item, DEPLOYMENT_REVISION)?.parse().ok())
+        })?;
+        let (owner, label) = match self.controller {
+            Controller::Deployment => (text(newest, "/metadata/uid"), TEMPLATE_HASH_LABEL),
+            _ => (self.uid.as_str(), REVISION_LABEL),
+        };
+        Some(Revision { owner: owner.to_owned(), label: Some((label, object::label(newest, label)?.to_owned())) })
+    }
+
+    /// The labels to list Pods by. Only a Deployment's earlier Pods never matter.
+    pub(crate) fn pod_labels(&self, revision: &Revision) -> BTreeMap<String, String> {
+        let hash = revision.label.iter().filter(|_| self.controller == Controller::Deployment);
+        self.labels.clone().into_iter().chain(hash.map(|(key, value)| ((*key).to_owned(), value.clone()))).collect()
+    }
+}

@@ -1,0 +1,249 @@
+//! The fields of a Pod that explain why it is not working.
+//!
+//! A list is decoded straight into these types, so the rest of each Pod, including its environment, is never kept.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+/// One page of a Pod list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodPage {
+    pub pods: Vec<Pod>,
+    /// The token that requests the next page; `None` on the last.
+    pub next: Option<String>,
+}
+
+impl PodPage {
+    /// Decodes a `PodList`.
+    pub fn decode(body: &[u8]) -> Result<Self, serde_json::Error> {
+        let PodList { items, metadata } = serde_json::from_slice(body)?;
+        Ok(Self { pods: items.unwrap_or_default(), next: metadata.next.filter(|token| !token.is_empty()) })
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PodList {
+    metadata: ListMetadata,
+    items: Option<Vec<Pod>>,
+}
+
+#[derive(Default, Deserialize)]
+struct ListMetadata {
+    #[serde(rename = "continue")]
+    next: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Pod {
+    pub(crate) metadata: PodMetadata,
+    pub(crate) spec: PodSpec,
+    pub(crate) status: PodStatus,
+}
+
+impl Pod {
+    /// `None` if a field has the wrong type.
+    #[must_use]
+    pub fn read(object: &Json) -> Option<Self> {
+        Self::deserialize(object).ok()
+    }
+
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.metadata.name
+    }
+
+    pub(crate) fn condition(&self, name: &str) -> Option<&PodCondition> {
+        self.status.conditions.iter().find(|condition| condition.name == name)
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.condition("Ready").is_some_and(|condition| condition.status == "True")
+    }
+
+    /// In Unix seconds. A Pod that was never ready has been so since its creation.
+    pub(crate) fn not_ready_since(&self) -> Option<u64> {
+        let changed = self.condition("Ready").and_then(|condition| condition.last_transition_time.0);
+        changed.or(self.metadata.creation_timestamp.0)
+    }
+
+    pub(crate) fn is_terminating(&self) -> bool {
+        self.metadata.deletion_timestamp.0.is_some()
+    }
+
+    pub(crate) fn is_controlled_by(&self, uid: &str) -> bool {
+        self.metadata.owner_references.iter().any(|owner| owner.controller && owner.uid == uid)
+    }
+
+    /// The revision of the StatefulSet or DaemonSet that created it.
+    pub(crate) fn revision(&self) -> &str {
+        self.metadata.labels.get(REVISION_LABEL).map_or("", String::as_str)
+    }
+}
+
+pub(crate) const REVISION_LABEL: &str = "controller-revision-hash";
+
+/// A timestamp in Unix seconds; `None` if it is missing, null or invalid.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "Option<String>")]
+pub(crate) struct UnixSecs(pub(crate) Option<u64>);
+
+impl From<Option<String>> for UnixSecs {
+    fn from(text: Option<String>) -> Self {
+        Self(text.as_deref().and_then(proto_model::time::parse_unix_secs))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct PodMetadata {
+    pub(crate) name: String,
+    pub(crate) uid: String,
+    pub(crate) resource_version: String,
+    pub(crate) creation_timestamp: UnixSecs,
+    deletion_timestamp: UnixSecs,
+    labels: BTreeMap<String, String>,
+    owner_references: Vec<PodOwner>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+struct PodOwner {
+    uid: String,
+    controller: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct PodSpec {
+    /// Empty means `Always`.
+    pub(crate) restart_policy: String,
+    pub(crate) init_containers: Vec<Container>,
+    pub(crate) containers: Vec<Container>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Container {
+    pub(crate) name: String,
+    pub(crate) image: String,
+    /// `Always` on an init container makes it a sidecar.
+    pub(crate) restart_policy: String,
+    pub(crate) startup_probe: Option<Probe>,
+    pub(crate) readiness_probe: Option<Probe>,
+    pub(crate) liveness_probe: Option<Probe>,
+}
+
+/// A probe's command and headers are left out, because they may hold credentials.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Probe {
+    pub(crate) http_get: Option<ProbeTarget>,
+    pub(crate) tcp_socket: Option<ProbeTarget>,
+    pub(crate) grpc: Option<ProbeTarget>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub(crate) struct ProbeTarget {
+    pub(crate) path: String,
+    /// A number or a name.
+    pub(crate) port: Json,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct PodStatus {
+    pub(crate) phase: String,
+    pub(crate) reason: String,
+    pub(crate) message: String,
+    conditions: Vec<PodCondition>,
+    pub(crate) init_container_statuses: Vec<ContainerStatus>,
+    pub(crate) container_statuses: Vec<ContainerStatus>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct PodCondition {
+    #[serde(rename = "type")]
+    name: String,
+    pub(crate) status: String,
+    pub(crate) reason: String,
+    pub(crate) message: String,
+    last_transition_time: UnixSecs,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ContainerStatus {
+    pub(crate) name: String,
+    pub(crate) ready: bool,
+    /// Whether its startup probe has succeeded.
+    pub(crate) started: Option<bool>,
+    pub(crate) restart_count: u32,
+    pub(crate) state: ContainerState,
+    pub(crate) last_state: ContainerState,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub(crate) struct ContainerState {
+    pub(crate) waiting: Option<ContainerWaiting>,
+    pub(crate) running: Option<ContainerRunning>,
+    pub(crate) terminated: Option<ContainerExit>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub(crate) struct ContainerWaiting {
+    pub(crate) reason: String,
+    pub(crate) message: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ContainerRunning {
+    pub(crate) started_at: UnixSecs,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ContainerExit {
+    pub(crate) exit_code: i64,
+    pub(crate) reason: String,
+    /// Written by the container, or taken from its log, so only a fixed phrase of it is kept.
+    #[serde(rename = "message")]
+    pub(crate) runtime_error: RuntimeError,
+    pub(crate) started_at: UnixSecs,
+    pub(crate) finished_at: UnixSecs,
+}
+
+/// The well-known phrase in a container runtime's error. The rest may quote arguments and environment variables.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RuntimeError(pub(crate) Option<&'static str>);
+
+impl RuntimeError {
+    pub(crate) fn of(message: &str) -> Self {
+        const PHRASES: [&str; 9] = [
+            "executable file not found",
+            "exec format error",
+            "no command specified",
+            "no such file or directory",
+            "not a directory",
+            "permission denied",
+            "read-only file system",
+            "memory limit too low",
+            "unable to find user",
+        ];
+        Self(PHRASES.into_iter().find(|phrase| message.contains(phrase)))
+    }
+}
+
+impl<'de> Deserialize<'de> for RuntimeError {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Self::of(&String::deserialize(deserializer)?))
+    }
+}

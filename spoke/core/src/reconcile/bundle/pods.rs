@@ -1,0 +1,212 @@
+//! Reads the Pods of workloads that are not Healthy, and replaces a StatefulSet's stuck Pod where the bundle asks for it.
+//!
+//! A read lists the workload's revisions, unless the current one is known, and then its Pods page by page. It runs
+//! alongside other requests for the workload, and its failure never blocks an apply.
+
+use proto_model::{GroupKind, Identity, limits};
+
+use super::BundleReconciler;
+use crate::object::diff::LiveState;
+use crate::object::health::Workload;
+use crate::object::health::pods::{PodScan, Revision, StuckPod};
+use crate::object::pod::PodPage;
+use crate::port::{Failure, Op, Outcome, Reason};
+use crate::reconcile::object_state::ObjectState;
+use crate::reconcile::pod_monitor::{MonitorInputs, PodMonitor, ReadResult};
+use crate::reconcile::report;
+use crate::reconcile::request::{PodRead, PodStep, Request, into_failure};
+use crate::status::recorder::EventReason;
+
+impl BundleReconciler<'_> {
+    /// Updates the health of each workload, and starts the reads that are due.
+    pub(super) fn monitor_pods(&mut self) {
+        let (now, replaces_stuck_pods) = (self.env.cx.time(), self.replaces_stuck_pods());
+        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let (mut due, mut reading) = (Vec::new(), 0);
+        for (identity, object) in &mut bundle.objects {
+            let is_monitored = object.target.is_some() && !object.is_preexisting && !object.is_idle_hook();
+            if let LiveState::Live(live) = &object.observed
+                && let Some(workload) = live.workload.as_deref().filter(|_| is_monitored)
+            {
+                let was_installed = object.is_from_ledger && bundle.installed;
+                let inputs =
+                    MonitorInputs { workload, assessment: &live.assessment, was_installed, replaces_stuck_pods, now };
+                let monitor = object.pods.get_or_insert_default();
+                reading += usize::from(monitor.is_reading);
+                match monitor.update(&inputs) {
+                    Some(at) if at <= self.now => due.push((at, identity.clone())),
+                    Some(at) => bundle.timer.wake_at(at),
+                    None => {}
+                }
+            }
+            object.remember_failure(identity);
+        }
+        // Each response causes another pass, which starts the next read.
+        due.sort();
+        for (_, identity) in due.into_iter().take(limits::POD_READS_PER_BUNDLE_MAX.saturating_sub(reading)) {
+            if !self.admit() {
+                return;
+            }
+            self.start_pod_read(&identity);
+        }
+    }
+
+    fn start_pod_read(&mut self, identity: &Identity) {
+        let Some((workload, monitor)) = self.object_mut(identity).and_then(ObjectState::monitored) else { return };
+        let read = PodRead { subject: workload.subject, had_failed: workload.is_failed_job() };
+        match monitor.revision(workload).map_or_else(|| workload.revision(), Ok) {
+            Ok(revision) => self.list_first_pods(identity, read, revision),
+            Err(kind) => {
+                let (namespace, labels) = (identity.namespace.clone(), workload.labels.clone());
+                let step = PodStep::ListRevisions(kind.kind.clone());
+                self.send_for_pods(identity, read, step, Op::List { kind, namespace, name: String::new(), labels });
+            }
+        }
+    }
+
+    fn list_first_pods(&mut self, identity: &Identity, read: PodRead, revision: Revision) {
+        let Some((_, monitor)) = self.current_read(identity, read) else { return };
+        // A failed Job is explained by its last attempt.
+        let reported = monitor.finding().filter(|_| !read.had_failed).map(|finding| finding.pod.clone());
+        self.list_pods(identity, read, Box::new(PodScan::new(revision, reported)), None);
+    }
+
+    fn list_pods(&mut self, identity: &Identity, read: PodRead, scan: Box<PodScan>, page: Option<String>) {
+        let Some((workload, _)) = self.current_read(identity, read) else { return };
+        let op =
+            Op::ListPods { namespace: identity.namespace.clone(), labels: workload.pod_labels(&scan.revision), page };
+        self.send_for_pods(identity, read, PodStep::ListPods(scan), op);
+    }
+
+    fn send_for_pods(&mut self, identity: &Identity, read: PodRead, step: PodStep, op: Op) {
+        self.set_reading(identity, true);
+        let request = Request::Pods { bundle: self.name.to_owned(), identity: identity.clone(), read, step };
+        self.requests.send(&mut self.env, self.bundles, request, op);
+    }
+
+    pub(in crate::reconcile) fn on_pod_response(
+        &mut self,
+        identity: &Identity,
+        read: PodRead,
+        step: PodStep,
+        outcome: Outcome,
+    ) {
+        self.set_reading(identity, false);
+        match (step, outcome) {
+            (PodStep::Delete(pod), outcome) => self.on_stuck_pod_deleted(identity, read, &pod, outcome),
+            (PodStep::ListRevisions(_), Outcome::Listed(history)) => {
+                let Some((workload, monitor)) = self.current_read(identity, read) else { return };
+                let Some(revision) = workload.newest_revision(&history) else {
+                    return self.finish_pod_read(identity, read, ReadResult::Found { finding: None, pages: 0 });
+                };
+                monitor.set_revision(workload, revision.clone());
+                self.list_first_pods(identity, read, revision);
+            }
+            (PodStep::ListPods(scan), Outcome::Pods(page)) => self.on_pod_page(identity, read, scan, page),
+            (step, other) => {
+                let kind = if let PodStep::ListRevisions(kind) = &step { kind.kind.as_str() } else { "Pod" };
+                let result = self.failed_read(kind, &into_failure(other));
+                self.finish_pod_read(identity, read, result);
+            }
+        }
+    }
+
+    fn on_pod_page(&mut self, identity: &Identity, read: PodRead, mut scan: Box<PodScan>, page: PodPage) {
+        let (now, replaces_stuck_pods) = (self.env.cx.time().unix_millis / 1_000, self.replaces_stuck_pods());
+        let Some((workload, _)) = self.current_read(identity, read) else { return };
+        scan.add_page(workload, &page.pods, now);
+        if page.next.is_some() && scan.pages < limits::POD_PAGES_MAX {
+            return self.list_pods(identity, read, scan, page.next);
+        }
+        // The decision needs all Pods, and a status that is not about to change.
+        let is_certain =
+            page.next.is_none() && workload.is_observed && workload.revision().as_ref() == Ok(&scan.revision);
+        let pages = scan.pages;
+        let (finding, stuck) = scan.finish(workload, replaces_stuck_pods);
+        self.finish_pod_read(identity, read, ReadResult::Found { finding, pages });
+        if let Some(pod) = stuck.filter(|_| replaces_stuck_pods && is_certain) {
+            self.delete_stuck_pod(identity, read, pod);
+        }
+    }
+
+    fn failed_read(&self, kind: &str, failure: &Failure) -> ReadResult {
+        if failure.reason != Reason::Forbidden {
+            return ReadResult::Failed { retry_after_millis: failure.retry_after_millis };
+        }
+        let account = match self.bundles.get(self.name).and_then(|bundle| bundle.account.as_ref()) {
+            Some(account) => format!("service account {}/{}", account.namespace, account.name),
+            None => "the spoke".to_owned(),
+        };
+        ReadResult::Forbidden(format!("{account} is forbidden to list {}s", kind.to_lowercase()))
+    }
+
+    fn finish_pod_read(&mut self, identity: &Identity, read: PodRead, result: ReadResult) {
+        let now = self.now;
+        if let Some((_, monitor)) = self.current_read(identity, read) {
+            monitor.on_read(result, read.had_failed, now);
+        }
+    }
+
+    fn delete_stuck_pod(&mut self, identity: &Identity, read: PodRead, pod: StuckPod) {
+        let is_as_assigned = self.object(identity).is_some_and(|object| {
+            object.target.is_some() && object.is_applied() && !object.is_drifted() && !object.is_reconcile_disabled()
+        });
+        // A change that is being stored may want the Pod's revision again.
+        if !is_as_assigned
+            || !self.may_act()
+            || self.ledger.is_suspended(self.name)
+            || self.env.store.has_pending_change()
+        {
+            return;
+        }
+        let op = Op::Delete {
+            identity: Identity {
+                kind: GroupKind::of("v1", "Pod"),
+                namespace: identity.namespace.clone(),
+                name: pod.name.clone(),
+            },
+            version: "v1".into(),
+            uid: pod.uid,
+            resource_version: pod.resource_version,
+            orphan: false,
+        };
+        self.send_for_pods(identity, read, PodStep::Delete(pod.name), op);
+    }
+
+    fn on_stuck_pod_deleted(&mut self, identity: &Identity, read: PodRead, pod: &str, outcome: Outcome) {
+        if outcome != Outcome::Deleted {
+            // After a conflict, the next read decides again.
+            let failure = into_failure(outcome);
+            if let Some((_, monitor)) = self.current_read(identity, read).filter(|_| failure.reason.is_final()) {
+                monitor.on_deletion_refused(failure.message);
+            }
+            return;
+        }
+        let Some(object) = self.bundles.object(self.name, identity) else { return };
+        let message = format!("deleted Pod {pod}, which was stuck on an abandoned revision");
+        report::record_object_event(
+            &mut self.env,
+            self.name,
+            identity,
+            object,
+            EventReason::STUCK_POD_DELETED,
+            &message,
+        );
+    }
+
+    fn replaces_stuck_pods(&self) -> bool {
+        self.ledger.is_assigned(self.name)
+            && self.env.store.settings(self.name).is_some_and(|settings| settings.replaces_stuck_pods)
+    }
+
+    /// `None` if the workload or its template has changed since the read began.
+    fn current_read(&mut self, identity: &Identity, read: PodRead) -> Option<(&Workload, &mut PodMonitor)> {
+        self.object_mut(identity)?.monitored().filter(|(workload, _)| workload.subject == read.subject)
+    }
+
+    fn set_reading(&mut self, identity: &Identity, is_reading: bool) {
+        if let Some(monitor) = self.object_mut(identity).and_then(|object| object.pods.as_mut()) {
+            monitor.is_reading = is_reading;
+        }
+    }
+}

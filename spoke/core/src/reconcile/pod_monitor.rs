@@ -1,0 +1,298 @@
+//! Decides when to read a workload's Pods, and what they mean for its health.
+//!
+//! Pods are read only while their workload is not Healthy. A finding replaces the workload's message, and makes it
+//! Degraded once it is unlikely to pass. A workload that has never worked gets longer, because it may be waiting for a
+//! database, a Secret or a node.
+//!
+//! A crash loop without a readiness probe makes a workload available for moments. Once a crash was seen, the workload
+//! therefore stays unhealthy until its Pods show that they have recovered.
+
+use proto_model::report::truncate_message;
+use proto_model::{Digest, Health, ProblemReason, limits};
+
+use crate::effect::Now;
+use crate::object::health::pods::{Cause, Finding, Revision};
+use crate::object::health::{Assessment, Workload};
+
+#[derive(Debug, Default)]
+pub(super) struct PodMonitor {
+    /// It was Healthy with a readiness probe, or for long enough to rule out a crash at its start.
+    is_proven: bool,
+    /// It worked before the current release was assigned.
+    ran_before: bool,
+    pub(super) is_reading: bool,
+    subject: Digest,
+    state: SubjectState,
+}
+
+/// What is known about one object with one Pod template.
+#[derive(Debug, Default)]
+struct SubjectState {
+    /// The object's own health and message, and since when it has had them.
+    assessed: Option<(Health, String, u64)>,
+    /// With the [`Workload::revision_marker`] that it was found for.
+    revision: Option<(String, Revision)>,
+    read_due_at: Option<u64>,
+    last_read_at: Option<u64>,
+    pods: Pods,
+    job: JobProgress,
+    /// Why the API server refused to delete a stuck Pod.
+    deletion_refusal: Option<String>,
+    verdict: Option<Verdict>,
+}
+
+/// The result of the last read.
+#[derive(Debug, Default)]
+enum Pods {
+    #[default]
+    Unread,
+    /// Names the missing permission.
+    Forbidden(String),
+    Read(Option<Finding>),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum JobProgress {
+    #[default]
+    Unseen,
+    Running,
+    /// Its Pods have yet to be read for the exit code.
+    Failed {
+        was_seen_running: bool,
+    },
+    Explained,
+}
+
+/// A workload's health with its Pods taken into account.
+#[derive(Debug)]
+pub(super) struct Verdict {
+    pub(super) health: Health,
+    pub(super) message: String,
+    pub(super) reason: Option<ProblemReason>,
+    pub(super) is_crashing_update: bool,
+    /// It applies even while the workload's own status is Healthy.
+    overrides_healthy: bool,
+}
+
+/// How a read of the Pods ended.
+#[derive(Debug)]
+pub(super) enum ReadResult {
+    Found { finding: Option<Finding>, pages: usize },
+    Forbidden(String),
+    Failed { retry_after_millis: Option<u64> },
+}
+
+pub(super) struct MonitorInputs<'a> {
+    pub(super) workload: &'a Workload,
+    pub(super) assessment: &'a Assessment,
+    /// An earlier process saw the bundle Healthy and tracked this object.
+    pub(super) was_installed: bool,
+    pub(super) replaces_stuck_pods: bool,
+    pub(super) now: Now,
+}
+
+impl PodMonitor {
+    pub(super) fn verdict(&self, workload: &Workload, assessment: &Assessment) -> Option<&Verdict> {
+        let applies = |verdict: &&Verdict| verdict.overrides_healthy || assessment.health != Health::Healthy;
+        self.state.verdict.as_ref().filter(|_| self.subject == workload.subject).filter(applies)
+    }
+
+    pub(super) fn finding(&self) -> Option<&Finding> {
+        if let Pods::Read(finding) = &self.state.pods { finding.as_ref() } else { None }
+    }
+
+    /// Whether the Pods of a failed Job have been read, so that it may be deleted.
+    pub(super) fn has_explained(&self, workload: &Workload) -> bool {
+        self.subject == workload.subject && self.state.job == JobProgress::Explained
+    }
+
+    pub(super) fn revision(&self, workload: &Workload) -> Option<Revision> {
+        let (marker, revision) = self.state.revision.as_ref()?;
+        (*marker == workload.revision_marker).then(|| revision.clone())
+    }
+
+    pub(super) fn set_revision(&mut self, workload: &Workload, revision: Revision) {
+        self.state.revision = Some((workload.revision_marker.clone(), revision));
+    }
+
+    pub(super) fn on_new_release(&mut self, is_working: bool) {
+        self.ran_before |= is_working || self.is_proven;
+    }
+
+    /// Recomputes the verdict. Returns when the Pods are to be read next.
+    pub(super) fn update(&mut self, inputs: &MonitorInputs<'_>) -> Option<u64> {
+        let MonitorInputs { workload, assessment, now, .. } = *inputs;
+        let now = now.mono_millis;
+        let was_healthy = self.record_proof(workload, now);
+        if std::mem::replace(&mut self.subject, workload.subject) != workload.subject {
+            self.state = SubjectState::default();
+        }
+        let unchanged_millis = self.state.record_assessment(assessment, now);
+        let is_healthy = assessment.health == Health::Healthy;
+        let is_crashing = self.finding().is_some_and(|finding| finding.cause.is_exit());
+        // The limit ends the wait if Pods can no longer be read, or if a node's clock is ahead.
+        let may_relapse = !workload.is_job()
+            && !workload.is_idle
+            && !(is_healthy && unchanged_millis > limits::CRASH_RECOVERY_SECS_MAX * 1_000);
+        if is_healthy && !(is_crashing && may_relapse) {
+            (self.state.verdict, self.state.read_due_at) = (None, None);
+            if !matches!(self.state.pods, Pods::Forbidden(_)) {
+                self.state.pods = Pods::Unread;
+            }
+            return None;
+        }
+        self.state.schedule_read(workload, was_healthy, now);
+        self.state.verdict = self.judge(inputs, unchanged_millis);
+        if let Some(verdict) = &mut self.state.verdict {
+            verdict.overrides_healthy = is_crashing && may_relapse;
+        }
+        self.state.read_due_at.filter(|_| workload.is_observed && !self.is_reading)
+    }
+
+    /// Returns whether the same template was Healthy until now.
+    fn record_proof(&mut self, workload: &Workload, now: u64) -> bool {
+        let Some((Health::Healthy, _, since)) = self.state.assessed else { return false };
+        let has_lasted = workload.has_readiness_probe || now.saturating_sub(since) >= limits::WORKLOAD_PROVEN_MILLIS;
+        self.is_proven |= has_lasted && self.state.verdict.is_none() && !workload.is_idle;
+        self.subject == workload.subject
+    }
+
+    /// `had_failed` is whether the workload was a failed Job when the read began.
+    pub(super) fn on_read(&mut self, result: ReadResult, had_failed: bool, now: u64) {
+        let is_degraded = self.state.verdict.as_ref().is_some_and(|verdict| verdict.health == Health::Degraded);
+        let delay = match result {
+            ReadResult::Found { finding, pages } => {
+                self.state.record_finding(finding, had_failed);
+                if is_degraded || pages > 1 { limits::POD_READ_SLOW_MILLIS } else { limits::POD_READ_MILLIS }
+            }
+            ReadResult::Forbidden(message) => {
+                self.state.pods = Pods::Forbidden(message);
+                limits::POD_READ_FORBIDDEN_MILLIS
+            }
+            ReadResult::Failed { retry_after_millis } => {
+                retry_after_millis.unwrap_or(0).clamp(limits::POD_READ_SLOW_MILLIS, limits::RETRY_AFTER_MILLIS_MAX)
+            }
+        };
+        if had_failed {
+            self.state.job = JobProgress::Explained;
+        }
+        (self.state.last_read_at, self.state.read_due_at) = (Some(now), Some(now + delay));
+    }
+
+    pub(super) fn on_deletion_refused(&mut self, message: String) {
+        self.state.deletion_refusal = Some(message);
+    }
+
+    fn judge(&self, inputs: &MonitorInputs<'_>, unchanged_millis: u64) -> Option<Verdict> {
+        let MonitorInputs { workload, assessment, .. } = *inputs;
+        let own = |health, message: String| Verdict {
+            health,
+            message,
+            reason: assessment.reason,
+            is_crashing_update: false,
+            overrides_healthy: false,
+        };
+        if self.state.job == (JobProgress::Failed { was_seen_running: true }) {
+            // `drover wait` ends at the first Degraded report, so that report must have the exit code.
+            return Some(Verdict { reason: None, ..own(Health::Progressing, "has failed; reading its Pods".into()) });
+        }
+        let finding = match &self.state.pods {
+            Pods::Unread => return None,
+            Pods::Forbidden(permission) => {
+                let suffix = format!("; cannot read its Pods: {permission}");
+                let end =
+                    assessment.message.floor_char_boundary(limits::PROBLEM_BYTES_MAX.saturating_sub(suffix.len()));
+                let verdict =
+                    own(assessment.health, truncate_message(&format!("{}{suffix}", &assessment.message[..end])));
+                return Some(Verdict { reason: assessment.reason.or(Some(ProblemReason::PodsForbidden)), ..verdict });
+            }
+            Pods::Read(finding) => finding.as_ref(),
+        };
+        let is_stalled = workload.lacks_ready_pods && unchanged_millis >= workload.deadline_secs.saturating_mul(1_000);
+        let is_degraded = is_stalled || assessment.health == Health::Degraded;
+        let cannot_create_pods = assessment.reason == Some(ProblemReason::ReplicaFailure);
+        let Some(finding) = finding.filter(|finding| !(cannot_create_pods && finding.cause.is_routine())) else {
+            return is_stalled.then(|| own(Health::Degraded, assessment.message.clone()));
+        };
+        if workload.is_failed_job() {
+            return Some(own(
+                Health::Degraded,
+                truncate_message(&format!("{}; {}", finding.message, assessment.message)),
+            ));
+        }
+        if let Some(refusal) = self.state.deletion_refusal.as_ref().filter(|_| finding.cause == Cause::Stuck) {
+            let message =
+                format!("Pod {} is stuck on an abandoned revision and cannot be deleted: {refusal}", finding.pod);
+            return Some(Verdict {
+                reason: Some(finding.cause.reason()),
+                ..own(Health::Degraded, truncate_message(&message))
+            });
+        }
+        let is_update = !workload.is_job() && (self.ran_before || inputs.was_installed && workload.is_revised);
+        let is_lasting = is_lasting(finding, inputs, is_update || self.is_proven && !workload.is_job());
+        Some(Verdict {
+            reason: Some(finding.cause.reason()),
+            is_crashing_update: is_update && !finding.is_outdated && matches!(finding.cause, Cause::CrashLoop { .. }),
+            ..own(
+                if is_degraded || is_lasting { Health::Degraded } else { Health::Progressing },
+                finding.message.clone(),
+            )
+        })
+    }
+}
+
+/// Whether the trouble is unlikely to pass by itself.
+fn is_lasting(finding: &Finding, inputs: &MonitorInputs<'_>, has_worked: bool) -> bool {
+    let secs = finding.since.map_or(0, |since| (inputs.now.unix_millis / 1_000).saturating_sub(since));
+    match finding.cause {
+        Cause::Evicted | Cause::Exited { .. } => false,
+        // A Job's init container may rightly take long.
+        Cause::Starting if inputs.workload.is_job() => false,
+        Cause::Stuck => !inputs.replaces_stuck_pods,
+        Cause::CrashLoop { .. } if has_worked => true,
+        Cause::ImagePull | Cause::Config if has_worked && secs >= limits::POD_START_FAILURE_SECS => true,
+        _ => secs >= inputs.workload.deadline_secs,
+    }
+}
+
+impl SubjectState {
+    /// Returns for how long the assessment has been the same.
+    fn record_assessment(&mut self, assessment: &Assessment, now: u64) -> u64 {
+        match &self.assessed {
+            Some((health, message, since)) if (*health, message) == (assessment.health, &assessment.message) => {
+                now.saturating_sub(*since)
+            }
+            _ => {
+                self.assessed = Some((assessment.health, assessment.message.clone(), now));
+                0
+            }
+        }
+    }
+
+    fn schedule_read(&mut self, workload: &Workload, was_healthy: bool, now: u64) {
+        self.job = match self.job {
+            JobProgress::Unseen | JobProgress::Running if workload.is_failed_job() => {
+                self.read_due_at = Some(now);
+                JobProgress::Failed { was_seen_running: self.job == JobProgress::Running }
+            }
+            JobProgress::Unseen if workload.is_job() => JobProgress::Running,
+            JobProgress::Explained => return self.read_due_at = None,
+            unchanged => unchanged,
+        };
+        // After a crash the Pod may be ready again within a second, so a relapse is examined at once.
+        let first = if was_healthy { now } else { now + limits::POD_FIRST_READ_MILLIS };
+        let allowed = self.last_read_at.map_or(0, |at| at + limits::POD_FIRST_READ_MILLIS);
+        self.read_due_at.get_or_insert(first.max(allowed));
+    }
+
+    fn record_finding(&mut self, found: Option<Finding>, is_failed_job: bool) {
+        let previous = if let Pods::Read(previous) = std::mem::take(&mut self.pods) { previous } else { None };
+        let says_more = |previous: &Finding| match &found {
+            Some(found) => found.is_vague && (found.cause, &found.pod) == (previous.cause, &previous.pod),
+            // A Job that exceeds its deadline deletes its Pods.
+            None => is_failed_job && !previous.cause.is_routine(),
+        };
+        self.deletion_refusal.take_if(|_| found.as_ref().is_none_or(|found| found.cause != Cause::Stuck));
+        self.pods = Pods::Read(previous.filter(says_more).or(found));
+    }
+}

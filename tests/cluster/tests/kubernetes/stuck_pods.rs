@@ -1,0 +1,103 @@
+//! Tests releases whose Pods never start, with real controllers and a real scheduler.
+
+use anyhow::{Result, ensure};
+use serde_json::{Value as Json, json};
+use tests_cluster::site::Site;
+use tests_tools::{Options, fleet};
+
+const NO_SUCH_NODE: &str = "nodeSelector: {pool: misspelt}, ";
+
+fn workload(kind: &str, name: &str, spec: &str, pod: &str, tag: u32) -> String {
+    format!(
+        r#"
+apiVersion: apps/v1
+kind: {kind}
+metadata: {{name: {name}}}
+spec:
+  {spec}
+  selector: {{matchLabels: {{app: {name}}}}}
+  template:
+    metadata: {{labels: {{app: {name}}}}}
+    spec: {{{pod}containers: [{{name: main, image: "registry.example.com/{name}:{tag}"}}]}}
+---
+"#
+    )
+}
+
+#[test]
+fn reverted_stateful_set_names_its_stuck_pod_and_replaces_it_on_request() -> Result<()> {
+    let site = Site::joined(Options::full("stuck-set"))?;
+    let release = |pod, tag| {
+        site.write("app/app.yaml", &workload("StatefulSet", "store", "replicas: 2\n  serviceName: store", pod, tag))
+    };
+    let attempt = || {
+        release(NO_SUCH_NODE, 2)?;
+        site.fleet.repo.commit("a release that cannot be scheduled")?;
+        site.wait_explained("app", &["Pod store-1: Unschedulable: 0/1 nodes are available"])?;
+        release("", 1)
+    };
+    let uid = |pod| site.object("pod", pod, "shop").map(|pod| pod["metadata"]["uid"].clone());
+    site.bundle("app", "  namespace: shop\n")?;
+    release("", 1)?;
+    site.settle("a good release")?;
+    let working = uid("store-0")?;
+
+    attempt()?;
+    let stuck = uid("store-1")?;
+    site.fleet.repo.commit("revert")?;
+    site.wait_explained("app", &["Pod store-1 is stuck on an abandoned revision; delete it, or set replaceStuckPods"])?;
+    let explained: Json = serde_json::from_str(&site.fleet.drover(&["explain", site.name(), "app", "-o", "json"])?)?;
+    let bundle = &explained["bundles"][0];
+    ensure!(bundle["health"] == "Degraded" && bundle["problems"][0]["reason"] == "StuckPod", "{bundle:#}");
+    ensure!(uid("store-1")? == stuck, "the Pod was deleted without replaceStuckPods");
+
+    site.bundle("app", "  namespace: shop\n  replaceStuckPods: true\n")?;
+    site.settle("opt in")?;
+    attempt()?;
+    site.settle("revert to a release that has the setting")?;
+    ensure!(uid("store-0")? == working, "a ready Pod was replaced");
+    fleet::wait_for("the Event", || Ok(site.kubectl(&["get", "events", "-n", "shop"])?.contains("StuckPodDeleted")))
+}
+
+#[test]
+fn stuck_hook_names_its_cause_and_is_replaced_by_the_fix() -> Result<()> {
+    let site = Site::joined(Options::full("stuck-hook"))?;
+    let release = |pod: &str, tag| {
+        let hook = format!(
+            "apiVersion: batch/v1\nkind: Job\nmetadata: {{name: migrate, annotations: {{argocd.argoproj.io/hook: PreSync}}}}\n\
+             spec: {{template: {{spec: {{{pod}restartPolicy: Never, \
+             containers: [{{name: main, image: \"registry.example.com/till:{tag}\"}}]}}}}}}\n---"
+        );
+        site.write("app/app.yaml", &(hook + &workload("Deployment", "till", "", "", tag)))
+    };
+    let image = |kind, name| {
+        site.object(kind, name, "shop").map(|found| found["spec"]["template"]["spec"]["containers"][0]["image"].clone())
+    };
+    site.bundle("app", "  namespace: shop\n")?;
+    release("", 1)?;
+    site.settle("a good release")?;
+    release(NO_SUCH_NODE, 2)?;
+    site.fleet.repo.commit("a hook that cannot be scheduled")?;
+    site.wait_explained("app", &["Pod migrate-", "Unschedulable", "didn't match Pod's node affinity/selector"])?;
+    ensure!(image("deployment", "till")? == "registry.example.com/till:1");
+
+    release("", 3)?;
+    site.settle("the fix")?;
+    let fixed = json!("registry.example.com/till:3");
+    ensure!([image("deployment", "till")?, image("job", "migrate")?] == [fixed.clone(), fixed]);
+    ensure!(site.object("job", "migrate", "shop")?["status"]["succeeded"] == 1);
+    let pending = ["get", "pods", "-n", "shop", "--field-selector=status.phase=Pending", "-o", "name"];
+    fleet::wait_for("no Pod to be pending", || Ok(site.kubectl(&pending)?.trim().is_empty()))
+}
+
+#[test]
+fn missing_service_account_stays_the_cause_after_the_progress_deadline() -> Result<()> {
+    let site = Site::joined(Options::full("no-account"))?;
+    site.bundle("app", "  namespace: shop\n")?;
+    let pod = "serviceAccountName: nobody, ";
+    site.write("app/app.yaml", &workload("Deployment", "till", "progressDeadlineSeconds: 2", pod, 1))?;
+    site.fleet.repo.commit("a missing service account")?;
+    let args = ["get", "deployments", "-n", "shop", "-o", "yaml"];
+    fleet::wait_for("the deadline", || Ok(site.kubectl(&args)?.contains("ProgressDeadlineExceeded")))?;
+    site.wait_explained("app", &["Degraded", "serviceaccount \"nobody\" not found"]).map(drop)
+}
