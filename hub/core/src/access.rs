@@ -20,9 +20,10 @@ pub use scope::{Coverage, Scope, Visible};
 pub use crate::source::catalog::spec::Role;
 pub use crate::state::command::{Subject, SubjectKind};
 
+use crate::feature::Feature;
 use crate::source::catalog::Catalog;
+use crate::state::Fleet;
 use crate::state::command::Command;
-use crate::state::{ACCESS_LEVEL, Fleet};
 
 /// The commands that make the stored role bindings equal those of the root source. `None` while the level is too low.
 #[must_use]
@@ -32,5 +33,5 @@ pub fn binding_changes(fleet: &Fleet, root: &Catalog) -> Option<Vec<Command>> {
     let changed = declared.iter().filter(|(name, item)| stored.get(*name) != Some(&item.spec));
     let changed = changed.map(|(name, item)| (name, Some(item.spec.clone())));
     let commands = changed.chain(removed).map(|(name, spec)| Command::RoleBinding { name: name.clone(), spec });
-    (fleet.level >= ACCESS_LEVEL).then(|| commands.collect())
+    (fleet.supports(Feature::Access)).then(|| commands.collect())
 }

@@ -1,5 +1,6 @@
 //! The hub's decision logic, as pure functions.
 //!
+//! - [`feature`] lists what older replicas and spokes lack.
 //! - [`source`] parses a Git tree, and [`desired`] computes each cluster's goal from it.
 //! - [`state`] is the replicated state and the log entries that change it. It imports none of the modules below.
 //! - [`access`] decides what a caller may see and do.
@@ -17,6 +18,7 @@
 
 pub mod access;
 pub mod desired;
+pub mod feature;
 pub mod history;
 pub mod image_polling;
 pub mod image_updates;

@@ -24,9 +24,10 @@ pub use request::{Request, delivery_id, request};
 pub use response::{Response, Verdict, is_expired, retry_delay_secs, verdict};
 pub use subscriptions::{Declarations, Subscriptions};
 
+use crate::feature::Feature;
 use crate::source::catalog::sanitize;
 use crate::state::Fleet;
-use crate::state::notifications::{Change, Message, NOTIFICATIONS_LEVEL, Notify, Subject};
+use crate::state::notifications::{Change, Message, Notify, Subject};
 use crate::status::{HeadDefects, StatusSource};
 
 /// The inputs of one scan.
@@ -44,7 +45,7 @@ pub struct Scan<'a, S> {
 pub fn scan<S: StatusSource>(scan: &Scan<'_, S>) -> Option<Notify> {
     let Scan { fleet, subscriptions, .. } = *scan;
     let state = &fleet.notifications;
-    if fleet.level < NOTIFICATIONS_LEVEL || fleet.recovery.is_some() {
+    if !fleet.supports(Feature::Notifications) || fleet.recovery.is_some() {
         return None;
     }
     if let Some(receiver) = state.queues.keys().find(|name| !subscriptions.receivers().contains_key(*name)) {

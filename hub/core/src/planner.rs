@@ -81,7 +81,7 @@ pub fn plan<'a>(
     let moves = groups.into_iter().map(|group| {
         let members: Vec<&BundlePlan<'_>> = group.into_iter().filter_map(|at| plans.get(at)).collect();
         let clusters = next_batch(&members);
-        let moves = members.iter().map(|plan| plan.moves(fleet.level, hub, &clusters));
+        let moves = members.iter().map(|plan| plan.moves(fleet, hub, &clusters));
         moves.filter(|moves| changes_state(fleet, moves)).collect::<Vec<_>>()
     });
     waiting.extend(plans.iter().filter(|plan| plan.depends_on_other_goals()).map(|plan| plan.name.to_owned()));

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 
 use proto_model::name;
 
+use crate::feature::Feature;
 use crate::source::catalog::spec::EnrollGrant;
 use crate::source::selector::check_label;
 use crate::state::command::TokenOrigin;
-use crate::state::{Cluster, Fleet, PROVISION_LEVEL, TokenState};
+use crate::state::{Cluster, Fleet, TokenState};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
@@ -57,8 +58,8 @@ pub fn decide<'a>(
     now_unix_millis: u64,
 ) -> Result<Decision<'a>, String> {
     let Request { manager, cluster, object_namespace: namespace, .. } = request;
-    if fleet.level < PROVISION_LEVEL {
-        return Err("not all hub replicas support management clusters; upgrade them (see `drover hub status`)".into());
+    if !fleet.supports(Feature::Provisioning) {
+        return Err(Feature::Provisioning.unsupported_message(fleet.level));
     }
     let grant = grants.iter().find(|grant| grant.covers(cluster, namespace)).ok_or_else(|| {
         format!(

@@ -1,10 +1,11 @@
 //! Tests the decisions about management clusters' tokens, together with the state that stores them.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+use hub_core::feature::Feature;
 use hub_core::provision::{Decision, Request, decide};
 use hub_core::source::catalog::spec::EnrollGrant;
+use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, ProvisionToken, Token};
-use hub_core::state::{Fleet, PROVISION_LEVEL};
 use proto_model::{Digest, limits};
 use serde_json::json;
 
@@ -24,7 +25,7 @@ fn request(manager: &str, object: &str, uid: &str) -> Request {
 impl Hub {
     fn new() -> Self {
         let mut hub = Self { fleet: Fleet::new("h"), now: 0 };
-        hub.apply(Command::Level(PROVISION_LEVEL)).unwrap();
+        hub.apply(Command::Level(Feature::Provisioning.level())).unwrap();
         for manager in ["m1", "m2"] {
             let token = hub.token(manager);
             hub.apply(Command::Token(token.clone())).unwrap();
@@ -92,7 +93,7 @@ fn grant_limits_names_namespaces_and_labels() {
     let labels = json!({"tier": "store", "region": "eu-1", "drover.dev/enrolled-by": "m1"});
     assert_eq!(json!(hub.fleet.clusters["shop-1"].labels()), labels);
     assert_eq!(hub.fleet.audit.iter().map(|entry| entry.actor.as_str()).collect::<Vec<_>>(), ["cluster:m1"]);
-    hub.fleet.level = PROVISION_LEVEL - 1;
+    hub.fleet.level = Feature::Provisioning.level() - 1;
     hub.refuses(&request("m1", "a/shop-2", "u2"), "upgrade them");
 }
 

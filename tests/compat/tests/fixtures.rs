@@ -1,5 +1,7 @@
 //! The current code against the fixtures of every release.
 
+mod features;
+
 use anyhow::Result;
 use tests_compat::{deployment, for_each_release, interface, kube_ledger, records, replay, serde_names};
 

@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use hub_core::desired::{ClusterFacts, publish};
+use hub_core::feature::Feature;
 use hub_core::leader::proposals::ProposalQueue;
 use hub_core::planner::facts::InMemoryFacts;
 use hub_core::planner::guard::{self, Facts, Identities};
 use hub_core::planner::{self, Maintenance, PlannerInputs};
 use hub_core::source::catalog::Guard;
+use hub_core::state::Fleet;
 use hub_core::state::command::{Command, OperatorAction, OperatorRequest, Pair, Token};
-use hub_core::state::{Fleet, HOSTS_LEVEL};
 use hub_core::status::{self, BundleView, Connection, Defect, StatusSource};
 use hub_render::worktree::{SOURCE, Worktree};
 use proto_model::ansible::Backend;
@@ -191,8 +192,8 @@ impl SimulatedFleet {
         if !self.fleet.clusters.keys().any(is_host) {
             return Ok(());
         }
-        if self.fleet.level < HOSTS_LEVEL {
-            self.proposals.push(Command::Level(HOSTS_LEVEL));
+        if !self.fleet.supports(Feature::Hosts) {
+            self.proposals.push(Command::Level(Feature::Hosts.level()));
         }
         for (name, _) in self.fleet.clusters.iter().filter(|(_, known)| known.session == 0) {
             let (cluster, uid) = (name.clone(), name.clone());

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::*;
+use crate::feature::Feature;
 use crate::source::catalog::spec::May;
 use crate::source::catalog::{self, Cache, Parsed};
 use crate::source::tree::{File, Mode, Snapshot};
@@ -34,7 +35,7 @@ fn fleet(bindings: &str) -> Fleet {
     let mut fleet = Fleet::new("h");
     let declared = ["eu", "us"].map(|name| (name.to_owned(), BTreeMap::from([("region".to_owned(), name.to_owned())])));
     let declare = Command::Declare { source: "main".into(), declared: declared.into(), undeclared: BTreeSet::new() };
-    apply(&mut fleet, 0, vec![Command::Level(ACCESS_LEVEL), declare]).unwrap();
+    apply(&mut fleet, 0, vec![Command::Level(Feature::Access.level()), declare]).unwrap();
     for (name, clusters) in [("a/eu", &[0_u32][..]), ("a/us", &[1]), ("a/both", &[0, 1]), ("b/eu", &[0])] {
         let goal = clusters.iter().map(|number| (*number, 0_u32)).collect();
         fleet.bundles.insert(name.into(), Arc::new(Bundle { goal, ..Bundle::new() }));

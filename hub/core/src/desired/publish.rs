@@ -7,10 +7,11 @@ use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 
 use crate::desired::Goals;
+use crate::feature::Feature;
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
+use crate::state::Fleet;
 use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Pair, Publish, SiteDependency, UnrenderedGap};
-use crate::state::{Fleet, ROLLOUT_LEVEL};
 
 /// A source's goal for one bundle.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -147,7 +148,7 @@ pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Comma
         .collect();
     let source = fleet.sources.get(&head.source).filter(|source| fleet.is_published(source));
     let known = source.and_then(|source| source.head.as_ref());
-    let gap = head.gap.clone().filter(|_| fleet.level >= ROLLOUT_LEVEL);
+    let gap = head.gap.clone().filter(|_| fleet.supports(Feature::Rollouts));
     let same_head = known.is_some_and(|known| {
         known.commit == head.commit
             && known.catalog == head.catalog
@@ -253,7 +254,8 @@ fn publish_id(fleet: &Fleet, head: &Head<BundleUpdate>) -> Digest {
 /// The rollout policy to publish; `None` until every replica supports rollouts. A bundle's first deployment cannot
 /// break anything, so it skips the soak times of the built-in waves.
 fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<RolloutPolicySpec>> {
-    let policy = desired.policy.clone().filter(|policy| fleet.level >= ROLLOUT_LEVEL && !policy.is_all_at_once())?;
+    let policy =
+        desired.policy.clone().filter(|policy| fleet.supports(Feature::Rollouts) && !policy.is_all_at_once())?;
     let is_deployed = fleet.bundles.get(name).is_some_and(|bundle| !bundle.assigned.is_empty());
     if is_deployed || !policy.has_built_in_waves() {
         return Some(policy);

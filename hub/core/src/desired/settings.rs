@@ -7,6 +7,7 @@ use proto_model::bind::CLUSTER;
 use proto_model::variant::{Adopt, Binds, Dependency, Drift, Ignore, OnRemoval};
 
 use super::meta::VariantMeta;
+use crate::feature::Feature;
 use crate::source::catalog::spec::{self, BundleSpec};
 use crate::source::catalog::{Declared, full_name, service_account};
 
@@ -47,7 +48,7 @@ pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
         replaces: spec.replaces.iter().map(|old| full_name(&item.source, old)).collect(),
         keeps_pods: spec.restart_on_change == spec::RestartOnChange::Never,
         helm_release: spec.take_over_helm_release.clone(),
-        apply_rules: if needs_rules_2 { 2 } else { 0 },
+        apply_rules: if needs_rules_2 { Feature::MigrationOptions.apply_rules() } else { 0 },
         ..Settings::default()
     }
 }

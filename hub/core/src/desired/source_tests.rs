@@ -42,10 +42,10 @@ fn messages(parsed: &Parsed) -> Vec<String> {
 fn playbooks_need_permission_and_level_7() {
     let text = document("Bundle", "tills", "{render: {ansible: {playbook: site.yml}}}");
     let refused = parse_team(&text, &May::default(), None);
-    assert!(refused.catalog.bundles.is_empty() && !refused.catalog.needs_level_7());
+    assert!(refused.catalog.bundles.is_empty() && refused.catalog.features_above(6).is_empty());
     assert!(messages(&refused)[0].contains("this source may not run playbooks; set may.ansible"));
     let allowed = parse_team(&text, &may(r#"{"ansible": true}"#), None);
-    assert!(allowed.defects.is_empty() && allowed.catalog.needs_level_7());
+    assert!(allowed.defects.is_empty() && !allowed.catalog.features_above(6).is_empty());
     let revoked = parse_team(&text, &May::default(), Some(&allowed.catalog));
     assert!(revoked.catalog.held.contains_key("team/tills"));
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::{Value as Json, json};
 
 use super::*;
+use crate::feature::Feature;
 use crate::source::catalog::spec::{EventType, May, ReceiverSpec, ReceiverType};
 use crate::source::catalog::{API_VERSION, Cache, Catalog, Parsed, parse_within};
 use crate::source::tree::{File, Mode, Snapshot};
@@ -64,7 +65,9 @@ fn invalid_declarations_are_defects_that_quote_no_secret() {
 #[test]
 fn invalid_declarations_keep_their_last_valid_version() {
     let good = parse(&[chat("chat"), document("Notification", "n", "{receiver: chat}")], None, None).catalog;
-    assert!(good.uses_notifications() && !Catalog::default().uses_notifications());
+    assert!(
+        good.features_above(4).contains(&Feature::Notifications) && Catalog::default().features_above(4).is_empty()
+    );
     assert_eq!(Catalog::decode(&good.encode()).unwrap(), good);
     for broken in [
         vec!["oops: [".to_owned()],

@@ -9,11 +9,12 @@ use roaring::RoaringBitmap;
 use super::fallback::Fallback;
 use super::index::BundleIndex;
 use super::rollout::PullLimits;
+use crate::feature::Feature;
 use crate::planner::guard::Removals;
 use crate::source::catalog::Guard;
 use crate::state::command::{Bits, BundleMoves};
 use crate::state::rollout::{State, Step, WaveGroup};
-use crate::state::{Bundle, Fleet, ROLLOUT_LEVEL};
+use crate::state::{Bundle, Fleet};
 
 /// The constraints under which a moving bundle pulls along another that it exchanges objects with. Without this, two
 /// bundles whose waves or windows never coincide would wait for each other forever.
@@ -155,8 +156,8 @@ impl<'a> BundlePlan<'a> {
         moving.map(|(cluster, removals)| (*cluster, &**removals))
     }
 
-    /// The moves in `clusters`, using only fields that replicas at `level` can read.
-    pub(super) fn moves(&self, level: u32, hub: &Guard, clusters: &RoaringBitmap) -> BundleMoves {
+    /// The moves in `clusters`, using only fields that every replica can read.
+    pub(super) fn moves(&self, fleet: &Fleet, hub: &Guard, clusters: &RoaringBitmap) -> BundleMoves {
         let (steps, Fallback { assignments: mut joins, mut permits }) = (self.steps.clone(), self.fallback.clone());
         // A cluster that was pulled along by another bundle gets the goal, not the fallback.
         let moving = self.moving_clusters();
@@ -175,7 +176,7 @@ impl<'a> BundlePlan<'a> {
             if !removals.transferred.is_empty() {
                 moves.transfers.0.insert(cluster);
             }
-            for (new_owner, objects) in removals.transferred.iter().filter(|_| level >= ROLLOUT_LEVEL) {
+            for (new_owner, objects) in removals.transferred.iter().filter(|_| fleet.supports(Feature::Rollouts)) {
                 if objects.iter().any(|one| !one.kind.is_shared()) {
                     moves.new_owners.entry(new_owner.clone()).or_default().0.insert(cluster);
                 }

@@ -11,6 +11,7 @@ mod ansible_spec;
 mod cycles;
 mod document;
 mod enroll_grant;
+mod features;
 mod guard;
 mod image_policies;
 mod image_spec;
@@ -138,30 +139,6 @@ impl Catalog {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(bytes)
-    }
-
-    /// Whether it uses declarations that replicas below level 5 can neither read nor honour.
-    #[must_use]
-    pub fn needs_level_5(&self) -> bool {
-        let mut permissions = self.may.iter().chain(self.sources.values().map(|source| &source.spec.may));
-        self.uses_notifications()
-            || self.policies.values().any(|policy| policy.spec.prometheus.is_some())
-            || permissions.any(|may| !may.prometheus.is_empty())
-    }
-
-    /// Whether it uses declarations that replicas below level 7 cannot read.
-    #[must_use]
-    pub fn needs_level_7(&self) -> bool {
-        self.uses_images()
-            || self.uses_hosts()
-            || self.clusters.values().any(|cluster| !cluster.spec.may_enroll.is_empty())
-            || self.sources.values().any(|source| source.spec.decryption_key.is_some())
-    }
-
-    /// Whether it uses declarations that replicas below level 8 cannot read.
-    #[must_use]
-    pub fn needs_level_8(&self) -> bool {
-        self.bundles.values().any(|bundle| bundle.spec.preflight.is_some())
     }
 
     /// Whether the source's bundles may target a cluster with these labels.

@@ -7,11 +7,9 @@ use proto_model::limits;
 use serde::{Deserialize, Serialize};
 
 use super::{Fleet, Refused, stored_text};
+use crate::feature::Feature;
 use crate::source::catalog::spec::{Role, RoleBindingSpec};
 use crate::state::command::{AccessAction, Subject, SubjectKind};
-
-/// The first level at which credentials and role bindings are stored.
-pub const ACCESS_LEVEL: u32 = 5;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -94,20 +92,8 @@ impl Access {
 }
 
 impl Fleet {
-    /// Replicas of earlier releases cannot decode these commands, so check this before proposing one.
-    pub fn check_access_level(&self) -> Result<(), Refused> {
-        if self.level >= ACCESS_LEVEL {
-            return Ok(());
-        }
-        Err(Refused::Invalid(format!(
-            "credentials can be created and revoked from feature level {ACCESS_LEVEL}, but the hub is at level {}; \
-             upgrade all replicas first",
-            self.level
-        )))
-    }
-
     pub(super) fn change_access(&mut self, action: &AccessAction, actor: &str) -> Result<String, Refused> {
-        self.check_access_level()?;
+        self.require(Feature::Access)?;
         let (now, access) = (self.at_unix_millis, Arc::make_mut(&mut self.access));
         match action {
             AccessAction::Issue { id, subject, role, ttl_secs } => {
@@ -127,7 +113,7 @@ impl Fleet {
     }
 
     pub(super) fn set_role_binding(&mut self, name: &str, spec: Option<&RoleBindingSpec>) -> Result<(), Refused> {
-        self.check_access_level()?;
+        self.require(Feature::Access)?;
         let bindings = &mut Arc::make_mut(&mut self.access).bindings;
         match spec {
             Some(spec) => bindings.insert(name.into(), spec.clone()),

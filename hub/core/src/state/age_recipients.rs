@@ -1,14 +1,12 @@
 //! Stores the age public keys of spokes, so that files can be encrypted for clusters that are offline.
 
+use crate::feature::Feature;
 use std::sync::Arc;
 
 use proto_model::encrypted::AgeRecipients;
 
 use super::command::Command;
 use super::{Fleet, Refused, SessionId};
-
-/// The first level at which they are stored.
-pub const AGE_RECIPIENTS_LEVEL: u32 = 7;
 
 impl Fleet {
     /// The command that stores the keys from a spoke's Hello; `None` if they are stored already, or while a replica could
@@ -28,7 +26,7 @@ impl Fleet {
             Some(stored) => stored.own.as_ref() == own && stored.shared == reported.shared,
             None => reported.is_empty(),
         };
-        (self.level >= AGE_RECIPIENTS_LEVEL && !is_stored).then(|| Command::AgeRecipients {
+        (self.supports(Feature::AgeRecipients) && !is_stored).then(|| Command::AgeRecipients {
             cluster: cluster.to_owned(),
             incarnation: session.incarnation,
             session: session.number,

@@ -11,6 +11,7 @@ use proto_model::{Digest, limits, name};
 use roaring::RoaringBitmap;
 
 use super::{Bundle, Cluster, Fleet, Head, SessionId, Staged};
+use crate::feature::Feature;
 use crate::state::command::{
     BundleHead, Command, Entry, GoalPart, Observation, Observations, Pair, Publish, Quarantine,
 };
@@ -383,7 +384,7 @@ impl Fleet {
             }
         }
         // Replicas below level 3 do not keep this generation, and all replicas must reach the same state.
-        let keeps_generation = self.level >= 3;
+        let keeps_generation = self.supports(Feature::ConfirmedGenerations);
         for (name, items) in observations.bundles.iter().zip(by_bundle) {
             let Some(known) = self.bundles.get(name) else {
                 continue;

@@ -6,9 +6,6 @@ use proto_model::ansible::Backend;
 
 use super::Cluster;
 
-/// The first level that admits host spokes and stores dependencies across spokes.
-pub const HOSTS_LEVEL: u32 = 7;
-
 /// The label by which users mark host spokes, for selectors and for the time before a spoke connects.
 pub const BACKEND_LABEL: &str = "drover.dev/backend";
 

@@ -10,10 +10,8 @@ use proto_model::{limits, time};
 use serde::{Deserialize, Serialize};
 
 use super::{Cluster, Credential, Fleet, Refused, SessionId, stored_text};
+use crate::feature::Feature;
 use crate::state::command::{Bits, CaAction, CaEvent, CaKeys, Command, MovedOperator, SubjectKind};
-
-/// The first level at which the CA can be rotated.
-pub const CA_ROTATION_LEVEL: u32 = 6;
 
 /// The latest rotation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -99,20 +97,8 @@ impl Fleet {
         Some(Command::Ca(CaEvent::Expired { serial: ca.keys.serial }))
     }
 
-    /// Replicas of earlier releases cannot decode these commands, so check this before proposing one.
-    pub fn check_ca_level(&self) -> Result<(), Refused> {
-        if self.level >= CA_ROTATION_LEVEL {
-            return Ok(());
-        }
-        Err(Refused::Invalid(format!(
-            "the CA can be rotated from feature level {CA_ROTATION_LEVEL}, but the hub is at level {}; upgrade all \
-             replicas first",
-            self.level
-        )))
-    }
-
     pub(super) fn change_ca(&mut self, action: &CaAction) -> Result<String, Refused> {
-        self.check_ca_level()?;
+        self.require(Feature::CaRotation)?;
         match action {
             CaAction::Start { keys, overlap_secs } => self.start_ca_rotation(keys, *overlap_secs),
             CaAction::Extend { overlap_secs } => self.extend_ca_overlap(*overlap_secs),

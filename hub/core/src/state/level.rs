@@ -1,4 +1,4 @@
-//! The behaviour level, which versions the semantics of `Fleet::apply`.
+//! The fleet level, which versions the semantics of `Fleet::apply`.
 //!
 //! A newer replica keeps the current level's behaviour until every voter supports a higher one. A log entry then raises
 //! the level, at the same log position on all replicas.
@@ -7,9 +7,21 @@
 //! because replicas reject unknown fields.
 
 use super::{Fleet, LEVEL, Refused};
+use crate::feature::Feature;
 use crate::state::command::{Command, Entry};
 
 impl Fleet {
+    /// Whether every replica has a feature.
+    #[must_use]
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.level >= feature.level()
+    }
+
+    /// Older replicas cannot decode the commands of a feature, so check this before proposing one.
+    pub fn require(&self, feature: Feature) -> Result<(), Refused> {
+        if self.supports(feature) { Ok(()) } else { Err(Refused::Invalid(feature.unsupported_message(self.level))) }
+    }
+
     pub(super) fn raise_level(&mut self, level: u32) -> Result<(), Refused> {
         if level <= self.level {
             return Err(Refused::Invalid(format!("the hub is already at level {}", self.level)));

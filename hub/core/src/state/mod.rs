@@ -54,12 +54,11 @@ use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
-pub use access::{ACCESS_LEVEL, Access, Credential};
-pub use age_recipients::AGE_RECIPIENTS_LEVEL;
+pub use access::{Access, Credential};
 pub use apply::{CommandOutput, Refused};
-pub use backend::{BACKEND_LABEL, HOSTS_LEVEL, backend_name, labelled_backend};
+pub use backend::{BACKEND_LABEL, backend_name, labelled_backend};
 pub use bundle::Bundle;
-pub use ca::{CA_ROTATION_LEVEL, CaRotation};
+pub use ca::CaRotation;
 pub use cluster_removal::Leaving;
 pub use column::Column;
 pub use history::{FAILED_NAMED_MAX, FailedCluster, Release, RolloutRecord, WaveRecord};
@@ -68,31 +67,19 @@ pub use intern::Interner;
 pub use level::{next_common_level, unsupported_level};
 pub use metric_gate::{GateResult, GateVerdict};
 pub use moves::{held, held_digest};
-pub use provision::PROVISION_LEVEL;
 pub use recovery::Recovery;
 pub use replica_tokens::ReplicaToken;
 pub use supersede::QueuedGoal;
 pub use suspend::{Suspension, Suspensions};
 
+pub use crate::feature::LEVEL;
 use crate::state::command::{GoalPart, HeadsPart, Pair, Quarantine, Token, TokenOrigin, UnrenderedGap};
 
 pub const FORMAT: u8 = 1;
 const SNAPSHOT_BUFFER_BYTES: usize = 64 * 1024;
-/// The highest behaviour level of [`Fleet::apply`] that this version supports.
-pub const LEVEL: u32 = 8;
 /// The level at which every log starts. It must not follow [`LEVEL`]: a replica without a snapshot replays the log from
 /// the first entry and must reach the same state as older replicas did.
 const FIRST_LEVEL: u32 = 3;
-/// The first level that supports rollouts.
-pub const ROLLOUT_LEVEL: u32 = 3;
-/// The first level at which the apply rules of each spoke are stored.
-pub const SPOKE_RULES_LEVEL: u32 = 4;
-/// The first level that records skipped commits, and at which repeating a rollback changes nothing.
-pub const SKIPPED_COMMITS_LEVEL: u32 = 5;
-/// The first level at which every replica can decode a catalog or variant with a bundle's `preflight` setting.
-pub const PREFLIGHT_LEVEL: u32 = 8;
-/// The first level at which a resync assumes an unfinished transfer in unchanged assignments too.
-const RESYNC_TRANSFERS_LEVEL: u32 = 8;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

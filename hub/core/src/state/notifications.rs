@@ -10,10 +10,8 @@ use proto_model::{Digest, limits};
 use serde::{Deserialize, Serialize};
 
 use super::{Fleet, Refused};
+use crate::feature::Feature;
 use crate::source::catalog::spec::EventType;
-
-/// The first level that supports notifications.
-pub const NOTIFICATIONS_LEVEL: u32 = 5;
 
 /// Has entries only for the sources and bundles that a Notification covers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -178,9 +176,7 @@ impl Notifications {
 
 impl Fleet {
     pub(super) fn apply_notify(&mut self, command: &Notify) -> Result<(), Refused> {
-        if self.level < NOTIFICATIONS_LEVEL {
-            return Err(Refused::Invalid(format!("notifications need level {NOTIFICATIONS_LEVEL}")));
-        }
+        self.require(Feature::Notifications)?;
         let state = &mut self.notifications;
         match command {
             Notify::Dequeue { receiver, through } => state.dequeue(receiver, *through),

@@ -6,10 +6,8 @@
 use proto_model::{limits, time};
 
 use super::{Fleet, Refused, TokenState, stored_text};
+use crate::feature::Feature;
 use crate::state::command::{ProvisionToken, TokenOrigin};
-
-/// The first level at which management clusters can enroll others.
-pub const PROVISION_LEVEL: u32 = 7;
 
 impl Fleet {
     /// The provisioned clusters' tokens that can still be used.
@@ -60,9 +58,7 @@ impl Fleet {
 
     pub(super) fn add_provision_token(&mut self, command: &ProvisionToken) -> Result<(), Refused> {
         let ProvisionToken { token, origin } = command;
-        if self.level < PROVISION_LEVEL {
-            return Err(Refused::Invalid("not all hub replicas support management clusters; upgrade them".into()));
-        }
+        self.require(Feature::Provisioning)?;
         if self.clusters.get(&origin.manager).is_none_or(|manager| manager.revoked || manager.key.is_none()) {
             return Err(Refused::Invalid(format!("cluster {} was revoked or removed", origin.manager)));
         }

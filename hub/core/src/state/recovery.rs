@@ -14,6 +14,7 @@ use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
 use super::{Bundle, Cluster, Fleet, Refused, Source, Suspensions, stored_text};
+use crate::feature::Feature;
 use crate::state::command::{Pair, ResyncedBundle, ResyncedCluster};
 
 /// The epoch of a hub that was never recovered.
@@ -132,10 +133,10 @@ impl Fleet {
             // This may have been the last cluster that was not known to be at the goal.
             bundle.adopt_guard();
             // Transfers that were in progress before the recovery are unknown, so assume there was one.
-            if self.level >= 2 {
+            if self.supports(Feature::RecoveredTransfers) {
                 bundle.transferring.0.insert(number);
             }
-            if let Some(pair) = one.run.filter(|_| self.level >= super::ROLLOUT_LEVEL) {
+            if let Some(pair) = one.run.filter(|_| self.supports(Feature::Rollouts)) {
                 bundle.record_takeover(pair.variant, number);
             }
             if orphans_objects {
@@ -154,7 +155,7 @@ impl Fleet {
             self.bundles.insert(name.clone(), Arc::new(bundle));
             self.tidy_bundle(name);
         }
-        if reported.is_last && reported.generation > known.generation && self.level >= super::RESYNC_TRANSFERS_LEVEL {
+        if reported.is_last && reported.generation > known.generation && self.supports(Feature::ResyncTransfers) {
             self.assume_transfers(&known);
         }
         if let Some(known) = self.clusters.get_mut(name).filter(|_| reported.is_last) {

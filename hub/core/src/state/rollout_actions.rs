@@ -13,6 +13,7 @@ use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 
 use super::{Bundle, Column, Fleet, Refused, Release, stored_text};
+use crate::feature::Feature;
 use crate::state::command::{Pair, RolloutAction};
 use crate::state::rollout::{Attribution, Rollout, State};
 
@@ -118,7 +119,7 @@ impl Fleet {
         let is_repeated = bundle.pinned.as_ref().is_some_and(|(pinned, _)| *pinned == to)
             && bundle.rollout.as_ref().is_some_and(is_unstopped)
             && bundle.goal == goal;
-        if !is_repeated || self.level < super::SKIPPED_COMMITS_LEVEL {
+        if !is_repeated || !self.supports(Feature::RepeatedRollbacks) {
             self.start_rollback(&mut bundle, goal);
         }
         bundle.pinned = Some((to, by));

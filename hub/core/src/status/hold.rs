@@ -9,9 +9,10 @@ use proto_model::{Health, Sync, time};
 
 use super::rollout_holds::RolloutHolds;
 use super::{BundleView, ClusterBundle, Connection, Defect, StatusSource, host_holds};
+use crate::feature::Feature;
 use crate::planner::guard::{self, PossibleTransfer};
 use crate::state::command::{Quarantine, UnrenderedGap};
-use crate::state::{Cluster, Fleet, Leaving, SPOKE_RULES_LEVEL};
+use crate::state::{Cluster, Fleet, Leaving};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
@@ -237,7 +238,7 @@ fn of_old_spoke(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBund
     let is_connected = target.connection.is_some_and(|one| one.connected);
     let goal = fleet.goal(target.bundle, number).filter(|_| is_connected && !target.bundle.has_goal(number))?;
     let required = guard::unsupported_rules(fleet, replica, number, &goal.variant)?;
-    let next_step = if fleet.level < SPOKE_RULES_LEVEL {
+    let next_step = if !fleet.supports(Feature::SpokeRules) {
         "finish upgrading the hub replicas, then upgrade drover-spoke in this cluster".to_owned()
     } else {
         format!("the spoke supports version {}; upgrade drover-spoke in this cluster", target.record.supported_rules())

@@ -7,6 +7,7 @@ use proto_model::{GroupKind, Identity, ObjectProblem};
 
 use super::*;
 use crate::desired::publish::{self, DesiredBundle};
+use crate::feature::Feature;
 use crate::planner::guard::Identities;
 use crate::state::command::{
     Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Pair, Quarantine,
@@ -277,7 +278,7 @@ fn goal_needing_a_newer_spoke_names_the_next_step() {
     let mut fixture = Fixture::new();
     fixture.publish("c2", Some("new feature"));
     assert!(fixture.hold().contains("finish upgrading the hub replicas"), "{}", fixture.hold());
-    fixture.apply(Command::Level(crate::state::SPOKE_RULES_LEVEL));
+    fixture.apply(Command::Level(Feature::SpokeRules.level()));
     let hold = fixture.hold();
     assert!(hold.starts_with("spokeTooOld") && hold.contains("version 2: the spoke supports version 1"), "{hold}");
 }

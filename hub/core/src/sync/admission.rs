@@ -8,8 +8,9 @@ use proto_model::delta::{Hello, Refusal};
 use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 
+use crate::feature::Feature;
 use crate::state::command::{Command, Quarantine};
-use crate::state::{Cluster, Fleet, HOSTS_LEVEL, SPOKE_RULES_LEVEL, SessionId};
+use crate::state::{Cluster, Fleet, SessionId};
 
 /// Verifies the fences and session tokens that this hub issued.
 pub trait MacVerifier {
@@ -46,7 +47,7 @@ impl Admitted {
 pub fn spoke_rules(fleet: &Fleet, cluster: &str, session: SessionId, reported: u32) -> Option<Command> {
     let known = fleet.clusters.get(cluster).filter(|known| known.session_id() == session)?;
     let apply_rules = reported.max(BASELINE_APPLY_RULES);
-    (fleet.level >= SPOKE_RULES_LEVEL && known.supported_rules() != apply_rules).then(|| Command::SpokeRules {
+    (fleet.supports(Feature::SpokeRules) && known.supported_rules() != apply_rules).then(|| Command::SpokeRules {
         cluster: cluster.to_owned(),
         incarnation: session.incarnation,
         session: session.number,
@@ -65,7 +66,7 @@ pub fn quarantine(fleet: &Fleet, known: &Cluster, cluster: &str, reason: Quarant
 
 /// Replicas below level 2 cannot decode an entry that includes the incarnation.
 fn stored_incarnation(fleet: &Fleet, incarnation: u64) -> u64 {
-    if fleet.level >= 2 { incarnation } else { 0 }
+    if fleet.supports(Feature::Incarnations) { incarnation } else { 0 }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +104,7 @@ pub fn admit(
     confirmed: u64,
 ) -> Result<Admitted, Denied> {
     // An older replica would take a host spoke for a Kubernetes cluster.
-    if hello.backend != Backend::Kubernetes && fleet.level < HOSTS_LEVEL {
+    if hello.backend != Backend::Kubernetes && !fleet.supports(Feature::Hosts) {
         return Err(Denied::Refused(Refusal::Retry));
     }
     if !hello.fence.hub_id.is_empty() {
@@ -261,7 +262,10 @@ mod tests {
     fn host_spoke_waits_until_every_replica_can_store_its_backend() {
         let host = Hello { backend: Backend::Ansible, ..hello(None) };
         let at = |level| admit(&Fleet { level, ..Fleet::new(HUB) }, &cluster(0), &host, 0);
-        assert_eq!((at(HOSTS_LEVEL - 1), at(HOSTS_LEVEL)), (Err(Denied::Refused(Refusal::Retry)), Ok(0)));
+        assert_eq!(
+            (at(Feature::Hosts.level() - 1), at(Feature::Hosts.level())),
+            (Err(Denied::Refused(Refusal::Retry)), Ok(0))
+        );
     }
 
     #[test]

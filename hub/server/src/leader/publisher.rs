@@ -12,6 +12,7 @@ use hub_core::desired::publish::{self, BundleUpdate, DesiredBundle, Head};
 use hub_core::desired::{
     self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, Renderings, SharedDeclarations, Tools,
 };
+use hub_core::feature::Feature;
 use hub_core::source::catalog::{Catalog, Defect, Guard};
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry, Pair};
@@ -57,19 +58,12 @@ pub(crate) struct RenderRequest {
     pub(crate) inputs: Arc<Vec<RenderInput>>,
 }
 
-/// See [`Catalog::needs_level_5`].
-const DECLARATIONS_LEVEL: u32 = 5;
-
-/// The fleet level at which a commit can be published.
-fn required_level(head: &PreparedCommit) -> u32 {
+/// A feature that a commit uses and that some replica lacks. The commit is not published until there is none.
+fn missing_feature(fleet: &Fleet, head: &PreparedCommit) -> Option<Feature> {
     // Older replicas would not mask decrypted values.
     let decrypts = head.wanted.recipes.values().any(|recipe| recipe.decryption_key.is_some());
-    match &head.catalog {
-        catalog if catalog.needs_level_8() => hub_core::state::PREFLIGHT_LEVEL,
-        catalog if decrypts || catalog.needs_level_7() => 7,
-        catalog if catalog.needs_level_5() => DECLARATIONS_LEVEL,
-        _ => 0,
-    }
+    let decryption = Some(Feature::DecryptedValues).filter(|feature| decrypts && !fleet.supports(*feature));
+    head.catalog.features_above(fleet.level).pop().or(decryption)
 }
 
 /// Keeps a command far below the size limit of an entry.
@@ -179,7 +173,7 @@ impl Publisher {
         }
         let heads = &self.heads;
         let is_reached =
-            |source: &String| heads.get(source).is_none_or(|head| required_level(head) <= state.fleet().level);
+            |source: &String| heads.get(source).is_none_or(|head| missing_feature(state.fleet(), head).is_none());
         self.dirty.extend(self.awaiting_level.extract_if(.., is_reached));
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
@@ -221,10 +215,13 @@ impl Publisher {
             self.dirty.remove(&source);
             return Ok(None);
         };
-        if state.fleet().level < required_level(&head) {
-            let reason = "the commit uses declarations that not all hub replicas support; it is deployed once all \
-                          replicas are upgraded (see `drover hub status`)";
-            self.status.update_source(&source, |state| state.unpublished = Some(reason.into()));
+        if let Some(feature) = missing_feature(state.fleet(), &head) {
+            let reason = format!(
+                "the commit uses {}, which not all hub replicas support; it is deployed once all replicas are upgraded \
+                 (see `drover hub status`)",
+                feature.description()
+            );
+            self.status.update_source(&source, |state| state.unpublished = Some(reason));
             self.dirty.remove(&source);
             self.awaiting_level.insert(source);
             return Ok(None);

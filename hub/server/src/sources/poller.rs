@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use hub_core::desired::RenderInput;
+use hub_core::feature::Feature;
 use hub_core::state::command::Command;
 use hub_git::{Fetcher, Schedule};
 use tracing::{info, warn};
@@ -211,7 +212,7 @@ impl Poller {
 
     /// Records the commits that were pushed between two fetches, because a pipeline may wait for one of them.
     async fn record_skipped(&self, accepted: &str, head: &str) -> Result<(), String> {
-        if self.service.log.state().fleet().level < hub_core::state::SKIPPED_COMMITS_LEVEL {
+        if !self.service.log.state().fleet().supports(Feature::SkippedCommits) {
             return Ok(());
         }
         let max = proto_model::limits::SKIPPED_COMMITS_KEPT;

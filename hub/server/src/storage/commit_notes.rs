@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use hub_core::feature::Feature;
 use hub_core::state::Fleet;
 use hub_git::CommitInfo;
 use proto_model::limits;
 use serde::{Deserialize, Serialize};
-
-/// The fleet level from which every replica can read a stored head that has commit notes.
-const COMMIT_NOTES_LEVEL: u32 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,7 +31,7 @@ pub(crate) fn retained(
     earlier: Vec<CommitNote>,
 ) -> Vec<CommitNote> {
     // The same head must give the same body, or it would be published again.
-    let Some(head) = head.filter(|head| fleet.level >= COMMIT_NOTES_LEVEL && earlier.first() != Some(head)) else {
+    let Some(head) = head.filter(|head| fleet.supports(Feature::CommitNotes) && earlier.first() != Some(head)) else {
         return earlier;
     };
     let prefix = format!("{source}/");
@@ -61,7 +59,7 @@ mod tests {
     fn notes_wait_for_the_level_and_unused_ones_are_dropped() {
         let mut fleet = Fleet::new("hub");
         assert_eq!(retained(&fleet, "main", Some(&note("1")), Vec::new()), []);
-        fleet.level = COMMIT_NOTES_LEVEL;
+        fleet.level = Feature::CommitNotes.level();
         let earlier = vec![note("2"), note("1")];
         assert_eq!(retained(&fleet, "main", Some(&note("2")), earlier.clone()), earlier);
         assert_eq!(retained(&fleet, "main", Some(&note("3")), earlier), [note("3"), note("2")]);

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use proto_model::limits;
 
 use super::ProposalQueue;
+use crate::feature::Feature;
 use crate::planner::{Connectivity, Maintenance, PlannerInputs};
 use crate::state::command::Command;
-use crate::state::{Bundle, Fleet, ROLLOUT_LEVEL};
+use crate::state::{Bundle, Fleet};
 
 #[derive(Debug, Default)]
 pub(super) struct Clock {
@@ -101,7 +102,7 @@ impl ProposalQueue {
     pub(super) fn with_elapsed_time(&mut self, fleet: &Fleet, mut commands: Vec<Command>) -> Vec<Command> {
         let elapsed = self.clock.elapsed();
         let is_due = !commands.is_empty() || self.clock.is_due();
-        if elapsed > 0 && is_due && fleet.level >= ROLLOUT_LEVEL && any_rollout_needs_clock(fleet) {
+        if elapsed > 0 && is_due && fleet.supports(Feature::Rollouts) && any_rollout_needs_clock(fleet) {
             self.clock.proposed_until = Some(self.clock.now);
             commands.insert(0, Command::Pass(elapsed));
         }

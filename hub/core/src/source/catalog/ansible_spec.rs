@@ -4,7 +4,6 @@ use proto_model::ansible::Backend;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Catalog;
 use super::amount::DurationSpec;
 use super::spec::BundleSpec;
 
@@ -76,15 +75,5 @@ impl BundleSpec {
     #[must_use]
     pub fn backend(&self) -> Backend {
         if self.ansible().is_some() { Backend::Ansible } else { Backend::Kubernetes }
-    }
-}
-
-impl Catalog {
-    /// Whether it has Ansible bundles, the permission for them, or dependencies across spokes.
-    pub(super) fn uses_hosts(&self) -> bool {
-        let mut permissions = self.may.iter().chain(self.sources.values().map(|source| &source.spec.may));
-        let is_new =
-            |spec: &BundleSpec| spec.ansible().is_some() || spec.depends_on.iter().any(|on| on.same_label.is_some());
-        permissions.any(|may| may.ansible) || self.bundles.values().any(|bundle| is_new(&bundle.spec))
     }
 }

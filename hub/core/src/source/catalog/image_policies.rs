@@ -13,15 +13,6 @@ use super::validate::Finding;
 use super::{Catalog, Declared, Defect};
 use crate::source::image::{PublicKey, Repository};
 
-impl Catalog {
-    /// Whether the catalog has fields that replicas without image policies cannot decode.
-    #[must_use]
-    pub fn uses_images(&self) -> bool {
-        let mut permissions = self.sources.values().map(|source| &source.spec.may).chain(&self.may);
-        !self.image_policies.is_empty() || permissions.any(|may| may.images.is_some())
-    }
-}
-
 pub(super) fn validate(item: &Declared<ImagePolicySpec>, out: &mut Vec<Finding>) {
     let (spec, git) = (&item.spec, &item.spec.git);
     let mut defect = |field: &str, message: &str| {

@@ -9,15 +9,6 @@ use super::validate::Finding;
 use super::{Catalog, Declared, Defect, full_name};
 use crate::source::yaml::unknown;
 
-impl Catalog {
-    /// Whether the catalog has fields that replicas without notifications cannot decode.
-    #[must_use]
-    pub fn uses_notifications(&self) -> bool {
-        let mut permissions = self.sources.values().map(|source| &source.spec.may).chain(&self.may);
-        !self.receivers.is_empty() || !self.notifications.is_empty() || permissions.any(|may| !may.receivers.is_empty())
-    }
-}
-
 pub(super) fn validate_receiver(item: &Declared<ReceiverSpec>, out: &mut Vec<Finding>) {
     let ReceiverSpec { protocol, address, credentials, repository } = &item.spec;
     let mut defect = |path: &str, message: &str| out.push(Finding::defect(item.line_of(path), message));

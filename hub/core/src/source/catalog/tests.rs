@@ -120,7 +120,7 @@ fn team_may_query_only_listed_prometheus_servers() {
         let parsed = parse_within(&files, "team", Some(&may), None, &mut Cache::default());
         assert_eq!(parsed.catalog.held.is_empty(), is_allowed, "{server}: {:?}", parsed.defects);
         assert!(parsed.defects.iter().all(|defect| defect.line == 4 && defect.message.contains("may.prometheus")));
-        assert!(parsed.catalog.needs_level_5());
+        assert!(!parsed.catalog.features_above(4).is_empty());
     }
 }
 
@@ -134,7 +134,7 @@ fn only_the_root_source_grants_enrollment() {
     };
     let valid = files("{names: [shop-*], labels: {tier: store}, allowedLabels: {region: [eu]}}");
     let root = parse(&valid, "main", None, &mut Cache::default());
-    assert!(root.defects.is_empty() && root.catalog.needs_level_7(), "{:?}", root.defects);
+    assert!(root.defects.is_empty() && !root.catalog.features_above(6).is_empty(), "{:?}", root.defects);
     let team = parse_within(&valid, "team", Some(&May::default()), None, &mut Cache::default());
     assert!(!team.defects.is_empty() && team.catalog.clusters.is_empty());
     for (grant, part) in [
@@ -146,7 +146,7 @@ fn only_the_root_source_grants_enrollment() {
     ] {
         let parsed = parse(&files(grant), "main", None, &mut Cache::default());
         assert!(parsed.defects.iter().any(|defect| defect.message.contains(part)), "{grant}: {:?}", parsed.defects);
-        assert!(!parsed.catalog.needs_level_7());
+        assert!(parsed.catalog.features_above(6).is_empty());
     }
 }
 
@@ -159,10 +159,10 @@ fn preflight_needs_level_8_and_is_stored_only_if_set() {
         parsed.catalog
     };
     let plain = catalog("{}");
-    assert!(!plain.needs_level_8() && !String::from_utf8(plain.encode()).unwrap().contains("preflight"));
+    assert!(plain.features_above(7).is_empty() && !String::from_utf8(plain.encode()).unwrap().contains("preflight"));
     // An older replica cannot decode either value.
     for set in ["{preflight: false}", "{preflight: true}"].map(catalog) {
-        assert!(set.needs_level_8());
+        assert!(!set.features_above(7).is_empty());
         assert_eq!(Catalog::decode(&set.encode()).unwrap(), set);
     }
 }

@@ -4,6 +4,7 @@
 use proto_model::Digest;
 
 use super::*;
+use crate::feature::Feature;
 use crate::source::catalog::spec::Role;
 use crate::state::command::{
     AccessAction, Entry, OperatorAction, OperatorRequest, PreviousCa, SealedCa, Subject, Token,
@@ -49,7 +50,7 @@ fn enrol(fleet: &mut Fleet, cluster: &str, labels: &[(&str, &str)]) {
 
 fn fleet(clusters: &[&str]) -> Fleet {
     let mut fleet = Fleet::new("h");
-    apply_at(&mut fleet, 1_000, Command::Level(CA_ROTATION_LEVEL)).unwrap();
+    apply_at(&mut fleet, 1_000, Command::Level(Feature::CaRotation.level())).unwrap();
     clusters.iter().for_each(|cluster| enrol(&mut fleet, cluster, &[("site", "edge")]));
     fleet
 }
@@ -65,7 +66,7 @@ fn connect(fleet: &mut Fleet, cluster: &str, serial: u32) {
 #[test]
 fn needs_level_6_and_stores_nothing_before_the_first_rotation() {
     let mut fleet = Fleet::new("h");
-    fleet.level = CA_ROTATION_LEVEL - 1;
+    fleet.level = Feature::CaRotation.level() - 1;
     assert!(change(&mut fleet, start(1)).unwrap_err().contains("upgrade all replicas"));
     let mut fleet = self::fleet(&["a"]);
     connect(&mut fleet, "a", 0);

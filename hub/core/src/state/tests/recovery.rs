@@ -1,5 +1,6 @@
 //! Tests of hub recovery from an older state.
 
+use crate::feature::Feature;
 use proto_model::Permit;
 
 use super::*;
@@ -197,9 +198,13 @@ fn permit_of_previous_owner(level: u32, has_settled: bool) -> u64 {
 
 #[test]
 fn unchanged_assignment_may_finish_a_forgotten_transfer() {
-    assert_eq!(permit_of_previous_owner(RESYNC_TRANSFERS_LEVEL, false), 1);
-    assert_eq!(permit_of_previous_owner(RESYNC_TRANSFERS_LEVEL, true), 0, "the bundle holds nothing for another");
-    assert_eq!(permit_of_previous_owner(RESYNC_TRANSFERS_LEVEL - 1, false), 0, "older replicas must agree");
+    assert_eq!(permit_of_previous_owner(Feature::ResyncTransfers.level(), false), 1);
+    assert_eq!(
+        permit_of_previous_owner(Feature::ResyncTransfers.level(), true),
+        0,
+        "the bundle holds nothing for another"
+    );
+    assert_eq!(permit_of_previous_owner(Feature::ResyncTransfers.level() - 1, false), 0, "older replicas must agree");
 }
 
 /// A manual rollback marks its release as proven even if no cluster becomes healthy on it.

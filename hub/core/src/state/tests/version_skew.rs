@@ -1,6 +1,7 @@
 //! Spokes that are older than the hub.
 
 use super::*;
+use crate::feature::Feature;
 use crate::sync::admission;
 
 impl Hub {
@@ -26,7 +27,7 @@ impl Hub {
 
 fn upgraded_hub() -> Hub {
     let mut hub = Hub::new(&["old", "new"]);
-    hub.queue.push(Command::Level(SPOKE_RULES_LEVEL));
+    hub.queue.push(Command::Level(Feature::SpokeRules.level()));
     hub.run();
     hub.connect_spoke("old", 0);
     hub.connect_spoke("new", 2);
@@ -86,7 +87,7 @@ fn age_recipients_wait_for_their_level_and_outlast_a_downgrade() {
         hub.fleet.age_recipients_of_spoke("new", hub.fleet.clusters["new"].session_id(), reported)
     };
     assert_eq!(command(&hub, &keys), None);
-    hub.queue.push(Command::Level(AGE_RECIPIENTS_LEVEL));
+    hub.queue.push(Command::Level(Feature::AgeRecipients.level()));
     hub.run();
     assert_eq!(command(&hub, &AgeRecipients::default()), None);
     let store = command(&hub, &keys).unwrap();

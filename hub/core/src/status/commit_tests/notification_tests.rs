@@ -1,10 +1,11 @@
 //! Tests which notifications are queued, on the same fleet as the tests of commit outcomes.
 
 use super::*;
+use crate::feature::Feature;
 use crate::notifications::tests::{document, root_subscriptions};
 use crate::notifications::{Scan, Subscriptions, overflow, request, scan};
 use crate::state::command::Entry;
-use crate::state::notifications::{NOTIFICATIONS_LEVEL, Notify, Subject};
+use crate::state::notifications::{Notify, Subject};
 use proto_model::limits;
 
 const ALL_EVENTS: &str =
@@ -24,7 +25,7 @@ impl Hub {
     /// Has reported commit 1.
     fn notifying() -> Self {
         let mut hub = Self::new();
-        hub.apply(Command::Level(NOTIFICATIONS_LEVEL)).advance(1);
+        hub.apply(Command::Level(Feature::Notifications.level())).advance(1);
         // The commit that declares the notifications leaves the bundle unchanged.
         hub.publish(0).expect(&[], &["0 Success deployed and healthy"]);
         hub
@@ -173,9 +174,13 @@ fn reports_a_bundle_without_waves() {
 
 #[test]
 fn the_first_notification_gets_no_earlier_events() {
-    Hub::new().apply(Command::Level(NOTIFICATIONS_LEVEL)).advance(2).expect(&[], &["1 Success"]);
+    Hub::new().apply(Command::Level(Feature::Notifications.level())).advance(2).expect(&[], &["1 Success"]);
     let mut hub = Hub::new();
-    hub.apply(Command::Level(NOTIFICATIONS_LEVEL)).on_failure("pause").commit(2, "two").degrade("a").publish(3);
+    hub.apply(Command::Level(Feature::Notifications.level()))
+        .on_failure("pause")
+        .commit(2, "two")
+        .degrade("a")
+        .publish(3);
     hub.expect(&[], &["3 Failure"]).act(RolloutAction::Retry { cluster: None }).settle();
     hub.expect(&["22222222 succeeded"], &["3 Success"]);
 }
@@ -202,7 +207,7 @@ fn no_superseded_commit_stays_pending() {
 fn nothing_is_queued_below_the_level_twice_or_after_a_recovery() {
     let (mut hub, subscriptions) = (Hub::new(), subscriptions(""));
     assert_eq!(hub.next_scan(&subscriptions), None);
-    hub.apply(Command::Level(NOTIFICATIONS_LEVEL)).commit(2, "two");
+    hub.apply(Command::Level(Feature::Notifications.level())).commit(2, "two");
     let command = Command::Notify(hub.next_scan(&subscriptions).unwrap());
     assert!(hub.fleet.try_command(&command) && !hub.fleet.try_command(&command));
     assert!(!Fleet::new("h").try_command(&command));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use hub_core::feature::Feature;
 use hub_core::state::Fleet;
 use hub_core::state::command::{CaAction, MovedOperator, OperatorAction, OperatorRequest};
 use proto_model::limits;
@@ -61,7 +62,7 @@ impl CaRotations {
         let (step, fleet) = (request.step(), caller.state.fleet());
         let wire::RotateCaRequest { request_id, reason, overlap_seconds, force, .. } = request;
         validate(&request_id, &reason)?;
-        fleet.check_ca_level().map_err(|refused| Status::failed_precondition(refused.to_string()))?;
+        fleet.require(Feature::CaRotation).map_err(|refused| Status::failed_precondition(refused.to_string()))?;
         let overlap_secs =
             lifetime(overlap_seconds, limits::CA_OVERLAP_SECS, limits::CA_OVERLAP_SECS_MAX).map_err(|_| {
                 let max = proto_model::time::format_duration(limits::CA_OVERLAP_SECS_MAX);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use hub_core::access::{Bearer, Subject, SubjectKind};
+use hub_core::feature::Feature;
 use hub_core::state::Credential;
 use hub_core::state::command::{AccessAction, OperatorAction, OperatorRequest};
 use proto_model::{Digest, limits};
@@ -114,7 +115,7 @@ impl Credentials {
         caller
             .state
             .fleet()
-            .check_access_level()
+            .require(Feature::Access)
             .map_err(|refused| Status::failed_precondition(refused.to_string()))?;
         let request =
             OperatorRequest { request, actor: caller.actor(), reason, action: OperatorAction::Access(action) };

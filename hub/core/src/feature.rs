@@ -1,0 +1,125 @@
+//! The table of features that older replicas or spokes lack, with the versions that each one needs.
+//!
+//! The *fleet level* versions what replicas store. *Apply rules* version what spokes do with a variant. Both numbers are
+//! stored, so a released row never changes. The features of one release share one level.
+
+use std::sync::LazyLock;
+
+use proto_model::variant::{APPLY_RULES, BASELINE_APPLY_RULES};
+
+/// The highest fleet level that this version supports.
+pub const LEVEL: u32 = 9;
+
+macro_rules! features {
+    ($($name:ident { level: $level:literal, $(rules: $rules:expr,)? text: $text:literal $(, fields: $fields:expr)? })+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Feature { $(#[doc = $text] $name),+ }
+
+        impl Feature {
+            /// Ordered by level.
+            pub const ALL: &'static [Self] = &[$(Self::$name),+];
+
+            /// The fleet level from which the hub uses it.
+            #[must_use]
+            pub const fn level(self) -> u32 {
+                match self { $(Self::$name => $level),+ }
+            }
+
+            /// The apply rules that a spoke needs for a variant that uses it.
+            #[must_use]
+            pub const fn apply_rules(self) -> u32 {
+                match self { $(Self::$name => [$($rules,)? BASELINE_APPLY_RULES][0]),+ }
+            }
+
+            /// Its name in messages and in the upgrade guide.
+            #[must_use]
+            pub const fn description(self) -> &'static str {
+                match self { $(Self::$name => $text),+ }
+            }
+
+            /// The declarations that use it: `Kind`, `Kind.field.field` below `spec`, or `Kind.field=value`.
+            #[must_use]
+            pub const fn fields(self) -> &'static [&'static str] {
+                const NONE: &[&str] = &[];
+                match self { $(Self::$name => [$(&$fields as &[&str],)? NONE][0]),+ }
+            }
+        }
+    };
+}
+
+features! {
+    Incarnations { level: 2, text: "commands that name a cluster's incarnation" }
+    RecoveredTransfers { level: 2, text: "transfers that survive a hub recovery" }
+    Rollouts { level: 3, text: "rollouts" }
+    ConfirmedGenerations { level: 3, text: "reports that arrive out of order" }
+    SpokeRules { level: 4, text: "holding bundles for older spokes" }
+    RenderOptions {
+        level: 4, text: "`chartCredentials`, and `components` and `valuesFiles` in overrides",
+        fields: ["Bundle.render.chartCredentials", "Bundle.overrides.components", "Bundle.overrides.valuesFiles"]
+    }
+    DeleteHooks { level: 4, rules: proto_model::hook::DELETE_HOOK_RULES, text: "delete hooks" }
+    MigrationOptions {
+        level: 4, rules: 2, text: "`drift: strict`, `takeOverHelmRelease`, `variableSyntax`",
+        fields: ["Bundle.drift=strict", "Bundle.takeOverHelmRelease", "Bundle.variableSyntax"]
+    }
+    Access { level: 5, text: "tokens, revocation and role bindings", fields: ["RoleBinding"] }
+    Notifications { level: 5, text: "notifications", fields: ["Notification", "Receiver", "Source.may.receivers"] }
+    MetricGates {
+        level: 5, text: "metric gates",
+        fields: ["RolloutPolicy.prometheus", "RolloutPolicy.waves.metrics", "Source.may.prometheus"]
+    }
+    SkippedCommits { level: 5, text: "`drover wait` for a commit that was never the head" }
+    CommitNotes { level: 5, text: "authors and subjects of commits" }
+    RepeatedRollbacks { level: 5, text: "repeating a rollback" }
+    CaRotation { level: 6, text: "CA rotation" }
+    AgeRecipients { level: 7, rules: proto_model::encrypted::APPLY_RULES, text: "encrypted Secrets" }
+    DecryptedValues {
+        level: 7, rules: proto_model::decrypted::APPLY_RULES, text: "values that the hub decrypts",
+        fields: ["Source.decryptionKey"]
+    }
+    Hosts {
+        level: 7, rules: proto_model::ansible::APPLY_RULES, text: "host spokes and Ansible bundles",
+        fields: ["Bundle.render.ansible", "Bundle.dependsOn.sameLabel", "Source.may.ansible"]
+    }
+    ImagePolicies { level: 7, text: "image policies", fields: ["ImagePolicy", "Source.may.images"] }
+    Provisioning { level: 7, text: "management clusters", fields: ["Cluster.mayEnroll"] }
+    Preflight { level: 8, rules: 4, text: "`preflight`", fields: ["Bundle.preflight"] }
+    ResyncTransfers { level: 8, text: "transfers that a recovered hub has forgotten" }
+    Revisions { level: 9, text: "rollbacks that restore variables, and the commit of each cluster" }
+    Relapses { level: 9, text: "`crashGrace`, and deadlines that flapping does not restart", fields: ["RolloutPolicy.crashGrace"] }
+    ApprovedTransfers { level: 9, text: "guarding transferred objects whose deletion was approved" }
+}
+
+impl Feature {
+    /// Explains why a request that needs this feature is refused at a fleet level.
+    #[must_use]
+    pub fn unsupported_message(self, level: u32) -> String {
+        format!(
+            "not all hub replicas support {}: the fleet level is {level}, not {}; upgrade all replicas (see `drover hub \
+             status`)",
+            self.description(),
+            self.level()
+        )
+    }
+}
+
+/// What `--version` prints after the name of a program.
+#[must_use]
+pub fn version() -> &'static str {
+    static VERSION: LazyLock<String> =
+        LazyLock::new(|| format!("{} (fleet level {LEVEL}, apply rules {APPLY_RULES})", env!("CARGO_PKG_VERSION")));
+    &VERSION
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn table_is_ordered_and_ends_at_the_supported_versions() {
+        assert!(Feature::ALL.is_sorted_by_key(|feature| feature.level()));
+        assert_eq!(Feature::ALL.last().map(|feature| feature.level()), Some(LEVEL));
+        let rules = Feature::ALL.iter().map(|feature| feature.apply_rules()).max();
+        assert_eq!(rules, Some(APPLY_RULES));
+    }
+}
