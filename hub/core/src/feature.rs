@@ -87,6 +87,10 @@ features! {
     ResyncTransfers { level: 8, text: "transfers that a recovered hub has forgotten" }
     Revisions { level: 9, text: "rollbacks that restore variables, and the commit of each cluster" }
     Relapses { level: 9, text: "`crashGrace`, and deadlines that flapping does not restart", fields: ["RolloutPolicy.crashGrace"] }
+    PodOptions {
+        level: 9, rules: 5, text: "`restartOnChange: all`, `replaceStuckPods`",
+        fields: ["Bundle.restartOnChange=all", "Bundle.replaceStuckPods"]
+    }
     ApprovedTransfers { level: 9, text: "guarding transferred objects whose deletion was approved" }
 }
 

@@ -143,7 +143,7 @@ impl Simulation {
         let offline =
             scenario.clusters.iter().filter(|(_, site)| site.is_offline).map(|(name, _)| name.clone()).collect();
         let mut simulation = Self {
-            fleet: Fleet::new("simulation"),
+            fleet: Fleet { level: crate::feature::LEVEL, ..Fleet::new("simulation") },
             queue: ProposalQueue::new(),
             status_source: SimulatedStatus { facts: scenario.facts.clone(), offline, inputs: PlannerInputs::default() },
             scenario,

@@ -11,6 +11,7 @@ mod host_holds;
 pub mod index;
 mod names;
 pub mod page_token;
+mod rollback_progress;
 mod rollout;
 pub(crate) mod rollout_cause;
 mod rollout_holds;
@@ -31,6 +32,7 @@ pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadD
 pub use commit_scope::commit_status_within;
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use names::{NameError, resolve_bundle, unknown_cluster};
+pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster, unrestored_count};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
 pub use rollout_summary::{RolloutState, RolloutSummary, STILL_RENDERING, rollout_summaries, rollout_summaries_where};
@@ -39,6 +41,7 @@ pub use suspension::SuspensionView;
 
 use crate::planner::PlannerInputs;
 use crate::planner::guard::Facts;
+use crate::state::command::Pair;
 use crate::state::{Bundle, Cluster, Fleet, Source};
 
 /// A replica's unreplicated data. Everything except connections is optional.
@@ -128,8 +131,10 @@ pub struct ClusterView {
 #[derive(Clone, Debug, PartialEq)]
 pub struct BundleView {
     pub bundle: String,
-    /// The commit of the assigned content; `None` if nothing is assigned.
+    /// The newest commit that has the assigned content; `None` if nothing is assigned.
     pub commit: Option<String>,
+    /// The commit that last changed the assigned content, if it is known.
+    pub change_commit: Option<String>,
     /// The assigned variant.
     pub variant: Option<Digest>,
     /// The variant that Git requests.
@@ -269,7 +274,8 @@ impl ClusterBundle<'_> {
             report.as_ref().and_then(|_| replica.since_unix_millis(cluster, name)).map(|at| at.max(disconnected_at));
         Some(BundleView {
             bundle: name.to_owned(),
-            commit: assigned.and_then(|pair| commit(fleet, (name, bundle), number, &pair.variant, defect.is_some())),
+            commit: assigned.and_then(|pair| commit(fleet, (name, bundle), number, pair, defect.is_some())),
+            change_commit: fleet.assigned_commit(bundle, number).map(str::to_owned),
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
             is_at_goal: assigned == goal && !removing,
@@ -294,14 +300,18 @@ fn commit(
     fleet: &Fleet,
     (name, bundle): (&str, &Bundle),
     number: u32,
-    variant: &Digest,
+    pair: Pair,
     is_defective: bool,
 ) -> Option<String> {
     let source = fleet.sources.get(name.split('/').next()?)?;
     if bundle.wanted().0.get(&number) == bundle.assigned.get(&number) && !is_defective {
         return source.head.as_ref().map(|head| head.commit.clone());
     }
-    let at = bundle.releases.iter().rposition(|release| release.variants.contains(variant))?;
+    // Releases do not tell which commits had the same variables.
+    if pair.has_variables() && !bundle.commits.is_empty() {
+        return fleet.assigned_commit(bundle, number).map(str::to_owned);
+    }
+    let at = bundle.releases.iter().rposition(|release| release.variants.contains(&pair.variant))?;
     let first = &bundle.releases.get(at)?.commit;
     if is_defective {
         return Some(first.clone());

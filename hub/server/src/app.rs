@@ -414,7 +414,7 @@ impl Hub {
             fleet: FleetQueries::new(self.indexer.clone(), self.replicas.clone(), self.stop.clone()),
             rollouts: RolloutQueries::new(self.status.clone(), self.bodies.clone()),
             history: HistoryQueries::new(self.history.clone()),
-            changes: api::status::ChangeQueries::new(self.bodies.clone()),
+            changes: api::status::ChangeQueries::new(self.bodies.clone(), self.status.clone()),
             objects: ObjectQueries::new(spokes),
             images: api::status::ImageQueries { triggers: sources.triggers(), replicas: self.replicas.clone() },
         };

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use proto_model::protocol_text::{SUSPENDED_AT_HUB, SUSPENDED_LOCALLY};
 use proto_wire::control::{Bundle, Cluster, Defect, Problem, VariableOrigin};
 
-use super::{qualify_bundle, short_or_none, tone};
+use super::{qualify_bundle, short_or_none, shown_commit, tone};
 use crate::client::Client;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{Output, count, defect_line, detail, document, non_zero, problem_line, push_line, ranking, time};
@@ -101,7 +101,12 @@ fn write_state(text: &mut String, bundle: &Bundle, display: DisplayOptions) {
     if let Some(since) = non_zero(bundle.since_unix_millis) {
         let _ = write!(text, " for {}, {}", age(since), count(bundle.objects, "object"));
     }
-    let _ = writeln!(text, ", commit {}", short_or_none(&bundle.commit));
+    let commit = shown_commit(&bundle.change_commit, &bundle.commit);
+    let _ = write!(text, ", commit {}", short_or_none(commit));
+    if commit != bundle.commit && !bundle.commit.is_empty() {
+        let _ = write!(text, " (unchanged at {})", short_or_none(&bundle.commit));
+    }
+    text.push('\n');
     if bundle.variant != bundle.goal_variant {
         let (assigned, desired) = (short_or_none(&bundle.variant), short_or_none(&bundle.goal_variant));
         let _ = writeln!(text, "  assigned content differs from Git (content digest {assigned}, desired {desired})");
@@ -162,6 +167,10 @@ fn variables_table(variables: &[VariableOrigin]) -> Table {
     let mut table = Table::new(&["BUNDLE", "VARIABLE", "VALUE", "ORIGIN", "FILE"]);
     for variable in variables {
         let (value, origin) = if variable.missing { ("-", "not set") } else { (&*variable.value, &*variable.origin) };
+        let value = &match &variable.assigned_value {
+            Some(assigned) => format!("{value} (in Git; the cluster has {assigned})"),
+            None => value.to_owned(),
+        };
         let row = [&*variable.bundle, &variable.name, value, origin, &location(&variable.file, variable.line)];
         table.push(row.map(Cell::from).into());
         for hidden in &variable.overridden {

@@ -10,6 +10,7 @@ use proto_wire::control::{BundleSummary, Cluster, GetAudit, GetBundles, GetClust
 use super::selection::Selection;
 use super::{events, images, objects, records, short, tone};
 use crate::client::Client;
+use crate::fleet::shown_commit;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{self, Format, Output, document, ranking, record};
 
@@ -176,7 +177,7 @@ pub fn bundles_table(bundles: &[BundleSummary]) -> Table {
         let expect_zero = |count: u32| Cell::new(count.to_string(), if count == 0 { Tone::Plain } else { Tone::Bad });
         table.push(vec![
             Cell::from(&bundle.bundle),
-            Cell::or_dash(Some(short(&bundle.commit))),
+            Cell::or_dash(Some(short(shown_commit(&bundle.change_commit, &bundle.commit)))),
             Cell::from(bundle.clusters.to_string()),
             expect_all(bundle.current),
             expect_all(bundle.applied),

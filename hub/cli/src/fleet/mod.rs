@@ -42,3 +42,8 @@ pub fn short_or_none(id: &str) -> &str {
 pub fn qualify_bundle(name: &str) -> String {
     if name.contains('/') { name.to_owned() } else { format!("main/{name}") }
 }
+
+/// The commit that tables show: the last one that changed the content, or else, as from an older hub, the newest that has it.
+pub(crate) fn shown_commit<'a>(change_commit: &'a str, commit: &'a str) -> &'a str {
+    if change_commit.is_empty() { commit } else { change_commit }
+}

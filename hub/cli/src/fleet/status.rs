@@ -15,6 +15,7 @@ use super::summary::{self, GroupBy};
 use super::{qualify_bundle, short, tone};
 use crate::client::Client;
 use crate::error::Error;
+use crate::fleet::shown_commit;
 use crate::output::ranking::{self, Rank};
 use crate::output::screen::Screen;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
@@ -192,7 +193,7 @@ fn bundle_row(rank: Rank, cluster: &Cluster, bundle: &Bundle, display: DisplayOp
     let mut row = vec![
         Cell::from(&cluster.cluster),
         Cell::from(&bundle.bundle),
-        Cell::or_dash(Some(short(&bundle.commit))),
+        Cell::or_dash(Some(short(shown_commit(&bundle.change_commit, &bundle.commit)))),
         Cell::new(&bundle.sync, tone(&bundle.sync)),
         Cell::new(&bundle.health, tone(&bundle.health)),
         Cell::age(bundle.since_unix_millis, display),

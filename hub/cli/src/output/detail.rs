@@ -26,6 +26,8 @@ pub struct Variable {
     pub line: Option<u32>,
     /// Overridden values, highest precedence first.
     pub overridden: Vec<VariableValue>,
+    /// The value that the cluster is assigned, if it is not the one in Git, as during a rollback; otherwise null.
+    pub assigned_value: Option<String>,
 }
 
 /// A value that is overridden by one with higher precedence.
@@ -120,6 +122,7 @@ pub struct DiffField {
 impl From<&wire::VariableOrigin> for Variable {
     fn from(variable: &wire::VariableOrigin) -> Self {
         Self {
+            assigned_value: variable.assigned_value.clone(),
             bundle: variable.bundle.clone(),
             name: variable.name.clone(),
             value: (!variable.missing).then(|| variable.value.clone()),

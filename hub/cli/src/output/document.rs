@@ -79,6 +79,8 @@ pub struct StatusBundle {
     pub bundle: String,
     /// Full id of the newest commit whose content is assigned; null if nothing is assigned.
     pub commit: Option<String>,
+    /// Full id of the commit that last changed the assigned content or variables; null if unknown.
+    pub change_commit: Option<String>,
     /// SHA-256 of the assigned variant, in hexadecimal; null if nothing is assigned.
     pub variant: Option<String>,
     /// One of: Pending, Applying, Applied, Waiting, Failed, Removing.
@@ -195,6 +197,8 @@ pub struct BundleSummary {
     pub bundle: String,
     /// Full id of the commit that defines the bundle's goal; null if there is none.
     pub commit: Option<String>,
+    /// Full id of the last commit that changed the bundle; null if unknown.
+    pub change_commit: Option<String>,
     /// The bundle's directory in the source.
     pub path: String,
     /// Clusters that should run the bundle.
@@ -400,6 +404,7 @@ impl From<&wire::Bundle> for StatusBundle {
         Self {
             bundle: bundle.bundle.clone(),
             commit: non_empty(&bundle.commit),
+            change_commit: non_empty(&bundle.change_commit),
             variant: non_empty(&bundle.variant),
             sync: bundle.sync.clone(),
             health: bundle.health.clone(),
@@ -459,6 +464,7 @@ impl From<&wire::BundleSummary> for BundleSummary {
         Self {
             bundle: bundle.bundle.clone(),
             commit: non_empty(&bundle.commit),
+            change_commit: non_empty(&bundle.change_commit),
             path: bundle.path.clone(),
             clusters: bundle.clusters,
             current: bundle.current,

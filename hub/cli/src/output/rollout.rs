@@ -30,7 +30,7 @@ pub struct Rollout {
     /// How far the waves are. One of: running, failed, paused, aborted, done. "done" does not imply success; see
     /// `status`.
     pub state: String,
-    /// One of, worst first: failed, rolled_back, aborted, blocked, paused, awaiting_approval, incomplete, running,
+    /// One of, worst first: failed, rolling_back, rolled_back, aborted, blocked, paused, awaiting_approval, incomplete, running,
     /// succeeded. Null if the hub is too old to report it.
     pub status: Option<String>,
     /// The cause of `status`; null if there is none.
@@ -65,6 +65,10 @@ pub struct Rollout {
     pub healthy: u64,
     /// Waves and their groups, in rollout order.
     pub waves: Vec<Wave>,
+    /// Up to 50 clusters that the last rollback has not restored, worst first.
+    pub not_rolled_back: Vec<NotRolledBack>,
+    /// Number of such clusters that are not listed.
+    pub not_rolled_back_more: u64,
     /// Identifies the rollout's goal. Commands send it back so that they cannot affect a newer rollout.
     #[serde(skip)]
     pub goal: Vec<u8>,
@@ -148,6 +152,23 @@ pub struct History {
     pub rollouts: Vec<PastRollout>,
 }
 
+/// A cluster that does not run the target of a rollback, or is not Healthy on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct NotRolledBack {
+    /// Cluster name.
+    pub cluster: String,
+    /// One of: unhealthy, nothing_to_return_to, stopped, guard, suspended, offline, updating.
+    pub reason: String,
+    /// The reason in words.
+    pub message: String,
+}
+
+impl From<control::NotRolledBack> for NotRolledBack {
+    fn from(control::NotRolledBack { cluster, reason, message }: control::NotRolledBack) -> Self {
+        Self { cluster, reason, message }
+    }
+}
+
 /// Summary of a current or past rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct PastRollout {
@@ -165,7 +186,7 @@ pub struct PastRollout {
     /// Who paused or aborted the rollout, and why; otherwise null.
     #[serde(rename = "said")]
     pub stopped_by: Option<Attribution>,
-    /// Whether a rollback undid this rollout.
+    /// Whether a rollback undid this rollout in all clusters.
     pub rolled_back: bool,
     /// Who requested this rollback, or the one that undid this rollout, and why; null if it was automatic or is not
     /// recorded.
@@ -181,6 +202,8 @@ pub struct PastRollout {
     pub failed: Vec<ClusterIssue>,
     /// Number of failed clusters that are not listed.
     pub failed_more: u64,
+    /// Number of clusters that this rollback, or the one that followed this rollout, has not restored.
+    pub not_rolled_back: u64,
     /// Start of the first wave, for relative times in the table.
     #[serde(skip)]
     pub began_unix_millis: u64,
@@ -248,8 +271,9 @@ pub struct Event {
 }
 
 /// The values of [`Rollout::status`], worst first.
-pub(crate) const STATUSES: [(status::RolloutState, &str); 9] = [
+pub(crate) const STATUSES: [(status::RolloutState, &str); 10] = [
     (status::RolloutState::Failed, "failed"),
+    (status::RolloutState::RollingBack, "rolling_back"),
     (status::RolloutState::RolledBack, "rolled_back"),
     (status::RolloutState::Aborted, "aborted"),
     (status::RolloutState::Blocked, "blocked"),
@@ -352,6 +376,8 @@ impl From<control::Rollout> for Rollout {
             clusters: rollout.clusters,
             healthy: rollout.well,
             waves: rollout.waves.into_iter().map(Into::into).collect(),
+            not_rolled_back: rollout.not_rolled_back.into_iter().map(Into::into).collect(),
+            not_rolled_back_more: rollout.not_rolled_back_more,
             goal: rollout.goal.to_vec(),
         }
     }
@@ -385,6 +411,7 @@ impl From<control::PastRollout> for PastRollout {
             waves: past.waves.into_iter().map(wave).collect(),
             failed: past.failed.into_iter().map(Into::into).collect(),
             failed_more: past.failed_more,
+            not_rolled_back: past.not_rolled_back,
             began_unix_millis,
         }
     }

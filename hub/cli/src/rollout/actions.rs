@@ -6,6 +6,7 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
+use proto_model::printable;
 use proto_wire::control::SteerRollout;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
@@ -13,7 +14,7 @@ use proto_wire::control::steer_rollout::Order;
 use super::show;
 use crate::client::Client;
 use crate::fleet::qualify_bundle;
-use crate::output::Output;
+use crate::output::{self, Output};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -48,7 +49,7 @@ pub struct RetryArguments {
 pub struct Rollback {
     #[command(flatten)]
     common: Arguments,
-    /// Release or commit to roll back to, as listed by `drover history`; a prefix is enough [default: the previous
+    /// Commit or release to roll back to, as listed by `drover history`; a prefix is enough [default: the previous
     /// successful release]
     #[arg(long, value_name = "RELEASE", conflicts_with = "unpin")]
     to: Option<String>,
@@ -75,10 +76,29 @@ pub async fn retry(mut client: Client, RetryArguments { common, cluster }: Retry
     send(client, common, SteerRollout { goal, order: Order::Retry.into(), cluster, ..SteerRollout::default() }).await
 }
 
-pub async fn rollback(client: Client, Rollback { common, to, unpin }: Rollback) -> Result<ExitCode> {
+pub async fn rollback(mut client: Client, Rollback { common, to, unpin }: Rollback) -> Result<ExitCode> {
     let order = if unpin { Order::Unpin } else { Order::RollBack };
-    let release = to.unwrap_or_default();
-    send(client, common, SteerRollout { order: order.into(), release, ..SteerRollout::default() }).await
+    let (bundle, release) = (qualify_bundle(&common.bundle), to.unwrap_or_default());
+    let request = SteerRollout { bundle: bundle.clone(), order: order.into(), release, ..SteerRollout::default() };
+    let response = client.execute(Command::SteerRollout(request), &common.reason).await?;
+    let code = common.output.show_result(response)?;
+    // The rollback is under way, whether or not this read succeeds.
+    if !unpin && let Ok(rollout) = show::rollout(&mut client, &bundle).await {
+        for one in rollout.not_rolled_back.iter().filter(|one| one.reason != "updating") {
+            output::write_stderr(&printable::line(&format!(
+                "warning: {} is not rolled back: {}",
+                one.cluster, one.message
+            )));
+        }
+        if rollout.not_rolled_back_more > 0
+            && rollout.not_rolled_back.last().is_some_and(|one| one.reason != "updating")
+        {
+            output::write_stderr(&printable::line(&format!(
+                "warning: there may be more; see `drover rollout describe {bundle}`"
+            )));
+        }
+    }
+    Ok(code)
 }
 
 pub(super) async fn send(mut client: Client, arguments: Arguments, request: SteerRollout) -> Result<ExitCode> {

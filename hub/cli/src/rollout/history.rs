@@ -26,7 +26,8 @@ fn rollouts(current: control::Rollout) -> Vec<PastRollout> {
     for mut past in current.record.into_iter().chain(current.past.into_iter().rev()).map(PastRollout::from) {
         let next = rollouts.last().filter(|next| next.is_rollback && next.number == past.number + 1);
         if let Some(rollback) = next.filter(|_| !past.is_rollback) {
-            past.rolled_back = true;
+            past.rolled_back = rollback.not_rolled_back == 0;
+            past.not_rolled_back = rollback.not_rolled_back;
             past.rolled_back_by.clone_from(&rollback.rolled_back_by);
         }
         rollouts.push(past);
@@ -83,7 +84,7 @@ pub fn table(rollouts: &[PastRollout], display: DisplayOptions) -> Table {
             Cell::from(past.release.get(..12).unwrap_or(&past.release)),
             Cell::or_dash(past.commit.as_deref().map(short)),
             Cell::age(past.began_unix_millis, display),
-            Cell::from(if past.rolled_back { "rolled back" } else { past.state.as_str() }),
+            Cell::from(state(past)),
             Cell::from(past.updated.to_string()),
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
             Cell::from(reason(past)),
@@ -97,9 +98,19 @@ fn number(past: &PastRollout) -> Cell {
     Cell::or_dash((past.number > 0).then(|| past.number.to_string()).as_deref())
 }
 
+fn state(past: &PastRollout) -> String {
+    match past.not_rolled_back {
+        0 if past.rolled_back => "rolled back".into(),
+        0 => past.state.clone(),
+        _ if past.is_rollback && past.state == "done" => "incomplete".into(),
+        _ if past.is_rollback => past.state.clone(),
+        count => format!("not rolled back in {}", output::count(count, "cluster")),
+    }
+}
+
 fn reason(past: &PastRollout) -> String {
     if let Some(action) = &past.rolled_back_by {
-        let verb = if past.is_rollback { "rollback" } else { "rolled back" };
+        let verb = if past.rolled_back { "rolled back" } else { "rollback" };
         return format!("{verb} by {}{}", action.who, reason_suffix(action.reason.as_deref()));
     }
     match (&past.stopped_by, past.failed.first()) {

@@ -99,7 +99,7 @@ fn tone(state: &str) -> Tone {
     match state {
         "done" | "succeeded" => Tone::Good,
         "running" | "under way" | "soaks" | "approval" | "awaiting_approval" | "incomplete" => Tone::Busy,
-        "failed" | "aborted" | "paused" | "stopped" | "rolled_back" | "blocked" => Tone::Bad,
+        "failed" | "aborted" | "paused" | "stopped" | "rolling_back" | "rolled_back" | "blocked" => Tone::Bad,
         _ => Tone::Faint,
     }
 }
@@ -164,6 +164,16 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
             let _ = writeln!(text, "and {}", output::count(more, "more cluster"));
         }
     }
+    if !rollout.not_rolled_back.is_empty() {
+        let mut table = Table::new(&["NOT ROLLED BACK", "REASON"]);
+        for one in &rollout.not_rolled_back {
+            table.push(vec![Cell::from(&one.cluster), Cell::from(&one.message)]);
+        }
+        let _ = write!(text, "\n{}", table.text(display));
+        if rollout.not_rolled_back_more > 0 {
+            let _ = writeln!(text, "and {}", output::count(rollout.not_rolled_back_more, "more cluster"));
+        }
+    }
     text
 }
 
@@ -178,14 +188,15 @@ fn attribution(action: &Attribution) -> String {
 fn cause_note(rollout: &Rollout) -> Option<String> {
     let label = match rollout.status.as_deref()? {
         "rolled_back" if rollout.pinned.is_none() => "Rolled back",
-        "failed" if rollout.failed_wave.is_none() => "Failed",
+        "rolling_back" if rollout.pinned.is_none() => "Rolling back",
+        "failed" => "Failed",
         "blocked" if rollout.waves.iter().all(|wave| wave.held == 0) => "Blocked",
         "aborted" if rollout.stopped_by.as_ref().is_some_and(|action| action.who == HUB_OPERATOR) => "Blocked",
         "incomplete" => "Incomplete",
         _ => return None,
     };
     let message = rollout.message.as_deref()?;
-    Some(match message.strip_prefix("rolled back") {
+    Some(match message.strip_prefix("being ").unwrap_or(message).strip_prefix("rolled back") {
         Some(rest) => format!("{label}{rest}."),
         None => format!("{label}: {message}."),
     })
@@ -197,7 +208,9 @@ fn stop_notes(rollout: &Rollout) -> Vec<String> {
     if let Some(wave) = &rollout.failed_wave {
         let gate = rollout.waves.iter().find_map(|wave| wave.metric_gate.as_deref());
         let cause = gate.unwrap_or("too many of its clusters did not become healthy");
-        notes.push(format!("Wave {wave:?} failed: {cause}. Push a fix, or run `drover rollback {bundle}`."));
+        let next = format!("Push a fix, or run `drover rollback {bundle}`.");
+        // The hub's message already names the wave and the cause.
+        notes.push(if rollout.message.is_some() { next } else { format!("Wave {wave:?} failed: {cause}. {next}") });
         notes.push(format!(
             "`drover rollout retry {bundle}` gives the failed clusters more time. `drover rollout resume {bundle}` \
              ignores them and deploys the failing release to more clusters."

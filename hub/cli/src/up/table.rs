@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_wire::control::{Bundle, Cluster, StatusResponse};
 
+use crate::fleet::shown_commit;
 use crate::fleet::{short, tone};
 use crate::output::ranking::{self, Rank};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
@@ -69,7 +70,7 @@ fn row(cluster: &Cluster, bundle: &Bundle, display: DisplayOptions) -> Vec<Cell>
     vec![
         name(cluster),
         Cell::from(&bundle.bundle),
-        Cell::or_dash(Some(short(&bundle.commit))),
+        Cell::or_dash(Some(short(shown_commit(&bundle.change_commit, &bundle.commit)))),
         Cell::new(&bundle.sync, tone(&bundle.sync)),
         Cell::new(&bundle.health, tone(&bundle.health)),
         Cell::age(bundle.since_unix_millis, display),
@@ -91,12 +92,13 @@ fn folded_row(cluster: &Cluster, folded: &[&Bundle], has_others: bool, display: 
         (count, true) => format!("{count} others"),
         (count, false) => format!("{count} bundles"),
     };
-    let is_same_commit = folded.iter().all(|bundle| bundle.commit == worst.commit);
+    let is_same_commit =
+        folded.iter().all(|bundle| (&bundle.commit, &bundle.change_commit) == (&worst.commit, &worst.change_commit));
     let newest = folded.iter().map(|bundle| bundle.since_unix_millis).max().unwrap_or_default();
     vec![
         name(cluster),
         Cell::new(label, Tone::Faint),
-        Cell::or_dash(is_same_commit.then(|| short(&worst.commit))),
+        Cell::or_dash(is_same_commit.then(|| short(shown_commit(&worst.change_commit, &worst.commit)))),
         Cell::new(&worst.sync, tone(&worst.sync)),
         Cell::new(&worst.health, tone(&worst.health)),
         Cell::age(newest, display),

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use proto_model::limits;
 use proto_wire::control::{Rollout, Wave};
-use proto_wire::status::ResourceKind;
+use proto_wire::status::{GetRolloutChangesResponse, ResourceKind};
 
 use super::{Action, changes, deletions, wave_name};
 use crate::CSRF_FIELD;
@@ -18,7 +18,7 @@ struct Review {
     facts: Vec<(&'static str, Markup)>,
     /// A card with the changes or deletions.
     details: Markup,
-    /// The release that a rollback returns to.
+    /// The exact target of a rollback.
     release: String,
 }
 
@@ -96,8 +96,18 @@ async fn review_rollout(client: &Client, at: &Location, action: Action, rollout:
         ],
     });
     let shows_changes = matches!(action, Action::Approve | Action::RollBack);
-    let details = html! { @if shows_changes { (view::changes::changes("What changes", &found)) } };
-    Ok(Some(Review { facts, details, release: found.release.clone() }))
+    let details = html! { (unreached(&found)) @if shows_changes { (view::changes::changes("What changes", &found)) } };
+    Ok(Some(Review { facts, details, release: found.rollback_target.clone() }))
+}
+
+fn unreached(found: &GetRolloutChangesResponse) -> Markup {
+    let omitted = found.unreached_clusters_omitted;
+    let total = found.unreached_clusters.len() as u64 + u64::from(omitted);
+    let list = html! {
+        @for one in &found.unreached_clusters { (view::cluster_link(&one.cluster)) ": " (one.message) br; }
+        @if omitted > 0 { "and " (count(omitted, "more cluster")) }
+    };
+    html! { @if total > 0 { (view::notice(Tone::Wait, &format!("{} will not be rolled back now", count(total, "cluster")), list)) } }
 }
 
 fn question(action: Action) -> &'static str {

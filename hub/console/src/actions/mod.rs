@@ -112,10 +112,13 @@ pub(crate) async fn changes(
     rollout: &Rollout,
     rollback_to: Option<&str>,
 ) -> Result<Arc<GetRolloutChangesResponse>> {
-    let progress = rollback_to.map(|_| rollout.moved);
-    let key = format!("{:?}", (rollout.number, &rollout.goal, &rollout.release, rollout.clusters, progress));
+    let key = format!("{:?}", (rollout.number, &rollout.goal, &rollout.release, rollout.clusters));
     let request = GetRolloutChangesRequest { bundle: rollout.bundle.clone(), rollback_to: rollback_to.map(Into::into) };
-    client.cached("changes", key, client.get_rollout_changes(request)).await
+    match rollback_to {
+        // It names the clusters that are offline or suspended now.
+        Some(_) => client.get_rollout_changes(request).await.map(Arc::new),
+        None => client.cached("changes", key, client.get_rollout_changes(request)).await,
+    }
 }
 
 /// Sends the command of a submitted form, and returns the page to show next.

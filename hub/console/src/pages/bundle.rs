@@ -106,7 +106,10 @@ async fn deployments(client: &Client, at: &Location, overview: &Overview) -> Res
 fn history(overview: &Overview) -> Markup {
     let rollout = &overview.rollout;
     let entry = |past: &PastRollout, is_current: bool| {
-        let can_return = past.release != rollout.release && Action::RollBack.applies_to(rollout);
+        let target =
+            |past: &PastRollout| if past.revision.is_empty() { past.release.clone() } else { past.revision.clone() };
+        let can_return = rollout.record.as_ref().is_some_and(|current| target(past) != target(current))
+            && Action::RollBack.applies_to(rollout);
         html! {
             li { div {
                 p.spread { (view::commit(&past.commit, &overview.commits)) (state::past_rollout(&past.state)) }
@@ -115,13 +118,14 @@ fn history(overview: &Overview) -> Markup {
                     @if past.back { "Rollback · " }
                     (count(past.moved, "cluster"))
                     @if let Some(wave) = past.waves.first() { " · " (view::time(wave.began_unix_millis)) }
+                    @if past.not_rolled_back > 0 { " · " (number(past.not_rolled_back)) " not rolled back" }
                     @if !past.failed.is_empty() {
                         " · " (number(past.failed.len() as u64 + past.failed_more)) " failed"
                     }
                 }
                 @if let Some(said) = &past.said { p.muted { (view::attribution(said)) } }
                 @if can_return && overview.may_operate {
-                    p { a href=(Action::RollBack.link(rollout).with("release", &past.release)) {
+                    p { a href=(Action::RollBack.link(rollout).with("release", &target(past))) {
                         "Roll back to " (view::short(&past.commit))
                     } }
                 }

@@ -30,6 +30,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
     let window = waiting.iter().map(|one| &one.example.1).find(|hold| hold.kind() == HoldKind::Window);
     page.add(Slot::Top, "notices", notices(&overview));
     page.add(Slot::Top, "waves", pipeline::waves(&overview, window.and_then(|hold| hold.end_time.as_ref())));
+    page.add(Slot::Main, "not-rolled-back", not_rolled_back(&overview.rollout));
     page.add(Slot::Main, "troubles", troubles(&overview.rollout));
     let found = actions::changes(client, &overview.rollout, None).await?;
     page.add(Slot::Main, "changes", changes::changes("What changes", &found));
@@ -70,6 +71,22 @@ fn notices(overview: &Overview) -> Markup {
             ))))
         }
     }
+}
+
+fn not_rolled_back(rollout: &Rollout) -> Markup {
+    let rows = html! {
+        @for one in &rollout.not_rolled_back {
+            tr data-key=(one.cluster) {
+                th scope="row" { (view::cluster_link(&one.cluster)) }
+                td.text { (view::message(&one.message)) }
+            }
+        }
+    };
+    let content = html! {
+        (view::table(&["Cluster", "Reason"], rows))
+        @if rollout.not_rolled_back_more > 0 { p.more { (count(rollout.not_rolled_back_more, "more cluster")) } }
+    };
+    html! { @if !rollout.not_rolled_back.is_empty() { (view::card("Not rolled back", "", content)) } }
 }
 
 fn troubles(rollout: &Rollout) -> Markup {

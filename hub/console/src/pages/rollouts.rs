@@ -10,8 +10,9 @@ use crate::page::{Page, Slot};
 use crate::view::{self, state};
 
 /// Each state with its value in a URL.
-const STATES: [(RolloutState, &str); 9] = [
+const STATES: [(RolloutState, &str); 10] = [
     (RolloutState::Failed, "failed"),
+    (RolloutState::RollingBack, "rolling-back"),
     (RolloutState::RolledBack, "rolled-back"),
     (RolloutState::Aborted, "aborted"),
     (RolloutState::Blocked, "blocked"),

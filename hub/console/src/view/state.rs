@@ -96,6 +96,7 @@ pub(crate) fn rollout(state: RolloutState) -> Badge {
         RolloutState::Paused => badge(Tone::Wait, "paused", "Paused"),
         RolloutState::Failed => badge(Tone::Bad, "failing", "Failed"),
         RolloutState::Aborted => badge(Tone::Bad, "offline", "Aborted"),
+        RolloutState::RollingBack => badge(Tone::Wait, "undo", "Rolling back"),
         RolloutState::RolledBack => badge(Tone::Wait, "undo", "Rolled back"),
         RolloutState::Blocked => badge(Tone::Wait, "alert", "Blocked"),
         RolloutState::Incomplete => badge(Tone::Off, "pending", "Incomplete"),

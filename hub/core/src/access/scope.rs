@@ -159,9 +159,7 @@ impl Visible {
     pub fn has_rollout(&self, fleet: &Fleet, name: &str, release: Option<&str>) -> bool {
         let is_covered = |bundle: &Bundle| {
             let mut affected = affected_clusters(bundle);
-            let target = release.and_then(|text| bundle.find_release(text).ok());
-            let releases = bundle.releases.iter().filter(|one| Some(one.release) == target);
-            releases.flat_map(|one| one.clusters.values()).for_each(|clusters| affected |= &clusters.0);
+            affected |= release.map(|_| bundle.rollback_clusters()).unwrap_or_default();
             let outside = &affected - self.clusters_of(name);
             !affected.is_empty() && outside.iter().all(|number| !fleet.names.contains_key(&number))
         };

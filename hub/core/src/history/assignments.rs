@@ -1,4 +1,4 @@
-//! Groups a bundle's assignments by commit.
+//! Groups a bundle's assignments by commit. Below level 9 the state does not record that commit, so it is inferred.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use imbl::ordmap::DiffItem;
 use proto_model::Digest;
 
 use super::{Assigned, source_of};
+use crate::feature::Feature;
 use crate::state::command::Bits;
 use crate::state::rollout::State;
 use crate::state::{Bundle, Column, Fleet};
@@ -21,8 +22,11 @@ pub(super) fn changes(fleet: &Fleet, name: &str, old: Option<&Bundle>, new: Opti
             DiffItem::Update { old: (_, previous), new: (cluster, pair) } => (*cluster, Some(*previous), *pair),
         };
         // The entry may have replaced the rollout after it made this assignment.
-        let by_rollout = new.into_iter().chain(old).find_map(|bundle| rollout_commit(bundle, cluster, pair));
-        let commit = by_rollout.or_else(|| content_commit(fleet, name, new?, (cluster, pair), previous));
+        let by_rollout = || new.into_iter().chain(old).find_map(|bundle| rollout_commit(bundle, cluster, pair));
+        let commit = match new.filter(|_| fleet.supports(Feature::Revisions)) {
+            Some(bundle) => fleet.assigned_commit(bundle, cluster),
+            None => by_rollout().or_else(|| content_commit(fleet, name, new?, (cluster, pair), previous)),
+        };
         (cluster, Some(commit.unwrap_or_default()))
     });
     group(changed, fleet.at_unix_millis)
@@ -31,8 +35,11 @@ pub(super) fn changes(fleet: &Fleet, name: &str, old: Option<&Bundle>, new: Opti
 /// All assignments of a bundle. `Fleet` does not know when they were made.
 pub(super) fn current(fleet: &Fleet, name: &str, bundle: &Bundle) -> Vec<Assigned> {
     let all = bundle.assigned.iter().map(|(&cluster, &pair)| {
-        let by_rollout = rollout_commit(bundle, cluster, pair);
-        let commit = by_rollout.or_else(|| content_commit(fleet, name, bundle, (cluster, pair), None));
+        let commit = match fleet.supports(Feature::Revisions) {
+            true => fleet.assigned_commit(bundle, cluster),
+            false => rollout_commit(bundle, cluster, pair)
+                .or_else(|| content_commit(fleet, name, bundle, (cluster, pair), None)),
+        };
         (cluster, Some(commit.unwrap_or_default()))
     });
     group(all, 0)

@@ -53,12 +53,12 @@ impl EventList<'_> {
         let record = next.and_then(|(bundle, _)| bundle.history.back()).filter(|one| one.number == rollout.number);
         if let Some(record) = record {
             self.clusters_failed(Some(rollout), rollout, &record.failed);
-            self.state_changed(rollout, &rollout.state, &record.state);
+            self.state_changed(rollout, &rollout.state, &record.state, record.unrestored);
         }
         let is_over = matches!(record.map_or(&rollout.state, |one| &one.state), State::Done | State::Aborted(_));
         match next {
             Some((bundle, next)) if next.is_rollback && !rollout.is_rollback => {
-                self.push(rollout, "was rolled back", bundle.pinned.as_ref().map(|(_, by)| by));
+                self.push(rollout, "is being rolled back", bundle.pinned.as_ref().map(|(_, by)| by));
             }
             _ if is_over => {}
             Some(_) => self.push(rollout, "was superseded", None),
@@ -94,7 +94,8 @@ impl EventList<'_> {
             let failed = self.fleet.rollout_record(bundle, new, 0).failed;
             self.clusters_failed(old, new, &failed);
         }
-        self.state_changed(new, old.map_or(&State::Running, |old| &old.state), &new.state);
+        let unrestored = if new.is_rollback { bundle.unrestored.len() as u64 } else { 0 };
+        self.state_changed(new, old.map_or(&State::Running, |old| &old.state), &new.state, unrestored);
     }
 
     fn clusters_failed(&mut self, old: Option<&Rollout>, rollout: &Rollout, failed: &[FailedCluster]) {
@@ -108,7 +109,7 @@ impl EventList<'_> {
         }
     }
 
-    fn state_changed(&mut self, rollout: &Rollout, old: &State, new: &State) {
+    fn state_changed(&mut self, rollout: &Rollout, old: &State, new: &State, unrestored: u64) {
         match new {
             _ if old == new => {}
             State::Running => self.push(rollout, "resumed", None),
@@ -118,6 +119,9 @@ impl EventList<'_> {
                 self.push(rollout, "was aborted because its content failed or was aborted before", None);
             }
             State::Aborted(by) => self.push(rollout, "was aborted", Some(by)),
+            State::Done if unrestored > 0 => {
+                self.push(rollout, &format!("finished its waves; clusters not rolled back: {unrestored}"), None);
+            }
             State::Done => self.push(rollout, "finished", None),
         }
     }

@@ -127,7 +127,7 @@ fn records_each_step_of_a_rollout_and_a_manual_rollback() {
     log.advance(vec![Step::Enter(wave(0), bits(&[0]))], &[0]);
     assert_eq!(log.commits(), "a=c3 b=c2 c=c2");
     let to = log.fleet.bundles[WEB].find_release("").unwrap();
-    assert_eq!(log.operate(RolloutAction::RollBack { to }), ["Rollout 2 was rolled back", "Rollback 3 started"]);
+    assert_eq!(log.operate(RolloutAction::RollBack { to }), ["Rollout 2 is being rolled back", "Rollback 3 started"]);
     assert_eq!(log.advance(vec![Step::End], &[0]), ["Rollback 3 finished"]);
     assert_eq!(log.commits(), "a=c2 b=c2 c=c2");
 }
@@ -138,7 +138,7 @@ fn keeps_a_failure_that_is_rolled_back_in_the_same_entry() {
     let expected = [
         "Rollout 1 failed in cluster a: Pending",
         "Rollout 1 failed in wave \"canary\"",
-        "Rollout 1 was rolled back",
+        "Rollout 1 is being rolled back",
         "Rollback 2 started",
     ];
     assert_eq!(log.advance(vec![Step::Fail(bits(&[0])), Step::Stop(wave(0))], &[]), expected);

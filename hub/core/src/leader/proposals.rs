@@ -11,9 +11,9 @@ pub(crate) mod clock;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use proto_model::report::truncate_message;
 use proto_model::{Report, limits};
 
+use crate::feature::Feature;
 use crate::planner::guard::{self, Facts, RemovalCache};
 use crate::planner::{self, PlannerIndex, PlannerInputs};
 use crate::source::catalog::Guard;
@@ -70,6 +70,7 @@ impl Planned {
                     && now.approved.ptr_eq(&old.approved)
                     && now.deleted.ptr_eq(&old.deleted)
                     && now.emptied.ptr_eq(&old.emptied)
+                    && now.releases.back().map(|one| &one.took_over) == old.releases.back().map(|one| &one.took_over)
                     && now.guard == old.guard;
                 let same_rollout = now.rollout.as_ref().map(Arc::as_ptr) == old.rollout.as_ref().map(Arc::as_ptr);
                 same_moves && same_guard && same_rollout && now.declared == old.declared
@@ -417,7 +418,8 @@ fn failure_messages(
             true => stored_text::SPOKE_DISCONNECTED.to_owned(),
             false => bundle.status_message(cluster, facts.last_report(name, &moves.bundle).as_deref()),
         };
-        Some((cluster, truncate_message(&message)))
+        // Leave room for the state and the object, which come before the cause.
+        Some((cluster, message[..message.floor_char_boundary(2 * limits::PROBLEM_BYTES_MAX)].to_owned()))
     };
     failed.flatten().take(FAILED_NAMED_MAX).filter_map(message).collect()
 }
@@ -478,7 +480,8 @@ fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) ->
         return None;
     }
     let flags = u8::from(report.drifted) | u8::from(report.suspended) << 1 | u8::from(report.installed) << 2;
-    let status = Observed(report.sync, report.health, flags);
+    let is_crashing = report.has_crashing_update() && fleet.supports(Feature::Relapses);
+    let status = Observed(report.sync, report.health, flags | u8::from(is_crashing) << 3);
     let observation = |status| Some(Observation { cluster: number, bundle: 0, generation: report.generation, status });
     if let Some(pair) = fleet.assigned(bundle, number) {
         if !report.is_about(pair.variant, pair.variables) {

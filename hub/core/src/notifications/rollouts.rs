@@ -7,7 +7,9 @@ use crate::source::catalog::spec::EventType;
 use crate::state::notifications::{Change, Phase, ReportedRollout, Subject};
 use crate::state::rollout::State;
 use crate::state::{Bundle, RolloutRecord, stored_text};
-use crate::status::rollout_cause::{Outcome, current_outcome, recorded_outcome, stop_cause, wait_cause};
+use crate::status::rollout_cause::{
+    Outcome, current_outcome, recorded_outcome, rollback_outcome, stop_cause, wait_cause,
+};
 use crate::status::{StatusSource, rollout_records};
 
 /// Rollouts of one bundle that one scan reports. It keeps their messages within one log entry.
@@ -170,8 +172,10 @@ impl<S: StatusSource> BundleEvents<'_, S> {
             self.push(EventType::Started, *number, commit, "");
             next.is_open = true;
         }
-        if *is_rollback && *number != last.number {
-            self.rolled_back(records);
+        let has_ended = phase == Phase::Done && (*number != last.number || last.phase != Phase::Done);
+        if *is_rollback && has_ended && !self.rolled_back(records, bundle) && record.failed.is_empty() {
+            // All its clusters are offline or suspended. The event follows when the first one is restored.
+            return Some(ReportedRollout { phase: Phase::Running, is_open: false, ..next });
         }
         next.is_open &= !is_rollback && phase != Phase::Aborted;
         let was_stopped = last.is_rollback || matches!(last.phase, Phase::Failed | Phase::Aborted);
@@ -208,17 +212,17 @@ impl<S: StatusSource> BundleEvents<'_, S> {
         !is_reported && (last.number == 0 || is_new_commit || bundle.is_some_and(changes_content))
     }
 
-    /// The last of `records` is a rollback. The event names the rollout that it undoes.
-    fn rolled_back(&mut self, records: &[RolloutRecord]) {
-        let Some(rollback) = records.last() else { return };
-        let at = records.iter().rposition(|record| !record.is_rollback);
-        let undone = at.and_then(|at| records.get(at)).unwrap_or(rollback);
-        let cause = stop_cause(self.scan.fleet, self.name, records, records.len().saturating_sub(2));
-        let mut text = cause.unwrap_or_else(|| "rolled back".into());
+    /// The last of `records` is a rollback whose waves have ended. Returns whether it has restored anything. The event
+    /// names the rollout that it undoes.
+    fn rolled_back(&mut self, records: &[RolloutRecord], bundle: Option<&Bundle>) -> bool {
+        let outcome = rollback_outcome(self.scan.fleet, self.scan.replica, (self.name, bundle), records);
+        let Some((mut text, rollback)) = outcome.zip(records.last()) else { return false };
+        let undone = records.iter().rfind(|record| !record.is_rollback).unwrap_or(rollback);
         if !rollback.commit.is_empty() && rollback.commit != undone.commit {
-            text += &format!("; clusters return to commit {:.8}", rollback.commit);
+            text += &format!("; clusters returned to commit {:.8}", rollback.commit);
         }
         self.push(EventType::RolledBack, undone.number, &undone.commit, &text);
+        true
     }
 
     /// Reports the outcome of a rollout whose waves have ended, or leaves it running until it has one.

@@ -16,6 +16,7 @@ pub use waves::{Candidate, GroupMembers, WaveMembers, assign_groups, at_least_on
 
 use crate::source::catalog::spec::{Offline, OnFailure, RolloutPolicySpec, Wave};
 use crate::source::catalog::{Amount, DurationSpec};
+use crate::state::Relapses;
 use crate::state::command::Bits;
 use crate::state::rollout::{Attribution, Rollout, State, Step, WaveGroup};
 
@@ -156,12 +157,25 @@ impl<'a> Evaluator<'a> {
         let mut failed: RoaringBitmap =
             rollout.unhealthy.iter().filter(is_overdue).map(|(cluster, _)| *cluster).collect();
         failed |= (self.unhealthy() & inputs.apply_failed) - &rollout.retried.0;
+        failed.extend(self.crash_deadlines().filter(|(_, at)| *at <= inputs.now_millis).map(|(cluster, _)| cluster));
         if self.offline_policy() == Offline::Fail && !rollout.is_awaiting_approval() {
             let due = self.offline_in_current_group() - inputs.unenrolled;
             failed |= if rollout.skips_gates() { due } else { due - inputs.window_closed };
         }
         step_if_any((failed - &rollout.skipped.0) - &rollout.failed.0, Step::Fail)
             .or_else(|| self.group_over_budget().map(Step::Stop))
+    }
+
+    /// The fleet time at which each cluster fails if its update is still crashing. A rollback has nothing better to
+    /// offer, and a retry is a request for more time, so both get the whole deadline.
+    fn crash_deadlines(&self) -> impl Iterator<Item = (u32, u64)> {
+        let (rollout, inputs) = (self.rollout, self.inputs);
+        let counts = move |(cluster, _): &(u32, u64)| {
+            let is_exempt = [&rollout.retried.0, &rollout.blocked.0, &rollout.failed.0, inputs.disconnected];
+            rollout.unhealthy.contains_key(cluster) && !is_exempt.iter().any(|clusters| clusters.contains(*cluster))
+        };
+        let crashing = rollout.relapses.iter().filter(|_| !rollout.is_rollback).flat_map(Relapses::crashing);
+        crashing.filter(counts).map(|(cluster, since)| (cluster, since + rollout.policy.crash_grace().secs * 1_000))
     }
 
     /// The treatment of clusters that are offline before their update. A rollback neither waits for them nor fails
@@ -345,7 +359,11 @@ impl<'a> Evaluator<'a> {
         let unhealthy =
             rollout.unhealthy.iter().filter(|(cluster, _)| counts(cluster)).map(|(_, since)| since + deadline);
         let soaked = self.soaks_until(&rollout.members.0).filter(|_| rollout.state == State::Running);
-        unhealthy.chain(soaked).filter(|at| *at > inputs.now_millis).min()
+        unhealthy
+            .chain(soaked)
+            .chain(self.crash_deadlines().map(|(_, at)| at))
+            .filter(|at| *at > inputs.now_millis)
+            .min()
     }
 }
 

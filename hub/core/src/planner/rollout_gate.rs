@@ -49,16 +49,16 @@ pub(super) fn evaluate_plan(
     Some((evaluation, open))
 }
 
-/// Checks that a bundle can be rolled back to a release. The error is meant for the operator.
+/// Checks that a bundle can be rolled back to a revision or release. The error is meant for the operator.
 pub fn check_rollback(fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, to: &Digest) -> Result<(), String> {
-    let release =
-        bundle.retained_release(to).ok_or_else(|| format!("release {} is no longer in the history", to.short()))?;
-    let pairs: BTreeSet<Pair> = fleet.rollback_pairs(bundle, release).into_iter().map(|(_, pair)| pair).collect();
+    let target = fleet.rollback_target(bundle, to);
+    let target = target.ok_or_else(|| format!("release {} is no longer in the history", to.short()))?;
+    let pairs: BTreeSet<Pair> = target.pairs.into_iter().map(|(_, pair)| pair).collect();
     match pairs.iter().all(|pair| facts.has_all_variables(pair)) {
         true => Ok(()),
         false => Err(format!(
-            "release {} uses variables that Git no longer defines; revert the commit that removed them",
-            to.short()
+            "release {} uses variables that the hub does not have for every cluster; revert to it in Git instead",
+            target.release.short()
         )),
     }
 }

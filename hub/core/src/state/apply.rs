@@ -59,6 +59,7 @@ impl Fleet {
         let mut moved = BTreeSet::new();
         next.extend_transfer_permits(&entry.commands);
         next.record_new_owners(&entry.commands);
+        next.record_possible_owners(&entry.commands);
         for command in &entry.commands {
             answers.push(next.apply_command(command, &mut moved)?);
         }

@@ -9,7 +9,7 @@ use proto_model::{Digest, Health, Permit, Sync, limits};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{Column, QueuedGoal, Release, RolloutRecord};
+use super::{Column, Grouped, QueuedGoal, Release, Revisions, RolloutRecord};
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{Bits, Observed, SiteDependency};
@@ -113,6 +113,21 @@ pub struct Bundle {
     /// As in Git, even while a goal is queued, so that removing one ends its waits at once. From level 7.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub site_dependencies: Vec<SiteDependency>,
+    /// This and the following fields are from level 9.
+    #[serde(default, skip_serializing_if = "Revisions::is_empty")]
+    pub revisions: Arc<Revisions>,
+    /// The commit that last changed each cluster's assignment. Read it with [`Fleet::assigned_commit`](super::Fleet).
+    #[serde(default, skip_serializing_if = "Grouped::is_empty")]
+    pub commits: Arc<Grouped<String>>,
+    /// The clusters that the last rollback has not restored, each with the pair that it had then.
+    #[serde(default, skip_serializing_if = "Column::is_empty")]
+    pub unrestored: Column<Option<u32>>,
+    /// Clusters that report that an update keeps crashing.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub crashing: Bits,
+    /// Clusters that have not carried out their approved deletions yet.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub deleting: Bits,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -193,6 +208,7 @@ impl Bundle {
         }
         self.drifted.0.remove(cluster);
         self.suspended.0.remove(cluster);
+        self.crashing.0.remove(cluster);
     }
 
     /// Records that the bundle is gone from a cluster. The goal stays, because Git may have added the cluster again.
@@ -207,6 +223,11 @@ impl Bundle {
         self.discovered.0.remove(cluster);
         self.missed.0.remove(cluster);
         self.unproven.0.remove(cluster);
+        self.unrestored.remove(&cluster);
+        self.deleting.0.remove(cluster);
+        if self.commits.get(cluster).is_some() {
+            Arc::make_mut(&mut self.commits).remove(&[cluster].into());
+        }
         self.permits.remove(&cluster);
         self.held.remove(&cluster);
         self.approved.remove(&cluster);
@@ -257,8 +278,11 @@ impl Bundle {
         }
         if self.is_settled(cluster) {
             self.transferring.0.remove(cluster);
+            self.deleting.0.remove(cluster);
         }
-        for (flag, bits) in [(1, &mut self.drifted), (2, &mut self.suspended), (4, &mut self.installed)] {
+        self.update_unrestored(cluster);
+        let sets = [&mut self.drifted, &mut self.suspended, &mut self.installed, &mut self.crashing];
+        for (flag, bits) in [1, 2, 4, 8].into_iter().zip(sets) {
             if flags & flag != 0 {
                 bits.0.insert(cluster);
             }
@@ -271,7 +295,11 @@ impl Bundle {
         if let Some(rollout) = &mut self.rollout
             && rollout.moved.contains(cluster)
         {
-            Arc::make_mut(rollout).record_health(cluster, is_healthy, now_millis);
+            let rollout = Arc::make_mut(rollout);
+            rollout.record_health(cluster, is_healthy, now_millis);
+            // Until the bundle has worked once, a crash may only mean that a database is not up yet.
+            let is_crashing = self.crashing.contains(cluster) && self.installed.contains(cluster);
+            rollout.relapses.iter_mut().for_each(|relapses| relapses.record_crashing(cluster, is_crashing, now_millis));
         }
     }
 
@@ -441,7 +469,8 @@ impl Bundle {
     #[must_use]
     pub fn observed_status(&self, cluster: u32) -> Observed {
         let flag = |bits: &Bits, flag| if bits.contains(cluster) { flag } else { 0 };
-        let flags = flag(&self.drifted, 1) | flag(&self.suspended, 2) | flag(&self.installed, 4);
+        let flags =
+            flag(&self.drifted, 1) | flag(&self.suspended, 2) | flag(&self.installed, 4) | flag(&self.crashing, 8);
         Observed(self.sync(cluster), self.health(cluster), flags)
     }
 }

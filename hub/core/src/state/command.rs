@@ -4,10 +4,10 @@
 //! replica that cannot read an entry stops instead of skipping part of it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use proto_model::ansible::Backend;
-use proto_model::{Digest, Health, Permit, Sync};
+use proto_model::{Digest, Health, Permit, Sync, Variables};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
@@ -81,6 +81,15 @@ pub struct Pair {
     pub variant: Digest,
     #[serde(rename = "w")]
     pub variables: Digest,
+}
+
+impl Pair {
+    /// A table has only the variables that its variant uses.
+    #[must_use]
+    pub fn has_variables(&self) -> bool {
+        static NONE: LazyLock<Digest> = LazyLock::new(|| Variables::default().digest());
+        self.variables != *NONE
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -180,7 +189,7 @@ pub enum Command {
         token: String,
         replica: u64,
     },
-    /// Raises the behaviour level, once all voters support it.
+    /// Raises the fleet level, once all voters support it.
     Level(u32),
     /// Advances fleet time by this many milliseconds, measured on the leader's monotonic clock.
     Pass(u64),
@@ -414,7 +423,7 @@ pub struct Observation {
 pub struct Observed(
     pub Sync,
     pub Health,
-    /// Flags: 1 drifted, 2 suspended, 4 installed.
+    /// Flags: 1 drifted, 2 suspended, 4 installed; from level 9, 8 an update keeps crashing.
     pub u8,
 );
 

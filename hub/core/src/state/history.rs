@@ -1,4 +1,4 @@
-//! The history of a bundle's releases and rollouts, and the lookup of rollback targets in it.
+//! The history of a bundle's releases and rollouts, and the lookup of releases that have no revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +51,12 @@ pub struct RolloutRecord {
     pub failed: Vec<FailedCluster>,
     /// The number of failed clusters not listed in `failed`.
     pub failed_more: u64,
+    /// The id of the revision that it deployed. From level 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Digest>,
+    /// The number of clusters that a rollback did not restore. From level 9.
+    #[serde(default, skip_serializing_if = "crate::state::command::is_zero")]
+    pub unrestored: u64,
 }
 
 /// A failed cluster: its name, last status and last status message.
@@ -110,6 +116,8 @@ impl Fleet {
             moved: rollout.moved.0.len(),
             failed: named.collect(),
             failed_more: rollout.failed.0.len().saturating_sub(FAILED_NAMED_MAX as u64),
+            revision: rollout.revision,
+            unrestored: if rollout.is_rollback { bundle.unrestored.len() as u64 } else { 0 },
         }
     }
 
@@ -199,6 +207,12 @@ impl Bundle {
         {
             self.rejected_in.remove(&oldest);
         }
+    }
+
+    /// The first commit of the newest release that has this variant.
+    #[must_use]
+    pub fn introducing_commit(&self, variant: &Digest) -> Option<&str> {
+        Some(&self.releases.iter().rev().find(|release| release.variants.contains(variant))?.commit)
     }
 
     /// The last commit that produced a release; empty if the release is no longer retained.

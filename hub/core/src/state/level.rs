@@ -6,7 +6,9 @@
 //! **Invariant:** the effect of an entry may change only with the level. The same holds for the fields of a snapshot,
 //! because replicas reject unknown fields.
 
-use super::{Fleet, LEVEL, Refused};
+use std::sync::Arc;
+
+use super::{Fleet, LEVEL, Refused, Relapses};
 use crate::feature::Feature;
 use crate::state::command::{Command, Entry};
 
@@ -26,7 +28,18 @@ impl Fleet {
         if level <= self.level {
             return Err(Refused::Invalid(format!("the hub is already at level {}", self.level)));
         }
+        let crosses = |feature: Feature| (self.level + 1..=level).contains(&feature.level());
+        let (adds_revisions, adds_relapses) = (crosses(Feature::Revisions), crosses(Feature::Relapses));
         self.level = level;
+        for (name, mut bundle) in self.bundles.clone() {
+            if adds_revisions {
+                bundle = Arc::new(self.seed_revisions(&name, &bundle));
+            }
+            if adds_relapses && let Some(rollout) = &mut Arc::make_mut(&mut bundle).rollout {
+                Arc::make_mut(rollout).relapses = Some(Relapses::default());
+            }
+            self.bundles.insert(name, bundle);
+        }
         Ok(())
     }
 }

@@ -24,6 +24,7 @@ mod ca;
 mod cluster_removal;
 mod column;
 pub mod command;
+mod grouped;
 mod history;
 mod identities;
 mod intern;
@@ -34,7 +35,11 @@ pub mod notifications;
 mod operator;
 mod provision;
 mod recovery;
+mod relapses;
 mod replica_tokens;
+mod revisions;
+mod rollback;
+mod rollback_target;
 pub mod rollout;
 mod rollout_actions;
 mod sources;
@@ -61,6 +66,7 @@ pub use bundle::Bundle;
 pub use ca::CaRotation;
 pub use cluster_removal::Leaving;
 pub use column::Column;
+pub use grouped::Grouped;
 pub use history::{FAILED_NAMED_MAX, FailedCluster, Release, RolloutRecord, WaveRecord};
 pub use identities::Identities;
 pub use intern::Interner;
@@ -68,7 +74,10 @@ pub use level::{next_common_level, unsupported_level};
 pub use metric_gate::{GateResult, GateVerdict};
 pub use moves::{held, held_digest};
 pub use recovery::Recovery;
+pub use relapses::Relapses;
 pub use replica_tokens::ReplicaToken;
+pub use revisions::{Revision, Revisions};
+pub use rollback_target::RollbackTarget;
 pub use supersede::QueuedGoal;
 pub use suspend::{Suspension, Suspensions};
 
@@ -84,7 +93,7 @@ const FIRST_LEVEL: u32 = 3;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fleet {
-    /// The behaviour level that all voters support.
+    /// The fleet level that all voters support.
     pub level: u32,
     /// 32 hexadecimal digits.
     pub hub_id: String,
@@ -326,9 +335,7 @@ pub struct Audit {
 pub enum FleetDecodeError {
     #[error("snapshot has format {0}, but this version reads only up to format {FORMAT}; upgrade this replica")]
     Format(u8),
-    #[error(
-        "the hub is at behaviour level {0}, but this version supports only up to level {LEVEL}; upgrade this replica"
-    )]
+    #[error("the hub is at fleet level {0}, but this version supports only up to level {LEVEL}; upgrade this replica")]
     Level(u32),
     #[error("cannot decode snapshot: {0}")]
     Decode(String),
@@ -447,9 +454,15 @@ impl Fleet {
         out.extend(self.renderings.values().copied());
         let releases = self.bundles.values().flat_map(|bundle| &bundle.releases);
         out.extend(releases.flat_map(|release| &release.variants).copied());
+        out.extend(self.bundles.values().flat_map(|bundle| bundle.revisions.variants()));
         let staged = self.staged.iter().flat_map(|staged| &staged.parts);
         out.extend(staged.flat_map(|part| &part.pairs).map(|pair| pair.variant));
         out
+    }
+
+    /// The variable tables that only a rollback needs.
+    pub fn revision_variables(&self) -> impl Iterator<Item = Digest> {
+        self.bundles.values().flat_map(|bundle| bundle.revisions.variables())
     }
 
     /// The bodies that garbage collection must keep, excluding the objects listed in variants.
@@ -462,6 +475,7 @@ impl Fleet {
         let is_unreported = |pair: &Pair| self.lost.get(pair) == Some(&None);
         out.extend(self.pairs.iter().filter(|pair| !is_unreported(pair)).map(|pair| pair.variables));
         out.extend(self.lost.values().flatten());
+        out.extend(self.revision_variables());
         let staged = self.staged.iter().flat_map(|staged| &staged.parts);
         out.extend(staged.flat_map(|part| &part.pairs).map(|pair| pair.variables));
         out

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::{Digest, Permit};
+use roaring::RoaringBitmap;
 
 use super::bundle::GuardHold;
 use super::{Bundle, FAILED_NAMED_MAX, Fleet, Refused};
+use crate::feature::Feature;
 use crate::state::command::{BundleMoves, Command, Pair};
 use crate::state::rollout::Step;
 
@@ -35,7 +37,12 @@ impl Fleet {
             }
             rollout.record_assigned(&moves.clusters.0, now);
             for number in &moves.clusters.0 {
-                rollout.previous_pairs.get_or_insert(number, bundle.assigned.get(&number).copied());
+                let assigned = bundle.assigned.get(&number).copied();
+                let previous = rollout.previous_pairs.get_or_insert(number, assigned);
+                // If an unfinished rollout installed the bundle, a Healthy installation is better than no way back.
+                if previous.is_none() && known.is_settled(number) && self.supports(Feature::Revisions) {
+                    *previous = assigned;
+                }
             }
         }
         for number in &moves.clusters.0 {
@@ -43,28 +50,18 @@ impl Fleet {
                 self.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
             let keeps_objects = moves.keeps_objects.contains(number);
             let goal = bundle.goal.get(&number).copied();
+            if bundle.approved.get(&number) == Some(&goal) && self.supports(Feature::ApprovedTransfers) {
+                bundle.deleting.0.insert(number);
+            }
             bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, at);
             if moves.transfers.contains(number) {
                 bundle.transferring.0.insert(number);
             }
             moved.insert(number);
         }
-        for (pair, clusters) in &moves.fallbacks {
-            let pair = self.pairs.intern(*pair);
-            for number in &clusters.0 {
-                let (_, cluster) =
-                    self.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
-                let generation = cluster.generation + 1;
-                if !bundle.is_deployed_to(number) {
-                    bundle.assign_fallback(number, pair, generation);
-                } else if bundle.missed.contains(number) {
-                    bundle.assign(number, Some(pair), permits.get(&number).copied(), false, generation, at);
-                } else {
-                    continue;
-                }
-                moved.insert(number);
-            }
-        }
+        let current = bundle.current_revision().map(|revision| revision.id);
+        self.record_commits(&mut bundle, current, &moves.clusters.0);
+        self.apply_fallbacks(&mut bundle, moves, &permits, moved)?;
         bundle.update_proven(&moves.steps);
         let since = |number: &u32| bundle.held.get(number).map_or(at, |hold| hold.since_unix_millis);
         bundle.held = moves
@@ -77,6 +74,64 @@ impl Fleet {
         self.bundles.insert(moves.bundle.clone(), Arc::new(bundle));
         self.tidy_bundle(&moves.bundle);
         Ok(())
+    }
+
+    fn apply_fallbacks(
+        &mut self,
+        bundle: &mut Bundle,
+        moves: &BundleMoves,
+        permits: &BTreeMap<u32, (&Permit, u64)>,
+        moved: &mut BTreeSet<u32>,
+    ) -> Result<(), Refused> {
+        let mut assigned = RoaringBitmap::new();
+        for (pair, clusters) in &moves.fallbacks {
+            let pair = self.pairs.intern(*pair);
+            for number in &clusters.0 {
+                let (_, cluster) =
+                    self.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
+                let generation = cluster.generation + 1;
+                if !bundle.is_deployed_to(number) {
+                    bundle.assign_fallback(number, pair, generation);
+                } else if bundle.missed.contains(number) {
+                    let permit = permits.get(&number).copied();
+                    bundle.assign(number, Some(pair), permit, false, generation, self.at_unix_millis);
+                } else {
+                    continue;
+                }
+                assigned.insert(number);
+            }
+        }
+        let proven = bundle.revisions.completed().map(|revision| revision.id).next();
+        self.record_commits(bundle, proven, &assigned);
+        moved.extend(assigned);
+        Ok(())
+    }
+
+    /// An object whose deletion was approved survives if another bundle has it in that cluster, or gets it before the
+    /// deletion is carried out. The planner sees no transfer then, so assume one.
+    pub(super) fn record_possible_owners(&mut self, commands: &[Command]) {
+        if !self.supports(Feature::ApprovedTransfers) {
+            return;
+        }
+        let mut owners: Vec<(String, Option<Pair>, u32)> = Vec::new();
+        for moves in moves_of(commands).filter(|moves| !moves.clusters.is_empty()) {
+            let Some(bundle) = self.bundles.get(&moves.bundle) else { continue };
+            let approved: Vec<u32> =
+                bundle.approved.keys().copied().filter(|at| moves.clusters.contains(*at)).collect();
+            for (name, other) in self.bundles.iter().filter(|(name, _)| **name != moves.bundle) {
+                // If the other bundle's goal had the object too, the planner would have seen a transfer.
+                let leaving = approved.iter().filter(|cluster| !other.has_goal(**cluster));
+                owners.extend(leaving.map(|cluster| (name.clone(), self.assigned(other, *cluster), *cluster)));
+                let arriving = &moves.clusters.0 & &other.deleting.0;
+                owners
+                    .extend(arriving.iter().map(|cluster| (moves.bundle.clone(), self.goal(bundle, cluster), cluster)));
+            }
+        }
+        for (name, pair, cluster) in owners {
+            if let Some((bundle, pair)) = self.bundles.get_mut(&name).zip(pair) {
+                Arc::make_mut(bundle).record_takeover(pair.variant, cluster);
+            }
+        }
     }
 
     /// Records the variant with which each bundle takes objects over, because the previous owner may be gone by the

@@ -64,6 +64,7 @@ impl Fleet {
         let forget = |bundle: &Bundle| {
             let mut bundle = bundle.clone();
             bundle.releases.iter_mut().for_each(|release| release.variants.retain(|one| !missing.contains(one)));
+            Arc::make_mut(&mut bundle.revisions).drop_lost(missing);
             Arc::new(bundle)
         };
         self.bundles = self.bundles.iter().map(|(name, bundle)| (name.clone(), forget(bundle))).collect();
@@ -128,7 +129,10 @@ impl Fleet {
             } else if let Some(pair) = one.run {
                 self.lost.remove(&pair);
             }
+            let unrestored = bundle.unrestored.get(&number).copied();
             bundle.adopt_assignment(number, run, one);
+            bundle.unrestored.extend(unrestored.map(|pair| (number, pair)));
+            self.record_commits(&mut bundle, None, &[number].into());
             bundle.drop_rejected_goal(number);
             // This may have been the last cluster that was not known to be at the goal.
             bundle.adopt_guard();

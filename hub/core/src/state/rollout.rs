@@ -20,7 +20,8 @@ pub use crate::state::stored_text::wave_title as title;
 
 use crate::source::catalog::spec::{Approval, RolloutPolicySpec};
 use crate::state::command::{Bits, Observed};
-use crate::state::{Column, GateVerdict};
+use crate::state::relapses::RELAPSE_MILLIS;
+use crate::state::{Column, GateVerdict, Relapses};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -101,6 +102,12 @@ pub struct Rollout {
     /// The verdict of the current group's metric gates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gate: Option<GateVerdict>,
+    /// The id of the revision that it deploys. From level 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Digest>,
+    /// `None` below level 9, where each relapse starts a new deadline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relapses: Option<Relapses>,
 }
 
 /// One group of a wave. A wave without `groupBy` has a single, unnamed group. Groups roll out in the order of `Ord`.
@@ -199,6 +206,8 @@ impl Rollout {
             ended_unix_millis: 0,
             at_unix_millis: 0,
             gate: None,
+            revision: None,
+            relapses: None,
         }
     }
 
@@ -211,26 +220,49 @@ impl Rollout {
         }
         self.moved.0 |= clusters;
         self.deferred.0 -= clusters;
+        if let Some(relapses) = &mut self.relapses {
+            clusters.iter().for_each(|cluster| relapses.record_crashing(cluster, false, now_millis));
+        }
+        self.start_deadlines(clusters, now_millis);
+    }
+
+    pub(super) fn start_deadlines(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
         self.unhealthy.extend(clusters.iter().map(|cluster| (cluster, now_millis)));
+        self.relapses.iter_mut().for_each(|relapses| relapses.restart(clusters, now_millis));
     }
 
     pub fn record_health(&mut self, cluster: u32, is_healthy: bool, now_millis: u64) {
-        if !self.moved.contains(cluster) {
-            return;
-        }
         if !is_healthy {
-            if !self.unhealthy.contains_key(&cluster) {
-                self.unhealthy.insert(cluster, now_millis);
-                self.healthy_since.remove(&cluster);
-            }
-        } else if self.unhealthy.remove(&cluster).is_some() {
+            self.record_unhealthy(cluster, RELAPSE_MILLIS, now_millis);
+        } else if self.moved.contains(cluster)
+            && let Some(deadline_start) = self.unhealthy.remove(&cluster)
+        {
             self.blocked.0.remove(cluster);
             self.retried.0.remove(cluster);
+            let mut soak_millis = 0;
             if self.members.contains(cluster) {
                 self.soak_start = now_millis;
                 self.healthy_since.insert(cluster, now_millis);
+                soak_millis = self.soak_end() - now_millis;
+            }
+            if let Some(relapses) = &mut self.relapses {
+                relapses.record_healthy(cluster, deadline_start, soak_millis, now_millis);
             }
         }
+    }
+
+    /// `recovery_millis` is the least time that a tolerated relapse gets before the cluster fails.
+    fn record_unhealthy(&mut self, cluster: u32, recovery_millis: u64, now_millis: u64) {
+        if !self.moved.contains(cluster) || self.unhealthy.contains_key(&cluster) {
+            return;
+        }
+        let tolerated_start =
+            now_millis.saturating_sub((self.policy.deadline.secs * 1_000).saturating_sub(recovery_millis));
+        let relapses = self.relapses.as_mut();
+        let start =
+            relapses.map_or(now_millis, |relapses| relapses.record_relapse(cluster, tolerated_start, now_millis));
+        self.unhealthy.insert(cluster, start);
+        self.healthy_since.remove(&cluster);
     }
 
     /// Restarts all soaks and deadlines, after a period in which the clusters were not observed.
@@ -238,6 +270,7 @@ impl Rollout {
         self.soak_start = now_millis;
         self.healthy_since = self.healthy_since.keys().map(|cluster| (*cluster, now_millis)).collect();
         self.unhealthy = self.unhealthy.keys().map(|cluster| (*cluster, now_millis)).collect();
+        self.relapses.iter_mut().for_each(|relapses| relapses.restart(&self.moved.0, now_millis));
     }
 
     pub fn apply_step(&mut self, step: &Step, now_millis: u64) {
@@ -266,8 +299,9 @@ impl Rollout {
                 self.healthy_since.extend(healthy);
                 self.members = members.clone();
             }
+            // Reports take effect directly, so these clusters went offline. An outage may use a whole deadline.
             Step::Unhealthy(clusters) => {
-                clusters.0.iter().for_each(|cluster| self.record_health(cluster, false, now_millis))
+                clusters.0.iter().for_each(|cluster| self.record_unhealthy(cluster, u64::MAX, now_millis));
             }
             Step::Healthy(clusters) => {
                 clusters.0.iter().for_each(|cluster| self.record_health(cluster, true, now_millis))
@@ -276,8 +310,7 @@ impl Rollout {
             Step::Unblocked(clusters) => {
                 self.blocked.0 -= &clusters.0;
                 let unhealthy = clusters.0.iter().filter(|cluster| self.unhealthy.contains_key(cluster));
-                let unhealthy: Vec<u32> = unhealthy.collect();
-                self.unhealthy.extend(unhealthy.into_iter().map(|cluster| (cluster, now_millis)));
+                self.start_deadlines(&unhealthy.collect(), now_millis);
             }
             Step::Fail(clusters) => {
                 self.failed.0 |= &clusters.0;
@@ -293,6 +326,7 @@ impl Rollout {
                 self.members = Bits::default();
                 self.gate = None;
                 self.healthy_since.clear();
+                self.relapses.iter_mut().for_each(|relapses| relapses.restart(&self.moved.0, now_millis));
             }
         }
     }

@@ -13,8 +13,7 @@ use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 
 use super::{Bundle, Column, Fleet, Refused, Release, stored_text};
-use crate::feature::Feature;
-use crate::state::command::{Pair, RolloutAction};
+use crate::state::command::RolloutAction;
 use crate::state::rollout::{Attribution, Rollout, State};
 
 fn rollout_changed(bundle: &str) -> Refused {
@@ -94,60 +93,6 @@ impl Fleet {
         Ok(stored_text::unpinned(name, release))
     }
 
-    /// Rolls a bundle back to a retained release and pins it there.
-    fn roll_back(&mut self, name: &str, mut bundle: Bundle, to: Digest, by: Attribution) -> Result<String, Refused> {
-        let Some(release) = bundle.retained_release(&to).cloned() else {
-            let short = to.short();
-            let reason = format!(
-                "bundle {name} has no release {short} in its history; `drover history {name}` lists the \
-                 available releases"
-            );
-            return Err(Refused::Invalid(reason));
-        };
-        if bundle.rollout.is_none() {
-            let reason =
-                format!("bundle {name} has no rollout policy, so it cannot be rolled back; revert the commit instead");
-            return Err(Refused::Invalid(reason));
-        }
-        let goal = self.rollback_pairs(&bundle, &release);
-        if let Some(rollout) = bundle.rollout.clone().filter(|rollout| !rollout.is_rollback) {
-            let deployed = bundle.goal.clone();
-            self.reject(&mut bundle, &deployed, &rollout);
-        }
-        let goal: Column<u32> = goal.into_iter().map(|(cluster, pair)| (cluster, self.pairs.intern(pair))).collect();
-        let is_unstopped = |one: &Arc<Rollout>| one.is_rollback && matches!(one.state, State::Running | State::Done);
-        let is_repeated = bundle.pinned.as_ref().is_some_and(|(pinned, _)| *pinned == to)
-            && bundle.rollout.as_ref().is_some_and(is_unstopped)
-            && bundle.goal == goal;
-        if !is_repeated || !self.supports(Feature::RepeatedRollbacks) {
-            self.start_rollback(&mut bundle, goal);
-        }
-        bundle.pinned = Some((to, by));
-        self.bundles.insert(name.into(), Arc::new(bundle));
-        Ok(stored_text::rolled_back(name, to, &release.commit))
-    }
-
-    /// The pair that each cluster would run after a rollback to `release`: its earlier pair if that is still known,
-    /// otherwise the release's variant with the current variables.
-    #[must_use]
-    pub fn rollback_pairs(&self, bundle: &Bundle, release: &Release) -> Vec<(u32, Pair)> {
-        let back = |(cluster, pair): (&u32, &u32)| {
-            let was = release.clusters.iter().find(|(_, clusters)| clusters.contains(*cluster));
-            // A cluster that joined later gets the release's variant if there is only one, and otherwise keeps its
-            // assignment.
-            let only = release.variants.first().filter(|_| release.variants.len() == 1);
-            let now = self.pairs.pair(*pair)?;
-            let Some(variant) = was.map(|(variant, _)| variant).or(only) else {
-                return Some((*cluster, self.pairs.pair(*bundle.assigned.get(cluster)?)?));
-            };
-            let before = bundle.rollout.as_ref().and_then(|rollout| rollout.previous_pairs.get(cluster)?.as_ref());
-            let known = before.into_iter().chain(bundle.proven.get(cluster)).chain(bundle.assigned.get(cluster));
-            let known = known.filter_map(|pair| self.pairs.pair(*pair)).find(|pair| pair.variant == *variant);
-            Some((*cluster, known.unwrap_or(Pair { variant: *variant, ..now })))
-        };
-        bundle.wanted().0.iter().filter_map(back).collect()
-    }
-
     /// The clusters that an action applies to.
     fn action_targets(&self, bundle: &Bundle, rollout: &Rollout, action: &RolloutAction) -> Result<Vec<u32>, Refused> {
         match action {
@@ -207,6 +152,7 @@ impl Fleet {
 impl Bundle {
     fn clear_rejected(&mut self) {
         self.rejected.clear();
+        self.unrestored.clear();
         self.rejected_in = OrdSet::new();
     }
 
@@ -228,7 +174,7 @@ impl Rollout {
         }
         let has_goal = clusters & &self.moved.0;
         self.retried.0 |= &has_goal;
-        self.unhealthy.extend(has_goal.iter().map(|cluster| (cluster, now_millis)));
+        self.start_deadlines(&has_goal, now_millis);
     }
 
     /// Retries failed or skipped clusters.

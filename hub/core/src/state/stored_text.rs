@@ -8,7 +8,7 @@
 use proto_model::suspend::CLUSTER;
 use proto_model::{Digest, limits, time};
 
-use super::Fleet;
+use super::{Fleet, RollbackTarget};
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{
     AccessAction, CaAction, OperatorAction, ProvisionToken, RolloutAction, Subject, SubjectKind,
@@ -47,6 +47,11 @@ pub fn wave_title(policy: &RolloutPolicySpec, group: &WaveGroup) -> String {
 pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
     let text = describe_action(action);
     let OperatorAction::Rollout { bundle, action: kind, .. } = action else { return text };
+    if let RolloutAction::RollBack { to } = kind
+        && let Some(revision) = fleet.bundles.get(bundle).and_then(|bundle| bundle.revisions.get(to))
+    {
+        return format!("rolled {bundle} back to {}", release_name(revision.release, &revision.commit));
+    }
     let rollout = fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_deref());
     let Some(rollout) = rollout.filter(|_| !matches!(kind, RolloutAction::RollBack { .. } | RolloutAction::Unpin))
     else {
@@ -317,6 +322,20 @@ pub(super) fn rolled_back(name: &str, to: Digest, commit: &str) -> String {
         to.short(),
         commit
     )
+}
+
+fn release_name(release: Digest, commit: &str) -> String {
+    let commit = if commit.is_empty() { String::new() } else { format!(" of commit {commit}") };
+    format!("release {}{commit}", release.short())
+}
+
+pub(super) fn rolling_back(name: &str, target: &RollbackTarget) -> String {
+    let release = release_name(target.release, &target.commit);
+    format!("rolling {name} back to {release}; it stays pinned until `drover rollback {name} --unpin`")
+}
+
+pub(super) fn already_pinned(name: &str, target: &RollbackTarget) -> String {
+    format!("{name} is already pinned to {}; nothing was changed", release_name(target.release, &target.commit))
 }
 
 pub(super) fn resumed_while_impaired() -> String {

@@ -1,5 +1,5 @@
-//! Decides what a new goal does to the current rollout: continue it, supersede it, or queue behind it. Also starts
-//! rollbacks and tracks which content is proven.
+//! Decides what a new goal does to the current rollout: continue it, supersede it, or queue behind it. Also
+//! tracks which content is proven.
 //!
 //! **Invariant:** content from a rollout that did not complete stays unproven, whichever rollout follows
 //! ([`Bundle::unproven`]).
@@ -13,7 +13,8 @@ use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{Bundle, Column, Fleet, stored_text};
+use super::{Bundle, Column, Fleet, Relapses, stored_text};
+use crate::feature::Feature;
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::{OnFailure, RolloutPolicySpec};
 use crate::state::command::{Bits, Pair, RolloutAction};
@@ -38,6 +39,7 @@ impl Fleet {
     pub(super) fn handle_new_goal(&mut self, name: &str, before: Option<&Bundle>, commit: &str) {
         let Some(known) = self.bundles.get(name) else { return };
         let mut bundle = (**known).clone();
+        self.record_revision(&mut bundle, before, commit);
         let current = before.and_then(|before| Some((before, before.rollout.as_deref()?)));
         let can_continue = |before: &Bundle, rollout: &Rollout| {
             let is_same = |cluster: u32| before.goal.get(&cluster) == bundle.goal.get(&cluster);
@@ -48,7 +50,8 @@ impl Fleet {
             Some((before, rollout)) if can_continue(before, rollout) => {
                 // No updated cluster's goal changed, so the timers and counts stay valid.
                 let (goal, release) = (self.goal_digest(&bundle), self.release_of(&bundle));
-                let mut next = Rollout { goal, release, ..rollout.clone() };
+                let revision = bundle.revisions.newest().map(|newest| newest.id);
+                let mut next = Rollout { goal, release, revision, ..rollout.clone() };
                 bundle.adopt_unproven_clusters(&mut next, self.clock_millis);
                 let is_changed = changed(before, &bundle).next().is_some();
                 if is_changed || release != rollout.release {
@@ -83,6 +86,7 @@ impl Fleet {
             }
         }
         bundle.update_metric_gates();
+        bundle.drop_unused_revisions();
         self.bundles.insert(name.into(), Arc::new(bundle));
     }
 
@@ -124,10 +128,12 @@ impl Fleet {
         self.drop_unproven_variants(bundle);
         let number = bundle.rollout.as_ref().map_or(0, |rollout| rollout.number) + 1;
         let release = self.release_of(bundle);
+        let revision = bundle.revisions.newest().map(|newest| newest.id);
         let has_unproven = bundle.unproven.0.iter().any(|cluster| bundle.has_goal(cluster));
         let policy = bundle.policy.as_ref().filter(|_| has_unproven || !bundle.is_at_goal());
         let rollout = policy.map(|policy| {
-            let mut rollout = Rollout::new(number, self.goal_digest(bundle), release, (**policy).clone());
+            let mut rollout = self.new_rollout(bundle, number, (**policy).clone());
+            rollout.revision = revision;
             rollout.commit = commit.into();
             // Clusters that were skipped for this release stay skipped.
             let last = bundle.rollout.as_ref().filter(|last| last.release == release && !last.is_rollback);
@@ -142,6 +148,7 @@ impl Fleet {
             }
             rollout
         });
+        let is_blocked = rollout.as_ref().is_some_and(|rollout| rollout.state != State::Running);
         // If every cluster is already at the goal, keep the last rollout for its status.
         if let Some(rollout) = rollout {
             self.archive_rollout(bundle);
@@ -150,10 +157,20 @@ impl Fleet {
                 bundle.proven = bundle.assigned.clone();
             }
             bundle.rollout = Some(Arc::new(rollout));
-        } else if bundle.policy.is_none() {
-            bundle.rollout = None;
+        } else {
+            bundle.rollout.take_if(|_| bundle.policy.is_none());
+            revision.into_iter().for_each(|id| bundle.mark_completed(id));
+        }
+        if !is_blocked {
+            bundle.unrestored.clear();
         }
         bundle.queued = None;
+    }
+
+    /// A rollout of the bundle's goal.
+    pub(super) fn new_rollout(&self, bundle: &Bundle, number: u64, policy: RolloutPolicySpec) -> Rollout {
+        let relapses = self.supports(Feature::Relapses).then(Relapses::default);
+        Rollout { relapses, ..Rollout::new(number, self.goal_digest(bundle), self.release_of(bundle), policy) }
     }
 
     /// Drops variants from `proven` that no cluster ran successfully, so that new clusters do not get them. This
@@ -201,43 +218,8 @@ impl Fleet {
     fn rollback_awaits_offline_clusters(&self, bundle: &Bundle, rollout: &Rollout) -> bool {
         let is_rejected = |next: &Arc<QueuedGoal>| self.is_rejected(bundle, &next.goal);
         let has_goal = rollout.deferred.0.iter().any(|cluster| bundle.assigned.contains_key(&cluster));
-        rollout.is_rollback && has_goal && bundle.queued.as_ref().is_some_and(is_rejected)
-    }
-
-    /// Rolls each cluster back to its previous content. The goal from Git is queued and not retried automatically.
-    fn roll_back_failed(&self, bundle: &mut Bundle) {
-        let Some(rollout) = bundle.rollout.clone() else { return };
-        let failed_goal = bundle.goal.clone();
-        self.reject(bundle, &failed_goal, &rollout);
-        let mut goal = bundle.assigned.clone();
-        // A cluster with no previous content keeps the failed content until there is a fix.
-        let is_in_fleet = |cluster: u32| self.by_number(cluster).is_some_and(|(_, known)| known.leaving.is_none());
-        let before = rollout.previous_pairs.iter().filter(|(cluster, _)| is_in_fleet(**cluster));
-        let was_good = |cluster: u32, pair: u32| !bundle.rejected_in.contains(&(cluster, pair));
-        let good = before.filter_map(|(cluster, before)| {
-            let before = before.filter(|pair| was_good(*cluster, *pair));
-            Some((*cluster, before.or_else(|| bundle.proven.get(cluster).copied())?))
-        });
-        goal.extend(good);
-        self.start_rollback(bundle, goal);
-    }
-
-    /// Replaces the goal with an older one and queues the goal from Git.
-    pub(super) fn start_rollback(&self, bundle: &mut Bundle, goal: Column<u32>) {
-        let last = bundle.rollout.clone();
-        let wanted = QueuedGoal {
-            goal: std::mem::replace(&mut bundle.goal, goal),
-            guard: bundle.goal_guard.clone(),
-            policy: bundle.policy.clone(),
-            commit: last.as_ref().map(|last| last.commit.clone()).unwrap_or_default(),
-        };
-        bundle.queued.get_or_insert_with(|| Arc::new(wanted));
-        let Some(last) = last else { return };
-        bundle.record_unproven();
-        self.archive_rollout(bundle);
-        let (goal, release) = (self.goal_digest(bundle), self.release_of(bundle));
-        let back = Rollout::new(last.number + 1, goal, release, last.policy.clone());
-        bundle.rollout = Some(Arc::new(Rollout { is_rollback: true, commit: bundle.commit_of(&release), ..back }));
+        let is_unfinished = has_goal || bundle.unrestored.keys().any(|cluster| bundle.can_restore(*cluster));
+        rollout.is_rollback && is_unfinished && bundle.queued.as_ref().is_some_and(is_rejected)
     }
 
     /// The digest that ties an operator's action to the state that was reviewed: the rollout's goal or, for a rollback,
@@ -247,15 +229,14 @@ impl Fleet {
     pub fn action_digest(&self, bundle: &Bundle, action: &RolloutAction) -> Digest {
         match action {
             RolloutAction::RollBack { to } => {
-                let pairs =
-                    bundle.retained_release(to).map(|release| self.rollback_pairs(bundle, release)).unwrap_or_default();
+                let pairs = self.rollback_target(bundle, to).map(|target| target.pairs).unwrap_or_default();
                 digest_of(pairs.into_iter().map(|(cluster, pair)| (cluster, Some(pair))))
             }
             _ => bundle.rollout.as_ref().map(|rollout| rollout.goal).unwrap_or_default(),
         }
     }
 
-    fn goal_digest(&self, bundle: &Bundle) -> Digest {
+    pub(super) fn goal_digest(&self, bundle: &Bundle) -> Digest {
         digest_of(bundle.goal.iter().map(|(cluster, pair)| (*cluster, self.pairs.pair(*pair))))
     }
 }
@@ -294,9 +275,20 @@ impl Bundle {
         if rollout.is_rollback && self.pinned.is_none() {
             // An automatic rollback proves nothing for the clusters that it did not update.
             let back = rollout.moved.0.iter().filter_map(|cluster| Some((cluster, *self.goal.get(&cluster)?)));
-            self.proven.extend(back);
+            // From level 9, a cluster can return to content that was only Healthy there.
+            let (proven, unproven): (Vec<_>, Vec<_>) =
+                back.partition(|(cluster, _)| self.revisions.is_empty() || self.proven.contains_key(cluster));
+            self.proven.extend(proven);
+            self.unproven.0.extend(unproven.into_iter().map(|(cluster, _)| cluster));
         } else {
             self.proven = self.goal.clone();
+        }
+        let has_succeeded = rollout.failed.is_empty() || !rollout.moved.0.is_subset(&rollout.failed.0);
+        if let Some(id) = self.current_revision().map(|revision| revision.id)
+            && has_succeeded
+            && !rollout.is_rollback
+        {
+            self.mark_completed(id);
         }
         let open: RoaringBitmap = self.unproven.0.iter().filter(|cluster| !self.has_goal(*cluster)).collect();
         if rollout.is_rollback {
@@ -329,7 +321,7 @@ impl Bundle {
 
     /// Records the unproven clusters before a rollout is cut short. Its content is proven only in healthy clusters of
     /// the groups that it has passed.
-    fn record_unproven(&mut self) {
+    pub(super) fn record_unproven(&mut self) {
         let unfinished = self.rollout.as_ref().filter(|last| last.state != State::Done && !last.is_rollback);
         let Some(last) = unfinished.cloned() else { return };
         let unhealthy: RoaringBitmap = last.unhealthy.keys().copied().collect();
@@ -349,6 +341,10 @@ impl Bundle {
         if !has_goal.is_disjoint(&rollout.members.0) {
             // They soak as long as the other clusters of the group.
             rollout.soak_start = now_millis;
+        }
+        if let Some(relapses) = &mut rollout.relapses {
+            let crashing = &(&has_goal & &self.crashing.0) & &self.installed.0;
+            crashing.iter().for_each(|cluster| relapses.record_crashing(cluster, true, now_millis));
         }
         rollout.moved.0 |= has_goal;
     }

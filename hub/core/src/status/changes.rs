@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 
 use super::index::truncate;
 use crate::state::command::Pair;
-use crate::state::{Bundle, Fleet, Release};
+use crate::state::{Bundle, Fleet, RollbackTarget};
 
 /// Unchanged bytes that are kept before the first difference of a long value.
 const CONTEXT_BYTES: usize = 200;
@@ -95,13 +95,15 @@ pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
     clusters.into_iter().map(transition).collect()
 }
 
-/// The transitions that a rollback to `release` would make.
+/// The transitions that a rollback would make.
 #[must_use]
-pub fn rollback_transitions(fleet: &Fleet, bundle: &Bundle, release: &Release) -> Vec<Transition> {
-    let pairs = fleet.rollback_pairs(bundle, release).into_iter();
-    pairs
-        .map(|(cluster, pair)| Transition { cluster, before: fleet.assigned(bundle, cluster), after: Some(pair) })
-        .collect()
+pub fn rollback_transitions(fleet: &Fleet, bundle: &Bundle, target: &RollbackTarget) -> Vec<Transition> {
+    let transition = |&(cluster, pair): &(u32, Pair)| Transition {
+        cluster,
+        before: fleet.assigned(bundle, cluster),
+        after: Some(pair),
+    };
+    target.pairs.iter().map(transition).collect()
 }
 
 #[must_use]

@@ -3,7 +3,9 @@
 use roaring::RoaringBitmap;
 
 use super::rollout_progress::{Availability, Progress, compare, describe_clusters, describe_soak, is_wave_assigned};
-use super::rollout_stop::{active_rollout, describe_failure, recorded_stop, records, stop, wants_rejected_content};
+use super::rollout_stop::{
+    active_rollout, describe_failure, recorded_stop, records, stop_with_clusters, wants_rejected_content,
+};
 use super::rollout_summary::operator_wait;
 use super::{StatusSource, clusters};
 use crate::state::rollout::State;
@@ -150,7 +152,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
     /// The reason why the bundle will not reach what Git asks for. A fix that is queued behind a rollback will.
     fn blocking_stop(&self, name: &str, bundle: &Bundle) -> Option<String> {
         let has_fix = bundle.pinned.is_none() && bundle.is_rolling_back() && !wants_rejected_content(bundle);
-        stop(self.fleet, name, bundle).filter(|_| !has_fix).map(|stop| stop.message)
+        stop_with_clusters(self.fleet, self.replica, name, bundle).filter(|_| !has_fix).map(|stop| stop.message)
     }
 
     /// The failure of the last rollout that delivered the commit's content.

@@ -1,7 +1,9 @@
 //! Tests of commit outcomes and rollout summaries, on a fleet that the real planner drives.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod deadline_tests;
 mod notification_tests;
+mod rollback_tests;
 
 use proto_model::{GroupKind, Identity, ObjectProblem};
 
@@ -26,6 +28,8 @@ struct Hub {
     policy: String,
     /// The bundles of the next commit, with the name of their content.
     bundles: BTreeMap<&'static str, &'static str>,
+    /// Other content for single clusters; empty to leave a cluster out.
+    overrides: BTreeMap<&'static str, &'static str>,
     defects: HeadDefects,
     gap: Option<UnrenderedGap>,
     mono_millis: u64,
@@ -73,14 +77,35 @@ fn id(commit: u8) -> String {
     commit.to_string().repeat(40)
 }
 
+/// The part after a slash stands for the variables.
+fn pair(content: &str) -> Pair {
+    let (variant, variables) = match content.split_once('/') {
+        Some((variant, variables)) => (variant, Digest::of(variables.as_bytes())),
+        None => (content, proto_model::Variables::default().digest()),
+    };
+    Pair { variant: Digest::of(variant.as_bytes()), variables }
+}
+
 impl Hub {
     fn new() -> Self {
+        Self::at_level(crate::feature::LEVEL)
+    }
+
+    fn at_level(level: u32) -> Self {
+        let mut hub = Self::empty(level);
+        hub.commit(1, "one").settle();
+        hub
+    }
+
+    /// Before commit 1.
+    fn empty(level: u32) -> Self {
         let mut hub = Self {
-            fleet: Fleet::new("h"),
+            fleet: Fleet { level, ..Fleet::new("h") },
             queue: ProposalQueue::new(),
             replica: Replica::default(),
             policy: r#"{"waves": [{}]}"#.into(),
             bundles: BTreeMap::new(),
+            overrides: BTreeMap::new(),
             defects: HeadDefects::default(),
             gap: None,
             mono_millis: 0,
@@ -92,7 +117,7 @@ impl Hub {
         for name in CLUSTERS {
             hub.fleet.clusters.get_mut(name).unwrap().key = Some(Digest::default());
         }
-        hub.offline(&[]).commit(1, "one").settle();
+        hub.offline(&[]);
         hub
     }
 
@@ -134,11 +159,11 @@ impl Hub {
 
     fn publish(&mut self, commit: u8) -> &mut Self {
         let desired = |(name, content): (&&str, &&str)| {
-            // The part after a slash stands for the variables.
-            let (variant, variables) = content.split_once('/').unwrap_or((*content, ""));
-            let pair = Pair { variant: Digest::of(variant.as_bytes()), variables: Digest::of(variables.as_bytes()) };
+            let contents = CLUSTERS.map(|cluster| self.overrides.get(cluster).unwrap_or(content));
+            let goal = contents.into_iter().zip(0..).filter(|(content, _)| !content.is_empty());
+            let goal = goal.map(|(content, cluster)| (pair(content), [cluster].into())).collect();
             let policy = Some(Arc::new(serde_json::from_str(&self.policy).unwrap()));
-            ((*name).to_owned(), DesiredBundle { policy, goal: vec![(pair, (0..3).collect())], ..Default::default() })
+            ((*name).to_owned(), DesiredBundle { policy, goal, ..Default::default() })
         };
         let (bundles, gap) = (self.bundles.iter().map(desired).collect(), self.gap.clone());
         let head = publish::Head { source: "main".into(), commit: id(commit), bundles, gap, ..Default::default() };
@@ -161,10 +186,20 @@ impl Hub {
     }
 
     fn report(&mut self, cluster: &str, bundle: &str, sync: Sync, health: Health) -> &mut Self {
+        self.report_with(cluster, bundle, (sync, health), |_| {})
+    }
+
+    fn report_with(
+        &mut self,
+        cluster: &str,
+        bundle: &str,
+        (sync, health): (Sync, Health),
+        edit: impl Fn(&mut Report),
+    ) -> &mut Self {
         let known = &self.fleet.clusters[cluster];
         let pair = self.fleet.assigned(&self.fleet.bundles[bundle], known.number);
         let problem = ObjectProblem::new(None, false, "bad image".into());
-        let report = Report {
+        let mut report = Report {
             bundle: bundle.into(),
             generation: known.generation,
             variant: pair.map(|pair| pair.variant),
@@ -179,6 +214,7 @@ impl Hub {
             problems_more: 0,
             since_unix_millis: 0,
         };
+        edit(&mut report);
         self.replica.reports.insert((cluster.into(), bundle.into()), Arc::new(report.clone()));
         self.queue.report(cluster.into(), known.session_id(), report);
         self.advance(0)
@@ -230,7 +266,7 @@ impl Hub {
     }
 
     fn roll_back(&mut self) -> &mut Self {
-        self.act(RolloutAction::RollBack { to: self.fleet.bundles[WEB].find_release("").unwrap() })
+        self.act(RolloutAction::RollBack { to: self.fleet.find_rollback_target(&self.fleet.bundles[WEB], "").unwrap() })
     }
 
     fn rewind(&mut self, commit: u8) -> &mut Self {
@@ -463,7 +499,7 @@ fn summary_tells_trouble_from_success() {
             "ann",
             Some("done"),
         ),
-        (|hub| hub.on_failure("rollback").commit(2, "bad").degrade("a"), "rolled_back", "a was Deg", Some("failed")),
+        (|hub| hub.on_failure("rollback").commit(2, "bad").degrade("a"), "rolling_back", "a was Deg", Some("failed")),
         (
             |hub| hub.on_failure("rollback").commit(2, "bad").degrade("a").settle(),
             "rolled_back",

@@ -1,14 +1,43 @@
 //! The causes and outcomes that notifications quote, in the words of the other status views.
 
 use super::StatusSource;
+use super::rollback_progress::{RollbackCheck, unrestored_count};
 use super::rollout_progress::{Availability, Progress, count_clusters, describe_clusters};
-use super::rollout_stop::{describe_failure, recorded_stop, with_more};
+use super::rollout_stop::{attributed_to, describe_failure, recorded_stop, with_more};
 use super::rollout_summary::operator_wait;
 use crate::state::{Bundle, Fleet, RolloutRecord};
 
 /// Why `records[at]` failed, was aborted or, if a rollback follows it in `records`, was rolled back.
 pub(crate) fn stop_cause(fleet: &Fleet, name: &str, records: &[RolloutRecord], at: usize) -> Option<String> {
     recorded_stop(fleet, name, records, at).map(|stop| stop.message)
+}
+
+/// What the rollback that ends `records` did, as the end of "the rollout was …". `current` is set if it is the bundle's
+/// current rollout. `None` while it has restored no cluster.
+pub(crate) fn rollback_outcome(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    (name, current): (&str, Option<&Bundle>),
+    records: &[RolloutRecord],
+) -> Option<String> {
+    let (bundle, rollback, at) = (fleet.bundles.get(name)?, records.last()?, records.len() - 1);
+    let unrestored = unrestored_count(bundle, records, at);
+    let updated = current.and_then(|bundle| bundle.rollout.as_ref()).map(|rollout| &rollout.moved.0);
+    let is_restored = updated.map_or(rollback.moved > rollback.failed.len() as u64 + rollback.failed_more, |updated| {
+        updated.iter().any(|cluster| !bundle.unrestored.contains_key(&cluster))
+    });
+    if unrestored > 0 && !is_restored {
+        return None;
+    }
+    let by = current.and_then(|bundle| bundle.pinned.as_ref()).map(|(_, by)| format!(" {}", attributed_to(by)));
+    let cause =
+        by.or_else(|| recorded_stop(fleet, name, records, at.checked_sub(1)?)?.rollback_cause).unwrap_or_default();
+    if unrestored == 0 {
+        return Some(format!("rolled back{cause}"));
+    }
+    let named = RollbackCheck { fleet, replica, name, bundle, covered: None }.remaining().sentence();
+    let remaining = named.unwrap_or_else(|| format!("not rolled back: {}", count_clusters(unrestored)));
+    Some(format!("partly rolled back{cause}; {remaining}"))
 }
 
 /// The operator action that a bundle waits for, if any.

@@ -8,6 +8,7 @@ use proto_model::{Digest, time};
 use roaring::RoaringBitmap;
 
 use super::hold::{Hold, HoldKind, hold};
+use super::rollout_stop::pinned_name;
 use super::{BundleView, ClusterBundle, StatusSource};
 use crate::planner::guard::QueuedTransfers;
 use crate::planner::rollout::{self, GroupMembers, RolloutInputs, WaitReason, wave_label};
@@ -145,7 +146,7 @@ impl<'a> RolloutHolds<'a> {
         let cluster = target.record.number;
         let Some(wait) = rollout::wait_reason(rollout, &inputs, cluster) else {
             // The pinned release may use variables that this cluster no longer defines.
-            return target.bundle.pinned.as_ref().map(|pinned| pinned_hold(target.name, pinned));
+            return target.bundle.pinned.as_ref().map(|pinned| pinned_hold(target, pinned));
         };
         let own = groups.iter().find(|(_, members)| members.contains(cluster)).map(|(own, _)| own);
         let (policy, now_millis) = (&rollout.policy, self.inputs.now_millis);
@@ -320,10 +321,9 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
     Arc::new(Rollout { state, ..(**rollout).clone() })
 }
 
-fn pinned_hold(bundle: &str, (release, attribution): &(Digest, Attribution)) -> Hold {
-    let (release, by) = (release.short(), attributed_to(attribution));
-    let message =
-        format!("pinned to release {release} {by}; run `drover rollback {bundle} --unpin` to follow Git again");
+fn pinned_hold(target: &ClusterBundle<'_>, (release, attribution): &(Digest, Attribution)) -> Hold {
+    let (bundle, release, by) = (target.name, pinned_name(target.bundle, release), attributed_to(attribution));
+    let message = format!("pinned to {release} {by}; run `drover rollback {bundle} --unpin` to follow Git again");
     Hold { by: Some(attribution.actor.clone()), ..hold(HoldKind::Pinned, None, message) }
 }
 
@@ -331,7 +331,7 @@ fn pinned_hold(bundle: &str, (release, attribution): &(Digest, Attribution)) -> 
 fn queued_goal_hold(target: &ClusterBundle<'_>, rollout: &Rollout) -> Hold {
     let bundle = target.name;
     if let Some(pinned) = &target.bundle.pinned {
-        return pinned_hold(bundle, pinned);
+        return pinned_hold(target, pinned);
     }
     if rollout.is_rollback {
         let message =

@@ -1,8 +1,13 @@
 //! Explains why a rollout failed, was aborted or was rolled back, from the bundle's history and the audit log.
 
+use proto_model::Digest;
+
+use super::StatusSource;
+use super::rollback_progress::{Extent, RollbackCheck};
 use super::rollout::state_name;
 use super::rollout_summary::RolloutState;
 use crate::planner::rollout::wave_label;
+use crate::source::catalog::spec::OnFailure;
 use crate::state::rollout::{Attribution, Rollout, State};
 use crate::state::{Bundle, FailedCluster, Fleet, RolloutRecord, stored_text};
 
@@ -12,6 +17,37 @@ pub(super) struct Stop {
     pub(super) message: String,
     /// Whether failed clusters caused it, not an operator.
     pub(super) is_failure: bool,
+    /// Set if a rollback followed: who requested it or what failed, as the end of a sentence.
+    pub(super) rollback_cause: Option<String>,
+}
+
+impl Stop {
+    fn new(state: RolloutState, message: String, is_failure: bool) -> Self {
+        Self { state, message, is_failure, rollback_cause: None }
+    }
+
+    fn rollback(extent: Extent, cause: String, is_failure: bool) -> Self {
+        let state = match extent {
+            Extent::Complete => RolloutState::RolledBack,
+            Extent::InProgress => RolloutState::RollingBack,
+            Extent::Incomplete => RolloutState::Failed,
+        };
+        Self { state, message: format!("{}{cause}", extent.verb()), is_failure, rollback_cause: Some(cause) }
+    }
+}
+
+/// Like [`stop`], and names the clusters that a rollback has not restored.
+pub(super) fn stop_with_clusters(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    bundle: &Bundle,
+) -> Option<Stop> {
+    let mut stop = stop(fleet, name, bundle)?;
+    if let Some(remaining) = (RollbackCheck { fleet, replica, name, bundle, covered: None }).remaining().sentence() {
+        stop.message = format!("{}; {remaining}", stop.message);
+    }
+    Some(stop)
 }
 
 /// The bundle's rollout, unless Git has returned to what the clusters run. `Fleet` then keeps the stopped rollout,
@@ -34,11 +70,19 @@ pub(super) fn wants_rejected_content(bundle: &Bundle) -> bool {
     bundle.rejected_in.iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair))
 }
 
+/// A release digest does not tell commits apart that differ only in variables.
+pub(super) fn pinned_name(bundle: &Bundle, release: &Digest) -> String {
+    match bundle.current_revision().filter(|revision| !revision.commit.is_empty()) {
+        Some(revision) => format!("release {} of commit {:.8}", release.short(), revision.commit),
+        None => format!("release {}", release.short()),
+    }
+}
+
 pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
     if let Some((release, by)) = &bundle.pinned {
-        let (by, release) = (attributed_to(by), release.short());
-        let message = format!("rolled back {by}; pinned to release {release} until `drover rollback {name} --unpin`");
-        return Some(Stop { state: RolloutState::RolledBack, message, is_failure: false });
+        let (by, target) = (attributed_to(by), pinned_name(bundle, release));
+        let cause = format!(" {by}; pinned to {target} until `drover rollback {name} --unpin`");
+        return Some(Stop::rollback(Extent::of(bundle), cause, false));
     }
     let rollout = active_rollout(bundle)?;
     if !rollout.is_rollback && !matches!(rollout.state, State::Failed(_) | State::Aborted(_)) {
@@ -49,11 +93,11 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
         let at = records.iter().rposition(|record| !record.is_rollback && matches(record))?;
         recorded_stop(fleet, name, &records, at)
     };
-    let unknown = |state, message: &str| Stop { state, message: message.into(), is_failure: false };
+    let unknown = |state, message: &str| Stop::new(state, message.into(), false);
     Some(match &rollout.state {
         _ if rollout.is_rollback => last_attempt(&|_| true)
-            .filter(|stop| stop.state == RolloutState::RolledBack)
-            .unwrap_or_else(|| unknown(RolloutState::RolledBack, "rolled back")),
+            .filter(|stop| stop.rollback_cause.is_some())
+            .unwrap_or_else(|| Stop::rollback(Extent::of(bundle), String::new(), false)),
         State::Aborted(by) if by.actor == stored_text::HUB => {
             let stop = last_attempt(&|record| record.release == rollout.release && record.number != rollout.number);
             let stop = stop.unwrap_or_else(|| unknown(RolloutState::Aborted, "this release was stopped earlier"));
@@ -62,8 +106,11 @@ pub(super) fn stop(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<Stop> {
         }
         State::Failed(group) => {
             let cause = records.last().and_then(describe_failures).map(|cause| format!(": {cause}"));
-            let message = format!("{} failed{}", wave_label(&rollout.policy, group), cause.unwrap_or_default());
-            Stop { state: RolloutState::Failed, message, is_failure: true }
+            let mut message = format!("{} failed{}", wave_label(&rollout.policy, group), cause.unwrap_or_default());
+            if rollout.policy.on_failure == OnFailure::Rollback && !rollout.moved.is_empty() {
+                message += "; not rolled back: no cluster has an earlier release to return to";
+            }
+            Stop::new(RolloutState::Failed, message, true)
         }
         _ => last_attempt(&|_| true).unwrap_or_else(|| unknown(RolloutState::Aborted, "aborted")),
     })
@@ -81,22 +128,26 @@ pub(super) fn recorded_stop(fleet: &Fleet, name: &str, records: &[RolloutRecord]
     let record = records.get(at)?;
     let failure = matches!(record.state, State::Failed(_))
         .then(|| describe_failures(record).unwrap_or_else(|| "too many clusters failed".into()));
-    if records.get(at + 1).is_some_and(|next| next.is_rollback && next.number == record.number + 1) {
+    // A rollback may have been followed by one to another target.
+    let follows = |(next, number): &(&RolloutRecord, u64)| next.is_rollback && next.number == *number;
+    let rollbacks = records.iter().skip(at + 1).zip(record.number + 1..).take_while(follows).count();
+    if rollbacks > 0 {
         let by = rolled_back_by(fleet, name, records, at + 1);
         let is_failure = by.is_none() && failure.is_some();
-        let message = match (by, failure) {
-            (Some(by), _) => format!("rolled back {}", attributed_to(&by)),
-            (None, Some(failure)) => format!("rolled back: {failure}"),
-            (None, None) => "rolled back".into(),
+        let cause = match (by, failure) {
+            (Some(by), _) => format!(" {}", attributed_to(&by)),
+            (None, Some(failure)) => format!(": {failure}"),
+            (None, None) => String::new(),
         };
-        return Some(Stop { state: RolloutState::RolledBack, message, is_failure });
+        let extent = Extent::of_record(fleet.bundles.get(name)?, records, at + rollbacks);
+        return Some(Stop::rollback(extent, cause, is_failure));
     }
     match &record.state {
         State::Aborted(by) if !was_superseded(fleet, name, record) => {
             let message = format!("aborted {}", attributed_to(by));
-            Some(Stop { state: RolloutState::Aborted, message, is_failure: false })
+            Some(Stop::new(RolloutState::Aborted, message, false))
         }
-        _ => failure.map(|message| Stop { state: RolloutState::Failed, message, is_failure: true }),
+        _ => failure.map(|message| Stop::new(RolloutState::Failed, message, true)),
     }
 }
 
@@ -146,7 +197,7 @@ pub(super) fn attributed_to(Attribution { actor, reason }: &Attribution) -> Stri
 /// The cause and next step if the bundle's release was rolled back, such as "rolled back: a was Degraded: …".
 #[must_use]
 pub fn rollback_cause(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
-    stop(fleet, name, bundle).filter(|stop| stop.state == RolloutState::RolledBack).map(|stop| stop.message)
+    stop(fleet, name, bundle).filter(|stop| stop.rollback_cause.is_some()).map(|stop| stop.message)
 }
 
 /// The `state` label under which `drover_hub_rollouts` counts a bundle. An automatic rollback counts as failed until

@@ -3,7 +3,7 @@
 use super::rollout_progress::{
     Availability, Progress, count_clusters, describe_clusters, describe_gate_hold, describe_soak, is_wave_assigned,
 };
-use super::rollout_stop::{active_rollout, attributed_to, stop};
+use super::rollout_stop::{active_rollout, attributed_to, stop_with_clusters};
 use super::{Defect, StatusSource, defects};
 use crate::planner::PlannerInputs;
 use crate::planner::rollout::wave_label;
@@ -16,8 +16,10 @@ pub const STILL_RENDERING: &str = "is still being rendered";
 /// Ordered worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RolloutState {
-    /// A wave exceeded its failure budget, or the rollout ended with failed clusters.
+    /// A wave exceeded its failure budget, the rollout ended with failed clusters, or a rollback cannot restore some.
     Failed,
+    /// A rollback has not restored all clusters yet.
+    RollingBack,
     RolledBack,
     Aborted,
     /// Blocked by the deletion guard, an error in Git, or a metric gate without data.
@@ -36,6 +38,7 @@ impl RolloutState {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Failed => "failed",
+            Self::RollingBack => "rolling_back",
             Self::RolledBack => "rolled_back",
             Self::Aborted => "aborted",
             Self::Blocked => "blocked",
@@ -109,7 +112,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
     fn summary(&self, defect: Option<&Defect>) -> RolloutSummary {
         let (rollout, release) = (self.rollout, self.bundle.releases.back());
         let (state, message) = self.trouble(defect).unwrap_or_else(|| self.activity());
-        let commit = rollout.map(|rollout| &rollout.commit).or(release.map(|release| &release.commit));
+        let commit = rollout.map(|rollout| &*rollout.commit).or(self.bundle.last_commit());
         let wave = rollout.and_then(|rollout| match &rollout.state {
             State::Failed(group) => Some(title(&rollout.policy, group)),
             _ => rollout.current.as_ref().map(|group| title(&rollout.policy, group)),
@@ -126,7 +129,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
         RolloutSummary {
             bundle: self.name.to_owned(),
             number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),
-            commit: commit.cloned().unwrap_or_default(),
+            commit: commit.unwrap_or_default().to_owned(),
             state,
             message,
             wave: wave.unwrap_or_default(),
@@ -141,7 +144,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
     /// The states that need a fix or an operator.
     fn trouble(&self, defect: Option<&Defect>) -> Option<(RolloutState, String)> {
         let Self { fleet, replica, name, bundle, rollout, .. } = *self;
-        if let Some(stop) = stop(fleet, name, bundle) {
+        if let Some(stop) = stop_with_clusters(fleet, replica, name, bundle) {
             return Some((stop.state, stop.message));
         }
         if rollout.is_none_or(|rollout| rollout.state == State::Done)

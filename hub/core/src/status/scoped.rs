@@ -122,8 +122,10 @@ pub fn rollout_summary(
         RolloutState::Paused => (summary.state, summary.message),
         RolloutState::AwaitingApproval if is_own_wave => (summary.state, summary.message),
         RolloutState::AwaitingApproval => (summary.state, "a wave outside your scope is waiting for approval".into()),
-        RolloutState::RolledBack | RolloutState::Aborted | RolloutState::Blocked => (summary.state, STOPPED.into()),
-        RolloutState::Failed if is_in_progress => (summary.state, STOPPED.into()),
+        RolloutState::RollingBack | RolloutState::RolledBack | RolloutState::Aborted | RolloutState::Blocked => {
+            (summary.state, STOPPED.into())
+        }
+        RolloutState::Failed if is_in_progress || !bundle.unrestored.is_empty() => (summary.state, STOPPED.into()),
         _ if is_in_progress => (RolloutState::Running, "a wave is running".into()),
         _ if !failed.is_empty() => (RolloutState::Failed, format!("{} failed", count_clusters(failed.len()))),
         _ if remaining.is_empty() => (RolloutState::Succeeded, String::new()),

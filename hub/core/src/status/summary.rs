@@ -13,6 +13,8 @@ pub struct BundleSummary {
     pub bundle: String,
     /// The head of the bundle's source.
     pub commit: String,
+    /// The last commit that changed the bundle; empty if unknown.
+    pub change_commit: String,
     /// The bundle's folder in its source.
     pub path: String,
     pub clusters: u64,
@@ -93,6 +95,7 @@ fn summary(
     BundleSummary {
         bundle: name.clone(),
         commit: head.map(|head| head.commit.clone()).unwrap_or_default(),
+        change_commit: bundle.last_commit().unwrap_or_default().to_owned(),
         path: bundle.path.clone(),
         clusters: goal.len() as u64,
         current: current.len(),

@@ -38,6 +38,7 @@ pub(crate) fn retained(
     let mut used = BTreeSet::new();
     for (_, bundle) in fleet.bundles.iter().filter(|(name, _)| name.starts_with(&prefix)) {
         used.extend(bundle.releases.iter().map(|release| &release.commit));
+        used.extend(bundle.revisions.iter().map(|revision| &revision.commit).chain(bundle.commits.values()));
         used.extend(bundle.history.iter().map(|record| &record.commit));
         used.extend(bundle.rollout.iter().map(|rollout| &rollout.commit));
     }

@@ -35,7 +35,7 @@ fn every_declaration_field_is_in_the_first_release_or_in_a_feature() {
         fields.insert(kind.to_owned());
         collect(&schema, &schema["properties"]["spec"], kind, &mut fields);
     }
-    let baseline: BTreeSet<&str> = include_str!("../baseline-fields.txt").lines().collect();
+    let baseline: BTreeSet<&str> = include_str!("../../baseline-fields.txt").lines().collect();
     let gated: Vec<&str> = Feature::ALL.iter().flat_map(|feature| feature.fields()).copied().collect();
     let is_gated = |field: &str| {
         gated

@@ -25,6 +25,7 @@
 //! | – | [`no_auto_retry`] | a failed release is not retried automatically |
 //! | – | [`unproven`] | a rollout does not advance past a cluster that never became healthy |
 //! | – | [`waves`] | a wave gets the goal only in order, and after any required approval |
+//! | – | [`rollback`] | a rollback restores content and variables exactly, and counts as complete only when it is |
 //! | – | [`planner`] | incremental planning equals full planning |
 
 pub mod applied_reports;
@@ -47,6 +48,7 @@ pub mod pacing;
 pub mod planner;
 pub mod recovery;
 pub mod replay;
+pub mod rollback;
 pub mod stale_health;
 pub mod suspended;
 pub mod unproven;
@@ -205,6 +207,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<windows::WindowsKept>::default(),
         Box::<no_auto_retry::NoAutoRetry>::default(),
         Box::<waves::Waves>::default(),
+        Box::<rollback::Rollbacks>::default(),
     ]
 }
 

@@ -74,7 +74,11 @@ impl World {
 
     fn random_rollout_action(&mut self, fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<RolloutAction> {
         if bundle.pinned.is_some() {
-            return self.rng.chance(200).then_some(RolloutAction::Unpin);
+            return match self.rng.below(100) {
+                0..=19 => Some(RolloutAction::Unpin),
+                20..=24 => self.random_rollback(fleet, bundle),
+                _ => None,
+            };
         }
         match (&rollout.state, self.rng.below(100)) {
             (State::Running, 0..=39) => wave_awaiting_approval(rollout).map(|wave| RolloutAction::Approve { wave }),
@@ -92,14 +96,18 @@ impl World {
             (State::Failed(_), 30..=49) => Some(RolloutAction::Retry { cluster: None }),
             (State::Failed(_), 50..=54) => Some(RolloutAction::Abort),
             (State::Aborted(_), 0..=19) => Some(RolloutAction::Retry { cluster: None }),
-            (_, 95..=97) => {
-                let kept: Vec<_> = bundle.releases.iter().filter(|release| !release.variants.is_empty()).collect();
-                let to = self.rng.pick(&kept)?.release;
-                let fits = planner::check_rollback(fleet, &self.bodies.facts, bundle, &to);
-                fits.is_ok().then_some(RolloutAction::RollBack { to })
-            }
+            (_, 95..=97) => self.random_rollback(fleet, bundle),
             _ => None,
         }
+    }
+
+    /// Names a commit as an operator would, or none.
+    fn random_rollback(&mut self, fleet: &Fleet, bundle: &Bundle) -> Option<RolloutAction> {
+        let commits: Vec<&str> = bundle.history.iter().map(|record| &*record.commit).chain([""; 2]).collect();
+        let to = fleet.find_rollback_target(bundle, self.rng.pick(&commits)?).ok()?;
+        planner::check_rollback(fleet, &self.bodies.facts, bundle, &to)
+            .is_ok()
+            .then_some(RolloutAction::RollBack { to })
     }
 }
 

@@ -44,6 +44,7 @@ mod replica_admission;
 mod replica_faults;
 mod replicas;
 mod restart;
+mod rollback;
 mod rollout_actions;
 mod rollouts;
 mod services;

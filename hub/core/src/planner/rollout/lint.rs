@@ -4,7 +4,7 @@ use roaring::RoaringBitmap;
 
 use super::{Candidate, assign_groups, wave_label};
 use crate::source::catalog::Amount;
-use crate::source::catalog::spec::{RolloutPolicySpec, Window, Windows};
+use crate::source::catalog::spec::{OnFailure, RolloutPolicySpec, Window, Windows};
 use crate::state::rollout::WaveGroup;
 
 /// The maximum number of clusters named in one warning; the rest are only counted.
@@ -43,6 +43,18 @@ pub fn lint_policy<'a>(
             );
             found.push(("spec.failureBudget".to_owned(), message));
         }
+    }
+    if policy.on_failure == OnFailure::Rollback && policy.waves.iter().all(|wave| wave.soak.secs == 0) {
+        let message = match policy.is_all_at_once() {
+            true => {
+                "onFailure: rollback has no effect with `waves: [{}]`; give the wave a name and a soak, such as `soak: 5m`"
+            }
+            false => {
+                "onFailure: rollback has no soak, so a release that is Healthy for a moment and then crashes is not \
+                      rolled back; add one to the first wave, such as `soak: 5m`"
+            }
+        };
+        found.push(("spec.onFailure".to_owned(), message.to_owned()));
     }
     for (at, wave) in (0..).zip(&policy.waves) {
         let path = |field: &str| format!("spec.waves.{at}{field}");
@@ -101,6 +113,14 @@ mod tests {
     fn sound_policy_has_no_warnings() {
         assert_eq!(warnings(r#"{"waves": [{"take": 1}, {}], "failureBudget": 0}"#), [""; 0]);
         assert_eq!(warnings(r#"{"waves": [{"windows": "cluster"}], "deadline": "5m"}"#), [""; 0]);
+    }
+
+    #[test]
+    fn warns_about_rollback_without_a_soak() {
+        let notes = |waves: &str| warnings(&format!(r#"{{"waves": {waves}, "onFailure": "rollback"}}"#)).join("\n");
+        assert!(notes(r#"[{"take": 1}, {}]"#).starts_with("spec.onFailure onFailure: rollback has no soak"));
+        assert!(notes("[{}]").starts_with("spec.onFailure onFailure: rollback has no effect"));
+        assert_eq!(notes(r#"[{"take": 1, "soak": "1m"}, {}]"#), "");
     }
 
     #[test]

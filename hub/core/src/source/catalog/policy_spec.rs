@@ -37,6 +37,10 @@ pub struct RolloutPolicySpec {
     /// The server that the waves' `metrics` query.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prometheus: Option<PrometheusSpec>,
+    /// Time for which the Pods of an updated workload may keep crashing before the cluster fails. Defaults to `2m`. A
+    /// first installation, and Pods that cannot start, have until the deadline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crash_grace: Option<DurationSpec>,
 }
 
 impl RolloutPolicySpec {
@@ -51,7 +55,13 @@ impl RolloutPolicySpec {
             offline: Offline::default(),
             guard: GuardSpec::default(),
             prometheus: None,
+            crash_grace: None,
         }
+    }
+
+    #[must_use]
+    pub fn crash_grace(&self) -> DurationSpec {
+        self.crash_grace.unwrap_or(DurationSpec::minutes(2))
     }
 
     #[must_use]

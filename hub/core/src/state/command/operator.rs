@@ -103,7 +103,7 @@ pub enum RolloutAction {
     Supersede,
     /// Ignores soaks, windows and failure budgets.
     Expedite,
-    /// Returns all clusters to an older release and pins it, whatever Git says.
+    /// Returns all clusters to an older revision, or a release without one, and pins it, whatever Git says.
     RollBack { to: Digest },
     /// Follows Git again after a rollback.
     Unpin,

@@ -1,5 +1,6 @@
 //! Tests of transfers between bundles and of the keep, confirm and orphan prune policies.
 
+use crate::feature::Feature;
 use proto_model::Permit;
 use proto_model::annotations::Prune;
 
@@ -244,4 +245,44 @@ fn prune_keep_objects_do_not_trigger_the_guard() {
     let web = hub.bundle("web");
     assert!(web.held.is_empty() && web.removing.contains(0) && web.emptied.is_empty(), "{web:?}");
     assert_eq!(web.permit(0), Permit::default());
+}
+
+/// The spoke gets both changes at once, so it transfers the object instead of deleting it.
+#[test]
+fn rollback_keeps_an_object_that_was_taken_over_after_its_deletion_was_approved() {
+    let holds_rollback = |level: u32, is_deleted_first: bool| {
+        let mut hub = Hub::new(&["a"]);
+        hub.fleet.level = level;
+        let [many, few, theirs, more] =
+            [0..30, 0..1, 30..35, 29..35].map(|range| hub.facts.variant("ConfigMap", &object_names(range)));
+        hub.publish("c1", &[("giver", many), ("taker", theirs)]);
+        hub.report("a", "taker", 1, Some(theirs));
+        hub.publish("c2", &[("giver", few), ("taker", theirs)]);
+        hub.approve("giver", "r1");
+        if is_deleted_first {
+            hub.report("a", "giver", hub.generation("a"), Some(few));
+        }
+        hub.policy = Some(Arc::new(serde_json::from_str(r#"{"waves": [{"name": "all"}]}"#).unwrap()));
+        hub.publish("c3", &[("giver", few), ("taker", more)]);
+        let taker = hub.bundle("taker");
+        let action = command::RolloutAction::RollBack {
+            to: hub.fleet.find_rollback_target(&taker, "c1").unwrap_or(taker.releases[0].release),
+        };
+        let goal = hub.fleet.action_digest(&taker, &action);
+        let action = OperatorAction::Rollout { bundle: "main/taker".into(), goal, action };
+        assert!(hub.queue.push_request(OperatorRequest {
+            request: "r2".into(),
+            actor: "ann".into(),
+            reason: String::new(),
+            action
+        }));
+        hub.run();
+        let taker = hub.bundle("taker");
+        assert_eq!(taker.held.is_empty(), taker.permit(0).deletions == 1);
+        !taker.held.is_empty()
+    };
+    let level = Feature::ApprovedTransfers.level();
+    assert!(holds_rollback(level, false));
+    assert!(!holds_rollback(level, true), "the new owner created the object");
+    assert!(!holds_rollback(level - 1, false), "older replicas must agree");
 }

@@ -25,7 +25,7 @@ impl Hub {
     /// Has reported commit 1.
     fn notifying() -> Self {
         let mut hub = Self::new();
-        hub.apply(Command::Level(Feature::Notifications.level())).advance(1);
+        hub.advance(1);
         // The commit that declares the notifications leaves the bundle unchanged.
         hub.publish(0).expect(&[], &["0 Success deployed and healthy"]);
         hub
@@ -86,8 +86,21 @@ fn reports_each_step_of_a_rollout_once() {
     hub.act(RolloutAction::Resume).healthy("b").expect(&[], &[]);
     hub.healthy("c").expect(&["22222222 succeeded: 3 clusters healthy"], &["2 Success"]);
     hub.offline(&["b"]).expect(&[], &[]).offline(&[]).degrade("c").expect(&[], &[]).settle();
-    let rolled_back = "22222222 was rolled back by ann: why; clusters return to commit 11111111";
-    hub.roll_back().expect(&[rolled_back], &["2 Failure main/web: rolled back by ann"]).settle().expect(&[], &[]);
+    let rolled_back = "22222222 was rolled back by ann: why; clusters returned to commit 11111111";
+    hub.roll_back().expect(&[], &["2 Failure main/web: being rolled back by ann"]).settle().expect(&[rolled_back], &[]);
+}
+
+#[test]
+fn reports_a_rollback_only_once_it_has_restored_a_cluster() {
+    let mut hub = Hub::notifying();
+    hub.waves("", "", "").commit(2, "two").settle().expect(&["started", "succeeded"], &["2 Success"]);
+    hub.offline(&CLUSTERS).roll_back().expect(&[], &["2 Failure"]).advance(30).expect(&[], &[]);
+    let partly = "was partly rolled back by ann: why; not rolled back: b (offline), c (offline)";
+    hub.offline(&["b", "c"]).expect(&[], &[]).settle().expect(&[partly], &[]).offline(&[]).settle().expect(&[], &[]);
+
+    let mut hub = Hub::notifying();
+    hub.on_failure("rollback").commit(2, "bad").degrade("a").expect(&["started", "failed"], &["2 Failure"]);
+    hub.degrade("a").expect(&["11111111 failed: a was Degraded"], &[]);
 }
 
 #[test]
@@ -174,13 +187,9 @@ fn reports_a_bundle_without_waves() {
 
 #[test]
 fn the_first_notification_gets_no_earlier_events() {
-    Hub::new().apply(Command::Level(Feature::Notifications.level())).advance(2).expect(&[], &["1 Success"]);
+    Hub::new().advance(2).expect(&[], &["1 Success"]);
     let mut hub = Hub::new();
-    hub.apply(Command::Level(Feature::Notifications.level()))
-        .on_failure("pause")
-        .commit(2, "two")
-        .degrade("a")
-        .publish(3);
+    hub.on_failure("pause").commit(2, "two").degrade("a").publish(3);
     hub.expect(&[], &["3 Failure"]).act(RolloutAction::Retry { cluster: None }).settle();
     hub.expect(&["22222222 succeeded"], &["3 Success"]);
 }
@@ -205,7 +214,7 @@ fn no_superseded_commit_stays_pending() {
 
 #[test]
 fn nothing_is_queued_below_the_level_twice_or_after_a_recovery() {
-    let (mut hub, subscriptions) = (Hub::new(), subscriptions(""));
+    let (mut hub, subscriptions) = (Hub::at_level(4), subscriptions(""));
     assert_eq!(hub.next_scan(&subscriptions), None);
     hub.apply(Command::Level(Feature::Notifications.level())).commit(2, "two");
     let command = Command::Notify(hub.next_scan(&subscriptions).unwrap());

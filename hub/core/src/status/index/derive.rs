@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::{Digest, ObjectProblem, limits};
+use proto_model::{ObjectProblem, limits};
 use roaring::RoaringBitmap;
 
 use super::errors;
@@ -140,12 +140,11 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
             Some(specific) if !matches!(specific.kind, HoldKind::Defect | HoldKind::Pinned) => Some(specific),
             other => slot().or(other),
         };
-        let commit = view.variant.and_then(|variant| introducing_commit(target.bundle, &variant));
         let problem = view.report.as_ref().and_then(|report| report.problems.first());
         Some(DeploymentRow {
             sync: view.sync,
             health: view.health,
-            commit: commit.map(|commit| share(&mut self.shared.texts, commit)),
+            commit: view.change_commit.map(|commit| share(&mut self.shared.texts, &*commit)),
             is_up_to_date: view.is_at_goal,
             drifted: view.drifted,
             suspended: view.suspended,
@@ -222,12 +221,6 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
             last_seen_unix_millis: last_seen.map_or(0, |one| one.seen_unix_millis),
         })
     }
-}
-
-/// The first commit of the newest release that has this variant.
-fn introducing_commit<'a>(bundle: &'a Bundle, variant: &Digest) -> Option<&'a str> {
-    let release = bundle.releases.iter().rev().find(|release| release.variants.contains(variant))?;
-    Some(&release.commit)
 }
 
 /// The problem of a cluster's worst deployment.

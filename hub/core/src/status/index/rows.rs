@@ -66,7 +66,7 @@ pub struct Problem {
 pub struct DeploymentRow {
     pub sync: Sync,
     pub health: Health,
-    /// The commit that introduced the assigned release, if that release is still in the history.
+    /// The commit that last changed the assigned content, if it is known.
     pub commit: Option<Arc<str>>,
     pub is_up_to_date: bool,
     pub drifted: bool,

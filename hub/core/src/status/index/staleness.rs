@@ -18,6 +18,7 @@ use crate::planner::sites::{self, SiteWaits};
 use crate::planner::{self, PlannerInputs};
 use crate::state::rollout::{Rollout, WaveGroup};
 use crate::state::{Bundle, Cluster, Fleet, Release, Source};
+use crate::status::rollback_progress::Extent;
 use crate::status::rollout_holds::RolloutHolds;
 use crate::status::{Defect, HoldKind};
 
@@ -284,7 +285,8 @@ fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
             let unapproved = current.as_ref().filter(|group| rollout.needs_approval(group));
             (number, commit, policy, state, approved, is_rollback, rollout.skips_gates(), unapproved)
         });
-        (rollout, bundle.declared, bundle.queued.is_some(), &bundle.pinned, bundle.history.back().map(|one| one.number))
+        let history = (bundle.history.back().map(|one| one.number), Extent::of(bundle));
+        (rollout, bundle.declared, bundle.queued.is_some(), &bundle.pinned, history)
     }
     controls(old) == controls(new)
 }

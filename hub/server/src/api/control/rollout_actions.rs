@@ -53,7 +53,7 @@ pub(super) fn action(
         Wanted::Supersede => RolloutAction::Supersede,
         Wanted::Expedite => RolloutAction::Expedite,
         Wanted::RollBack => {
-            let found = known.find_release(&release);
+            let found = fleet.find_rollback_target(known, &release);
             let target = found.and_then(|to| planner::check_rollback(fleet, status, known, &to).map(|()| to));
             RolloutAction::RollBack {
                 to: target.map_err(|reason| Status::failed_precondition(format!("{bundle}: {reason}")))?,

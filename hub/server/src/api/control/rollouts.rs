@@ -1,10 +1,14 @@
 //! Converts rollout views to their protobuf messages.
 
+use hub_core::access::Coverage;
 use hub_core::planner::rollout::WaveState;
 use hub_core::source::catalog::spec::OnFailure;
 use hub_core::state::rollout::{Attribution, State, title};
 use hub_core::state::{Bundle, FailedCluster, Fleet, Release, RolloutRecord};
-use hub_core::status::{self, RolloutState, RolloutSummary, RolloutView, WaveView, final_state_name, state_name};
+use hub_core::status::{
+    self, RollbackCheck, RolloutState, RolloutSummary, RolloutView, UnrestoredCluster, WaveView, final_state_name,
+    state_name,
+};
 use proto_wire::control::{self, PastRollout, PastWave, Rollout, Wave};
 
 use crate::status::StatusStore;
@@ -15,10 +19,9 @@ const SINGLE_WAVE: &str = "all clusters";
 /// The rollouts of `bundles`, or of all bundles if it is empty, sorted by name. Only named bundles get their history.
 pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, bundles: &[String]) -> Vec<Rollout> {
     let with_waves = status::rollouts(fleet, store, bundles).into_iter().map(|view| {
-        match fleet.bundles.get(&view.bundle).filter(|_| !bundles.is_empty()) {
-            Some(bundle) => with_history(fleet, bundle, rollout(view)),
-            None => rollout(view),
-        }
+        let Some(bundle) = fleet.bundles.get(&view.bundle) else { return rollout(view) };
+        let rollout = with_unrestored(store, fleet, &Coverage::Full, rollout(view));
+        if bundles.is_empty() { rollout } else { with_history(fleet, bundle, rollout) }
     });
     let is_at_once = |name: &str, bundle: &Bundle| {
         bundle.rollout.is_none() && (bundles.is_empty() || bundles.iter().any(|one| one == name))
@@ -33,18 +36,41 @@ pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, bundles: &[String]) -
     all
 }
 
+/// Adds the clusters in the caller's scope that the last rollback has not restored.
+pub(super) fn with_unrestored(store: &StatusStore, fleet: &Fleet, coverage: &Coverage, rollout: Rollout) -> Rollout {
+    let Some(bundle) = fleet.bundles.get(&rollout.bundle) else { return rollout };
+    let covered = if let Coverage::Part(covered) = coverage { Some(covered) } else { None };
+    let found = RollbackCheck { fleet, replica: store, name: &rollout.bundle, bundle, covered }.remaining();
+    let cluster = |UnrestoredCluster { cluster, obstacle, message }| control::NotRolledBack {
+        cluster,
+        reason: obstacle.as_str().into(),
+        message,
+    };
+    Rollout {
+        not_rolled_back: found.clusters.into_iter().map(cluster).collect(),
+        not_rolled_back_more: found.more,
+        ..rollout
+    }
+}
+
 /// Adds the bundle's rollouts. `said` of a rollback names the operator who requested it.
 fn with_history(fleet: &Fleet, bundle: &Bundle, mut rollout: Rollout) -> Rollout {
     let records = status::rollout_records(fleet, bundle);
     for (at, record) in records.iter().enumerate() {
         let before = at.checked_sub(1).and_then(|before| records.get(before));
         let is_repeated = before.is_some_and(|before| before.is_rollback && before.release == record.release);
-        if is_repeated && record.is_rollback && record.moved == 0 && record.state == State::Done {
+        if is_repeated
+            && record.is_rollback
+            && record.revision.is_none()
+            && record.moved == 0
+            && record.state == State::Done
+        {
             continue;
         }
         let is_current = at + 1 == records.len();
         let state = if is_current { state_name(&record.state) } else { final_state_name(&record.state) };
         let mut past = past_rollout(record, state);
+        past.not_rolled_back = status::unrestored_count(bundle, &records, at);
         if past.said.is_none() {
             past.said = status::rolled_back_by(fleet, &rollout.bundle, &records, at).as_ref().map(attribution);
         }
@@ -159,6 +185,8 @@ pub(super) fn rollout(view: RolloutView) -> Rollout {
         moved: rollout.moved.0.len(),
         ended_unix_millis: rollout.ended_unix_millis,
         continues: rollout.policy.on_failure == OnFailure::Continue,
+        not_rolled_back: Vec::new(),
+        not_rolled_back_more: 0,
     }
 }
 
@@ -225,6 +253,8 @@ fn past_rollout(past: &RolloutRecord, state: &str) -> PastRollout {
         failed: past.failed.iter().map(failed).collect(),
         failed_more: past.failed_more,
         commit: past.commit.clone(),
+        revision: past.revision.map(|id| id.to_string()).unwrap_or_default(),
+        not_rolled_back: past.unrestored,
     }
 }
 

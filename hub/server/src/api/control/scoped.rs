@@ -5,7 +5,7 @@ use hub_core::state::Fleet;
 use hub_core::status;
 use proto_wire::control::{PastRollout, Rollout, Source, Trouble};
 
-use super::rollouts::{all_at_once, rollout};
+use super::rollouts::{all_at_once, rollout, with_unrestored};
 use crate::status::StatusStore;
 
 pub(super) fn sources(fleet: &Fleet, visible: Option<&Visible>, mut sources: Vec<Source>) -> Vec<Source> {
@@ -34,6 +34,7 @@ pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, visible: &Visible, bu
         let current = own.waves.iter_mut().flat_map(|wave| &mut wave.troubles);
         let past = own.past.iter_mut().chain(&mut own.record).flat_map(|past| &mut past.failed);
         current.chain(past).for_each(|trouble| trouble.message = visible.mask(fleet, &trouble.message));
+        own.not_rolled_back.iter_mut().for_each(|one| one.message = visible.mask(fleet, &one.message));
         own.waves.iter_mut().for_each(|wave| wave.metric_gate = visible.mask(fleet, &wave.metric_gate));
         Some(own)
     };
@@ -45,7 +46,10 @@ fn partial(store: &StatusStore, fleet: &Fleet, scope: (&Visible, &Coverage), who
     let (name, (visible, Coverage::Part(covered))) = (&whole.bundle, scope) else { return None };
     let bundle = fleet.bundles.get(name)?;
     let mut own = match status::rollout_within(fleet, store, name, covered) {
-        Some(view) => Rollout { moved: view.rollout.moved.0.intersection_len(covered), ..rollout(view) },
+        Some(view) => {
+            let own = Rollout { moved: view.rollout.moved.0.intersection_len(covered), ..rollout(view) };
+            with_unrestored(store, fleet, scope.1, own)
+        }
         None => {
             let disconnected = store.planner_inputs().connectivity.disconnected;
             let summary = status::rollout_summaries_where(fleet, store, |other, _| other == name).pop()?;
@@ -60,7 +64,7 @@ fn partial(store: &StatusStore, fleet: &Fleet, scope: (&Visible, &Coverage), who
     let restrict = |mut past: PastRollout| {
         past.waves.retain(|wave| titles.contains(&wave.title));
         past.failed.retain(|Trouble { cluster, .. }| visible.has_deployment(fleet, cluster, name));
-        PastRollout { moved: 0, failed_more: 0, ..past }
+        PastRollout { moved: 0, failed_more: 0, not_rolled_back: past.not_rolled_back.min(1), ..past }
     };
     let record =
         whole.record.map(|record| PastRollout { moved: own.moved, state: own.state.clone(), ..restrict(record) });

@@ -8,6 +8,7 @@ use hub_core::desired::{ClusterFacts, Resolved, SharedDeclarations, layers};
 use hub_core::source::catalog::spec::BundleSpec;
 use hub_core::source::catalog::{Catalog, Declared, Defect};
 use hub_core::source::selector::Index;
+use hub_core::state::command::Pair;
 use hub_core::state::{Cluster, Fleet, Source};
 use hub_core::status::{self, BundleView, ClusterView, Hold, StatusSource as _};
 use hub_raft::{Leader, Member};
@@ -225,8 +226,16 @@ impl Views {
             let pair = fleet.goal(bundle, known.number).or_else(|| fleet.assigned(bundle, known.number));
             let table = pair.and_then(|pair| self.bodies.variables(&pair.variables));
             let layers = layers(&common, item, &index);
+            let is_behind = |_: &Pair| bundle.assigned.get(&known.number) != bundle.wanted().0.get(&known.number);
+            let assigned = fleet.assigned(bundle, known.number).filter(is_behind);
+            let assigned = assigned.and_then(|pair| self.bodies.variables(&pair.variables));
             for name in bound_names(item, table.as_deref()) {
-                out.push(origin(&one.bundle, &name, layers.resolve_all(&name, &facts)));
+                let origin = origin(&one.bundle, &name, layers.resolve_all(&name, &facts));
+                let value = assigned.as_ref().and_then(|table| table.0.get(&name)).map(ToString::to_string);
+                out.push(wire::VariableOrigin {
+                    assigned_value: value.filter(|value| *value != origin.value),
+                    ..origin
+                });
             }
         }
         out
@@ -270,6 +279,7 @@ fn bundle(view: BundleView) -> wire::Bundle {
     wire::Bundle {
         bundle: view.bundle,
         commit: view.commit.unwrap_or_default(),
+        change_commit: view.change_commit.unwrap_or_default(),
         variant: text(view.variant),
         sync: view.sync.to_string(),
         health: view.health.to_string(),
@@ -324,6 +334,7 @@ fn summary(view: status::BundleSummary) -> wire::BundleSummary {
     wire::BundleSummary {
         bundle: view.bundle,
         commit: view.commit,
+        change_commit: view.change_commit,
         clusters: count(view.clusters),
         current: count(view.current),
         applied: count(view.applied),
@@ -374,5 +385,15 @@ fn origin(bundle: &str, name: &str, all: Vec<Resolved>) -> wire::VariableOrigin 
     let missing = first.is_none();
     let wire::VariableValue { value, origin, file, line } = first.unwrap_or_default();
     let (bundle, name) = (bundle.to_owned(), name.to_owned());
-    wire::VariableOrigin { bundle, name, value, origin, file, line, missing, overridden: all.collect() }
+    wire::VariableOrigin {
+        assigned_value: None,
+        bundle,
+        name,
+        value,
+        origin,
+        file,
+        line,
+        missing,
+        overridden: all.collect(),
+    }
 }

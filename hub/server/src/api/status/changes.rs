@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use hub_core::state::Fleet;
 use hub_core::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
+use hub_core::status::{RollbackCheck, Unrestored, UnrestoredCluster};
 use proto_model::limits;
 use proto_wire::{Timestamp, status as wire};
 use tonic::Status;
@@ -13,15 +14,17 @@ use super::fleet_wire::count;
 use super::{Reply, names};
 use crate::api::auth::Caller;
 use crate::api::read::read;
+use crate::status::StatusStore;
 use crate::storage::BodyCache;
 
 pub(crate) struct ChangeQueries {
     bodies: Arc<BodyCache>,
+    status: Arc<StatusStore>,
 }
 
 impl ChangeQueries {
-    pub(crate) fn new(bodies: Arc<BodyCache>) -> Self {
-        Self { bodies }
+    pub(crate) fn new(bodies: Arc<BodyCache>, status: Arc<StatusStore>) -> Self {
+        Self { bodies, status }
     }
 
     pub(super) async fn get_rollout_changes(
@@ -29,8 +32,8 @@ impl ChangeQueries {
         caller: Caller,
         request: wire::GetRolloutChangesRequest,
     ) -> Reply<wire::GetRolloutChangesResponse> {
-        let bodies = Arc::clone(&self.bodies);
-        read(caller, move |caller| rollout_changes(caller, &bodies, &request)).await
+        let (bodies, status) = (Arc::clone(&self.bodies), Arc::clone(&self.status));
+        read(caller, move |caller| rollout_changes(caller, &bodies, &status, &request)).await
     }
 
     pub(super) async fn get_commits(
@@ -69,24 +72,31 @@ impl ChangeQueries {
 fn rollout_changes(
     caller: &Caller,
     bodies: &BodyCache,
+    status: &StatusStore,
     request: &wire::GetRolloutChangesRequest,
 ) -> Result<wire::GetRolloutChangesResponse, Status> {
     let (fleet, visible) = (caller.state.fleet(), caller.visible());
     let name = names::bundles(fleet, visible.as_ref(), std::slice::from_ref(&request.bundle))?;
     let name = name.into_iter().next().unwrap_or_default();
     let bundle = fleet.bundles.get(&name).ok_or_else(|| Status::not_found(format!("bundle {name} not found")))?;
-    let (release, commit, mut transitions) = if let Some(target) = &request.rollback_to {
+    let covered = visible.as_ref().map(|visible| visible.clusters_of(&name));
+    let (mut rollback_target, mut unreached) = (String::new(), Unrestored::default());
+    let (release, commit, mut transitions) = if let Some(text) = &request.rollback_to {
         let refused = |reason| Status::failed_precondition(format!("{name}: {reason}"));
-        let release = bundle.retained_release(&bundle.find_release(target).map_err(refused)?);
-        let release = release.ok_or_else(|| refused("that release is no longer in the history".into()))?;
-        (release.release, release.commit.clone(), changes::rollback_transitions(fleet, bundle, release))
+        let to = fleet.find_rollback_target(bundle, text).map_err(refused)?;
+        let target = fleet.rollback_target(bundle, &to);
+        let target = target.ok_or_else(|| refused("that release is no longer in the history".into()))?;
+        rollback_target = to.to_string();
+        unreached =
+            RollbackCheck { fleet, replica: status, name: &name, bundle, covered: covered.as_ref() }.preview(&target);
+        (target.release, target.commit.clone(), changes::rollback_transitions(fleet, bundle, &target))
     } else {
         let current = bundle.rollout.as_ref().map(|rollout| (rollout.release, rollout.commit.clone()));
-        let latest = || bundle.releases.back().map(|release| (release.release, release.commit.clone()));
+        let latest = || Some((bundle.release, bundle.last_commit()?.to_owned()));
         let (release, commit) = current.or_else(latest).unwrap_or_default();
         (release, commit, changes::rollout_transitions(fleet, bundle))
     };
-    if let Some(covered) = visible.map(|visible| visible.clusters_of(&name)) {
+    if let Some(covered) = covered {
         transitions.retain(|transition| covered.contains(transition.cluster));
     }
     // Not through the cache, which would ask other replicas for content that a recovery has lost permanently.
@@ -96,7 +106,15 @@ fn rollout_changes(
         clusters: count(clusters.len() as u64),
         example_clusters: examples(fleet, &clusters),
     });
+    let cluster = |UnrestoredCluster { cluster, obstacle, message }| wire::UnreachedCluster {
+        cluster,
+        reason: obstacle.as_str().into(),
+        message,
+    };
     Ok(wire::GetRolloutChangesResponse {
+        rollback_target,
+        unreached_clusters: unreached.clusters.into_iter().map(cluster).collect(),
+        unreached_clusters_omitted: count(unreached.more),
         goal: bundle.rollout.as_ref().map(|rollout| rollout.goal.0.to_vec().into()).unwrap_or_default(),
         release: release.to_string(),
         commit,

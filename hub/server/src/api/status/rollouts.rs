@@ -148,6 +148,7 @@ pub(crate) fn to_wire(summary: &RolloutSummary) -> wire::Rollout {
 fn state_to_wire(state: RolloutState) -> wire::RolloutState {
     match state {
         RolloutState::Failed => wire::RolloutState::Failed,
+        RolloutState::RollingBack => wire::RolloutState::RollingBack,
         RolloutState::RolledBack => wire::RolloutState::RolledBack,
         RolloutState::Aborted => wire::RolloutState::Aborted,
         RolloutState::Blocked => wire::RolloutState::Blocked,

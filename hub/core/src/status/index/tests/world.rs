@@ -85,6 +85,7 @@ impl World {
     pub(super) fn new(seed: u64, size: usize) -> Self {
         let (replica, changes, declared, bundles) = Default::default();
         let (random, fleet, queue) = (Random(seed), Fleet::new("h"), ProposalQueue::new());
+        let fleet = Fleet { level: crate::feature::LEVEL, ..fleet };
         let mut world =
             Self { random, fleet, replica, changes, queue, declared, bundles, size, now_millis: 1, serial: 0 };
         let (url, reference, path) = Default::default();
@@ -259,7 +260,7 @@ impl World {
             RolloutAction::Abort,
             RolloutAction::Supersede,
             RolloutAction::Expedite,
-            RolloutAction::RollBack { to: bundle.find_release("").unwrap_or_default() },
+            RolloutAction::RollBack { to: self.fleet.find_rollback_target(bundle, "").unwrap_or_default() },
             RolloutAction::Unpin,
         ]);
         let (scope, duration_millis) = (self.random.pick(&[None, Some(name.to_owned())]), 120_000);

@@ -1,0 +1,85 @@
+//! Remembers how updated clusters have behaved, so that a flapping or crashing one fails in time. From level 9.
+//!
+//! A container that runs for 30 seconds and exits makes its cluster Healthy again and again. Such a cluster keeps its
+//! first deadline until it has stayed Healthy for its soak. The constants decide what is stored, so they cannot change
+//! within a level.
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+
+use super::Column;
+use crate::state::command::Bits;
+
+/// How long a cluster must stay Healthy to count as stable, if its soak is shorter.
+const STABLE_MILLIS_MIN: u64 = 120_000;
+/// A long soak outlasts the deadline. This many relapses, such as a drained node, get time to recover even then.
+const RELAPSES_TOLERATED: u8 = 2;
+/// That time, for a cluster that is connected.
+pub(super) const RELAPSE_MILLIS: u64 = 60_000;
+
+/// Times are fleet time.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Relapses {
+    /// Clusters that have been Healthy on the goal.
+    recovered: Column<Recovery>,
+    /// When each cluster first reported that the update keeps crashing.
+    crashing_since: Column<u64>,
+    /// Clusters whose last report says so.
+    crashing: Bits,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Recovery {
+    deadline_start: u64,
+    stable_at: u64,
+    relapses: u8,
+}
+
+impl Relapses {
+    pub(super) fn record_healthy(&mut self, cluster: u32, deadline_start: u64, soak_millis: u64, now_millis: u64) {
+        let recovery = self.recovered.get_or_insert(cluster, Recovery { deadline_start, stable_at: 0, relapses: 0 });
+        recovery.stable_at = now_millis + soak_millis.max(STABLE_MILLIS_MIN);
+    }
+
+    /// Returns the start of the deadline of a cluster that is no longer Healthy. `tolerated_start` is the start that
+    /// would leave it enough time to recover.
+    pub(super) fn record_relapse(&mut self, cluster: u32, tolerated_start: u64, now_millis: u64) -> u64 {
+        let Some(recovery) = self.recovered.get(&cluster).copied().filter(|one| now_millis < one.stable_at) else {
+            self.recovered.remove(&cluster);
+            self.crashing_since.remove(&cluster);
+            return now_millis;
+        };
+        let relapses = recovery.relapses.saturating_add(1);
+        self.recovered.insert(cluster, Recovery { relapses, ..recovery });
+        if relapses > RELAPSES_TOLERATED {
+            recovery.deadline_start
+        } else {
+            recovery.deadline_start.max(tolerated_start)
+        }
+    }
+
+    pub(super) fn record_crashing(&mut self, cluster: u32, is_crashing: bool, now_millis: u64) {
+        if is_crashing {
+            self.crashing.0.insert(cluster);
+            self.crashing_since.get_or_insert(cluster, now_millis);
+        } else {
+            self.crashing.0.remove(cluster);
+        }
+    }
+
+    /// For clusters whose deadline starts again. One that is crashing gets a new grace period too.
+    pub(super) fn restart(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
+        for cluster in clusters {
+            self.recovered.remove(&cluster);
+            self.crashing_since.remove(&cluster);
+            self.crashing_since.extend(self.crashing.contains(cluster).then_some((cluster, now_millis)));
+        }
+    }
+
+    /// The clusters that are crashing, each with the time since which they have been.
+    pub fn crashing(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.crashing.0.iter().filter_map(|cluster| Some((cluster, *self.crashing_since.get(&cluster)?)))
+    }
+}

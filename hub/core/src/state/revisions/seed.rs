@@ -1,0 +1,112 @@
+//! Derives revisions from what older releases of Drover stored.
+//!
+//! They kept variables only for the current goal, a queued one, and what clusters had before the last rollout. Those
+//! become revisions when the fleet reaches level 9. Older releases can be restored only if they need no variables.
+
+use std::sync::Arc;
+
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use super::{Goal, Revision, Revisions};
+use crate::state::command::Pair;
+use crate::state::rollout::State;
+use crate::state::{Bundle, Column, Fleet, Grouped};
+
+impl Fleet {
+    pub(in crate::state) fn seed_revisions(&self, name: &str, old: &Bundle) -> Bundle {
+        let mut bundle = old.clone();
+        let id = |role: &str| Digest::of_parts([name.as_bytes(), role.as_bytes()]);
+        let (newest, rollout) = (id("newest"), old.rollout.as_deref());
+        let commit = self.wanted_commit(name, old);
+        let goal = self.seeded_goal(old, old.wanted().0, commit);
+        let revision = Revision { id: newest, commit: commit.into(), release: old.release, undo: <_>::default() };
+        bundle.revisions = Arc::new(Revisions {
+            list: vec![Arc::new(revision)],
+            commits: Grouped::of(goal.iter().map(|(cluster, (_, commit))| (*cluster, *commit))),
+            completed: Vec::new(),
+            since_unix_millis: self.at_unix_millis,
+        });
+        let mut current = newest;
+        if let Some(rollout) = rollout.filter(|_| old.queued.is_some()) {
+            // The commit of an old rollback is that of its release, whatever the variables were.
+            let is_known = !rollout.is_rollback || !self.uses_variables(&old.goal);
+            let commit = if is_known { &*rollout.commit } else { "" };
+            current = id("current");
+            self.prepend_revision(&mut bundle, (current, commit), &self.seeded_goal(old, &old.goal, commit));
+        }
+        if let Some((before, record)) = self.goal_before_rollout(old) {
+            let record = record.and_then(|at| bundle.history.get_mut(at));
+            let commit = record.map_or_else(String::new, |record| {
+                record.revision = Some(id("before"));
+                record.commit.clone()
+            });
+            self.prepend_revision(&mut bundle, (id("before"), &commit), &self.seeded_goal(old, &before, &commit));
+            bundle.mark_completed(id("before"));
+        }
+        if rollout.is_none_or(|rollout| rollout.is_rollback || rollout.state == State::Done) {
+            bundle.mark_completed(current);
+        }
+        if let Some(rollout) = &mut bundle.rollout {
+            Arc::make_mut(rollout).revision = Some(current);
+        }
+        let assigned: RoaringBitmap = old.assigned.keys().copied().collect();
+        self.record_commits(&mut bundle, None, &assigned);
+        if old.is_rolling_back() {
+            self.record_unrestored(&mut bundle, &RoaringBitmap::new());
+        }
+        bundle
+    }
+
+    /// A commit that has the goal from Git.
+    fn wanted_commit<'a>(&'a self, name: &str, bundle: &'a Bundle) -> &'a str {
+        let own = match (&bundle.queued, &bundle.rollout) {
+            (Some(queued), _) => Some(&queued.commit),
+            (None, Some(rollout)) if rollout.goal == self.goal_digest(bundle) && !rollout.is_rollback => {
+                Some(&rollout.commit)
+            }
+            _ if !self.uses_variables(&bundle.goal) => bundle.releases.back().map(|release| &release.commit),
+            _ => None,
+        };
+        let head = || Some(&self.sources.get(name.split('/').next()?)?.head.as_ref()?.commit);
+        own.or_else(head).map_or("", String::as_str)
+    }
+
+    /// What the clusters had before the bundle's rollout, and the position of that goal's rollout in the history.
+    fn goal_before_rollout(&self, bundle: &Bundle) -> Option<(Column<u32>, Option<usize>)> {
+        let rollout = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback)?;
+        let before = match rollout.state {
+            State::Done => {
+                let mut before = bundle.assigned.clone();
+                for (cluster, pair) in &rollout.previous_pairs {
+                    before.remove(cluster);
+                    before.extend(pair.map(|pair| (*cluster, pair)));
+                }
+                before
+            }
+            _ => bundle.proven.clone(),
+        };
+        let differs = before.iter().any(|(cluster, pair)| bundle.goal.get(cluster) != Some(pair));
+        let last = bundle.history.iter().rposition(|record| record.state == State::Done);
+        let last = last.filter(|at| bundle.history.get(*at).is_some_and(|record| !record.is_rollback));
+        differs.then_some((before, last))
+    }
+
+    fn uses_variables(&self, goal: &Column<u32>) -> bool {
+        goal.values().filter_map(|pair| self.pairs.pair(*pair)).any(|pair| pair.has_variables())
+    }
+
+    /// `commit` has this goal. Where a pair has no variables, its release names the commit that introduced it.
+    fn seeded_goal<'a>(&self, bundle: &'a Bundle, goal: &Column<u32>, commit: &'a str) -> Goal<'a> {
+        let content = |pair: Pair| {
+            (pair, bundle.introducing_commit(&pair.variant).filter(|_| !pair.has_variables()).unwrap_or(commit))
+        };
+        goal.iter().filter_map(|(cluster, pair)| Some((*cluster, content(self.pairs.pair(*pair)?)))).collect()
+    }
+
+    /// Turns a release that has no revision into one, with the release's digest as its id.
+    pub(in crate::state) fn adopt_release(&self, bundle: &mut Bundle, id: Digest, commit: &str, pairs: &[(u32, Pair)]) {
+        let goal: Goal<'_> = pairs.iter().map(|(cluster, pair)| (*cluster, (*pair, commit))).collect();
+        self.prepend_revision(bundle, (id, commit), &goal);
+    }
+}

@@ -1,0 +1,167 @@
+//! Starts rollbacks, and tracks the clusters that one has not restored yet.
+//!
+//! **Invariant:** a cluster counts as rolled back only once it has reported the earlier content as Applied and Healthy.
+
+use std::sync::Arc;
+
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use super::{Bundle, Column, Fleet, QueuedGoal, Refused, stored_text};
+use crate::feature::Feature;
+use crate::state::rollout::{Attribution, Rollout, State};
+
+impl Fleet {
+    /// Rolls a bundle back to a retained revision or release, and pins it there.
+    pub(super) fn roll_back(
+        &mut self,
+        name: &str,
+        mut bundle: Bundle,
+        to: Digest,
+        by: Attribution,
+    ) -> Result<String, Refused> {
+        let Some(target) = self.rollback_target(&bundle, &to) else {
+            let short = to.short();
+            let reason = format!(
+                "bundle {name} has no release {short} in its history; `drover history {name}` lists the \
+                 available releases"
+            );
+            return Err(Refused::Invalid(reason));
+        };
+        let Some(last) = bundle.rollout.clone() else {
+            let reason =
+                format!("bundle {name} has no rollout policy, so it cannot be rolled back; revert the commit instead");
+            return Err(Refused::Invalid(reason));
+        };
+        let goal: Column<u32> =
+            target.pairs.iter().map(|(cluster, pair)| (*cluster, self.pairs.intern(*pair))).collect();
+        let is_pinned =
+            last.is_rollback && matches!(last.state, State::Running | State::Done) && bundle.pinned.is_some();
+        let revision = (!bundle.revisions.is_empty()).then_some(to);
+        if revision.is_some() && is_pinned && last.revision == revision {
+            return Ok(stored_text::already_pinned(name, &target));
+        }
+        if !last.is_rollback {
+            let deployed = bundle.goal.clone();
+            self.reject(&mut bundle, &deployed, &last);
+        }
+        if revision.is_some() {
+            if bundle.revisions.get(&to).is_none() {
+                self.adopt_release(&mut bundle, to, &target.commit, &target.pairs);
+            }
+            if let Some(undone) = bundle.current_revision().map(|revision| revision.id).filter(|_| !last.is_rollback) {
+                bundle.unmark_completed(undone);
+            }
+            bundle.mark_completed(to);
+        }
+        let is_repeated =
+            is_pinned && bundle.pinned.as_ref().is_some_and(|(pinned, _)| *pinned == to) && bundle.goal == goal;
+        if !is_repeated || !self.supports(Feature::RepeatedRollbacks) {
+            self.start_rollback(&mut bundle, goal, revision, &target.stranded);
+        }
+        bundle.pinned = Some((target.release, by));
+        self.bundles.insert(name.into(), Arc::new(bundle));
+        Ok(match revision {
+            Some(_) => stored_text::rolling_back(name, &target),
+            None => stored_text::rolled_back(name, to, &target.commit),
+        })
+    }
+
+    /// Rolls each cluster back to its previous content. The goal from Git is queued and not retried automatically. If no
+    /// cluster has anything to return to, the rollout stays failed.
+    pub(super) fn roll_back_failed(&self, bundle: &mut Bundle) {
+        let Some(rollout) = bundle.rollout.clone() else { return };
+        let mut next = bundle.clone();
+        self.reject(&mut next, &bundle.goal, &rollout);
+        // A cluster with no previous content keeps the failed content until there is a fix.
+        let (mut goal, mut stranded) = (next.assigned.clone(), RoaringBitmap::new());
+        let is_in_fleet = |cluster: u32| self.by_number(cluster).is_some_and(|(_, known)| known.leaving.is_none());
+        for (cluster, before) in rollout.previous_pairs.iter().filter(|(cluster, _)| is_in_fleet(**cluster)) {
+            let before = before.filter(|pair| !next.rejected_in.contains(&(*cluster, *pair)));
+            match before.or_else(|| next.proven.get(cluster).copied()) {
+                Some(pair) => drop(goal.insert(*cluster, pair)),
+                None => stranded.extend(goal.contains_key(cluster).then_some(*cluster)),
+            }
+        }
+        if goal != next.assigned || !self.supports(Feature::Revisions) {
+            let completed = next.revisions.completed().map(|revision| revision.id).next();
+            let superseded = || next.history.iter().rev().find(|record| record.state == State::Running)?.revision;
+            let revision = completed.or_else(superseded);
+            self.start_rollback(&mut next, goal, revision, &stranded);
+            *bundle = next;
+        }
+    }
+
+    /// Replaces the goal with an older one and queues the goal from Git.
+    fn start_rollback(
+        &self,
+        bundle: &mut Bundle,
+        goal: Column<u32>,
+        revision: Option<Digest>,
+        stranded: &RoaringBitmap,
+    ) {
+        let Some(last) = bundle.rollout.clone() else { return };
+        let wanted = QueuedGoal {
+            goal: std::mem::replace(&mut bundle.goal, goal),
+            guard: bundle.goal_guard.clone(),
+            policy: bundle.policy.clone(),
+            commit: last.commit.clone(),
+        };
+        bundle.queued.get_or_insert_with(|| Arc::new(wanted));
+        bundle.record_unproven();
+        self.archive_rollout(bundle);
+        let back = self.new_rollout(bundle, last.number + 1, last.policy.clone());
+        let commit = match revision.and_then(|id| bundle.revisions.get(&id)) {
+            Some(revision) => revision.commit.clone(),
+            None if bundle.revisions.is_empty() => bundle.commit_of(&back.release),
+            None => String::new(),
+        };
+        bundle.rollout = Some(Arc::new(Rollout { is_rollback: true, commit, revision, ..back }));
+        if self.supports(Feature::Revisions) {
+            self.record_unrestored(bundle, stranded);
+        }
+    }
+
+    /// Notes the clusters that differ from a rollback's goal, and those that have nothing to return to.
+    pub(super) fn record_unrestored(&self, bundle: &mut Bundle, stranded: &RoaringBitmap) {
+        // A cluster that an earlier rollback has updated may not be healthy yet.
+        let is_pending = |cluster: &&u32| !bundle.is_settled(**cluster) && !bundle.awaits_restore(**cluster);
+        let pending = bundle.unrestored.keys().filter(is_pending).filter(|cluster| bundle.has_goal(**cluster));
+        let pending = pending.filter_map(|cluster| Some((*cluster, *bundle.unrestored.get(cluster)?)));
+        let is_served = |cluster: &u32| {
+            self.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none() && !known.is_undeclared())
+        };
+        // A cluster that is waiting for its first installation has nothing to undo.
+        let is_installed =
+            |cluster: &u32| bundle.assigned.contains_key(cluster) || !bundle.wanted().0.contains_key(cluster);
+        let differing =
+            bundle.goal.changed_keys(&bundle.assigned).filter(is_installed).chain(stranded).filter(is_served);
+        let differing = differing.map(|cluster| (cluster, bundle.assigned.get(&cluster).copied()));
+        bundle.unrestored = pending.chain(differing).collect();
+    }
+}
+
+impl Bundle {
+    /// Whether a cluster is still assigned what a rollback is meant to undo.
+    #[must_use]
+    pub fn awaits_restore(&self, cluster: u32) -> bool {
+        self.unrestored.get(&cluster) == Some(&self.assigned.get(&cluster).copied())
+    }
+
+    /// Whether the current rollback will restore a cluster without an operator's help, or is paused.
+    #[must_use]
+    pub fn can_restore(&self, cluster: u32) -> bool {
+        let is_stranded = self.awaits_restore(cluster) && self.has_goal(cluster);
+        self.rollout.as_ref().is_some_and(|rollback| {
+            let is_left_out = rollback.failed.contains(cluster) || rollback.skipped.contains(cluster);
+            rollback.is_rollback && !matches!(rollback.state, State::Aborted(_)) && !is_left_out && !is_stranded
+        })
+    }
+
+    /// Call it after a cluster's report.
+    pub(super) fn update_unrestored(&mut self, cluster: u32) {
+        if self.is_settled(cluster) && !self.awaits_restore(cluster) {
+            self.unrestored.remove(&cluster);
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Finds the revision that an operator wants to roll back to, and the pairs that restore it.
+//!
+//! **Invariant:** a target is restored exactly or refused. Variables are never guessed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use super::revisions::Goal;
+use super::{Bundle, Fleet, Release, Revision};
+use crate::state::command::Pair;
+use crate::state::rollout::State;
+
+/// What a rollback would deploy.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RollbackTarget {
+    pub release: Digest,
+    /// Empty if unknown.
+    pub commit: String,
+    /// The new goal, by cluster.
+    pub pairs: Vec<(u32, Pair)>,
+    /// Clusters that keep what they have, because the target has nothing for them.
+    pub stranded: RoaringBitmap,
+}
+
+const NO_EARLIER_RELEASE: &str = "the history has no earlier release to roll back to";
+
+impl Fleet {
+    /// Resolves a prefix of a commit, release digest or revision id to the `to` of a rollback. An empty text selects the
+    /// last revision that completed before the current one, or the target of the current rollback.
+    ///
+    /// # Errors
+    /// Nothing matches, several revisions do, or the target cannot be restored. The text is meant for the operator.
+    pub fn find_rollback_target(&self, bundle: &Bundle, text: &str) -> Result<Digest, String> {
+        if bundle.rollout.is_none() {
+            return Err(
+                "the bundle has no rollout policy, so it cannot be rolled back; revert the commit instead".into()
+            );
+        }
+        let text = text.trim().to_ascii_lowercase();
+        let found = if text.is_empty() { self.previous_revision(bundle) } else { self.find_revision(bundle, &text)? };
+        found.map_or_else(|| self.find_old_release(bundle, &text), |revision| Ok(revision.id))
+    }
+
+    fn previous_revision<'a>(&self, bundle: &'a Bundle) -> Option<&'a Revision> {
+        let revisions = &bundle.revisions;
+        if let Some(rollback) = bundle.rollout.as_ref().filter(|rollout| rollout.is_rollback)
+            && let Some(target) = rollback.revision.and_then(|id| revisions.get(&id))
+        {
+            return Some(target);
+        }
+        let current = bundle.current_revision().or(revisions.newest())?;
+        // Without a completed rollout, one that was superseded before anything failed is the best there is.
+        let tried = bundle.history.iter().rev().filter(|record| {
+            record.moved > 0 && record.failed.is_empty() && matches!(record.state, State::Running | State::Paused(_))
+        });
+        let tried = tried.filter_map(|record| revisions.get(record.revision.as_ref()?));
+        let tried = tried.filter(|revision| {
+            let is_rejected = |(cluster, (pair, _)): (u32, (Pair, &str))| {
+                let rejected = bundle.rejected_in.range((cluster, 0)..=(cluster, u32::MAX));
+                rejected.into_iter().any(|(_, number)| self.pairs.pair(*number) == Some(pair))
+            };
+            !self.goal_at(bundle, &revision.id).into_iter().flatten().any(is_rejected)
+        });
+        // A revision that differs only in clusters that have come or gone since is no way back.
+        let (now, clusters) = (self.goal_at(bundle, &current.id)?, bundle.rollback_clusters());
+        let is_changed = |(cluster, (pair, _)): (u32, (Pair, &str))| {
+            let is_served =
+                self.by_number(cluster).is_some_and(|(_, known)| known.leaving.is_none() && !known.is_undeclared());
+            is_served && clusters.contains(cluster) && now.get(&cluster).is_none_or(|(now, _)| *now != pair)
+        };
+        revisions
+            .completed()
+            .chain(tried)
+            .find(|other| self.goal_at(bundle, &other.id).into_iter().flatten().any(is_changed))
+    }
+
+    fn have_same_goal(&self, bundle: &Bundle, one: &Revision, other: &Revision) -> bool {
+        let pairs = |revision: &Revision| {
+            self.goal_at(bundle, &revision.id).into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair))
+        };
+        one.id == other.id || one.release == other.release && pairs(one).eq(pairs(other))
+    }
+
+    fn find_revision<'a>(&self, bundle: &'a Bundle, text: &str) -> Result<Option<&'a Revision>, String> {
+        let revisions = &bundle.revisions;
+        let matches = |digest: &Digest| digest.to_string().starts_with(text);
+        // Leave out the removal of the bundle, and a goal that is only queued: no cluster has run it.
+        let rollouts = bundle.history.iter().map(|record| (record.revision, &record.commit, record.release));
+        let rollouts: Vec<_> =
+            rollouts.chain(bundle.rollout.iter().map(|one| (one.revision, &one.commit, one.release))).collect();
+        let has_run = |revision: &&Revision| {
+            let is_used = rollouts.iter().any(|(id, ..)| *id == Some(revision.id))
+                || revisions.completed().any(|completed| completed.id == revision.id);
+            is_used && revision.release != Digest::default()
+        };
+        // A cluster that joins starts a rollout of the same revision, under a later commit and maybe another digest.
+        let names = |revision: &'a Revision| {
+            let own = rollouts.iter().filter(move |(id, ..)| *id == Some(revision.id));
+            own.map(|(_, commit, release)| (*commit, *release)).chain([(&revision.commit, revision.release)])
+        };
+        let commits_of = |revision| names(revision).map(|(commit, _)| commit).filter(|commit| commit.starts_with(text));
+        let releases_of = |revision| names(revision).map(|(_, release)| release).filter(matches);
+        let candidates = || revisions.iter().rev().filter(has_run);
+        let commits: BTreeSet<&String> = candidates().flat_map(commits_of).collect();
+        let releases: BTreeSet<Digest> = candidates().flat_map(releases_of).collect();
+        if commits.len() + releases.len() > 1 {
+            return Err(format!("{text} matches several releases or commits; give more characters"));
+        }
+        // One commit has several revisions if a cluster's labels changed while it was the head.
+        let is_named =
+            |revision: &&'a Revision| commits_of(*revision).next().is_some() || revision.id.to_string() == text;
+        if let Some(found) = candidates().find(is_named) {
+            return Ok(Some(found));
+        }
+        let same: Vec<&Revision> = candidates().filter(|revision| releases_of(*revision).next().is_some()).collect();
+        let Some(newest) = same.first() else { return Ok(None) };
+        let previous = self.previous_revision(bundle).filter(|previous| same.iter().any(|one| one.id == previous.id));
+        if previous.is_some() || same.iter().all(|other| self.have_same_goal(bundle, newest, other)) {
+            return Ok(previous.or(Some(newest)));
+        }
+        let commits: Vec<String> = same.iter().map(|revision| format!("{:.8}", revision.commit)).collect();
+        Err(format!(
+            "release {} was deployed with different variables by the commits {}; name one of them",
+            newest.release.short(),
+            commits.join(", ")
+        ))
+    }
+
+    /// Finds a release that was recorded without a revision.
+    fn find_old_release(&self, bundle: &Bundle, text: &str) -> Result<Digest, String> {
+        let to = bundle.find_release(text)?;
+        let revisions = &bundle.revisions;
+        let first = bundle.releases.iter().find(|release| release.release == to);
+        if !revisions.is_empty() && first.is_none_or(|release| release.at_unix_millis > revisions.since_unix_millis) {
+            return Err(match text {
+                "" => NO_EARLIER_RELEASE.into(),
+                _ => format!("{text} has no rollout in the history; `drover history` lists the available commits"),
+            });
+        }
+        let release = bundle.retained_release(&to).ok_or(NO_EARLIER_RELEASE)?;
+        // Until the fleet has revisions, the current rollout still knows what it replaced.
+        let rollout =
+            bundle.rollout.as_deref().filter(|rollout| text.is_empty() && revisions.is_empty() && !rollout.is_rollback);
+        let replaced = |cluster: u32| match rollout.map(|rollout| (rollout, rollout.previous_pairs.get(&cluster))) {
+            Some((_, Some(previous))) => self.pair_of(*previous),
+            Some((rollout, None)) if rollout.previous_pairs.values().any(Option::is_some) => {
+                self.assigned(bundle, cluster)
+            }
+            _ => None,
+        };
+        let is_exact = |(cluster, pair): &(u32, Pair)| !pair.has_variables() || replaced(*cluster) == Some(*pair);
+        if self.rollback_pairs(bundle, release).iter().all(is_exact) {
+            return Ok(to);
+        }
+        Err(format!(
+            "{} was recorded by an older version of Drover, without its variables, so it cannot be restored; revert to \
+             it in Git instead",
+            if text.is_empty() { "the previous release" } else { text }
+        ))
+    }
+
+    /// What a rollback to a revision, or to a release without one, would deploy. `None` if it is not retained.
+    #[must_use]
+    pub fn rollback_target(&self, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
+        let Some(revision) = bundle.revisions.get(to) else {
+            let release = bundle.retained_release(to)?;
+            let (pairs, stranded) = (self.rollback_pairs(bundle, release), RoaringBitmap::new());
+            return Some(RollbackTarget { release: *to, commit: release.commit.clone(), pairs, stranded });
+        };
+        let goal = self.goal_at(bundle, to)?;
+        let similar = Similar::new(self, bundle, &goal);
+        let (mut pairs, mut stranded) = (Vec::new(), RoaringBitmap::new());
+        for cluster in &bundle.rollback_clusters() {
+            let Some((_, known)) = self.by_number(cluster).filter(|(_, known)| known.leaving.is_none()) else {
+                continue;
+            };
+            let (wanted, assigned) =
+                (self.pair_of(bundle.wanted().0.get(&cluster).copied()), self.assigned(bundle, cluster));
+            let restored = goal.get(&cluster).map(|(pair, _)| *pair).or_else(|| similar.earlier_pair(wanted?));
+            let restored = restored.filter(|_| !known.is_undeclared());
+            if restored.is_none() && wanted.is_some() && assigned.is_some() && !known.is_undeclared() {
+                stranded.insert(cluster);
+            }
+            pairs.extend(restored.or(assigned).map(|pair| (cluster, pair)));
+        }
+        Some(RollbackTarget { release: revision.release, commit: revision.commit.clone(), pairs, stranded })
+    }
+
+    /// The pairs for a release without a revision: a cluster's earlier pair if that is still known, otherwise the
+    /// release's variant with the current variables.
+    pub(super) fn rollback_pairs(&self, bundle: &Bundle, release: &Release) -> Vec<(u32, Pair)> {
+        let back = |(cluster, pair): (&u32, &u32)| {
+            let was = release.clusters.iter().find(|(_, clusters)| clusters.contains(*cluster));
+            // A cluster that joined later gets the release's variant if there is only one, and otherwise keeps its
+            // assignment.
+            let only = release.variants.first().filter(|_| release.variants.len() == 1);
+            let now = self.pairs.pair(*pair)?;
+            let Some(variant) = was.map(|(variant, _)| variant).or(only) else {
+                return Some((*cluster, self.pairs.pair(*bundle.assigned.get(cluster)?)?));
+            };
+            let before = bundle.rollout.as_ref().and_then(|rollout| rollout.previous_pairs.get(cluster)?.as_ref());
+            let known = before.into_iter().chain(bundle.proven.get(cluster)).chain(bundle.assigned.get(cluster));
+            let known = known.filter_map(|pair| self.pairs.pair(*pair)).find(|pair| pair.variant == *variant);
+            Some((*cluster, known.unwrap_or(Pair { variant: *variant, ..now })))
+        };
+        bundle.wanted().0.iter().filter_map(back).collect()
+    }
+}
+
+impl Bundle {
+    /// The clusters that a rollback may change: those that have or should have the bundle, and those that the current
+    /// rollout removed it from. Where Git removed it earlier, the source may no longer be allowed to deploy.
+    #[must_use]
+    pub fn rollback_clusters(&self) -> RoaringBitmap {
+        let updated = self.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
+        self.wanted().0.keys().chain(self.assigned.keys()).chain(updated).copied().collect()
+    }
+}
+
+/// Derives the earlier pair of a cluster that joined after a revision, from clusters that did not.
+struct Similar {
+    /// By their pair in Git now.
+    by_pair: BTreeMap<Pair, BTreeSet<Pair>>,
+    /// By their variant in Git now. `None` stands for a cluster whose variables have changed too.
+    by_variant: BTreeMap<Digest, BTreeSet<Option<Digest>>>,
+}
+
+impl Similar {
+    fn new(fleet: &Fleet, bundle: &Bundle, earlier: &Goal<'_>) -> Self {
+        let mut similar = Self { by_pair: BTreeMap::new(), by_variant: BTreeMap::new() };
+        for (cluster, (then, _)) in earlier {
+            let Some(now) = fleet.pair_of(bundle.wanted().0.get(cluster).copied()) else { continue };
+            similar.by_pair.entry(now).or_default().insert(*then);
+            let variant = (then.variables == now.variables).then_some(then.variant);
+            similar.by_variant.entry(now.variant).or_default().insert(variant);
+        }
+        similar
+    }
+
+    /// `None` unless all similar clusters agree.
+    fn earlier_pair(&self, now: Pair) -> Option<Pair> {
+        fn only<T: Copy + Ord>(values: &BTreeSet<T>) -> Option<T> {
+            values.first().copied().filter(|_| values.len() == 1)
+        }
+        match self.by_pair.get(&now) {
+            Some(pairs) => only(pairs),
+            None => Some(Pair { variant: only(self.by_variant.get(&now.variant)?)??, ..now }),
+        }
+    }
+}
