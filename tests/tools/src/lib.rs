@@ -3,6 +3,7 @@
 //! - [`tools`] installs etcd, kube-apiserver, Helm, Gitea and the rest on first use, into a cache outside the checkout.
 //! - [`cluster`] starts a Kubernetes cluster from them: etcd and kube-apiserver, and on request the controllers, the
 //!   scheduler and a fake node, so that workloads become Available.
+//! - [`node`] starts a cluster with a real kubelet and container runtime. Only this needs root.
 //! - [`gitea`] starts a Git server with HTTPS and ssh.
 //! - [`oidc`] makes that server an OpenID Connect provider, and [`web_client`] signs in at it.
 //! - [`process`] starts any program so that it never outlives the test, however the test ends.
@@ -18,6 +19,7 @@ pub mod fleet;
 pub mod gitea;
 mod install;
 pub mod nginx;
+pub mod node;
 pub mod oidc;
 mod pins;
 pub mod ports;
@@ -27,6 +29,7 @@ pub mod prometheus;
 pub mod proxies;
 pub mod python;
 pub mod registry;
+pub mod shell;
 pub mod sops;
 pub mod sshd;
 pub mod sys;

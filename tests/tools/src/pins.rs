@@ -34,6 +34,15 @@ pub enum Program {
     Sshd,
     Ruff,
     Mypy,
+    Shellcheck,
+    Kubelet,
+    KubeProxy,
+    Coredns,
+    Containerd,
+    Runc,
+    CniPlugins,
+    Iptables,
+    Busybox,
 }
 
 /// One way to obtain a program.
@@ -57,7 +66,41 @@ pub(crate) enum Source {
     Pip(&'static str),
 }
 
+/// With the libraries that a base system lacks, as Debian 12 and 13 name them.
+const HAPROXY_DEB: Source = Source::Debian(&[
+    "haproxy",
+    "liblua5.3-0",
+    "liblua5.4-0",
+    "libopentracing-c-wrapper0",
+    "libopentracing-c-wrapper0t64",
+    "libopentracing1",
+    "libjemalloc2",
+]);
+
+/// With the libraries that a base system lacks.
+const IPTABLES_DEB: Source =
+    Source::Debian(&["iptables", "libxtables12", "libmnl0", "libnftnl11", "libnetfilter-conntrack3", "libnfnetlink0"]);
+
 impl Program {
+    /// The programs that only the real node needs.
+    pub(crate) const NODE_ONLY: [Self; 8] = [
+        Self::Kubelet,
+        Self::KubeProxy,
+        Self::Coredns,
+        Self::Containerd,
+        Self::Runc,
+        Self::CniPlugins,
+        Self::Iptables,
+        Self::Busybox,
+    ];
+
+    /// The programs of `make test` and `make lint`.
+    #[must_use]
+    pub fn standard() -> Vec<Self> {
+        let all = <Self as clap::ValueEnum>::value_variants().iter().copied();
+        all.filter(|program| !Self::NODE_ONLY.contains(program)).collect()
+    }
+
     /// The name of its executable.
     #[must_use]
     pub fn file_name(self) -> &'static str {
@@ -91,6 +134,16 @@ impl Program {
             Self::Sshd => "sshd",
             Self::Ruff => "ruff",
             Self::Mypy => "mypy",
+            Self::Shellcheck => "shellcheck",
+            Self::Kubelet => "kubelet",
+            Self::KubeProxy => "kube-proxy",
+            Self::Coredns => "coredns",
+            Self::Containerd => "containerd",
+            Self::Runc => "runc",
+            // One of the plugins, which share a folder.
+            Self::CniPlugins => "host-local",
+            Self::Iptables => "xtables-nft-multi",
+            Self::Busybox => "busybox",
         }
     }
 
@@ -101,16 +154,6 @@ impl Program {
         const OLDEST_SERVER: Source = Conda("kubernetes-server=1.30.3");
         // Some releases package promtool separately.
         const PROMETHEUS_DEB: Source = Debian(&["prometheus", "promtool"]);
-        // With the libraries that a base system lacks, as Debian 12 and 13 name them.
-        const HAPROXY_DEB: Source = Debian(&[
-            "haproxy",
-            "liblua5.3-0",
-            "liblua5.4-0",
-            "libopentracing-c-wrapper0",
-            "libopentracing-c-wrapper0t64",
-            "libopentracing1",
-            "libjemalloc2",
-        ]);
         match self {
             // The packaged etcd is 3.4.16, which is too old for streaming lists.
             Self::Etcd => &[Go(&KUBERNETES, "go.etcd.io/etcd/server/v3")],
@@ -153,12 +196,20 @@ impl Program {
             Self::Sshd => &[Conda("openssh=10.2p1"), Debian(&["openssh-server"])],
             Self::Ruff => &[Conda("ruff=0.16.9"), Pip("ruff==0.16.9")],
             Self::Mypy => &[Conda("mypy=2.3.0"), Pip("mypy==2.3.0")],
+            Self::Shellcheck => &[Conda("shellcheck=0.11.0"), Debian(&["shellcheck"])],
+            Self::Kubelet | Self::KubeProxy => &[Conda("kubernetes-node=1.34.3")],
+            Self::Coredns => &[Conda("coredns=1.8.4")],
+            Self::Containerd => &[Debian(&["containerd"])],
+            Self::Runc => &[Debian(&["runc"])],
+            Self::CniPlugins => &[Debian(&["containernetworking-plugins"])],
+            Self::Iptables => &[IPTABLES_DEB],
+            Self::Busybox => &[Debian(&["busybox-static"])],
         }
     }
 }
 
 /// Whether `DROVER_TEST_KUBERNETES=oldest` asks for the oldest version that Drover supports.
-fn wants_oldest_kubernetes() -> bool {
+pub(crate) fn wants_oldest_kubernetes() -> bool {
     std::env::var_os("DROVER_TEST_KUBERNETES").is_some_and(|value| value == "oldest")
 }
 

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, bail};
-use clap::ValueEnum as _;
 
 use crate::{Program, pins, process, sys, tools};
 
@@ -73,7 +72,7 @@ fn first_line(program: &str, args: &[&str], remedy: &str) -> Result<String, Stri
 }
 
 fn missing_tools() -> Vec<Program> {
-    let all = Program::value_variants().iter().copied();
+    let all = Program::standard().into_iter();
     all.filter(|program| !matches!(tools::installed(*program), Ok(Some(_)))).collect()
 }
 

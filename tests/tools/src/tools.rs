@@ -125,10 +125,11 @@ pub fn cached(key: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathB
 
 fn find_in(folder: &Path, name: &str) -> Option<PathBuf> {
     // conda-forge's `bin/nginx` is a wrapper with its own configuration; the server is in `sbin`.
-    ["sbin", "bin", "usr/sbin", "usr/bin"].iter().map(|bin| folder.join(bin).join(name)).find(|path| path.is_file())
+    let folders = ["sbin", "bin", "usr/sbin", "usr/bin", "usr/lib/cni"];
+    folders.iter().map(|bin| folder.join(bin).join(name)).find(|path| path.is_file())
 }
 
-fn on_path(name: &str) -> Option<PathBuf> {
+pub(crate) fn on_path(name: &str) -> Option<PathBuf> {
     env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join(name)).find(|path| path.is_file())
 }
 

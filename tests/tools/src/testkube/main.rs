@@ -1,5 +1,6 @@
 //! `testkube`: real Kubernetes clusters for as long as a command runs.
 
+mod node;
 mod run;
 mod test;
 
@@ -7,7 +8,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::{Parser, Subcommand, ValueEnum as _};
+use clap::{Parser, Subcommand};
 use tests_tools::{Program, preflight, tools};
 
 /// Real Kubernetes clusters for tests and for trying things out.
@@ -24,7 +25,7 @@ enum Action {
     Preflight,
     /// Install pinned programs if this machine does not have them yet, and print their paths
     Build {
-        /// Default: all
+        /// Default: all but those of the real node
         programs: Vec<Program>,
     },
     /// Run `cargo nextest run` with the pinned programs and a shared cluster
@@ -33,10 +34,13 @@ enum Action {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<std::ffi::OsString>,
     },
-    /// Check the console's script and the browser tests with TypeScript and ESLint, and the Ansible plugin with Ruff and mypy
+    /// Check JavaScript with TypeScript and ESLint, Python with Ruff and mypy, and shell scripts with ShellCheck
     LintScripts,
     /// Start clusters, run a command, stop the clusters, and exit with the code of the command
     Run(run::Arguments),
+    /// Manage a cluster with a real kubelet and container runtime; needs root and cgroup v1
+    #[command(subcommand)]
+    Node(node::Action),
 }
 
 fn main() -> ExitCode {
@@ -44,9 +48,8 @@ fn main() -> ExitCode {
         Action::Preflight => list_prerequisites(),
         Action::Build { programs } => build(&programs),
         Action::Test { arguments } => test::run(&arguments),
-        Action::LintScripts => {
-            tests_tools::browser::lint().and_then(|()| tests_tools::python::lint()).map(|()| ExitCode::SUCCESS)
-        }
+        Action::LintScripts => lint_scripts(),
+        Action::Node(action) => node::run(action),
         Action::Run(arguments) => run::run(arguments),
     };
     result.unwrap_or_else(|error| {
@@ -54,6 +57,13 @@ fn main() -> ExitCode {
         let _ = writeln!(io::stderr(), "testkube: {error:#}");
         ExitCode::FAILURE
     })
+}
+
+fn lint_scripts() -> Result<ExitCode> {
+    tests_tools::browser::lint()?;
+    tests_tools::python::lint()?;
+    tests_tools::shell::lint()?;
+    Ok(ExitCode::SUCCESS)
 }
 
 fn list_prerequisites() -> Result<ExitCode> {
@@ -73,7 +83,8 @@ fn list_prerequisites() -> Result<ExitCode> {
 
 fn build(programs: &[Program]) -> Result<ExitCode> {
     let mut out = io::stdout().lock();
-    for program in if programs.is_empty() { Program::value_variants() } else { programs } {
+    let standard = Program::standard();
+    for program in if programs.is_empty() { &standard } else { programs } {
         writeln!(out, "{}", tools::program(*program)?.display())?;
     }
     Ok(ExitCode::SUCCESS)
