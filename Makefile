@@ -13,7 +13,7 @@ ifeq ($(CLUSTERS)$(if $(DIR),+),kube+)
 $(error DIR cannot be used with CLUSTERS=kube, because real clusters are recreated on each run)
 endif
 
-# A nextest filterset, for example ONLY='package(hub-core) and test(rollout)'.
+# A nextest filterset, for example ONLY='package(hub-core) and test(rollout)'. For the node tests, a part of a name.
 ONLY ?=
 
 # The fuzz targets that `make fuzz` runs, and the seconds for each.
@@ -32,7 +32,7 @@ SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
 UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 
-.PHONY: help build release spoke install dist demo test test-dist test-upgrade test-full build-tests lint fuzz bench
+.PHONY: help build release spoke install dist demo test test-dist test-node test-node-short test-upgrade test-full build-tests lint fuzz bench
 
 help:
 	@echo 'make demo                 run a hub and six in-memory clusters on this machine'
@@ -44,7 +44,9 @@ help:
 	@echo 'make dist                 build the archive, images and charts in dist; TARGET=aarch64-unknown-linux-gnu for arm64'
 	@echo 'make test                 run all tests, sampling the long sweeps; ONLY=FILTERSET selects tests'
 	@echo 'make test-dist            build the packages, and run the images with the charts in bubblewrap'
-	@echo 'make test-upgrade         test upgrading a running fleet from the baseline release'
+	@echo 'make test-node            build the packages, and test rollouts on real Pods; needs root or a throwaway cluster'
+	@echo 'make test-node-short      the quick node tests, with debug builds instead of the packages'
+	@echo 'make test-upgrade         test upgrading a running fleet from each earlier release'
 	@echo 'make test-full            run all tests with complete sweeps, and the upgrade and package tests'
 	@echo 'make lint                 check formatting, clippy, scripts, the example declarations and licences'
 	@echo 'make fuzz                 fuzz five parsers for ten minutes each; FUZZ=NAME and FUZZ_SECS=SECONDS change that'
@@ -104,6 +106,19 @@ test-upgrade: build-tests
 
 test-dist: dist build-tests
 	DROVER_DIST='$(abspath $(DIST))' $(TESTKUBE) test --workspace --profile dist
+
+# Unless the caller names a cluster, the tests run inside a node that cannot download anything.
+NODE_TOOLS = $(if $(DROVER_TEST_KUBECONFIG),,$(TESTKUBE) node check &&) $(TESTKUBE) build busybox crane helm kubectl >/dev/null
+NODE_TESTS = $(if $(DROVER_TEST_KUBECONFIG),,$(TESTKUBE) node run) $(CARGO_TARGET_DIR)/debug/tests-node $(ONLY)
+
+test-node: build-tests
+	$(NODE_TOOLS)
+	$(MAKE) dist
+	DROVER_DIST='$(abspath $(DIST))' $(NODE_TESTS)
+
+test-node-short: build-tests
+	$(NODE_TOOLS)
+	DROVER_DIST= $(NODE_TESTS)
 
 test-full:
 	DROVER_TEST_FULL=1 NEXTEST_PROFILE=full $(MAKE) test

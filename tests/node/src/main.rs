@@ -1,0 +1,67 @@
+//! Tests on real Pods. `make test-node` and `make test-node-short` run this program; it takes the arguments of a test
+//! binary.
+//!
+//! A cluster has one spoke, so all scenarios share one [`site::Site`] and run in one process, each with its own bundle
+//! and namespace. If `DROVER_DIST` names the output of `make dist`, Drover is installed from its images and charts, and
+//! the slow scenarios run too. Otherwise the debug programs run as processes.
+
+mod bundle;
+mod cluster;
+mod manifests;
+mod packaged;
+mod processes;
+mod scenarios;
+mod site;
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use anyhow::Result;
+use libtest_mimic::{Arguments, Trial};
+
+use bundle::Bundle;
+use cluster::Cluster;
+use scenarios::{Needs, Scenario};
+use site::Site;
+
+fn main() -> Result<ExitCode> {
+    let mut arguments = Arguments::from_args();
+    let dist = std::env::var_os("DROVER_DIST").filter(|dist| !dist.is_empty()).map(PathBuf::from);
+    let mut scenarios = scenarios::all();
+    scenarios.retain(|scenario| dist.is_some() || matches!(scenario.needs, Needs::Nothing | Needs::OwnNode));
+    if arguments.list {
+        let names = scenarios.iter().map(|scenario| Trial::test(&scenario.name, || Ok(())));
+        return Ok(libtest_mimic::run(&arguments, names.collect()).exit_code());
+    }
+    // Scenarios mostly wait.
+    arguments.test_threads.get_or_insert(scenarios.len());
+
+    let site = Arc::new(Site::start(Cluster::from_environment()?, dist.as_deref())?);
+    let (last, first): (Vec<_>, Vec<_>) = scenarios.into_iter().partition(|one| one.needs == Needs::HubRestart);
+    let (mut passed, mut failed) = (0, 0);
+    for group in [first, last].into_iter().filter(|group| !group.is_empty()) {
+        let trials = group.into_iter().map(|scenario| trial(&site, scenario));
+        let conclusion = libtest_mimic::run(&arguments, trials.collect());
+        passed += conclusion.num_passed;
+        failed += conclusion.num_failed;
+        if conclusion.has_failed() {
+            writeln!(io::stdout(), "logs of Drover: {}", site.save_logs()?.display())?;
+        }
+    }
+    // `.ci/run` reads this line.
+    writeln!(io::stdout(), "node tests: {passed} passed, {failed} failed")?;
+    Ok(if failed == 0 && passed > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn trial(site: &Arc<Site>, scenario: Scenario) -> Trial {
+    let Scenario { name, needs, run } = scenario;
+    let is_ignored = needs == Needs::OwnNode && site.cluster.node_address.is_none();
+    let site = Arc::clone(site);
+    let test = Trial::test(name.clone(), move || {
+        let bundle = Bundle { site: &site, name: &name };
+        run(&bundle).map_err(|error| format!("{error:#}\n\n{}", bundle.diagnosis()).into())
+    });
+    test.with_ignored_flag(is_ignored)
+}

@@ -1,0 +1,40 @@
+//! Lists the scenarios. A scenario's name must not contain the words that it expects in a message.
+
+mod bad_updates;
+mod charts;
+mod slow_starts;
+mod workloads;
+
+use anyhow::Result;
+
+use crate::bundle::Bundle;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Needs {
+    Nothing,
+    /// The node of `testkube node`, which can reach a server of the test.
+    OwnNode,
+    /// The run with the packages, because it tests them or is slow.
+    Packages,
+    /// The packages, and no other scenario at the same time or later.
+    HubRestart,
+}
+
+type Run = Box<dyn FnOnce(&Bundle<'_>) -> Result<()> + Send>;
+
+pub(crate) struct Scenario {
+    pub(crate) name: String,
+    pub(crate) needs: Needs,
+    pub(crate) run: Run,
+}
+
+impl Scenario {
+    fn new(name: &str, needs: Needs, run: impl FnOnce(&Bundle<'_>) -> Result<()> + Send + 'static) -> Self {
+        Self { name: name.to_owned(), needs, run: Box::new(run) }
+    }
+}
+
+pub(crate) fn all() -> Vec<Scenario> {
+    let groups = [bad_updates::all(), slow_starts::all(), workloads::all(), charts::all()];
+    groups.into_iter().flatten().collect()
+}
