@@ -9,8 +9,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use clap::CommandFactory as _;
 use clap::error::ErrorKind;
-use clap::{CommandFactory as _, Parser as _};
 use spoke_agent::{Config, Provisioning, SharedKeys};
 use spoke_ansible::{Runner, StateFolder, supervisor};
 use spoke_core::port::Cluster;
@@ -31,7 +31,7 @@ fn main() -> ExitCode {
     {
         return supervisor::run(arguments);
     }
-    let args = Args::parse();
+    let args = Args::from_process();
     let result = match (args.command, args.run) {
         (Some(command), _) => cli::run(command),
         (None, Some(run)) => {

@@ -1,5 +1,6 @@
 //! Command-line arguments of `drover-spoke`.
 
+use std::ffi::OsStr;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -21,6 +22,26 @@ pub(crate) struct Args {
     // `None` only if a command was given.
     #[command(flatten)]
     pub(crate) run: Option<RunArgs>,
+}
+
+/// A command without the options of the run mode.
+#[derive(Parser)]
+#[command(name = "drover-spoke")]
+struct CommandOnly {
+    #[command(subcommand)]
+    command: Command,
+}
+
+impl Args {
+    /// Parses this process's arguments, or exits. Commands run with the environment of the spoke's Pod, so they must
+    /// not read the run mode's variables: clap would take `DROVER_TOKEN` as a request to run, and demand `--cluster`.
+    pub(crate) fn from_process() -> Self {
+        let first = std::env::args_os().nth(1);
+        if first.as_deref().and_then(OsStr::to_str).is_some_and(Command::has_subcommand) {
+            return Self { command: Some(CommandOnly::parse().command), run: None };
+        }
+        Self::parse()
+    }
 }
 
 /// Commands that inspect or control a spoke instead of running one.
