@@ -97,7 +97,7 @@ tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
 
-# Helm and Kustomize run in this container too.
+# Helm and Kustomize run in this container too. The hub runs only as many at once as fit in the memory limit.
 resources:
   requests: {cpu: 250m, memory: 512Mi}
   limits: {memory: 2Gi}

@@ -466,6 +466,7 @@ fn renderer(args: &Run, dir: &DataDir) -> Renderer {
         helm: args.helm.clone(),
         kustomize: args.kustomize.clone(),
         scratch: Some(dir.renderings()),
+        container_bytes: crate::cgroup::memory_limit_bytes(),
         ..hub_render::Options::default()
     });
     for (tool, given) in [(Tool::Helm, &args.helm), (Tool::Kustomize, &args.kustomize)] {

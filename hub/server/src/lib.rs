@@ -12,6 +12,7 @@ mod app;
 pub mod args;
 pub mod backup;
 pub mod bootstrap;
+mod cgroup;
 mod fetch_limiter;
 mod http_client;
 pub mod identity;

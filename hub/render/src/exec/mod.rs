@@ -1,11 +1,13 @@
 //! Finds Helm and Kustomize, checks their versions, and runs them in a sandbox.
 //!
 //! Each run re-executes this binary as a child ([`child`]), which drops file and network access ([`sandbox`]) before it
-//! executes the program. The parent enforces the limits on time, memory and output ([`run`]).
+//! executes the program. The parent enforces the limits on time, memory and output ([`run`]), and shares the
+//! container's memory between runs ([`budget`]).
 //!
 //! **Invariant:** on Linux, a program can read only its work directory, its own executable and the system libraries.
 //! Other systems run only the CLI, and have no sandbox.
 
+mod budget;
 mod child;
 mod pull;
 mod run;
@@ -31,6 +33,7 @@ pub use run::Limits;
 pub(crate) use work_dir::WorkDir;
 
 use crate::decryption::Decryption;
+use budget::Budget;
 use child::{Enforced, NetworkAccess, Request};
 use run::{Job, Secret, run};
 use scratch::Scratch;
@@ -68,6 +71,8 @@ pub struct Options {
     pub scratch: Option<PathBuf>,
     /// Per run.
     pub limits: Limits,
+    /// The memory limit of this process and all its runs together, if there is one.
+    pub container_bytes: Option<u64>,
 }
 
 /// Runs Helm and Kustomize. Each is located again before every run, and its version is queried again when its file
@@ -75,6 +80,7 @@ pub struct Options {
 #[derive(Debug, Default)]
 pub struct Programs {
     options: Options,
+    budget: Budget,
     scratch: Mutex<Option<Arc<Scratch>>>,
     helm: Mutex<Option<Executable>>,
     kustomize: Mutex<Option<Executable>>,
@@ -169,7 +175,7 @@ impl Programs {
     /// Does no I/O; programs are located on first use.
     #[must_use]
     pub fn new(options: Options) -> Self {
-        Self { options, ..Self::default() }
+        Self { budget: Budget::new(options.container_bytes), options, ..Self::default() }
     }
 
     /// Helm's version, such as `4.3.1`; `None` if it is missing or unsupported.
@@ -240,9 +246,10 @@ impl Programs {
         options: RunOptions<'_>,
     ) -> Result<Vec<u8>, Failure> {
         let RunOptions { online, stdin, is_wanted } = options;
-        let mut env = environment(work_dir.home(), &self.options.limits);
+        let mut run_limits = self.options.limits;
+        run_limits.memory_bytes = run_limits.memory_bytes.min(self.budget.capacity());
+        let mut env = environment(work_dir.home(), &run_limits);
         env.extend(online.iter().flat_map(|online| online.variables.clone()));
-        let run_limits = self.options.limits;
         let request = Request {
             parent: std::process::id(),
             program: program.map(Path::to_owned),
@@ -256,7 +263,7 @@ impl Programs {
             files_open: limits::RENDER_FILES_OPEN_MAX,
         };
         let child = &sandbox::own_executable().map_err(|error| Failure::Start(error.to_string()))?;
-        run(Job { request, folder: work_dir.input(), env, stdin, limits: run_limits, child, is_wanted })
+        run(&Job { request, folder: work_dir.input(), env, stdin, limits: run_limits, child, is_wanted }, &self.budget)
     }
 
     fn enforced(&self) -> Enforced {

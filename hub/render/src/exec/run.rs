@@ -12,6 +12,7 @@ use proto_model::limits;
 use rustix::process::{Pid, Signal, kill_process_group};
 use zeroize::Zeroizing;
 
+use super::budget::{Budget, Reservation, START_BYTES};
 use super::child::{CHILD_ARG, Request};
 use super::spawn::spawn;
 
@@ -46,6 +47,8 @@ pub(crate) enum Failure {
     Timeout(u64),
     #[error("exceeded the memory limit of {0} bytes; simplify the templates, or split the bundle")]
     Memory(u64),
+    #[error("was stopped because other renderings hold the memory that it needs")]
+    Displaced,
     #[error("exceeded the output limit of {0} bytes; simplify the templates, or split the bundle")]
     Output(usize),
     #[error("was cancelled because the rendering is no longer needed")]
@@ -63,7 +66,7 @@ pub(super) type Secret = Zeroizing<Vec<u8>>;
 impl Failure {
     /// Whether a retry may succeed. On a busy host, valid input can exceed the time and memory limits.
     pub(crate) const fn is_transient(&self) -> bool {
-        matches!(self, Self::Start(_) | Self::Timeout(_) | Self::Memory(_) | Self::Killed(_) | Self::Cancelled)
+        !matches!(self, Self::Output(_) | Self::Stderr(_))
     }
 }
 
@@ -87,14 +90,22 @@ enum PipeEvent {
 }
 
 /// Runs a program to completion and returns its stdout.
-pub(super) fn run(job: Job<'_>) -> Result<Vec<u8>, Failure> {
-    let mut child = start(&job)?;
+pub(super) fn run(job: &Job<'_>, budget: &Budget) -> Result<Vec<u8>, Failure> {
+    let attempt = |bytes| run_once(job, &mut budget.reserve(bytes, job.is_wanted).ok_or(Failure::Cancelled)?);
+    match attempt(START_BYTES) {
+        Err(Failure::Displaced) => attempt(job.limits.memory_bytes),
+        result => result,
+    }
+}
+
+fn run_once(job: &Job<'_>, memory: &mut Reservation<'_>) -> Result<Vec<u8>, Failure> {
+    let mut child = start(job)?;
     if let (Some(mut pipe), Some(secret)) = (child.stdin.take(), &job.stdin) {
         // A program that exits early reports its own error.
         let _ = pipe.write_all(secret);
     }
     let events = read_pipes(&mut child, job.limits.output_bytes);
-    let output = supervise(&child, &events, &job);
+    let output = supervise(&child, &events, job, memory);
     if output.is_err() {
         kill(&child);
     }
@@ -147,7 +158,12 @@ fn read_to(pipe: impl Read, max: usize) -> Option<Vec<u8>> {
 }
 
 /// Waits for both pipes to close, while enforcing the limits and checking for cancellation.
-fn supervise(child: &Child, events: &Receiver<PipeEvent>, job: &Job<'_>) -> Result<(Vec<u8>, Vec<u8>), Failure> {
+fn supervise(
+    child: &Child,
+    events: &Receiver<PipeEvent>,
+    job: &Job<'_>,
+    memory: &mut Reservation<'_>,
+) -> Result<(Vec<u8>, Vec<u8>), Failure> {
     let limits = &job.limits;
     let deadline = Instant::now() + Duration::from_secs(limits.secs);
     let (mut stdout, mut stderr) = (None, None);
@@ -168,8 +184,12 @@ fn supervise(child: &Child, events: &Receiver<PipeEvent>, job: &Job<'_>) -> Resu
         if !(job.is_wanted)() {
             return Err(Failure::Cancelled);
         }
-        if resident_bytes(child.id()) > limits.memory_bytes {
+        let resident = resident_bytes(child.id());
+        if resident > limits.memory_bytes {
             return Err(Failure::Memory(limits.memory_bytes));
+        }
+        if !memory.cover(resident, limits.memory_bytes) {
+            return Err(Failure::Displaced);
         }
     }
 }

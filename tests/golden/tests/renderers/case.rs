@@ -141,5 +141,5 @@ pub(crate) fn programs() -> Result<Programs> {
 /// The pinned versions of Helm and Kustomize, with custom limits.
 pub(crate) fn programs_with(limits: Limits) -> Result<Programs> {
     let (helm, kustomize) = (tools::program(Program::Helm)?, tools::program(Program::Kustomize)?);
-    Ok(Programs::new(Options { helm: Some(helm), kustomize: Some(kustomize), scratch: None, limits }))
+    Ok(Programs::new(Options { helm: Some(helm), kustomize: Some(kustomize), limits, ..Options::default() }))
 }

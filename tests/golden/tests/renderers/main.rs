@@ -53,7 +53,7 @@ fn main() -> ExitCode {
             reports_unknown_field, rejects_yaml_bomb, reports_failing_patch, kustomize_never_runs_helm, rejects_lfs_pointer,
             patches_and_literals_are_not_quoted;
         limits: rejects_oversized_output, rejects_yaml_bomb_in_values, cancels_unneeded_rendering,
-            rejects_oversized_file;
+            rejects_oversized_file, concurrent_runs_share_the_container, small_container_lowers_the_limit_of_a_run;
         charts: caches_fetched_chart, rejects_digest_mismatch;
         lock:
             pins_chart_dependencies, keeps_a_range_until_update, follows_chart_lock, pins_kustomize_charts,
