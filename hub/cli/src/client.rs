@@ -30,7 +30,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response};
 
 use crate::context::{Context, TOKEN_ENV_VAR};
-use crate::error::Error;
+use crate::error::{Error, plain_cause};
 use crate::output;
 
 use credential::{BearerHeader, Validity};
@@ -386,8 +386,8 @@ fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
     let mut next: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(error) = next {
         let text = match error.downcast_ref::<tonic::Status>() {
-            Some(status) => status.message().to_owned(),
-            None => error.to_string(),
+            Some(status) => plain_cause(status.message()),
+            None => plain_cause(&error.to_string()),
         };
         let is_duplicate = messages.iter().any(|message| message.contains(&text));
         if !is_duplicate && !text.is_empty() && text != "transport error" {
@@ -429,6 +429,20 @@ mod tests {
         assert!(message.starts_with("the request timed out: hub.invalid did not answer within 1s"), "{message}");
         assert!(message.contains("--request-timeout"), "{message}");
         assert_eq!(error.exit_code(), std::process::ExitCode::from(3));
+    }
+
+    #[test]
+    fn connection_that_ends_early_is_described_without_a_link() {
+        use std::io::Read as _;
+
+        let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let config = config.unwrap().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
+        let mut tls = rustls::ClientConnection::new(config.into(), "hub.invalid".try_into().unwrap()).unwrap();
+        tls.read_tls(&mut std::io::empty()).unwrap();
+        let ended = tls.reader().read(&mut [0]).unwrap_err();
+        let message = error_chain(&tonic::Status::from_error(Box::new(ended)));
+        assert_eq!(message, "the server closed the connection unexpectedly");
     }
 
     #[test]

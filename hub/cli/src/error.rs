@@ -88,6 +88,14 @@ fn ca_hint(reasons: &str) -> &'static str {
     }
 }
 
+/// Replaces rustls's text for a connection that ended early, which names a TLS alert and links to the library's manual.
+pub(crate) fn plain_cause(cause: &str) -> String {
+    match cause.split_once("peer closed connection without sending TLS close_notify") {
+        Some((before, _)) => format!("{before}the server closed the connection unexpectedly"),
+        None => cause.to_owned(),
+    }
+}
+
 /// The exit code for any error; 1 unless an [`Error`] is among its causes.
 #[must_use]
 pub fn exit_code(error: &anyhow::Error) -> ExitCode {

@@ -125,6 +125,9 @@ spec:
         {{- if .Values.webhooks.secret }}
         - {name: hooks, containerPort: 8081}
         {{- end }}
+        # Services keep sending connections to a terminating Pod until every node has learnt of it.
+        lifecycle:
+          preStop: {sleep: {seconds: 5}}
         # A large fleet's log takes a while to replay.
         startupProbe:
           httpGet: {path: /healthz, port: metrics}

@@ -154,7 +154,7 @@ impl Console {
 
     async fn send(&self, request: reqwest::RequestBuilder) -> Result<reqwest::Response> {
         let response = request.send().await.map_err(|error| {
-            let cause = anyhow::Error::from(error).root_cause().to_string();
+            let cause = crate::error::plain_cause(&anyhow::Error::from(error).root_cause().to_string());
             let route = self.proxy.as_ref().map(|proxy| format!(" (through proxy {})", proxy.uri()));
             Error::ConsoleUnreachable { url: self.url.to_string(), reason: cause + &route.unwrap_or_default() }
         })?;

@@ -46,6 +46,7 @@ fn installs_and_upgrades_under_the_restricted_profile() -> Result<()> {
 
     // Pod Security checks only Pods, and no controller runs here to create them.
     let mut spec = get("/apis/apps/v1/namespaces/hub/statefulsets/drover-hub")?["spec"]["template"]["spec"].take();
+    assert_eq!(spec["containers"][0]["lifecycle"]["preStop"]["sleep"]["seconds"], 5);
     spec["volumes"].as_array_mut().unwrap().push(json!({"name": "data", "persistentVolumeClaim": {"claimName": "a"}}));
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "namespace": "hub"}, "spec": spec});
     cluster.kubectl_text(["create", "--dry-run=server", "-f", "-"], &pod.to_string())?;

@@ -113,7 +113,7 @@ impl Api {
 fn causes(error: &(dyn StdError + 'static)) -> String {
     let mut text = String::new();
     for cause in std::iter::successors(Some(error), |&cause| cause.source()) {
-        let cause = cause.to_string();
+        let cause = crate::error::plain_cause(&cause.to_string());
         let line = cause.lines().next().unwrap_or_default();
         let line = match line.contains("auth exec command") {
             true => "the kubeconfig's credential plugin failed; run it yourself to see why",
