@@ -1,4 +1,4 @@
-//! Builds the programs of the baseline release once, into the cache of test tools.
+//! The releases that `make test-upgrade` upgrades from. Each is built once, into the cache of test tools.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,27 +7,52 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use tests_tools::{fleet, process, tools};
 
-use crate::BASELINE;
+/// A released commit, and how its programs differ from the current ones.
+#[derive(Clone, Copy, Debug)]
+pub struct Baseline {
+    pub commit: &'static str,
+    /// The folder of fixtures with its formats.
+    pub fixtures: &'static str,
+    pub spoke_runs_delete_hooks: bool,
+    pub spoke_follows_ca_rotation: bool,
+}
+
+pub const C34722B: Baseline = Baseline {
+    commit: "c34722b",
+    fixtures: "c34722b",
+    spoke_runs_delete_hooks: false,
+    spoke_follows_ca_rotation: false,
+};
+
+pub const LEVEL_8: Baseline = Baseline {
+    commit: "6432e659",
+    fixtures: "level-8",
+    spoke_runs_delete_hooks: true,
+    spoke_follows_ca_rotation: true,
+};
+
+pub const ALL: [Baseline; 2] = [C34722B, LEVEL_8];
 
 /// The folder with the baseline's `drover`, `drover-hub` and `drover-spoke`.
 ///
 /// # Errors
 /// The clone lacks the baseline commit, or the build fails.
-pub fn programs() -> Result<PathBuf> {
-    tools::cached(&format!("drover-{BASELINE}"), |folder| {
+pub fn programs(baseline: Baseline) -> Result<PathBuf> {
+    let commit = baseline.commit;
+    tools::cached(&format!("drover-{commit}"), |folder| {
         let source = folder.join("source");
         fs::create_dir_all(&source)?;
         let archive = source.join("source.tar");
         let mut git = Command::new("git");
-        git.current_dir(crate::checkout()).args(["archive", BASELINE, "--output"]).arg(&archive);
-        fleet::run(git).with_context(|| format!("this clone lacks commit {BASELINE}; run `git fetch --unshallow`"))?;
+        git.current_dir(crate::checkout()).args(["archive", commit, "--output"]).arg(&archive);
+        fleet::run(git).with_context(|| format!("this clone lacks commit {commit}; run `git fetch --unshallow`"))?;
         tar::Archive::new(fs::File::open(archive)?).unpack(&source)?;
 
         let mut cargo = Command::new("cargo");
         cargo.current_dir(&source).args(["build", "--locked", "--target-dir", "target"]);
         cargo.args(["-p", "hub-server", "-p", "hub-cli", "-p", "spoke-agent"]);
         cargo.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "false");
-        ensure!(process::spawn(cargo)?.wait()?.success(), "the build of {BASELINE} failed");
+        ensure!(process::spawn(cargo)?.wait()?.success(), "the build of {commit} failed");
         for name in ["drover", "drover-hub", "drover-spoke"] {
             fs::rename(source.join("target/debug").join(name), folder.join(name))?;
         }

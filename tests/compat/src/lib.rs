@@ -19,9 +19,6 @@ use anyhow::{Context as _, Result, ensure};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The release that `make test-upgrade` upgrades from.
-pub const BASELINE: &str = "c34722b";
-
 /// The root of the checkout.
 #[must_use]
 pub fn checkout() -> PathBuf {
@@ -37,9 +34,11 @@ pub fn fixtures() -> PathBuf {
 /// Runs a check against the fixtures of every release.
 ///
 /// # Errors
-/// The check fails, or the baseline has no fixtures.
+/// The check fails, or a release that upgrades start from has no fixtures.
 pub fn for_each_release(check: impl Fn(&Path) -> Result<()>) -> Result<()> {
-    ensure!(fixtures().join(BASELINE).is_dir(), "the fixtures of {BASELINE} are missing");
+    for baseline in baseline::ALL {
+        ensure!(fixtures().join(baseline.fixtures).is_dir(), "the fixtures of {} are missing", baseline.commit);
+    }
     for entry in fs::read_dir(fixtures())? {
         let entry = entry?;
         let release = entry.file_name();

@@ -1,9 +1,10 @@
-//! `make test-upgrade`: a fleet of the baseline release is upgraded in the middle of a rollout.
+//! `make test-upgrade`: a fleet of each earlier release is upgraded in the middle of a rollout.
 
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value as Json, json};
+use tests_compat::baseline::{self, Baseline};
 use tests_tools::fleet::{self, Backend, Fleet};
 use tests_tools::{Cluster, Options, Program, tools};
 use tests_wire::hub::config_map;
@@ -12,6 +13,32 @@ use tests_wire::replicas::Replicas;
 /// The cluster `dark` is offline during the upgrade and reconnects with its old spoke.
 const CLUSTERS: [&str; 3] = ["kube", "memory", "dark"];
 
+/// Declares a module with every test for one release.
+macro_rules! upgrades {
+    ($module:ident, $from:expr) => {
+        upgrades!(
+            $module,
+            $from,
+            a_fleet_is_upgraded_in_the_middle_of_a_rollout,
+            replicas_of_two_releases_form_a_quorum_with_either_as_leader,
+            old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves
+        );
+    };
+    ($module:ident, $from:expr, $($test:ident),+) => {
+        mod $module {
+            $(
+                #[test]
+                fn $test() -> anyhow::Result<()> {
+                    super::$test($from)
+                }
+            )+
+        }
+    };
+}
+
+upgrades!(from_c34722b, tests_compat::baseline::C34722B);
+upgrades!(from_6432e659, tests_compat::baseline::LEVEL_8);
+
 struct Upgrade {
     hub: Replicas,
     kube: Cluster,
@@ -19,9 +46,8 @@ struct Upgrade {
     new: PathBuf,
 }
 
-#[test]
-fn a_fleet_is_upgraded_in_the_middle_of_a_rollout() -> Result<()> {
-    let mut upgrade = Upgrade::start_old_fleet()?;
+fn a_fleet_is_upgraded_in_the_middle_of_a_rollout(from: Baseline) -> Result<()> {
+    let mut upgrade = Upgrade::start_old_fleet(from)?;
     let first = upgrade.release_to_canary("one")?;
     upgrade.approve(&first, "first release")?;
     let second = upgrade.release_to_canary("two")?;
@@ -53,9 +79,13 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout() -> Result<()> {
 
     let third = upgrade.release_to_canary("three")?;
     upgrade.approve(&third, "a release by the new hub")?;
-    // The chart's delete hook needs a newer spoke. That holds the chart alone, until the spoke is upgraded.
-    let held = fleet::bundle(&upgrade.hub.fleet.status()?, "dark", "main/chart").map(|chart| chart["hold"].clone());
-    ensure!(held.as_ref().is_some_and(|hold| hold["kind"] == "spokeTooOld"), "{held:?}");
+    if from.spoke_runs_delete_hooks {
+        upgrade.wait_until_applied(&["dark"], "main/chart", &third)?;
+    } else {
+        // The chart's delete hook needs a newer spoke. That holds the chart alone, until the spoke is upgraded.
+        let held = fleet::bundle(&upgrade.hub.fleet.status()?, "dark", "main/chart").map(|chart| chart["hold"].clone());
+        ensure!(held.as_ref().is_some_and(|hold| hold["kind"] == "spokeTooOld"), "{held:?}");
+    }
     upgrade.hub.fleet.use_programs(&upgrade.new);
     upgrade.spokes(&["dark"])?;
     upgrade.wait_until_applied(&CLUSTERS, "main/chart", &third)?;
@@ -67,9 +97,8 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout() -> Result<()> {
 }
 
 /// Replica 1 is upgraded and replica 2 is not. With replica 3 down, each needs the other's vote and log.
-#[test]
-fn replicas_of_two_releases_form_a_quorum_with_either_as_leader() -> Result<()> {
-    let (old, new) = (tests_compat::baseline::programs()?, fleet::programs_dir()?);
+fn replicas_of_two_releases_form_a_quorum_with_either_as_leader(from: Baseline) -> Result<()> {
+    let (old, new) = (baseline::programs(from)?, fleet::programs_dir()?);
     let fleet = Fleet::with_programs(&old)?;
     fleet.repo.write("drover.yaml", tests_wire::hub::DECLARATIONS)?;
     fleet.repo.write("web/web.yaml", &config_map("web", "one"))?;
@@ -102,7 +131,7 @@ fn replicas_of_two_releases_form_a_quorum_with_either_as_leader() -> Result<()> 
         write(&hub, format!("{leader} leads {follower}"))?;
         start(&mut hub, 3)?;
         hub.wait_converged()?;
-        // The new leader finds no successor that knows transfers, and the old one attempts none.
+        // A stopping leader hands over to a successor, unless one of the two predates transfers.
         hub.stop(leader)?;
         write(&hub, format!("after {leader} has stopped"))?;
         start(&mut hub, leader)?;
@@ -110,9 +139,8 @@ fn replicas_of_two_releases_form_a_quorum_with_either_as_leader() -> Result<()> 
     hub.check_consistency(&written, &[], &[])
 }
 
-#[test]
-fn old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves_once_upgraded() -> Result<()> {
-    let (old, new) = (tests_compat::baseline::programs()?, fleet::programs_dir()?);
+fn old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves(from: Baseline) -> Result<()> {
+    let (old, new) = (baseline::programs(from)?, fleet::programs_dir()?);
     let mut fleet = Fleet::with_programs(&old)?;
     fleet.repo.write("drover.yaml", tests_wire::hub::DECLARATIONS)?;
     fleet.repo.write("web/web.yaml", &config_map("web", "one"))?;
@@ -136,11 +164,13 @@ fn old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves_once_upgraded(
     fleet.wait("the old spoke to deploy", |status| fleet::bundle(status, "a", "main/web").is_some_and(is_applied))?;
 
     fleet.use_programs(&new);
-    let refused = fleet.drover(&["hub", "rotate-ca", "--finish"]).err().context("the old spoke was cut off")?;
-    ensure!(refused.to_string().contains("old CA: a;"), "{refused}");
-    fleet.kill_spoke("a");
-    fleet.start_spoke("a")?;
-    fleet::wait_for("the upgraded spoke to move", || Ok(fleet.drover(&["hub", "rotate-ca", "--finish"]).is_ok()))?;
+    if !from.spoke_follows_ca_rotation {
+        let refused = fleet.drover(&["hub", "rotate-ca", "--finish"]).err().context("the old spoke was cut off")?;
+        ensure!(refused.to_string().contains("old CA: a;"), "{refused}");
+        fleet.kill_spoke("a");
+        fleet.start_spoke("a")?;
+    }
+    fleet::wait_for("the spoke to move", || Ok(fleet.drover(&["hub", "rotate-ca", "--finish"]).is_ok()))?;
     // An old spoke that joined during the overlap has the new CA.
     fleet.repo.write("web/web.yaml", &config_map("web", "three"))?;
     let commit = fleet.repo.commit("three")?;
@@ -150,9 +180,61 @@ fn old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves_once_upgraded(
     fleet.wait("both spokes to deploy", |status| has_commit(status, "a") && has_commit(status, "b")).map(drop)
 }
 
+/// The old release recorded each rollout's content, but not its variables.
+#[test]
+fn rollback_to_a_commit_of_6432e659_is_exact_or_refused() -> Result<()> {
+    let cluster = Cluster::start(Options::bare("kube"))?;
+    let mut fleet = Fleet::with_programs(&baseline::programs(baseline::LEVEL_8)?)?;
+    fleet.repo.write("rollout.drover.yaml", &fleet::AT_ONCE.replace("[{}]", "[{name: all}]"))?;
+    let release = |fleet: &Fleet, content: &str, tag: &str| {
+        let declarations = format!(
+            "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {{name: kube}}\n---\n\
+             apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: web}}\n\
+             spec: {{path: web, namespace: shop, variables: {{tag: {{default: '{tag}'}}}}, targets: [{{selector: {{}}}}]}}\n"
+        );
+        fleet.repo.write("drover.yaml", &declarations)?;
+        fleet.repo.write("web/web.yaml", &config_map("web", &format!("{content}:${{tag}}")))?;
+        fleet.repo.commit(tag)
+    };
+    let live = || cluster.kubectl_text(["get", "configmap", "web", "-n=shop", "-o=jsonpath={.data.*}"], "");
+    release(&fleet, "first", "1.0")?;
+    fleet.start_hub()?;
+    fleet.join("kube", Backend::Kube(cluster.kubeconfig()))?;
+    let mut targets = Vec::new();
+    // Some releases change only the variable, and others the content too.
+    for (content, tag) in [("first", "1.0"), ("first", "1.1"), ("first", "1.2"), ("second", "2.0"), ("third", "3.0")] {
+        let commit = release(&fleet, content, tag)?;
+        fleet.drover(&["wait", "--commit", &commit, "--timeout=4m"])?;
+        targets.push((commit, format!("{content}:{tag}")));
+    }
+
+    fleet.kill_hub();
+    fleet.use_programs(&fleet::programs_dir()?);
+    fleet.start_hub()?;
+    let mut expected = live()?;
+    ensure!(expected == "third:3.0", "{expected}");
+    for (commit, content) in &targets[1..4] {
+        match fleet.drover(&["rollback", "web", "--to", commit]) {
+            Ok(_) => content.clone_into(&mut expected),
+            Err(error) => ensure!(error.to_string().contains("exit status: 1"), "not a refusal: {error}"),
+        }
+        let is_idle = |status: &Json| {
+            let bundle = fleet::bundle(status, "kube", "main/web");
+            status["clusters"][0]["connected"] == true && bundle.is_some_and(|bundle| bundle["sync"] == "Applied")
+        };
+        fleet::wait_for("the rollback to end", || {
+            let rollout: Json = serde_json::from_str(&fleet.drover(&["rollout", "describe", "web", "-o", "json"])?)?;
+            Ok(rollout["state"] == "done" && is_idle(&fleet.status()?))
+        })?;
+        let found = live()?;
+        ensure!(found == expected, "the cluster has {found} after a rollback to {content}");
+    }
+    Ok(())
+}
+
 impl Upgrade {
-    fn start_old_fleet() -> Result<Self> {
-        let (old, new) = (tests_compat::baseline::programs()?, fleet::programs_dir()?);
+    fn start_old_fleet(from: Baseline) -> Result<Self> {
+        let (old, new) = (baseline::programs(from)?, fleet::programs_dir()?);
         let kube = Cluster::start(Options::full("kube"))?;
         let fleet = Fleet::with_programs(&old)?;
         fleet.repo.copy(&tests_compat::checkout().join("tests/compat/upgrade-repository"))?;
