@@ -19,6 +19,9 @@ use tests_tools::{Cluster, Options, Program, process, tools};
 const EXAMPLE: &str = include_str!("../../../../examples/spoke-upgrade/drover.yaml");
 const BUNDLE: &str = "main/drover-spoke";
 const IMAGE: &str = "registry.example.com/drover-spoke";
+/// The tag that the chart and the example install, and the one that spokes are upgraded to.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const NEXT: &str = "99.0.0";
 const NAMESPACE: &str = "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: drover-system\n  labels:
     {pod-security.kubernetes.io/enforce: restricted, pod-security.kubernetes.io/warn: restricted}\n";
 
@@ -232,7 +235,7 @@ fn printed_manifests_equal_the_chart() -> Result<()> {
 
 /// Commits the example with another image tag and further values. An approval replaces the soak times.
 fn commit_example(fleet: &Fleet, tag: &str, values: &str) -> Result<String> {
-    let example = EXAMPLE.replace("tag: 0.1.0}", &format!("tag: {tag}}}\n        {values}"));
+    let example = EXAMPLE.replace(&format!("tag: {VERSION}}}"), &format!("tag: {tag}}}\n        {values}"));
     let example = example.replace("10%, soak: 10m", "10%, approval: required").replace(", soak: 10m", "");
     fleet.repo.write("spoke/drover.yaml", &example)?;
     fleet.repo.commit(tag)
@@ -260,17 +263,17 @@ fn check_bad_images(fleet: &Fleet, canary: &Cluster) -> Result<()> {
     let is_degraded = |bundle: &Json| bundle["health"] == "Degraded";
     fleet.wait("the canary is Degraded", |status| fleet::bundle(status, "canary", BUNDLE).is_some_and(is_degraded))?;
     wait_hold(fleet, "store", "wave")?;
-    wait_settled(fleet, &commit_example(fleet, "0.2.0", "")?)?;
-    fleet::wait_for("the revert is applied", || Ok(image_of(canary)?.ends_with(":0.2.0")))?;
+    wait_settled(fleet, &commit_example(fleet, NEXT, "")?)?;
+    fleet::wait_for("the revert is applied", || Ok(image_of(canary)?.ends_with(NEXT)))?;
 
     commit_example(fleet, "mute", "")?;
     let pods = || get(canary, "pods", "{.items[*].spec.containers[0].image}");
     fleet::wait_for("the old spoke is stopped", || Ok(pods()? == format!("{IMAGE}:mute")))?;
     fleet.wait("the canary is offline", |status| !connected(status, "canary"))?;
-    let revert = commit_example(fleet, "0.2.0", "")?;
+    let revert = commit_example(fleet, NEXT, "")?;
     let kubectl = |line: &str| canary.kubectl_text(["-n", "drover-system"].into_iter().chain(line.split(' ')), "");
     kubectl("annotate deployment drover-spoke drover.dev/reconcile=disabled")?;
-    kubectl(&format!("set image deployment/drover-spoke spoke={IMAGE}:0.2.0"))?;
+    kubectl(&format!("set image deployment/drover-spoke spoke={IMAGE}:{NEXT}"))?;
     let is_reverted = |bundle: &Json| bundle["commit"] == revert;
     fleet.wait("the revert is assigned", |status| fleet::bundle(status, "canary", BUNDLE).is_some_and(is_reverted))?;
     let is_stored = |one: &Json| one["connected"] == true && one["acked_generation"] == one["generation"];
@@ -299,12 +302,12 @@ fn bundle_upgrades_spokes_in_waves() -> Result<()> {
     let before = identities()?;
 
     fleet::run(copy(&chart(), &fleet.repo.dir().join("spoke/chart"))?)?;
-    let commit = commit_example(&fleet, "0.2.0", "")?;
-    canary_node.wait_running("0.2.0")?;
+    let commit = commit_example(&fleet, NEXT, "")?;
+    canary_node.wait_running(NEXT)?;
     wait_hold(&fleet, "store", "approval")?;
-    ensure!(image_of(&store)?.ends_with(":0.1.0"), "the second wave did not wait");
+    ensure!(image_of(&store)?.ends_with(VERSION), "the second wave did not wait");
     fleet.drover(&["rollout", "approve", "drover-spoke"])?;
-    store_node.wait_running("0.2.0")?;
+    store_node.wait_running(NEXT)?;
     wait_settled(&fleet, &commit)?;
 
     check_bad_images(&fleet, &canary)?;
@@ -315,7 +318,7 @@ fn bundle_upgrades_spokes_in_waves() -> Result<()> {
     fleet.drover(&["cluster", "revoke", "store"])?;
     fleet.wait("the revoked spoke is disconnected", |status| !connected(status, "store"))?;
     expect_success(&fleet, &store.kubeconfig(), "store --label tier=store", "belongs to a bundle")?;
-    ensure!(image_of(&store)?.ends_with(":0.2.0"));
+    ensure!(image_of(&store)?.ends_with(NEXT));
 
     fleet.repo.git(&["rm", "-rq", "spoke"])?;
     fleet.repo.commit("remove the bundle")?;
