@@ -11,11 +11,19 @@ use proto_model::token::JoinToken;
 use spoke_core::agent::DiffPolicy;
 use spoke_core::status::local::time::parse_duration;
 
+/// A spoke has no fleet level; its apply rules decide what a hub may send it.
+fn version() -> &'static str {
+    static VERSION: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+        format!("{} (apply rules {})", env!("CARGO_PKG_VERSION"), proto_model::variant::APPLY_RULES)
+    });
+    &VERSION
+}
+
 /// Reconciles one cluster with the bundles that its hub assigns.
 ///
 /// Without a command, runs the spoke; --dir and --cluster are then required.
 #[derive(Debug, Parser)]
-#[command(name = "drover-spoke", version, about, args_conflicts_with_subcommands = true)]
+#[command(name = "drover-spoke", version = version(), about, args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
