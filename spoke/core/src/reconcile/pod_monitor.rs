@@ -176,6 +176,8 @@ impl PodMonitor {
         if had_failed {
             self.state.job = JobProgress::Explained;
         }
+        // The Job failed during this read, which may have missed the exit.
+        let delay = if matches!(self.state.job, JobProgress::Failed { .. }) { 0 } else { delay };
         (self.state.last_read_at, self.state.read_due_at) = (Some(now), Some(now + delay));
     }
 
