@@ -149,8 +149,8 @@ fn pod_settings_need_apply_rules_5_only_with_objects_that_they_apply_to() {
         };
         let (objects, mut settings): (Vec<_>, _) =
             (kinds.iter().map(object).collect(), proto_model::Settings::default());
-        let meta = super::meta::VariantMeta::of(&settings, &objects).unwrap();
-        super::settings::LateSettings::of(&serde_json::from_value(spec).unwrap(), &meta).add_to(&mut settings);
+        let meta = VariantMeta::of(&settings, &objects).unwrap();
+        settings::LateSettings::of(&serde_json::from_value(spec).unwrap(), &meta).add_to(&mut settings);
         (settings.restarts_on_any_change, settings.replaces_stuck_pods, settings.apply_rules)
     };
     let (secret, deployment, set) = (("v1", "Secret"), ("apps/v1", "Deployment"), ("apps/v1", "StatefulSet"));

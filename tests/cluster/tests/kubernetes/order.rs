@@ -133,7 +133,7 @@ fn stages_are_applied_in_order(site: &Site) -> Result<()> {
 
     // Ordering by kind only waits until the Deployment exists. An explicit order number also waits for its health.
     fleet::wait_for("the Widget to be created", || Ok(requests_since(site, audit_offset, is_created)?.len() >= 6))?;
-    site.wait_explained("main/staged", &["Deployment.apps staged/hook", "0 of 1 replicas"])?;
+    site.wait_explained("main/staged", &["Deployment.apps staged/hook", "Unschedulable"])?;
     ensure!(
         requests_since(site, audit_offset, is_created)? == APPLY_ORDER[..6],
         "{:?}",
