@@ -115,6 +115,8 @@ enum Measure {
     Push,
     /// Resource use of an idle and a busy spoke on a real API server, against a minimal apply loop
     Spoke,
+    /// A spoke's memory, requests and reports with 1,000 failing Pods, against the same Pods while they work
+    FailingPods,
     /// Bytes and time for a first sync and one change at 64 kbit/s with 600 ms delay and disconnects, against the ideal
     ThinLink,
     /// Time from a commit until hosts are configured, against plain ansible-playbook; an idle host spoke's memory
@@ -199,6 +201,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds))?,
+            Measure::FailingPods => runtime(2)?.block_on(spoke::failing_pods::run())?,
             Measure::ThinLink => thin_link::run()?,
             Measure::Ansible => ansible::run(args.rounds, Duration::from_secs(args.idle_secs))?,
             Measure::Soak => soak::run(args.soak, shape)?,

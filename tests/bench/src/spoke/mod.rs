@@ -6,6 +6,7 @@
 mod bare;
 mod content;
 mod edits;
+pub(crate) mod failing_pods;
 pub(crate) mod memory;
 mod requests;
 
