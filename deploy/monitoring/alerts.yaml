@@ -154,7 +154,7 @@ groups:
 
   - alert: DroverRolloutRolledBack
     expr: >-
-      max by (job, bundle) (drover_hub_bundle_rollout{state="rolled_back"}
+      max by (job, bundle) (drover_hub_bundle_rollout{state=~"rolling_back|rolled_back"}
       and on (job, instance) drover_hub_ready == 1) > 0
     labels: {severity: warning}
     annotations:
