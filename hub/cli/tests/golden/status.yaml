@@ -13,6 +13,7 @@ clusters:
   bundles:
   - bundle: main/platform
     commit: 5c3bd0a1e0f64d7f9b1f7c4ad8f6d24f0a1b2c3d
+    change_commit: null
     variant: abababababababababababababababababababababababababababababababab
     sync: Applied
     health: Healthy
@@ -24,6 +25,7 @@ clusters:
     since: "2023-11-14T22:08:20.000Z"
   - bundle: main/storefront
     commit: 5c3bd0a1e0f64d7f9b1f7c4ad8f6d24f0a1b2c3d
+    change_commit: null
     variant: abababababababababababababababababababababababababababababababab
     sync: Applied
     health: Healthy
@@ -43,6 +45,7 @@ clusters:
   bundles:
   - bundle: main/platform
     commit: 5c3bd0a1e0f64d7f9b1f7c4ad8f6d24f0a1b2c3d
+    change_commit: null
     variant: abababababababababababababababababababababababababababababababab
     sync: Applied
     health: Healthy
@@ -54,6 +57,7 @@ clusters:
     since: "2023-11-14T22:08:20.000Z"
   - bundle: main/storefront
     commit: 5c3bd0a1e0f64d7f9b1f7c4ad8f6d24f0a1b2c3d
+    change_commit: null
     variant: abababababababababababababababababababababababababababababababab
     sync: Applied
     health: Healthy
