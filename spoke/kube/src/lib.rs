@@ -25,6 +25,7 @@ mod provision;
 mod recorder;
 mod redact;
 mod secrets;
+mod service_account;
 mod volume;
 mod watch;
 

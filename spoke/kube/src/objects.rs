@@ -112,7 +112,8 @@ impl Inner {
         if dry_run {
             path.push_str("&dryRun=All");
         }
-        let call = Call::with(Method::PATCH, path, APPLY, manifest);
+        let body = crate::service_account::with_alias(&identity.kind, manifest);
+        let call = Call::with(Method::PATCH, path, APPLY, &body);
         let applied = api.call(call).await.map_err(|error| match dry_run && error.denies_dry_runs(&subject) {
             true => Failure { reason: Reason::Webhook, ..error.failure(&subject) },
             false => self.failed(error, &subject, &resource),
