@@ -20,7 +20,7 @@ metadata: {{name: staging, labels: {{env: staging}}}}
 ---
 apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy
-metadata: {{name: default}}
+metadata: {{name: one-wave}}
 spec: {{waves: [{{name: all}}]}}
 ---
 apiVersion: drover.dev/v1alpha1
@@ -28,6 +28,7 @@ kind: Bundle
 metadata: {{name: web}}
 spec:
   path: web
+  rollout: one-wave
   namespace: shop
   variables: {{tag: {{default: '{tag}'}}}}
   overrides: [{{selector: {{matchLabels: {{env: staging}}}}, variables: {{tag: '{staging}'}}}}]
