@@ -131,9 +131,8 @@ impl PodMonitor {
         let is_healthy = assessment.health == Health::Healthy;
         let is_crashing = self.finding().is_some_and(|finding| finding.cause.is_exit());
         // The limit ends the wait if Pods can no longer be read, or if a node's clock is ahead.
-        let may_relapse = !workload.is_job()
-            && !workload.is_idle
-            && !(is_healthy && unchanged_millis > limits::CRASH_RECOVERY_SECS_MAX * 1_000);
+        let has_recovered = is_healthy && unchanged_millis > limits::CRASH_RECOVERY_SECS_MAX * 1_000;
+        let may_relapse = !(workload.is_job() || workload.is_idle || has_recovered);
         if is_healthy && !(is_crashing && may_relapse) {
             (self.state.verdict, self.state.read_due_at) = (None, None);
             if !matches!(self.state.pods, Pods::Forbidden(_)) {
