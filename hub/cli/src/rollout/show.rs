@@ -208,7 +208,10 @@ fn stop_notes(rollout: &Rollout) -> Vec<String> {
     if let Some(wave) = &rollout.failed_wave {
         let gate = rollout.waves.iter().find_map(|wave| wave.metric_gate.as_deref());
         let cause = gate.unwrap_or("too many of its clusters did not become healthy");
-        let next = format!("Push a fix, or run `drover rollback {bundle}`.");
+        let next = match rollout.number {
+            1 if rollout.message.is_some() => "Push a fix.".to_owned(),
+            _ => format!("Push a fix, or run `drover rollback {bundle}`."),
+        };
         // The hub's message already names the wave and the cause.
         notes.push(if rollout.message.is_some() { next } else { format!("Wave {wave:?} failed: {cause}. {next}") });
         notes.push(format!(

@@ -41,6 +41,7 @@ impl Fleet {
         if revision.is_some() && is_pinned && last.revision == revision {
             return Ok(stored_text::already_pinned(name, &target));
         }
+        let was_rejected = bundle.rejected_in.iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair));
         if !last.is_rollback {
             let deployed = bundle.goal.clone();
             self.reject(&mut bundle, &deployed, &last);
@@ -62,6 +63,7 @@ impl Fleet {
         bundle.pinned = Some((target.release, by));
         self.bundles.insert(name.into(), Arc::new(bundle));
         Ok(match revision {
+            Some(_) if was_rejected => stored_text::rolling_back(name, &target) + stored_text::TARGET_WAS_REJECTED,
             Some(_) => stored_text::rolling_back(name, &target),
             None => stored_text::rolled_back(name, to, &target.commit),
         })

@@ -13,6 +13,7 @@ use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 
 use super::{Bundle, Column, Fleet, Refused, Release, stored_text};
+use crate::feature::Feature;
 use crate::state::command::RolloutAction;
 use crate::state::rollout::{Attribution, Rollout, State};
 
@@ -89,8 +90,9 @@ impl Fleet {
         let (release, _) =
             pinned.ok_or_else(|| Refused::Invalid(format!("bundle {name} is not pinned; it already follows Git")))?;
         self.start_next_rollout(&mut bundle);
+        let is_blocked = self.supports(Feature::Revisions) && self.is_rejected(&bundle, bundle.wanted().0);
         self.bundles.insert(name.into(), Arc::new(bundle));
-        Ok(stored_text::unpinned(name, release))
+        Ok(if is_blocked { stored_text::unpinned_but_blocked(name) } else { stored_text::unpinned(name, release) })
     }
 
     /// The clusters that an action applies to.

@@ -316,6 +316,15 @@ pub(super) fn unpinned(name: &str, release: Digest) -> String {
     format!("{name} follows Git again, and is no longer held at release {}", release.short())
 }
 
+pub(super) fn unpinned_but_blocked(name: &str) -> String {
+    format!(
+        "{name} is no longer pinned, but Git still asks for the release that was rolled back, so the clusters keep the \
+         earlier one; push a fix or run `drover rollout retry {name}`"
+    )
+}
+
+pub(super) const TARGET_WAS_REJECTED: &str = "; warning: that release failed or was rolled back earlier";
+
 pub(super) fn rolled_back(name: &str, to: Digest, commit: &str) -> String {
     format!(
         "{name} goes back to release {} of commit {}, and stays there until `drover rollback {name} --unpin`",

@@ -81,19 +81,25 @@ fn rollback_restores_the_variables_of_the_named_commit() -> Result<()> {
     let mut hub = start()?;
     let first = release(&hub, ("1.1", "1.1"), "a")?;
     release(&hub, ("1.2", "1.2"), "a")?;
-    release(&hub, ("1.3", "1.3"), "a")?;
+    let undone = release(&hub, ("1.3", "1.3"), "a")?;
     roll_back(&hub, &format!("rollback web --to {}", &first[..8]), &first, "1.1/a")?;
     let number = rollout(&hub, "web")?["number"].clone();
     roll_back(&hub, "rollback web", "nothing was changed", "1.1/a")?;
     ensure!(rollout(&hub, "web")?["number"] == number);
     expect(&hub, "explain prod web --variables", 0, "1.3 (in Git; the cluster has 1.1)")?;
 
-    expect(&hub, "rollback web --unpin", 0, "")?;
+    expect(&hub, "rollback web --unpin", 0, "Git still asks for the release that was rolled back")?;
     let second = release(&hub, ("2.0", "2.0"), "b")?;
     release(&hub, ("2.1", "2.1"), "c")?;
     release(&hub, ("2.2", "2.2"), "d")?;
     hub.restart()?;
     roll_back(&hub, &format!("rollback web --to {second}"), &second, "2.0/b")?;
+    roll_back(
+        &hub,
+        &format!("rollback web --to {undone}"),
+        "warning: that release failed or was rolled back",
+        "1.3/a",
+    )?;
     expect(&hub, "rollback web --to 0000000", 1, "no release or commit").map(drop)
 }
 

@@ -44,18 +44,7 @@ pub fn lint_policy<'a>(
             found.push(("spec.failureBudget".to_owned(), message));
         }
     }
-    if policy.on_failure == OnFailure::Rollback && policy.waves.iter().all(|wave| wave.soak.secs == 0) {
-        let message = match policy.is_all_at_once() {
-            true => {
-                "onFailure: rollback has no effect with `waves: [{}]`; give the wave a name and a soak, such as `soak: 5m`"
-            }
-            false => {
-                "onFailure: rollback has no soak, so a release that is Healthy for a moment and then crashes is not \
-                      rolled back; add one to the first wave, such as `soak: 5m`"
-            }
-        };
-        found.push(("spec.onFailure".to_owned(), message.to_owned()));
-    }
+    found.extend(rollback_without_soak(policy).map(|message| ("spec.onFailure".to_owned(), message.to_owned())));
     for (at, wave) in (0..).zip(&policy.waves) {
         let path = |field: &str| format!("spec.waves.{at}{field}");
         let name = wave_label(policy, &WaveGroup { wave: at, group: String::new() });
@@ -87,6 +76,16 @@ pub fn lint_policy<'a>(
         }
     }
     found
+}
+
+fn rollback_without_soak(policy: &RolloutPolicySpec) -> Option<&'static str> {
+    let applies = policy.on_failure == OnFailure::Rollback && policy.waves.iter().all(|wave| wave.soak.secs == 0);
+    applies.then_some(if policy.is_all_at_once() {
+        "onFailure: rollback has no effect with `waves: [{}]`; give the wave a name and a soak, such as `soak: 5m`"
+    } else {
+        "onFailure: rollback has no soak, so a release that is Healthy for a moment and then crashes is not rolled \
+         back; add one to the first wave, such as `soak: 5m`"
+    })
 }
 
 #[cfg(test)]
