@@ -74,9 +74,9 @@ impl World {
 
     fn random_rollout_action(&mut self, fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<RolloutAction> {
         if bundle.pinned.is_some() {
-            return match self.rng.below(100) {
-                0..=19 => Some(RolloutAction::Unpin),
-                20..=24 => self.random_rollback(fleet, bundle),
+            return match self.rng.below(1_000) {
+                0..=199 => Some(RolloutAction::Unpin),
+                200..=219 => self.random_rollback(fleet, bundle),
                 _ => None,
             };
         }
