@@ -10,7 +10,9 @@ const SEEDS: u64 = 200;
 /// first.
 ///
 /// `first` is a seed that is known to show the bug. If a change to a core makes a test slow, record the seed that it prints.
+/// `DROVER_SIM_FIRST` searches from another seed.
 fn assert_detected(first: u64, bug: Bug, invariant: &str) {
+    let first = std::env::var("DROVER_SIM_FIRST").ok().and_then(|seed| seed.parse().ok()).unwrap_or(first);
     let mut others = Vec::new();
     for seed in first..first + SEEDS {
         match run(Settings { seed, bug: Some(bug), is_traced: false }).violation {
@@ -24,12 +26,12 @@ fn assert_detected(first: u64, bug: Bug, invariant: &str) {
 
 #[test]
 fn older_health_counted() {
-    assert_detected(11, Bug::OlderHealthCounted, "stale_health");
+    assert_detected(19, Bug::OlderHealthCounted, "stale_health");
 }
 
 #[test]
 fn fence_skipped() {
-    assert_detected(12, Bug::FenceSkipped, "ledger_first");
+    assert_detected(53, Bug::FenceSkipped, "ledger_first");
 }
 
 #[test]
@@ -64,12 +66,12 @@ fn guard_skipped() {
 
 #[test]
 fn double_owner() {
-    assert_detected(0, Bug::DoubleOwner, "one_owner");
+    assert_detected(1, Bug::DoubleOwner, "one_owner");
 }
 
 #[test]
 fn retarget_lost() {
-    assert_detected(19, Bug::RetargetLost, "liveness");
+    assert_detected(34, Bug::RetargetLost, "liveness");
 }
 
 #[test]
@@ -79,7 +81,7 @@ fn log_tail_lost() {
 
 #[test]
 fn hand_over_deletes() {
-    assert_detected(0, Bug::HandOverDeletes, "deletes");
+    assert_detected(1, Bug::HandOverDeletes, "deletes");
 }
 
 #[test]
@@ -89,12 +91,12 @@ fn foreign_adopted() {
 
 #[test]
 fn owner_labels_trusted() {
-    assert_detected(16, Bug::OwnerLabelsTrusted, "one_owner");
+    assert_detected(30, Bug::OwnerLabelsTrusted, "one_owner");
 }
 
 #[test]
 fn suspended_written() {
-    assert_detected(4, Bug::SuspendedWritten, "suspended");
+    assert_detected(7, Bug::SuspendedWritten, "suspended");
 }
 
 #[test]
@@ -104,7 +106,7 @@ fn suspended_moved() {
 
 #[test]
 fn keep_ignored() {
-    assert_detected(3, Bug::KeepIgnored, "deletes");
+    assert_detected(6, Bug::KeepIgnored, "deletes");
 }
 
 #[test]
@@ -114,12 +116,12 @@ fn epoch_kept() {
 
 #[test]
 fn recount_skipped() {
-    assert_detected(58, Bug::RecountSkipped, "recovery");
+    assert_detected(62, Bug::RecountSkipped, "recovery");
 }
 
 #[test]
 fn late_entry() {
-    assert_detected(647, Bug::LateEntry, "waves");
+    assert_detected(655, Bug::LateEntry, "waves");
 }
 
 #[test]
@@ -139,7 +141,7 @@ fn slots_ignored() {
 
 #[test]
 fn budget_ignored() {
-    assert_detected(24, Bug::BudgetIgnored, "budget");
+    assert_detected(41, Bug::BudgetIgnored, "budget");
 }
 
 #[test]
@@ -149,7 +151,7 @@ fn windows_inverted() {
 
 #[test]
 fn retried_automatically() {
-    assert_detected(51, Bug::RetriedAutomatically, "no_auto_retry");
+    assert_detected(109, Bug::RetriedAutomatically, "no_auto_retry");
 }
 
 #[test]
@@ -174,7 +176,7 @@ fn no_watch_without_hub() {
 
 #[test]
 fn render_gap_hidden() {
-    assert_detected(17, Bug::RenderGapHidden, "guard");
+    assert_detected(38, Bug::RenderGapHidden, "guard");
 }
 
 #[test]
