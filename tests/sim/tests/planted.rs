@@ -126,7 +126,7 @@ fn late_entry() {
 
 #[test]
 fn session_ignored() {
-    assert_detected(221, Bug::SessionIgnored, "liveness");
+    assert_detected(50, Bug::SessionIgnored, "liveness");
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn retried_automatically() {
 
 #[test]
 fn unproven_forgotten() {
-    assert_detected(129, Bug::UnprovenForgotten, "unproven");
+    assert_detected(323, Bug::UnprovenForgotten, "unproven");
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn render_gap_hidden() {
 
 #[test]
 fn transfers_forgotten() {
-    assert_detected(116, Bug::TransfersForgotten, "guard");
+    assert_detected(251, Bug::TransfersForgotten, "guard");
 }
 
 #[test]
