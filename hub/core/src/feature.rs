@@ -107,7 +107,7 @@ impl Feature {
     }
 }
 
-/// What `--version` prints after the name of a program.
+/// The text of `--version`, after the name of the program.
 #[must_use]
 pub fn version() -> &'static str {
     static VERSION: LazyLock<String> =

@@ -12,7 +12,7 @@ use super::{Bundle, Fleet, Release, Revision};
 use crate::state::command::Pair;
 use crate::state::rollout::State;
 
-/// What a rollback would deploy.
+/// The content that a rollback would deploy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RollbackTarget {
     pub release: Digest,
@@ -161,7 +161,7 @@ impl Fleet {
         ))
     }
 
-    /// What a rollback to a revision, or to a release without one, would deploy. `None` if it is not retained.
+    /// The target of a rollback to a revision, or to a release without one. `None` if it is not retained.
     #[must_use]
     pub fn rollback_target(&self, bundle: &Bundle, to: &Digest) -> Option<RollbackTarget> {
         let Some(revision) = bundle.revisions.get(to) else {

@@ -12,7 +12,7 @@ pub(crate) fn stop_cause(fleet: &Fleet, name: &str, records: &[RolloutRecord], a
     recorded_stop(fleet, name, records, at).map(|stop| stop.message)
 }
 
-/// What the rollback that ends `records` did, as the end of "the rollout was …". `current` is set if it is the bundle's
+/// The outcome of the last rollback in `records`, ending "the rollout was …". `current` is set if it is the bundle's
 /// current rollout. `None` while it has restored no cluster.
 pub(crate) fn rollback_outcome(
     fleet: &Fleet,

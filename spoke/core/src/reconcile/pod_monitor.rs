@@ -25,7 +25,7 @@ pub(super) struct PodMonitor {
     state: SubjectState,
 }
 
-/// What is known about one object with one Pod template.
+/// The observed state of one object with one Pod template.
 #[derive(Debug, Default)]
 struct SubjectState {
     /// The object's own health and message, and since when it has had them.

@@ -72,7 +72,7 @@ impl Fleet {
         own.or_else(head).map_or("", String::as_str)
     }
 
-    /// What the clusters had before the bundle's rollout, and the position of that goal's rollout in the history.
+    /// The goal before the bundle's rollout, and the position of that goal's rollout in the history.
     fn goal_before_rollout(&self, bundle: &Bundle) -> Option<(Column<u32>, Option<usize>)> {
         let rollout = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback)?;
         let before = match rollout.state {

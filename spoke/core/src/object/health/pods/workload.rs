@@ -1,4 +1,4 @@
-//! What is kept of a workload to find its Pods and to tell which of them have its current revision.
+//! The fields of a workload that find its Pods and identify those with its current revision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
