@@ -94,7 +94,7 @@ fn grant_limits_names_namespaces_and_labels() {
     assert_eq!(json!(hub.fleet.clusters["shop-1"].labels()), labels);
     assert_eq!(hub.fleet.audit.iter().map(|entry| entry.actor.as_str()).collect::<Vec<_>>(), ["cluster:m1"]);
     hub.fleet.level = Feature::Provisioning.level() - 1;
-    hub.refuses(&request("m1", "a/shop-2", "u2"), "upgrade them");
+    hub.refuses(&request("m1", "a/shop-2", "u2"), "upgrade all replicas");
 }
 
 #[test]
