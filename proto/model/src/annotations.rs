@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+use crate::stored::is_default;
 use crate::{GroupKind, assign, object};
 
 /// Selects the [`Prune`] policy.
@@ -80,10 +81,6 @@ pub struct ObjectPolicy {
     /// Delete this hook after it fails.
     #[serde(default, skip_serializing_if = "is_default")]
     pub delete_failed: bool,
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 /// A Drover annotation with an unknown value.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::stored::is_default;
 use crate::{Digest, GroupKind, Variables};
 
 /// Orders the updates that a hub sends to a cluster. A given fence always identifies the same content.
@@ -73,16 +74,11 @@ pub struct Permit {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub protected: BTreeSet<GroupKind>,
     /// Whether objects annotated `drover.dev/prune: confirm` may be deleted.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub confirmed: bool,
     /// On bundle removal, leave the objects in the cluster without an owner.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub orphan: bool,
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_false(flag: &bool) -> bool {
-    !*flag
 }
 
 impl Permit {

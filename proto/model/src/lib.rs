@@ -31,6 +31,7 @@ pub mod query;
 pub mod replica_token;
 pub mod report;
 pub mod resume;
+pub mod stored;
 pub mod suspend;
 pub mod time;
 pub mod token;

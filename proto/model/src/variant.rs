@@ -7,6 +7,7 @@ use serde_json::Value as Json;
 
 use crate::ansible::{Backend, Playbooks};
 use crate::health_check::{LabelRule, glob_matches};
+use crate::stored::is_default;
 use crate::{Digest, HealthCheck, Identity};
 
 /// An ordered list of object digests with the render and apply settings that shape them.
@@ -129,10 +130,6 @@ const POD_SETTINGS_RULES: u32 = 5;
 const SKIP_PREFLIGHT_RULES: u32 = 4;
 /// The apply rules that every released spoke supports: the annotations of [`crate::ObjectPolicy`].
 pub const BASELINE_APPLY_RULES: u32 = 1;
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
 
 /// Fields that are set on creation and ignored afterwards, and the objects that this applies to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

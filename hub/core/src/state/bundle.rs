@@ -49,7 +49,7 @@ pub struct Bundle {
     #[serde(rename = "found")]
     pub discovered: Bits,
     /// Whether the goal predates a hub recovery and the source has not been published again.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub stale: bool,
     /// Clusters by sync, in the order of `Sync::ALL`.
     pub sync: Vec<Bits>,
@@ -137,11 +137,6 @@ pub struct GuardHold {
     /// The number of objects that would be deleted.
     pub objects: u64,
     pub since_unix_millis: u64,
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_false(flag: &bool) -> bool {
-    !*flag
 }
 
 fn index_of<T: PartialEq>(all: &[T], value: &T) -> usize {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
 use proto_model::ansible::Backend;
+use proto_model::stored::is_default;
 use proto_model::{Digest, Health, Permit, Sync, Variables};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
@@ -45,11 +46,6 @@ pub enum EntryDecodeError {
     Format(u8),
     #[error("cannot decode log entry: {0}")]
     Decode(String),
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-pub(crate) fn is_zero(number: &u64) -> bool {
-    *number == 0
 }
 
 impl Entry {
@@ -158,10 +154,10 @@ pub enum Command {
         /// The UID of the cluster's kube-system namespace.
         uid: String,
         /// The admitted incarnation; always 0 (any) below level 2.
-        #[serde(default, skip_serializing_if = "is_zero")]
+        #[serde(default, skip_serializing_if = "is_default")]
         incarnation: u64,
         /// From level 7.
-        #[serde(default, skip_serializing_if = "is_kubernetes")]
+        #[serde(default, skip_serializing_if = "is_default")]
         backend: Backend,
     },
     /// Stops serving a cluster identity until an operator replaces it.
@@ -169,7 +165,7 @@ pub enum Command {
         cluster: String,
         reason: Quarantine,
         /// The affected incarnation; always 0 (any) below level 2.
-        #[serde(default, skip_serializing_if = "is_zero")]
+        #[serde(default, skip_serializing_if = "is_default")]
         incarnation: u64,
     },
     /// Adopts the assignments that a spoke reports after a hub recovery.
@@ -333,11 +329,6 @@ pub struct SiteDependency {
     pub label: String,
     /// The kind of spoke that can run it.
     pub backend: Backend,
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-pub(super) fn is_kubernetes(backend: &Backend) -> bool {
-    *backend == Backend::Kubernetes
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

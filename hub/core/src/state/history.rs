@@ -56,7 +56,7 @@ pub struct RolloutRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
     /// The number of clusters that a rollback did not restore. From level 9.
-    #[serde(default, skip_serializing_if = "crate::state::command::is_zero")]
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub unrestored: u64,
 }
 

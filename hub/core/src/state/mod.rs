@@ -57,6 +57,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
 use proto_model::ansible::Backend;
+use proto_model::stored::is_default;
 use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
@@ -112,7 +113,7 @@ pub struct Fleet {
     pub clock_millis: u64,
     /// The fleet time until which an operator has overridden the "hub impaired" check, so that disconnected clusters
     /// count as offline.
-    #[serde(default, skip_serializing_if = "crate::state::command::is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     #[serde(rename = "trusts_silence_until")]
     pub impairment_ignored_until: u64,
     pub sources: OrdMap<String, Source>,
@@ -249,7 +250,7 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apply_rules: Option<u32>,
     /// From its spoke's last Hello; see [`Cluster::backend`]. From level 7.
-    #[serde(default, skip_serializing_if = "command::is_kubernetes")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub spoke_backend: Backend,
 }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::hook::Event;
+use proto_model::stored::is_default;
 use proto_model::variant::ServiceAccount;
 use proto_model::{Digest, Identity, ObjectPolicy};
 use serde::{Deserialize, Serialize};
@@ -33,7 +34,7 @@ pub struct Tracked {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<Digest>,
     /// Its order annotation, so that it can be deleted in reverse order.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub order: i32,
     /// For a finished Job that may be cleaned up: whether it succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -43,7 +44,7 @@ pub struct Tracked {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_content: Option<Digest>,
     /// Whether this custom resource is still waiting for its controller to write a status.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub awaits_status: bool,
     /// Its policy at the last apply.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -63,20 +64,6 @@ pub enum PreviousOwner {
     People,
     /// Another bundle, by full name.
     Bundle(String),
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_false(flag: &bool) -> bool {
-    !*flag
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_zero(order: &i32) -> bool {
-    *order == 0
 }
 
 /// The deletions already counted against a permit, so that objects found later cannot reuse it.

@@ -48,7 +48,7 @@ pub struct ImagePolicySpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cosign_key: Option<String>,
     /// How to write to the source's repository.
-    #[serde(default, skip_serializing_if = "ImageGit::is_default")]
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub git: ImageGit,
 }
 
@@ -127,12 +127,6 @@ pub struct AllowedRepository {
     /// Whether a policy may connect without TLS.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub plain_http: bool,
-}
-
-impl ImageGit {
-    fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
 }
 
 impl ImagePolicySpec {
