@@ -442,25 +442,8 @@ impl Fleet {
         Ok(Cluster {
             number,
             incarnation: self.next_incarnation,
-            generation: 0,
-            declared: None,
-            declared_by: None,
-            declaration_removed: false,
-            token_labels: BTreeMap::new(),
-            key: None,
-            token: None,
-            uid: None,
-            session: 0,
-            presented: 0,
-            revoked: false,
-            revoked_at: 0,
-            quarantine: None,
             since_unix_millis: self.at_unix_millis,
-            leaving: None,
-            age_recipients: None,
-            resynced_in: 0,
-            apply_rules: None,
-            spoke_backend: Backend::default(),
+            ..Cluster::default()
         })
     }
 

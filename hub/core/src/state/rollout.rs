@@ -23,7 +23,7 @@ use crate::state::command::{Bits, Observed};
 use crate::state::relapses::RELAPSE_MILLIS;
 use crate::state::{Column, GateVerdict, Relapses};
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rollout {
     /// Increases with each rollout of the bundle.
@@ -175,40 +175,7 @@ pub enum Step {
 impl Rollout {
     #[must_use]
     pub fn new(number: u64, goal: Digest, release: Digest, policy: RolloutPolicySpec) -> Self {
-        Self {
-            number,
-            goal,
-            release,
-            commit: String::new(),
-            policy,
-            current: None,
-            members: Bits::default(),
-            passed: Bits::default(),
-            soak_start: 0,
-            healthy_since: Column::new(),
-            is_rollback: false,
-            previous_pairs: Column::new(),
-            moved: Bits::default(),
-            unhealthy: Column::new(),
-            blocked: Bits::default(),
-            failed: Bits::default(),
-            accepted_failures: Bits::default(),
-            retried: Bits::default(),
-            deferred: Bits::default(),
-            skipped: Bits::default(),
-            approved: BTreeMap::new(),
-            state: State::Running,
-            expedited: None,
-            failed_status: OrdMap::new(),
-            failed_messages: OrdMap::new(),
-            entered: Vec::new(),
-            left: Vec::new(),
-            ended_unix_millis: 0,
-            at_unix_millis: 0,
-            gate: None,
-            revision: None,
-            relapses: None,
-        }
+        Self { number, goal, release, policy, ..Self::default() }
     }
 
     /// Records that clusters were assigned the goal, and starts their deadlines.

@@ -78,7 +78,7 @@ impl ListedObject {
 }
 
 /// Classifies listed objects as foreign or safe to delete. They may arrive in any order.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ContentsScan {
     inventoried: Arc<BTreeSet<String>>,
     /// uids of the direct and indirect dependents of inventoried objects.
@@ -97,15 +97,7 @@ impl ContentsScan {
     /// `inventoried` contains the uids of all objects in all inventories.
     #[must_use]
     pub fn new(inventoried: Arc<BTreeSet<String>>) -> Self {
-        Self {
-            inventoried,
-            owned: BTreeSet::new(),
-            unresolved: BTreeMap::new(),
-            anchors: BTreeSet::new(),
-            companions: Vec::new(),
-            seen: 0,
-            contents: Contents::default(),
-        }
+        Self { inventoried, ..Self::default() }
     }
 
     pub fn add(&mut self, member: ListedObject) {

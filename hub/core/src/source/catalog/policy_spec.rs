@@ -43,6 +43,12 @@ pub struct RolloutPolicySpec {
     pub crash_grace: Option<DurationSpec>,
 }
 
+impl Default for RolloutPolicySpec {
+    fn default() -> Self {
+        Self::built_in()
+    }
+}
+
 impl RolloutPolicySpec {
     /// The policy for bundles that name none: one cluster, then 10%, then the rest.
     #[must_use]
