@@ -10,6 +10,7 @@ use proto_model::name::check_full_bundle;
 use proto_model::query::{Capabilities, QueryKind};
 use proto_model::resume::{Interrupted, PartialPart};
 
+use super::enums::{read_refusal, write_refusal};
 use super::query::capability;
 use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
 use crate::{PROTOCOL, legacy_query, limits, sync as msg};
@@ -124,17 +125,7 @@ pub(crate) fn read_holding(holding: msg::Holding) -> Result<BTreeMap<String, Hel
 
 impl From<Refusal> for msg::Refused {
     fn from(refusal: Refusal) -> Self {
-        let reason = match refusal {
-            Refusal::Revoked => msg::Refusal::Revoked,
-            Refusal::DuplicateIdentity => msg::Refusal::DuplicateIdentity,
-            Refusal::OtherCluster => msg::Refusal::OtherCluster,
-            Refusal::Displaced => msg::Refusal::Displaced,
-            Refusal::TooOld => msg::Refusal::TooOld,
-            Refusal::Removed => msg::Refusal::Removed,
-            Refusal::Retry => msg::Refusal::Retry,
-            Refusal::ForeignFence => msg::Refusal::ForeignFence,
-        };
-        Self { reason: reason.into() }
+        Self { reason: write_refusal(refusal) }
     }
 }
 
@@ -142,19 +133,6 @@ impl TryFrom<msg::Refused> for Refusal {
     type Error = WireError;
 
     fn try_from(refused: msg::Refused) -> Result<Self, WireError> {
-        let field = "refused.reason";
-        let reason = msg::Refusal::try_from(refused.reason)
-            .map_err(|_| WireError::UnknownValue { field, number: refused.reason })?;
-        Ok(match reason {
-            msg::Refusal::Unspecified => return Err(WireError::Missing(field)),
-            msg::Refusal::Revoked => Self::Revoked,
-            msg::Refusal::DuplicateIdentity => Self::DuplicateIdentity,
-            msg::Refusal::OtherCluster => Self::OtherCluster,
-            msg::Refusal::Displaced => Self::Displaced,
-            msg::Refusal::TooOld => Self::TooOld,
-            msg::Refusal::Removed => Self::Removed,
-            msg::Refusal::Retry => Self::Retry,
-            msg::Refusal::ForeignFence => Self::ForeignFence,
-        })
+        read_refusal(refused.reason)
     }
 }

@@ -5,6 +5,7 @@
 //! spoke announces its features.
 
 mod delta;
+mod enums;
 mod hello;
 mod live_diff;
 mod object_list;

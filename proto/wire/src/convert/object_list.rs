@@ -3,14 +3,15 @@
 use proto_model::limits;
 use proto_model::object_list::{self, ObjectHealth, ObjectPage, ObjectQuery};
 
-use super::report::{read_health, read_identity, write_health, write_identity};
+use super::enums::{read_health, write_health};
+use super::report::{read_identity, write_identity};
 use super::{WireError, at_most, required};
 use crate::sync as msg;
 
 pub(super) fn write_question(query: &ObjectQuery) -> msg::ObjectsQuestion {
     let after = query.after.as_ref().map(|(health, identity)| msg::ObjectHealth {
         object: Some(write_identity(identity)),
-        health: write_health(*health).into(),
+        health: write_health(*health),
         message: String::new(),
     });
     msg::ObjectsQuestion { after, limit: query.limit }
@@ -35,7 +36,7 @@ pub(super) fn read_page(page: msg::ObjectPage) -> Result<ObjectPage, WireError> 
 fn write_object(object: &ObjectHealth) -> msg::ObjectHealth {
     msg::ObjectHealth {
         object: Some(write_identity(&object.object)),
-        health: write_health(object.health).into(),
+        health: write_health(object.health),
         message: object.message.clone(),
     }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use proto_model::annotations::Prune;
 use proto_model::delta::Recount;
 use proto_model::limits;
 
 use super::delta::{read_entry, write_entry};
+use super::enums::{read_prune, write_prune};
 use super::report::{read_identity, write_identity};
 use super::{WireError, at_most, required};
 use crate::sync as msg;
@@ -15,7 +15,7 @@ impl From<&Recount> for msg::Recount {
     fn from(recount: &Recount) -> Self {
         let objects = recount.objects.iter().map(|(identity, prune)| msg::HeldObject {
             identity: Some(write_identity(identity)),
-            prune: msg::Prune::from(*prune).into(),
+            prune: write_prune(*prune),
         });
         Self {
             entry: Some(write_entry(&recount.bundle, &recount.entry)),
@@ -42,27 +42,5 @@ impl TryFrom<msg::Recount> for Recount {
             }
         }
         Ok(Self { bundle, entry, objects, orphans: recount.orphans })
-    }
-}
-
-impl From<Prune> for msg::Prune {
-    fn from(prune: Prune) -> Self {
-        match prune {
-            Prune::Delete => Self::Delete,
-            Prune::First => Self::First,
-            Prune::Confirm => Self::Confirm,
-            Prune::Keep => Self::Keep,
-        }
-    }
-}
-
-fn read_prune(number: i32) -> Result<Prune, WireError> {
-    let field = "recount.prune";
-    match msg::Prune::try_from(number).map_err(|_| WireError::UnknownValue { field, number })? {
-        msg::Prune::Unspecified => Err(WireError::Missing(field)),
-        msg::Prune::Delete => Ok(Prune::Delete),
-        msg::Prune::First => Ok(Prune::First),
-        msg::Prune::Confirm => Ok(Prune::Confirm),
-        msg::Prune::Keep => Ok(Prune::Keep),
     }
 }

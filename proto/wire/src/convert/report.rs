@@ -1,8 +1,9 @@
 //! Converts a spoke's bundle status reports to and from protobuf.
 
 use proto_model::name::check_full_bundle;
-use proto_model::{Health, Identity, ObjectProblem, ProblemReason, Report, Sync, limits, protocol_text};
+use proto_model::{Identity, ObjectProblem, ProblemReason, Report, limits, protocol_text};
 
+use super::enums::{read_health, read_sync, write_health, write_sync};
 use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
 use crate::sync as msg;
 
@@ -13,8 +14,8 @@ impl From<&Report> for msg::Report {
             generation: report.generation,
             variant: optional_bytes(report.variant.as_ref()),
             variables: digest_bytes(&report.variables),
-            sync: write_sync(report.sync).into(),
-            health: write_health(report.health).into(),
+            sync: write_sync(report.sync),
+            health: write_health(report.health),
             drifted: report.drifted,
             suspended: report.suspended,
             installed: report.installed,
@@ -89,40 +90,6 @@ pub(super) fn read_identity(identity: msg::Identity) -> Result<Identity, WireErr
         namespace: identity.namespace,
         name: identity.name,
     })
-}
-
-fn write_sync(sync: Sync) -> msg::SyncState {
-    match sync {
-        Sync::Pending => msg::SyncState::Pending,
-        Sync::Applying => msg::SyncState::Applying,
-        Sync::Applied => msg::SyncState::Applied,
-        Sync::Waiting => msg::SyncState::Waiting,
-        Sync::Failed => msg::SyncState::Failed,
-        Sync::Removing => msg::SyncState::Removing,
-    }
-}
-
-fn read_sync(number: i32) -> Result<Sync, WireError> {
-    let known = Sync::ALL.iter().find(|value| i32::from(write_sync(**value)) == number);
-    known.copied().ok_or(unknown("report.sync", number))
-}
-
-pub(super) fn write_health(health: Health) -> msg::Health {
-    match health {
-        Health::Progressing => msg::Health::Progressing,
-        Health::Healthy => msg::Health::Healthy,
-        Health::Degraded => msg::Health::Degraded,
-        Health::Unknown => msg::Health::Unknown,
-    }
-}
-
-pub(super) fn read_health(number: i32) -> Result<Health, WireError> {
-    let known = Health::ALL.iter().find(|value| i32::from(write_health(**value)) == number);
-    known.copied().ok_or(unknown("report.health", number))
-}
-
-fn unknown(field: &'static str, number: i32) -> WireError {
-    if number == 0 { WireError::Missing(field) } else { WireError::UnknownValue { field, number } }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hub_core::status::index::{ClusterState, Selection};
 use proto_wire::status as wire;
 
-use super::fleet_wire::count;
+use super::fleet_wire::{convert_enum, count};
 
 pub(super) fn response(selection: &Selection<'_>, by_label: &str) -> wire::GetClusterMapResponse {
     let mut groups: BTreeMap<&str, wire::ClusterGroup> = BTreeMap::new();
@@ -23,13 +23,4 @@ pub(super) fn response(selection: &Selection<'_>, by_label: &str) -> wire::GetCl
     wire::GetClusterMapResponse { groups: groups.into_values().collect(), labels: labels.collect() }
 }
 
-fn to_wire(state: ClusterState) -> wire::ClusterState {
-    match state {
-        ClusterState::Failing => wire::ClusterState::Failing,
-        ClusterState::Offline => wire::ClusterState::Offline,
-        ClusterState::Progressing => wire::ClusterState::Progressing,
-        ClusterState::Waiting => wire::ClusterState::Waiting,
-        ClusterState::NotJoined => wire::ClusterState::NotJoined,
-        ClusterState::Healthy => wire::ClusterState::Healthy,
-    }
-}
+convert_enum!(to_wire, ClusterState, ClusterState: Failing Offline Progressing Waiting NotJoined Healthy);

@@ -19,16 +19,20 @@ use crate::status::SourceSummary;
 
 /// Defines the conversions between an enum and its protobuf form, whose variants have the same names.
 macro_rules! convert_enum {
-    ($to:ident, $from:ident, $own:ident, $wire:ident: $($variant:ident)+) => {
+    ($to:ident, $own:ident, $wire:ident: $($variant:ident)+) => {
         pub(super) fn $to(value: $own) -> wire::$wire {
             match value { $($own::$variant => wire::$wire::$variant),+ }
         }
+    };
+    ($to:ident, $from:ident, $own:ident, $wire:ident: $($variant:ident)+) => {
+        convert_enum!($to, $own, $wire: $($variant)+);
 
         fn $from(value: wire::$wire) -> Option<$own> {
             match value { $(wire::$wire::$variant => Some($own::$variant),)+ wire::$wire::Unspecified => None }
         }
     };
 }
+pub(super) use convert_enum;
 
 convert_enum!(health, health_from, Health, Health: Healthy Progressing Degraded Unknown);
 convert_enum!(sync, sync_from, Sync, SyncState: Pending Applying Applied Waiting Failed Removing);

@@ -10,6 +10,7 @@ use proto_wire::{peer, status as wire};
 use tonic::{Code, Response, Status};
 
 use super::Reply;
+use super::fleet_wire::convert_enum;
 use super::paging::Page;
 use crate::api::auth::Caller;
 use crate::limits;
@@ -97,17 +98,5 @@ fn to_wire(policy: &PolicyStatus<'_>) -> wire::ImagePolicy {
     }
 }
 
-fn state(state: PolicyState) -> wire::ImagePolicyState {
-    match state {
-        PolicyState::Error => wire::ImagePolicyState::Error,
-        PolicyState::Unsigned => wire::ImagePolicyState::Unsigned,
-        PolicyState::Reverted => wire::ImagePolicyState::Reverted,
-        PolicyState::Declined => wire::ImagePolicyState::Declined,
-        PolicyState::Ahead => wire::ImagePolicyState::Ahead,
-        PolicyState::Unused => wire::ImagePolicyState::Unused,
-        PolicyState::PullRequestOpen => wire::ImagePolicyState::PullRequestOpen,
-        PolicyState::BranchPushed => wire::ImagePolicyState::BranchPushed,
-        PolicyState::Pending => wire::ImagePolicyState::Pending,
-        PolicyState::UpToDate => wire::ImagePolicyState::UpToDate,
-    }
-}
+convert_enum!(state, PolicyState, ImagePolicyState:
+    Error Unsigned Reverted Declined Ahead Unused PullRequestOpen BranchPushed Pending UpToDate);

@@ -1,14 +1,13 @@
 //! Serves `ListObjects`: asks a cluster's spoke for one page of a deployment's objects.
 
 use hub_core::status::page_token::InvalidPageToken;
-use proto_model::Health;
 use proto_model::object_list::{self, Cursor, ObjectHealth, ObjectQuery};
 use proto_model::query::{Answer, Question};
 use proto_wire::status as wire;
 use tonic::{Response, Status};
 
-use super::Reply;
 use super::paging::Page;
+use super::{Reply, fleet_wire};
 use crate::api::auth::Caller;
 use crate::limits;
 use crate::spokes::{QueryError, SpokeCaller};
@@ -70,18 +69,12 @@ fn token_after(last: &ObjectHealth, scope: &wire::ListObjectsRequest) -> Result<
 }
 
 fn object(listed: &ObjectHealth) -> wire::Object {
-    let health = match listed.health {
-        Health::Healthy => wire::Health::Healthy,
-        Health::Progressing => wire::Health::Progressing,
-        Health::Degraded => wire::Health::Degraded,
-        Health::Unknown => wire::Health::Unknown,
-    };
     wire::Object {
         group: listed.object.kind.group.clone(),
         kind: listed.object.kind.kind.clone(),
         namespace: listed.object.namespace.clone(),
         name: listed.object.name.clone(),
-        health: health.into(),
+        health: fleet_wire::health(listed.health).into(),
         message: listed.message.clone(),
     }
 }

@@ -11,7 +11,7 @@ use proto_model::Digest;
 use proto_wire::status as wire;
 use tonic::Status;
 
-use super::fleet_wire::count;
+use super::fleet_wire::{convert_enum, count};
 use super::paging::Page;
 use super::{Reply, names};
 use crate::api::auth::Caller;
@@ -112,14 +112,8 @@ pub(super) fn select(
 }
 
 fn commit_to_wire(status: status::CommitStatus) -> wire::GetCommitStatusResponse {
-    let state = match status.state {
-        CommitState::Unknown => wire::CommitState::Unknown,
-        CommitState::InProgress => wire::CommitState::InProgress,
-        CommitState::Succeeded => wire::CommitState::Succeeded,
-        CommitState::Failed => wire::CommitState::Failed,
-    };
     wire::GetCommitStatusResponse {
-        state: state.into(),
+        state: commit_state(status.state).into(),
         message: status.message,
         source: status.source,
         commit: status.commit,
@@ -146,17 +140,6 @@ pub(crate) fn to_wire(summary: &RolloutSummary) -> wire::Rollout {
     }
 }
 
-pub(super) fn state_to_wire(state: RolloutState) -> wire::RolloutState {
-    match state {
-        RolloutState::Failed => wire::RolloutState::Failed,
-        RolloutState::RollingBack => wire::RolloutState::RollingBack,
-        RolloutState::RolledBack => wire::RolloutState::RolledBack,
-        RolloutState::Aborted => wire::RolloutState::Aborted,
-        RolloutState::Blocked => wire::RolloutState::Blocked,
-        RolloutState::Paused => wire::RolloutState::Paused,
-        RolloutState::AwaitingApproval => wire::RolloutState::AwaitingApproval,
-        RolloutState::Incomplete => wire::RolloutState::Incomplete,
-        RolloutState::Running => wire::RolloutState::Running,
-        RolloutState::Succeeded => wire::RolloutState::Succeeded,
-    }
-}
+convert_enum!(commit_state, CommitState, CommitState: Unknown InProgress Succeeded Failed);
+convert_enum!(state_to_wire, RolloutState, RolloutState:
+    Failed RollingBack RolledBack Aborted Blocked Paused AwaitingApproval Incomplete Running Succeeded);
