@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
 
+use crate::printable::truncate;
 use crate::{Digest, Identity, decrypted, difference, limits};
 
 /// Replaces a secret value.
@@ -126,17 +127,6 @@ impl Comparison {
         let field = FieldDiff { pointer: shown, live: live.map(render), bound: bound.map(render) };
         self.fields.insert(pointer.to_owned(), field);
     }
-}
-
-/// Shortens text to `max` bytes, including a final `…`.
-#[must_use]
-pub fn truncate(mut text: String, max: usize) -> String {
-    if text.len() > max {
-        let end = (0..=max - "…".len()).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
-        text.truncate(end);
-        text.push('…');
-    }
-    text
 }
 
 impl ObjectDiff {

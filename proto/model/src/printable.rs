@@ -18,3 +18,13 @@ pub fn line(text: &str) -> String {
 pub fn lines(text: &str) -> String {
     text.replace(|character| character != '\n' && is_control(character), " ")
 }
+
+/// Shortens a text to at most `bytes_max` bytes, and marks the cut with an ellipsis.
+#[must_use]
+pub fn truncate(mut text: String, bytes_max: usize) -> String {
+    if text.len() > bytes_max {
+        text.truncate(text.floor_char_boundary(bytes_max.saturating_sub('…'.len_utf8())));
+        text.push('…');
+    }
+    text
+}

@@ -7,6 +7,7 @@ use std::time::Duration;
 use http::Method;
 use proto_model::{GroupKind, Identity, object};
 use serde_json::{Value as Json, json};
+use spoke_core::object::order::is_crd;
 use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, PodPage, Reason};
 
 use crate::api::{Api, Call, JSON, MERGE, METADATA_LIST, escaped, list, next_page};
@@ -295,10 +296,6 @@ fn full_object(resource: &Resource, object: Json) -> Live {
 
 fn kind_of(identity: &Identity, version: &str) -> Kind {
     Kind { kind: identity.kind.clone(), version: version.into() }
-}
-
-fn is_crd(kind: &GroupKind) -> bool {
-    kind.is("apiextensions.k8s.io", "CustomResourceDefinition")
 }
 
 fn subject(verb: &'static str, resource: &Resource, identity: &Identity) -> Result<Subject, Failure> {

@@ -6,10 +6,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto_model::printable::truncate;
 use proto_model::{Digest, Identity, Variables, Variant, ansible, decrypted, difference, object};
 use serde_json::Value as Json;
 
-use super::index::truncate;
 use crate::limits;
 use crate::state::command::Pair;
 use crate::state::{Bundle, Fleet, RollbackTarget};

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 pub use cluster_map::{ClusterState, LabelKey};
 pub use query::{Counts, ErrorCount, Filter, Group, GroupKey, Selection};
-pub use rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity, truncate};
+pub use rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity};
 pub use scoped::ScopedIndex;
 pub use watcher::{Change, Kind, Progress, Watcher};
 
@@ -34,6 +34,7 @@ use crate::planner::guard::QueuedTransfers;
 use crate::state::Fleet;
 use derive::{Deriver, SharedValues};
 use journal::{Batch, Journal, Table};
+use proto_model::printable::truncate;
 use staleness::{BundleTracker, FleetChanges};
 use tables::{BundleTable, ClusterTable};
 

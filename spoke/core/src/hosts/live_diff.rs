@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::ansible;
-use proto_model::live_diff::{BundleDiff, Change, FieldDiff, MASK, ObjectDiff, truncate};
+use proto_model::live_diff::{BundleDiff, Change, FieldDiff, MASK, ObjectDiff};
+use proto_model::printable::truncate;
 use proto_model::protocol_text::DIFF_PENDING;
 use proto_model::query::Answer;
 use serde_json::Value as Json;

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::ObjectProblem;
+use proto_model::printable::truncate;
 use roaring::RoaringBitmap;
 
 use super::errors;
-use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity, truncate};
+use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity};
 use super::staleness::{BundleTracker, set_membership};
 use super::tables::BundleTable;
 use crate::limits;

@@ -104,17 +104,3 @@ pub struct ClusterRow {
     /// 0 unless the cluster is offline and was seen before.
     pub last_seen_unix_millis: u64,
 }
-
-/// Shortens a text to at most `bytes_max` bytes, and marks the cut with an ellipsis.
-#[must_use]
-pub fn truncate(mut text: String, bytes_max: usize) -> String {
-    if text.len() > bytes_max {
-        let mut end = bytes_max.saturating_sub('…'.len_utf8());
-        while !text.is_char_boundary(end) {
-            end -= 1;
-        }
-        text.truncate(end);
-        text.push('…');
-    }
-    text
-}

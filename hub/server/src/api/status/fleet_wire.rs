@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::access::Scope;
 use hub_core::status::index::{
-    ClusterRow, ConnectionState, Counts, DeploymentRow, ErrorCount, Filter, Kind, ScopedIndex, StatusIndex, truncate,
+    ClusterRow, ConnectionState, Counts, DeploymentRow, ErrorCount, Filter, Kind, ScopedIndex, StatusIndex,
 };
 use hub_core::status::{Hold, HoldKind};
 use proto_model::ansible::Backend;
+use proto_model::printable::truncate;
 use proto_model::{Health, Sync};
-use proto_wire::status as wire;
-use proto_wire::timestamp;
+use proto_wire::{status as wire, timestamp};
 use tonic::Status;
 
 use super::names;
