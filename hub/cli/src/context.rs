@@ -1,9 +1,7 @@
 //! Reads and updates the context file, which holds the hub's addresses and the operator's credentials.
 
-use std::env;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{env, fs, io};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};

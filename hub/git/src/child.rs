@@ -10,9 +10,8 @@ use std::thread;
 use rustix::process::{Signal, getpgrp, getpid, kill_current_process_group};
 
 use crate::error::FetchError;
-use crate::mirror;
 use crate::source::Request;
-use crate::{update, watchdog};
+use crate::{mirror, update, watchdog};
 
 /// The first argument that makes the program run as the fetch child.
 pub const CHILD_ARG: &str = "__git-fetch";

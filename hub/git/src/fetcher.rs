@@ -18,8 +18,7 @@ use crate::error::{FetchError, STDERR_CHARS_MAX, printable};
 use crate::github_app::{AppTokens, GitHubApp, Permission};
 use crate::rate_limit::RateLimits;
 use crate::source::{Fetched, Limits, Location, Reference, Request, Signers, Source};
-use crate::ssh;
-use crate::{limits, local};
+use crate::{limits, local, ssh};
 
 /// Child output beyond this size is discarded.
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;

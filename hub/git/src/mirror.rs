@@ -4,11 +4,10 @@
 //! adds a pack and none is removed. A mirror with too many packs or bytes is therefore replaced by a fresh clone, which
 //! keeps the accepted head.
 
-use std::fs;
-use std::io;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
 use gix::ObjectId;
 use gix::remote::fetch::Shallow;

@@ -1,8 +1,7 @@
 //! Sandboxes the fetch child with Landlock, because it parses untrusted data from Git servers.
 
-use std::env;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{env, fs};
 
 use hub_core::source::credentials::SYSTEM_CA_PATHS;
 use landlock::{

@@ -1,18 +1,16 @@
 //! A watchdog thread that aborts a fetch at its size or memory limit. The server controls how much data arrives and how
 //! far it decompresses.
 
-use std::fs;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use parking_lot::Mutex;
 use rustix::process::getpid;
 
-use crate::child;
 use crate::error::FetchError;
-use crate::mirror;
 use crate::source::{Fetched, Request};
+use crate::{child, mirror};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// If a partial result exists, it is sent when 1/N of the timeout remains.

@@ -10,10 +10,9 @@ use crate::bundles::{self, Bundle, compact, declaration};
 use crate::context::{Context, put};
 use crate::finding::{Finding, Level};
 use crate::image_policies::{self, ImagePolicy};
-use crate::inspect;
 use crate::paths::{OUTPUT_FOLDER, within};
 use crate::unit::{Engine, Settings};
-use crate::yaml_text;
+use crate::{inspect, yaml_text};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Import {

@@ -10,14 +10,13 @@ use hub_core::source::tree::{Snapshot, is_declaration};
 use hub_core::source::yaml::{Data, Node};
 use serde_json::{Value as Json, json};
 
-use crate::bundles;
 use crate::context::{Context, put};
 use crate::finding::{Finding, Level};
 use crate::object::{Document, Object};
 use crate::paths::{OUTPUT_FOLDER, glob, parent, within};
 use crate::repository::{is_kustomization, is_manifest_name};
 use crate::unit::{Engine, Unit};
-use crate::yaml_text;
+use crate::{bundles, yaml_text};
 
 const PROBE: &str = "import";
 

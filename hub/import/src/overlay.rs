@@ -5,12 +5,11 @@ use serde_json::{Value as Json, json};
 
 use crate::context::Context;
 use crate::finding::Level;
-use crate::inspect;
 use crate::object::Field;
 use crate::paths::{OUTPUT_FOLDER, free_name, join, label, relative};
 use crate::unit::{Engine, Unit};
 use crate::values::Values;
-use crate::yaml_text;
+use crate::{inspect, yaml_text};
 
 /// Applies `fields` of a kustomization, whose `components` are paths from the root. Patches alone need no new file.
 pub(crate) fn apply(context: &Context<'_>, unit: &mut Unit, at: &Field<'_>, mut fields: Values) {

@@ -1,10 +1,9 @@
 //! Adapts openraft's RPCs to a byte transport that the caller provides.
 
-use std::fmt;
 use std::future::Future;
-use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, iter};
 
 use openraft::error::{
     InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, SnapshotMismatch, Unreachable,

@@ -1,10 +1,9 @@
 //! Stores bodies by digest in a redb database.
 
-use std::fmt;
-use std::fs;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, fs};
 
 use parking_lot::RwLock;
 use proto_model::{Digest, limits};

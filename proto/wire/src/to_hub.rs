@@ -10,9 +10,8 @@ use crate::convert::query::{read_answer, write_answer};
 use crate::convert::{
     WireError, at_most, decode_strict, digest, digest_bytes, read_holding, read_resume, write_holding, write_resume,
 };
-use crate::sync as msg;
 use crate::sync::spoke_message::Kind;
-use crate::{legacy_query, limits};
+use crate::{legacy_query, limits, sync as msg};
 
 /// Encodes a payload that is split into messages lazily. Fails if it exceeds the hub's size limit.
 pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, WireError> {

@@ -9,9 +9,8 @@ use proto_model::resume::PartialPart;
 use crate::chunk::{Assembler, Encoded};
 use crate::convert::query::{read_query, write_query};
 use crate::convert::{WireError, at_most, decode_strict, read_suspensions, required, write_suspensions};
-use crate::sync as msg;
 use crate::sync::hub_message::Kind;
-use crate::{legacy_query, limits};
+use crate::{legacy_query, limits, sync as msg};
 
 /// Encodes a payload once for many spokes; clones share the bytes. Fails if it exceeds the spoke's size limit.
 pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, WireError> {

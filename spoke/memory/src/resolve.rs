@@ -7,11 +7,10 @@ use proto_model::{GroupKind, Identity};
 use serde_json::Value as Json;
 use spoke_core::port::{Failure, Kind, Reason};
 
-use crate::crd;
 use crate::kinds::{self, Builtin};
 use crate::schema::Schema;
 use crate::state::{State, fail};
-use crate::validate;
+use crate::{crd, validate};
 
 /// A kind that is served at one version.
 #[derive(Clone, Debug)]

@@ -1,9 +1,8 @@
 //! Implements the most common API server validations for built-in kinds. Messages name fields but never include values
 //! from the manifest.
 
-use base64::Engine as _;
-use base64::alphabet;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine as _, alphabet};
 use proto_model::GroupKind;
 use serde_json::Value as Json;
 

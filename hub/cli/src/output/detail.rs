@@ -1,8 +1,7 @@
 //! JSON documents for variable origins, suspensions and live diffs. The compatibility rules of [`super::document`]
 //! apply.
 
-use proto_wire::millis;
-use proto_wire::status as wire;
+use proto_wire::{millis, status as wire};
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -3,8 +3,7 @@
 //! They are a public API: docs/schemas/cli is generated from these types, and fields may be added but never renamed or
 //! removed. Absent values are `null`, and times are RFC 3339 in UTC.
 
-use proto_wire::millis;
-use proto_wire::status as wire;
+use proto_wire::{millis, status as wire};
 use schemars::JsonSchema;
 use serde::Serialize;
 

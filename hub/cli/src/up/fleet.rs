@@ -13,7 +13,6 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Arguments;
 use super::child::{self, Child};
 use super::clusters::{self, SpokeSpec};
 use super::event::{self, Event, Kind};
@@ -21,7 +20,7 @@ use super::example::{self, Example};
 use super::reporter::Reporter;
 use super::settled::{self, Reason};
 use super::work_dir::{WorkDir, last_error};
-use super::{hosts, replicas};
+use super::{Arguments, hosts, replicas};
 use crate::client::Client;
 use crate::context::Context;
 use crate::output::{self, time};

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_wire::millis;
 use proto_wire::status::{ClusterDetails, DeploymentDetails, FleetStatus};
 
-use crate::fleet::shown_commit;
-use crate::fleet::{short, tone};
+use crate::fleet::{short, shown_commit, tone};
 use crate::output::ranking::{self, Rank};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 

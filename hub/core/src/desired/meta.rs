@@ -7,13 +7,12 @@ use proto_model::annotations::Prune;
 use proto_model::ansible::file::Part;
 use proto_model::ansible::{self, Backend, Playbooks};
 use proto_model::bind::{self, BindError, Use};
-use proto_model::encrypted;
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::hook::{DELETE_HOOK_RULES, Hook};
 use proto_model::object::{InvalidObject, annotation, identity};
 use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
 use proto_model::{
-    Digest, GroupKind, HealthCheck, Identity, Object, ObjectPolicy, Settings, Variables, Variant, decrypted,
+    Digest, GroupKind, HealthCheck, Identity, Object, ObjectPolicy, Settings, Variables, Variant, decrypted, encrypted,
 };
 use proto_sops::EncryptedFile;
 use serde_json::{Value as Json, json};

@@ -13,13 +13,12 @@ use hub_core::image_updates::message::{self, Images};
 use hub_core::image_updates::{Image, MarkedValue, Outcome, PolicyReport};
 
 use super::branch::{self, Branch};
-use super::commit;
-use super::history;
 use super::marked::{File, Scanner};
 use super::objects::{self, Edits, Entry, Pack};
 use super::protocol::{Job, Response, Step};
 use super::push::{Push, Pushed};
 use super::signing::SigningKey;
+use super::{commit, history};
 use crate::error::FetchError;
 use crate::mirror::{self, FetchJob};
 use crate::remote::Target;

@@ -19,9 +19,8 @@ use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
 use crate::identity::{self, HubFile};
-use crate::replicas;
 use crate::storage::data_dir::{DataDir, State};
-use crate::{args, limits};
+use crate::{args, limits, replicas};
 
 pub(crate) use inviter::Inviter;
 pub(crate) use transport::SharedSecret;

@@ -10,8 +10,7 @@ use proto_model::name::check_full_bundle;
 use proto_model::{Assignment, Digest, GroupKind, Permit, Value, Variables};
 
 use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
-use crate::limits;
-use crate::sync as msg;
+use crate::{limits, sync as msg};
 
 impl From<&Delta> for msg::Delta {
     fn from(delta: &Delta) -> Self {

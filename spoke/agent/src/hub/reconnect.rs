@@ -15,13 +15,12 @@ use tracing::{debug, info, warn};
 
 use crate::backoff::Backoff;
 use crate::hub::addresses::Addresses;
-use crate::hub::channel;
 use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
 use crate::hub::enroll::{self, EnrollError};
 use crate::hub::join_report::JoinReporter;
 use crate::hub::outbox::Outbox;
 use crate::hub::stream::{ConnectError, StreamEnd, SyncStream};
-use crate::hub::tls;
+use crate::hub::{channel, tls};
 use crate::identity::roots;
 use crate::identity::store::{Identity, Validity};
 
