@@ -20,6 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
+use proto_model::printable::truncate;
+
 pub use cluster_map::{ClusterState, LabelKey};
 pub use query::{Counts, ErrorCount, Filter, Group, GroupKey, Selection};
 pub use rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity};
@@ -34,7 +36,6 @@ use crate::planner::guard::QueuedTransfers;
 use crate::state::Fleet;
 use derive::{Deriver, SharedValues};
 use journal::{Batch, Journal, Table};
-use proto_model::printable::truncate;
 use staleness::{BundleTracker, FleetChanges};
 use tables::{BundleTable, ClusterTable};
 

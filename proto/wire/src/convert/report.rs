@@ -95,7 +95,7 @@ pub(super) fn read_identity(identity: msg::Identity) -> Result<Identity, WireErr
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
-    use proto_model::Digest;
+    use proto_model::{Digest, Health, Sync};
 
     use super::*;
 
