@@ -206,11 +206,7 @@ impl Report {
 /// Truncates a message to `limits::PROBLEM_BYTES_MAX` bytes, at a character boundary.
 #[must_use]
 pub fn truncate_message(text: &str) -> String {
-    let mut end = text.len().min(crate::limits::PROBLEM_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text[..end].to_owned()
+    text[..text.floor_char_boundary(crate::limits::PROBLEM_BYTES_MAX)].to_owned()
 }
 
 /// Like [`truncate_message`], but cuts in the middle and marks the cut, because an error ends with its cause or remedy.

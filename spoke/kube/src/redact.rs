@@ -1,15 +1,10 @@
 //! Removes quoted object values, which may be secret, from the API server's error messages.
 
-use proto_model::limits;
+use proto_model::{limits, printable};
 
 /// Truncates a message to the size limit of a failure.
-pub(crate) fn truncate_message(mut text: String) -> String {
-    if text.len() > limits::FAILURE_BYTES_MAX {
-        let end = text.floor_char_boundary(limits::FAILURE_BYTES_MAX - '…'.len_utf8());
-        text.truncate(end);
-        text.push('…');
-    }
-    text
+pub(crate) fn truncate_message(text: String) -> String {
+    printable::truncate(text, limits::FAILURE_BYTES_MAX)
 }
 
 /// Joins a multi-line message into one line, in sorted order. The server lists field errors in random order, which

@@ -10,7 +10,7 @@ use super::{Connection, Hold, HoldKind};
 use crate::state::{Fleet, Suspension};
 
 /// The scope, times, actor and reason are known only for suspensions set at the hub.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SuspensionView {
     /// Whether it was set at the hub, as opposed to in the cluster.
     pub at_hub: bool,
@@ -46,16 +46,7 @@ pub(super) fn of_bundle(
         }
         None => return all,
     };
-    all.push(SuspensionView {
-        at_hub: false,
-        whole_cluster: false,
-        since_unix_millis: None,
-        until_unix_millis: None,
-        by: String::new(),
-        reason: String::new(),
-        message,
-        is_ignored: false,
-    });
+    all.push(SuspensionView { message, ..SuspensionView::default() });
     all
 }
 

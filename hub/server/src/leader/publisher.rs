@@ -32,7 +32,7 @@ use crate::storage::{BodyCache, Defects, FleetState, RenderNote};
 use crate::{ROOT_SOURCE, limits};
 
 /// A source's head commit, parsed and rendered. Its bodies are durable.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct PreparedCommit {
     pub(crate) source: String,
     pub(crate) commit: String,

@@ -317,12 +317,7 @@ impl Supervisor {
             commit,
             catalog: Arc::new(catalog),
             catalog_digest,
-            wanted: Arc::default(),
-            renderings: hub_core::desired::Renderings::default(),
-            tools: hub_core::desired::Tools::default(),
-            defects: Vec::new(),
-            notes: Vec::new(),
-            commit_note: None,
+            ..PreparedCommit::default()
         })
     }
 

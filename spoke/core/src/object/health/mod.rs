@@ -217,6 +217,11 @@ fn number(object: &Json, pointer: &str) -> Option<i64> {
     object.pointer(pointer).and_then(Json::as_i64)
 }
 
+/// A number field; 0 if it is missing.
+fn count(object: &Json, pointer: &str) -> i64 {
+    number(object, pointer).unwrap_or(0)
+}
+
 /// A string field; empty if it is missing.
 fn text<'a>(object: &'a Json, pointer: &str) -> &'a str {
     object.pointer(pointer).and_then(Json::as_str).unwrap_or_default()

@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use super::conditions::Conditions;
 use super::pods::{Finding, Inspector};
-use super::{Assessment, number, text};
+use super::{Assessment, count, number, text};
 use crate::object::pod::Pod;
 
 // Waiting reasons of a container that will not start without intervention.
@@ -20,10 +20,6 @@ const FATAL_WAITING_REASONS: [&str; 6] = [
     "CreateContainerConfigError",
     "CreateContainerError",
 ];
-
-fn count(object: &Json, pointer: &str) -> i64 {
-    number(object, pointer).unwrap_or(0)
-}
 
 fn replicas(object: &Json) -> i64 {
     number(object, "/spec/replicas").unwrap_or(1)

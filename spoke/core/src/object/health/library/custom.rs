@@ -7,11 +7,7 @@ use proto_model::report::truncate_message;
 use serde_json::Value as Json;
 
 use super::super::conditions::Conditions;
-use super::super::{Assessment, generation_lag, number, text};
-
-fn count(object: &Json, pointer: &str) -> i64 {
-    number(object, pointer).unwrap_or(0)
-}
+use super::super::{Assessment, count, generation_lag, number, text};
 
 /// Reports the first count that is below `desired`.
 fn first_shortfall(desired: i64, noun: &str, counts: &[(&str, i64)]) -> Option<Assessment> {
