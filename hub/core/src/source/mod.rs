@@ -3,6 +3,7 @@
 //! This module holds only values, and imports nothing else from this crate.
 
 pub mod catalog;
+pub mod commit_link;
 pub mod credentials;
 pub mod encrypted;
 pub mod image;

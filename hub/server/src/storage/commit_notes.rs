@@ -9,19 +9,33 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CommitNote {
     pub id: String,
     pub author: String,
     pub subject: String,
     pub unix_secs: i64,
+    /// The full names of the bundles that it touches. From level 9, like the fields below.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub bundles: BTreeSet<String>,
+    /// Whether it was never the head, but came with the nearest head before it in the list.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub is_intermediate: bool,
 }
 
 impl CommitNote {
     pub(crate) fn new(id: &str, CommitInfo { author, time, subject }: CommitInfo) -> Self {
-        Self { id: id.to_owned(), author, subject, unix_secs: time }
+        Self { id: id.to_owned(), author, subject, unix_secs: time, ..Self::default() }
     }
+}
+
+/// The commits that the hub accepted together with `head`, newest first and starting with it. `notes` is
+/// `Defects::commits` of that head, which has the whole push, or of a later head, which may have less.
+pub fn pushed_with<'a>(notes: &'a [CommitNote], head: &str) -> &'a [CommitNote] {
+    let from = notes.iter().position(|note| note.id == head).and_then(|at| notes.get(at..)).unwrap_or_default();
+    let intermediate = from.iter().skip(1).take_while(|note| note.is_intermediate).count();
+    from.get(..=intermediate).unwrap_or_default()
 }
 
 /// The notes to store with a head: its own, then those of `earlier` that a release or rollout refers to.
@@ -54,7 +68,7 @@ mod tests {
     use super::*;
 
     fn note(id: &str) -> CommitNote {
-        CommitNote { id: id.into(), author: "a".into(), subject: "s".into(), unix_secs: 1 }
+        CommitNote { id: id.into(), author: "a".into(), subject: "s".into(), unix_secs: 1, ..CommitNote::default() }
     }
 
     #[test]

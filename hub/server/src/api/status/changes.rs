@@ -53,6 +53,7 @@ impl ChangeQueries {
                 commits.extend(notes.into_iter().filter(|note| wanted.contains(&note.id)).map(|note| {
                     wire::Commit {
                         source: source.clone(),
+                        url: String::new(),
                         id: note.id,
                         author: note.author,
                         subject: note.subject,
