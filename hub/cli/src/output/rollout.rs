@@ -80,6 +80,9 @@ pub struct Rollout {
     /// Whether `message` describes an error in Git.
     #[serde(skip)]
     pub blocked_by_defect: bool,
+    /// Up to 20 clusters that are offline, suspended or not joined, if the current wave waits only for such clusters.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaited_clusters: Vec<String>,
 }
 
 /// Who took an action, and why.
@@ -413,6 +416,7 @@ impl From<status::RolloutDetails> for Rollout {
             not_rolled_back_more: rollout.not_rolled_back_omitted.into(),
             goal: rollout.goal.to_vec(),
             blocked_by_defect: rollout.blocked_by_defect,
+            awaited_clusters: rollout.awaited_clusters,
         }
     }
 }

@@ -161,6 +161,7 @@ fn cause_note(rollout: &Rollout) -> Option<String> {
         "blocked" if rollout.blocked_by_defect || rollout.waves.iter().all(|wave| wave.held == 0) => "Blocked",
         "aborted" if rollout.stopped_by.as_ref().is_some_and(|action| action.actor == HUB_OPERATOR) => "Blocked",
         "incomplete" => "Incomplete",
+        "running" if !rollout.awaited_clusters.is_empty() => "Stalled",
         _ => return None,
     };
     Some(format!("{label}: {message}."))

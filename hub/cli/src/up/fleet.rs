@@ -20,7 +20,7 @@ use super::example::{self, Example};
 use super::reporter::Reporter;
 use super::settled::{self, Reason};
 use super::work_dir::{WorkDir, last_error};
-use super::{Arguments, hosts, replicas};
+use super::{Arguments, absent, hosts, replicas};
 use crate::client::Client;
 use crate::context::Context;
 use crate::output::{self, time};
@@ -126,7 +126,7 @@ impl Fleet {
         loop {
             tokio::select! {
                 changed = hub_state.changed() => changed.context("the task that watches the hub has stopped")?,
-                _ = tick.tick() => {}
+                _ = tick.tick() => self.skip_absent_clusters(client).await?,
             }
             self.reap_children()?;
             let latest = hub_state.borrow_and_update().clone();
@@ -144,6 +144,15 @@ impl Fleet {
                 _ => {}
             }
         }
+    }
+
+    async fn skip_absent_clusters(&mut self, client: &mut Client) -> Result<()> {
+        if !self.arguments.kubeconfigs.is_empty() && self.hub_state.error.is_none() {
+            for message in absent::skip(client, &self.hub_state.status, &self.clusters).await {
+                self.reporter.message(&message)?;
+            }
+        }
+        Ok(())
     }
 
     /// Creates the hub on the first run, starts its replicas and saves their addresses in the context.

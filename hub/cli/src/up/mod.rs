@@ -1,5 +1,6 @@
 //! `drover up`: runs a complete fleet on one machine, using the real hub and spoke binaries over loopback.
 
+pub mod absent;
 pub mod child;
 pub mod clusters;
 pub mod event;
@@ -44,7 +45,7 @@ pub struct Arguments {
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u8).range(1..=9))]
     replicas: u8,
     /// Use a real cluster instead of a simulated one (repeatable); kubeconfigs are matched to declared clusters in name
-    /// order, and only those clusters and any host spokes run
+    /// order, and only those clusters and any host spokes run. Rollouts skip the others
     #[arg(long = "kubeconfig", value_name = "FILE[:CONTEXT]", value_parser = Kubeconfig::parse)]
     kubeconfigs: Vec<Kubeconfig>,
     /// Keep all state in this directory and reuse it on the next run [default: a temporary directory]

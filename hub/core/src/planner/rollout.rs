@@ -236,7 +236,7 @@ impl<'a> Evaluator<'a> {
         if !self.pending(members).is_empty() || self.in_flight(members) > 0 || self.awaits_approval(at, members) {
             return None;
         }
-        if !self.is_tried(at) && !(members & &rollout.deferred.0).is_subset(&rollout.skipped.0) {
+        if !is_tried(rollout, at) && !(members & &rollout.deferred.0).is_subset(&rollout.skipped.0) {
             return None;
         }
         if self.soaks_until(members).is_some_and(|end| end > inputs.now_millis) || rollout.awaits_gates() {
@@ -253,15 +253,6 @@ impl<'a> Evaluator<'a> {
             false => inputs.groups.range::<WaveGroup, _>(after).next(),
         };
         Some(next.map_or(Step::End, enter))
-    }
-
-    /// Whether any cluster has tried the goal. If not, the rollout must not move on merely because its first clusters
-    /// are offline. A wave without a soak is not meant to prove anything and is exempt.
-    fn is_tried(&self, at: &WaveGroup) -> bool {
-        // Only this and earlier groups count: later ones may have the goal from a previous rollout.
-        let (rollout, moved) = (self.rollout, &self.rollout.moved.0);
-        let has_moved = !moved.is_disjoint(&rollout.members.0) || !moved.is_disjoint(&rollout.passed.0);
-        has_moved || self.rollout.skips_gates() || self.wave(at).soak == DurationSpec::default()
     }
 
     /// Whether a group waits for approval. Offline and unenrolled members count too, because they later catch up
@@ -365,6 +356,15 @@ impl<'a> Evaluator<'a> {
             .filter(|at| *at > inputs.now_millis)
             .min()
     }
+}
+
+/// Whether any cluster has tried the goal. If not, the rollout must not move on merely because its first clusters are
+/// offline. A wave without a soak is not meant to prove anything and is exempt.
+pub(crate) fn is_tried(rollout: &Rollout, at: &WaveGroup) -> bool {
+    // Only this and earlier groups count: later ones may have the goal from a previous rollout.
+    let moved = &rollout.moved.0;
+    let has_moved = !moved.is_disjoint(&rollout.members.0) || !moved.is_disjoint(&rollout.passed.0);
+    has_moved || rollout.skips_gates() || wave(&rollout.policy, at).soak == DurationSpec::default()
 }
 
 fn enter((group, members): (&WaveGroup, &RoaringBitmap)) -> Step {

@@ -358,6 +358,20 @@ fn commit_waits_with_a_reason_until_everything_is_healthy() {
 }
 
 #[test]
+fn wave_names_the_absent_cluster_that_it_waits_for() {
+    let summary = |hub: &Hub| crate::status::rollout_summaries(&hub.fleet, &hub.replica).remove(0);
+    let mut hub = Hub::new();
+    hub.waves(SOAK, "", "").offline(&["a"]).commit(2, "two");
+    let cause = "wave \"canary\" is waiting for a, which is offline; reconnect it, or run `drover rollout skip main/web \
+                 --cluster a`";
+    assert_eq!((summary(&hub).message, summary(&hub).awaited_clusters), (cause.into(), vec!["a".to_owned()]));
+    assert!(hub.status(2).message.contains(cause), "{}", hub.status(2).message);
+    // Once a cluster has tried the release, an offline one delays nothing.
+    hub.offline(&["b"]).settle().advance(10);
+    assert_eq!((&*summary(&hub).message, summary(&hub).awaited_clusters.len()), ("wave \"rest\" is running", 0));
+}
+
+#[test]
 fn commit_fails_with_the_cause() {
     check(&[
         (|hub| hub.defect(2, Some(WEB), "invalid YAML"), Failed, "error in Git: web.yaml:3: invalid YAML"),

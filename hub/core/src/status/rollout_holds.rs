@@ -8,6 +8,7 @@ use proto_model::{Digest, time};
 use roaring::RoaringBitmap;
 
 use super::hold::{Hold, HoldKind, hold};
+use super::rollout_progress::describe_awaited;
 use super::rollout_stop::pinned_name;
 use super::{BundleView, ClusterBundle, StatusSource};
 use crate::planner::guard::QueuedTransfers;
@@ -30,6 +31,7 @@ pub(super) struct RolloutHolds<'a> {
     queued: RefCell<Option<QueuedTransfers>>,
     awaited_queued_goals: RefCell<BTreeMap<String, Vec<(String, RoaringBitmap)>>>,
     site_waits: RefCell<BTreeMap<String, SiteWaits>>,
+    awaited_clusters: RefCell<BTreeMap<String, Option<String>>>,
     rollback_causes: RefCell<BTreeMap<String, Option<String>>>,
     /// Whether to omit countdowns and the progress of other clusters. See [`Self::steady`].
     is_steady: bool,
@@ -50,6 +52,7 @@ impl<'a> RolloutHolds<'a> {
             queued: RefCell::default(),
             awaited_queued_goals: RefCell::default(),
             site_waits: RefCell::default(),
+            awaited_clusters: RefCell::default(),
             rollback_causes: RefCell::default(),
             is_steady: false,
             steady_rollouts: RefCell::default(),
@@ -161,7 +164,11 @@ impl<'a> RolloutHolds<'a> {
             WaitReason::Wave { group, awaits_approval: false, .. } if self.is_steady => {
                 hold.message = format!("waiting for {}", wave_label(policy, &group));
             }
-            WaitReason::Wave { current: at, soaks_until_millis, .. } => {
+            WaitReason::Wave { group, current: at, soaks_until_millis, .. } => {
+                if let Some((at, cause)) = at.as_ref().zip(self.describe_awaited(target)) {
+                    hold.message =
+                        format!("waiting for {}; {} {cause}", wave_label(policy, &group), wave_label(policy, at));
+                }
                 hold.blocking_wave = at.map(|at| title(policy, &at));
                 hold.until_unix_millis =
                     soaks_until_millis.map(|until| self.unix_millis() + until.saturating_sub(now_millis));
@@ -172,6 +179,11 @@ impl<'a> RolloutHolds<'a> {
             WaitReason::Approval { .. } | WaitReason::Offline | WaitReason::Skipped | WaitReason::Impaired => {}
         }
         Some(self.with_rollback_cause(target, hold))
+    }
+
+    fn describe_awaited(&self, target: &ClusterBundle<'_>) -> Option<String> {
+        let find = || describe_awaited(self.fleet, target.name, target.bundle, &self.inputs.connectivity.offline);
+        self.awaited_clusters.borrow_mut().entry(target.name.to_owned()).or_insert_with(find).clone()
     }
 
     /// After a rollback, explains a `Failed` or `Aborted` hold with the failed cluster or the operator's reason.

@@ -6,8 +6,8 @@ use roaring::RoaringBitmap;
 
 use super::StatusSource;
 use super::rollout_stop::{active_rollout, with_more};
-use crate::planner::rollout::wave_label;
-use crate::state::rollout::Rollout;
+use crate::planner::rollout::{is_tried, wave_label};
+use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Fleet};
 
 /// The clusters whose reports say nothing about the present, or that Git no longer covers.
@@ -147,6 +147,32 @@ pub(super) fn describe_gate_hold(rollout: &Rollout) -> Option<String> {
 pub(super) fn is_wave_assigned(bundle: &Bundle, rollout: &Rollout) -> bool {
     let awaited = (&rollout.members.0 - &rollout.deferred.0) - &rollout.skipped.0;
     (awaited - &rollout.moved.0).iter().all(|cluster| bundle.has_goal(cluster))
+}
+
+/// The offline and suspended clusters that the current wave waits for; empty if it also waits for anything else.
+pub(super) fn awaited_clusters(bundle: &Bundle, offline: &RoaringBitmap) -> RoaringBitmap {
+    let is_idle = |one: &&Rollout| one.state == State::Running && one.in_flight() == 0 && !one.is_awaiting_approval();
+    let Some(rollout) = active_rollout(bundle).filter(is_idle) else { return RoaringBitmap::new() };
+    let mut open = ((&rollout.members.0 - &rollout.moved.0) - &rollout.skipped.0) - &rollout.failed.0;
+    if rollout.current.as_ref().is_none_or(|group| is_tried(rollout, group)) {
+        open -= &rollout.deferred.0;
+    }
+    let behind = open.iter().filter(|cluster| !bundle.has_goal(*cluster));
+    let if_absent = |cluster| (offline.contains(cluster) || rollout.deferred.contains(cluster)).then_some(cluster);
+    behind.map(if_absent).collect::<Option<_>>().unwrap_or_default()
+}
+
+/// Continues "wave NAME" with the first of [`awaited_clusters`], and how to go on.
+pub(super) fn describe_awaited(fleet: &Fleet, name: &str, bundle: &Bundle, offline: &RoaringBitmap) -> Option<String> {
+    let awaited = awaited_clusters(bundle, offline);
+    let (cluster, record) = fleet.by_number(awaited.min()?)?;
+    let (state, remedy) = match record.key {
+        None => ("has not joined", "join"),
+        Some(_) if offline.contains(record.number) => ("is offline", "reconnect"),
+        Some(_) => ("is suspended", "resume"),
+    };
+    let cause = with_more(format!("is waiting for {cluster}, which {state}"), awaited.len() - 1);
+    Some(format!("{cause}; {remedy} it, or run `drover rollout skip {name} --cluster {cluster}`"))
 }
 
 /// `1 cluster` or `2 clusters`.

@@ -1,8 +1,8 @@
 //! The state of each bundle's current rollout and its cause, without computing waves.
 
 use super::rollout_progress::{
-    Availability, Progress, count_clusters, describe_clusters, describe_gate_hold, describe_hold, describe_soak,
-    is_wave_assigned,
+    Availability, Progress, awaited_clusters, count_clusters, describe_awaited, describe_clusters, describe_gate_hold,
+    describe_hold, describe_soak, is_wave_assigned,
 };
 use super::rollout_stop::{active_rollout, attributed_to, stop_with_clusters};
 use super::{Defect, StatusSource, defects};
@@ -14,6 +14,8 @@ use crate::state::{Bundle, Fleet};
 
 /// The message of a [`DefectReason::Rendering`]. Do not reword it: below level 9, it is stored without the reason.
 pub const STILL_RENDERING: &str = "is still being rendered";
+
+const AWAITED_CLUSTERS_MAX: usize = 20;
 
 /// Ordered worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,6 +67,8 @@ pub struct RolloutSummary {
     pub message: String,
     /// The wave that is running or has stopped the rollout; otherwise empty.
     pub wave: String,
+    /// The first of the offline or suspended clusters that alone keep the wave from ending.
+    pub awaited_clusters: Vec<String>,
     pub clusters: u64,
     pub healthy_clusters: u64,
     pub failed_clusters: u64,
@@ -128,6 +132,8 @@ impl<S: StatusSource> Summarizer<'_, S> {
             Some(rollout) => rollout.entered.first().map(|(_, at)| *at),
             None => release.map(|release| release.at_unix_millis),
         };
+        let awaited = awaited_clusters(self.bundle, &self.inputs.connectivity.offline);
+        let awaited = awaited.iter().filter_map(|number| self.fleet.names.get(&number).cloned());
         RolloutSummary {
             bundle: self.name.to_owned(),
             number: self.bundle.rollout.as_ref().map_or(0, |rollout| rollout.number),
@@ -135,6 +141,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
             state,
             message,
             wave: wave.unwrap_or_default(),
+            awaited_clusters: awaited.take(AWAITED_CLUSTERS_MAX).collect(),
             clusters: self.progress.all.len(),
             healthy_clusters: healthy,
             failed_clusters: self.progress.failed.len(),
@@ -166,7 +173,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
     /// The state of a rollout that needs no operator.
     fn activity(&self) -> (RolloutState, String) {
         let Self { fleet, replica, name, bundle, rollout, .. } = *self;
-        if let Some(message) = wave_activity(fleet, self.inputs, bundle) {
+        if let Some(message) = wave_activity(fleet, self.inputs, name, bundle) {
             return (RolloutState::Running, message);
         }
         let remaining = &self.progress.all - &self.progress.ready;
@@ -211,7 +218,7 @@ pub(super) fn operator_wait(name: &str, bundle: &Bundle) -> Option<(RolloutState
 }
 
 /// What a running rollout is doing; `None` if the bundle has none.
-fn wave_activity(fleet: &Fleet, inputs: &PlannerInputs, bundle: &Bundle) -> Option<String> {
+fn wave_activity(fleet: &Fleet, inputs: &PlannerInputs, name: &str, bundle: &Bundle) -> Option<String> {
     let rollout = active_rollout(bundle).filter(|rollout| rollout.state == State::Running)?;
     if inputs.connectivity.is_impaired {
         return Some("on hold: many clusters disconnected together, and the hub may be the cause".into());
@@ -219,5 +226,6 @@ fn wave_activity(fleet: &Fleet, inputs: &PlannerInputs, bundle: &Bundle) -> Opti
     let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
     let soak = describe_soak(rollout, inputs.now_millis.max(fleet.clock_millis));
     let soak = soak.filter(|_| is_wave_assigned(bundle, rollout));
-    Some(soak.unwrap_or_else(|| format!("{} is running", wave_label(&rollout.policy, group))))
+    let activity = describe_awaited(fleet, name, bundle, &inputs.connectivity.offline).unwrap_or("is running".into());
+    Some(soak.unwrap_or_else(|| format!("{} {activity}", wave_label(&rollout.policy, group))))
 }

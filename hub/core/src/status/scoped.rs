@@ -143,6 +143,7 @@ pub fn rollout_summary(
         state,
         message,
         wave: if is_own_wave { summary.wave } else { String::new() },
+        awaited_clusters: Vec::new(),
         clusters: all.len(),
         healthy_clusters: healthy.len(),
         failed_clusters: failed.len(),

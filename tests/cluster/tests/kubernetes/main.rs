@@ -49,3 +49,4 @@ mod spoke_identity;
 mod stuck_pods;
 mod unattended;
 mod up;
+mod up_one_cluster;

@@ -65,6 +65,9 @@ impl DetailQueries {
         caller: Caller,
         request: wire::GetRolloutRequest,
     ) -> Reply<wire::GetRolloutResponse> {
+        if request.bundle.is_empty() {
+            return Err(Status::invalid_argument("bundle is required"));
+        }
         self.read(caller, move |views, caller| {
             let bundles = names::bundles(caller.state.fleet(), caller.visible().as_ref(), &[request.bundle])?;
             Ok(wire::GetRolloutResponse {
@@ -79,10 +82,17 @@ impl DetailQueries {
         caller: Caller,
         request: wire::ListRolloutDetailsRequest,
     ) -> Reply<wire::ListRolloutDetailsResponse> {
-        let page = Page::new(request.page_size, &request.page_token, &())?;
+        let query = wire::ListRolloutDetailsRequest { page_size: 0, page_token: String::new(), ..request.clone() };
+        let page = Page::new(request.page_size, &request.page_token, &query)?;
+        let selector = names::selector(&request.selector)?;
         self.read(caller, move |views, caller| {
-            let (rollouts, next_page_token) =
-                page.fill_by_name(rollouts_with_state(views, caller, &[])?, |rollout| &rollout.bundle);
+            let named = names::bundles(caller.state.fleet(), caller.visible().as_ref(), &request.bundles)?;
+            let mut rollouts = rollouts_with_state(views, caller, &Vec::from_iter(named))?;
+            if selector != Selector::default() {
+                let selected = select(caller, &views.status, &request.bundles, &selector)?;
+                rollouts.retain(|rollout| selected.binary_search_by(|one| one.bundle.cmp(&rollout.bundle)).is_ok());
+            }
+            let (rollouts, next_page_token) = page.fill_by_name(rollouts, |rollout| &rollout.bundle);
             Ok(wire::ListRolloutDetailsResponse { rollouts, next_page_token, applied_index: caller.state.index })
         })
         .await
@@ -149,6 +159,7 @@ fn rollouts_with_state(
         let rollout = &mut rollouts[at];
         rollout.set_state(state_to_wire(summary.state));
         rollout.blocked_by_defect = summary.state == RolloutState::Blocked && has_defect(&summary.bundle);
+        rollout.awaited_clusters = summary.awaited_clusters;
         (rollout.message, rollout.start_time) = (summary.message, timestamp(summary.start_unix_millis));
     }
     Ok(rollouts)
