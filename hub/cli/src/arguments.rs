@@ -9,7 +9,6 @@ use anyhow::{Context as _, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::client::Settings;
-use crate::output::Output;
 use crate::output::time::parse_duration;
 use crate::scaffold::{import, init};
 use crate::{access, checkout, cluster, completion, context, fleet, hub, names, rollout, sign_in, source, up, wait};
@@ -111,6 +110,9 @@ enum Command {
     /// List clusters, bundles, rollouts, objects, sources, join tokens, events or past assignments
     #[command(subcommand)]
     Get(Get),
+    /// Show the details of a cluster or of a bundle's rollout
+    #[command(subcommand)]
+    Describe(Describe),
     /// Explain why a cluster, or one of its bundles, does not match Git
     Explain(fleet::explain::Arguments),
     /// Compare live objects with the desired state
@@ -175,6 +177,8 @@ enum Command {
     /// Add `source <(drover completion bash)` to ~/.bashrc, or `source <(drover completion zsh)` to ~/.zshrc after
     /// compinit. These two shells also complete cluster and bundle names, which they ask the hub for.
     Completion(completion::Arguments),
+    /// Print the version of this program
+    Version,
 }
 
 #[derive(Subcommand)]
@@ -182,10 +186,18 @@ enum Get {
     #[command(flatten)]
     Fleet(fleet::get::Resource),
     /// List the current rollout of each bundle, like `drover rollout list`
-    Rollouts {
-        #[command(flatten)]
-        output: Output,
-    },
+    #[command(alias = "rollout")]
+    Rollouts(fleet::get::BundleArguments),
+}
+
+#[derive(Subcommand)]
+enum Describe {
+    /// The same as `drover explain`
+    #[command(alias = "clusters")]
+    Cluster(fleet::explain::Arguments),
+    /// The same as `drover rollout describe`
+    #[command(visible_alias = "bundle", aliases = ["bundles", "rollouts"])]
+    Rollout(rollout::show::Arguments),
 }
 
 /// Runs the command line of this process. Exits if it is invalid.
@@ -194,7 +206,7 @@ pub fn parse_and_run() -> Result<ExitCode> {
     if words.next().is_some_and(|word| word == completion::NAMES_REQUEST) {
         return block_on(completion::print_names(Arguments::command(), &words.collect::<Vec<_>>()));
     }
-    let matches = Arguments::command().get_matches();
+    let matches = Arguments::command().try_get_matches().unwrap_or_else(|error| crate::habits::add_tip(error).exit());
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let context = arguments.context.clone().filter(|path| !path.is_empty()).map(PathBuf::from);
     let settings = Settings { context, request_timeout: arguments.request_timeout };
@@ -220,12 +232,16 @@ impl Arguments {
             Command::Simulate(arguments) => checkout::simulate::run(&arguments),
             Command::Status(arguments) => block_on(fleet::status::run(client()?, arguments)),
             Command::Get(Get::Fleet(resource)) => block_on(fleet::get::run(client()?, resource)),
-            Command::Get(Get::Rollouts { output }) => {
-                block_on(rollout::run(client()?, rollout::Action::List { output }))
+            Command::Get(Get::Rollouts(arguments)) => {
+                block_on(rollout::run(client()?, rollout::Action::List(arguments)))
             }
             Command::Diff(arguments) => block_on(fleet::diff::run(client()?, arguments)),
             Command::Inventory(arguments) => block_on(fleet::inventory::run(client()?, arguments)),
-            Command::Explain(arguments) => block_on(fleet::explain::run(client()?, arguments)),
+            Command::Describe(Describe::Rollout(arguments)) => block_on(rollout::show::describe(client()?, arguments)),
+            Command::Version => crate::output::write(&Self::command().render_version()).map(|()| ExitCode::SUCCESS),
+            Command::Explain(arguments) | Command::Describe(Describe::Cluster(arguments)) => {
+                block_on(fleet::explain::run(client()?, arguments))
+            }
             Command::Suspend(arguments) => block_on(fleet::suspend::suspend(client()?, arguments)),
             Command::Resume(arguments) => block_on(fleet::suspend::resume(client()?, arguments)),
             Command::Cluster(command) => block_on(cluster::run(client()?, command)),

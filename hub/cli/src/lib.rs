@@ -13,6 +13,7 @@ pub mod completion;
 pub mod context;
 pub mod error;
 pub mod fleet;
+mod habits;
 pub mod hub;
 pub mod names;
 pub mod output;

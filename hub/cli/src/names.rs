@@ -10,7 +10,6 @@ use proto_wire::status::{ListBundlesRequest, ListClustersRequest};
 
 use crate::client::{Client, Settings};
 use crate::error::Error;
-use crate::fleet::qualify_bundle;
 
 /// Names are only a convenience, so a slow hub must not delay a command or a shell for long.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,6 +33,12 @@ impl Kind {
     }
 }
 
+/// Expands a bundle name to `source/bundle`. A name without a source belongs to the root source, `main`.
+#[must_use]
+pub fn qualify_bundle(name: &str) -> String {
+    if name.contains('/') { name.to_owned() } else { format!("main/{name}") }
+}
+
 /// All names of a kind, sorted; none if the hub does not answer in time. Bundles have their full name.
 pub async fn list(client: &mut Client, kind: Kind) -> Vec<String> {
     let names = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(look_up(client, kind))).await;
@@ -42,7 +47,7 @@ pub async fn list(client: &mut Client, kind: Kind) -> Vec<String> {
     names
 }
 
-async fn look_up(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
+pub(crate) async fn look_up(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     let page_size = i32::try_from(limits::PAGE_ITEMS_MAX).unwrap_or(i32::MAX);
     Ok(match kind {
         Kind::Cluster => {

@@ -55,13 +55,17 @@ impl Client {
 
 /// Defines methods that return a whole list as one response, with the applied index of its first page.
 macro_rules! lists {
-    ($($name:ident: $call:ident($request:ident) -> $response:ident;)+) => {
+    ($($name:ident, $filtered:ident: $call:ident($request:ident) -> $response:ident;)+) => {
         pages!($($response),+);
 
         impl Client {
             $(pub async fn $name(&mut self) -> Result<wire::$response, Error> {
+                self.$filtered(Default::default()).await
+            }
+
+            pub async fn $filtered(&mut self, filter: wire::$request) -> Result<wire::$response, Error> {
                 #[allow(clippy::needless_update, reason = "only some requests have a filter")]
-                let request = |page_token| wire::$request { page_size: i32::MAX, page_token, ..Default::default() };
+                let request = |page_token| wire::$request { page_size: i32::MAX, page_token, ..filter.clone() };
                 let pages = self.status_pages(async |mut hub, token| hub.$call(request(token)).await).await?;
                 let applied_index = pages.first().map_or(0, |page| page.applied_index);
                 let $name = pages.into_iter().flat_map(|page| page.$name).collect();
@@ -72,8 +76,8 @@ macro_rules! lists {
 }
 
 lists! {
-    sources: list_sources(ListSourcesRequest) -> ListSourcesResponse;
-    bundles: list_bundle_details(ListBundleDetailsRequest) -> ListBundleDetailsResponse;
-    rollouts: list_rollout_details(ListRolloutDetailsRequest) -> ListRolloutDetailsResponse;
-    tokens: list_join_tokens(ListJoinTokensRequest) -> ListJoinTokensResponse;
+    sources, sources_where: list_sources(ListSourcesRequest) -> ListSourcesResponse;
+    bundles, bundles_where: list_bundle_details(ListBundleDetailsRequest) -> ListBundleDetailsResponse;
+    rollouts, rollouts_where: list_rollout_details(ListRolloutDetailsRequest) -> ListRolloutDetailsResponse;
+    tokens, tokens_where: list_join_tokens(ListJoinTokensRequest) -> ListJoinTokensResponse;
 }

@@ -1,57 +1,68 @@
 //! `drover get`: lists clusters, bundles, sources, join tokens or the audit log.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Subcommand;
+use hub_core::source::selector::Selector;
 use proto_wire::millis;
-use proto_wire::status::{Backend, BundleDetails, ClusterDetails, GetAuditLogRequest, SourceDetails};
+use proto_wire::status::{
+    Backend, BundleDetails, ClusterDetails, DeploymentDetails, FleetStatus, GetAuditLogRequest, GetFleetStatusRequest,
+    Health, ListBundleDetailsRequest, SourceDetails, SyncState,
+};
 
 use super::selection::Selection;
 use super::{events, images, objects, records, short, tone};
 use crate::client::Client;
 use crate::fleet::shown_commit;
+use crate::output::list::ListOutput;
+use crate::output::screen::Screen;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 use crate::output::{self, Format, Output, document, ranking, record};
 
 #[derive(Subcommand)]
 pub enum Resource {
     /// List clusters with their connection state, health and labels, worst first
+    #[command(alias = "cluster")]
     Clusters(ClusterArguments),
     /// List bundles and how many of their clusters are up to date and healthy
     ///
     /// All numbers count clusters. CLUSTERS should run the bundle, and CURRENT are assigned the content in Git.
     /// APPLIED and FAILED follow each spoke's last report, HEALTHY counts only connected clusters, and HELD have a
-    /// hold in `drover status`.
-    Bundles {
-        #[command(flatten)]
-        output: Output,
-    },
+    /// hold in `drover status`. With -l, only the matching clusters are counted.
+    #[command(alias = "bundle")]
+    Bundles(BundleArguments),
     /// List a bundle's objects in one cluster with their health, worst first
     ///
     /// The cluster's spoke answers from memory, and never sends object content. Exits 8 if the spoke does not answer.
+    #[command(alias = "object")]
     Objects(objects::Arguments),
     /// List Git sources with their head commit and last fetch
+    #[command(alias = "source")]
     Sources {
         #[command(flatten)]
-        output: Output,
+        output: ListOutput,
     },
     /// List image policies with the tags in Git and the newest in the registry, worst first
+    #[command(alias = "image")]
     Images {
         #[command(flatten)]
         output: Output,
     },
-    /// List join tokens, without their secrets
+    /// List join tokens, without their secrets; `drover token list` has the API tokens
+    #[command(visible_alias = "join-tokens")]
     Tokens {
         #[command(flatten)]
-        output: Output,
+        output: ListOutput,
     },
-    /// Show the audit log of operator actions, oldest first
+    /// Show the audit log of operator actions, oldest first; `drover get events` has filters
     Audit {
         #[command(flatten)]
         output: Output,
     },
     /// Show past commits, rollout events and operator actions, newest first
+    #[command(alias = "event")]
     Events(events::EventsArguments),
     /// Show the bundles and commits that were assigned to a cluster at a given time
     Assignments(events::AssignmentsArguments),
@@ -59,10 +70,34 @@ pub enum Resource {
 
 #[derive(clap::Args)]
 pub struct ClusterArguments {
+    /// Show only these clusters
+    #[arg(value_name = "NAME")]
+    clusters: Vec<String>,
     #[command(flatten)]
     selection: Selection,
+    /// Update the output after every change until Ctrl-C; with -o json, print one document per line
+    #[arg(long, short)]
+    watch: bool,
     #[command(flatten)]
-    output: Output,
+    output: ListOutput,
+}
+
+#[derive(clap::Args)]
+pub struct BundleArguments {
+    /// Show only these bundles
+    #[arg(value_name = "NAME")]
+    bundles: Vec<String>,
+    /// Show only the bundles of clusters that match this label selector
+    #[arg(long, short = 'l', value_name = "SELECTOR", value_parser = |text: &str| text.parse::<Selector>().map(|_| text.to_owned()))]
+    pub(crate) selector: Option<String>,
+    #[command(flatten)]
+    pub(crate) output: ListOutput,
+}
+
+impl BundleArguments {
+    pub(crate) fn bundles(&self) -> Vec<String> {
+        self.bundles.iter().map(|name| super::qualify_bundle(name)).collect()
+    }
 }
 
 pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
@@ -72,16 +107,11 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
         Resource::Clusters(arguments) => return clusters(client, arguments).await,
         Resource::Events(arguments) => return events::events(client, arguments).await,
         Resource::Assignments(arguments) => return events::assignments(client, arguments).await,
-        Resource::Bundles { output } => {
-            let response = client.bundles().await?;
-            let bundles = response.bundles.iter().map(Into::into).collect();
-            let table = |display| bundles_table(&response.bundles).text(display);
-            output.show(&document::Bundles { applied_index: response.applied_index, bundles }, table)?;
-        }
+        Resource::Bundles(arguments) => return bundles(client, arguments).await,
         Resource::Sources { output } => {
             let response = client.sources().await?;
             let sources = response.sources.iter().map(Into::into).collect();
-            let table = |display| sources_table(&response.sources, display).text(display);
+            let table = |display| sources_table(&response.sources, display);
             output.show(&document::Sources { applied_index: response.applied_index, sources }, table)?;
         }
         Resource::Tokens { output } => {
@@ -90,7 +120,7 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
                 applied_index: response.applied_index,
                 tokens: response.tokens.into_iter().map(Into::into).collect(),
             };
-            output.show(&list, |display| records::tokens_table(&list.tokens, display).text(display))?;
+            output.show(&list, |display| records::tokens_table(&list.tokens, display))?;
         }
         Resource::Audit { output } => {
             let response = client.status_call(async |mut hub| hub.get_audit_log(GetAuditLogRequest {}).await).await?;
@@ -105,21 +135,65 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
 }
 
 async fn clusters(mut client: Client, arguments: ClusterArguments) -> Result<ExitCode> {
-    let ClusterArguments { selection, output } = arguments;
-    let mut status = client.status(selection.request(&[], &[])).await?;
-    status.clusters.retain(|cluster| selection.matches(cluster));
-    if let Some(message) = selection.no_match_message().filter(|_| status.clusters.is_empty()) {
+    let ClusterArguments { clusters, selection, watch, output } = arguments;
+    let select = |mut status: FleetStatus| {
+        status.clusters.retain(|cluster| selection.matches(cluster));
+        let clusters = status.clusters.iter().map(Into::into).collect();
+        (document::Clusters { applied_index: status.applied_index, clusters }, status.clusters)
+    };
+    // This also rejects unknown names, which a watch tolerates.
+    let (document, found) = select(client.status(selection.request(&clusters, &[])).await?);
+    if watch {
+        let mut screen = Screen::for_stdout();
+        loop {
+            let mut stream = client.watch(selection.request(&clusters, &[])).await?;
+            while let Ok((document, found)) = stream.receive().await.map(select) {
+                let text = |display| output.text(&clusters_table(&found, display), display);
+                output.output().show_update(&mut screen, &document, text)?;
+            }
+        }
+    }
+    if let Some(message) = selection.no_match_message().filter(|_| found.is_empty()) {
         output::write_stderr(&message);
-        if matches!(output.format, Format::Table | Format::Wide) {
+        if matches!(output.output().format, Format::Table | Format::Wide) {
             return Ok(ExitCode::SUCCESS);
         }
     }
-    let document = document::Clusters {
-        applied_index: status.applied_index,
-        clusters: status.clusters.iter().map(Into::into).collect(),
-    };
-    output.show(&document, |display| clusters_table(&status.clusters, display).text(display))?;
+    output.show(&document, |display| clusters_table(&found, display))?;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn bundles(mut client: Client, arguments: BundleArguments) -> Result<ExitCode> {
+    let bundles = arguments.bundles();
+    let mut list =
+        client.bundles_where(ListBundleDetailsRequest { bundles: bundles.clone(), ..Default::default() }).await?;
+    if let Some(selector) = arguments.selector {
+        let status = client.status(GetFleetStatusRequest { selector, bundles, ..Default::default() }).await?;
+        recount(&mut list.bundles, &status.clusters);
+    }
+    let document =
+        document::Bundles { applied_index: list.applied_index, bundles: list.bundles.iter().map(Into::into).collect() };
+    arguments.output.show(&document, |_| bundles_table(&list.bundles))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Keeps the bundles of `clusters`, and counts only those clusters.
+fn recount(bundles: &mut Vec<BundleDetails>, clusters: &[ClusterDetails]) {
+    let mut deployments = BTreeMap::<&str, Vec<&DeploymentDetails>>::new();
+    for one in clusters.iter().flat_map(|cluster| &cluster.deployments) {
+        deployments.entry(&one.bundle).or_default().push(one);
+    }
+    bundles.retain_mut(|bundle| {
+        let Some(own) = deployments.get(bundle.name.as_str()) else { return false };
+        let count = |counts: fn(&DeploymentDetails) -> bool| own.iter().map(|one| u32::from(counts(one))).sum::<u32>();
+        bundle.clusters = count(|one| !one.goal_variant.is_empty());
+        bundle.up_to_date = count(|one| !one.goal_variant.is_empty() && one.up_to_date);
+        bundle.applied = count(|one| one.sync() == SyncState::Applied);
+        bundle.healthy = count(|one| one.health() == Health::Healthy);
+        bundle.held = count(|one| one.hold.is_some());
+        bundle.failed = count(|one| one.sync() == SyncState::Failed);
+        true
+    });
 }
 
 /// One row per cluster, worst first.

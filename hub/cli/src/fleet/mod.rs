@@ -13,6 +13,7 @@ pub mod status;
 pub mod summary;
 pub mod suspend;
 
+pub use crate::names::qualify_bundle;
 use crate::output::table::Tone;
 
 /// The colour of a sync or health state.
@@ -35,12 +36,6 @@ pub fn short(id: &str) -> &str {
 #[must_use]
 pub fn short_or_none(id: &str) -> &str {
     if id.is_empty() { "none" } else { short(id) }
-}
-
-/// Expands a bundle name to `source/bundle`. A name without a source belongs to the root source, `main`.
-#[must_use]
-pub fn qualify_bundle(name: &str) -> String {
-    if name.contains('/') { name.to_owned() } else { format!("main/{name}") }
 }
 
 /// The commit that tables show: the last one that changed the content, or else the newest that has it.

@@ -13,7 +13,9 @@ use super::selection::Selection;
 use super::summary::{self, GroupBy};
 use super::{qualify_bundle, short, tone};
 use crate::client::Client;
+use crate::error::Error;
 use crate::fleet::shown_commit;
+use crate::names::{self, Kind};
 use crate::output::ranking::{self, Rank};
 use crate::output::screen::Screen;
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
@@ -21,6 +23,9 @@ use crate::output::{self, Format, Output, describe_defect, document};
 
 #[derive(clap::Args)]
 pub struct Arguments {
+    /// Show only these clusters or bundles; a name that both have means the cluster
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
     /// Show only this cluster (repeatable)
     #[arg(long = "cluster", value_name = "NAME")]
     clusters: Vec<String>,
@@ -41,18 +46,52 @@ pub struct Arguments {
     /// Update the output after every change until Ctrl-C; with -o json, print one document per line
     #[arg(long, short)]
     watch: bool,
+    /// Print only the rows, without the heading and the warnings
+    #[arg(long, conflicts_with_all = ["summary", "group_by"])]
+    no_headers: bool,
     #[command(flatten)]
     output: Output,
 }
 
-pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
+impl Arguments {
+    /// Adds each of `names` to the clusters or to the bundles.
+    async fn resolve_names(&mut self, client: &mut Client) -> Result<(), Error> {
+        if self.names.is_empty() {
+            return Ok(());
+        }
+        let clusters = Box::pin(names::look_up(client, Kind::Cluster)).await?;
+        let bundles = Box::pin(names::look_up(client, Kind::Bundle)).await?;
+        for name in std::mem::take(&mut self.names) {
+            if clusters.contains(&name) {
+                self.clusters.push(name);
+            } else if bundles.contains(&qualify_bundle(&name)) {
+                self.bundles.push(name);
+            } else {
+                let closest = names::closest(Kind::Cluster, &name, &clusters);
+                let next = match closest.or_else(|| names::closest(Kind::Bundle, &name, &bundles)) {
+                    Some(closest) => format!("did you mean {closest:?}?"),
+                    None => "list them with `drover get clusters` and `drover get bundles`".into(),
+                };
+                return Err(Error::NotFound(format!("no cluster or bundle is named {name:?}; {next}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn text(&self, status: &FleetStatus, display: DisplayOptions) -> String {
+        if self.no_headers { table(status, display).rows_text(display) } else { tables(status, display) }
+    }
+}
+
+pub async fn run(mut client: Client, mut arguments: Arguments) -> Result<ExitCode> {
+    arguments.resolve_names(&mut client).await?;
     let bundles: Vec<String> = arguments.bundles.iter().map(|name| qualify_bundle(name)).collect();
     let (selection, output) = (&arguments.selection, arguments.output);
     let filter = selection.filter(&arguments.clusters, &bundles);
     if arguments.summary || arguments.group_by.is_some() {
         return summary::run(client, &filter, arguments.group_by.as_ref(), output).await;
     }
-    let may_summarize = output.format == Format::Table && !arguments.all && !arguments.watch;
+    let may_summarize = output.format == Format::Table && !arguments.all && !arguments.watch && !arguments.no_headers;
     if may_summarize && io::stdout().is_terminal() && summary::show_overview(&mut client, &filter, output).await? {
         return Ok(ExitCode::SUCCESS);
     }
@@ -65,11 +104,13 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         output::write_stderr(&message);
         if matches!(output.format, Format::Table | Format::Wide) {
             // A defect in Git leaves every deployment healthy, so `--unhealthy` must not hide it.
-            output::write(&warnings(&status))?;
+            if !arguments.no_headers {
+                output::write(&warnings(&status))?;
+            }
             return Ok(ExitCode::SUCCESS);
         }
     }
-    output.show(&document::Status::from(&status), |display| tables(&status, display))?;
+    output.show(&document::Status::from(&status), |display| arguments.text(&status, display))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -98,21 +139,11 @@ async fn watch(mut client: Client, arguments: &Arguments, bundles: &[String]) ->
         let mut stream = client.watch(arguments.selection.request(&arguments.clusters, bundles)).await?;
         while let Ok(mut status) = stream.receive().await {
             let no_match = apply_filters(&mut status, arguments, bundles);
-            let document = document::Status::from(&status);
-            let text = match arguments.output.format {
-                // One document per line, so that a script can split the stream.
-                Format::Json => serde_json::to_string(&document)? + "\n",
-                Format::Yaml => format!("---\n{}", output::yaml(&document)?),
-                Format::Table | Format::Wide => {
-                    let tables = |display| match no_match {
-                        Some(message) => format!("{}{message}\n", warnings(&status)),
-                        None => tables(&status, display),
-                    };
-                    screen.draw(&arguments.output.text(&document, tables, DisplayOptions::for_stdout())?)?;
-                    continue;
-                }
-            };
-            output::write_data(&text)?;
+            arguments.output.show_update(&mut screen, &document::Status::from(&status), |display| match no_match {
+                Some(_) if arguments.no_headers => String::new(),
+                Some(message) => format!("{}{message}\n", warnings(&status)),
+                None => arguments.text(&status, display),
+            })?;
         }
     }
 }

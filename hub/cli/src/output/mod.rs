@@ -8,6 +8,7 @@ pub mod detail;
 pub mod document;
 pub mod history;
 pub mod images;
+pub mod list;
 pub mod plan;
 pub mod ranking;
 pub mod record;
@@ -63,6 +64,20 @@ impl Output {
             write_stderr("Output was truncated to the terminal width; use -o wide to see all of it.");
         }
         Ok(())
+    }
+
+    /// Writes one update of a watch. JSON is one document per line, so that a script can split the stream.
+    pub fn show_update<T: Serialize>(
+        self,
+        screen: &mut screen::Screen,
+        document: &T,
+        tables: impl FnOnce(DisplayOptions) -> String,
+    ) -> Result<()> {
+        match self.format {
+            Format::Json => write_data(&(serde_json::to_string(document)? + "\n")),
+            Format::Yaml => write_data(&format!("---\n{}", yaml(document)?)),
+            Format::Table | Format::Wide => screen.draw(&self.text(document, tables, DisplayOptions::for_stdout())?),
+        }
     }
 
     /// Prints the result of a command that changed the hub's state.

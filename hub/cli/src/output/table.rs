@@ -152,6 +152,18 @@ impl Table {
         self.lines(display).into_iter().map(|line| line + "\n").collect()
     }
 
+    /// Like [`Self::text`], without the heading.
+    #[must_use]
+    pub fn rows_text(&self, display: DisplayOptions) -> String {
+        self.lines(display).into_iter().skip(1).map(|line| line + "\n").collect()
+    }
+
+    /// One line for the first cell of each row.
+    #[must_use]
+    pub fn first_column(&self) -> String {
+        self.rows.iter().filter_map(|row| row.first()).map(|cell| cell.text.clone() + "\n").collect()
+    }
+
     /// Sizes each column to its widest cell, then shrinks the widest column until the table fits.
     fn widths(&self, width_max: Option<usize>) -> Vec<usize> {
         let mut widths = vec![0; self.heading.len()];

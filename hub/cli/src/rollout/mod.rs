@@ -14,15 +14,12 @@ use clap::Subcommand;
 use proto_wire::control::steer_rollout::Order;
 
 use crate::client::Client;
-use crate::output::Output;
+use crate::fleet::get::BundleArguments;
 
 #[derive(Subcommand)]
 pub enum Action {
     /// List the current rollout of each bundle; those that need attention first
-    List {
-        #[command(flatten)]
-        output: Output,
-    },
+    List(BundleArguments),
     /// Show a rollout's waves and the clusters that are failing or still updating
     Describe(show::Arguments),
     /// Wait for a rollout to finish; exit 1 if it fails
@@ -57,11 +54,14 @@ pub enum Action {
     Expedite(actions::Arguments),
     /// Roll a bundle back to an earlier release and pin it there, like `drover rollback`
     Undo(actions::Rollback),
+    /// List a bundle's recent rollouts, like `drover history`
+    History(show::Arguments),
 }
 
 pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
     match action {
-        Action::List { output } => show::list(client, output).await,
+        Action::List(arguments) => show::list(client, arguments).await,
+        Action::History(arguments) => history::run(client, arguments).await,
         Action::Describe(arguments) => show::describe(client, arguments).await,
         Action::Watch(arguments) => watch::run(client, arguments).await,
         Action::Pause(arguments) => actions::order(client, arguments, Order::Pause).await,

@@ -5,10 +5,11 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use proto_model::time::format_duration;
-use proto_wire::status::{GetRolloutRequest, RolloutDetails};
+use proto_wire::status::{GetRolloutRequest, ListRolloutDetailsRequest, RolloutDetails};
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::fleet::get::BundleArguments;
 use crate::fleet::{qualify_bundle, short};
 use crate::output::rollout::{Attribution, Rollout, Rollouts, STATUSES, Wave};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
@@ -37,11 +38,12 @@ pub(super) async fn fetch(client: &mut Client, bundle: &str) -> Result<RolloutDe
     response.rollout.ok_or_else(|| Error::NotFound(format!("bundle {:?} has no rollout yet", request.bundle)))
 }
 
-pub async fn list(mut client: Client, output: Output) -> Result<ExitCode> {
-    let response = client.rollouts().await?;
+pub async fn list(mut client: Client, arguments: BundleArguments) -> Result<ExitCode> {
+    let (bundles, selector) = (arguments.bundles(), arguments.selector.unwrap_or_default());
+    let response = client.rollouts_where(ListRolloutDetailsRequest { bundles, selector, ..Default::default() }).await?;
     let rollouts = response.rollouts.into_iter().map(Into::into).collect();
     let document = Rollouts { applied_index: response.applied_index, rollouts };
-    output.show(&document, |display| list_table(&document.rollouts).text(display))?;
+    arguments.output.show(&document, |_| list_table(&document.rollouts))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -9,14 +9,14 @@ use clap::Subcommand;
 
 use crate::client::Client;
 use crate::fleet::get;
-use crate::output::Output;
+use crate::output::list::ListOutput;
 
 #[derive(Subcommand)]
 pub enum Action {
     /// List Git sources
     List {
         #[command(flatten)]
-        output: Output,
+        output: ListOutput,
     },
     /// Accept a head commit that does not descend from the previous one, for example after a force push
     Approve(approve::Arguments),

@@ -27,6 +27,7 @@ mod image_commits;
 mod images;
 mod import;
 mod join_tokens;
+mod kubectl_habits;
 mod large_fleet;
 mod messages;
 mod metric_gates;

@@ -1,0 +1,96 @@
+//! Types what a kubectl user would type, against a fleet whose canary has never joined.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result};
+use tests_tools::fleet::{self, program};
+use tests_wire::hub::config_map;
+use tests_wire::up::Workspace;
+
+const DECLARATIONS: &str = "\
+{apiVersion: drover.dev/v1alpha1, kind: Cluster, metadata: {name: berlin, labels: {region: eu}}}
+---
+{apiVersion: drover.dev/v1alpha1, kind: Cluster, metadata: {name: osaka, labels: {region: ap, drover.dev/local: 'off'}}}
+---
+apiVersion: drover.dev/v1alpha1
+kind: RolloutPolicy
+metadata: {name: careful}
+spec: {waves: [{name: canary, selector: {matchLabels: {region: ap}}, soak: 1h}, {name: rest, selector: {}}]}
+---
+apiVersion: drover.dev/v1alpha1
+kind: Bundle
+metadata: {name: web}
+spec: {path: web, namespace: shop, rollout: careful, targets: [{name: all, selector: {}}]}
+---
+apiVersion: drover.dev/v1alpha1
+kind: Bundle
+metadata: {name: till}
+spec: {path: till, namespace: shop, targets: [{name: ap, selector: {matchLabels: {region: ap}}}]}
+";
+
+#[test]
+fn lists_take_names_selectors_and_formats() -> Result<()> {
+    let (web, till) = (config_map("web", "one"), config_map("till", "one"));
+    let mut workspace = Workspace::new(&[("drover.yaml", DECLARATIONS), ("web/a.yaml", &web), ("till/a.yaml", &till)])?;
+    let mut up = workspace.up(&[])?;
+    let cause =
+        "is waiting for osaka, which has not joined; join it, or run `drover rollout skip main/web --cluster osaka`";
+    up.wait("the canary's absence", |event| event["message"].as_str().is_some_and(|text| text.contains(cause)))?;
+    let command = |line: &str| {
+        let mut drover = Command::new(program("drover")?);
+        drover.args(line.split(' ')).env("DROVER_CONTEXT", workspace.work().join("context.json"));
+        anyhow::Ok(drover)
+    };
+    let run = |line: &str| fleet::run(command(line)?).map(|text| text.trim().to_owned());
+    for line in ["describe bundle web", "describe cluster berlin", "rollout list", "status berlin"] {
+        assert!(run(line)?.contains(cause), "{line}: {}", run(line)?);
+    }
+    run("rollout skip main/web --cluster osaka")?;
+    up.wait("everything settled", |event| event["kind"] == "settled")?;
+    for (line, names) in [
+        ("get cluster berlin -o name", "berlin"),
+        ("get clusters -l region=ap -o name", "osaka"),
+        ("get bundle till -o name", "main/till"),
+        ("get bundles -l region=eu -o name", "main/web"),
+        ("rollout list -l region=eu -o name", "main/web"),
+        ("rollout list -l region=us -o name", ""),
+        ("get rollout till -o name", "main/till"),
+        ("get sources -o name", "main"),
+    ] {
+        assert_eq!(run(line)?, names, "{line}");
+    }
+    let row = run("get bundles -l region=eu --no-headers")?;
+    assert_eq!(row.split_whitespace().skip(2).collect::<Vec<_>>(), ["1", "1", "1", "1", "0", "0", "web"]);
+    let row = run("status till --no-headers")?;
+    assert!(row.starts_with("osaka ") && row.lines().count() == 1, "{row}");
+    assert!(run("rollout history web -o json")?.contains("main/web"));
+    for line in ["status berlni", "get clusters berlni", "get bundles tilll", "rollout list tilll"] {
+        let output = command(line)?.output()?;
+        let error = String::from_utf8(output.stderr)?;
+        assert!(output.status.code() == Some(5) && error.contains("did you mean"), "{line}: {error}");
+    }
+    let mut watch = command("get clusters berlin -w -o name")?.stdout(Stdio::piped()).spawn()?;
+    let first = BufReader::new(watch.stdout.take().context("no stdout")?).lines().next();
+    watch.kill().and_then(|()| watch.wait())?;
+    assert_eq!(first.transpose()?.as_deref(), Some("berlin"));
+    assert_eq!(run("version")?, run("--version")?);
+    Ok(())
+}
+
+#[test]
+fn missing_commands_point_to_the_right_one() -> Result<()> {
+    for (line, tip) in [
+        ("sync", "drover source refresh"),
+        ("get pods", "--tree"),
+        ("rollout restart web", "changes come from Git"),
+        ("get clusters -o jsonpath={.items}", "jq -r"),
+        ("get clusters -A", "omit this flag"),
+        ("stauts", "'status'"),
+    ] {
+        let output = Command::new(program("drover")?).args(line.split(' ')).output()?;
+        let error = String::from_utf8(output.stderr)?;
+        assert!(output.status.code() == Some(2) && error.contains(tip), "{line}: {error}");
+    }
+    Ok(())
+}
