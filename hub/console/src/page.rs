@@ -1,8 +1,8 @@
 //! A page as a list of regions, which are the unit of live updates.
 
 use http::StatusCode;
-use maud::{Markup, html};
-use proto_model::Digest;
+use maud::{Markup, PreEscaped, html};
+use proto_model::{Digest, printable};
 use proto_wire::status::{Filter, ResourceKind, WatchRequest};
 
 /// The containers of a page: one across the top, and two columns below it.
@@ -47,6 +47,7 @@ impl Page {
     /// Empty content adds nothing.
     pub(crate) fn add(&mut self, slot: Slot, id: &'static str, content: Markup) {
         if !content.0.is_empty() {
+            let content = PreEscaped(printable::reveal_bidi(content.0));
             let version = Digest::of_parts([id.as_bytes(), content.0.as_bytes()]).short();
             let html = html! { div.region id=(id) data-version=(version) { (content) } };
             self.regions.push(Region { id, slot, version, html });
@@ -64,5 +65,17 @@ impl Page {
     pub(crate) fn follow(&mut self, filter: Filter, kinds: &[ResourceKind]) {
         let kinds = kinds.iter().copied().map(i32::from).collect();
         self.watch = Some(WatchRequest { filter: Some(filter), kinds, ..WatchRequest::default() });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_cannot_reverse_a_page() {
+        let mut page = Page::default();
+        page.add(Slot::Main, "diff", html! { "<é>\u{202e}exe\u{2066}" });
+        assert!(page.regions[0].html.0.ends_with(">&lt;é&gt;[U+202E]exe[U+2066]</div>"));
     }
 }

@@ -19,6 +19,16 @@ pub fn lines(text: &str) -> String {
     text.replace(|character| character != '\n' && is_control(character), " ")
 }
 
+/// Spells out each character that would reorder the text around it on a page or in a chat, as in `[U+202E]`.
+#[must_use]
+pub fn reveal_bidi(text: String) -> String {
+    let is_bidi = |character| matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if text.is_ascii() || !text.contains(is_bidi) {
+        return text;
+    }
+    text.chars().map(|c| if is_bidi(c) { format!("[U+{:04X}]", u32::from(c)) } else { c.into() }).collect()
+}
+
 /// Shortens a text to at most `bytes_max` bytes, and marks the cut with an ellipsis.
 #[must_use]
 pub fn truncate(mut text: String, bytes_max: usize) -> String {

@@ -31,7 +31,7 @@ fn replicas(replicas: &[Replica]) -> Markup {
     let rows = html! {
         @for one in replicas {
             tr data-key=(one.id) {
-                th scope="row" { code.plain { (one.id) } }
+                th scope="row" { code.plain { (format!("{:016x}", one.id)) } }
                 td {
                     @if one.reachable { (badge(Tone::Good, "healthy", "Reachable")) }
                     @else { (badge(Tone::Bad, "offline", "Unreachable")) }

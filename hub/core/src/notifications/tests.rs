@@ -167,9 +167,9 @@ fn gitlab_status_names_the_branch_or_tag() {
 
 #[test]
 fn chat_text_cannot_mention_or_link() {
-    let text = "<!channel> @here & <https://x|y> image@sha256";
+    let text = "<!channel> @here & <https://x|y> image@sha256\u{202e}";
     let (_, body) = build(json!({"type": "slack", "credentials": "c"}), "", Subject::Defects, text).unwrap();
-    let escaped = "&lt;!channel&gt; @\u{200b}here &amp; &lt;https://x|y&gt; image@sha256";
+    let escaped = "&lt;!channel&gt; @\u{200b}here &amp; &lt;https://x|y&gt; image@sha256[U+202E]";
     assert!(body["text"].as_str().unwrap().ends_with(escaped) && body["mrkdwn"] == false, "{body}");
 }
 

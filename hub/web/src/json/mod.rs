@@ -120,7 +120,24 @@ async fn input(method: &MethodDescriptor, request: Request) -> Result<DynamicMes
     };
     let mut track = serde_path_to_error::Track::new();
     let message = DynamicMessage::deserialize(method.input(), serde_path_to_error::Deserializer::new(json, &mut track));
-    Ok(message.map_err(|error| invalid(serde_path_to_error::Error::new(track.path(), error).to_string()))?)
+    Ok(message.map_err(|error| {
+        let path = track.path();
+        let expected = enum_values(method, &path).map(|values| format!("; expected one of {values}"));
+        invalid(serde_path_to_error::Error::new(path, error).to_string() + &expected.unwrap_or_default())
+    })?)
+}
+
+/// The values of the request's field at `path`, if it is an enum.
+fn enum_values(method: &MethodDescriptor, path: &serde_path_to_error::Path) -> Option<String> {
+    let mut kind = prost_reflect::Kind::Message(method.input());
+    for segment in path {
+        if let serde_path_to_error::Segment::Map { key } = segment {
+            let message = kind.as_message()?;
+            kind = message.get_field_by_json_name(key).or_else(|| message.get_field_by_name(key))?.kind();
+        }
+    }
+    let values = kind.as_enum()?.values().filter(|value| value.number() != 0);
+    Some(values.map(|value| value.name().to_owned()).collect::<Vec<_>>().join(", "))
 }
 
 /// One message as a line of JSON. The status of a whole fleet is too large to convert on an async thread.

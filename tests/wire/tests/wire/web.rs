@@ -109,6 +109,10 @@ fn json_api_serves_calls_errors_and_streams() -> Result<()> {
     }
     let (_, invalid) = web.call(viewer, "status.v1.StatusService/ListEvents", &json!({"pageSize": "many"}))?;
     ensure!(invalid["error"]["message"].as_str().is_some_and(|text| text.contains("pageSize: ")), "{invalid}");
+    let (_, invalid) = web.call(viewer, "status.v1.StatusService/ListRollouts", &json!({"states": ["failed"]}))?;
+    ensure!(invalid.to_string().contains("ROLLOUT_STATE_FAILED"), "{invalid}");
+    let (_, invalid) = web.call(viewer, "control.v1.Control/Execute", &json!({}))?;
+    ensure!(invalid.to_string().contains("a command is required"), "{invalid}");
     let token =
         json!({"requestId": "2", "reason": "over HTTP", "createJoinToken": {"names": ["c"], "uses": 1, "ttlSecs": 60}});
     let executed = web.call(admin, "control.v1.Control/Execute", &token)?;

@@ -65,9 +65,6 @@ impl DetailQueries {
         caller: Caller,
         request: wire::GetRolloutRequest,
     ) -> Reply<wire::GetRolloutResponse> {
-        if request.bundle.is_empty() {
-            return Err(Status::invalid_argument("bundle is required"));
-        }
         self.read(caller, move |views, caller| {
             let bundles = names::bundles(caller.state.fleet(), caller.visible().as_ref(), &[request.bundle])?;
             Ok(wire::GetRolloutResponse {
