@@ -39,7 +39,8 @@ pub fn child(path: &str, step: &str) -> String {
 }
 
 /// The paths that any of the manifests marks.
-fn paths(manifests: &[&Json]) -> BTreeSet<String> {
+#[must_use]
+pub fn paths(manifests: &[&Json]) -> BTreeSet<String> {
     let texts = manifests.iter().filter_map(|manifest| annotation(manifest, ANNOTATION));
     let mut paths: BTreeSet<String> =
         texts.flat_map(|text| serde_json::from_str(text).unwrap_or_else(|_| vec![String::new()])).collect();
@@ -53,7 +54,8 @@ fn paths(manifests: &[&Json]) -> BTreeSet<String> {
 }
 
 /// The JSON pointers and values that a path selects.
-fn select<'a>(manifest: &'a Json, path: &str) -> Vec<(String, &'a Json)> {
+#[must_use]
+pub fn select<'a>(manifest: &'a Json, path: &str) -> Vec<(String, &'a Json)> {
     let mut found = vec![(String::new(), manifest)];
     for step in path.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")) {
         let mut next = Vec::new();

@@ -24,6 +24,7 @@ pub mod live_diff;
 pub mod name;
 pub mod object;
 pub mod object_list;
+pub mod object_tree;
 pub mod plural;
 pub mod printable;
 pub mod protocol_text;

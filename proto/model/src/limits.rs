@@ -165,6 +165,14 @@ pub const PAGE_ITEMS_MAX: usize = 1_000;
 pub const OBJECT_LIST_BYTES_MAX: usize = 192 * 1024;
 /// The group, kind, namespace or name of a listed object. Twice what Kubernetes allows for most names.
 pub const OBJECT_LIST_NAME_BYTES_MAX: usize = 512;
+/// The manifest of one live object, as JSON.
+pub const LIVE_MANIFEST_BYTES_MAX: usize = 192 * 1024;
+/// Warning events of one object and its descendants.
+pub const TREE_EVENTS_MAX: usize = 50;
+/// Notes on what is missing from a tree.
+pub const TREE_GAPS_MAX: usize = 10;
+/// Levels below an object.
+pub const TREE_DEPTH_MAX: u32 = 8;
 
 pub const SUMMARY_EXAMPLE_CLUSTERS_MAX: usize = 3;
 

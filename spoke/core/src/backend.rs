@@ -19,6 +19,7 @@ use crate::port::{Failure, Marked, Observation, Outcome, Write};
 use crate::status::local::{self, Explanation, Owned};
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
+use crate::tree::Scope;
 
 /// The on-demand requests from the hub that the spoke answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,6 +107,10 @@ pub(crate) trait Backend: Send + Sync {
     fn poll_diff(&mut self, env: &mut Env<'_>, request: Option<(u64, String)>);
     fn cancel_diff(&mut self);
     fn list_objects(&self, ledger: &Ledger, name: &str, query: &ObjectQuery) -> Result<ObjectPage, String>;
+    /// What may be read from the cluster on a bundle's behalf. The caller checks `--ask`.
+    fn scope(&self, _store: &LedgerStore, _name: &str) -> Result<Scope, String> {
+        Err("this spoke manages hosts, which have no Pods, events or manifests".into())
+    }
 
     /// The number of entries in the Kubernetes backend's collections, for leak checks.
     #[cfg(test)]

@@ -22,6 +22,7 @@ mod retry_state;
 pub mod session;
 pub mod status;
 mod suspension;
+pub mod tree;
 
 pub use age_keys::AgeKeys;
 pub use agent::{Agent, Effect, Event, Now};

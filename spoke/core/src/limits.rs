@@ -5,6 +5,15 @@ pub use proto_model::limits::*;
 /// Estimated size of the differences in one live diff response.
 pub const LIVE_DIFF_BYTES_MAX: usize = 192 * 1024;
 
+/// Descendants that are examined for one question.
+pub const TREE_DESCENDANTS_MAX: usize = 5_000;
+/// Children listed for one object; the rest are only counted.
+pub const TREE_CHILDREN_MAX: usize = 100;
+/// Containers listed for one Pod.
+pub const TREE_CONTAINERS_MAX: usize = 50;
+/// Estimated size of the descendants that are listed for one object.
+pub const SUBTREE_BYTES_MAX: usize = 128 * 1024;
+
 /// The API server's limit for a field manager name.
 pub const FIELD_MANAGER_BYTES_MAX: usize = 128;
 

@@ -92,6 +92,8 @@ pub enum Op {
         /// [`PodPage::next`] of the previous page.
         page: Option<String>,
     },
+    /// Lists one page of at most [`crate::limits::POD_PAGE_OBJECTS`] whole objects, ordered by name.
+    ListPage(PageQuery),
     /// Runs the inner request while impersonating a service account.
     As(ServiceAccount, Box<Self>),
     /// Creates a namespace if it is missing. An existing one is left unchanged.
@@ -104,6 +106,18 @@ pub enum Op {
         /// The uids of all inventoried objects. They and their dependents are not foreign.
         inventoried: Arc<BTreeSet<String>>,
     },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PageQuery {
+    pub kind: Kind,
+    pub namespace: String,
+    /// Labels that must match.
+    pub labels: BTreeMap<String, String>,
+    /// Fields that must match, such as `involvedObject.uid`.
+    pub fields: BTreeMap<String, String>,
+    /// The token from the previous page.
+    pub page: Option<String>,
 }
 
 /// The result of an [`Op`].
@@ -123,6 +137,11 @@ pub enum Outcome {
     Patched(Live),
     Listed(Vec<Arc<Json>>),
     Pods(PodPage),
+    Page {
+        items: Vec<Json>,
+        /// The token that requests the next page; `None` on the last.
+        next: Option<String>,
+    },
     NamespaceReady,
     Contents(Contents),
     Failed(Failure),

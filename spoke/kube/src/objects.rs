@@ -8,7 +8,7 @@ use http::Method;
 use proto_model::{GroupKind, Identity, object};
 use serde_json::{Value as Json, json};
 use spoke_core::object::order::is_crd;
-use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, PodPage, Reason};
+use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, PageQuery, PodPage, Reason};
 
 use crate::api::{Api, Call, JSON, MERGE, METADATA_LIST, escaped, list, next_page};
 use crate::apply::MANAGER;
@@ -60,6 +60,7 @@ impl Inner {
             }
             Op::List { kind, namespace, name, labels } => self.list(api, &kind, &namespace, &name, &labels).await,
             Op::ListPods { namespace, labels, page } => self.list_pods(api, &namespace, &labels, page.as_deref()).await,
+            Op::ListPage(query) => self.list_page(api, &query).await,
             Op::EnsureNamespace(name) => self.ensure_namespace(api, &name).await.map(|()| Outcome::NamespaceReady),
             Op::Contents { of, inventoried } => self.contents(api, &of, inventoried).await,
             Op::As(..) => Err(new_failure(Reason::Invalid, "nested impersonation is not supported")),
@@ -178,22 +179,30 @@ impl Inner {
         if !name.is_empty() {
             base.push_str(&format!("&fieldSelector={}", escaped(&format!("metadata.name={name}"))));
         }
-        base.push_str(&label_selector(labels));
+        base.push_str(&selector("labelSelector", labels));
         let mut all = Vec::new();
         let mut path = base.clone();
         for _ in 0..limits::LIST_PAGES_MAX {
             let page = api.call(Call::get(path.as_str())).await;
             let mut page = page.map_err(|error| self.failed(error, &subject, &resource))?;
-            for mut item in page["items"].as_array_mut().map(std::mem::take).unwrap_or_default() {
-                // List items have no apiVersion or kind.
-                item["apiVersion"] = resource.api_version().into();
-                item["kind"] = resource.kind.kind.kind.as_str().into();
-                all.push(Arc::new(item));
-            }
+            all.extend(take_items(&resource, &mut page).into_iter().map(Arc::new));
             let Some(next) = next_page(&base, &page) else { break };
             path = next;
         }
         Ok(Outcome::Listed(all))
+    }
+
+    async fn list_page(&self, api: &Api, query: &PageQuery) -> Result<Outcome, Failure> {
+        let PageQuery { kind, namespace, labels, fields, page } = query;
+        let resource = self.discovery.find(&self.api, kind).await?;
+        let page = page.as_ref().map(|token| format!("&continue={}", escaped(token))).unwrap_or_default();
+        let (labels, fields) = (selector("labelSelector", labels), selector("fieldSelector", fields));
+        let path = format!("{}?limit={}{labels}{fields}{page}", resource.path(namespace, ""), limits::POD_PAGE_OBJECTS);
+        let listed = api.call(Call::get(path)).await;
+        let mut listed =
+            listed.map_err(|error| self.failed(error, &resource.collection("list", namespace), &resource))?;
+        let next = listed["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
+        Ok(Outcome::Page { items: take_items(&resource, &mut listed), next })
     }
 
     async fn list_pods(
@@ -206,7 +215,7 @@ impl Inner {
         let kind = Kind { kind: GroupKind::of("v1", "Pod"), version: "v1".into() };
         let resource = self.discovery.find(&self.api, &kind).await?;
         let page = page.map(|token| format!("&continue={}", escaped(token))).unwrap_or_default();
-        let (limit, selector) = (limits::POD_PAGE_OBJECTS, label_selector(labels));
+        let (limit, selector) = (limits::POD_PAGE_OBJECTS, selector("labelSelector", labels));
         let path = format!("{}?limit={limit}{selector}{page}", resource.path(namespace, ""));
         let listed = api.call_with(Call::get(path), PodPage::decode).await;
         listed
@@ -283,10 +292,20 @@ impl Inner {
     }
 }
 
-/// A query parameter with its leading `&`; empty without labels.
-fn label_selector(labels: &BTreeMap<String, String>) -> String {
-    let all: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    if all.is_empty() { String::new() } else { format!("&labelSelector={}", escaped(&all.join(","))) }
+/// The items of a list, with the apiVersion and kind that the server leaves out.
+fn take_items(resource: &Resource, page: &mut Json) -> Vec<Json> {
+    let mut items = page["items"].as_array_mut().map(std::mem::take).unwrap_or_default();
+    for item in &mut items {
+        item["apiVersion"] = resource.api_version().into();
+        item["kind"] = resource.kind.kind.kind.as_str().into();
+    }
+    items
+}
+
+/// A query parameter with its leading `&`; empty without terms.
+fn selector(parameter: &str, terms: &BTreeMap<String, String>) -> String {
+    let all: Vec<String> = terms.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    if all.is_empty() { String::new() } else { format!("&{parameter}={}", escaped(&all.join(","))) }
 }
 
 fn full_object(resource: &Resource, object: Json) -> Live {

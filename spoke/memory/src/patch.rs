@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto_model::{Identity, object};
 use serde_json::{Map, Value as Json};
 use spoke_core::limits;
-use spoke_core::port::{Failure, Kind, Outcome, Pod, PodPage, Reason};
+use spoke_core::port::{Failure, Kind, Outcome, PageQuery, Pod, PodPage, Reason};
 
 use crate::fault::Verb;
 use crate::managed_fields::Editor;
@@ -76,26 +76,40 @@ impl State {
         Ok(Outcome::Listed(objects.take(limits::LIST_PAGES_MAX * limits::LIST_OBJECTS_MAX).map(Arc::new).collect()))
     }
 
-    /// The token of a page is the name of the last Pod before it.
     pub(crate) fn list_pods(
         &mut self,
         namespace: &str,
         labels: &BTreeMap<String, String>,
         after: Option<&str>,
     ) -> Result<Outcome, Failure> {
-        let kind = proto_model::GroupKind::of("v1", "Pod");
+        let (items, next) = self.list_page(&PageQuery {
+            kind: Kind { kind: proto_model::GroupKind::of("v1", "Pod"), version: "v1".into() },
+            namespace: namespace.into(),
+            labels: labels.clone(),
+            fields: BTreeMap::new(),
+            page: after.map(str::to_owned),
+        })?;
+        Ok(Outcome::Pods(PodPage { pods: items.iter().filter_map(Pod::read).collect(), next }))
+    }
+
+    /// Returns a page and the token of the next, which is the name of the last object before it.
+    pub(crate) fn list_page(&mut self, query: &PageQuery) -> Result<(Vec<Json>, Option<String>), Failure> {
+        let PageQuery { kind: Kind { kind, .. }, namespace, labels, fields, page } = query;
         self.check_faults(
             Verb::List,
-            &Identity { kind: kind.clone(), namespace: namespace.into(), name: String::new() },
+            &Identity { kind: kind.clone(), namespace: namespace.clone(), name: String::new() },
         )?;
-        let is_listed = |identity: &Identity| identity.namespace == namespace && Some(identity.name.as_str()) > after;
-        let has_labels =
-            |object: &Json| labels.iter().all(|(key, value)| object::label(object, key) == Some(value.as_str()));
-        let objects = self.of_kind(&kind).filter(|(identity, _)| is_listed(identity)).map(|(_, stored)| stored.json());
-        let mut matches = objects.filter(has_labels).filter_map(|object| Pod::read(&object));
-        let pods: Vec<Pod> = matches.by_ref().take(limits::POD_PAGE_OBJECTS).collect();
-        let next = matches.next().and(pods.last()).map(|last| last.name().to_owned());
-        Ok(Outcome::Pods(PodPage { pods, next }))
+        let is_listed = |identity: &Identity| identity.namespace == *namespace && Some(&identity.name) > page.as_ref();
+        let is_selected = |object: &Json| {
+            labels.iter().all(|(key, value)| object::label(object, key) == Some(value.as_str()))
+                && fields.iter().all(|(path, value)| *path.split('.').fold(object, |field, key| &field[key]) == *value)
+        };
+        let objects = self.of_kind(kind).filter(|(identity, _)| is_listed(identity)).map(|(_, stored)| stored.json());
+        let mut matches = objects.filter(is_selected);
+        let items: Vec<Json> = matches.by_ref().take(limits::POD_PAGE_OBJECTS).collect();
+        let next =
+            matches.next().and(items.last()).and_then(|last| last["metadata"]["name"].as_str()).map(str::to_owned);
+        Ok((items, next))
     }
 }
 

@@ -166,6 +166,7 @@ impl State {
             }
             Op::List { kind, namespace, name, labels } => self.list(kind, namespace, name, labels),
             Op::ListPods { namespace, labels, page } => self.list_pods(namespace, labels, page.as_deref()),
+            Op::ListPage(query) => self.list_page(query).map(|(items, next)| Outcome::Page { items, next }),
             Op::EnsureNamespace(name) => self.ensure_namespace(name, now_millis),
             Op::Contents { of, inventoried } => self.contents(of, inventoried),
             // There is no RBAC, so impersonation has no effect.

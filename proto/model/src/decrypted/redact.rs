@@ -38,11 +38,17 @@ impl Redactor {
         if paths.is_empty() {
             return None;
         }
+        Some(Self::of_values(manifest, paths.iter().flat_map(|path| select(manifest, path)).map(|(_, value)| value)))
+    }
+
+    /// For values that are marked elsewhere, such as in the owner of `manifest`.
+    #[must_use]
+    pub fn of_values<'a>(manifest: &Json, values: impl Iterator<Item = &'a Json>) -> Self {
         let mut redactor = Self::default();
         redactor.add_field_names(manifest);
-        paths.iter().flat_map(|path| select(manifest, path)).for_each(|(_, value)| redactor.add_values(value));
+        values.for_each(|value| redactor.add_values(value));
         redactor.values.sort_by_key(|value| Reverse(value.len()));
-        Some(redactor)
+        redactor
     }
 
     fn add_field_names(&mut self, value: &Json) {

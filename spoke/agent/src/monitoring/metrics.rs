@@ -38,7 +38,7 @@ pub(crate) fn verb(op: &Op) -> &'static str {
         Op::As(_, op) => verb(op),
         Op::Discover(_) => "discover",
         Op::Get { .. } => "get",
-        Op::List { .. } | Op::ListPods { .. } | Op::Contents { .. } => "list",
+        Op::List { .. } | Op::ListPods { .. } | Op::ListPage(_) | Op::Contents { .. } => "list",
         Op::Apply { dry_run: false, .. } => "apply",
         Op::Apply { dry_run: true, .. } => "dry_run",
         Op::Patch { .. } => "patch",

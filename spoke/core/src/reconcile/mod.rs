@@ -41,6 +41,7 @@ use crate::object::diff::LiveState;
 use crate::object::encrypted::has_encrypted;
 use crate::port::{Failure, Marked, Observation, Outcome, Write};
 use crate::status::local::{self, Explanation, Owned};
+use crate::tree::Scope;
 use bundle::BundleReconciler;
 use bundle_state::{Bundle, Bundles};
 use discovery::Discovery;
@@ -311,6 +312,10 @@ impl Backend for Reconciler {
 
     fn list_objects(&self, _ledger: &Ledger, name: &str, query: &ObjectQuery) -> Result<ObjectPage, String> {
         object_list::list(&self.bundles, &self.watches, self.live_diff.policy(), name, query)
+    }
+
+    fn scope(&self, store: &LedgerStore, name: &str) -> Result<Scope, String> {
+        object_list::scope(&self.bundles, &self.watches, store, name)
     }
 
     #[cfg(test)]

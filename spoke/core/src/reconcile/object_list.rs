@@ -1,13 +1,19 @@
 //! Answers `drover get objects` from what the reconciler already knows, without requests to the cluster.
 
-use proto_model::object_list::{ObjectPage, ObjectQuery};
-use proto_model::{Health, Identity};
+use std::collections::BTreeSet;
 
-use super::bundle_state::Bundles;
+use proto_model::object_list::{ObjectHealth, ObjectPage, ObjectQuery};
+use proto_model::report::abridge_message;
+use proto_model::{Health, Identity, decrypted};
+
+use super::bundle_state::{Bundle, Bundles};
 use super::object_state::ObjectState;
 use super::report::summarize_object;
 use super::watches::Watches;
 use crate::backend::DiffPolicy;
+use crate::ledger::pack::Content;
+use crate::ledger_store::LedgerStore;
+use crate::tree::{Root, Scope};
 
 pub(super) fn list(
     bundles: &Bundles,
@@ -19,13 +25,35 @@ pub(super) fn list(
     if policy == DiffPolicy::None {
         return Err("live queries are disabled on this spoke; start it without `--ask none`".into());
     }
-    let Some(bundle) = bundles.get(name) else {
-        return Err(format!("the spoke has not received an assignment for bundle {name} yet"));
-    };
+    let bundle = assigned(bundles, name)?;
     Ok(query.select(bundle.objects.iter().map(|(identity, object)| {
         let (health, message) = assess(identity, object, watches);
         (identity, health, message)
     })))
+}
+
+pub(super) fn scope(bundles: &Bundles, watches: &Watches, store: &LedgerStore, name: &str) -> Result<Scope, String> {
+    let (bundle, content) = (assigned(bundles, name)?, store.contents().get(name));
+    let roots = bundle.objects.iter().map(|(identity, object)| {
+        let (health, message) = assess(identity, object, watches);
+        Root {
+            status: ObjectHealth { object: identity.clone(), health, message: abridge_message(message) },
+            version: object.tracked.version.clone(),
+            uid: object.tracked.uid.clone().filter(|_| object.exists()),
+            marks: content.and_then(|content| desired_marks(content, object)).unwrap_or_default(),
+        }
+    });
+    Ok(Scope { account: bundle.account.clone(), roots: roots.collect() })
+}
+
+fn assigned<'a>(bundles: &'a Bundles, name: &str) -> Result<&'a Bundle, String> {
+    bundles.get(name).ok_or_else(|| format!("the spoke has not received an assignment for bundle {name} yet"))
+}
+
+fn desired_marks(content: &Content, object: &ObjectState) -> Option<BTreeSet<String>> {
+    let body = content.body(content.variant().objects.get(object.target.as_ref()?.index)?)?;
+    let text = std::str::from_utf8(body).ok().filter(|text| text.contains(decrypted::ANNOTATION))?;
+    Some(decrypted::paths(&[&serde_json::from_str(text).ok()?]))
 }
 
 /// Like the bundle's report, except that a failed or pending change counts towards health, so that it is listed first.

@@ -54,7 +54,12 @@ impl RequestScheduler {
             Op::Apply { .. } | Op::Delete { .. } | Op::Patch { .. } | Op::EnsureNamespace(_) | Op::As(..) => {
                 !request.is_diff()
             }
-            Op::Discover(_) | Op::Get { .. } | Op::List { .. } | Op::ListPods { .. } | Op::Contents { .. } => false,
+            Op::Discover(_)
+            | Op::Get { .. }
+            | Op::List { .. }
+            | Op::ListPods { .. }
+            | Op::ListPage(_)
+            | Op::Contents { .. } => false,
         };
         let is_suspended = || request.bundle().is_some_and(|name| env.store.ledger().is_suspended(name));
         if is_write && (!env.lifecycle.may_act() || is_suspended()) {

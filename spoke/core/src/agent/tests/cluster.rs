@@ -143,6 +143,7 @@ impl World {
                 vec![done(Outcome::Listed(sets.map(|(_, set)| Arc::new(set.manifest.clone())).collect()))]
             }
             Op::ListPods { labels, page, .. } => vec![done(Outcome::Pods(self.pods(&labels, page.as_deref())))],
+            Op::ListPage(_) => unreachable!("only the runtime reads trees"),
             Op::As(_, op) => self.execute(id, *op),
         }
     }

@@ -80,6 +80,7 @@ pub(super) fn describe(op: &Op) -> String {
         Op::Patch { identity, .. } => format!("patch {identity}"),
         Op::List { kind, .. } => format!("list {}", kind.kind),
         Op::ListPods { .. } => "list Pod".into(),
+        Op::ListPage(query) => format!("list {}", query.kind.kind),
         Op::As(account, op) => format!("as {}: {}", account.name, describe(op)),
     }
 }

@@ -110,6 +110,12 @@ impl Inspector<'_> {
         findings.reduce(|worst, next| if next.cause > worst.cause { next } else { worst }).or_else(|| self.whole_pod())
     }
 
+    /// What is wrong with one container, if anything.
+    pub(crate) fn container_cause(&self, name: &str) -> Option<Cause> {
+        let container = self.containers().find(|container| container.status.name == name)?;
+        self.container(&container).filter(|_| self.pod.status.phase != "Succeeded").map(|finding| finding.cause)
+    }
+
     fn containers(&self) -> impl Iterator<Item = Subject<'_>> {
         let Pod { spec, status, .. } = self.pod;
         let is_restarted = matches!(spec.restart_policy.as_str(), "" | "Always");

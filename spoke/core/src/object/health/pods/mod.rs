@@ -12,6 +12,7 @@ mod workload;
 pub(crate) use finding::{Cause, Finding, Inspector};
 pub(crate) use scan::PodScan;
 pub(crate) use stuck::StuckPod;
+pub(crate) use wording::exit as describe_exit;
 pub use workload::Workload;
 pub(crate) use workload::{Controller, Revision};
 

@@ -77,7 +77,7 @@ pub(super) fn config_error(message: &str) -> &str {
     message.split(" (pod: ").next().unwrap_or_default()
 }
 
-pub(super) fn exit(exit: &ContainerExit, has_liveness_probe: bool) -> String {
+pub(crate) fn exit(exit: &ContainerExit, has_liveness_probe: bool) -> String {
     const SIGKILL: i64 = 137;
     const SIGTERM: i64 = 143;
     let code = format!("exit code {}", exit.exit_code);
