@@ -37,6 +37,12 @@ pub const THIN_LINK_BYTES_PER_SEC: u64 = 8_000;
 /// The delay of that link, in each direction.
 pub const THIN_LINK_DELAY_MILLIS: u64 = 600;
 
+/// One line of a container's log; the rest of it is dropped.
+pub const LOG_LINE_BYTES_MAX: usize = 16 * 1024;
+pub const LOG_TAIL_LINES_DEFAULT: i32 = 200;
+/// Logs that one spoke sends at a time. Each takes one of its connection's streams.
+pub const LOGS_PER_SPOKE_MAX: usize = 24;
+
 /// Largest enrolment request. Small, because the sender is not authenticated yet.
 pub const ENROL_MESSAGE_BYTES_MAX: usize = 32 * 1024;
 /// Largest control API response that a client accepts. It must fit the status of a whole fleet.
