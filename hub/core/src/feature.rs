@@ -96,6 +96,7 @@ features! {
         level: 9, text: "Teams and Google Chat receivers",
         fields: ["Receiver.type=teams", "Receiver.type=googleChat"]
     }
+    Logs { level: 9, text: "`drover logs`" }
     MergeKeys { level: 9, rules: 5, text: "YAML merge keys in `encryptedVars`" }
     ApprovedTransfers { level: 9, text: "guarding transferred objects whose deletion was approved" }
     ReasonCodes { level: 9, text: "reasons of defects, and the result `RolloutSuperseded`" }

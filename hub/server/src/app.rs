@@ -420,7 +420,8 @@ impl Hub {
             changes: api::status::ChangeQueries::new(self.bodies.clone(), self.status.clone()),
             details,
             diffs,
-            objects: ObjectQueries::new(spokes),
+            objects: ObjectQueries::new(spokes.clone()),
+            logs: api::status::LogQueries::new(spokes.clone(), self.leader.clone(), self.stop.clone()),
             images: api::status::ImageQueries { triggers: sources.triggers(), replicas: self.replicas.clone() },
         };
         let reflection = tonic_reflection::server::Builder::configure()
@@ -438,6 +439,7 @@ impl Hub {
         let mut routes = Routes::builder();
         routes
             .add_service(SyncService::new(services.spokes.clone()))
+            .add_service(api::LogUploads::server(spokes.logs()))
             .add_service(
                 EnrollServer::from_arc(enroll.clone()).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX),
             )

@@ -97,6 +97,16 @@ pub const SIGN_IN_CODE_SECS: u64 = 5 * 60;
 pub const SIGN_IN_CODE_SECS_MAX: u64 = 12 * 3600;
 /// Shortest time between two checks of whether an open stream is still allowed.
 pub const STREAM_ACCESS_CHECK_MILLIS: u64 = 100;
+/// How often the reader of a container's log is authorized again.
+pub const LOG_ACCESS_CHECK_MILLIS: u64 = 1_000;
+/// Open logs of all spokes that are connected to one replica.
+pub const LOGS_PER_REPLICA_MAX: usize = 256;
+/// A log whose reader takes nothing for this long is ended, which frees its place at the spoke.
+pub const LOG_UNREAD_SECS_MAX: u64 = 300;
+/// A container's name, or a Pod's with its namespace.
+pub const LOG_NAME_BYTES_MAX: usize = 63 + 1 + 253;
+/// A spoke's reason for not sending a log.
+pub const LOG_ERROR_BYTES_MAX: usize = 2 * 1024;
 /// Bundles that one `GetCaller` request can ask about.
 pub const CALLER_BUNDLES_MAX: usize = 1_000;
 

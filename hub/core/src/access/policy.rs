@@ -15,6 +15,13 @@ pub enum Action<'a> {
     Read,
     /// Read what no scope can filter: join tokens and the raw audit log.
     ReadFleet,
+    /// Ask for a log, before its names are resolved. The log itself needs [`Self::ReadLog`].
+    ReadAnyLog,
+    /// Read a deployment's logs, which may hold secrets.
+    ReadLog {
+        cluster: &'a str,
+        bundle: &'a str,
+    },
     /// Control a bundle's rollout, or approve its deletions.
     Steer {
         bundle: &'a str,
@@ -92,6 +99,7 @@ impl Action<'_> {
         match self {
             Self::Identify => None,
             Self::Read | Self::ReadFleet => Some(Role::Viewer),
+            Self::ReadAnyLog | Self::ReadLog { .. } => Some(Role::Operator),
             Self::Steer { .. } | Self::ResumeRollout { .. } | Self::RollBack { .. } | Self::Suspend { .. } => {
                 Some(Role::Operator)
             }
@@ -99,7 +107,7 @@ impl Action<'_> {
         }
     }
 
-    /// Whether the action changes the hub or hands out its keys.
+    /// Whether the action changes the hub or can hand out secrets.
     #[must_use]
     pub fn is_privileged(self) -> bool {
         self.role() > Some(Role::Viewer)
@@ -114,11 +122,11 @@ impl Action<'_> {
         };
         let cluster = |name| check(visible.has_cluster(fleet, name), "cluster", name);
         match self {
-            Self::Identify | Self::Read | Self::ReadFleet | Self::ManageHub => Ok(()),
+            Self::Identify | Self::Read | Self::ReadFleet | Self::ReadAnyLog | Self::ManageHub => Ok(()),
             Self::Steer { bundle } | Self::ResumeRollout { bundle } | Self::RollBack { bundle, .. } => {
                 check(visible.has_bundle(fleet, bundle), "bundle", bundle)
             }
-            Self::Suspend { cluster: name, bundle: Some(bundle) } => {
+            Self::Suspend { cluster: name, bundle: Some(bundle) } | Self::ReadLog { cluster: name, bundle } => {
                 cluster(name)?;
                 // A suspension can outlive its bundle.
                 let is_known = visible.has_bundle(fleet, bundle) || fleet.suspensions_of(name).contains_key(bundle);
@@ -139,7 +147,7 @@ impl Action<'_> {
             rollout.is_some_and(|rollout| rollout.state == State::Running)
         };
         match self {
-            Self::Identify | Self::Read => None,
+            Self::Identify | Self::Read | Self::ReadAnyLog => None,
             Self::ReadFleet | Self::ManageHub => Some("the whole fleet".into()),
             // That overrides the "hub impaired" check for the rollouts of all bundles.
             Self::ResumeRollout { bundle } if is_running(bundle) => {
@@ -147,7 +155,7 @@ impl Action<'_> {
             }
             Self::Steer { bundle } | Self::ResumeRollout { bundle } => rollout(bundle, None),
             Self::RollBack { bundle, release } => rollout(bundle, Some(release)),
-            Self::Suspend { cluster, bundle: Some(bundle) } => {
+            Self::Suspend { cluster, bundle: Some(bundle) } | Self::ReadLog { cluster, bundle } => {
                 unless(granted.has_deployment(fleet, cluster, bundle), format!("{bundle} in cluster {cluster}"))
             }
             Self::Suspend { cluster, bundle: None } | Self::ManageCluster { cluster } => {

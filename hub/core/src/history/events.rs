@@ -127,6 +127,7 @@ fn subject(action: &OperatorAction) -> Event {
         OperatorAction::Rollout { bundle, .. } | OperatorAction::ApproveDeletions { bundle, .. } => {
             about("", Some(bundle))
         }
+        OperatorAction::ReadLog { cluster, bundle, .. } => about(cluster, Some(bundle)),
         OperatorAction::ApproveRewind { source, commit } => {
             Event { source: source.clone(), commit: commit.clone(), ..Event::default() }
         }

@@ -237,6 +237,7 @@ impl ProposalQueue {
                 | OperatorAction::Resume { .. } => self.all_dirty = true,
                 OperatorAction::CreateToken(_)
                 | OperatorAction::Backup
+                | OperatorAction::ReadLog { .. }
                 | OperatorAction::Access(_)
                 | OperatorAction::Ca(_)
                 | OperatorAction::CreateReplicaToken { .. }

@@ -8,6 +8,7 @@ use proto_model::plural::counted;
 use proto_model::{Digest, name};
 
 use super::{Audit, CommandOutput, Fleet, Refused, Request, TokenState, held, held_digest, results, stored_text};
+use crate::feature::Feature;
 use crate::limits;
 use crate::source::selector::check_label;
 use crate::state::command::{OperatorAction, OperatorRequest, Token};
@@ -128,6 +129,15 @@ impl Fleet {
         }
         let audit_line = stored_text::audit_line(self, &operator_request.action);
         let message = self.execute_action(operator_request, moved)?;
+        // A script that polls a log must not use up the day's requests, which a rollback needs.
+        if !matches!(operator_request.action, OperatorAction::ReadLog { .. }) {
+            self.remember_request(&operator_request.request, &message)?;
+        }
+        self.append_audit(&operator_request.actor, audit_line, &operator_request.reason);
+        Ok(CommandOutput::Operator { request: operator_request.request.clone(), message })
+    }
+
+    fn remember_request(&mut self, id: &str, answer: &str) -> Result<(), Refused> {
         let now = self.at_unix_millis;
         let oldest = now.saturating_sub(limits::REQUEST_KEPT_SECS * 1000);
         if self.requests.len() >= limits::REQUESTS_KEPT {
@@ -137,10 +147,8 @@ impl Fleet {
         if self.requests.len() >= limits::REQUESTS_KEPT {
             return Err(Refused::Invalid("too many operator requests in one day; try again later".into()));
         }
-        let request = Request { at_unix_millis: now, answer: message.clone() };
-        self.requests.insert(operator_request.request.clone(), request);
-        self.append_audit(&operator_request.actor, audit_line, &operator_request.reason);
-        Ok(CommandOutput::Operator { request: operator_request.request.clone(), message })
+        self.requests.insert(id.to_owned(), Request { at_unix_millis: now, answer: answer.to_owned() });
+        Ok(())
     }
 
     pub(super) fn append_audit(&mut self, actor: &str, audit_line: String, reason: &str) {
@@ -178,6 +186,7 @@ impl Fleet {
             OperatorAction::Access(action) => self.change_access(action, &request.actor),
             OperatorAction::Ca(action) => self.change_ca(action),
             OperatorAction::Backup => Ok(stored_text::BACKUP_STARTED.into()),
+            OperatorAction::ReadLog { .. } => self.require(Feature::Logs).map(|()| String::new()),
             OperatorAction::ResumeHub => self.resume_after_recovery(),
             OperatorAction::ReplaceCluster(name) => self.replace_cluster(name, moved),
             OperatorAction::RevokeCluster(name) => {

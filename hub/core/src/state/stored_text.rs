@@ -116,6 +116,10 @@ fn describe_action(action: &OperatorAction) -> String {
         OperatorAction::Access(action) => access_action(action),
         OperatorAction::Ca(action) => ca_action(action),
         OperatorAction::Backup => "took a backup of the hub".into(),
+        OperatorAction::ReadLog { cluster, bundle, pod, container } => match pod.as_str() {
+            "" => format!("opened the log of {bundle} in cluster {cluster}: last {container} run"),
+            _ => format!("opened the log of {bundle} in cluster {cluster}: Pod {pod}, container {container}"),
+        },
         OperatorAction::ResumeHub => "let the hub go on after its recovery".into(),
         OperatorAction::Resume { cluster, bundle } => format!("resumed {}", target(cluster, bundle.as_deref())),
         OperatorAction::ReplaceCluster(cluster) => format!("replaced cluster {cluster}"),

@@ -25,7 +25,7 @@ use crate::runtime::unix_millis;
 use crate::storage::FleetState;
 use crate::tls::Remote;
 
-pub(super) use caller::{Caller, Guarded};
+pub(super) use caller::{Caller, Guarded, end_on};
 pub(super) use hub_core::access::Action;
 pub(crate) use machines::only_replicas;
 pub(super) use machines::{require_cluster, require_member};

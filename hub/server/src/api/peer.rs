@@ -13,9 +13,9 @@ use proto_wire::peer::{
     AskRequest, AskResponse, Body, ChangeRequest, ChangeResponse, CommandRequest, CommandResponse, Digests, Done,
     HistoryRequest, HistoryResponse, HookRequest, HookResponse, ImagesRequest, ImagesResponse, IndexRequest,
     IndexResponse, LogMessage, Memory, ObjectsRequest, ObjectsResponse, PutResponse, QueryRequest, QueryResponse,
-    ReadyRequest, ReadyResponse, RememberRequest, ReportRequest, ReportResponse,
+    ReadyRequest, ReadyResponse, RelayLogsRequest, RelayLogsResponse, RememberRequest, ReportRequest, ReportResponse,
 };
-use proto_wire::status::ListObjectsRequest;
+use proto_wire::status::{ListObjectsRequest, StreamLogsRequest, StreamLogsResponse};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -202,6 +202,16 @@ impl Peer for PeerService {
     async fn query(&self, request: Request<QueryRequest>) -> RpcResult<QueryResponse> {
         auth::require_member(&request, &self.replicas)?;
         self.spokes.ask_for_peer(request.into_inner()).await.map(Response::new)
+    }
+
+    type RelayLogsStream = futures::stream::BoxStream<'static, Result<RelayLogsResponse, Status>>;
+
+    async fn relay_logs(&self, request: Request<RelayLogsRequest>) -> RpcResult<Self::RelayLogsStream> {
+        auth::require_member(&request, &self.replicas)?;
+        let wanted = StreamLogsRequest::decode(request.into_inner().request);
+        let log = self.spokes.open_log(wanted.map_err(|error| Status::invalid_argument(error.to_string()))?).await?;
+        let encode = |part: StreamLogsResponse| RelayLogsResponse { response: part.encode_to_vec().into() };
+        Ok(Response::new(Box::pin(log.map(move |part| part.map(encode)))))
     }
 
     async fn ask(&self, request: Request<AskRequest>) -> RpcResult<AskResponse> {

@@ -38,6 +38,8 @@ pub(super) enum Traffic {
     Bodies,
     /// Small requests.
     Control,
+    /// One stream whose reader may stall. Its connection is not shared, so it takes no window or stream from other calls.
+    Exclusive,
 }
 
 struct Pooled {
@@ -71,6 +73,7 @@ impl PeerConnections {
             |pooled: &&Pooled| pooled.address == address && pooled.ca == ca && pooled.since.elapsed() < max_age;
         let channel = match pool.get(&(to, traffic)).filter(is_reusable) {
             Some(pooled) => pooled.channel.clone(),
+            None if traffic == Traffic::Exclusive => self.connect(address, traffic)?,
             None => {
                 let channel = self.connect(address, traffic)?;
                 let (address, since) = (address.to_owned(), Instant::now());
@@ -93,7 +96,11 @@ impl PeerConnections {
             .map_err(|error| Status::internal(error.to_string()))?;
         let ping = Duration::from_millis(limits::REPLICA_PING_MILLIS);
         let configure = |endpoint: Endpoint| {
-            let window = (traffic == Traffic::Bodies).then_some(limits::REPLICA_WINDOW_BYTES);
+            let window = match traffic {
+                Traffic::Bodies => Some(limits::REPLICA_WINDOW_BYTES),
+                Traffic::Exclusive => Some(limits::SYNC_WINDOW_BYTES),
+                Traffic::Log(_) | Traffic::Control => None,
+            };
             let endpoint = endpoint.initial_stream_window_size(window);
             endpoint.http2_keep_alive_interval(ping).keep_alive_timeout(ping).keep_alive_while_idle(true)
         };

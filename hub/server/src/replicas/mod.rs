@@ -253,6 +253,11 @@ impl Replicas {
         self.client_for(id, Traffic::Control)
     }
 
+    /// A client with a new connection, for one long stream.
+    pub(crate) fn exclusive_client(&self, id: u64) -> Result<PeerClient<Channel>, Status> {
+        self.client_for(id, Traffic::Exclusive)
+    }
+
     fn client_for(&self, id: u64, traffic: Traffic) -> Result<PeerClient<Channel>, Status> {
         let member = self.members().into_iter().find(|member| member.id == id);
         let member = member.ok_or_else(|| Status::unavailable(format!("replica {id:016x} is not a known member")))?;

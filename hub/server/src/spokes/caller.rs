@@ -11,6 +11,7 @@ use proto_wire::{peer, sync};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
+use super::log_relay::LogRelay;
 use super::query_queue::Outcome;
 use super::registry::{SpokeRegistry, StreamHandle};
 use crate::limits;
@@ -42,12 +43,13 @@ pub(crate) struct SpokeCaller {
     status: Arc<StatusStore>,
     registry: Arc<SpokeRegistry>,
     replicas: Replicas,
+    logs: LogRelay,
     may_forward: bool,
 }
 
 impl SpokeCaller {
     pub(crate) fn new(status: Arc<StatusStore>, registry: Arc<SpokeRegistry>, replicas: Replicas) -> Self {
-        Self { status, registry, replicas, may_forward: true }
+        Self { status, registry, replicas, logs: LogRelay::default(), may_forward: true }
     }
 
     /// For requests from other replicas, which could otherwise go round in a circle.
@@ -59,8 +61,12 @@ impl SpokeCaller {
         &self.replicas
     }
 
+    pub(crate) fn logs(&self) -> LogRelay {
+        self.logs.clone()
+    }
+
     /// The replica to forward a request to, if the spoke is connected to another one.
-    fn remote_replica(&self, cluster: &str) -> Option<u64> {
+    pub(super) fn remote_replica(&self, cluster: &str) -> Option<u64> {
         let connected = |replica, one: &ClusterSnapshot| one.connection.connected.then_some(replica);
         let remote = self.status.remote().with_cluster(cluster, connected).flatten();
         remote.filter(|_| self.may_forward && self.registry.stream(cluster).is_none())
@@ -101,7 +107,7 @@ impl SpokeCaller {
     fn stream(&self, cluster: &str) -> Result<Arc<StreamHandle>, Status> {
         self.registry.stream(cluster).ok_or_else(|| {
             Status::failed_precondition(format!(
-                "cannot read live objects: the spoke of {cluster} is not connected. Its workloads keep running; \
+                "cannot read live objects or logs: the spoke of {cluster} is not connected. Its workloads keep running; \
                  `drover explain {cluster}` shows when it was last seen"
             ))
         })
@@ -109,7 +115,7 @@ impl SpokeCaller {
 }
 
 /// The full name of a bundle that the cluster runs or is removing. The source may be omitted if the rest is unique.
-fn deployed_bundle(fleet: &Fleet, cluster: &str, name: &str) -> Result<String, Status> {
+pub(crate) fn deployed_bundle(fleet: &Fleet, cluster: &str, name: &str) -> Result<String, Status> {
     let Some(known) = fleet.clusters.get(cluster) else {
         return Err(Status::not_found(format!(
             "cluster {cluster:?} not found; list clusters with `drover cluster list`"

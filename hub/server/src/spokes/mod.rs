@@ -6,6 +6,8 @@
 
 mod admission;
 mod caller;
+mod log_caller;
+mod log_relay;
 mod outgoing;
 mod query_queue;
 mod registry;
@@ -32,7 +34,8 @@ use crate::storage::{BodyCache, FleetState, LogReader};
 
 use outgoing::{Batch, Outgoing};
 
-pub(crate) use caller::{QueryError, SpokeCaller};
+pub(crate) use caller::{QueryError, SpokeCaller, deployed_bundle};
+pub(crate) use log_relay::{LogRelay, LogStream};
 pub(crate) use registry::SpokeRegistry;
 
 /// The state shared by all sync streams of this replica.

@@ -80,6 +80,14 @@ pub enum OperatorAction {
     Access(AccessAction),
     /// From level 6.
     Ca(CaAction),
+    /// Records that a log was opened. From level 9.
+    ReadLog {
+        cluster: String,
+        bundle: String,
+        /// Empty for the output of a playbook, whose kind of run is in `container`.
+        pod: String,
+        container: String,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

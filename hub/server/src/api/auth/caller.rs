@@ -78,17 +78,25 @@ impl Caller {
         action: Action<'static>,
         responses: impl Stream<Item = Result<T, Status>> + Send + Unpin + 'static,
     ) -> Guarded<T> {
-        let ended = Box::pin(access_ended(log, self.claims.clone(), action, self.scope()));
-        let guarded = stream::unfold(Some((responses, ended)), |open| async move {
-            let (mut responses, mut ended) = open?;
-            tokio::select! {
-                biased;
-                error = &mut ended => Some((Err(error), None)),
-                next = responses.next() => Some((next?, Some((responses, ended)))),
-            }
-        });
-        Box::pin(guarded.fuse())
+        end_on(access_ended(log, self.claims.clone(), action, self.scope()), responses)
     }
+}
+
+/// Ends `responses` with the error that `ended` resolves to.
+pub(crate) fn end_on<T: Send + 'static>(
+    ended: impl Future<Output = Status> + Send + 'static,
+    responses: impl Stream<Item = Result<T, Status>> + Send + Unpin + 'static,
+) -> Guarded<T> {
+    let ended = Box::pin(ended);
+    let guarded = stream::unfold(Some((responses, ended)), |open| async move {
+        let (mut responses, mut ended) = open?;
+        tokio::select! {
+            biased;
+            error = &mut ended => Some((Err(error), None)),
+            next = responses.next() => Some((next?, Some((responses, ended)))),
+        }
+    });
+    Box::pin(guarded.fuse())
 }
 
 async fn access_ended(log: LogReader, claims: Claims, action: Action<'static>, scope: Option<Scope>) -> Status {

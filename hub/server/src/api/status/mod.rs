@@ -9,6 +9,7 @@ mod fleet_wire;
 mod history;
 mod images;
 pub(super) mod live_diff;
+mod logs;
 pub(super) mod names;
 mod objects;
 mod paging;
@@ -26,6 +27,7 @@ pub(crate) use details::DetailQueries;
 pub(crate) use fleet::FleetQueries;
 pub(crate) use history::HistoryQueries;
 pub(crate) use images::{ImageQueries, list_on_leader as list_images_on_leader};
+pub(crate) use logs::LogQueries;
 pub(crate) use objects::ObjectQueries;
 pub(crate) use rollouts::RolloutQueries;
 
@@ -42,6 +44,7 @@ pub(crate) struct StatusService {
     pub(crate) history: HistoryQueries,
     pub(crate) objects: ObjectQueries,
     pub(crate) images: ImageQueries,
+    pub(crate) logs: LogQueries,
 }
 
 impl StatusService {
@@ -191,6 +194,12 @@ impl wire::status_service_server::StatusService for StatusService {
     ) -> Reply<Self::GetFleetStatusStream> {
         let caller = self.auth.require_at(&request, Action::Read, request.get_ref().min_applied_index).await?;
         self.details.get_fleet_status(caller, request).await
+    }
+
+    type StreamLogsStream = Guarded<wire::StreamLogsResponse>;
+
+    async fn stream_logs(&self, request: Request<wire::StreamLogsRequest>) -> Reply<Self::StreamLogsStream> {
+        self.logs.stream(&self.auth, request).await.map(Response::new)
     }
 
     type WatchStream = WatchStream;
