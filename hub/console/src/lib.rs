@@ -12,6 +12,7 @@ mod layout;
 pub mod limits;
 mod live;
 mod location;
+mod log_tail;
 mod page;
 mod pages;
 mod routes;
@@ -35,6 +36,7 @@ pub const ROUTES: &[(&str, &str)] = &[
     ("GET", "/"),
     ("GET", "/clusters"),
     ("GET", "/clusters/{cluster}"),
+    ("GET", "/clusters/{cluster}/logs"),
     ("GET", "/rollouts"),
     ("GET", "/rollouts/{source}/{bundle}"),
     ("GET", "/bundles"),

@@ -14,6 +14,11 @@ pub const CONSOLE_HISTORY_STEPS_MAX: usize = 15;
 pub const CONSOLE_RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How long a page waits for the API.
 pub const CONSOLE_PAGE_SECS_MAX: u64 = 30;
+/// How long the log page waits for the last line. It then shows what has arrived.
+pub const CONSOLE_LOG_SECS_MAX: u64 = 25;
+/// The end of a log that its page shows.
+pub const CONSOLE_LOG_LINES_MAX: usize = 2_000;
+pub const CONSOLE_LOG_BYTES_MAX: usize = 512 * 1024;
 /// The pause between two renderings of a live page. It grows with the duration of the last one.
 pub const CONSOLE_LIVE_PAUSE_MILLIS_MIN: u64 = 250;
 /// How often a live page checks for changes that no watch reports.

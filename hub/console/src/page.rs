@@ -39,6 +39,8 @@ pub(crate) struct Page {
     pub(crate) regions: Vec<Region>,
     /// Reports the changes that affect the page. A page without one is polled.
     pub(crate) watch: Option<WatchRequest>,
+    /// The browser asks for no updates.
+    pub(crate) is_static: bool,
     /// A class for `main`, for pages with a layout of their own.
     pub(crate) layout: &'static str,
 }

@@ -30,7 +30,8 @@ async fn show(Extension(session): Extension<Session>, uri: Uri) -> Response {
     let (client, location) =
         (Client::new(session), Location::parse(uri.path_and_query().map_or("/", |it| it.as_str())));
     let ((page, _), caller) = tokio::join!(render(&client, &location), client.caller());
-    (page.status, layout::document(&page, &location, caller.ok().as_ref(), &client.session, true)).into_response()
+    (page.status, layout::document(&page, &location, caller.ok().as_ref(), &client.session, !page.is_static))
+        .into_response()
 }
 
 async fn submit(Extension(session): Extension<Session>, uri: Uri, form: Bytes) -> Response {
@@ -69,6 +70,7 @@ async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
         [] => pages::fleet::fill(page, client, at).await,
         ["clusters"] => pages::clusters::fill(page, client, at).await,
         ["clusters", cluster] => pages::cluster::fill(page, client, at, cluster).await,
+        ["clusters", cluster, "logs"] => pages::logs::fill(page, client, at, cluster).await,
         ["rollouts"] => pages::rollouts::fill(page, client, at).await,
         ["rollouts", source, name] => pages::rollout::fill(page, client, at, &format!("{source}/{name}")).await,
         ["bundles"] => pages::bundles::fill(page, client, at).await,

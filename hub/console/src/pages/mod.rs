@@ -11,6 +11,7 @@ pub(crate) mod clusters;
 pub(crate) mod fleet;
 pub(crate) mod hub;
 pub(crate) mod images;
+pub(crate) mod logs;
 mod pipeline;
 pub(crate) mod rollout;
 pub(crate) mod rollouts;
