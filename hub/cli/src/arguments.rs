@@ -121,6 +121,11 @@ enum Command {
     /// `+` are desired values, and Secret values are masked. Exits 1 if anything differs or could not be checked, and 8
     /// if the spoke does not answer.
     Diff(fleet::diff::Arguments),
+    /// Print the log of a bundle's worst Pod in one cluster, or the output of its last playbook run
+    ///
+    /// Needs the role operator and a spoke with `--ask logs`. Each read is audited. Exits 5 if the Pod, container or run
+    /// does not exist, and 8 if the spoke cannot send the log or the log is interrupted.
+    Logs(fleet::logs::Arguments),
     /// Print the fleet as an Ansible dynamic inventory
     ///
     /// Each cluster is a host, in groups such as label_region_eu, backend_ansible, spoke_connected and health_degraded.
@@ -236,6 +241,7 @@ impl Arguments {
                 block_on(rollout::run(client()?, rollout::Action::List(arguments)))
             }
             Command::Diff(arguments) => block_on(fleet::diff::run(client()?, arguments)),
+            Command::Logs(arguments) => block_on(fleet::logs::run(client()?, arguments)),
             Command::Inventory(arguments) => block_on(fleet::inventory::run(client()?, arguments)),
             Command::Describe(Describe::Rollout(arguments)) => block_on(rollout::show::describe(client()?, arguments)),
             Command::Version => crate::output::write(&Self::command().render_version()).map(|()| ExitCode::SUCCESS),

@@ -6,6 +6,7 @@ pub mod explain;
 pub mod get;
 pub mod images;
 pub mod inventory;
+pub mod logs;
 pub mod objects;
 pub mod records;
 pub mod selection;
