@@ -1,7 +1,9 @@
-//! The `-l` and `--unhealthy` flags, which select clusters by label and deployments by health.
+//! The flags that select clusters by label and deployments by state.
 
 use hub_core::source::selector::Selector;
-use proto_wire::status::{ClusterDetails, Filter, FleetStatus, GetFleetStatusRequest};
+use proto_wire::status::{
+    ClusterDetails, DeploymentDetails, Filter, FleetStatus, GetFleetStatusRequest, Hold, HoldKind,
+};
 
 use crate::output::ranking::is_healthy;
 
@@ -13,6 +15,16 @@ pub struct Selection {
     /// Show only what is not both Applied and Healthy, including everything on offline clusters
     #[arg(long)]
     unhealthy: bool,
+    /// Show only what is not assigned the release in Git, whatever its health
+    #[arg(long)]
+    behind: bool,
+    /// Show only what is suspended, at the hub or in the cluster
+    #[arg(long)]
+    suspended: bool,
+}
+
+fn is_suspension(hold: Option<&Hold>) -> bool {
+    hold.is_some_and(|hold| hold.kind() == HoldKind::Suspended)
 }
 
 fn parse_selector(text: &str) -> Result<(String, Selector), String> {
@@ -27,38 +39,55 @@ impl Selection {
             clusters: clusters.to_vec(),
             bundles: bundles.to_vec(),
             unhealthy: self.unhealthy,
+            behind: self.behind,
+            suspended: self.suspended,
             ..Filter::default()
         }
     }
 
     #[must_use]
     pub fn matches(&self, cluster: &ClusterDetails) -> bool {
+        let needs_deployment =
+            self.unhealthy || self.behind || (self.suspended && !is_suspension(cluster.hold.as_ref()));
         self.selector.as_ref().is_none_or(|(_, selector)| selector.matches(&cluster.labels))
-            && (!self.unhealthy || !cluster.deployments.iter().all(is_healthy))
+            && (!needs_deployment || cluster.deployments.iter().any(|one| self.has_state(one)))
+    }
+
+    fn has_state(&self, deployment: &DeploymentDetails) -> bool {
+        let conditions = [
+            (self.unhealthy, !is_healthy(deployment)),
+            (self.behind, !deployment.up_to_date),
+            (self.suspended, deployment.suspended || is_suspension(deployment.hold.as_ref())),
+        ];
+        conditions.into_iter().all(|(is_wanted, holds)| !is_wanted || holds)
     }
 
     /// Removes the clusters and deployments that are not selected.
     pub fn retain(&self, status: &mut FleetStatus) {
         status.clusters.retain(|cluster| self.matches(cluster));
-        for cluster in status.clusters.iter_mut().filter(|_| self.unhealthy) {
-            cluster.deployments.retain(|bundle| !is_healthy(bundle));
+        for cluster in &mut status.clusters {
+            cluster.deployments.retain(|one| self.has_state(one));
         }
     }
 
-    /// Selects whole clusters; [`Self::retain`] drops their healthy deployments.
+    /// Selects whole clusters; [`Self::retain`] drops their other deployments.
     #[must_use]
     pub fn request(&self, clusters: &[String], bundles: &[String]) -> GetFleetStatusRequest {
-        let Filter { selector, clusters, bundles, unhealthy, .. } = self.filter(clusters, bundles);
-        GetFleetStatusRequest { selector, clusters, bundles, unhealthy, ..Default::default() }
+        let Filter { selector, clusters, bundles, unhealthy, behind, suspended, .. } = self.filter(clusters, bundles);
+        GetFleetStatusRequest { selector, clusters, bundles, unhealthy, behind, suspended, ..Default::default() }
     }
 
     /// The message for an empty result; `None` without these flags.
     #[must_use]
     pub fn no_match_message(&self) -> Option<String> {
-        match (&self.selector, self.unhealthy) {
+        let flags = [(self.unhealthy, "unhealthy"), (self.behind, "behind"), (self.suspended, "suspended")];
+        let states: Vec<_> = flags.into_iter().filter_map(|(is_set, name)| is_set.then_some(name)).collect();
+        let states = states.join(" and ");
+        match (&self.selector, !states.is_empty()) {
             (None, false) => None,
-            (None, true) => Some("nothing is unhealthy".to_owned()),
-            (Some((text, _)), true) => Some(format!("no unhealthy cluster matches {text:?}")),
+            (None, true) => Some(format!("nothing is {states}")),
+            (Some((text, _)), true) if self.behind => Some(format!("no cluster that matches {text:?} is {states}")),
+            (Some((text, _)), true) => Some(format!("no {states} cluster matches {text:?}")),
             (Some((text, _)), false) => {
                 Some(format!("no cluster matches {text:?}; list the labels with `drover get clusters`"))
             }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use proto_model::printable::truncate;
 
-pub use cluster_map::{ClusterState, LabelKey};
+pub use cluster_map::{ClusterState, LabelKey, MapEntry};
 pub use query::{Counts, ErrorCount, Filter, Group, GroupKey, Selection};
 pub use rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity};
 pub use scoped::ScopedIndex;

@@ -20,6 +20,15 @@ pub enum ClusterState {
     Healthy,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MapEntry {
+    pub state: ClusterState,
+    /// Like `state`, but `Waiting` only for drift, or a hold on the whole cluster, that no suspension explains.
+    pub health: ClusterState,
+    pub is_behind: bool,
+    pub is_suspended: bool,
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub struct LabelKey<'a> {
     pub key: &'a str,
@@ -30,15 +39,17 @@ pub struct LabelKey<'a> {
 
 impl<'a> Selection<'a> {
     /// The clusters in name order. Only their selected deployments count towards their state.
-    pub fn cluster_states(&self) -> impl Iterator<Item = (&'a ClusterRow, ClusterState)> + use<'a> {
+    pub fn cluster_states(&self) -> impl Iterator<Item = (&'a ClusterRow, MapEntry)> + use<'a> {
         let with = |severity| self.clusters_with(&Facet::Severity(severity));
         let (failing, mut waiting) = (with(Severity::Degraded), with(Severity::Behind));
-        let mut progressing = RoaringBitmap::new();
+        let (behind, suspended) = (self.clusters_with(&Facet::Outdated), self.clusters_with(&Facet::Suspended));
+        let (mut progressing, mut drifted) = (RoaringBitmap::new(), RoaringBitmap::new());
         for bundle in &self.bundles {
             // A first deployment that has not been assigned yet makes no progress.
             let unassigned = bundle.with(&Facet::Sync(Sync::Pending)) & bundle.with(&Facet::Outdated);
             progressing |= bundle.with(&Facet::Unhealthy) - &unassigned;
             waiting |= unassigned;
+            drifted |= bundle.with(&Facet::Drifted) - bundle.with(&Facet::Suspended);
         }
         self.in_name_order(self.clusters.clone(), Bound::Unbounded).map(move |(number, row)| {
             let state = match row.connection {
@@ -49,7 +60,10 @@ impl<'a> Selection<'a> {
                 _ if waiting.contains(number) || row.hold.is_some() => ClusterState::Waiting,
                 _ => ClusterState::Healthy,
             };
-            (row, state)
+            let is_stuck = drifted.contains(number) || (row.hold.is_some() && !row.is_suspended());
+            let health = if state == ClusterState::Waiting && !is_stuck { ClusterState::Healthy } else { state };
+            let is_suspended = suspended.contains(number) || row.is_suspended();
+            (row, MapEntry { state, health, is_behind: behind.contains(number), is_suspended })
         })
     }
 

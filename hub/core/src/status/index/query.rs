@@ -28,13 +28,21 @@ pub struct Filter {
     pub connection: BTreeSet<ConnectionState>,
     pub holds: BTreeSet<HoldKind>,
     pub unhealthy: bool,
+    /// Not assigned what Git asks for.
+    pub behind: bool,
+    pub suspended: bool,
     /// The caller's scope; `None` for everything. Pass the selected rows through [`super::ScopedIndex`].
     pub scope: Option<Scope>,
 }
 
 impl Filter {
     fn has_state_condition(&self) -> bool {
-        self.unhealthy || !self.health.is_empty() || !self.sync.is_empty() || !self.holds.is_empty()
+        self.suspended || self.needs_deployment()
+    }
+
+    /// Whether a state is asked for that a cluster cannot have on its own.
+    fn needs_deployment(&self) -> bool {
+        self.unhealthy || self.behind || !self.health.is_empty() || !self.sync.is_empty() || !self.holds.is_empty()
     }
 
     /// Whether a cluster is selected only through a deployment.
@@ -53,11 +61,13 @@ impl Filter {
     }
 
     fn deployments(&self, table: &BundleTable, clusters: &RoaringBitmap) -> RoaringBitmap {
-        let conditions: [Vec<Facet>; 4] = [
+        let conditions: [Vec<Facet>; 6] = [
             self.health.iter().copied().map(Facet::Health).collect(),
             self.sync.iter().copied().map(Facet::Sync).collect(),
             self.holds.iter().copied().map(Facet::Hold).collect(),
             self.unhealthy.then_some(Facet::Unhealthy).into_iter().collect(),
+            self.behind.then_some(Facet::Outdated).into_iter().collect(),
+            self.suspended.then_some(Facet::Suspended).into_iter().collect(),
         ];
         let conditions = conditions.into_iter().filter(|facets| !facets.is_empty());
         conditions.fold(&table.all & clusters, |found, facets| found & table.facets.any_of(facets))
@@ -156,7 +166,12 @@ impl StatusIndex {
             bundles.retain(|bundle| !bundle.clusters.is_empty());
         }
         if filter.narrows_clusters() {
-            clusters = bundles.iter().fold(RoaringBitmap::new(), |all, bundle| all | &bundle.clusters);
+            let mut own = RoaringBitmap::new();
+            if filter.suspended && !filter.needs_deployment() && filter.bundles.is_empty() {
+                let is_suspended = |number: &u32| self.clusters.rows.get(number).is_some_and(ClusterRow::is_suspended);
+                own.extend(clusters.iter().filter(is_suspended));
+            }
+            clusters = bundles.iter().fold(own, |all, bundle| all | &bundle.clusters);
         }
         Selection { index: self, clusters, bundles }
     }
@@ -205,7 +220,7 @@ impl<'a> Selection<'a> {
             unhealthy |= &selected & table.facets.get(&Facet::Unhealthy);
             for (facet, members) in &table.facets.0 {
                 let count = match facet {
-                    Facet::Outdated | Facet::Unhealthy | Facet::Severity(_) => 0,
+                    Facet::Outdated | Facet::Suspended | Facet::Unhealthy | Facet::Severity(_) => 0,
                     // In a settled fleet, every row of a bundle has the same facets.
                     _ if members.len() == table.all.len() => selected.len(),
                     _ => members.intersection_len(&selected),
@@ -217,7 +232,7 @@ impl<'a> Selection<'a> {
                     Facet::Hold(kind) => *counts.holds.entry(*kind).or_default() += count,
                     Facet::Commit(commit) => *commits.entry(commit).or_default() += count,
                     Facet::Drifted => counts.drifted += count,
-                    Facet::Outdated | Facet::Unhealthy | Facet::Severity(_) => {}
+                    Facet::Outdated | Facet::Suspended | Facet::Unhealthy | Facet::Severity(_) => {}
                 }
             }
         }

@@ -7,7 +7,7 @@ use proto_model::ansible::Backend;
 use proto_model::{Health, ProblemReason, Sync};
 use serde::{Deserialize, Serialize};
 
-use crate::status::Hold;
+use crate::status::{Hold, HoldKind};
 
 /// The order of lists, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -71,6 +71,11 @@ pub struct DeploymentRow {
 }
 
 impl DeploymentRow {
+    /// Includes a suspension that an old spoke ignores, because the hub still holds back its updates.
+    pub(super) fn is_suspended(&self) -> bool {
+        self.suspended || self.hold.as_ref().is_some_and(|hold| hold.kind == HoldKind::Suspended)
+    }
+
     #[must_use]
     pub fn is_unhealthy(&self) -> bool {
         (self.sync, self.health) != (Sync::Applied, Health::Healthy)
@@ -103,4 +108,10 @@ pub struct ClusterRow {
     pub backend: Backend,
     /// 0 unless the cluster is offline and was seen before.
     pub last_seen_unix_millis: u64,
+}
+
+impl ClusterRow {
+    pub(super) fn is_suspended(&self) -> bool {
+        self.hold.as_ref().is_some_and(|hold| hold.kind == HoldKind::Suspended)
+    }
 }

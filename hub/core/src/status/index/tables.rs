@@ -62,6 +62,7 @@ pub(super) enum Facet {
     Commit(Arc<str>),
     Drifted,
     Outdated,
+    Suspended,
     Unhealthy,
     Severity(Severity),
 }
@@ -72,6 +73,7 @@ fn facets(row: &DeploymentRow) -> impl Iterator<Item = Facet> {
         row.commit.clone().map(Facet::Commit),
         row.drifted.then_some(Facet::Drifted),
         (!row.is_up_to_date).then_some(Facet::Outdated),
+        row.is_suspended().then_some(Facet::Suspended),
         row.is_unhealthy().then_some(Facet::Unhealthy),
     ];
     let always = [Facet::Health(row.health), Facet::Sync(row.sync), Facet::Severity(row.severity())];

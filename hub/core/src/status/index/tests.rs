@@ -26,6 +26,8 @@ fn filters() -> Vec<Filter> {
     vec![
         any(),
         Filter { unhealthy: true, ..any() },
+        Filter { behind: true, ..any() },
+        Filter { suspended: true, ..any() },
         Filter { selector: "region=eu".parse().unwrap(), ..any() },
         Filter { connection: [ConnectionState::Connected].into(), bundles: ["main/web".into()].into(), ..any() },
         Filter { health: [Health::Healthy, Health::Unknown].into(), sync: [Sync::Applied].into(), ..any() },
@@ -51,10 +53,13 @@ fn scan<'a>(index: &'a StatusIndex, filter: &Filter) -> (Vec<&'a ClusterRow>, Ve
                 (allows(&filter.health, row.health) && allows(&filter.sync, row.sync))
                     && (filter.holds.is_empty() || has_hold)
                     && (!filter.unhealthy || row.is_unhealthy())
+                    && !(filter.behind && row.is_up_to_date)
+                    && (!filter.suspended || row.is_suspended())
             });
             rows.extend(row.map(|row| (cluster, &**name, row)));
         }
-        clusters.extend((rows.len() > before || !filter.narrows_clusters()).then_some(cluster));
+        let matches_alone = !filter.narrows_clusters() || (filter.suspended && cluster.is_suspended());
+        clusters.extend((rows.len() > before || matches_alone).then_some(cluster));
     }
     (clusters, rows)
 }

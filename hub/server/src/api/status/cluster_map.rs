@@ -9,11 +9,14 @@ use super::fleet_wire::{convert_enum, count};
 
 pub(super) fn response(selection: &Selection<'_>, by_label: &str) -> wire::GetClusterMapResponse {
     let mut groups: BTreeMap<&str, wire::ClusterGroup> = BTreeMap::new();
-    for (row, state) in selection.cluster_states() {
+    for (row, entry) in selection.cluster_states() {
         let value = row.labels.get(by_label).map_or("", String::as_str);
         let group = groups.entry(value).or_insert_with(|| wire::ClusterGroup { name: value.into(), ..<_>::default() });
         group.clusters.push(row.name.to_string());
-        group.push_states(to_wire(state));
+        group.push_states(to_wire(entry.state));
+        group.push_health_states(to_wire(entry.health));
+        group.behind.push(entry.is_behind);
+        group.suspended.push(entry.is_suspended);
     }
     let labels = selection.label_keys().into_iter().map(|label| wire::LabelKey {
         key: label.key.to_owned(),

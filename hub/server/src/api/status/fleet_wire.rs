@@ -90,6 +90,8 @@ pub(super) fn filter(
         connection: enum_values("filter.connection", &filter.connection, connection_from)?,
         holds: enum_values("filter.holds", &filter.holds, hold_kind_from)?,
         unhealthy: filter.unhealthy,
+        behind: filter.behind,
+        suspended: filter.suspended,
         scope,
         clusters: filter.clusters.into_iter().collect(),
     })

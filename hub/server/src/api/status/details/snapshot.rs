@@ -51,14 +51,17 @@ fn select(
     selector: &Selector,
     bundles: &[String],
 ) -> Option<Vec<String>> {
-    if !query.unhealthy && *selector == Selector::default() {
+    let is_by_state = query.unhealthy || query.behind || query.suspended;
+    if !is_by_state && *selector == Selector::default() {
         return (!query.clusters.is_empty()).then(|| query.clusters.clone());
     }
     let filter = Filter {
         selector: selector.clone(),
         clusters: query.clusters.iter().cloned().collect(),
-        bundles: if query.unhealthy { bundles.iter().cloned().collect() } else { BTreeSet::new() },
+        bundles: if is_by_state { bundles.iter().cloned().collect() } else { BTreeSet::new() },
         unhealthy: query.unhealthy,
+        behind: query.behind,
+        suspended: query.suspended,
         scope: caller.scope(),
         ..Filter::default()
     };
