@@ -5,13 +5,14 @@ use std::{env, error, fs};
 
 use prost::Message as _;
 
-const FILES: [&str; 10] = [
+const FILES: [&str; 11] = [
     "drover/access/v1/access.proto",
     "drover/sync/v1/sync.proto",
     "drover/sync/v1/logs.proto",
     "drover/status/v1/logs.proto",
     "drover/enroll/v1/enroll.proto",
     "drover/control/v1/control.proto",
+    "drover/control/v1/incident.proto",
     "drover/peer/v1/peer.proto",
     "drover/status/v1/details.proto",
     "drover/status/v1/status.proto",

@@ -142,7 +142,7 @@ enum Command {
     /// Add, list and remove clusters
     #[command(subcommand)]
     Cluster(cluster::Action),
-    /// List Git sources and approve rewritten history
+    /// List and fetch Git sources, and approve rewritten history
     #[command(subcommand)]
     Source(source::Action),
     /// List the clusters' age keys, and re-encrypt SOPS files for them

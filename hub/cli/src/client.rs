@@ -3,6 +3,7 @@
 mod ca;
 mod credential;
 mod discovery;
+mod incident;
 mod pages;
 mod snapshots;
 

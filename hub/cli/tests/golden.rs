@@ -457,6 +457,8 @@ fn schemas_are_up_to_date() {
         ("clusters", schemars::schema_for!(document::Clusters)),
         ("bundles", schemars::schema_for!(document::Bundles)),
         ("sources", schemars::schema_for!(document::Sources)),
+        ("source-refresh", schemars::schema_for!(hub_cli::source::refresh::Refreshed)),
+        ("suspend-dry-run", schemars::schema_for!(hub_cli::fleet::suspend::Preview)),
         ("tokens", schemars::schema_for!(record::Tokens)),
         ("credentials", schemars::schema_for!(output::access::Credentials)),
         ("credential-create", schemars::schema_for!(output::access::Created)),

@@ -9,6 +9,7 @@ mod bearer;
 mod policy;
 mod rights;
 mod scope;
+mod suspension;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ pub use bearer::{Bearer, BearerMac, Claims};
 pub use policy::{Action, Denial, authorize};
 pub use rights::{Grant, Principal, Rights};
 pub use scope::{Coverage, Scope, Visible};
+pub use suspension::{NoTargets, SuspensionQuery, SuspensionTargets};
 
 pub use crate::source::catalog::spec::Role;
 pub use crate::state::command::{Subject, SubjectKind};

@@ -11,6 +11,7 @@ mod events;
 mod rollouts;
 mod scoped;
 mod spans;
+mod suspensions;
 #[cfg(test)]
 mod tests;
 
@@ -89,6 +90,7 @@ pub struct Event {
 pub fn derive(before: &Fleet, entry: &Entry, after: &Fleet) -> Option<Record> {
     let mut record = Record { revision: after.revision, at_unix_millis: after.at_unix_millis, ..Record::default() };
     record.events = events::commits(before, entry, after);
+    record.events.extend(suspensions::events(before, entry));
     record.events.extend(events::audit(before, entry, after));
     for name in affected_bundles(before, entry, after) {
         let (old, new) = (before.bundles.get(name).map(|one| &**one), after.bundles.get(name).map(|one| &**one));

@@ -404,7 +404,8 @@ impl Hub {
         let details = api::status::DetailQueries::new(auth, status, indexer, bodies, replicas, stop);
         let Self { identity, replicas, bodies, status, leader, .. } = self.clone();
         let diffs = LiveDiffs::new(spokes.clone());
-        let control = ControlService::new(identity, bodies, status, replicas, leader, diffs.clone(), details.clone());
+        let (reads, triggers) = ((diffs.clone(), details.clone()), services.sources.triggers());
+        let control = ControlService::new(identity, bodies, status, replicas, leader, reads, triggers);
         let Self { replicas, bodies, leader, .. } = self.clone();
         let Services { sources, body_sync, status_sync, .. } = services.clone();
         let syncs = (body_sync, status_sync, self.history_sync());

@@ -183,6 +183,11 @@ pub const REPLICA_CONNECTION_SECS_MAX: u64 = 24 * 3600;
 pub const REPLICA_CONNECT_MILLIS_MAX: u64 = 2_000;
 /// Idle time before a replica is pinged, and the timeout of that ping.
 pub const REPLICA_PING_MILLIS: u64 = 2_000;
+/// How long `RefreshSource` waits for the fetch by default, and at most.
+pub const REFRESH_WAIT_SECS: u64 = 15;
+pub const REFRESH_WAIT_SECS_MAX: u64 = 600;
+/// The selector of a suspension, which the audit log keeps.
+pub const SUSPENSION_SELECTOR_BYTES_MAX: usize = 4_096;
 /// Timeout of a request to another replica, unless the request waits for the log.
 pub const REPLICA_RESPONSE_SECS_MAX: u64 = 10;
 /// HTTP/2 flow-control window between replicas.

@@ -11,8 +11,8 @@ use hub_core::desired::publish;
 use hub_core::source::catalog::spec::EventType;
 use hub_core::state::SessionId;
 use hub_core::state::command::{
-    CaAction, CaEvent, CaKeys, Command, Entry, MovedOperator, OperatorAction, OperatorRequest, Pair, PreviousCa,
-    ProvisionToken, SealedCa, SiteDependency, Token, TokenOrigin,
+    Bits, BulkSuspension, CaAction, CaEvent, CaKeys, Command, Entry, MovedOperator, OperatorAction, OperatorRequest,
+    Pair, PreviousCa, ProvisionToken, SealedCa, SiteDependency, Token, TokenOrigin,
 };
 use hub_core::state::notifications::{
     Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
@@ -233,6 +233,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         Command::JoinReplica { token: "r1".into(), replica: 7 },
         operator(OperatorAction::RemoveReplica(7)),
         operator(OperatorAction::Backup),
+        operator(bulk_suspension(fleet.clusters[&cluster].number)),
         operator(OperatorAction::RevokeCluster(cluster.clone())),
         Command::Declare { source: name.clone(), declared: [].into(), undeclared: [cluster.clone()].into() },
         operator(OperatorAction::RemoveCluster(cluster)),
@@ -252,6 +253,11 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         log.push(&entry, &fleet);
     }
     Ok(log)
+}
+
+fn bulk_suspension(cluster: u32) -> OperatorAction {
+    let (selector, clusters) = ("region=eu".into(), Bits([cluster].into()));
+    OperatorAction::BulkSuspension(BulkSuspension { selector, clusters, bundle: None, duration_millis: Some(60_000) })
 }
 
 struct Observer(Rc<RefCell<Collected>>);

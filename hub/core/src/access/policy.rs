@@ -38,6 +38,12 @@ pub enum Action<'a> {
         cluster: &'a str,
         bundle: Option<&'a str>,
     },
+    /// Start or end suspensions by label. [`super::SuspensionQuery`] limits them to the caller's scope.
+    SuspendSelected,
+    /// Fetch a source before its next poll.
+    RefreshSource {
+        source: &'a str,
+    },
     /// Remove, replace or revoke a cluster.
     ManageCluster {
         cluster: &'a str,
@@ -103,6 +109,7 @@ impl Action<'_> {
             Self::Steer { .. } | Self::ResumeRollout { .. } | Self::RollBack { .. } | Self::Suspend { .. } => {
                 Some(Role::Operator)
             }
+            Self::SuspendSelected | Self::RefreshSource { .. } => Some(Role::Operator),
             Self::ManageCluster { .. } | Self::ManageSource { .. } | Self::ManageHub => Some(Role::Admin),
         }
     }
@@ -122,7 +129,12 @@ impl Action<'_> {
         };
         let cluster = |name| check(visible.has_cluster(fleet, name), "cluster", name);
         match self {
-            Self::Identify | Self::Read | Self::ReadFleet | Self::ReadAnyLog | Self::ManageHub => Ok(()),
+            Self::Identify
+            | Self::Read
+            | Self::ReadFleet
+            | Self::ManageHub
+            | Self::ReadAnyLog
+            | Self::SuspendSelected => Ok(()),
             Self::Steer { bundle } | Self::ResumeRollout { bundle } | Self::RollBack { bundle, .. } => {
                 check(visible.has_bundle(fleet, bundle), "bundle", bundle)
             }
@@ -133,7 +145,9 @@ impl Action<'_> {
                 check(is_known && visible.has_deployment(fleet, name, bundle), "bundle", bundle)
             }
             Self::Suspend { cluster: name, bundle: None } | Self::ManageCluster { cluster: name } => cluster(name),
-            Self::ManageSource { source } => check(visible.has_source(source), "source", source),
+            Self::ManageSource { source } | Self::RefreshSource { source } => {
+                check(visible.has_source(source), "source", source)
+            }
         }
     }
 
@@ -147,7 +161,8 @@ impl Action<'_> {
             rollout.is_some_and(|rollout| rollout.state == State::Running)
         };
         match self {
-            Self::Identify | Self::Read | Self::ReadAnyLog => None,
+            Self::Identify | Self::Read | Self::ReadAnyLog | Self::SuspendSelected => None,
+            Self::RefreshSource { source } => unless(granted.has_source(source), format!("source {source}")),
             Self::ReadFleet | Self::ManageHub => Some("the whole fleet".into()),
             // That overrides the "hub impaired" check for the rollouts of all bundles.
             Self::ResumeRollout { bundle } if is_running(bundle) => {

@@ -135,6 +135,7 @@ fn subject(action: &OperatorAction) -> Event {
         | OperatorAction::CreateReplicaToken { .. }
         | OperatorAction::RemoveReplica(_)
         | OperatorAction::Backup
+        | OperatorAction::BulkSuspension(_)
         | OperatorAction::Access(_)
         | OperatorAction::Ca(_)
         | OperatorAction::ResumeHub => Event::default(),

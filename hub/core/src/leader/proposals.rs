@@ -233,6 +233,7 @@ impl ProposalQueue {
                 | OperatorAction::ReplaceCluster(_)
                 | OperatorAction::Leave { .. }
                 | OperatorAction::Suspend { .. }
+                | OperatorAction::BulkSuspension(_)
                 | OperatorAction::ResumeHub
                 | OperatorAction::Resume { .. } => self.all_dirty = true,
                 OperatorAction::CreateToken(_)

@@ -24,7 +24,7 @@ mod provision;
 
 pub use access::{AccessAction, Subject, SubjectKind};
 pub use ca::{CaAction, CaEvent, CaKeys, CaStage, MovedOperator, PreviousCa, SealedCa};
-pub use operator::{OperatorAction, OperatorRequest, RolloutAction};
+pub use operator::{BulkSuspension, OperatorAction, OperatorRequest, RolloutAction};
 pub use provision::{ProvisionToken, TokenOrigin};
 
 pub const FORMAT: u8 = 1;

@@ -183,6 +183,7 @@ impl Fleet {
                 self.suspend(cluster, bundle.as_deref(), *duration_millis, (&request.actor, &request.reason))
             }
             OperatorAction::Resume { cluster, bundle } => self.resume(cluster, bundle.as_deref()),
+            OperatorAction::BulkSuspension(bulk) => self.change_suspensions(bulk, (&request.actor, &request.reason)),
             OperatorAction::Access(action) => self.change_access(action, &request.actor),
             OperatorAction::Ca(action) => self.change_ca(action),
             OperatorAction::Backup => Ok(stored_text::BACKUP_STARTED.into()),

@@ -5,13 +5,14 @@
 //! for lower levels. The same holds for [`time::utc`], [`time::format_duration`], [`Digest::short`] and `counted`. Refusals
 //! are not stored and may change freely.
 
+use proto_model::plural::counted;
 use proto_model::suspend::CLUSTER;
 use proto_model::{Digest, time};
 
 use super::{Audit, Fleet, template};
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{
-    AccessAction, CaAction, OperatorAction, ProvisionToken, RolloutAction, Subject, SubjectKind,
+    AccessAction, BulkSuspension, CaAction, OperatorAction, ProvisionToken, RolloutAction, Subject, SubjectKind,
 };
 use crate::state::rollout::{Attribution, State, WaveGroup};
 
@@ -94,7 +95,7 @@ impl State {
     }
 }
 
-fn describe_action(action: &OperatorAction) -> String {
+pub(crate) fn describe_action(action: &OperatorAction) -> String {
     match action {
         OperatorAction::CreateToken(token) => {
             format!("made join token {} for {}", token.id, token.names.join(", "))
@@ -112,6 +113,13 @@ fn describe_action(action: &OperatorAction) -> String {
                 target(cluster, bundle.as_deref()),
                 time::format_duration(duration_millis / 1_000)
             )
+        }
+        OperatorAction::BulkSuspension(bulk) => {
+            let target = format!("{} matching {}", bulk_target(bulk), bulk.selector);
+            match bulk.duration_millis {
+                Some(millis) => format!("suspended {target} for {}", time::format_duration(millis / 1_000)),
+                None => format!("resumed {target}"),
+            }
         }
         OperatorAction::Access(action) => access_action(action),
         OperatorAction::Ca(action) => ca_action(action),
@@ -223,6 +231,10 @@ pub(super) fn credentials_revoked(subject: &Subject, id: Option<&String>, record
 
 fn target(cluster: &str, bundle: Option<&str>) -> String {
     bundle.map_or_else(|| format!("cluster {cluster}"), |bundle| format!("{bundle} in cluster {cluster}"))
+}
+
+pub(super) fn bulk_target(bulk: &BulkSuspension) -> String {
+    scope_name(&counted(bulk.clusters.0.len(), "cluster"), bulk.bundle.as_deref().unwrap_or(CLUSTER))
 }
 
 pub(crate) fn cluster_left(name: &str) -> String {

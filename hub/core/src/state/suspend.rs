@@ -10,7 +10,8 @@ use proto_model::time::utc;
 use serde::{Deserialize, Serialize};
 
 use super::{Fleet, Refused, results, stored_text};
-use crate::state::command::ExpiredSuspension;
+use crate::feature::Feature;
+use crate::state::command::{BulkSuspension, ExpiredSuspension};
 
 /// The suspensions of a cluster, by scope: a full bundle name or [`CLUSTER`].
 pub type Suspensions = BTreeMap<String, Suspension>;
@@ -62,6 +63,38 @@ impl Fleet {
         }
     }
 
+    /// Whether the hub has exactly this suspension: of the bundle, or without one, of the whole cluster.
+    #[must_use]
+    pub fn has_suspension(&self, cluster: &str, bundle: Option<&str>) -> bool {
+        self.suspensions.get(cluster).is_some_and(|all| all.contains_key(bundle.unwrap_or(CLUSTER)))
+    }
+
+    pub(crate) fn can_suspend(&self, cluster: u32, bundle: &str) -> bool {
+        self.bundles.get(bundle).is_some_and(|found| found.is_deployed_to(cluster) || found.goal.contains_key(&cluster))
+    }
+
+    /// A refusal for one cluster undoes the entry, and so the changes to all of them.
+    pub(super) fn change_suspensions(&mut self, bulk: &BulkSuspension, by: (&str, &str)) -> Result<String, Refused> {
+        self.require(Feature::BulkSuspensions)?;
+        let changed = || Refused::Invalid("a selected cluster was just removed or resumed; try again".into());
+        let bundle = bulk.bundle.as_deref();
+        for number in &bulk.clusters.0 {
+            let cluster = self.names.get(&number).cloned().ok_or_else(changed)?;
+            match bulk.duration_millis {
+                Some(millis) => self.suspend(&cluster, bundle, millis, by)?,
+                None => self.resume(&cluster, bundle).map_err(|_| changed())?,
+            };
+        }
+        let target = stored_text::bulk_target(bulk);
+        Ok(match bulk.duration_millis {
+            Some(millis) => {
+                let arguments = format!("-l '{}' {}", bulk.selector, bundle.unwrap_or_default());
+                results::suspended(target, utc(self.at_unix_millis.saturating_add(millis)), arguments.trim_end())
+            }
+            None => results::resumed(target),
+        })
+    }
+
     /// Creates or replaces a suspension.
     pub(super) fn suspend(
         &mut self,
@@ -72,8 +105,8 @@ impl Fleet {
     ) -> Result<String, Refused> {
         let known = self.clusters.get(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         if let Some(name) = bundle {
-            let found = self.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
-            if !found.is_deployed_to(known.number) && !found.goal.contains_key(&known.number) {
+            self.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
+            if !self.can_suspend(known.number, name) {
                 return Err(Refused::Invalid(format!(
                     "bundle {name} neither targets cluster {cluster} nor is deployed there; `drover explain \
                          {cluster}` lists its bundles"

@@ -13,7 +13,8 @@ use proto_wire::peer::{
     AskRequest, AskResponse, Body, ChangeRequest, ChangeResponse, CommandRequest, CommandResponse, Digests, Done,
     HistoryRequest, HistoryResponse, HookRequest, HookResponse, ImagesRequest, ImagesResponse, IndexRequest,
     IndexResponse, LogMessage, Memory, ObjectsRequest, ObjectsResponse, PutResponse, QueryRequest, QueryResponse,
-    ReadyRequest, ReadyResponse, RelayLogsRequest, RelayLogsResponse, RememberRequest, ReportRequest, ReportResponse,
+    ReadyRequest, ReadyResponse, RefreshRequest, RefreshResponse, RelayLogsRequest, RelayLogsResponse, RememberRequest,
+    ReportRequest, ReportResponse,
 };
 use proto_wire::status::{ListObjectsRequest, StreamLogsRequest, StreamLogsResponse};
 use tokio::sync::mpsc;
@@ -22,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::status::{ObjectQueries, list_images_on_leader};
-use super::{LiveDiffs, auth, webhooks};
+use super::{LiveDiffs, SourceRefresher, auth, webhooks};
 use crate::leader::{CommandError, LeaderHandle};
 use crate::limits;
 use crate::replicas::{BodySync, HistorySync, Replicas, StatusSync, bodies, report_codec};
@@ -191,6 +192,13 @@ impl Peer for PeerService {
         auth::require_member(&request, &self.replicas)?;
         self.require_leader()?;
         webhooks::handle_forwarded(&self.triggers, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn refresh(&self, request: Request<RefreshRequest>) -> RpcResult<RefreshResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        self.await_leadership().await?;
+        let sources = SourceRefresher::new(Arc::clone(&self.triggers), self.replicas.clone());
+        sources.refresh_for_peer(request.into_inner()).await.map(Response::new)
     }
 
     async fn images(&self, request: Request<ImagesRequest>) -> RpcResult<ImagesResponse> {

@@ -33,7 +33,7 @@ use crate::traces::Tracer;
 use error::SourceError;
 pub(crate) use images::ImageScheduler;
 pub(crate) use root::{check_root, run};
-pub(crate) use trigger::{Trigger, Triggers};
+pub(crate) use trigger::{PollResult, Trigger, Triggers};
 
 /// The state shared by the supervisor and all pollers.
 pub(crate) struct SourceService {

@@ -11,7 +11,7 @@ use hub_git::{FetchError, Fetcher, ReadError, Schedule};
 use tracing::{info, warn};
 
 use super::prepare::Preparer;
-use super::{SourceConfig, SourceError, SourceService};
+use super::{SourceConfig, SourceError, SourceService, Trigger};
 use crate::ROOT_SOURCE;
 use crate::leader::{PreparedCommit, RenderRequest};
 use crate::rate_limit::random_below;
@@ -97,9 +97,8 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
         }
         let result = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            result = poller.poll() => result,
+            result = poller.poll_and_report(&trigger) => result,
         };
-        poller.record_status(result.as_ref().err());
         match result {
             Ok(()) => schedule.succeeded(millis(), jitter),
             Err(reason) => schedule.failed(millis(), &reason.to_string(), jitter),
@@ -123,7 +122,19 @@ fn approved<'a>(fleet: &'a hub_core::state::Fleet, source: &str, submitted: Opti
 }
 
 impl Poller {
-    async fn poll(&mut self) -> Result<(), SourceError> {
+    async fn poll_and_report(&mut self, trigger: &Trigger) -> Result<(), SourceError> {
+        // A request that arrives during this poll waits for the next, because this one may miss its push.
+        let waiters = trigger.take_waiters();
+        let result = self.poll().await;
+        self.record_status(result.as_ref().err());
+        for waiter in waiters {
+            let _ = waiter.send(result.as_ref().cloned().map_err(ToString::to_string));
+        }
+        result.map(drop)
+    }
+
+    /// Returns the commit that the ref points to.
+    async fn poll(&mut self) -> Result<String, SourceError> {
         let state = self.service.log.state();
         let head = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
         let accepted = head.map(|head| head.commit.clone());
@@ -131,11 +142,12 @@ impl Poller {
         match self.fetch(accepted.clone()).await {
             Ok(fetched) => {
                 self.service.metrics.fetches.inc();
-                let result = self.on_fetched(fetched.commit, accepted.clone(), started..SystemTime::now()).await;
+                let result =
+                    self.on_fetched(fetched.commit.clone(), accepted.clone(), started..SystemTime::now()).await;
                 if result.is_err() {
                     self.submit_accepted(accepted).await;
                 }
-                result
+                result.map(|()| fetched.commit)
             }
             Err(reason) => {
                 self.service.metrics.fetches_failed.inc();

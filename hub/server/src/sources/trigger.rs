@@ -1,4 +1,4 @@
-//! Lets webhooks trigger an immediate fetch of a running source.
+//! Lets webhooks and operators trigger an immediate fetch of a running source.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -6,9 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use super::{ImageScheduler, SourceConfig};
+
+/// The commit that a poll found, or its error.
+pub(crate) type PollResult = Result<String, String>;
 
 /// The webhook settings and wake-up signal of one poller.
 #[derive(Debug)]
@@ -23,6 +26,7 @@ pub(crate) struct Trigger {
     secret_unreadable: AtomicBool,
     /// Stores at most one permit, so repeated triggers cause one fetch.
     due: Notify,
+    waiters: Mutex<Vec<oneshot::Sender<PollResult>>>,
 }
 
 impl Trigger {
@@ -33,6 +37,20 @@ impl Trigger {
 
     pub(crate) fn fire(&self) {
         self.due.notify_one();
+    }
+
+    /// Fires, and returns the result of the next poll that starts. The channel closes if the poller stops first.
+    pub(crate) fn request_poll(&self) -> oneshot::Receiver<PollResult> {
+        let (sender, result) = oneshot::channel();
+        let mut waiters = self.waiters.lock();
+        waiters.retain(|waiter| !waiter.is_closed());
+        waiters.push(sender);
+        self.fire();
+        result
+    }
+
+    pub(super) fn take_waiters(&self) -> Vec<oneshot::Sender<PollResult>> {
+        std::mem::take(&mut *self.waiters.lock())
     }
 
     pub(super) async fn fired(&self) {
@@ -53,7 +71,7 @@ impl Triggers {
         self.sources.lock().values().cloned().collect()
     }
 
-    pub(super) fn get(&self, source: &str) -> Option<Arc<Trigger>> {
+    pub(crate) fn get(&self, source: &str) -> Option<Arc<Trigger>> {
         self.sources.lock().get(source).cloned()
     }
 
@@ -66,6 +84,7 @@ impl Triggers {
             config: spec.clone(),
             secret_unreadable: AtomicBool::new(false),
             due: Notify::new(),
+            waiters: Mutex::default(),
         });
         self.sources.lock().insert(spec.name.clone(), Arc::clone(&trigger));
         trigger

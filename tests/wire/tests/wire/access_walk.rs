@@ -42,6 +42,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.access.v1.AccessService", "GetCaRotation", FleetViewer),
     ("drover.access.v1.AccessService", "RotateCa", FleetAdmin),
     ("drover.control.v1.Control", "Status Watch Explain Get Diff", Viewer),
+    ("drover.control.v1.Control", "PreviewSuspension RefreshSource", Operator),
     // `Execute` without a command; each command is listed below.
     ("drover.control.v1.Control", "Execute Backup", FleetAdmin),
     ("drover.status.v1.StatusService", "GetSummary ListClusters ListBundles ListBundleDeployments", Viewer),
@@ -60,7 +61,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.enroll.v1.ProvisionService", "RequestJoinToken", Cluster),
     ("drover.peer.v1.Admission", "Join", Secret),
     ("drover.peer.v1.Bootstrap", "Invite", Needs::OtherPort),
-    ("drover.peer.v1.Peer", "Log Lacks Put Fetch Ready Index Command Report Change Remember History", Replica),
+    ("drover.peer.v1.Peer", "Log Lacks Put Fetch Ready Index Command Report Change Remember History Refresh", Replica),
     ("drover.peer.v1.Peer", "Hook Query Ask Objects Images", Replica),
     ("grpc.health.v1.Health", "Check Watch", Nothing),
     ("grpc.reflection.v1.ServerReflection", "ServerReflectionInfo", AnyCredential),
@@ -96,6 +97,11 @@ fn commands(target: &str) -> Vec<(&'static str, Command, Needs)> {
         ),
     ];
     for bundle in [String::new(), bundle()] {
+        let target = Some(wire::SuspensionTarget { selector: format!("site={target}"), bundle: bundle.clone() });
+        let suspend = wire::SuspendClusters { target: target.clone(), span_secs: 60, ..Default::default() };
+        all.push(("suspend_clusters", Command::SuspendClusters(suspend), Operator));
+        let resume = wire::ResumeClusters { target, ..Default::default() };
+        all.push(("resume_clusters", Command::ResumeClusters(resume), Operator));
         let suspend = wire::Suspend { cluster: cluster(), bundle: bundle.clone(), span_secs: 60 };
         all.push(("suspend", Command::Suspend(suspend), Operator));
         all.push(("resume", Command::Resume(wire::Resume { cluster: cluster(), bundle }), Operator));

@@ -3,7 +3,7 @@
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
-use super::{AccessAction, CaAction, Token};
+use super::{AccessAction, Bits, CaAction, Token};
 
 /// An audited request from an operator.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -88,6 +88,21 @@ pub enum OperatorAction {
         pod: String,
         container: String,
     },
+    /// From level 9.
+    BulkSuspension(BulkSuspension),
+}
+
+/// Starts or ends the same suspension in many clusters.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BulkSuspension {
+    /// Only for the audit log; `clusters` also depends on the operator's scope.
+    pub selector: String,
+    pub clusters: Bits,
+    /// Full name of the bundle; `None`: the whole clusters.
+    pub bundle: Option<String>,
+    /// `None` ends the suspension.
+    pub duration_millis: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

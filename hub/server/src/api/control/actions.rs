@@ -18,6 +18,7 @@ pub(super) fn of(request: &ExecuteRequest) -> Action<'_> {
         Some(Command::Suspend(Suspend { cluster, bundle, .. }) | Command::Resume(Resume { cluster, bundle })) => {
             Action::Suspend { cluster, bundle: Some(bundle.as_str()).filter(|name| !name.is_empty()) }
         }
+        Some(Command::SuspendClusters(_) | Command::ResumeClusters(_)) => Action::SuspendSelected,
         Some(
             Command::RemoveCluster(RemoveCluster { cluster, .. })
             | Command::ReplaceCluster(ReplaceCluster { cluster })

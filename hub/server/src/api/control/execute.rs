@@ -15,6 +15,7 @@ use proto_wire::control::{ApproveDeletions, CreateJoinToken, ExecuteRequest, Exe
 use tonic::{Code, Status};
 
 use super::names::suspension_scope;
+use super::suspensions::BulkRequest;
 use crate::api::auth::{Caller, to_status};
 use crate::identity::Identity;
 use crate::leader::{CommandError, LeaderHandle};
@@ -126,6 +127,8 @@ impl Commands {
                 let cluster = known(args.cluster)?;
                 (OperatorAction::Resume { bundle: scope(&cluster, args.bundle)?, cluster }, String::new())
             }
+            Command::SuspendClusters(args) => return self.propose_bulk(caller, request_id, reason, args.into()).await,
+            Command::ResumeClusters(args) => return self.propose_bulk(caller, request_id, reason, args.into()).await,
             Command::ReplaceCluster(args) => (OperatorAction::ReplaceCluster(known(args.cluster)?), String::new()),
             Command::RevokeCluster(args) => (OperatorAction::RevokeCluster(known(args.cluster)?), String::new()),
             Command::SteerRollout(args) => {
@@ -142,6 +145,23 @@ impl Commands {
             other => Status::unavailable(other.to_string()),
         })?;
         Ok(response(done.index, &done.message, &self.status_hint(&action), token))
+    }
+
+    async fn propose_bulk(
+        &self,
+        caller: &Caller,
+        request: String,
+        reason: String,
+        bulk: BulkRequest,
+    ) -> Result<ExecuteResponse, Status> {
+        // The retry of a resume would select nothing.
+        if let Some(done) = caller.state.fleet().requests.get(&request) {
+            return Ok(response(caller.state.index, &done.answer, "", String::new()));
+        }
+        let (action, warnings) = bulk.action(caller, &self.status)?;
+        let done = self.leader.operate(OperatorRequest { request, actor: caller.actor(), reason, action }).await?;
+        let hint: String = warnings.iter().flat_map(|warning| [". ", warning.as_str()]).collect();
+        Ok(response(done.index, &done.message, &hint, String::new()))
     }
 
     /// Records a backup in the audit log and returns the index of that entry.

@@ -6,6 +6,7 @@ mod diff;
 mod execute;
 mod names;
 mod rollout_actions;
+mod suspensions;
 
 use std::sync::Arc;
 
@@ -13,17 +14,21 @@ use proto_wire::control::control_server::Control;
 use proto_wire::control::get_request::What;
 use proto_wire::control::{
     BackupPart, BackupRequest, DiffRequest, DiffResponse, ExecuteRequest, ExecuteResponse, ExplainRequest,
-    ExplainResponse, GetRequest, GetResponse, StatusRequest, StatusResponse,
+    ExplainResponse, GetRequest, GetResponse, PreviewSuspensionRequest, PreviewSuspensionResponse,
+    RefreshSourceRequest, RefreshSourceResponse, StatusRequest, StatusResponse,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::SourceRefresher;
 use super::auth::{Action, Authenticator, Guarded};
+use super::read::read;
 use super::status::{DetailQueries, live_diff};
 use crate::backup::BackupWriter;
 use crate::identity::Identity;
 use crate::leader::LeaderHandle;
 use crate::replicas::Replicas;
+use crate::sources::Triggers;
 use crate::status::StatusStore;
 use crate::storage::{BodyCache, LogReader};
 
@@ -40,6 +45,8 @@ pub(crate) struct ControlService {
     details: DetailQueries,
     commands: Arc<Commands>,
     backups: BackupWriter,
+    sources: SourceRefresher,
+    status: Arc<StatusStore>,
 }
 
 impl ControlService {
@@ -49,12 +56,14 @@ impl ControlService {
         status: Arc<StatusStore>,
         replicas: Replicas,
         leader: LeaderHandle,
-        diffs: LiveDiffs,
-        details: DetailQueries,
+        (diffs, details): (LiveDiffs, DetailQueries),
+        triggers: Arc<Triggers>,
     ) -> Self {
         Self {
             auth: Authenticator::new(Arc::clone(&identity), replicas.clone()),
             log: replicas.log(),
+            sources: SourceRefresher::new(triggers, replicas.clone()),
+            status: Arc::clone(&status),
             commands: Arc::new(Commands::new(Arc::clone(&identity), status, replicas.clone(), leader)),
             backups: BackupWriter::new(identity, bodies, replicas),
             diffs,
@@ -109,6 +118,24 @@ impl Control for ControlService {
             return Err(refuse("a command is required; set one field of `command`, such as suspend or steerRollout"));
         }
         self.commands.execute(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn preview_suspension(
+        &self,
+        request: Request<PreviewSuspensionRequest>,
+    ) -> Result<Response<PreviewSuspensionResponse>, Status> {
+        let caller = self.auth.require(&request, Action::SuspendSelected).await?;
+        let status = Arc::clone(&self.status);
+        read(caller, move |caller| suspensions::preview(caller, &status, request.into_inner())).await
+    }
+
+    async fn refresh_source(
+        &self,
+        request: Request<RefreshSourceRequest>,
+    ) -> Result<Response<RefreshSourceResponse>, Status> {
+        let source = request.get_ref().source.as_str();
+        self.auth.require(&request, Action::RefreshSource { source }).await?;
+        self.sources.refresh(request.get_ref()).await.map(Response::new)
     }
 
     type BackupStream = Guarded<BackupPart>;
