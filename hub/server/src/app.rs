@@ -237,7 +237,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
     tasks.push(tokio::spawn(hub.history_sync().run()));
     tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
-    tasks.push(tokio::spawn(hub.notifier(&args).run()));
+    tasks.push(tokio::spawn(hub.notifier(&args, web.as_ref().map(|web| web.url.clone())).run()));
     tasks.extend(hub.serve_bootstrap(&args.peers)?);
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
@@ -348,9 +348,9 @@ impl Hub {
         HistorySync::new(self.history.clone(), self.replicas.clone())
     }
 
-    fn notifier(&self, args: &Run) -> Notifier {
+    fn notifier(&self, args: &Run, web_url: Option<String>) -> Notifier {
         let Self { replicas, bodies, status, leader, metrics, .. } = self.clone();
-        Notifier::new(replicas.log(), bodies, status, leader, metrics, args.credentials_dir.clone())
+        Notifier::new(replicas.log(), bodies, status, leader, metrics, args.credentials_dir.clone(), web_url)
     }
 
     fn webhooks(&self, services: &Services) -> WebhookServer {

@@ -1,6 +1,6 @@
 //! Builds the HTTP request for a message, without its credentials.
 
-use proto_model::{Digest, time};
+use proto_model::{Digest, printable, time};
 use serde_json::{Value as Json, json};
 
 use crate::source::catalog::is_repository;
@@ -29,10 +29,19 @@ pub fn delivery_id(fleet: &Fleet, queued: &QueuedMessage) -> String {
     format!("msg_{:.32}", digest.to_string())
 }
 
+/// `console` is the origin of the web console, if the hub serves one.
+///
 /// # Errors
 /// The message can never be sent to this receiver. The text is for the log.
-pub fn request(fleet: &Fleet, receiver: &ReceiverSpec, queued: &QueuedMessage) -> Result<Request, String> {
+pub fn request(
+    fleet: &Fleet,
+    receiver: &ReceiverSpec,
+    queued: &QueuedMessage,
+    console: Option<&str>,
+) -> Result<Request, String> {
     let message = &queued.message;
+    let link = console.map(|origin| page(origin, message));
+    let link = link.as_deref();
     let (path, body) = match (&message.subject, receiver.protocol) {
         (Subject::Status { state, context }, protocol) if protocol.is_commit_status() => {
             let source = fleet.sources.get(&message.source);
@@ -47,18 +56,35 @@ pub fn request(fleet: &Fleet, receiver: &ReceiverSpec, queued: &QueuedMessage) -
             {
                 body["ref"] = name.into();
             }
+            // An http console is on a loopback address, which is of no use to the readers of a repository.
+            if let Some(link) = link.filter(|link| link.starts_with("https://")) {
+                body["target_url"] = link.into();
+            }
             return Ok(Request { path, body: body.to_string(), repository: Some(repository) });
         }
-        (Subject::Rollout { .. } | Subject::Defects, ReceiverType::Webhook) => (String::new(), webhook(fleet, queued)),
-        (Subject::Rollout { .. } | Subject::Defects, ReceiverType::Slack) => (String::new(), slack(message)),
-        (Subject::Rollout { .. } | Subject::Defects, ReceiverType::Teams) => (String::new(), teams(message)),
-        (Subject::Rollout { .. } | Subject::Defects, ReceiverType::GoogleChat) => (String::new(), google_chat(message)),
+        (Subject::Rollout { .. } | Subject::Defects, ReceiverType::Webhook) => {
+            (String::new(), webhook(fleet, queued, link))
+        }
+        (Subject::Rollout { .. } | Subject::Defects, ReceiverType::Slack) => (String::new(), slack(message, link)),
+        (Subject::Rollout { .. } | Subject::Defects, ReceiverType::Teams) => (String::new(), teams(message, link)),
+        (Subject::Rollout { .. } | Subject::Defects, ReceiverType::GoogleChat) => {
+            (String::new(), google_chat(message, link))
+        }
         _ => return Err("the receiver's type changed after the message was queued".into()),
     };
     Ok(Request { path, body: body.to_string(), repository: None })
 }
 
-fn webhook(fleet: &Fleet, QueuedMessage { at_unix_millis, message, .. }: &QueuedMessage) -> Json {
+/// The console's page for a message. Valid names and commit ids need no escaping.
+fn page(origin: &str, message: &Message) -> String {
+    match &message.subject {
+        Subject::Rollout { bundle, .. } => format!("{origin}/rollouts/{bundle}"),
+        Subject::Defects => format!("{origin}/sources"),
+        Subject::Status { .. } => format!("{origin}/audit?q={}", message.commit),
+    }
+}
+
+fn webhook(fleet: &Fleet, QueuedMessage { at_unix_millis, message, .. }: &QueuedMessage, link: Option<&str>) -> Json {
     let (event, bundle, rollout) = match &message.subject {
         Subject::Rollout { event, bundle, number } => (*event, Some(bundle), Some(number)),
         _ => (EventType::Defects, None, None),
@@ -70,11 +96,12 @@ fn webhook(fleet: &Fleet, QueuedMessage { at_unix_millis, message, .. }: &Queued
         "bundle": bundle,
         "rollout": rollout,
         "message": sentence(message),
+        "url": link,
     });
     json!({"type": event, "timestamp": time::utc(*at_unix_millis), "data": data})
 }
 
-fn slack(message: &Message) -> Json {
+fn slack(message: &Message, link: Option<&str>) -> Json {
     let (mut text, mut previous) = (String::new(), ' ');
     for c in sentence(message).chars() {
         match c {
@@ -87,31 +114,38 @@ fn slack(message: &Message) -> Json {
         }
         previous = c;
     }
+    text.extend(link.map(|link| format!("\n{link}")));
     json!({"text": text, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false})
 }
 
 /// A `TextRun` is not read as Markdown, so the text cannot disguise a link.
-fn teams(message: &Message) -> Json {
-    let card = json!({
+fn teams(message: &Message, link: Option<&str>) -> Json {
+    let mut card = json!({
         "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
         "type": "AdaptiveCard",
         "version": "1.2",
         "msteams": {"width": "Full"},
         "body": [{"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": sentence(message)}]}],
     });
+    if let Some(link) = link {
+        card["actions"] = json!([{"type": "Action.OpenUrl", "title": "Open in Drover", "url": link}]);
+    }
     let attachment =
         json!({"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": null, "content": card});
     json!({"type": "message", "attachments": [attachment]})
 }
 
 /// Google Chat refuses unknown fields. It has no escape for `<users/all>` or `<URL|text>`, so the bracket is replaced.
-fn google_chat(message: &Message) -> Json {
-    json!({"text": sentence(message).replace('<', "‹").replace('>', "›")})
+fn google_chat(message: &Message, link: Option<&str>) -> Json {
+    let mut text = sentence(message).replace('<', "‹").replace('>', "›");
+    text.extend(link.map(|link| format!("\n{link}")));
+    json!({"text": text})
 }
 
 /// An event as one line.
 fn sentence(Message { source, commit, subject, text }: &Message) -> String {
     let text = proto_model::printable::reveal_bidi(text.clone());
+    let text = printable::line(text);
     let Subject::Rollout { event, bundle, .. } = subject else {
         return format!("Commit {commit:.8} of source {source} has errors: {text}");
     };

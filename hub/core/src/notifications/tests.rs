@@ -113,7 +113,7 @@ fn build(receiver: Json, url: &str, subject: Subject, text: &str) -> Result<(Str
     let message = Message { source: "main".into(), commit: "c0ffee".into(), subject, text: text.into() };
     let receiver: ReceiverSpec = serde_json::from_value(receiver).unwrap();
     let Request { path, body, .. } =
-        request(&fleet, &receiver, &QueuedMessage { number: 1, at_unix_millis: 0, message })?;
+        request(&fleet, &receiver, &QueuedMessage { number: 1, at_unix_millis: 0, message }, None)?;
     Ok((path, serde_json::from_str(&body).unwrap()))
 }
 
@@ -160,8 +160,30 @@ fn gitlab_status_names_the_branch_or_tag() {
         let mut fleet = Fleet::new("h");
         fleet.sources.insert("main".into(), Source { reference: reference.into(), ..Source::default() });
         let receiver = serde_json::from_value(json!({"type": protocol, "credentials": "c", "repository": "a/b"}));
-        let body: Json = serde_json::from_str(&request(&fleet, &receiver.unwrap(), &queued).unwrap().body).unwrap();
+        let body: Json =
+            serde_json::from_str(&request(&fleet, &receiver.unwrap(), &queued, None).unwrap().body).unwrap();
         assert_eq!(body["ref"].as_str(), expected, "{reference}");
+    }
+}
+
+#[test]
+fn messages_link_to_their_page() {
+    let rollout = Subject::Rollout { event: EventType::Failed, bundle: "main/web".into(), number: 1 };
+    let status = Subject::Status { state: StatusState::Failure, context: "drover".into() };
+    for (protocol, subject, field, expected) in [
+        ("webhook", &rollout, "/data/url", "https://d.example/rollouts/main/web"),
+        ("slack", &rollout, "/text", "a b\nhttps://d.example/rollouts/main/web"),
+        ("googleChat", &Subject::Defects, "/text", "a b\nhttps://d.example/sources"),
+        ("teams", &rollout, "/attachments/0/content/actions/0/url", "https://d.example/rollouts/main/web"),
+        ("github", &status, "/target_url", "https://d.example/audit?q=c0ffee"),
+    ] {
+        let (subject, text) = (subject.clone(), "a\u{202e}b".to_owned());
+        let message = Message { source: "main".into(), commit: "c0ffee".into(), subject, text };
+        let queued = QueuedMessage { number: 1, at_unix_millis: 0, message };
+        let receiver = serde_json::from_value(json!({"type": protocol, "credentials": "c", "repository": "a/b"}));
+        let sent = request(&Fleet::new("h"), &receiver.unwrap(), &queued, Some("https://d.example")).unwrap();
+        let body: Json = serde_json::from_str(&sent.body).unwrap();
+        assert!(body.pointer(field).and_then(Json::as_str).is_some_and(|text| text.ends_with(expected)), "{body}");
     }
 }
 

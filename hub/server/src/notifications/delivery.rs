@@ -11,8 +11,8 @@ use hub_git::AppTokens;
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
-use super::Queues;
 use super::client::Client;
+use super::{Notifier, Queues};
 use crate::limits;
 use crate::metrics::notifications::Outcome;
 use crate::rate_limit::random_below;
@@ -23,6 +23,7 @@ pub(super) struct Delivery {
     receiver: String,
     spec: ReceiverSpec,
     credentials_dir: Option<PathBuf>,
+    web_url: Option<String>,
     app_tokens: AppTokens,
     queues: Queues,
     /// Attempts since the receiver last gave a final answer.
@@ -32,12 +33,14 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    pub(super) fn new(receiver: &str, spec: &ReceiverSpec, credentials_dir: Option<PathBuf>, queues: Queues) -> Self {
+    pub(super) fn new(receiver: &str, spec: &ReceiverSpec, notifier: &Notifier) -> Self {
+        let Notifier { credentials_dir, web_url, queues, .. } = notifier.clone();
         queues.metrics.notifications.add(receiver);
         Self {
             receiver: receiver.into(),
             spec: spec.clone(),
             credentials_dir,
+            web_url,
             app_tokens: AppTokens::default(),
             queues,
             failures: 0,
@@ -101,7 +104,7 @@ impl Delivery {
     }
 
     async fn send(&self, client: Result<&Client, &String>, fleet: &Fleet, queued: &QueuedMessage) -> Verdict {
-        let request = match notifications::request(fleet, &self.spec, queued) {
+        let request = match notifications::request(fleet, &self.spec, queued, self.web_url.as_deref()) {
             Ok(request) => request,
             Err(reason) => return Verdict::Rejected(reason),
         };

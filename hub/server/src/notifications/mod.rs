@@ -41,6 +41,8 @@ pub(crate) struct Notifier {
     status: Arc<StatusStore>,
     queues: Queues,
     credentials_dir: Option<PathBuf>,
+    /// The origin of the console, for links.
+    web_url: Option<String>,
 }
 
 /// Access to the queues in the log.
@@ -72,8 +74,9 @@ impl Notifier {
         leader: LeaderHandle,
         metrics: Arc<Metrics>,
         credentials_dir: Option<PathBuf>,
+        web_url: Option<String>,
     ) -> Self {
-        Self { bodies, status, queues: Queues { log, leader, metrics }, credentials_dir }
+        Self { bodies, status, queues: Queues { log, leader, metrics }, credentials_dir, web_url }
     }
 
     /// Works during each term as leader, until the leader loop ends.
@@ -162,7 +165,7 @@ impl Deliveries {
         for (name, spec) in receivers {
             metrics.set_queued(name, state.fleet().notifications.queues.get(name).map_or(0, imbl::Vector::len));
             self.running.entry(name.clone()).or_insert_with(|| {
-                let delivery = Delivery::new(name, spec, notifier.credentials_dir.clone(), notifier.queues.clone());
+                let delivery = Delivery::new(name, spec, notifier);
                 (spec.clone(), self.tasks.spawn(delivery.run()))
             });
         }

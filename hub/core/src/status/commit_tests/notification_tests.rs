@@ -65,7 +65,7 @@ impl Hub {
                 Subject::Status { state, .. } => {
                     format!("{:.1} {state:?} {}", queued.message.commit, queued.message.text)
                 }
-                _ => request(&self.fleet, &subscriptions.receivers()[receiver], queued).unwrap().body,
+                _ => request(&self.fleet, &subscriptions.receivers()[receiver], queued, None).unwrap().body,
             });
             let texts: Vec<String> = texts.collect();
             let is_match = texts.len() == expected.len() && texts.iter().zip(expected).all(|(a, b)| a.contains(b));
