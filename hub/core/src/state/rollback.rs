@@ -35,11 +35,10 @@ impl Fleet {
         };
         let goal: Column<u32> =
             target.pairs.iter().map(|(cluster, pair)| (*cluster, self.pairs.intern(*pair))).collect();
-        let is_pinned =
-            last.is_rollback && matches!(last.state, State::Running | State::Done) && bundle.pinned.is_some();
+        let is_pinned = bundle.pinned_rollback().is_some();
         let revision = (!bundle.revisions.is_empty()).then_some(to);
         let release_name = stored_text::release_name(target.release, &target.commit);
-        if revision.is_some() && is_pinned && last.revision == revision {
+        if bundle.is_pinned_to(to) {
             return Ok(results::already_pinned(name, release_name));
         }
         let was_rejected = bundle.rejected_in.iter().any(|(cluster, pair)| goal.get(cluster) == Some(pair));
@@ -145,6 +144,23 @@ impl Fleet {
 }
 
 impl Bundle {
+    /// An operator's rollback that is running or done.
+    fn pinned_rollback(&self) -> Option<&Rollout> {
+        let last = self.rollout.as_deref().filter(|_| self.pinned.is_some())?;
+        (last.is_rollback && matches!(last.state, State::Running | State::Done)).then_some(last)
+    }
+
+    /// Whether a rollback to this revision would change nothing.
+    pub(super) fn is_pinned_to(&self, revision: Digest) -> bool {
+        !self.revisions.is_empty() && self.pinned_rollback().is_some_and(|last| last.revision == Some(revision))
+    }
+
+    /// Identifies the target of a rollback, which is a revision or a release.
+    pub(crate) fn release_and_commit(&self, to: &Digest) -> Option<(Digest, &str)> {
+        let revision = self.revisions.get(to).map(|revision| (revision.release, revision.commit.as_str()));
+        revision.or_else(|| Some((*to, self.retained_release(to)?.commit.as_str())))
+    }
+
     /// Whether a cluster is still assigned what a rollback is meant to undo.
     #[must_use]
     pub fn awaits_restore(&self, cluster: u32) -> bool {

@@ -42,9 +42,14 @@ pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
     let text = describe_action(action);
     let OperatorAction::Rollout { bundle, action: kind, .. } = action else { return text };
     if let RolloutAction::RollBack { to } = kind
-        && let Some(revision) = fleet.bundles.get(bundle).and_then(|bundle| bundle.revisions.get(to))
+        && let Some(known) = fleet.bundles.get(bundle).filter(|known| !known.revisions.is_empty())
+        && let Some((release, commit)) = known.release_and_commit(to)
     {
-        return format!("rolled {bundle} back to {}", release_name(revision.release, &revision.commit));
+        let target = release_name(release, commit);
+        if known.is_pinned_to(*to) {
+            return format!("changed nothing: {bundle} was already pinned to {target}");
+        }
+        return format!("rolled {bundle} back to {target}");
     }
     let rollout = fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_deref());
     let Some(rollout) = rollout.filter(|_| !matches!(kind, RolloutAction::RollBack { .. } | RolloutAction::Unpin))
@@ -62,12 +67,13 @@ pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
 /// A stored audit line in its wording for clients. The second column may change.
 #[must_use]
 pub fn audit_message(stored: &str) -> String {
-    const WORDING: [(&str, &str); 7] = [
+    const WORDING: [(&str, &str); 8] = [
         ("{action}: number {number}, release {release}", "{action} (rollout {number}, release {release})"),
         (
             "approved wave {position} of the rollout of {bundle}: number {number}, release {release}, {wave}",
             "approved \"{wave}\" in rollout {number} of {bundle} (release {release})",
         ),
+        ("{action} to release {release} of commit {commit}", "{action} to commit {commit} (release {release})"),
         ("made {kind} token {rest}", "created {kind} token {rest}"),
         ("let cluster {name} leave", "started removing cluster {name}"),
         ("let cluster {name} leave, and its objects be deleted", "started removing cluster {name} and its objects"),
