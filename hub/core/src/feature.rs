@@ -99,6 +99,7 @@ features! {
     }
     Logs { level: 9, text: "`drover logs`" }
     MergeKeys { level: 9, rules: 5, text: "YAML merge keys in `encryptedVars`" }
+    CommitHistory { level: 9, text: "authors and subjects of commits in `drover get events`" }
     ApprovedTransfers { level: 9, text: "guarding transferred objects whose deletion was approved" }
     ReasonCodes { level: 9, text: "reasons of defects, and the result `RolloutSuperseded`" }
 }

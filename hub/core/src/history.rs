@@ -1,4 +1,4 @@
-//! The fleet's long-term history: commits, rollout events, operator actions and assignments.
+//! The fleet's long-term history: commits, rollout events, operator actions, assignments and changes in clusters.
 //!
 //! [`derive()`] computes the [`Record`] of one log entry, with the same result on every replica. A replica stores the
 //! records of one or more [`Span`]s of the log. Each span begins with a *baseline*: a record that holds all assignments
@@ -7,9 +7,11 @@
 //! **Invariant:** the serde names in this module are a stored format, versioned by [`FORMAT`].
 
 mod assignments;
+mod cluster_changes;
 mod events;
 mod rollouts;
 mod scoped;
+mod search;
 mod spans;
 mod suspensions;
 #[cfg(test)]
@@ -21,11 +23,13 @@ use roaring::RoaringBitmap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use cluster_changes::{ClusterChange, ClusterChanges, HOUR_MILLIS, Reported, thin};
 pub use scoped::EventScope;
+pub use search::Search;
 pub use spans::{Missing, Segment, Span, Spans, Wanted};
 
 use crate::state::Fleet;
-use crate::state::command::{Bits, Command, Entry};
+use crate::state::command::{Bits, Command, Entry, Push};
 
 pub const FORMAT: u8 = 1;
 
@@ -41,6 +45,19 @@ pub struct Record {
     pub clusters: BTreeMap<u32, String>,
     /// By full bundle name.
     pub assignments: BTreeMap<String, Vec<Assigned>>,
+    /// Kept apart from `events`, so that an older replica ignores them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cluster_changes: Vec<ClusterChange>,
+}
+
+impl Record {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.events.is_empty()
+            && self.clusters.is_empty()
+            && self.assignments.is_empty()
+            && self.cluster_changes.is_empty()
+    }
 }
 
 /// Clusters that were assigned the same commit of a bundle at the same time.
@@ -83,9 +100,11 @@ pub struct Event {
     pub actor: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    #[serde(skip_serializing_if = "proto_model::stored::is_default")]
+    pub push: Push,
 }
 
-/// The record of an entry that turned `before` into `after`. `None` for most entries, such as reports.
+/// The record of an entry that turned `before` into `after`. `None` if it would be empty.
 #[must_use]
 pub fn derive(before: &Fleet, entry: &Entry, after: &Fleet) -> Option<Record> {
     let mut record = Record { revision: after.revision, at_unix_millis: after.at_unix_millis, ..Record::default() };
@@ -104,8 +123,8 @@ pub fn derive(before: &Fleet, entry: &Entry, after: &Fleet) -> Option<Record> {
         (event.number, event.at_unix_millis) = (number, after.at_unix_millis);
     }
     record.clusters.extend(after.names.range(before.next_number..).map(|(number, name)| (*number, name.clone())));
-    let is_empty = record.events.is_empty() && record.clusters.is_empty() && record.assignments.is_empty();
-    (!is_empty).then_some(record)
+    record.cluster_changes = cluster_changes::derive(before, entry);
+    (!record.is_empty()).then_some(record)
 }
 
 /// The bundles that an entry may have changed. Frequent commands name theirs, which saves comparing all of them.
@@ -136,6 +155,7 @@ pub fn seed(fleet: &Fleet) -> Record {
         events: events::remembered(fleet),
         clusters: fleet.names.iter().map(|(number, name)| (*number, name.clone())).collect(),
         assignments: current.filter(|(_, assigned)| !assigned.is_empty()).collect(),
+        cluster_changes: Vec::new(),
     }
 }
 

@@ -288,7 +288,7 @@ pub const PAGE_BYTES_MAX: usize = 768 * 1024;
 pub const HISTORY_PENDING_RECORDS_MAX: usize = 50_000;
 /// Interval between writes of new history records, and between attempts after a failure.
 pub const HISTORY_WRITE_MILLIS: u64 = 1_000;
-/// Interval between writes while the log has only entries that leave no record, such as reports.
+/// Interval between writes while the log has only entries that leave no record.
 pub const HISTORY_IDLE_WRITE_SECS: u64 = 60;
 /// How long a query or a Raft snapshot waits for the history to be written.
 pub const HISTORY_FLUSH_SECS_MAX: u64 = 3;
@@ -300,6 +300,12 @@ pub const HISTORY_SYNC_RECORDS_MAX: usize = 500;
 /// Interval between requests for missing history, and the same after a replica did not respond.
 pub const HISTORY_SYNC_SECS: u64 = 60;
 pub const HISTORY_SYNC_RETRY_SECS: u64 = 3;
+/// The stored changes in clusters. Beyond that, the oldest are dropped.
+pub const HISTORY_CLUSTER_CHANGES_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Changes in clusters that one transaction thins.
+pub const HISTORY_THIN_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Changes in clusters that wait in memory for a slow or failing disk, or that one response to another replica has.
+pub const HISTORY_BATCH_CLUSTER_CHANGES_MAX: usize = 25_000;
 pub const HISTORY_CACHE_BYTES: usize = 8 * 1024 * 1024;
 /// How far a queried time may be ahead of the replica's clock.
 pub const HISTORY_FUTURE_SECS_MAX: u64 = 60;

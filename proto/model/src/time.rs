@@ -12,6 +12,27 @@ pub fn utc(unix_millis: u64) -> String {
     format!("{time:.0}")
 }
 
+/// Formats a time in UTC, with milliseconds. `None` for 0, which means unset, and for values out of range.
+#[must_use]
+pub fn rfc3339(unix_millis: u64) -> Option<String> {
+    let time = Timestamp::from_millisecond(i64::try_from(unix_millis).ok()?).ok()?;
+    (unix_millis > 0).then(|| format!("{time:.3}"))
+}
+
+/// Parses an RFC 3339 time, a date (its start in UTC) or a duration ago into Unix milliseconds. Times before 1970 become 1,
+/// because 0 means unset.
+pub fn parse_time_at(text: &str, now_unix_millis: u64) -> Result<u64, String> {
+    const EXPECTED: &str = "expected a date such as 2026-05-01, a time with its zone such as 2026-05-01T14:30:00Z, or a \
+                            duration ago such as 90m or 7d";
+    let absolute = text.parse::<Timestamp>().or_else(|_| format!("{text}T00:00:00Z").parse::<Timestamp>());
+    let unix_millis = match (parse_duration(text), absolute) {
+        (Ok(secs), _) => now_unix_millis.saturating_sub(secs.saturating_mul(1_000)),
+        (_, Ok(time)) => u64::try_from(time.as_millisecond()).unwrap_or(0),
+        _ => return Err(EXPECTED.into()),
+    };
+    Ok(unix_millis.max(1))
+}
+
 /// Parses an RFC 3339 time, as Kubernetes writes it, into Unix seconds.
 #[must_use]
 pub fn parse_unix_secs(text: &str) -> Option<u64> {

@@ -170,6 +170,7 @@ pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Comma
         gone: removed,
         parts: u32::try_from(parts.len()).unwrap_or(u32::MAX),
         gap,
+        push: Default::default(),
     }));
     parts
 }

@@ -23,7 +23,8 @@ pub(super) fn commits(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event
         bundles.retain(|name| is_new || release(before, name) != release(after, name));
         if is_new || !bundles.is_empty() {
             let verb = if is_new { "Accepted" } else { "Rendered" };
-            events.push(commit_event(verb, &publish.source, &publish.commit, bundles));
+            let event = commit_event(verb, &publish.source, &publish.commit, bundles);
+            events.push(Event { push: publish.push.clone(), ..event });
         }
     }
     events
@@ -79,7 +80,7 @@ pub(super) fn audit(before: &Fleet, entry: &Entry, after: &Fleet) -> Vec<Event> 
     let mut requests = requests.into_iter().peekable();
     let events = after.audit.iter().skip(kept_audit_records(before, after)).map(|record| {
         let request = requests.next_if(|one| one.actor == record.actor && one.reason == record.reason);
-        let subject = request.map(|one| subject(&one.action)).or_else(|| by_text.remove(&record.action));
+        let subject = request.map(|one| subject(before, &one.action)).or_else(|| by_text.remove(&record.action));
         audit_event(record, subject.unwrap_or_default())
     });
     events.collect()
@@ -110,7 +111,7 @@ fn about(cluster: &str, bundle: Option<&String>) -> Event {
 }
 
 /// An event with only the names that an action refers to.
-fn subject(action: &OperatorAction) -> Event {
+fn subject(fleet: &Fleet, action: &OperatorAction) -> Event {
     match action {
         OperatorAction::RemoveCluster(cluster)
         | OperatorAction::ReplaceCluster(cluster)
@@ -124,6 +125,10 @@ fn subject(action: &OperatorAction) -> Event {
             action: RolloutAction::Skip { cluster } | RolloutAction::Retry { cluster: Some(cluster) },
             ..
         } => about(cluster, Some(bundle)),
+        OperatorAction::Rollout { bundle, action: RolloutAction::RollBack { to }, .. } => {
+            let target = fleet.bundles.get(bundle).and_then(|known| known.release_and_commit(to));
+            Event { commit: target.map(|(_, commit)| commit.to_owned()).unwrap_or_default(), ..about("", Some(bundle)) }
+        }
         OperatorAction::Rollout { bundle, .. } | OperatorAction::ApproveDeletions { bundle, .. } => {
             about("", Some(bundle))
         }

@@ -1,6 +1,8 @@
 //! Tests of the records that log entries produce, and of the bookkeeping of spans.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod timeline_tests;
+
 use std::sync::Arc;
 
 use proto_model::Digest;

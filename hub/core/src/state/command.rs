@@ -21,11 +21,13 @@ mod access;
 mod ca;
 mod operator;
 mod provision;
+mod push;
 
 pub use access::{AccessAction, Subject, SubjectKind};
 pub use ca::{CaAction, CaEvent, CaKeys, CaStage, MovedOperator, PreviousCa, SealedCa};
 pub use operator::{BulkSuspension, OperatorAction, OperatorRequest, RolloutAction};
 pub use provision::{ProvisionToken, TokenOrigin};
+pub use push::{Push, PushedCommit};
 
 pub const FORMAT: u8 = 1;
 
@@ -289,6 +291,9 @@ pub struct Publish {
     pub parts: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<UnrenderedGap>,
+    /// Only for the history. From level 9.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub push: Push,
 }
 
 /// The part of a commit that is unknown because bundles are defective or still rendering. Such bundles could declare

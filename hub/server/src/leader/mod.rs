@@ -11,6 +11,7 @@ mod membership;
 mod metric_gates;
 mod monitor;
 mod publisher;
+mod pushes;
 mod relay;
 mod term;
 

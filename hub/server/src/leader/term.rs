@@ -158,7 +158,8 @@ impl<'a> LeaderTerm<'a> {
     /// Proposes the next entry. Returns whether there was one.
     async fn step(&mut self) -> Result<bool, End> {
         let state = FleetState::of(&self.shared.applied.borrow_and_update());
-        if let Some(commands) = self.publisher.next(&state).await.map_err(End::Failed)? {
+        if let Some(mut commands) = self.publisher.next(&state).await.map_err(End::Failed)? {
+            super::pushes::add_commits(&mut commands, state.fleet(), &self.shared.bodies).await;
             for command in commands {
                 self.push(command, None);
             }

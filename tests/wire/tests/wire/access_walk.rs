@@ -47,7 +47,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.control.v1.Control", "Execute Backup", FleetAdmin),
     ("drover.status.v1.StatusService", "GetSummary ListClusters ListBundles ListBundleDeployments", Viewer),
     ("drover.status.v1.StatusService", "ListAgeRecipients", Viewer),
-    ("drover.status.v1.StatusService", "ListRollouts GetCommitStatus ListEvents ListAssignments", Viewer),
+    ("drover.status.v1.StatusService", "ListRollouts GetCommitStatus ListEvents ListLabels ListAssignments", Viewer),
     ("drover.status.v1.StatusService", "ListImagePolicies ListObjects Watch", Viewer),
     ("drover.status.v1.StatusService", "GetClusterMap GetRolloutChanges GetCommits", Viewer),
     ("drover.status.v1.StatusService", "GetRollout ListRolloutDetails ListSources ListBundleDetails", Viewer),

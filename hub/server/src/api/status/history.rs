@@ -1,10 +1,12 @@
 //! Serves queries about past events and assignments.
 
+mod cluster_changes;
+mod events;
+
 use std::collections::BTreeSet;
 
 use hub_core::access::Visible;
-use hub_core::history::{Event, EventKind, EventScope, Span, Spans};
-use hub_core::source::selector::Selector;
+use hub_core::history::{Span, Spans};
 use hub_core::state::Fleet;
 use proto_model::time::utc;
 use proto_wire::{Timestamp, status as wire, timestamp};
@@ -16,7 +18,7 @@ use crate::api::auth::Caller;
 use crate::api::read::read;
 use crate::limits;
 use crate::runtime::unix_millis;
-use crate::storage::history::{EventFilter, EventKey, FoundEvent, History, Reader};
+use crate::storage::history::{History, Reader};
 
 pub(crate) struct HistoryQueries {
     history: History,
@@ -32,7 +34,7 @@ impl HistoryQueries {
         caller: Caller,
         request: wire::ListEventsRequest,
     ) -> Reply<wire::ListEventsResponse> {
-        self.query(caller, move |fleet, visible, reader| list_events(fleet, visible, reader, &request)).await
+        self.query(caller, move |fleet, visible, reader| events::list(fleet, visible, reader, &request)).await
     }
 
     pub(super) async fn list_assignments(
@@ -56,74 +58,6 @@ impl HistoryQueries {
         })
         .await
     }
-}
-
-fn list_events(
-    fleet: &Fleet,
-    visible: Option<&Visible>,
-    reader: &Reader,
-    request: &wire::ListEventsRequest,
-) -> Result<wire::ListEventsResponse, Status> {
-    let query = wire::ListEventsRequest { page_size: 0, page_token: String::new(), ..request.clone() };
-    let page = Page::<EventKey>::new(request.page_size, &request.page_token, &query)?;
-    let kinds = request.kinds.iter().map(|kind| parse_kind(*kind)).collect::<Result<Vec<_>, _>>()?;
-    let selector: Selector = request.selector.parse().map_err(Status::invalid_argument)?;
-    let start_unix_millis = parse_time("start_time", request.start_time.as_ref())?.unwrap_or(0);
-    let end_unix_millis = parse_time("end_time", request.end_time.as_ref())?.unwrap_or(u64::MAX);
-    if start_unix_millis > end_unix_millis {
-        let (start, end) = (utc(start_unix_millis), utc(end_unix_millis));
-        return Err(Status::invalid_argument(format!("the start time {start} is after the end time {end}")));
-    }
-    let bundles = resolve_bundles(fleet, visible, reader, &request.bundles)?;
-    request.clusters.iter().try_for_each(|cluster| check_cluster(fleet, visible, reader, cluster))?;
-    let clusters: BTreeSet<&String> = request.clusters.iter().collect();
-    let is_selected = |name: &str| fleet.clusters.get(name).is_some_and(|cluster| selector.matches(&cluster.labels()));
-    let scope = visible.map(|visible| EventScope::new(fleet, visible));
-    let words = search_words(&request.search)?;
-    // Only the text that the caller gets is searched, so that a search reveals nothing else.
-    let is_found = |event: &Event| words.is_empty() || contains_words(&as_shown(event.clone(), scope.as_ref()), &words);
-    let matches = |event: &Event| {
-        (kinds.is_empty() || kinds.contains(&event.kind))
-            && scope.as_ref().is_none_or(|scope| scope.includes(event))
-            && (bundles.is_empty() || event.bundles.iter().any(|bundle| bundles.contains(bundle)))
-            && (clusters.is_empty() || clusters.contains(&event.cluster))
-            && (request.selector.trim().is_empty() || is_selected(&event.cluster))
-            && is_found(event)
-    };
-    let filter = EventFilter { start_unix_millis, end_unix_millis, before: page.after, matches: &matches };
-    // One more than a page tells whether another page follows.
-    let size = usize::try_from(request.page_size).ok().filter(|size| *size > 0);
-    let found = reader.events(&filter, size.unwrap_or(limits::PAGE_ITEMS_DEFAULT).min(limits::PAGE_ITEMS_MAX) + 1)?;
-    let (events, next_page_token) = page.fill(found.into_iter().map(|mut found| {
-        found.event = as_shown(found.event, scope.as_ref());
-        (found.key, to_wire(found))
-    }));
-    let history_start_time = reader.spans().all().last().and_then(|newest| timestamp(newest.start_unix_millis));
-    Ok(wire::ListEventsResponse { events, next_page_token, history_start_time })
-}
-
-/// A stored event in its current wording, without the names outside the scope.
-fn as_shown(mut event: Event, scope: Option<&EventScope<'_>>) -> Event {
-    if event.kind == EventKind::OperatorAction {
-        event.message = hub_core::state::audit_message(&event.message);
-    }
-    match scope {
-        Some(scope) => scope.restrict(event),
-        None => event,
-    }
-}
-
-fn search_words(search: &str) -> Result<Vec<String>, Status> {
-    if search.len() > limits::EVENT_SEARCH_BYTES_MAX {
-        let (length, max) = (search.len(), limits::EVENT_SEARCH_BYTES_MAX);
-        return Err(Status::invalid_argument(format!("search is {length} bytes long; shorten it to {max}")));
-    }
-    Ok(search.split_whitespace().map(str::to_lowercase).collect())
-}
-
-fn contains_words(event: &Event, words: &[String]) -> bool {
-    let texts = [&event.message, &event.actor, &event.reason, &event.commit, &event.cluster];
-    words.iter().all(|word| texts.iter().any(|text| text.to_lowercase().contains(word)))
 }
 
 fn list_assignments(
@@ -169,17 +103,6 @@ fn span_at(spans: &Spans, time: u64) -> Result<Span, Status> {
             }
         })
     })
-}
-
-fn parse_kind(number: i32) -> Result<EventKind, Status> {
-    match wire::EventKind::try_from(number) {
-        Ok(wire::EventKind::Commit) => Ok(EventKind::Commit),
-        Ok(wire::EventKind::Rollout) => Ok(EventKind::Rollout),
-        Ok(wire::EventKind::OperatorAction) => Ok(EventKind::OperatorAction),
-        Ok(wire::EventKind::Unspecified) | Err(_) => Err(Status::invalid_argument(format!(
-            "kinds contains {number}; use EVENT_KIND_COMMIT, EVENT_KIND_ROLLOUT or EVENT_KIND_OPERATOR_ACTION"
-        ))),
-    }
 }
 
 fn parse_time(field: &str, time: Option<&Timestamp>) -> Result<Option<u64>, Status> {
@@ -236,16 +159,4 @@ fn resolve_bundles(
         }
     };
     names.iter().collect::<BTreeSet<_>>().into_iter().map(resolve).collect()
-}
-
-fn to_wire(FoundEvent { id, event, .. }: FoundEvent) -> wire::Event {
-    let Event { at_unix_millis, kind, message, source, commit, bundles, cluster, actor, reason, .. } = event;
-    let kind = match kind {
-        EventKind::Commit => wire::EventKind::Commit,
-        EventKind::Rollout => wire::EventKind::Rollout,
-        EventKind::OperatorAction => wire::EventKind::OperatorAction,
-    };
-    let bundle = <[String; 1]>::try_from(bundles).map(|[only]| only).unwrap_or_default();
-    let (time, kind) = (timestamp(at_unix_millis), kind.into());
-    wire::Event { id, time, kind, message, source, commit, bundle, cluster, actor, reason }
 }

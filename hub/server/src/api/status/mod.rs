@@ -8,6 +8,7 @@ mod fleet;
 mod fleet_wire;
 mod history;
 mod images;
+mod labels;
 pub(super) mod live_diff;
 mod logs;
 pub(super) mod names;
@@ -20,7 +21,7 @@ use proto_wire::status as wire;
 use tonic::{Request, Response, Status};
 
 use super::auth::{Action, Authenticator, Caller, Guarded};
-use super::read::respond;
+use super::read::{read, respond};
 
 pub(crate) use changes::ChangeQueries;
 pub(crate) use details::DetailQueries;
@@ -95,6 +96,10 @@ impl wire::status_service_server::StatusService for StatusService {
 
     async fn list_events(&self, request: Request<wire::ListEventsRequest>) -> Reply<wire::ListEventsResponse> {
         self.history.list_events(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn list_labels(&self, request: Request<wire::ListLabelsRequest>) -> Reply<wire::ListLabelsResponse> {
+        read(self.reader(&request).await?, move |caller| labels::list(caller, request.get_ref())).await
     }
 
     async fn list_assignments(

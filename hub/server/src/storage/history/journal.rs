@@ -27,6 +27,8 @@ struct State {
     written: Option<(u64, Instant)>,
     /// The highest revision that a caller of [`Journal::flush`] has waited for.
     awaited: u64,
+    /// The number of changes in clusters among the pending records.
+    cluster_changes: usize,
 }
 
 /// The records of all entries between two states.
@@ -41,15 +43,24 @@ pub(super) struct Batch {
 impl Journal {
     pub(crate) fn new(fleet: &Fleet) -> Self {
         let pending = Batch { from: fleet.clone(), to: fleet.clone(), records: Vec::new() };
-        let state = Mutex::new(State { pending, written: None, awaited: 0 });
+        let state = Mutex::new(State { pending, written: None, awaited: 0, cluster_changes: 0 });
         Self(Arc::new(Shared { state, urged: Notify::new(), written: Condvar::new() }))
     }
 
     /// Records an entry that was applied, with the resulting state.
     pub(crate) fn record(&self, entry: &Entry, after: &Fleet) {
-        let pending = &mut self.0.state.lock().pending;
+        let mut state = self.0.state.lock();
+        let State { pending, cluster_changes, .. } = &mut *state;
         let before = std::mem::replace(&mut pending.to, after.clone());
-        let Some(record) = history::derive(&before, entry, after) else { return };
+        let Some(mut record) = history::derive(&before, entry, after) else { return };
+        // While the disk fails, flapping clusters must not push operators' actions out of the journal.
+        if *cluster_changes >= limits::HISTORY_BATCH_CLUSTER_CHANGES_MAX {
+            record.cluster_changes = Vec::new();
+            if record.is_empty() {
+                return;
+            }
+        }
+        *cluster_changes += record.cluster_changes.len();
         if pending.records.len() >= limits::HISTORY_PENDING_RECORDS_MAX {
             // This leaves a gap in the stored spans, which another replica can fill.
             pending.records.clear();
@@ -93,6 +104,7 @@ impl Journal {
         let mut state = self.0.state.lock();
         let revision = batch.to.revision;
         state.pending.records.retain(|record| record.revision > revision);
+        state.cluster_changes = state.pending.records.iter().map(|record| record.cluster_changes.len()).sum();
         if state.pending.from.revision < revision {
             state.pending.from = batch.to;
         }

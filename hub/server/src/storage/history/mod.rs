@@ -5,6 +5,7 @@
 //! **Invariant:** a slow, full or damaged history file fails only the queries of the history. Applying the log never waits
 //! for it.
 
+mod cluster_changes;
 mod journal;
 mod query;
 mod store;
@@ -22,7 +23,7 @@ use tonic::Status;
 use tracing::{info, warn};
 
 pub(crate) use journal::Journal;
-pub(crate) use query::{EventFilter, EventKey, FoundEvent, Reader};
+pub(crate) use query::{EventFilter, EventKey, FoundChange, FoundEvent, Reader};
 pub(crate) use store::{Store, StoreError};
 
 use super::LogReader;
@@ -110,7 +111,7 @@ impl History {
             }
             journal.written(batch);
         }
-        Ok(prunes && store.prune(self.cutoff_unix_millis())?)
+        Ok(prunes && (store.prune(self.cutoff_unix_millis())? || store.thin(unix_millis())?))
     }
 
     fn set_failure(&self, error: Option<String>) {

@@ -1,14 +1,16 @@
 //! Reads events and assignments from the history, and the records that another replica lacks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::history::{Assigned, Event, Missing, Segment, Span, Spans, Wanted, decode};
+use hub_core::history::{
+    Assigned, ClusterChange, ClusterChanges, Event, Missing, Segment, Span, Spans, Wanted, decode,
+};
 use hub_core::state::command::Bits;
 use redb::{ReadOnlyTable, ReadTransaction, ReadableTable as _};
 
 use super::store::{
-    ASSIGNMENTS, BUNDLES, Bytes, CLUSTERS, EVENTS, META, Position, RECORDS, Result, SPANS, get, read_records,
-    revision_at,
+    ASSIGNMENTS, BUNDLES, Bytes, CLUSTER_CHANGES, CLUSTERS, EVENTS, META, Position, RECORDS, Result, SPANS, get,
+    read_records, revision_at,
 };
 use crate::limits;
 
@@ -20,6 +22,16 @@ pub(crate) struct FoundEvent {
     pub(crate) key: EventKey,
     pub(crate) id: String,
     pub(crate) event: Event,
+}
+
+/// Added to the number of a change in clusters, so that its key is not that of an event.
+const FIRST_CHANGE_NUMBER: u32 = 1 << 30;
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct FoundChange {
+    pub(crate) key: EventKey,
+    pub(crate) at_unix_millis: u64,
+    pub(crate) change: ClusterChange,
 }
 
 pub(crate) struct EventFilter<'a> {
@@ -37,6 +49,7 @@ pub(crate) struct Reader {
     spans: Spans,
     headers: ReadOnlyTable<Position, Bytes>,
     events: ReadOnlyTable<Position, Bytes>,
+    changes: ReadOnlyTable<Position, Bytes>,
     assignments: ReadOnlyTable<(&'static str, u64, u64), Bytes>,
     bundles: ReadOnlyTable<(&'static str, u64), Bytes>,
     clusters: ReadOnlyTable<(&'static str, u64, u32), ()>,
@@ -48,6 +61,7 @@ impl Reader {
             spans: get(&read.open_table(META)?, SPANS)?,
             headers: read.open_table(RECORDS)?,
             events: read.open_table(EVENTS)?,
+            changes: read.open_table(CLUSTER_CHANGES)?,
             assignments: read.open_table(ASSIGNMENTS)?,
             bundles: read.open_table(BUNDLES)?,
             clusters: read.open_table(CLUSTERS)?,
@@ -103,6 +117,59 @@ impl Reader {
         Ok(found)
     }
 
+    /// The name of every cluster that the history has seen, by epoch and number.
+    pub(crate) fn cluster_names(&self) -> Result<BTreeMap<(u64, u32), String>> {
+        let mut names = BTreeMap::new();
+        for row in self.clusters.iter()? {
+            let (key, _) = row?;
+            let (name, epoch, number) = key.value();
+            names.insert((epoch, number), name.to_owned());
+        }
+        Ok(names)
+    }
+
+    /// The time of the oldest change in clusters; 0 if there is none.
+    pub(crate) fn cluster_changes_start(&self) -> Result<u64> {
+        let Some((_, row)) = self.changes.first()? else { return Ok(0) };
+        Ok(decode::<ClusterChanges>(row.value())?.at_unix_millis)
+    }
+
+    /// Up to `limit` changes in clusters within the filter's range, newest first. `select` gets each with its epoch, and
+    /// returns the clusters to keep.
+    pub(crate) fn cluster_changes(
+        &self,
+        filter: &EventFilter<'_>,
+        limit: usize,
+        mut select: impl FnMut(u64, &ClusterChange) -> Bits,
+    ) -> Result<Vec<FoundChange>> {
+        let before = filter.before.unwrap_or((u64::MAX, u64::MAX, u32::MAX));
+        let mut found = Vec::new();
+        for span in self.spans.all().iter().rev() {
+            let end = (span.epoch, revision_at(&self.headers, *span, filter.end_unix_millis)?);
+            let (start, end) = ((span.epoch, span.first), end.min((before.0, before.1)));
+            if end < start {
+                continue;
+            }
+            for row in self.changes.range(start..=end)?.rev() {
+                let (position, row) = row?;
+                let (epoch, revision) = position.value();
+                let ClusterChanges { at_unix_millis, changes } = decode(row.value())?;
+                for mut change in changes.into_iter().rev() {
+                    if at_unix_millis < filter.start_unix_millis || found.len() == limit {
+                        return Ok(found);
+                    }
+                    let key = (epoch, revision, FIRST_CHANGE_NUMBER + change.number);
+                    change.clusters = select(epoch, &change);
+                    if key < before && at_unix_millis < filter.end_unix_millis && !change.clusters.is_empty() {
+                        change.flapping.0 &= &change.clusters.0;
+                        found.push(FoundChange { key, at_unix_millis, change });
+                    }
+                }
+            }
+        }
+        Ok(found)
+    }
+
     /// A cluster's assignments of these bundles at a time within `span`, in the order of `bundles`.
     pub(crate) fn assignments(
         &self,
@@ -145,9 +212,19 @@ impl Reader {
             read_records(&self.headers, &self.events, &self.assignments, range, limit)
         };
         let baseline = if needs_baseline { read(first, first)?.pop() } else { None };
-        let records = if first < last { read(first + 1, last)? } else { Vec::new() };
+        let following = if first < last { read(first + 1, last)? } else { Vec::new() };
+        let (mut records, mut room) = (Vec::new(), limits::HISTORY_BATCH_CLUSTER_CHANGES_MAX);
+        for mut record in following {
+            let row: ClusterChanges = get(&self.changes, (within.epoch, record.revision))?;
+            room = room.saturating_sub(row.changes.len());
+            record.cluster_changes = row.changes;
+            records.push(record);
+            if room == 0 {
+                break;
+            }
+        }
         let mut span = Span { first, last, ..within };
-        if records.len() == limits::HISTORY_SYNC_RECORDS_MAX {
+        if room == 0 || records.len() == limits::HISTORY_SYNC_RECORDS_MAX {
             span.last = records.last().map_or(last, |record| record.revision);
         }
         if span.last < within.last {

@@ -8,12 +8,15 @@ use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use hub_core::history::{self, Assigned, DecodeError, Event, Record, Segment, Span, Spans, decode, encode};
+use hub_core::history::{
+    self, Assigned, ClusterChanges, DecodeError, Event, Record, Segment, Span, Spans, decode, encode,
+};
 use hub_core::state::command::Bits;
 use redb::{Builder, Database, Key, ReadableDatabase as _, ReadableTable, Table, TableDefinition, WriteTransaction};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::cluster_changes::{ChangeTable, Usage};
 use super::journal::Batch;
 use super::query::Reader;
 use crate::limits;
@@ -26,10 +29,13 @@ pub(super) type Bytes = &'static [u8];
 pub(super) const META: TableDefinition<&str, Bytes> = TableDefinition::new("meta");
 const HUB_ID: &str = "hub";
 pub(super) const SPANS: &str = "spans";
+const USAGE: &str = "cluster_changes";
 /// Position → [`Header`].
 pub(super) const RECORDS: TableDefinition<Position, Bytes> = TableDefinition::new("records");
 /// Position → `Vec<Event>`.
 pub(super) const EVENTS: TableDefinition<Position, Bytes> = TableDefinition::new("events");
+/// Position → [`ClusterChanges`].
+pub(super) const CLUSTER_CHANGES: TableDefinition<Position, Bytes> = TableDefinition::new("cluster_changes");
 /// (Bundle, epoch, revision) → `Vec<Assigned>`.
 pub(super) const ASSIGNMENTS: TableDefinition<(&str, u64, u64), Bytes> = TableDefinition::new("assignments");
 /// (Bundle, epoch) → [`Bits`]: every cluster that had the bundle. Never pruned.
@@ -91,7 +97,7 @@ pub(super) fn get<K: Key + 'static, T: DeserializeOwned + Default>(
     Ok(table.get(key)?.map(|row| decode(row.value())).transpose()?.unwrap_or_default())
 }
 
-/// Assembles up to `limit` records of a range of revisions, oldest first.
+/// Assembles up to `limit` records of a range of revisions, oldest first, without their changes in clusters.
 pub(super) fn read_records(
     headers: &impl ReadableTable<Position, Bytes>,
     events: &impl ReadableTable<Position, Bytes>,
@@ -104,7 +110,7 @@ pub(super) fn read_records(
         let (key, header) = row?;
         let (revision, Header { at_unix_millis, clusters, bundles }) = (key.value().1, decode(header.value())?);
         let events = get(events, (epoch, revision))?;
-        let mut record = Record { revision, at_unix_millis, events, clusters, assignments: BTreeMap::new() };
+        let mut record = Record { revision, at_unix_millis, events, clusters, ..Record::default() };
         for bundle in bundles {
             let assigned: Vec<Assigned> = get(assignments, (bundle.as_str(), epoch, revision))?;
             record.assignments.insert(bundle, assigned);
@@ -156,11 +162,17 @@ impl Store {
         Reader::open(&self.0.begin_read()?)
     }
 
-    fn write<T>(&self, change: impl FnOnce(&mut Tables<'_>) -> Result<T>) -> Result<T> {
+    pub(super) fn write<T>(&self, change: impl FnOnce(&mut Tables<'_>) -> Result<T>) -> Result<T> {
         let write = self.0.begin_write()?;
         let result = {
             let mut tables = Tables::open(&write)?;
             let result = change(&mut tables)?;
+            tables.truncate_changes(limits::HISTORY_CLUSTER_CHANGES_BYTES_MAX)?;
+            if tables.changes.usage == Usage::default() {
+                tables.meta.remove(USAGE)?;
+            } else {
+                tables.meta.insert(USAGE, encode(&tables.changes.usage).as_slice())?;
+            }
             tables.meta.insert(SPANS, encode(&tables.spans).as_slice())?;
             result
         };
@@ -196,6 +208,14 @@ impl Store {
         self.write(|tables| tables.insert(segment.span, segment.baseline.as_ref(), segment.records.iter()))
     }
 
+    /// Drops the repetitions of flapping clusters. Returns whether more may remain.
+    pub(super) fn thin(&self, now_unix_millis: u64) -> Result<bool> {
+        self.write(|tables| match tables.changes.thin(now_unix_millis)? {
+            Some(removed) => tables.remove_if_empty(removed).map(|()| true),
+            None => Ok(false),
+        })
+    }
+
     /// Drops events before `cutoff`, and folds earlier assignments into the baseline. Returns whether more remains.
     pub(super) fn prune(&self, cutoff_unix_millis: u64) -> Result<bool> {
         self.write(|tables| {
@@ -217,8 +237,9 @@ impl Store {
 }
 
 /// The tables of one write transaction.
-struct Tables<'a> {
+pub(super) struct Tables<'a> {
     spans: Spans,
+    changes: ChangeTable<'a>,
     meta: Table<'a, &'static str, Bytes>,
     headers: Table<'a, Position, Bytes>,
     events: Table<'a, Position, Bytes>,
@@ -232,6 +253,7 @@ impl<'a> Tables<'a> {
         let meta = write.open_table(META)?;
         Ok(Self {
             spans: get(&meta, SPANS)?,
+            changes: ChangeTable { rows: write.open_table(CLUSTER_CHANGES)?, usage: get(&meta, USAGE)? },
             meta,
             headers: write.open_table(RECORDS)?,
             events: write.open_table(EVENTS)?,
@@ -266,7 +288,9 @@ impl<'a> Tables<'a> {
     }
 
     fn put(&mut self, epoch: u64, record: &Record) -> Result<()> {
-        let Record { revision, at_unix_millis, events, clusters, assignments } = record;
+        let Record { revision, at_unix_millis, events, clusters, assignments, cluster_changes } = record;
+        let changes = ClusterChanges { at_unix_millis: *at_unix_millis, changes: cluster_changes.clone() };
+        self.changes.put((epoch, *revision), &changes)?;
         let bundles = assignments.keys().cloned().collect();
         let header = Header { at_unix_millis: *at_unix_millis, clusters: clusters.clone(), bundles };
         self.headers.insert((epoch, *revision), encode(&header).as_slice())?;
@@ -300,6 +324,22 @@ impl<'a> Tables<'a> {
         }
         self.headers.remove((epoch, revision))?;
         self.events.remove((epoch, revision))?;
+        self.changes.remove((epoch, revision))
+    }
+
+    pub(super) fn truncate_changes(&mut self, bytes_max: usize) -> Result<()> {
+        let removed = self.changes.truncate(bytes_max)?;
+        self.remove_if_empty(removed)
+    }
+
+    /// Removes the headers of records that have lost their changes in clusters and had nothing else.
+    fn remove_if_empty(&mut self, positions: Vec<Position>) -> Result<()> {
+        for position in positions {
+            let header: Header = get(&self.headers, position)?;
+            if header.bundles.is_empty() && header.clusters.is_empty() && self.events.get(position)?.is_none() {
+                self.headers.remove(position)?;
+            }
+        }
         Ok(())
     }
 

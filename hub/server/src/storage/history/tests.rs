@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 
 use hub_core::desired::publish::{self, DesiredBundle};
-use hub_core::history::{Assigned, Event, EventKind, Record, Segment, Span, Wanted};
+use hub_core::history::{Assigned, ClusterChange, Event, EventKind, HOUR_MILLIS, Record, Segment, Span, Wanted};
 use hub_core::state::Fleet;
-use hub_core::state::command::{Bits, BundleMoves, Command, Entry, OperatorAction, OperatorRequest, Pair};
-use proto_model::Digest;
+use hub_core::state::command::{
+    Bits, BundleMoves, Command, Entry, Observation, Observations, Observed, OperatorAction, OperatorRequest, Pair,
+};
+use proto_model::{Digest, Health, Sync};
 use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use tempfile::TempDir;
 
@@ -57,6 +59,15 @@ impl Machine {
         let clusters = Bits([self.fleet.clusters[cluster].number].into());
         commands.push(Command::Move(BundleMoves { bundle: WEB.into(), clusters, ..BundleMoves::default() }));
         self.apply(commands)
+    }
+
+    /// Makes cluster `a` report Degraded and Healthy in turn.
+    fn flap(&mut self, reports: usize) {
+        for health in [Health::Degraded, Health::Healthy].into_iter().cycle().take(reports) {
+            let status = Some(Observed(Sync::Applied, health, 0));
+            let items = vec![Observation { cluster: 0, bundle: 0, generation: u64::MAX, status }];
+            self.apply(vec![Command::Observe(Observations { bundles: vec![WEB.into()], items })]);
+        }
     }
 
     fn remove(&mut self, cluster: &str) -> u64 {
@@ -202,6 +213,54 @@ fn pruning_keeps_the_baseline_and_nothing_brings_old_records_back() {
     assert_eq!((commits(&store), store.read().unwrap().spans().all().len()), (vec!["c6".to_owned()], 1));
 }
 
+/// `STATE@SECOND` for each change in clusters, newest first, read in pages.
+fn changes(store: &Store) -> Vec<String> {
+    let mut all: Vec<FoundChange> = Vec::new();
+    loop {
+        let before = all.last().map(|last| last.key);
+        let filter = EventFilter { start_unix_millis: 0, end_unix_millis: u64::MAX, before, matches: &|_| true };
+        let every = |_: u64, change: &ClusterChange| change.clusters.clone();
+        let next = store.read().unwrap().cluster_changes(&filter, 4, every).unwrap();
+        if next.is_empty() {
+            return all
+                .iter()
+                .map(|one| format!("{}@{}", one.change.state.name(), one.at_unix_millis / 1_000))
+                .collect();
+        }
+        all.extend(next);
+    }
+}
+
+#[test]
+fn changes_in_clusters_are_durable_shared_and_bounded() {
+    let dir = TempDir::new().unwrap();
+    let mut machine = Machine::new();
+    machine.deploy("c1", "a");
+    machine.flap(600);
+    let replay = machine.journal.due().unwrap();
+    machine.write(&open(&dir, "own"));
+    let (store, late) = (open(&dir, "own"), open(&dir, "late"));
+    Machine::at(&machine.fleet).write(&late);
+    fill(&late, &store, 0);
+    assert!(!store.thin(2 * HOUR_MILLIS - 1).unwrap(), "recent changes stay complete");
+    assert_eq!((changes(&store).len(), changes(&late)), (601, changes(&store)));
+
+    assert!(store.thin(2 * HOUR_MILLIS).unwrap());
+    assert!(!store.thin(2 * HOUR_MILLIS).unwrap());
+    store.append(&replay).unwrap();
+    assert_eq!(changes(&store), ["Healthy@603", "Degraded@602", "Healthy@5", "Degraded@4", "Applied@4"]);
+    store.write(|tables| tables.truncate_changes(350)).unwrap();
+    assert_eq!(changes(&store), ["Healthy@603", "Degraded@602"]);
+    assert_eq!(store.read().unwrap().cluster_changes_start().unwrap(), 602_000);
+    assert_eq!((commits(&store), assigned(&store, "a", 300_000)), (vec!["c1".to_owned()], "c1@3000".to_owned()));
+    drop(store);
+    let rows = dump(&Database::open(dir.path().join("own")).unwrap());
+    assert_eq!(rows.lines().filter(|row| row.starts_with("records")).count(), 5, "{rows}");
+
+    late.prune(603_000).unwrap();
+    assert_eq!(changes(&late), ["Healthy@603"]);
+}
+
 #[test]
 fn refuses_another_format_or_hub_and_keeps_the_file() {
     let dir = TempDir::new().unwrap();
@@ -251,6 +310,7 @@ fn stored_bytes_match_the_fixture() {
         cluster: "a".into(),
         actor: "ada".into(),
         reason: "r".into(),
+        ..Event::default()
     };
     let group = |commit: Option<&str>, cluster: u32| Assigned {
         commit: commit.map(str::to_owned),
@@ -263,6 +323,7 @@ fn stored_bytes_match_the_fixture() {
         events: vec![event(EventKind::Commit, 0), event(EventKind::Rollout, 1), event(EventKind::OperatorAction, 2)],
         clusters: [(3, "a".to_owned())].into(),
         assignments: [(WEB.to_owned(), vec![group(None, 2), group(Some("c1"), 3)])].into(),
+        cluster_changes: Vec::new(),
     };
     let span = Span { epoch: 1, first: 7, last: 9, start_unix_millis: 1_000, end_unix_millis: 3_000 };
     let baseline = Record { revision: 7, at_unix_millis: 1_000, ..Record::default() };
