@@ -61,7 +61,7 @@ pub enum Resource {
         #[command(flatten)]
         output: Output,
     },
-    /// Show past commits, rollout events and operator actions, newest first
+    /// Show the timeline of commits, operator actions, rollouts and changes in clusters, newest first
     #[command(alias = "event")]
     Events(events::EventsArguments),
     /// Show the bundles and commits that were assigned to a cluster at a given time

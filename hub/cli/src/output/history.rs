@@ -13,6 +13,8 @@ use super::time::rfc3339;
 pub struct Events {
     /// The history is complete from this time on; null if it is empty.
     pub history_start: Option<String>,
+    /// The time of the oldest apply or health event that is kept; null if there is none or none were requested.
+    pub cluster_history_start: Option<String>,
     /// Whether `--limit` left older events out.
     pub has_more: bool,
     /// Events, newest first.
@@ -26,7 +28,7 @@ pub struct Event {
     pub id: String,
     /// When it happened.
     pub at: Option<String>,
-    /// One of: commit, rollout, operator (a record of the audit log).
+    /// One of: commit, rollout, operator (a record of the audit log); with `--kind`, also apply and health.
     pub kind: String,
     /// Description of the event.
     pub message: String,
@@ -38,13 +40,42 @@ pub struct Event {
     pub bundle: Option<String>,
     /// Name of the cluster.
     pub cluster: Option<String>,
-    /// The name in the operator's certificate, or drover-hub.
+    /// The name in the operator's certificate, drover-hub or drover-spoke.
     pub actor: String,
     /// The operator's `--reason`.
     pub reason: Option<String>,
+    /// For a new head: the commits of the push that match the filters, newest first.
+    pub commits: Vec<EventCommit>,
+    /// The number of further commits of the push that the hub read but did not record.
+    pub commits_omitted: u32,
+    /// For apply and health: the selected clusters that reported it together. `cluster` is set if there is one.
+    pub clusters: Vec<String>,
+    /// For apply: Applied, Failed or Removed. For health: Healthy, Progressing, Degraded or Unknown.
+    pub state: Option<String>,
+    /// Those of `clusters` that entered this state more often in this hour. Only the first and the last time are kept.
+    pub flapping_clusters: Vec<String>,
     /// `at`, for the table.
     #[serde(skip)]
     pub unix_millis: u64,
+}
+
+/// A commit of a push.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct EventCommit {
+    /// Full commit id.
+    pub id: String,
+    /// The author's name, as Git has it.
+    pub author: String,
+    /// The first line of its message.
+    pub subject: String,
+    /// Its page on the Git host; null for a local source.
+    pub url: Option<String>,
+}
+
+impl From<wire::Commit> for EventCommit {
+    fn from(commit: wire::Commit) -> Self {
+        Self { id: commit.id, author: commit.author, subject: commit.subject, url: non_empty(&commit.url) }
+    }
 }
 
 /// Output of `drover get assignments`.
@@ -74,12 +105,7 @@ pub struct Assignment {
 
 impl From<wire::Event> for Event {
     fn from(event: wire::Event) -> Self {
-        let kind = match event.kind() {
-            wire::EventKind::Commit => "commit",
-            wire::EventKind::Rollout => "rollout",
-            wire::EventKind::OperatorAction => "operator",
-            wire::EventKind::Unspecified => "unknown",
-        };
+        let kind = event.kind().name();
         Self {
             id: event.id,
             at: rfc3339(millis(event.time)),
@@ -91,6 +117,11 @@ impl From<wire::Event> for Event {
             cluster: non_empty(&event.cluster),
             actor: event.actor,
             reason: non_empty(&event.reason),
+            commits: event.commits.into_iter().map(EventCommit::from).collect(),
+            commits_omitted: event.commits_omitted,
+            clusters: event.clusters,
+            state: non_empty(&event.state),
+            flapping_clusters: event.flapping_clusters,
             unix_millis: millis(event.time),
         }
     }

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+pub use proto_model::time::rfc3339;
+
 #[must_use]
 pub fn now_unix_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -35,14 +37,6 @@ pub fn relative(unix_millis: u64, now_unix_millis: u64) -> String {
     } else {
         format!("{} ago", age(unix_millis, now_unix_millis))
     }
-}
-
-/// Formats a time as RFC 3339 in UTC, with milliseconds. Returns `None` for 0, which means unset, and for values out of
-/// range.
-#[must_use]
-pub fn rfc3339(unix_millis: u64) -> Option<String> {
-    let time = jiff::Timestamp::from_millisecond(i64::try_from(unix_millis).ok()?).ok()?;
-    (unix_millis > 0).then(|| format!("{time:.3}"))
 }
 
 /// Parses a non-zero duration such as `90s`, `2m`, `1h30m` or `1d`.
