@@ -5,7 +5,7 @@ use std::{env, error, fs};
 
 use prost::Message as _;
 
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "drover/access/v1/access.proto",
     "drover/sync/v1/sync.proto",
     "drover/sync/v1/logs.proto",
@@ -15,6 +15,7 @@ const FILES: [&str; 11] = [
     "drover/control/v1/incident.proto",
     "drover/peer/v1/peer.proto",
     "drover/status/v1/details.proto",
+    "drover/status/v1/objects.proto",
     "drover/status/v1/status.proto",
     "drover/status/v1/types.proto",
 ];

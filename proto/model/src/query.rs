@@ -2,6 +2,7 @@
 
 use crate::live_diff::BundleDiff;
 use crate::object_list::{ObjectPage, ObjectQuery};
+use crate::object_tree::{ObjectTree, TreeQuery};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
@@ -14,12 +15,14 @@ pub struct Query {
 pub enum Question {
     Diff,
     Objects(ObjectQuery),
+    Tree(TreeQuery),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Diff(BundleDiff),
     Objects(ObjectPage),
+    Tree(ObjectTree),
 }
 
 /// The answer, or the spoke's reason for refusing, written for the operator.
@@ -29,6 +32,7 @@ pub type QueryResult = Result<Answer, String>;
 pub enum QueryKind {
     Diff,
     Objects,
+    Tree,
 }
 
 /// The queries that a spoke announces in its Hello.
@@ -45,12 +49,13 @@ impl Query {
         match self.question {
             Question::Diff => QueryKind::Diff,
             Question::Objects(_) => QueryKind::Objects,
+            Question::Tree(_) => QueryKind::Tree,
         }
     }
 }
 
 impl QueryKind {
-    pub const ALL: [Self; 2] = [Self::Diff, Self::Objects];
+    pub const ALL: [Self; 3] = [Self::Diff, Self::Objects, Self::Tree];
 
     /// The name of this kind in error messages.
     #[must_use]
@@ -58,6 +63,7 @@ impl QueryKind {
         match self {
             Self::Diff => "diff",
             Self::Objects => "object list",
+            Self::Tree => "object tree",
         }
     }
 }

@@ -13,6 +13,9 @@ pub const CA_MOVE_RETRY_SECS: u64 = 10;
 /// How long a spoke waits for the hub to answer a request for a join token.
 pub const PROVISION_REQUEST_SECS_MAX: u64 = 30;
 
+/// How long a spoke reads from its cluster for one tree of objects. The hub waits 15 seconds.
+pub const TREE_READ_SECS_MAX: u64 = 10;
+
 /// Largest file of age keys.
 pub const AGE_KEY_FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// How often a spoke reads its shared age keys again.

@@ -200,6 +200,7 @@ impl Agent {
             Event::PlaybookEnded(output) => self.with_backend(|backend, env| backend.on_playbook_ended(env, &output)),
             Event::SuspensionRequest { id, request } => self.on_suspension_request(id, request),
             Event::Published(result) => self.publisher.on_published(result, self.cx.now()),
+            Event::TreeRead { token, result } => self.cx.answer_deferred(token, result),
             Event::Recovered(result) => {
                 if self.with_backend(|backend, env| backend.on_scan_result(env, result)) {
                     self.store.mark_inventories_complete();
@@ -209,6 +210,7 @@ impl Agent {
         }
         if !self.session.is_open() {
             self.reconciler.cancel_diff();
+            self.cx.cancel_deferred();
         }
     }
 

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::annotations::Prune;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
+use proto_model::object_tree::{ObjectTree, TreeNode, TreeQuery};
 use proto_model::query::{Answer, Query, Question};
 use proto_model::{Identity, Report, ansible};
 
 use crate::context::Context;
-use crate::effect::Now;
+use crate::effect::{Effect, Now};
 use crate::ledger::inventory::Inventory;
 use crate::ledger::{Ledger, UnreadableRecord};
 use crate::ledger_store::{Commit, LedgerStore};
@@ -19,7 +20,7 @@ use crate::port::{Failure, Marked, Observation, Outcome, Write};
 use crate::status::local::{self, Explanation, Owned};
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
-use crate::tree::Scope;
+use crate::tree::{Scope, Subject, TreeRead};
 
 /// The on-demand requests from the hub that the spoke answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -128,10 +129,39 @@ pub(crate) fn start_query(backend: &mut dyn Backend, env: &mut Env<'_>, id: u64,
     };
     match question {
         Question::Diff => backend.poll_diff(env, Some((id, bundle))),
+        Question::Tree(query) => {
+            if let Err(reason) = start_tree(backend, env, id, &bundle, query) {
+                env.cx.answer(id, Err(reason));
+            }
+        }
         Question::Objects(page) => {
             env.cx.answer(id, backend.list_objects(env.store.ledger(), &bundle, &page).map(Answer::Objects));
         }
     }
+}
+
+fn start_tree(backend: &dyn Backend, env: &mut Env<'_>, id: u64, bundle: &str, query: TreeQuery) -> Result<(), String> {
+    // A tree is refused wherever a list is, as with `--ask none`.
+    let list = |page: &ObjectQuery| backend.list_objects(env.store.ledger(), bundle, page);
+    let subject = match query {
+        TreeQuery::Page(page) => Subject::Page(list(&page)?),
+        TreeQuery::Object(identity) => {
+            list(&ObjectQuery { after: None, limit: 0 }).and(Ok(Subject::Object(identity)))?
+        }
+    };
+    match subject {
+        // Hosts have no children.
+        Subject::Page(ObjectPage { objects, total, has_more }) if backend.kind() != ansible::Backend::Kubernetes => {
+            let nodes = objects.into_iter().map(TreeNode::from).collect();
+            env.cx.answer(id, Ok(Answer::Tree(ObjectTree { nodes, total, has_more, ..ObjectTree::default() })));
+        }
+        subject => {
+            let (scope, now_unix_millis) = (backend.scope(env.store, bundle)?, env.cx.time().unix_millis);
+            let token = env.cx.defer_answer(id);
+            env.cx.emit(Effect::ReadTree { token, read: TreeRead { scope, subject, now_unix_millis } });
+        }
+    }
+    Ok(())
 }
 
 /// Borrowed for one call. A backend can emit effects and status, but cannot change the ledger or the lifecycle.

@@ -12,6 +12,8 @@ pub(crate) struct Context {
     age_keys: AgeKeys,
     effects: Vec<Effect>,
     last_id: u64,
+    /// The token of the query that the runtime is working on, and the hub's id, which the next stream reuses.
+    deferred: Option<(u64, u64)>,
 }
 
 impl Context {
@@ -49,6 +51,23 @@ impl Context {
 
     pub(crate) fn answer(&mut self, id: u64, result: QueryResult) {
         self.emit(Effect::Send(ToHub::Answer { id, result }));
+    }
+
+    /// Returns the token for [`Self::answer_deferred`]. An earlier query is dropped, because the hub has given up on it.
+    pub(crate) fn defer_answer(&mut self, id: u64) -> u64 {
+        let token = self.next_id();
+        self.deferred = Some((token, id));
+        token
+    }
+
+    pub(crate) fn answer_deferred(&mut self, token: u64, result: QueryResult) {
+        if let Some((_, id)) = self.deferred.take_if(|(expected, _)| *expected == token) {
+            self.answer(id, result);
+        }
+    }
+
+    pub(crate) fn cancel_deferred(&mut self) {
+        self.deferred = None;
     }
 
     pub(crate) fn take_effects(&mut self) -> Vec<Effect> {

@@ -12,12 +12,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::delta::{ToHub, ToSpoke};
+use proto_model::query::QueryResult;
 
 use crate::age_keys::AgeKeys;
 use crate::ledger::suspension::{Suspended, SuspensionRequest};
 pub use crate::now::Now;
 use crate::port::playbook::{PlaybookOutput, PlaybookRun};
 use crate::port::{Depth, Failure, Kind, KubeEvent, Marked, Observation, Op, Outcome, Write};
+use crate::tree::TreeRead;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
@@ -50,6 +52,11 @@ pub enum Event {
     },
     /// Response to [`Effect::RunPlaybook`], once no process of the run is left.
     PlaybookEnded(PlaybookOutput),
+    /// Response to [`Effect::ReadTree`].
+    TreeRead {
+        token: u64,
+        result: QueryResult,
+    },
     /// A watch event.
     Observed(Observation),
     /// A local operator asks to suspend or resume reconciliation.
@@ -89,6 +96,8 @@ pub enum Effect {
     Publish { data: BTreeMap<String, String> },
     /// List the objects that carry an owner label, in these kinds or, if `only` is empty, in all kinds.
     Recover { only: BTreeSet<Kind> },
+    /// Run [`TreeRead::run`]. The hub asks for one tree at a time.
+    ReadTree { token: u64, read: TreeRead },
     /// Replace the set of watched kinds.
     Watch(BTreeMap<Kind, Depth>),
     /// The ledger is unreadable. The agent does nothing more until the process restarts.

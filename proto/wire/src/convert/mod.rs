@@ -9,6 +9,7 @@ mod enums;
 mod hello;
 mod live_diff;
 mod object_list;
+mod object_tree;
 pub mod query;
 mod recount;
 mod report;

@@ -33,7 +33,7 @@ pub(super) fn read_page(page: msg::ObjectPage) -> Result<ObjectPage, WireError> 
     Ok(ObjectPage { objects, total: page.total, has_more: page.has_more })
 }
 
-fn write_object(object: &ObjectHealth) -> msg::ObjectHealth {
+pub(super) fn write_object(object: &ObjectHealth) -> msg::ObjectHealth {
     msg::ObjectHealth {
         object: Some(write_identity(&object.object)),
         health: write_health(object.health),
@@ -41,7 +41,7 @@ fn write_object(object: &ObjectHealth) -> msg::ObjectHealth {
     }
 }
 
-fn read_object(object: msg::ObjectHealth) -> Result<ObjectHealth, WireError> {
+pub(super) fn read_object(object: msg::ObjectHealth) -> Result<ObjectHealth, WireError> {
     at_most("object.message", object.message.len(), limits::PROBLEM_BYTES_MAX)?;
     let identity = read_identity(required("object.object", object.object)?)?;
     if !object_list::is_listable(&identity) {

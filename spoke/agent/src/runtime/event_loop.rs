@@ -27,6 +27,7 @@ use crate::runtime::executor::{Completion, Executor};
 use crate::runtime::lease::Lease;
 use crate::runtime::playbooks::Playbooks;
 use crate::runtime::recorder::Recorder;
+use crate::runtime::tree_read;
 use crate::runtime::watch_queue::WatchQueue;
 use crate::{action_log, limits};
 
@@ -275,6 +276,9 @@ impl EventLoop {
                     requests.count(verb, if let Outcome::Failed(failure) = &outcome { Some(failure) } else { None });
                     Event::Done { id, outcome }.into()
                 });
+            }
+            Effect::ReadTree { token, read } => {
+                executor.spawn_in_cluster(|cluster| tree_read::run(cluster, token, read))
             }
             Effect::Recover { only } => {
                 executor

@@ -7,6 +7,7 @@ mod executor;
 mod lease;
 mod playbooks;
 mod recorder;
+mod tree_read;
 mod watch_queue;
 
 use std::net::SocketAddr;

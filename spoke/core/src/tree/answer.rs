@@ -21,20 +21,28 @@ const CUT_DEPTH_MAX: usize = 16;
 
 /// A question, with all that the agent knows about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TreeRead {
-    Page(Scope, ObjectPage),
-    Object(Scope, Identity),
+pub struct TreeRead {
+    pub scope: Scope,
+    pub subject: Subject,
+    pub now_unix_millis: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Subject {
+    Page(ObjectPage),
+    Object(Identity),
 }
 
 impl TreeRead {
     /// The caller sets the time limit.
-    pub async fn run(self, cluster: &dyn Cluster, now_unix_millis: u64) -> Result<ObjectTree, String> {
-        let result = match self {
-            Self::Page(scope, page) => {
+    pub async fn run(self, cluster: &dyn Cluster) -> Result<ObjectTree, String> {
+        let Self { scope, subject, now_unix_millis } = self;
+        let result = match subject {
+            Subject::Page(page) => {
                 let walk = Walk::run(cluster, scope_of_page(scope, &page), None, now_unix_millis).await;
                 Ok(page_tree(walk, &page))
             }
-            Self::Object(scope, wanted) => {
+            Subject::Object(wanted) => {
                 let scope = scope_of_object(scope, &wanted);
                 object_tree(Walk::run(cluster, scope, Some(wanted.clone()), now_unix_millis).await, &wanted).await
             }

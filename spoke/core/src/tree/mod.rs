@@ -20,7 +20,7 @@ use proto_model::object_tree::PodSummary;
 use proto_model::variant::ServiceAccount;
 
 use crate::port::Cluster;
-pub use answer::TreeRead;
+pub use answer::{Subject, TreeRead};
 use walk::Walk;
 
 /// What may be read on behalf of one bundle.

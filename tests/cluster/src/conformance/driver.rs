@@ -282,6 +282,7 @@ impl Driver {
                 });
             }
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
+            Effect::ReadTree { .. } => unreachable!("this hub asks for no tree"),
             Effect::Recover { only } => {
                 tokio::spawn(async move { drop(sender.send(Event::Recovered(marked(&*cluster, only).await))) });
             }

@@ -48,7 +48,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.status.v1.StatusService", "GetSummary ListClusters ListBundles ListBundleDeployments", Viewer),
     ("drover.status.v1.StatusService", "ListAgeRecipients", Viewer),
     ("drover.status.v1.StatusService", "ListRollouts GetCommitStatus ListEvents ListLabels ListAssignments", Viewer),
-    ("drover.status.v1.StatusService", "ListImagePolicies ListObjects Watch", Viewer),
+    ("drover.status.v1.StatusService", "ListImagePolicies ListObjects ListObjectTree GetObject Watch", Viewer),
     ("drover.status.v1.StatusService", "GetClusterMap GetRolloutChanges GetCommits", Viewer),
     ("drover.status.v1.StatusService", "GetRollout ListRolloutDetails ListSources ListBundleDetails", Viewer),
     ("drover.status.v1.StatusService", "GetCluster GetFleetStatus GetLiveDiff ListReplicas", Viewer),

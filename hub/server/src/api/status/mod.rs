@@ -12,6 +12,7 @@ mod labels;
 pub(super) mod live_diff;
 mod logs;
 pub(super) mod names;
+mod object_tree;
 mod objects;
 mod paging;
 mod rollouts;
@@ -107,6 +108,17 @@ impl wire::status_service_server::StatusService for StatusService {
         request: Request<wire::ListAssignmentsRequest>,
     ) -> Reply<wire::ListAssignmentsResponse> {
         self.history.list_assignments(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn list_object_tree(
+        &self,
+        request: Request<wire::ListObjectTreeRequest>,
+    ) -> Reply<wire::ListObjectTreeResponse> {
+        object_tree::list(&self.diffs, &self.reader(&request).await?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn get_object(&self, request: Request<wire::GetObjectRequest>) -> Reply<wire::GetObjectResponse> {
+        object_tree::get(&self.diffs, &self.reader(&request).await?, request.into_inner()).await.map(Response::new)
     }
 
     async fn list_objects(&self, request: Request<wire::ListObjectsRequest>) -> Reply<wire::ListObjectsResponse> {

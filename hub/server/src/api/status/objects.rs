@@ -36,19 +36,8 @@ impl ObjectQueries {
     }
 
     pub(crate) async fn list(&self, request: &wire::ListObjectsRequest) -> Result<wire::ListObjectsResponse, Status> {
-        let wire::ListObjectsRequest { cluster, bundle, page_size, page_token } = request.clone();
-        if cluster.is_empty() || bundle.is_empty() {
-            return Err(Status::invalid_argument("cluster and bundle are required; ListBundleDeployments lists them"));
-        }
-        let scope = wire::ListObjectsRequest { cluster, bundle, ..Default::default() };
-        let after = Page::<Cursor>::new(page_size, &page_token, &scope)?.after;
-        // An older spoke would close its stream on such a cursor.
-        if after.as_ref().is_some_and(|(_, identity)| !object_list::is_listable(identity)) {
-            return Err(Status::invalid_argument(InvalidPageToken::Malformed.to_string()));
-        }
-        let limit = if page_size == 0 { limits::PAGE_ITEMS_DEFAULT as u32 } else { page_size.unsigned_abs() };
-        let question = Question::Objects(ObjectQuery { after, limit });
-        let answer = match self.spokes.ask(&scope.cluster, &scope.bundle, question).await {
+        let (scope, query) = page_query(request.clone())?;
+        let answer = match self.spokes.ask(&scope.cluster, &scope.bundle, Question::Objects(query)).await {
             Err(QueryError::OldReplica(id)) => return self.spokes.replicas().forward_list(id, request).await,
             answer => answer?,
         };
@@ -62,13 +51,29 @@ impl ObjectQueries {
     }
 }
 
+/// Returns the request without its paging, to which page tokens are bound, and the page to ask the spoke for.
+pub(super) fn page_query(request: wire::ListObjectsRequest) -> Result<(wire::ListObjectsRequest, ObjectQuery), Status> {
+    let wire::ListObjectsRequest { cluster, bundle, page_size, page_token } = request;
+    if cluster.is_empty() || bundle.is_empty() {
+        return Err(Status::invalid_argument("cluster and bundle are required; ListBundleDeployments lists them"));
+    }
+    let scope = wire::ListObjectsRequest { cluster, bundle, ..Default::default() };
+    let after = Page::<Cursor>::new(page_size, &page_token, &scope)?.after;
+    // An older spoke would close its stream on such a cursor.
+    if after.as_ref().is_some_and(|(_, identity)| !object_list::is_listable(identity)) {
+        return Err(Status::invalid_argument(InvalidPageToken::Malformed.to_string()));
+    }
+    let limit = if page_size == 0 { limits::PAGE_ITEMS_DEFAULT as u32 } else { page_size.unsigned_abs() };
+    Ok((scope, ObjectQuery { after, limit }))
+}
+
 /// The spoke decides where a page ends, so the token is that of a one-item page that has a successor.
-fn token_after(last: &ObjectHealth, scope: &wire::ListObjectsRequest) -> Result<String, Status> {
+pub(super) fn token_after(last: &ObjectHealth, scope: &wire::ListObjectsRequest) -> Result<String, Status> {
     let cursor: Cursor = (last.health, last.object.clone());
     Ok(Page::new(1, "", scope)?.fill([(cursor.clone(), ()), (cursor, ())]).1)
 }
 
-fn object(listed: &ObjectHealth) -> wire::Object {
+pub(super) fn object(listed: &ObjectHealth) -> wire::Object {
     wire::Object {
         group: listed.object.kind.group.clone(),
         kind: listed.object.kind.kind.clone(),
