@@ -1,21 +1,40 @@
 // Starts the console's script. Pages and forms work without it, except for live updates and the large heat map.
 
-import { follow } from "./live.js";
+import { follow, switchTo } from "./live.js";
 import { drawMap, handleMapInput } from "./map.js";
 import { showTimes } from "./time.js";
+
+/** The pause in typing after which a filter applies. */
+const TYPING_MILLIS = 350;
 
 function refresh() {
   showTimes();
   drawMap();
 }
 
+/** @param {HTMLFormElement} form */
+function applyFilters(form) {
+  const query = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+  switchTo(`${form.getAttribute("action")}${query.size > 0 ? "?" : ""}${query}`);
+}
+
 function handleFilters() {
-  // A choice made with the pointer applies at once. With the keyboard, each arrow key would load a page.
+  const isLive = Boolean(document.body.dataset.live);
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  let pause;
+  document.addEventListener("input", ({ target }) => {
+    const form = isLive && target instanceof Element && target.closest("form.filters");
+    if (!(form instanceof HTMLFormElement)) return;
+    clearTimeout(pause);
+    pause = setTimeout(applyFilters, target instanceof HTMLSelectElement ? 0 : TYPING_MILLIS, form);
+  });
+  document.addEventListener("submit", () => clearTimeout(pause));
+  // A page that is not live loads a choice made with the pointer. With the keyboard, each arrow key would load a page.
   let isPointer = false;
   document.addEventListener("pointerdown", () => (isPointer = true));
   document.addEventListener("keydown", () => (isPointer = false));
   document.addEventListener("change", ({ target }) => {
-    if (isPointer && target instanceof HTMLSelectElement) target.form?.requestSubmit();
+    if (!isLive && isPointer && target instanceof HTMLSelectElement) target.form?.requestSubmit();
   });
   // Empty filters stay out of the URL.
   document.addEventListener("formdata", ({ target, formData }) => {
@@ -56,4 +75,4 @@ forgetResult();
 setInterval(showTimes, 1000);
 // The benchmark reads this mark.
 requestAnimationFrame(() => setTimeout(() => performance.mark("usable")));
-if (document.body.dataset.live) void follow(document.body.dataset.live, refresh);
+if (document.body.dataset.live) void follow(refresh);

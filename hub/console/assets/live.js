@@ -20,6 +20,17 @@ const RETRY_MILLIS_MAX = 5_000;
 /** The page's own data is the first message. */
 let lastMessage = now();
 
+/**
+ * Shows the page with other parameters in place, so that a filter keeps the focus.
+ * @param {string} page the path and query
+ */
+export function switchTo(page) {
+  if (page === document.body.dataset.live) return;
+  document.body.dataset.live = page;
+  history.replaceState(null, "", page);
+  document.dispatchEvent(new Event("pagechange"));
+}
+
 function isLeaderless() {
   return document.getElementById("leaderless") !== null;
 }
@@ -71,13 +82,14 @@ async function* updates(body) {
  * Reads one stream until it ends.
  * @param {string} page
  * @param {(hasChanged: boolean) => void} onMessage
- * @returns {Promise<"signed-out" | "outdated" | undefined>} the cause, unless the hub was lost or the tab was hidden
+ * @returns {Promise<"signed-out" | "outdated" | undefined>} the cause, unless the hub was lost or the script closed it
  */
 async function readStream(page, onMessage) {
   const stream = new AbortController();
   const close = () => stream.abort();
   // Browsers allow few connections to one host, so hidden tabs give theirs up.
   document.addEventListener("visibilitychange", close, { signal: stream.signal });
+  document.addEventListener("pagechange", close, { signal: stream.signal });
   let watchdog = setTimeout(close, SILENCE_MILLIS_MAX);
   try {
     const have = [...document.querySelectorAll(".region")].map((region) => region.getAttribute("data-version"));
@@ -102,10 +114,10 @@ async function readStream(page, onMessage) {
 }
 
 /**
- * @param {string} page the path and query to follow
+ * Follows the path and query in the attribute `data-live` of the body.
  * @param {() => void} onChange called after regions have changed
  */
-export async function follow(page, onChange) {
+export async function follow(onChange) {
   let retry = RETRY_MILLIS_MIN;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let grace;
@@ -119,6 +131,7 @@ export async function follow(page, onChange) {
       await new Promise((resume) => document.addEventListener("visibilitychange", resume, { once: true }));
       grace = setTimeout(showState, GRACE_MILLIS, "disconnected");
     }
+    const page = document.body.dataset.live ?? "";
     const cause = await readStream(page, (hasChanged) => {
       cancelGrace();
       [lastMessage, retry] = [now(), RETRY_MILLIS_MIN];
@@ -132,6 +145,7 @@ export async function follow(page, onChange) {
       // A replica without a leader ends every stream and answers slowly, which its own banner explains.
       grace ??= setTimeout(showState, isLeaderless() ? SILENCE_MILLIS_MAX : GRACE_MILLIS, "disconnected");
     }
+    if (page !== document.body.dataset.live) continue;
     // The user may sign in from another tab, and another replica may still have these assets.
     retry = cause ? RETRY_MILLIS_MAX : retry;
     if (!document.hidden) await new Promise((resume) => setTimeout(resume, retry * (0.5 + Math.random() / 2)));

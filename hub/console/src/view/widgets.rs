@@ -145,7 +145,7 @@ pub(crate) fn filters(at: &Location, kept: &[&str], fields: Markup) -> Markup {
             @for name in kept.iter().filter(|name| !at.get(name).is_empty()) {
                 input type="hidden" name=(name) value=(at.get(name));
             }
-            button { "Apply" }
+            button.apply { "Apply" }
         }
     }
 }
