@@ -7,8 +7,9 @@
  */
 
 const FAILING = "f";
+const [BEHIND, SUSPENDED, BOTH] = ["b", "s", "x"];
 
-/** @type {WeakMap<HTMLCanvasElement, Grid & {signature: string}>} */
+/** @type {WeakMap<HTMLCanvasElement, Grid & {marks: string, signature: string}>} */
 const grids = new WeakMap();
 /** @type {Cell | undefined} */
 let picked;
@@ -16,6 +17,16 @@ let picked;
 /** @param {string} state */
 function legendEntry(state) {
   return document.querySelector(`.legend [data-state="${state}"]`);
+}
+
+/** @param {string} runs */
+function decode(runs) {
+  return runs.replace(/(\D)(\d+)/g, (_, letter, length) => letter.repeat(Number(length)));
+}
+
+/** @param {string} letters a cell's state and its mark */
+function describe(letters) {
+  return [...letters.replace(BOTH, BEHIND + SUSPENDED)].flatMap((one) => legendEntry(one)?.textContent ?? []).join(", ");
 }
 
 /** @param {Cell} cell */
@@ -80,13 +91,15 @@ export function drawMap() {
   const canvases = [...map.querySelectorAll("canvas")].map((canvas) => ({ canvas, css: canvas.clientWidth }));
   for (const { canvas, css } of canvases) {
     const [encoded, width] = [canvas.dataset.states ?? "", Math.round(css * devicePixelRatio)];
-    const signature = `${encoded} ${width} ${pitch} ${theme}`;
+    const signature = `${encoded} ${canvas.dataset.marks} ${width} ${pitch} ${theme}`;
     if (grids.get(canvas)?.signature === signature) continue;
-    const states = encoded.replace(/(\D)(\d+)/g, (_, state, length) => state.repeat(Number(length)));
+    const [states, marks] = [decode(encoded), decode(canvas.dataset.marks ?? "")];
     const columns = Math.max(1, Math.floor(width / pitch));
-    grids.set(canvas, { states, columns, pitch, signature });
+    grids.set(canvas, { states, marks, columns, pitch, signature });
     [canvas.width, canvas.height] = [width, Math.ceil(states.length / columns) * pitch];
     drawCells(canvas.getContext("2d"), { states, columns, pitch }, sprites);
+    // A cell has room for one mark.
+    drawCells(canvas.getContext("2d"), { states: marks.replaceAll(BOTH, SUSPENDED), columns, pitch }, sprites);
   }
   pick(picked);
 }
@@ -100,7 +113,7 @@ function pick(cell) {
   const grid = cell?.canvas.isConnected ? grids.get(cell.canvas) : undefined;
   picked = grid && cell && cell.index < grid.states.length ? cell : undefined;
   if (!tooltip || !cursor) return;
-  const state = picked && grid && legendEntry(grid.states.charAt(picked.index))?.textContent;
+  const state = picked && grid && describe(grid.states.charAt(picked.index) + grid.marks.charAt(picked.index));
   const text = picked ? `${clusterName(picked)}: ${state}` : "";
   if (tooltip.textContent !== text) tooltip.textContent = text;
   cursor.hidden = !picked;

@@ -102,6 +102,8 @@ impl Client {
 
     calls! { control_service, control:
         execute(ExecuteRequest) -> ExecuteResponse;
+        preview_suspension(PreviewSuspensionRequest) -> PreviewSuspensionResponse;
+        refresh_source(RefreshSourceRequest) -> RefreshSourceResponse;
     }
 
     /// All pages of the sources.
@@ -126,6 +128,12 @@ impl Client {
 
     pub(crate) async fn caller(&self) -> Result<access::Caller> {
         Ok(self.get_caller(Vec::new()).await?.caller.unwrap_or_default())
+    }
+
+    /// The user's grants of the operator role or a higher one. They only hide buttons; the hub checks each action.
+    pub(crate) async fn operator_grants(&self) -> Result<Vec<access::Grant>> {
+        let grants = self.caller().await?.grants.into_iter();
+        Ok(grants.filter(|grant| grant.role() >= access::Role::Operator).collect())
     }
 
     /// Whether the user may act on the bundle's rollout. This only disables buttons; the hub checks each action.

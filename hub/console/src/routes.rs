@@ -76,9 +76,10 @@ async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
         ["bundles"] => pages::bundles::fill(page, client, at).await,
         ["bundles", source, name] => pages::bundle::fill(page, client, at, &format!("{source}/{name}")).await,
         ["images"] => pages::images::fill(page, client, at).await,
-        ["sources"] => pages::sources::fill(page, client).await,
+        ["sources"] | ["actions", "fetch"] => pages::sources::fill(page, client, at).await,
         ["audit"] => pages::audit::fill(page, client, at).await,
         ["hub"] => pages::hub::fill(page, client).await,
+        ["actions", "suspend" | "unsuspend"] => actions::suspension::confirm(page, client, at).await,
         ["actions", _] => actions::confirm(page, client, at).await,
         _ => Err(Status::not_found("The console has no page at this address.")),
     }

@@ -1,12 +1,13 @@
 //! The confirmation page of an action: what it applies to, what it does, and a form for the reason.
 
 use maud::{Markup, html};
-use proto_model::limits;
-use proto_wire::status::{GetRolloutChangesResponse, ResourceKind, RolloutDetails, RolloutPhase, Wave, WaveState};
+use proto_wire::status::{
+    GetRolloutChangesResponse, ListBundleDetailsRequest, ResourceKind, RolloutDetails, RolloutPhase, Wave, WaveState,
+};
 
+use super::form::{short_field, with_reason};
 use super::{Action, changes, deletions, wave_name};
-use crate::CSRF_FIELD;
-use crate::client::{Client, Result, of_bundle};
+use crate::client::{Client, Result, names, of_bundle};
 use crate::location::Location;
 use crate::page::{Page, Slot};
 use crate::view::{self, Tone, count};
@@ -100,7 +101,10 @@ async fn review_rollout(
             }),
         ],
     });
-    let shows_changes = matches!(action, Action::Approve | Action::RollBack);
+    if action == Action::Supersede {
+        facts.push(("Queued", queued_commit(client, &rollout.bundle).await?));
+    }
+    let shows_changes = matches!(action, Action::Approve | Action::Expedite | Action::RollBack);
     let details = html! { (unreached(&found)) @if shows_changes { (view::changes::changes("What changes", &found)) } };
     Ok(Some(Review { facts, details, release: found.rollback_target.clone() }))
 }
@@ -115,6 +119,12 @@ fn unreached(found: &GetRolloutChangesResponse) -> Markup {
     html! { @if total > 0 { (view::notice(Tone::Wait, &format!("{} will not be rolled back now", count(total, "cluster")), list)) } }
 }
 
+async fn queued_commit(client: &Client, bundle: &str) -> Result<Markup> {
+    let request = ListBundleDetailsRequest { bundles: names(bundle), ..<_>::default() };
+    let id = client.list_bundle_details(request).await?.bundles.pop().unwrap_or_default().change_commit;
+    Ok(view::commit_in_full(&id, &client.commits(vec![(bundle, id.as_str())]).await?))
+}
+
 fn question(action: Action) -> &'static str {
     match action {
         Action::Approve => "Approve this wave?",
@@ -123,6 +133,10 @@ fn question(action: Action) -> &'static str {
         Action::Retry => "Retry this rollout?",
         Action::RollBack => "Roll back this bundle?",
         Action::Unpin => "Follow Git again?",
+        Action::Abort => "Abort this rollout?",
+        Action::Skip => "Leave a cluster out of this rollout?",
+        Action::Expedite => "Expedite this rollout?",
+        Action::Supersede => "Start the queued change now?",
         Action::ApproveDeletions => "Delete these objects?",
     }
 }
@@ -147,6 +161,20 @@ fn consequence(action: Action, rollout: &RolloutDetails) -> &'static str {
              ignores new commits until you unpin it."
         }
         (Action::Unpin, _) => "The pin is removed. A release that was rolled back stays blocked until you retry it.",
+        (Action::Abort, _) => {
+            "No more clusters get this release until you retry it. Those that have it keep it; roll back to restore them."
+        }
+        (Action::Skip, _) => "The cluster keeps the release that it has, and its wave no longer waits for it.",
+        (Action::Expedite, RolloutPhase::Failed) => {
+            "The failing release goes to more clusters, without soak times, metric gates, windows or failure budgets."
+        }
+        (Action::Expedite, RolloutPhase::Paused) => {
+            "Once the rollout is resumed, it ignores soak times, metric gates, windows and failure budgets."
+        }
+        (Action::Expedite, _) => {
+            "Soak times, metric gates, windows and failure budgets are ignored, so failures no longer stop the rollout."
+        }
+        (Action::Supersede, _) => "This rollout stops, and the newest change in Git starts from the first wave.",
         (Action::ApproveDeletions, _) => {
             "The approval covers only the deletions that are blocked now. It cannot be undone."
         }
@@ -155,22 +183,14 @@ fn consequence(action: Action, rollout: &RolloutDetails) -> &'static str {
 
 /// Without a review, the form keeps what the user has typed but cannot be sent.
 fn form(client: &Client, at: &Location, action: Action, review: Option<&Review>) -> Markup {
-    let is_destructive = matches!(action, Action::RollBack | Action::ApproveDeletions);
-    html! {
-        form.card.confirm method="post" action=(at.without_query()) {
-            input type="hidden" name=(CSRF_FIELD) value=(client.session.csrf_token);
-            input type="hidden" name="request" value=(client.request_id) data-keep;
-            @for name in ["bundle", "goal", "wave"] { input type="hidden" name=(name) value=(at.get(name)); }
-            input type="hidden" name="release" value=(review.map_or("", |review| &review.release));
-            label.field {
-                span { "Reason, for the audit log" }
-                input #reason name="reason" value=(at.get("reason")) required maxlength=(limits::REASON_BYTES_MAX)
-                    autocomplete="off";
-            }
-            button class=(if is_destructive { "danger" } else { "primary" }) disabled[review.is_none()] {
-                (action.label())
-            }
-            a.button href=(action.origin(at.get("bundle"))) { "Cancel" }
-        }
-    }
+    let is_destructive =
+        matches!(action, Action::RollBack | Action::ApproveDeletions | Action::Abort | Action::Expedite);
+    let fields = html! {
+        @for name in ["bundle", "goal", "wave"] { input type="hidden" name=(name) value=(at.get(name)); }
+        input type="hidden" name="release" value=(review.map_or("", |review| &review.release));
+        @if action == Action::Skip { (short_field("cluster", "Cluster to skip", at.get("cluster"))) }
+    };
+    let class = if is_destructive { "danger" } else { "primary" };
+    let button = html! { button class=(class) disabled[review.is_none()] { (action.label()) } };
+    with_reason(client, at, fields, button, &action.origin(at.get("bundle")))
 }

@@ -1,17 +1,20 @@
-//! Actions on a rollout. A button leads to a confirmation page, whose form sends the command.
+//! Actions on rollouts, clusters and sources. A button leads to a confirmation page, whose form sends the command.
 //!
 //! **Invariant:** a command names the goal, or the digest of the deletions, that was on screen when the button was
 //! pressed. The hub rejects it if that has changed.
 
 mod confirm;
 pub(crate) mod deletions;
+pub(crate) mod fetch;
+mod form;
+pub(crate) mod suspension;
 
 use std::sync::Arc;
 
 use proto_model::Digest;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
-use proto_wire::control::{ApproveDeletions, ExecuteRequest, SteerRollout};
+use proto_wire::control::{ApproveDeletions, SteerRollout};
 use proto_wire::status::{
     GetRolloutChangesRequest, GetRolloutChangesResponse, RolloutDetails, RolloutPhase, Wave, WaveState,
 };
@@ -31,12 +34,27 @@ pub(crate) enum Action {
     Retry,
     RollBack,
     Unpin,
+    Abort,
+    Skip,
+    Expedite,
+    Supersede,
     ApproveDeletions,
 }
 
 impl Action {
-    const ALL: [Self; 7] =
-        [Self::Approve, Self::Pause, Self::Resume, Self::Retry, Self::RollBack, Self::Unpin, Self::ApproveDeletions];
+    const ALL: [Self; 11] = [
+        Self::Approve,
+        Self::Pause,
+        Self::Resume,
+        Self::Retry,
+        Self::RollBack,
+        Self::Unpin,
+        Self::Abort,
+        Self::Skip,
+        Self::Expedite,
+        Self::Supersede,
+        Self::ApproveDeletions,
+    ];
 
     /// Its name in a URL, its button's label and the message after it.
     fn words(self) -> (&'static str, &'static str, &'static str) {
@@ -47,6 +65,10 @@ impl Action {
             Self::Retry => ("retry", "Retry", "You retried the rollout"),
             Self::RollBack => ("rollback", "Roll back", "You started the rollback"),
             Self::Unpin => ("unpin", "Unpin", "You unpinned the bundle"),
+            Self::Abort => ("abort", "Abort", "You aborted the rollout"),
+            Self::Skip => ("skip", "Skip a cluster", "You skipped the cluster"),
+            Self::Expedite => ("expedite", "Expedite", "You expedited the rollout"),
+            Self::Supersede => ("supersede", "Supersede", "You started the queued change"),
             Self::ApproveDeletions => ("approve-deletions", "Approve deletions", "You approved the deletions"),
         }
     }
@@ -71,6 +93,7 @@ impl Action {
     /// Whether it makes sense in the rollout's state. A bundle that updates all clusters at once has no goal.
     pub(crate) fn applies_to(self, rollout: &RolloutDetails) -> bool {
         let phase = rollout.phase();
+        let is_in_progress = matches!(phase, RolloutPhase::Running | RolloutPhase::Paused | RolloutPhase::Failed);
         match self {
             Self::ApproveDeletions => true,
             _ if rollout.goal.is_empty() => false,
@@ -88,7 +111,28 @@ impl Action {
             }
             Self::RollBack => !rollout.history.is_empty(),
             Self::Unpin => !rollout.pinned.is_empty(),
+            Self::Abort => is_in_progress,
+            Self::Skip => {
+                is_in_progress || (phase == RolloutPhase::Done && rollout.healthy_clusters < rollout.clusters)
+            }
+            Self::Expedite => is_in_progress && rollout.expedited_by.is_none(),
+            Self::Supersede => is_in_progress && rollout.has_queued && rollout.pinned.is_empty(),
         }
+    }
+
+    /// The buttons of a rollout. After a failure, those that limit it come first, and those that spread it last.
+    pub(crate) fn offered(rollout: &RolloutDetails) -> Vec<Self> {
+        use Action::{Abort, Expedite, Pause, Resume, Retry, RollBack, Skip, Supersede, Unpin};
+        let order: &[Self] = match rollout.phase() {
+            RolloutPhase::Failed if rollout.is_rollback => {
+                &[Retry, Skip, Abort, RollBack, Unpin, Supersede, Resume, Expedite]
+            }
+            RolloutPhase::Failed | RolloutPhase::Aborted => {
+                &[RollBack, Abort, Supersede, Retry, Unpin, Skip, Resume, Expedite]
+            }
+            _ => &[Pause, Resume, Unpin, RollBack, Abort, Retry, Supersede, Skip, Expedite],
+        };
+        order.iter().copied().filter(|action| action.applies_to(rollout)).collect()
     }
 
     /// The confirmation page for this rollout as it is now.
@@ -128,13 +172,13 @@ pub(crate) async fn changes(
 
 /// Sends the command of a submitted form, and returns the page to show next.
 pub(crate) async fn execute(client: &Client, form: &Location) -> Result<Location> {
-    let action = Action::of(form)?;
-    let command = Some(command(action, form)?);
-    if form.get("reason").is_empty() {
-        return Err(Status::invalid_argument("Give a reason; it is recorded in the audit log."));
+    match form.segments()[..] {
+        [_, "fetch"] => return fetch::execute(client, form).await,
+        [_, "suspend" | "unsuspend"] => return suspension::execute(client, form).await,
+        _ => {}
     }
-    let request = ExecuteRequest { request_id: form.get("request").into(), reason: form.get("reason").into(), command };
-    client.execute(request).await?;
+    let action = Action::of(form)?;
+    form::send(client, form, command(action, form)?).await?;
     Ok(action.origin(form.get("bundle")).with("done", action.words().0))
 }
 
@@ -153,7 +197,14 @@ fn command(action: Action, form: &Location) -> Result<Command> {
         Action::Retry => Order::Retry,
         Action::RollBack => Order::RollBack,
         Action::Unpin => Order::Unpin,
+        Action::Abort => Order::Abort,
+        Action::Skip => Order::Skip,
+        Action::Expedite => Order::Expedite,
+        Action::Supersede => Order::Supersede,
     });
+    if action == Action::Skip {
+        request.cluster = form.get("cluster").into();
+    }
     if action == Action::Approve {
         request.wave = form.get("wave").parse().map_err(|_| missing("wave"))?;
     }
@@ -166,6 +217,15 @@ fn command(action: Action, form: &Location) -> Result<Command> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failed_rollout_without_an_earlier_release_offers_abort_first() {
+        use Action::{Abort, Expedite, Resume, Retry, Skip};
+        let failed = RolloutDetails { goal: vec![1].into(), phase: RolloutPhase::Failed.into(), ..<_>::default() };
+        assert_eq!(Action::offered(&failed), [Abort, Retry, Skip, Resume, Expedite]);
+        let rollback = RolloutDetails { is_rollback: true, history: vec![<_>::default()], ..failed };
+        assert_eq!(Action::offered(&rollback).first(), Some(&Retry));
+    }
 
     #[test]
     fn no_command_is_sent_without_what_was_reviewed() {

@@ -1,7 +1,7 @@
 //! The shared parts of the Bundle and Rollout pages: the bundle's rollout, the header and the tabs.
 
 use maud::{Markup, html};
-use proto_wire::status::{Counts, GetSummaryRequest, HoldKind, ResourceKind, RolloutDetails};
+use proto_wire::status::{Counts, GetSummaryRequest, HoldKind, ResourceKind, RolloutDetails, RolloutPhase};
 
 use crate::actions::Action;
 use crate::client::{Client, Commits, Result, of_bundle};
@@ -42,7 +42,9 @@ impl Overview {
 
     /// Leads to the action's confirmation page.
     pub(super) fn button(&self, action: Action, label: &str, link: &Location) -> Markup {
-        let is_primary = matches!(action, Action::Approve | Action::ApproveDeletions);
+        let is_safest =
+            self.rollout.phase() == RolloutPhase::Failed && Action::offered(&self.rollout).first() == Some(&action);
+        let is_primary = is_safest || matches!(action, Action::Approve | Action::ApproveDeletions);
         html! {
             @if self.may_operate { a.button.primary[is_primary] href=(link) { (label) } }
             @else { button disabled aria-describedby="read-only" { (label) } }
@@ -58,10 +60,9 @@ impl Overview {
                 (view::commit_in_full(&rollout.commit, commits))
             }
         };
-        let actions = [Action::Pause, Action::Resume, Action::Retry, Action::Unpin, Action::RollBack];
         let controls = html! {
             div.actions {
-                @for action in actions.into_iter().filter(|action| action.applies_to(rollout)) {
+                @for action in Action::offered(rollout) {
                     (self.button(action, action.label(), &action.link(rollout)))
                 }
                 @if !self.may_operate { p #read-only .muted { "Actions need the operator role for this bundle." } }

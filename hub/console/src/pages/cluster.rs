@@ -3,11 +3,12 @@
 use maud::{Markup, html};
 use proto_wire::status::{
     Backend, BundleDeployment, ClusterDetails, ClusterState, DeploymentDetails, Filter, GetClusterMapRequest,
-    GetClusterRequest, ListBundleDeploymentsRequest, ResourceKind, VariableOrigin,
+    GetClusterRequest, HoldKind, ListBundleDeploymentsRequest, ResourceKind, VariableOrigin,
 };
 use tonic::Status;
 
 use super::{cluster_history, cluster_objects};
+use crate::actions::suspension::{self, Change};
 use crate::client::{ALL, Client, Commits, Result, names};
 use crate::location::Location;
 use crate::page::{Page, Slot};
@@ -29,14 +30,16 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, name: 
     let request = ListBundleDeploymentsRequest { filter: Some(filter.clone()), page_size: ALL, ..<_>::default() };
     let deployments = client.list_bundle_deployments(request).await?.deployments;
     let include_variables = at.get("tab") == "variables";
-    let (found, map) = tokio::try_join!(
+    let (grants, found, map) = tokio::try_join!(
+        client.operator_grants(),
         client.get_cluster(GetClusterRequest { cluster: name.into(), bundle: String::new(), include_variables }),
         client.get_cluster_map(GetClusterMapRequest { filter: Some(filter), by_label: String::new() }),
     )?;
     let cluster = found.cluster.as_ref().ok_or_else(|| Status::not_found(format!("cluster {name:?} not found")))?;
-    let state = map.groups.into_iter().flat_map(map::members).next().map(|(_, state)| state).unwrap_or_default();
-    page.add(Slot::Top, "header", header(cluster, state));
-    page.add(Slot::Top, "warnings", warnings(cluster, state));
+    let member = map.groups.into_iter().flat_map(map::members).next().unwrap_or_default();
+    page.add(Slot::Top, "header", header(cluster, &member, !grants.is_empty()));
+    page.add(Slot::Top, "done", suspension::result(at));
+    page.add(Slot::Top, "warnings", warnings(cluster, member.state));
     let link =
         |tab: &str| at.without_query().with("tab", tab).keeping(at, if tab.is_empty() { &[] } else { &["bundle"] });
     page.add(Slot::Top, "tabs", view::tabs("Cluster", TABS.map(|(tab, name)| (name, link(tab), tab == at.get("tab")))));
@@ -46,13 +49,13 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, name: 
         "history" => cluster_history::fill(page, client, at, cluster).await?,
         _ => {
             let commits = client.commits(deployments.iter().map(|one| (&*one.bundle, &*one.commit)).collect()).await?;
-            page.add(Slot::Main, "bundles", bundles(cluster, &deployments, &commits));
+            page.add(Slot::Main, "bundles", bundles(cluster, &deployments, &commits, !grants.is_empty()));
         }
     }
     Ok(())
 }
 
-fn header(cluster: &ClusterDetails, state: ClusterState) -> Markup {
+fn header(cluster: &ClusterDetails, member: &map::Member, is_operator: bool) -> Markup {
     let details = html! {
         (view::labels(&cluster.labels))
         @if cluster.connected { span { "Connected" } }
@@ -60,7 +63,17 @@ fn header(cluster: &ClusterDetails, state: ClusterState) -> Markup {
         @if cluster.backend() == Backend::Ansible { span { "Ansible hosts" } }
         @if !cluster.spoke_version.is_empty() { span { "Spoke " bdi { (cluster.spoke_version) } } }
     };
-    view::item_header("Clusters", &cluster.name, state::cluster(state), details, html! {})
+    let mut suspensions = cluster.deployments.iter().flat_map(|one| &one.suspensions);
+    let is_suspended = suspensions.any(|one| one.whole_cluster)
+        || cluster.hold.as_ref().is_some_and(|hold| hold.kind() == HoldKind::Suspended);
+    let controls = html! {
+        @if is_operator { div.actions {
+            @for change in is_suspended.then_some(Change::Resume).into_iter().chain([Change::Suspend]) {
+                a.button href=(change.link().with("cluster", &cluster.name)) { (change.label()) }
+            }
+        } }
+    };
+    view::item_header("Clusters", &cluster.name, member.badges(), details, controls)
 }
 
 fn warnings(cluster: &ClusterDetails, state: ClusterState) -> Markup {
@@ -77,7 +90,7 @@ fn warnings(cluster: &ClusterDetails, state: ClusterState) -> Markup {
     }
 }
 
-fn bundles(cluster: &ClusterDetails, deployments: &[BundleDeployment], commits: &Commits) -> Markup {
+fn bundles(cluster: &ClusterDetails, deployments: &[BundleDeployment], commits: &Commits, is_operator: bool) -> Markup {
     let noun = if cluster.backend() == Backend::Ansible { "host" } else { "object" };
     let rows = html! {
         @for one in deployments {
@@ -86,7 +99,14 @@ fn bundles(cluster: &ClusterDetails, deployments: &[BundleDeployment], commits: 
                 th scope="row" { (view::bundle_link("bundles", &one.bundle)) }
                 td { (state::deployment(one)) p.muted.nowrap { (view::timestamp(one.change_time.as_ref())) } }
                 td { (view::commit(&one.commit, commits)) }
-                td.text { (causes(one, cluster.deployments.iter().find(|known| known.bundle == one.bundle))) }
+                @let details = cluster.deployments.iter().find(|known| known.bundle == one.bundle);
+                td.text {
+                    (causes(one, details))
+                    @if is_operator && details.is_some_and(has_own_suspension) {
+                        @let link = Change::Resume.link().with("cluster", &one.cluster).with("bundle", &one.bundle);
+                        p { a href=(link) { "Resume " (one.bundle) } }
+                    }
+                }
                 td.nowrap {
                     a href=(tab("objects")) { (view::count(one.objects, noun)) }
                     " · " a href=(tab("diff")) { "Diff" }
@@ -100,6 +120,10 @@ fn bundles(cluster: &ClusterDetails, deployments: &[BundleDeployment], commits: 
         view::table(&["Bundle", "State", "Commit", "Details", "Inspect"], rows)
     };
     view::card(&view::count(deployments.len(), "bundle"), "", content)
+}
+
+fn has_own_suspension(deployment: &DeploymentDetails) -> bool {
+    deployment.suspensions.iter().any(|one| one.at_hub && !one.whole_cluster)
 }
 
 /// Why a bundle is not healthy or not up to date.

@@ -6,18 +6,22 @@ use proto_wire::status::{
     ListBundleDeploymentsRequest, ListBundlesRequest, ListClustersRequest, ResourceKind,
 };
 
-use super::{filter, no_clusters};
+use super::{filter, mark_field, no_clusters};
+use crate::actions::suspension::{self, Change};
 use crate::client::{ALL, Client, ROWS, Result, names};
 use crate::limits;
 use crate::location::Location;
 use crate::page::{Page, Slot};
+use crate::view::map::Member;
 use crate::view::state::{self, CLUSTER_STATES};
 use crate::view::{self, count, map, number};
 
 pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
     page.title = "Clusters".into();
     page.follow(filter(at), &[ResourceKind::Cluster]);
+    let (done, at) = (suspension::result(at), &at.clone().with("done", ""));
     page.add(Slot::Top, "header", header(at));
+    page.add(Slot::Top, "done", done);
     let search = at.get("q").to_lowercase();
     if !search.is_empty() {
         page.add(Slot::Top, "bundles", matching_bundles(client, &search).await?);
@@ -27,8 +31,8 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     let rank = |state: &ClusterState| CLUSTER_STATES.iter().position(|(known, _)| known == state);
     let wanted = CLUSTER_STATES.iter().find(|(_, value)| *value == at.get("state")).map(|(state, _)| *state);
     let mut found: Vec<_> = all.groups.into_iter().flat_map(map::members).collect();
-    found.retain(|(name, state)| name.contains(&search) && wanted.is_none_or(|wanted| wanted == *state));
-    found.sort_by_key(|(_, state)| rank(state));
+    found.retain(|one| one.name.contains(&search) && one.is_shown(at) && wanted.is_none_or(|state| state == one.state));
+    found.sort_by_key(|one| (rank(&one.state), one.marks.is_empty()));
 
     let start = at.get("page").parse::<usize>().unwrap_or(1).saturating_sub(1).saturating_mul(limits::CONSOLE_ROWS_MAX);
     let shown: Vec<_> = found.iter().skip(start).take(limits::CONSOLE_ROWS_MAX).collect();
@@ -46,7 +50,16 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     let range = html! {
         @if shown.len() < found.len() && !shown.is_empty() { (number(start + 1)) "–" (number(start + shown.len())) }
     };
-    page.add(Slot::Main, "clusters", view::card(&count(found.len(), "cluster"), range, content));
+    let is_operator = !client.operator_grants().await?.is_empty();
+    let aside = html! {
+        div.row {
+            (range)
+            @for change in [Change::Suspend, Change::Resume].into_iter().filter(|_| is_operator) {
+                a.button href=(change.link().keeping(at, &["selector", "bundle"])) { (change.label()) " by label" }
+            }
+        }
+    };
+    page.add(Slot::Main, "clusters", view::card(&count(found.len(), "cluster"), aside, content));
     Ok(())
 }
 
@@ -57,6 +70,7 @@ fn header(at: &Location) -> Markup {
         (view::text_field(at, "q", "Name", "part of a name"))
         (view::text_field(at, "selector", "Label selector", "region=eu,tier!=dev"))
         (view::select_field("state", "State", at.get("state"), &states))
+        (mark_field(at))
     };
     let subtitle = html! {
         @if at.get("bundle").is_empty() { "Worst first" } @else {
@@ -80,24 +94,24 @@ async fn matching_bundles(client: &Client, search: &str) -> Result<Markup> {
     Ok(html! { @if !bundles.is_empty() { (view::card(&count(bundles.len(), "bundle"), "", links)) } })
 }
 
-async fn rows(client: &Client, at: &Location, shown: &[&(String, ClusterState)]) -> Result<Markup> {
-    let named = Filter { clusters: shown.iter().map(|(name, _)| name.clone()).collect(), ..Filter::default() };
+async fn rows(client: &Client, at: &Location, shown: &[&Member]) -> Result<Markup> {
+    let named = Filter { clusters: shown.iter().map(|one| one.name.clone()).collect(), ..Filter::default() };
     let request = ListClustersRequest { filter: Some(named.clone()), page_size: ROWS, ..<_>::default() };
     let clusters = client.list_clusters(request).await?.clusters;
     let filter = Some(Filter { bundles: names(at.get("bundle")), ..named });
     let request = ListBundleDeploymentsRequest { filter, page_size: ALL, ..<_>::default() };
     let deployments = client.list_bundle_deployments(request).await?.deployments;
     Ok(html! {
-        @for (name, state) in shown {
-            @if let Some(cluster) = clusters.iter().find(|one| one.name == *name) {
-                (row(cluster, *state, deployments.iter().find(|one| one.cluster == *name)))
+        @for member in shown {
+            @if let Some(cluster) = clusters.iter().find(|one| one.name == member.name) {
+                (row(cluster, member, deployments.iter().find(|one| one.cluster == member.name)))
             }
         }
     })
 }
 
 /// `worst` is the cluster's worst deployment among the selected bundles, if it was listed.
-fn row(cluster: &Cluster, state: ClusterState, worst: Option<&BundleDeployment>) -> Markup {
+fn row(cluster: &Cluster, member: &Member, worst: Option<&BundleDeployment>) -> Markup {
     let healthy = cluster.deployments.saturating_sub(cluster.unhealthy_deployments);
     let details = match (&cluster.hold, worst) {
         (Some(hold), _) => view::hold(hold),
@@ -109,7 +123,7 @@ fn row(cluster: &Cluster, state: ClusterState, worst: Option<&BundleDeployment>)
                 @else { (one.bundle) " waits: " (state::hold(hold.kind()).to_lowercase()) }
             }
             @else if one.drifted { (one.bundle) " has drifted" }
-            @else if state != ClusterState::Healthy { (one.bundle) ": " (state::deployment(one).name) }
+            @else if member.state != ClusterState::Healthy { (one.bundle) ": " (state::deployment(one).name) }
         },
     };
     html! {
@@ -118,7 +132,7 @@ fn row(cluster: &Cluster, state: ClusterState, worst: Option<&BundleDeployment>)
                 (view::cluster_link(&cluster.name))
                 @if cluster.backend() == Backend::Ansible { p.muted { "Ansible hosts" } }
             }
-            td { (state::cluster(state)) }
+            td { (member.badges()) }
             td.nowrap data-label="Healthy bundles" { (healthy) " / " (cluster.deployments) }
             td.text {
                 (details)

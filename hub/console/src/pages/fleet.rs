@@ -6,7 +6,7 @@ use proto_wire::status::{
     ResourceKind, Rollout, RolloutState, SourceDetails,
 };
 
-use super::{Grouping, filter, no_clusters};
+use super::{Grouping, UNGROUPED, filter, mark_field, no_clusters};
 use crate::client::{ALL, Client, Commits, Result};
 use crate::location::Location;
 use crate::page::{Page, Slot};
@@ -29,7 +29,9 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
         client.sources(),
     );
     let (rollouts, grouping, summary, bundles, sources) = loaded.inspect_err(|_| {
-        page.add(Slot::Top, "header", view::header("Fleet", "", filters(at, &[], html! {})));
+        // A selector is invalid while it is being typed, and the form must not move or lose a value then.
+        let grouping = view::select_field("by", "Group by", at.get("by"), &[("", "Automatic"), (UNGROUPED, "Nothing")]);
+        page.add(Slot::Top, "header", view::header("Fleet", "", filters(at, &[], grouping)));
     })?;
     let bundle_count = rollouts.total_size.unsigned_abs();
     let (rollouts, bundles, sources) = (rollouts.rollouts, bundles.bundles, sources.sources);
@@ -40,15 +42,15 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     page.add(Slot::Top, "header", view::header("Fleet", sizes, filters(at, &bundles, grouping.field())));
     page.add(Slot::Top, "warnings", warnings(&summary));
 
-    let list = Location::of("clusters", "").keeping(at, &["selector", "bundle"]);
+    let list = Location::of("clusters", "").keeping(at, &["selector", "bundle", "only"]);
     let map = Map::new(grouping.map.groups, &grouping.key, list.clone());
     page.add(Slot::Top, "totals", map.totals());
     let title = if grouping.key.is_empty() { "Clusters".into() } else { format!("Clusters by {}", grouping.key) };
-    let content = if map.total() > 0 { map.groups() } else { no_clusters(filter != <_>::default()) };
+    let content = if map.total() > 0 { map.groups() } else { no_clusters(list.parameters().next().is_some()) };
     page.add(Slot::Main, "map", view::card(&title, html! { a href=(list) { "List" } }, content));
     page.add(Slot::Main, "map-names", map.names());
     page.add(Slot::Side, "approvals", approvals(&rollouts, &bundles, &sources, &commits));
-    page.add(Slot::Side, "errors", errors(&summary, &list));
+    page.add(Slot::Side, "errors", errors(&summary, &list.with("only", "")));
     page.add(Slot::Side, "rollouts", unfinished(&rollouts));
     page.layout = "side-first";
     Ok(())
@@ -61,6 +63,7 @@ fn filters(at: &Location, bundles: &[Bundle], grouping: Markup) -> Markup {
     let fields = html! {
         (view::text_field(at, "selector", "Label selector", "region=eu,tier!=dev"))
         (view::select_field("bundle", "Bundle", at.get("bundle"), &options))
+        (mark_field(at))
         (grouping)
     };
     view::filters(at, &[], fields)

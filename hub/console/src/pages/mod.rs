@@ -22,6 +22,7 @@ use proto_wire::status::{Filter, GetClusterMapRequest, LabelKey};
 use crate::client::{Client, Result, names};
 use crate::location::Location;
 use crate::view;
+use crate::view::state::Mark;
 
 /// The value of the parameter `by` that turns grouping off. It is not a valid label key.
 const UNGROUPED: &str = "-";
@@ -31,6 +32,13 @@ const USUAL_LABEL: &str = "region";
 /// The filter in the parameters `selector` and `bundle`.
 fn filter(at: &Location) -> Filter {
     Filter { selector: at.get("selector").into(), bundles: names(at.get("bundle")), ..Filter::default() }
+}
+
+/// Sets the parameter `only`.
+fn mark_field(at: &Location) -> maud::Markup {
+    let marks = Mark::ALL.into_iter().map(|mark| (mark.value(), mark.badge().name));
+    let options: Vec<_> = [("", "All clusters")].into_iter().chain(marks).collect();
+    view::select_field("only", "Show", at.get("only"), &options)
 }
 
 fn no_clusters(is_filtered: bool) -> maud::Markup {

@@ -8,7 +8,7 @@ use proto_wire::unix_millis;
 
 use super::bundle_header::Overview;
 use super::pipeline;
-use crate::actions;
+use crate::actions::{self, Action};
 use crate::client::{ALL, Client, Result, names, of_bundle};
 use crate::location::Location;
 use crate::page::{Page, Slot};
@@ -32,7 +32,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
     page.add(Slot::Top, "notices", notices(&overview));
     page.add(Slot::Top, "waves", pipeline::waves(&overview, window.and_then(|hold| hold.end_time.as_ref())));
     page.add(Slot::Main, "not-rolled-back", not_rolled_back(&overview.rollout));
-    page.add(Slot::Main, "issues", issues(&overview.rollout));
+    page.add(Slot::Main, "issues", issues(&overview.rollout, overview.may_operate));
     let found = actions::changes(client, &overview.rollout, None).await?;
     page.add(Slot::Main, "changes", changes::changes("What changes", &found));
     page.add(Slot::Side, "waiting", waiting_card(bundle, &waiting));
@@ -57,6 +57,15 @@ fn notices(overview: &Overview) -> Markup {
         @if is_stopped && !is_only_guarded {
             (view::notice(badge.tone, badge.name, view::message(&rollout.message)))
         }
+        @if !rollout.awaited_clusters.is_empty() {
+            (view::notice(Tone::Wait, "The wave waits for clusters that are offline, suspended or not joined", html! {
+                span.links { @for cluster in &rollout.awaited_clusters {
+                    @if overview.may_operate {
+                        a href=(Action::Skip.link(rollout).with("cluster", cluster)) { "Skip " (cluster) }
+                    } @else { (view::cluster_link(cluster)) }
+                } }
+            }))
+        }
         @if rollout.impaired {
             (view::notice(Tone::Wait, "No new updates are starting", html! {
                 "Many clusters stopped reporting at once, and the hub may be the cause. If it is healthy, resume."
@@ -68,9 +77,11 @@ fn notices(overview: &Overview) -> Markup {
             }))
         }
         @if rollout.has_queued && !rollout.is_rollback {
-            (view::notice(Tone::Busy, "A newer change is queued behind this rollout", view::message(&format!(
-                "To start it now, run `drover rollout supersede {}`.", rollout.bundle
-            ))))
+            (view::notice(Tone::Busy, "A newer change is queued behind this rollout", html! {
+                @if Action::Supersede.applies_to(rollout) {
+                    a href=(Action::Supersede.link(rollout)) { "Start it now" }
+                }
+            }))
         }
     }
 }
@@ -91,7 +102,7 @@ fn not_rolled_back(rollout: &RolloutDetails) -> Markup {
     html! { @if !rollout.not_rolled_back.is_empty() { (view::card("Not rolled back", "", content)) } }
 }
 
-fn issues(rollout: &RolloutDetails) -> Markup {
+fn issues(rollout: &RolloutDetails, may_operate: bool) -> Markup {
     let mut all: Vec<(&str, &ClusterIssue)> =
         rollout.waves.iter().flat_map(|wave| wave.issues.iter().map(|one| (&*wave.title, one))).collect();
     all.sort_by_key(|(_, one)| !one.failed);
@@ -108,7 +119,12 @@ fn issues(rollout: &RolloutDetails) -> Markup {
                     @else { (badge(Tone::Busy, "progressing", "Updating")) }
                 }
                 td.nowrap data-label="Wave" { (wave) }
-                td.text { (view::message(&one.message)) }
+                td.text {
+                    (view::message(&one.message))
+                    @if may_operate && Action::Skip.applies_to(rollout) {
+                        p { a href=(Action::Skip.link(rollout).with("cluster", &one.cluster)) { "Skip " (one.cluster) } }
+                    }
+                }
             }
         }
     };

@@ -3,20 +3,28 @@
 use maud::{Markup, html};
 use proto_wire::status::SourceDetails;
 
+use crate::actions::fetch;
 use crate::client::{Client, Commits, Result};
+use crate::location::Location;
 use crate::page::{Page, Slot};
 use crate::view::state::{Badge, badge};
 use crate::view::{self, Tone, count};
 
-pub(crate) async fn fill(page: &mut Page, client: &Client) -> Result<()> {
+pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
     page.title = "Sources".into();
     page.add(Slot::Top, "header", view::header("Sources", "The Git repositories that the hub follows", ""));
     let mut sources = client.sources().await?.sources;
     sources.sort_by_key(|source| state(source).tone == Tone::Good);
     let commits = client.commits(sources.iter().map(|one| (&*one.name, &*one.commit)).collect()).await?;
+    page.add(Slot::Top, "done", fetch::result(at, &sources, &commits).unwrap_or_default());
+    let grants = client.operator_grants().await?;
+    let button = |name: &String| {
+        let may_fetch = grants.iter().any(|grant| grant.sources.is_empty() || grant.sources.contains(name));
+        html! { @if may_fetch { (fetch::button(client, name)) } }
+    };
     let content = html! {
         @if sources.is_empty() { div.card { (view::empty("No sources yet", "The hub has not read its root source.")) } }
-        @for one in &sources { (source(one, &commits)) }
+        @for one in &sources { (source(one, &commits, button(&one.name))) }
     };
     page.add(Slot::Main, "sources", content);
     Ok(())
@@ -32,7 +40,7 @@ fn state(source: &SourceDetails) -> Badge {
     }
 }
 
-fn source(source: &SourceDetails, commits: &Commits) -> Markup {
+fn source(source: &SourceDetails, commits: &Commits, button: Markup) -> Markup {
     let rows = html! {
         @for defect in &source.defects {
             tr {
@@ -70,5 +78,6 @@ fn source(source: &SourceDetails, commits: &Commits) -> Markup {
         @if !source.defects.is_empty() { (view::table(&["File", "Severity", "Message", "Bundle"], rows)) }
         @if source.defects_omitted > 0 { p.more { (count(source.defects_omitted, "more defect")) } }
     };
-    html! { div id={ "source-" (source.name) } { (view::card(&source.name, state(source), content)) } }
+    let aside = html! { div.row { (state(source)) (button) } };
+    html! { div id={ "source-" (source.name) } { (view::card(&source.name, aside, content)) } }
 }

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 /// Paths on a grid of 16, filled with the even-odd rule. The heat map's script draws the same paths.
-const ICONS: [(&str, &str); 19] = [
+const ICONS: [(&str, &str); 21] = [
     ("healthy", "M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1zM4.2 8.4l1.2-1.2L7 8.8l3.6-3.6 1.2 1.2L7 11.2z"),
     ("cell", "M3.5 1h9A2.5 2.5 0 0 1 15 3.5v9a2.5 2.5 0 0 1-2.5 2.5h-9A2.5 2.5 0 0 1 1 12.5v-9A2.5 2.5 0 0 1 3.5 1z"),
     (
@@ -17,6 +17,8 @@ const ICONS: [(&str, &str); 19] = [
     ("absent", "M8 5a3 3 0 1 0 0 6 3 3 0 0 0 0-6z"),
     ("pending", "M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1zM8 2.6a5.4 5.4 0 1 1 0 10.8A5.4 5.4 0 0 1 8 2.6z"),
     ("paused", "M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1zM5.4 5h1.8v6H5.4zM8.8 5h1.8v6H8.8z"),
+    ("behind", "M7 3.5h2v5h3L8 13 4 8.5h3z"),
+    ("suspended", "M4 3.5h3v9H4zM9 3.5h3v9H9z"),
     ("clock", "M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1zM7.2 4h1.6v3.7l2.4 1.5-.8 1.3-3.2-1.9z"),
     ("alert", "M8 .8 15.8 14.6H.2zM7.2 6h1.6v4H7.2zM7.2 11.2h1.6v1.6H7.2z"),
     ("undo", "M6 1.5v3h4a4.75 4.75 0 0 1 0 9.5H5v-2h5a2.75 2.75 0 0 0 0-5.5H6v3l-5-4z"),

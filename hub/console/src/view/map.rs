@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use maud::{Markup, html};
 use proto_wire::status::{ClusterGroup, ClusterState};
 
-use super::state::{self, CLUSTER_STATES};
+use super::state::{self, CLUSTER_STATES, Mark};
 use super::{count, icon, number};
 use crate::limits;
 use crate::location::Location;
@@ -21,19 +21,53 @@ pub(crate) struct Map {
 struct Group {
     title: String,
     list: Location,
-    clusters: Vec<(String, ClusterState)>,
+    clusters: Vec<Member>,
 }
 
 impl Group {
     fn count(&self, state: ClusterState) -> usize {
-        self.clusters.iter().filter(|(_, own)| *own == state).count()
+        self.clusters.iter().filter(|one| one.state == state).count()
     }
 }
 
-/// The clusters of a group, each with its state.
-pub(crate) fn members(group: ClusterGroup) -> impl Iterator<Item = (String, ClusterState)> {
-    let states = group.states.into_iter().map(|state| ClusterState::try_from(state).unwrap_or_default());
-    group.clusters.into_iter().zip(states)
+#[derive(Default)]
+pub(crate) struct Member {
+    pub(crate) name: String,
+    pub(crate) state: ClusterState,
+    pub(crate) marks: Vec<Mark>,
+}
+
+impl Member {
+    /// Whether it has the mark in the parameter `only`, if there is one.
+    pub(crate) fn is_shown(&self, at: &Location) -> bool {
+        at.get("only").is_empty() || self.marks.iter().any(|mark| mark.value() == at.get("only"))
+    }
+
+    pub(crate) fn badges(&self) -> Markup {
+        html! { span.labels { (state::cluster(self.state)) @for mark in &self.marks { " " (mark.badge()) } } }
+    }
+
+    fn description(&self) -> String {
+        let marks = self.marks.iter().map(|mark| mark.badge().name);
+        [state::cluster(self.state).name].into_iter().chain(marks).collect::<Vec<_>>().join(", ")
+    }
+
+    fn mark_letter(&self) -> char {
+        match self.marks[..] {
+            [] => '-',
+            [Mark::Behind] => 'b',
+            [Mark::Suspended] => 's',
+            _ => 'x',
+        }
+    }
+}
+
+pub(crate) fn members(group: ClusterGroup) -> impl Iterator<Item = Member> {
+    let marks = group.behind.into_iter().zip(group.suspended).map(|(is_behind, is_suspended)| {
+        is_behind.then_some(Mark::Behind).into_iter().chain(is_suspended.then_some(Mark::Suspended)).collect::<Vec<_>>()
+    });
+    let states = group.health_states.into_iter().map(|state| ClusterState::try_from(state).unwrap_or_default());
+    group.clusters.into_iter().zip(states).zip(marks).map(|((name, state), marks)| Member { name, state, marks })
 }
 
 /// The list of the clusters of `list` that have this value of a label, or lack the label if the value is empty.
@@ -65,6 +99,10 @@ impl Map {
             let title = count(rest.len(), "other value");
             groups.push(Group { title, list: list.clone(), clusters: rest.into_iter().flat_map(members).collect() });
         }
+        groups.retain_mut(|group| {
+            group.clusters.retain(|one| one.is_shown(&list));
+            !group.clusters.is_empty()
+        });
         Self { groups, list }
     }
 
@@ -76,7 +114,7 @@ impl Map {
         self.total() <= limits::CONSOLE_MAP_TILES_MAX
     }
 
-    /// The number of clusters in each state, as links to their lists.
+    /// The number of clusters in each state and with each mark, as links to their lists.
     pub(crate) fn totals(&self) -> Markup {
         html! {
             ul.totals aria-label="Clusters by state" {
@@ -84,6 +122,13 @@ impl Map {
                     @let clusters: usize = self.groups.iter().map(|group| group.count(state)).sum();
                     li { a.none[clusters == 0] href=(self.list.clone().with("state", value)) {
                         (state::cluster(state)) " " strong { (number(clusters)) }
+                    } }
+                }
+                @for mark in Mark::ALL {
+                    @let all = self.groups.iter().flat_map(|group| &group.clusters);
+                    @let clusters = all.filter(|one| one.marks.contains(&mark)).count();
+                    li { a.mark.none[clusters == 0] href=(self.list.clone().with("only", mark.value())) {
+                        (mark.badge()) " " strong { (number(clusters)) }
                     } }
                 }
             }
@@ -102,7 +147,8 @@ impl Map {
                         @if has_tiles { (tiles(group)) } @else {
                             canvas tabindex="0" role="application" aria-roledescription="heat map" data-group=(at)
                                 aria-label={ "Clusters of " (group.title) } aria-describedby="map-keys"
-                                data-states=(encode_states(&group.clusters)) {}
+                                data-states=(encode_runs(&group.clusters, |one| letter(one.state)))
+                                data-marks=(encode_runs(&group.clusters, Member::mark_letter)) {}
                         }
                     }
                 }
@@ -142,12 +188,13 @@ fn group_header(group: &Group) -> Markup {
 fn tiles(group: &Group) -> Markup {
     html! {
         ul.tiles {
-            @for (name, state) in &group.clusters {
-                @let badge = state::cluster(*state);
+            @for one in &group.clusters {
+                @let (name, badge) = (&one.name, state::cluster(one.state));
                 li data-key=(name) {
                     a class=(badge.tone.class()) href=(Location::of("clusters", name))
-                        title={ (name) ": " (badge.name) } {
-                        (icon(badge.icon)) span { (name) } span.visually-hidden { ": " (badge.name) }
+                        title={ (name) ": " (one.description()) } {
+                        (icon(badge.icon)) span { (name) } span.visually-hidden { ": " (one.description()) }
+                        @for mark in &one.marks { (icon(mark.badge().icon)) }
                     }
                 }
             }
@@ -166,6 +213,9 @@ fn legend() -> Markup {
                     (icon(shape)) (badge.name)
                 }
             }
+            @for (mark, letter) in [(Mark::Behind, "b"), (Mark::Suspended, "s")] {
+                span data-state=(letter) data-shape=(mark.value()) { (icon(mark.value())) (mark.badge().name) }
+            }
             span #map-keys .muted { "Arrow keys move, N finds the next degraded cluster, Enter opens it." }
         }
     }
@@ -182,11 +232,11 @@ fn letter(state: ClusterState) -> char {
     }
 }
 
-/// Each run of equal states is a letter and, unless it is 1, its length: `h120fh379`.
-fn encode_states(clusters: &[(String, ClusterState)]) -> String {
+/// Each run of equal letters is the letter and, unless it is 1, its length: `h120fh379`.
+fn encode_runs(clusters: &[Member], letter: fn(&Member) -> char) -> String {
     let mut text = String::new();
-    for run in clusters.chunk_by(|one, other| one.1 == other.1) {
-        text.extend(run.first().map(|(_, state)| letter(*state)));
+    for run in clusters.chunk_by(|one, other| letter(one) == letter(other)) {
+        text.extend(run.first().map(letter));
         if run.len() > 1 {
             let _ = write!(text, "{}", run.len());
         }
@@ -196,9 +246,9 @@ fn encode_states(clusters: &[(String, ClusterState)]) -> String {
 
 /// Each name is the length of the prefix that it shares with the previous name, a colon and the rest: `0:shop-1 5:2`.
 /// Cluster names are ASCII without spaces.
-fn encode_names(clusters: &[(String, ClusterState)]) -> String {
+fn encode_names(clusters: &[Member]) -> String {
     let (mut text, mut previous) = (String::new(), "");
-    for (name, _) in clusters {
+    for Member { name, .. } in clusters {
         let shared = name.bytes().zip(previous.bytes()).take_while(|(one, other)| one == other).count();
         let _ = write!(text, "{shared}:{} ", name.get(shared..).unwrap_or_default());
         previous = name;
@@ -212,15 +262,20 @@ mod tests {
     use super::*;
 
     fn group(name: &str, clusters: impl Iterator<Item = (String, ClusterState)>) -> ClusterGroup {
-        let (clusters, states) = clusters.map(|(name, state)| (name, i32::from(state))).unzip();
-        ClusterGroup { name: name.into(), clusters, states }
+        let (clusters, health_states): (Vec<_>, Vec<_>) =
+            clusters.map(|(name, state)| (name, i32::from(state))).unzip();
+        let (behind, suspended) = (0..clusters.len()).map(|at| (at > 0, at > 1)).unzip();
+        ClusterGroup { name: name.into(), clusters, health_states, behind, suspended, states: Vec::new() }
     }
 
     #[test]
     fn encodes_runs_and_shared_prefixes() {
         let (healthy, failing) = (ClusterState::Healthy, ClusterState::Failing);
         let clusters = [("shop-1", healthy), ("shop-10", healthy), ("site", failing)].map(|(n, s)| (n.to_owned(), s));
-        assert_eq!((&*encode_states(&clusters), &*encode_names(&clusters)), ("h2f", "0:shop-1 6:0 1:ite"));
+        let clusters: Vec<_> = members(group("", clusters.into_iter())).collect();
+        assert_eq!(encode_runs(&clusters, Member::mark_letter), "-bx");
+        let states = encode_runs(&clusters, |one| letter(one.state));
+        assert_eq!((&*states, &*encode_names(&clusters)), ("h2f", "0:shop-1 6:0 1:ite"));
     }
 
     #[test]

@@ -56,6 +56,29 @@ pub(crate) const CLUSTER_STATES: [(ClusterState, &str); 6] = [
     (ClusterState::Healthy, "healthy"),
 ];
 
+/// A fact about a cluster that says nothing about its health, and so has no colour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mark {
+    Behind,
+    Suspended,
+}
+
+impl Mark {
+    pub(crate) const ALL: [Self; 2] = [Self::Behind, Self::Suspended];
+
+    /// Its value in a URL, and its icon.
+    pub(crate) fn value(self) -> &'static str {
+        self.badge().icon
+    }
+
+    pub(crate) fn badge(self) -> Badge {
+        match self {
+            Self::Behind => badge(Tone::Off, "behind", "Behind"),
+            Self::Suspended => badge(Tone::Off, "suspended", "Suspended"),
+        }
+    }
+}
+
 const UNKNOWN: Badge = badge(Tone::Off, "pending", "Unknown");
 
 pub(crate) fn cluster(state: ClusterState) -> Badge {
