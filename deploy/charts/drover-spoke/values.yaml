@@ -20,6 +20,10 @@ token: ""
 # The Secret with the key `token`. It may be missing once the spoke has joined.
 tokenSecret: drover-join
 
+# Which live queries the spoke answers: none, diff or logs. Empty means diff. `logs` also lets operators read the logs of
+# each bundle's Pods, for which the bundle's service account needs `get` on pods/log.
+ask: ""
+
 # A Secret with age keys for SOPS that several clusters share, as NAME in drover-system or as NAMESPACE/NAME. The spoke
 # has a key of its own either way.
 ageKeySecret: ""

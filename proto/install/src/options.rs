@@ -1,5 +1,8 @@
 //! The settings of a spoke that is to be installed.
 
+/// The values of the spoke's `--ask`.
+pub const ASK_MODES: [&str; 3] = ["none", "diff", "logs"];
+
 /// It has no `Debug`, because the proxy's URL may have credentials.
 #[derive(Clone, Default)]
 pub struct Options {
@@ -13,6 +16,8 @@ pub struct Options {
     pub age_key_secret: Option<String>,
     /// The sources that may use each age key, as `KEY=SOURCE,...`.
     pub age_key_sources: Vec<String>,
+    /// The value of `--ask`; `None` for the spoke's default.
+    pub ask: Option<String>,
     pub priority_class: Option<String>,
     /// Keys of taints.
     pub tolerations: Vec<String>,

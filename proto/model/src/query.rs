@@ -1,6 +1,7 @@
 //! The questions that a hub asks a spoke on demand, over the sync stream, and their answers.
 
 use crate::live_diff::BundleDiff;
+use crate::logs::LogQuery;
 use crate::object_list::{ObjectPage, ObjectQuery};
 use crate::object_tree::{ObjectTree, TreeQuery};
 
@@ -16,6 +17,7 @@ pub enum Question {
     Diff,
     Objects(ObjectQuery),
     Tree(TreeQuery),
+    Log(LogQuery),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +25,8 @@ pub enum Answer {
     Diff(BundleDiff),
     Objects(ObjectPage),
     Tree(ObjectTree),
+    /// The log follows on a stream of its own.
+    LogAccepted,
 }
 
 /// The answer, or the spoke's reason for refusing, written for the operator.
@@ -33,6 +37,7 @@ pub enum QueryKind {
     Diff,
     Objects,
     Tree,
+    Log,
 }
 
 /// The queries that a spoke announces in its Hello.
@@ -50,12 +55,13 @@ impl Query {
             Question::Diff => QueryKind::Diff,
             Question::Objects(_) => QueryKind::Objects,
             Question::Tree(_) => QueryKind::Tree,
+            Question::Log(_) => QueryKind::Log,
         }
     }
 }
 
 impl QueryKind {
-    pub const ALL: [Self; 3] = [Self::Diff, Self::Objects, Self::Tree];
+    pub const ALL: [Self; 4] = [Self::Diff, Self::Objects, Self::Tree, Self::Log];
 
     /// The name of this kind in error messages.
     #[must_use]
@@ -64,6 +70,7 @@ impl QueryKind {
             Self::Diff => "diff",
             Self::Objects => "object list",
             Self::Tree => "object tree",
+            Self::Log => "log",
         }
     }
 }

@@ -6,6 +6,13 @@ pub use spoke_core::limits::*;
 /// This one is large because h2 charges 256 bytes for each unread small frame and closes the connection above half of
 /// it.
 pub const SYNC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// Log data in transit on a slow link and on a fast one. The first takes half a second at 64 kbit/s.
+pub const LOG_MESSAGE_BYTES_MIN: usize = 4 * 1024;
+pub const LOG_MESSAGE_BYTES_MAX: usize = 16 * 1024;
+/// For all logs of a spoke together.
+pub const LOG_BYTES_PER_SEC_MAX: usize = 256 * 1024;
+/// Time to find a Pod and open its log.
+pub const LOG_OPEN_SECS_MAX: u64 = 10;
 
 /// A spoke that could not get a certificate of the new CA tries again after one to two times this long.
 pub const CA_MOVE_RETRY_SECS: u64 = 10;
@@ -72,3 +79,6 @@ const _: () = assert!(LEASE_SECS as u64 * 3 / 5 + API_REQUEST_SECS_MAX <= LEASE_
 // A window full of the smallest messages: a five-byte header and a minimal payload.
 const _: () = assert!(SYNC_WINDOW_BYTES / 8 * 256 <= SYNC_CONNECTION_WINDOW_BYTES / 2);
 const _: () = assert!(RECONNECT_MILLIS_MIN <= RECONNECT_MILLIS_MAX);
+// Logs must leave streams and window for the other calls on their connection.
+const _: () = assert!(LOGS_PER_SPOKE_MAX < STREAMS_PER_CONNECTION_MAX as usize);
+const _: () = assert!(LOG_MESSAGE_BYTES_MAX <= SYNC_WINDOW_BYTES as usize / 4);

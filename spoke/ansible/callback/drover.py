@@ -45,6 +45,7 @@ HIDDEN = "the output is hidden by no_log"
 OWED = "(an earlier run notified this handler, and it has not succeeded since)"
 # Keys by which a module says that it has no text to compare.
 NOT_TEXT = ("src_binary", "dst_binary", "src_larger", "dst_larger")
+STATUS_KEYS = ("changed", "failed")
 
 Result = Mapping[str, Any]
 
@@ -86,6 +87,27 @@ def failure_message(data: Result) -> str:
         return HIDDEN
     parts = [str(data[key]).strip() for key in ("msg", "stderr", "module_stderr") if data.get(key)]
     return ": ".join(parts).removeprefix("Task failed: ") or "no message"
+
+
+def shown_text(task: Task, data: Result, *, is_failure: bool) -> str:
+    """Like Ansible without -v, shows only the text of failures and of `debug`."""
+    if not is_failure and str(task.action).rpartition(".")[2] != "debug":
+        return ""
+    if "censored" in data:
+        return HIDDEN
+    if is_failure:
+        return f"{failure_message(data)}\n{data.get('stdout') or ''}".strip()
+    if items(data):
+        return "\n".join(shown_text(task, item, is_failure=False) for item in items(data) if not item.get("skipped"))
+    own = {key: value for key, value in data.items() if not str(key).startswith("_") and key not in STATUS_KEYS}
+    value = own.get("msg", own)
+    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, skipkeys=True, default=str)
+
+
+def show(status: str, result: CallbackTaskResult, *, is_failure: bool = False) -> None:
+    host, task, data = unpack(result)
+    text = "" if status == "skipping" else shown_text(task, data, is_failure=is_failure)
+    emit("output", heading=f"{status}: [{host.name}]", text=text)
 
 
 def as_lines(value: object) -> list[str]:
@@ -175,6 +197,7 @@ class CallbackModule(CallbackBase):
         host, task, data = unpack(result)
         self.coverage.on_result(host.name, task)
         self.on_passed(host, task, is_skipped=False)
+        show("changed" if data.get("changed") else "ok", result)
         if not data.get("changed"):
             return
         self.journal.on_changed(self.play, host.name, task)
@@ -188,6 +211,7 @@ class CallbackModule(CallbackBase):
     def v2_runner_on_skipped(self, result: CallbackTaskResult) -> None:
         host, task, _ = unpack(result)
         self.on_passed(host, task, is_skipped=True)
+        show("skipping", result)
 
     def on_passed(self, host: Host, task: Task, *, is_skipped: bool) -> None:
         if isinstance(task, Handler):
@@ -203,6 +227,7 @@ class CallbackModule(CallbackBase):
     def v2_runner_on_failed(self, result: CallbackTaskResult, ignore_errors: bool = False) -> None:
         host, task, data = unpack(result)
         self.coverage.on_result(host.name, task)
+        show("failed (ignored)" if ignore_errors else "failed", result, is_failure=True)
         if ignore_errors:
             self.on_passed(host, task, is_skipped=False)
             return
@@ -215,13 +240,16 @@ class CallbackModule(CallbackBase):
         host, task, data = unpack(result)
         emit("failed", host=host.name, task=self.name_of(task), message=failure_message(data))
         self.coverage.on_unreachable(host.name, task)
+        show("unreachable", result, is_failure=True)
 
     def v2_playbook_on_stats(self, stats: AggregateStats) -> None:
         failed = {host for host in stats.processed if stats.failures.get(host) or stats.dark.get(host)}
         unfinished, unreached = self.coverage.unfinished(failed), self.coverage.unreached()
         self.journal.forget(set(stats.processed) - failed - unfinished - unreached - set(self.skipped))
-        for host in set(stats.processed) | unfinished:
+        for host in sorted(set(stats.processed) | unfinished):
             counts = stats.summarize(host)
+            recap = " ".join(f"{name}={count}" for name, count in counts.items())
+            emit("output", heading=f"RECAP [{host}] {recap}", text="")
             emit(
                 "host",
                 host=host,

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use spoke_core::port::playbook::{Coverage, End, HostOutput, PlaybookOutput, TaskChange, TaskFailure};
 
 use crate::command::Inventory;
+use crate::transcript::Transcript;
 use crate::{limits, vault};
 
 #[derive(Deserialize)]
@@ -31,6 +32,11 @@ enum CallbackEvent {
         host: String,
         task: String,
         message: String,
+    },
+    /// For the transcript. Only `text` can have vault content.
+    Output {
+        heading: String,
+        text: String,
     },
     /// A line of the recap.
     Host {
@@ -57,6 +63,7 @@ pub(crate) struct Events {
     /// Hosts that the recap has not listed yet.
     pending: BTreeMap<String, HostOutput>,
     change_bytes: usize,
+    transcript: Transcript,
     is_finished: bool,
     uses_vault: bool,
 }
@@ -79,7 +86,15 @@ impl Events {
     pub(crate) fn read(&mut self, line: &[u8]) {
         let Ok(event) = serde_json::from_slice(line) else { return };
         match event {
-            CallbackEvent::Task { task } => self.output.last_task = shorten(task),
+            CallbackEvent::Task { task } => {
+                self.output.last_task = shorten(task);
+                self.transcript.push(format!("TASK [{}]", self.output.last_task));
+            }
+            CallbackEvent::Output { heading, text } => self.transcript.push(match shorten(heading) {
+                heading if text.is_empty() => heading,
+                heading if self.uses_vault => format!("{heading} => {}", vault::hide_message(&text)),
+                heading => format!("{heading} => {}", shorten(text)),
+            }),
             CallbackEvent::Vault => self.uses_vault = true,
             CallbackEvent::Changed { host, task, .. } if self.uses_vault => {
                 self.add_change(host, vault::hide_change(shorten(task)));
@@ -127,6 +142,7 @@ impl Events {
 
     /// `code` is `None` after a signal. `stopped` is the reason if the spoke stopped the run.
     pub(crate) fn finish(mut self, code: Option<i32>, stopped: Option<End>, error: String) -> PlaybookOutput {
+        self.output.transcript = self.transcript.finish();
         let is_explained = code == Some(0) || self.output.hosts.values().any(|host| host.failure.is_some());
         self.output.end = match (stopped, code) {
             _ if matches!(self.output.end, End::NotStarted(_)) => return self.output,

@@ -21,6 +21,7 @@ pub mod limits;
 mod runner;
 mod state_folder;
 pub mod supervisor;
+mod transcript;
 mod vault;
 
 pub use runner::Runner;

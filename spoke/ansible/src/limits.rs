@@ -12,3 +12,5 @@ pub const ANSIBLE_EVENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const ANSIBLE_TEXT_BYTES_MAX: usize = 16 * 1024;
 /// Total size of the changes that are kept of one run; the rest are only counted.
 pub const ANSIBLE_CHANGES_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The end of a run's output that is kept for `drover logs`.
+pub const ANSIBLE_TRANSCRIPT_BYTES_MAX: usize = 256 * 1024;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::annotations::Prune;
+use proto_model::logs::LogQuery;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::object_tree::{ObjectTree, TreeNode, TreeQuery};
 use proto_model::query::{Answer, Query, Question};
@@ -14,6 +15,7 @@ use crate::ledger::inventory::Inventory;
 use crate::ledger::{Ledger, UnreadableRecord};
 use crate::ledger_store::{Commit, LedgerStore};
 use crate::lifecycle::Lifecycle;
+use crate::logs::{self, LogJob, Origin};
 use crate::port::event::EventSubject;
 use crate::port::playbook::PlaybookOutput;
 use crate::port::{Failure, Marked, Observation, Outcome, Write};
@@ -29,6 +31,8 @@ pub enum DiffPolicy {
     /// Live diffs and object lists.
     #[default]
     Diff,
+    /// Also logs, which can hold secrets.
+    Logs,
 }
 
 /// A ledger that has just been read.
@@ -104,6 +108,7 @@ pub(crate) trait Backend: Send + Sync {
         String::new()
     }
     fn set_diff_policy(&mut self, policy: DiffPolicy);
+    fn diff_policy(&self) -> DiffPolicy;
     /// Answers a diff that has run out of time, then starts the one with the given id and bundle.
     fn poll_diff(&mut self, env: &mut Env<'_>, request: Option<(u64, String)>);
     fn cancel_diff(&mut self);
@@ -111,6 +116,10 @@ pub(crate) trait Backend: Send + Sync {
     /// What may be read from the cluster on a bundle's behalf. The caller checks `--ask`.
     fn scope(&self, _store: &LedgerStore, _name: &str) -> Result<Scope, String> {
         Err("this spoke manages hosts, which have no Pods, events or manifests".into())
+    }
+    /// Where a bundle's log comes from. The caller checks `--ask`.
+    fn log_origin(&self, store: &LedgerStore, name: &str, _query: &LogQuery) -> Result<Origin, String> {
+        self.scope(store, name).map(Origin::Pods)
     }
 
     /// The number of entries in the Kubernetes backend's collections, for leak checks.
@@ -134,6 +143,11 @@ pub(crate) fn start_query(backend: &mut dyn Backend, env: &mut Env<'_>, id: u64,
                 env.cx.answer(id, Err(reason));
             }
         }
+        Question::Log(_) if backend.diff_policy() != DiffPolicy::Logs => env.cx.answer(id, Err(logs::DISABLED.into())),
+        Question::Log(query) => match backend.log_origin(env.store, &bundle, &query) {
+            Ok(origin) => env.cx.emit(Effect::SendLog { id, job: Box::new(LogJob { query, origin }) }),
+            Err(reason) => env.cx.answer(id, Err(reason)),
+        },
         Question::Objects(page) => {
             env.cx.answer(id, backend.list_objects(env.store.ledger(), &bundle, &page).map(Answer::Objects));
         }

@@ -16,6 +16,7 @@ use proto_model::query::QueryResult;
 
 use crate::age_keys::AgeKeys;
 use crate::ledger::suspension::{Suspended, SuspensionRequest};
+use crate::logs::LogJob;
 pub use crate::now::Now;
 use crate::port::playbook::{PlaybookOutput, PlaybookRun};
 use crate::port::{Depth, Failure, Kind, KubeEvent, Marked, Observation, Op, Outcome, Write};
@@ -84,6 +85,8 @@ pub enum Effect {
     Store { token: u64, write: Write },
     /// Send a request to the API server.
     Execute { id: u64, op: Op },
+    /// Answer the query with this id, and send the log to the hub on a stream of its own.
+    SendLog { id: u64, job: Box<LogJob> },
     /// Run `ansible-playbook`. At most one run is in flight.
     RunPlaybook(Box<PlaybookRun>),
     /// Stop the run in flight. It still ends with [`Event::PlaybookEnded`].

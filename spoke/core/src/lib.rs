@@ -12,6 +12,7 @@ pub mod ledger;
 pub(crate) mod ledger_store;
 mod lifecycle;
 pub mod limits;
+pub mod logs;
 mod now;
 pub mod object;
 pub mod port;

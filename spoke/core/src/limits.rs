@@ -14,6 +14,11 @@ pub const TREE_CONTAINERS_MAX: usize = 50;
 /// Estimated size of the descendants that are listed for one object.
 pub const SUBTREE_BYTES_MAX: usize = 128 * 1024;
 
+/// Pods that are named with a log, as alternatives; the rest are only counted.
+pub const LOG_PODS_LISTED_MAX: usize = 50;
+/// A restarted container counts as recovered after running for this long, as it does for the kubelet's back-off.
+pub const LOG_CRASH_RECENT_SECS: u64 = 600;
+
 /// The API server's limit for a field manager name.
 pub const FIELD_MANAGER_BYTES_MAX: usize = 128;
 

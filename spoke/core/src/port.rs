@@ -5,6 +5,7 @@
 //! by the core, because a request that waited in a backend would hold up other bundles.
 
 pub mod event;
+pub mod log;
 pub mod playbook;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -219,6 +220,11 @@ pub trait Cluster: LedgerStorage {
 
     /// The metadata of all objects of a kind that have [`OWNER_LABEL`].
     fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>>;
+
+    /// Opens a container's log, without a time limit. Fails with [`Reason::Gone`] if the Pod does not exist.
+    fn open_log(&self, _request: log::LogRequest) -> ClusterFuture<'_, Result<Box<dyn log::LogReader>, Failure>> {
+        Box::pin(async { Err(Failure::new(Reason::Invalid, "this cluster keeps no logs".to_owned())) })
+    }
 
     /// Records a Kubernetes Event, best effort.
     fn record_event(&self, event: KubeEvent) -> ClusterFuture<'_, Result<(), Failure>> {

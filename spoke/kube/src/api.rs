@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderValue, Method, Request, header};
+use http::{HeaderValue, Method, Request, Response, header};
 use http_body_util::{BodyExt as _, Limited};
 use kube::Client;
 use kube::client::Body;
@@ -100,8 +100,22 @@ impl Api {
         }
     }
 
+    /// Returns the body unread. It takes no permit and has no time limit, because a followed log does not end.
+    pub(crate) async fn stream(&self, call: Call<'_>) -> Result<Body, Error> {
+        let response =
+            self.client.send(request(&call, self.user.as_ref())?).await.map_err(|error| from_kube(&error))?;
+        if response.status().is_success() {
+            Ok(response.into_body())
+        } else {
+            Self::read(response, |_| Ok(Body::empty())).await
+        }
+    }
+
     async fn send<T>(&self, request: Request<Body>, decode: Decode<T>) -> Result<T, Error> {
-        let response = self.client.send(request).await.map_err(|error| from_kube(&error))?;
+        Self::read(self.client.send(request).await.map_err(|error| from_kube(&error))?, decode).await
+    }
+
+    async fn read<T>(response: Response<Body>, decode: Decode<T>) -> Result<T, Error> {
         let (head, body) = response.into_parts();
         let body = Limited::new(body, limits::API_RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| unreachable(&format_args!("cannot read the response: {error}")))?.to_bytes();

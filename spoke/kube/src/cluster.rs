@@ -10,6 +10,7 @@ use kube::{Client, Config};
 use parking_lot::Mutex;
 use proto_dial::Proxy;
 use serde_json::{Value as Json, json};
+use spoke_core::port::log::{LogReader, LogRequest};
 use spoke_core::port::{
     Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, LedgerStorage, Live, Op, Outcome, Reason, Sink, Write,
 };
@@ -223,6 +224,10 @@ impl Cluster for KubeCluster {
 
     fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>> {
         Box::pin(async move { self.inner.owned(&kind).await })
+    }
+
+    fn open_log(&self, request: LogRequest) -> ClusterFuture<'_, Result<Box<dyn LogReader>, Failure>> {
+        Box::pin(crate::logs::open(&self.inner.api, request))
     }
 
     fn record_event(&self, note: KubeEvent) -> ClusterFuture<'_, Result<(), Failure>> {

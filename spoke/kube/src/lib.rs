@@ -23,6 +23,7 @@ mod lease;
 mod ledger;
 mod ledger_spill;
 pub mod limits;
+mod logs;
 mod objects;
 mod provision;
 mod recorder;

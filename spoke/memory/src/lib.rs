@@ -14,6 +14,7 @@ mod fault;
 mod fields;
 mod journal;
 mod kinds;
+mod logs;
 mod managed_fields;
 mod memory;
 mod merge;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use spoke_core::ledger::ROOT_KEY;
+use spoke_core::port::log::{LogReader, LogRequest};
 use spoke_core::port::{
     Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, LedgerStorage, Live, Observation, Op, Outcome, Reason,
     Sink, Write,
@@ -24,6 +25,8 @@ const SUBSCRIBER: u32 = 0;
 #[derive(Clone)]
 pub struct Memory {
     shared: Arc<Shared>,
+    /// `None` for a volatile cluster.
+    dir: Option<Arc<Path>>,
     /// The version of each ledger record that this client last read or wrote.
     seen_versions: Arc<Mutex<BTreeMap<String, u64>>>,
 }
@@ -92,20 +95,20 @@ impl Memory {
             written.map_err(|source| JournalError::Io { path: dir.into(), source })?;
         }
         state.track_changes();
-        Ok(Self::with(state, contents.ledger, Some(journal)))
+        Ok(Self { dir: Some(dir.into()), ..Self::with(state, contents.ledger, Some(journal)) })
     }
 
     fn with(state: State, ledger: BTreeMap<String, Vec<u8>>, journal: Option<Journal>) -> Self {
         let ledger = ledger.into_iter().map(|(key, value)| (key, LedgerRecord { value, version: 0 })).collect();
         let world = World { state, ledger, last_version: 0, journal, sink: None, running: false };
         let shared = Shared { world: Mutex::new(world), wake: Arc::new(Notify::new()), clock: Clock::new() };
-        Self { shared: Arc::new(shared), seen_versions: Arc::default() }
+        Self { shared: Arc::new(shared), dir: None, seen_versions: Arc::default() }
     }
 
     /// A second client of the same cluster, which has not read the ledger yet.
     #[must_use]
     pub fn new_client(&self) -> Self {
-        Self { shared: self.shared.clone(), seen_versions: Arc::default() }
+        Self { shared: self.shared.clone(), dir: self.dir.clone(), seen_versions: Arc::default() }
     }
 
     fn read_ledger(&self) -> BTreeMap<String, Vec<u8>> {
@@ -339,6 +342,10 @@ impl Cluster for Memory {
 
     fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>> {
         Box::pin(async move { self.shared.access(|state, _| state.owned(&kind)) })
+    }
+
+    fn open_log(&self, request: LogRequest) -> ClusterFuture<'_, Result<Box<dyn LogReader>, Failure>> {
+        Box::pin(crate::logs::open(self.dir.as_deref(), request))
     }
 
     fn record_event(&self, note: KubeEvent) -> ClusterFuture<'_, Result<(), Failure>> {

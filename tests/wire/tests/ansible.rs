@@ -61,6 +61,19 @@ impl Site {
         self.wait_status(&[commit, r#""sync":"Applied""#, r#""health":"Healthy""#, r#""hold":null"#])
     }
 
+    /// Waits until `drover logs` prints all these texts, and checks that it prints no password.
+    fn wait_log(&self, flags: &[&str], texts: &[&str]) -> Result<()> {
+        let read = || {
+            Ok(self
+                .fleet
+                .drover(&[&["logs", STORE, "tills"], flags].concat())
+                .unwrap_or_else(|error| error.to_string()))
+        };
+        let log = wait_for_value(&format!("{texts:?}"), read, |log| texts.iter().all(|text| log.contains(text)))?;
+        ensure!(!log.to_lowercase().contains("hunter"), "{log}");
+        Ok(())
+    }
+
     fn read(&self, name: &str) -> String {
         fs::read_to_string(self.out.join(name)).unwrap_or_default()
     }
@@ -168,7 +181,8 @@ fn configures_hosts_over_ssh_and_keeps_secrets() -> Result<()> {
     let key_file = site.fleet.dir().join("age.key");
     fs::write(&key_file, &key.file)?;
     site.fleet.start_hub()?;
-    site.fleet.join(STORE, Backend::Ansible(vec!["--age-key-file".into(), key_file.display().to_string()]))?;
+    site.fleet
+        .join(STORE, Backend::Ansible(vec![format!("--age-key-file={}", key_file.display()), "--ask=logs".into()]))?;
     site.wait_healthy(&commit)?;
     let expected = format!("greeting={{{{ 6 * 7 }}}}\nvalues=0123 4 eu\npassword={PASSWORD}\nend\n");
     assert_eq!(["till-1", "till-2", "router"].map(|host| site.read(host)), [&expected, &expected, ""]);
@@ -204,6 +218,7 @@ fn configures_hosts_over_ssh_and_keeps_secrets() -> Result<()> {
     site.commit(FAIL, settings, "report")?;
     let texts = [r#""sync":"Failed""#, r#"Log in\" failed: rejected ***""#, "hidden by no_log", "is unreachable: "];
     site.wait_status(&texts)?;
+    site.wait_log(&[], &["TASK [Log in]", "] => rejected ***", "hidden by no_log", "RECAP [till-1] ok="])?;
     let hosts = site.fleet.drover(&["get", "objects", STORE, "tills"])?;
     ensure!(hosts.lines().any(|line| line.contains("till-4") && line.contains("Healthy")), "{hosts}");
     ensure!(!site.fleet.spoke_log(STORE).contains("hunter2") && !contains(&site.fleet.hub_dir(), "hunter2"));
@@ -462,6 +477,7 @@ fn vault_content_stays_out_of_diffs_messages_and_logs() -> Result<()> {
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
     let commit = site.commit(USE_VAULT, json!({}), "report")?;
+    site.fleet.spoke_args(&["--ask=logs"]);
     site.start()?;
     site.wait_healthy(&commit)?;
     assert_eq!(site.read("conf"), "hunter2 HUNTER3\n");
@@ -469,6 +485,8 @@ fn vault_content_stays_out_of_diffs_messages_and_logs() -> Result<()> {
     site.suspend_and_resume()?;
     let (status, diff) = (site.wait_status(&[r#""drifted":true"#])?, diff(&site)?);
     let log = site.fleet.spoke_log(STORE);
+    site.wait_log(&["-c", "apply"], &["TASK [Write {{ inline }}]\nchanged: [localhost]\n"])?;
+    site.wait_log(&["-c", "check"], &["TASK [Log in with {{ whole }}]", "the message is hidden"])?;
     ensure!(diff.contains("Write {{ inline }}") && diff.contains("the diff is hidden"), "{diff}");
     ensure!(log.contains("Log in with {{ whole }}") && log.contains("the message is hidden"), "{log}");
     for text in [status, diff, log] {
@@ -493,4 +511,25 @@ fn a_collection_may_have_links_as_aliases_of_its_plugins() -> Result<()> {
     site.wait_healthy(&commit)?;
     assert_eq!(site.read("logo"), "acme");
     Ok(())
+}
+
+const REPORT: &str = "
+- {name: Greet, debug: {msg: 'lane {{ item }}'}, loop: [1, 2]}
+- {name: Count, debug: {var: lanes}}
+- {name: Whisper, debug: {msg: hunter2}, no_log: true}
+- {name: Pass, debug: {msg: never}, when: false}";
+
+#[test]
+fn logs_show_the_output_of_the_last_run() -> Result<()> {
+    let mut site = Site::new()?;
+    site.commit(REPORT, json!({}), "report")?;
+    site.fleet.spoke_args(&["--ask=logs"]);
+    site.start()?;
+    let expected = "TASK [Greet]\nok: [localhost] => lane 1\nlane 2\nTASK [Count]\nok: [localhost] => {\"lanes\": 3}\n\
+                    TASK [Whisper]\nok: [localhost] => the output is hidden by no_log\n\
+                    TASK [Pass]\nskipping: [localhost]\nRECAP [localhost] ok=3 ";
+    site.wait_log(&[], &[expected])?;
+    ensure!(site.fleet.drover(&["logs", STORE, "tills", "--tail=1", "-f"])?.starts_with("RECAP"));
+    site.commit("\n- no_such_module: {}", json!({}), "report")?;
+    site.wait_log(&[], &["ERROR: site.yml:", "no_such_module"])
 }

@@ -78,6 +78,9 @@ spec:
         {{- range $key, $sources := .Values.ageKeySources }}
         - {{ printf "--age-key-sources=%s=%s" $key (join "," $sources) | quote }}
         {{- end }}
+        {{- with .Values.ask }}
+        - {{ print "--ask=" . | quote }}
+        {{- end }}
         {{- if (.Values.clusterApi).enabled }}
         - --cluster-api
         - {{ print "--cluster-api-image=" (.Values.clusterApi.image | default (include "drover-spoke.image" .)) | quote }}

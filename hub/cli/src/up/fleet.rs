@@ -336,6 +336,7 @@ impl Fleet {
             // Passed in the environment, because every local process can read command-line arguments.
             command.env("DROVER_TOKEN", join_token(client, &name, spec).await?);
         }
+        command.args(self.arguments.ask.iter().map(|mode| format!("--ask={mode}")));
         self.spokes.push(Child::start(&name, command, &self.work_dir.log(&name), false)?);
         self.reporter.event(&Event::new(Kind::ClusterStarted, time::now_unix_millis()).with_cluster(&name))?;
         self.clusters.insert(name);

@@ -48,6 +48,9 @@ pub struct Arguments {
     /// order, and only those clusters and any host spokes run. Rollouts skip the others
     #[arg(long = "kubeconfig", value_name = "FILE[:CONTEXT]", value_parser = Kubeconfig::parse)]
     kubeconfigs: Vec<Kubeconfig>,
+    /// Which live queries the spokes answer; `drover logs` needs `logs`, which includes `diff`. Default: diff
+    #[arg(long, value_name = "MODE", value_parser = proto_install::options::ASK_MODES)]
+    ask: Option<String>,
     /// Keep all state in this directory and reuse it on the next run [default: a temporary directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,

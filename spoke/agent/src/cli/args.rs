@@ -176,7 +176,8 @@ pub(crate) struct RunArgs {
     /// Kubeconfig context. Default: the current context
     #[arg(long, requires = "kubeconfig")]
     pub(crate) context: Option<String>,
-    /// Which live queries from the hub to answer; `drover diff` and `drover get objects` need `diff`
+    /// Which live queries from the hub to answer; `drover diff` and `drover get objects` need `diff`, and
+    /// `drover logs` needs `logs`
     #[arg(long, value_enum, default_value_t = AskMode::Diff)]
     pub(crate) ask: AskMode,
     /// Serve /metrics, /healthz and /readyz over plain HTTP on IP:PORT, or on :PORT for all interfaces. Default:
@@ -242,6 +243,8 @@ pub(crate) enum AskMode {
     None,
     /// List a bundle's objects and compare them with the desired state; Secret values are never sent
     Diff,
+    /// Also send container logs and playbook output to operators; these can hold secrets
+    Logs,
 }
 
 impl From<AskMode> for DiffPolicy {
@@ -249,6 +252,7 @@ impl From<AskMode> for DiffPolicy {
         match ask {
             AskMode::None => Self::None,
             AskMode::Diff => Self::Diff,
+            AskMode::Logs => Self::Logs,
         }
     }
 }

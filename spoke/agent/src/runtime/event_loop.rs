@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use proto_model::delta::ToHub;
 use proto_model::name::InvalidName;
 use spoke_core::AgeKeys;
 use spoke_core::agent::{Agent, Effect, Event, Now, RuntimeErrors};
@@ -25,6 +26,7 @@ use crate::monitoring::{self, Monitor, Snapshot};
 use crate::runtime::clock::Clock;
 use crate::runtime::executor::{Completion, Executor};
 use crate::runtime::lease::Lease;
+use crate::runtime::logs::Logs;
 use crate::runtime::playbooks::Playbooks;
 use crate::runtime::recorder::Recorder;
 use crate::runtime::tree_read;
@@ -61,6 +63,7 @@ pub(crate) struct EventLoop {
     monitor: Monitor,
     recorder: Recorder,
     playbooks: Playbooks,
+    logs: Logs,
     watches: Arc<WatchQueue>,
     age_keys: mpsc::Receiver<AgeKeys>,
 }
@@ -88,6 +91,7 @@ impl EventLoop {
             monitor,
             recorder,
             playbooks,
+            logs: Logs::default(),
             watches,
             age_keys,
         }
@@ -95,6 +99,10 @@ impl EventLoop {
 
     pub(crate) fn with_age_keys(self, age_keys: mpsc::Receiver<AgeKeys>) -> Self {
         Self { age_keys, ..self }
+    }
+
+    pub(crate) fn with_logs(self, logs: Logs) -> Self {
+        Self { logs, ..self }
     }
 
     pub(crate) fn with_playbooks(self, playbooks: Playbooks) -> Self {
@@ -308,6 +316,10 @@ impl EventLoop {
             Effect::CancelPlaybook => self.playbooks.cancel(),
             Effect::Watch(kinds) => executor.watch(kinds, self.watches.sink()),
             Effect::Send(message) => self.hub.send(message),
+            Effect::SendLog { id, job } => {
+                let (cluster, now) = (executor.cluster(), self.now());
+                self.hub.send(ToHub::Answer { id, result: self.logs.start(cluster, *job, now.unix_millis) });
+            }
             Effect::EndSession { reason } => self.hub.close_session(&reason),
             Effect::SuspensionResponse { id, result } => self.admin.complete(id, result),
             Effect::Wake { at_mono_millis } => self.wake_at = at_mono_millis,

@@ -68,6 +68,10 @@ impl Executor {
         self.tasks.extend(self.cluster.clone().map(request));
     }
 
+    pub(crate) fn cluster(&self) -> Option<Arc<dyn Cluster>> {
+        self.cluster.clone()
+    }
+
     pub(crate) fn has_cluster(&self) -> bool {
         self.cluster.is_some()
     }

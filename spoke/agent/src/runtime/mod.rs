@@ -5,6 +5,7 @@ mod clock;
 pub(crate) mod event_loop;
 mod executor;
 mod lease;
+mod logs;
 mod playbooks;
 mod recorder;
 mod tree_read;
@@ -38,6 +39,7 @@ use clock::Clock;
 use event_loop::{EventLoop, RunError};
 use executor::Executor;
 use lease::Lease;
+use logs::Logs;
 use playbooks::Playbooks;
 
 #[derive(Clone, Debug)]
@@ -138,6 +140,7 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
         config.identity_secret.map(|secret| tokio::spawn(join_report::publish(secret, reporter.subscribe())));
     let reconnector = Reconnector::new(identity, config.token, event_sender, is_ready, reporter);
     let provision_task = config.provisioning.map(|one| tokio::spawn(provision::run(one, reconnector.channel())));
+    let logs = Logs::new(reconnector.channel());
     let hub_task = tokio::spawn(Box::pin(reconnector.run()));
 
     let version = env!("CARGO_PKG_VERSION");
@@ -151,7 +154,7 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
     agent.set_cluster_name(config.cluster);
     let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));
     let event_loop = EventLoop::new(agent, Clock::new(), executor, lease, hub, admin, Monitor::new(probes));
-    let event_loop = event_loop.with_playbooks(Playbooks::new(runner));
+    let event_loop = event_loop.with_playbooks(Playbooks::new(runner)).with_logs(logs);
     let result = Box::pin(event_loop.with_age_keys(age_keys).run(stop)).await;
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.

@@ -9,6 +9,7 @@ use proto_model::variant::Drift;
 use proto_model::{Assignment, Report, Settings, backoff};
 
 use super::outcome::Outcome;
+use super::run_logs::RunLogs;
 use super::{convergence, retries};
 use crate::effect::Now;
 use crate::ledger::host_progress::HostProgress;
@@ -49,6 +50,7 @@ pub(super) struct HostBundle {
     pub(super) generation: u64,
     pub(super) record: RunRecord,
     pub(super) progress: HostProgress,
+    pub(super) logs: RunLogs,
     /// For a check or health playbook that unreachable hosts ended early: those hosts, with their results unless they were
     /// skipped. It is repeated without them.
     pub(super) set_aside: BTreeMap<Purpose, BTreeMap<String, Option<HostResult>>>,

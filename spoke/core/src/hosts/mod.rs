@@ -13,11 +13,13 @@ mod outcome;
 mod plan;
 mod report;
 mod retries;
+mod run_logs;
 mod runs;
 mod schedule;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto_model::logs::LogQuery;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::{Report, ansible};
 
@@ -30,6 +32,7 @@ use crate::ledger::suspension::CLUSTER;
 use crate::ledger::{Ledger, UnreadableRecord};
 use crate::ledger_store::{Commit, LedgerStore};
 use crate::limits;
+use crate::logs::Origin;
 use crate::port::Write;
 use crate::port::playbook::PlaybookOutput;
 use crate::status::local::{self, Explanation, Owned, State};
@@ -141,7 +144,7 @@ impl Backend for HostReconciler {
     }
 
     fn on_playbook_ended(&mut self, env: &mut Env<'_>, output: &PlaybookOutput) {
-        self.runs.on_ended(env, &mut self.bundles, &mut self.diffs, output);
+        self.runs.on_ended(env, &mut self.bundles, &mut self.diffs, output, self.diff_policy);
     }
 
     fn next_wake(&self, _ledger: &Ledger) -> Option<u64> {
@@ -239,6 +242,14 @@ impl Backend for HostReconciler {
 
     fn set_diff_policy(&mut self, policy: DiffPolicy) {
         self.diff_policy = policy;
+    }
+
+    fn diff_policy(&self) -> DiffPolicy {
+        self.diff_policy
+    }
+
+    fn log_origin(&self, store: &LedgerStore, name: &str, query: &LogQuery) -> Result<Origin, String> {
+        Ok(Origin::Playbook(self.check_query(store.ledger(), name)?.logs.read(query)))
     }
 
     fn poll_diff(&mut self, env: &mut Env<'_>, request: Option<(u64, String)>) {

@@ -7,7 +7,7 @@ use super::bundle::Policy;
 use super::live_diff::{self, LiveDiffs};
 use super::outcome::{Interpreter, Outcome};
 use super::{Bundles, plan, report, schedule};
-use crate::backend::Env;
+use crate::backend::{DiffPolicy, Env};
 use crate::effect::Effect;
 use crate::port::event::EventSubject;
 use crate::port::playbook::{PlaybookOutput, Purpose};
@@ -117,6 +117,7 @@ impl Runs {
             Err(error) if purpose == Purpose::Diff => diffs.on_result(name, Err(error.message), now.mono_millis),
             Err(error) => {
                 let outcome = Outcome::failed(error);
+                bundle.logs.record(purpose, String::new(), &outcome.result, now);
                 report::record_failure(env, name, &outcome.result);
                 bundle.finish(purpose, outcome, policy, now);
             }
@@ -130,6 +131,7 @@ impl Runs {
         bundles: &mut Bundles,
         diffs: &mut LiveDiffs,
         output: &PlaybookOutput,
+        ask: DiffPolicy,
     ) {
         // A cancelled run is still due, and starts again later.
         let Some(run) = self.active.take().filter(|run| !run.is_cancelled) else { return };
@@ -142,6 +144,9 @@ impl Runs {
             return;
         }
         let outcome = run.interpreter.outcome(output);
+        if ask == DiffPolicy::Logs {
+            bundle.logs.record(purpose, run.interpreter.mask.apply(&output.transcript), &outcome.result, env.cx.time());
+        }
         report::record_failure(env, name, &outcome.result);
         let completed = || output.hosts.iter().filter(|(host, _)| outcome.has_completed(host));
         if purpose.changes_hosts() && outcome.result.is_ok() && completed().next().is_some() {

@@ -70,6 +70,8 @@ pub struct PlaybookOutput {
     pub hosts: BTreeMap<String, HostOutput>,
     /// The task that started last; empty if none did.
     pub last_task: String,
+    /// The end of the output, as lines for people.
+    pub transcript: String,
     /// Whether the inventory came from the bundle's `ansible.cfg`.
     pub is_config_inventory: bool,
 }

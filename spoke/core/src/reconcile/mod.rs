@@ -298,6 +298,10 @@ impl Backend for Reconciler {
         self.recovery.error()
     }
 
+    fn diff_policy(&self) -> DiffPolicy {
+        self.live_diff.policy()
+    }
+
     fn set_diff_policy(&mut self, policy: DiffPolicy) {
         self.live_diff.set_policy(policy);
     }

@@ -281,6 +281,7 @@ impl Driver {
                     drop(sender.send(Event::Done { id, outcome }));
                 });
             }
+            Effect::SendLog { .. } => panic!("this spoke has logs turned off"),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
             Effect::ReadTree { .. } => unreachable!("this hub asks for no tree"),
             Effect::Recover { only } => {

@@ -203,10 +203,10 @@ fn printed_manifests_equal_the_chart() -> Result<()> {
     use base64::Engine as _;
     let fleet = start_hub()?;
     let flags = "--restricted --impersonate a,b --image-pull-secret pull --priority-class high --tolerate edge \
-                 --age-key-secret keys/age --age-key-sources own=main --age-key-sources shared=a,b";
+                 --age-key-secret keys/age --age-key-sources own=main --age-key-sources shared=a,b --ask logs";
     let values = ",rbac.mode=restricted,rbac.impersonate={a,b},imagePullSecrets={pull},priorityClassName=high,\
                   tolerations[0].key=edge,tolerations[0].operator=Exists,ageKeySecret=keys/age,\
-                  ageKeySources.own={main},ageKeySources.shared={a,b}";
+                  ageKeySources.own={main},ageKeySources.shared={a,b},ask=logs";
     let management_flags = "--restricted --impersonate a --cluster-api --cluster-api-image-pull-secret pull \
                             --cluster-api-tolerate edge --cluster-api-host-network";
     let management_values = ",rbac.mode=restricted,rbac.impersonate={a},clusterApi.enabled=true,\

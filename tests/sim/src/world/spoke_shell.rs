@@ -163,6 +163,7 @@ impl World {
                 }
                 self.after_change(cluster);
             }
+            Effect::SendLog { .. } => self.record_violation("backend", format!("{cluster} sent a log unasked")),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => {
                 self.record_violation("backend", format!("{cluster} is a Kubernetes cluster, but ran a playbook"));
             }

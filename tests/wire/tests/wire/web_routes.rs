@@ -17,6 +17,7 @@ const TABLE: &[(&str, &str, [u16; 5])] = &[
     ("GET /", "/", READ),
     ("GET /clusters", "/clusters", READ),
     ("GET /clusters/{cluster}", "/clusters/a", READ),
+    ("GET /clusters/{cluster}/logs", "/clusters/a/logs?bundle=main/web", [LOGIN, 403, 403, 200, 200]),
     ("GET /rollouts", "/rollouts", READ),
     ("GET /rollouts/{source}/{bundle}", "/rollouts/main/web", READ),
     ("GET /bundles", "/bundles", READ),

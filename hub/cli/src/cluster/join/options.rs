@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use proto_install::manifests;
-use proto_install::options::{ClusterApi, Options, parse_image, parse_name};
+use proto_install::options::{ASK_MODES, ClusterApi, Options, parse_image, parse_name};
 use serde_json::Value as Json;
 
 #[derive(clap::Args)]
@@ -33,6 +33,9 @@ pub(super) struct SpokeOptions {
     /// With this flag, a key that is not named serves no source (repeatable)
     #[arg(long, value_name = "KEY=SOURCE,...")]
     age_key_sources: Vec<proto_sops::KeySources>,
+    /// Which live queries the spoke answers; `drover logs` needs `logs`, which includes `diff`. Default: diff
+    #[arg(long, value_name = "MODE", value_parser = ASK_MODES)]
+    ask: Option<String>,
     /// Priority class of the spoke's Pod, such as system-cluster-critical
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     priority_class: Option<String>,
@@ -84,6 +87,7 @@ impl SpokeOptions {
             impersonate: self.restricted.then(|| self.impersonate.clone()),
             age_key_secret: self.age_key_secret.as_ref().map(ToString::to_string),
             age_key_sources: self.age_key_sources.iter().map(ToString::to_string).collect(),
+            ask: self.ask.clone(),
             priority_class: self.priority_class.clone(),
             tolerations: self.tolerations.clone(),
             host_network: None,

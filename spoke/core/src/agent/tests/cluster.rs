@@ -45,6 +45,7 @@ impl World {
                 self.watched = kinds;
                 self.list(new)
             }
+            Effect::SendLog { .. } => panic!("this spoke has logs turned off"),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
             Effect::EndSession { .. } => vec![Event::Disconnected],
             Effect::Halt { .. } | Effect::SuspensionResponse { .. } => Vec::new(),

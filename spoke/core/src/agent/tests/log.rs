@@ -22,6 +22,7 @@ impl World {
                 format!("store {}", puts.chain(deletes).collect::<Vec<_>>().join(" "))
             }
             Effect::Execute { op, .. } => describe(op),
+            Effect::SendLog { .. } => "send log".into(),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => "playbook".into(),
             Effect::Recover { .. } => "recover".into(),
             Effect::ReadTree { token, .. } => format!("read tree {token}"),
