@@ -2,7 +2,7 @@
 
 /** The hub's clock minus the browser's, so that a wrong clock here does not distort soak timers. */
 const skew = Number(document.body.dataset.now ?? Date.now()) - Date.now();
-const absolute = new Intl.DateTimeFormat("sv", { dateStyle: "short", timeStyle: "medium" });
+const local = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "long" });
 
 /** @type {[string, number][]} */
 const UNITS = [["d", 86400], ["h", 3600], ["m", 60], ["s", 1]];
@@ -33,9 +33,11 @@ export function showTimes() {
     if (Number.isNaN(time)) continue;
     const precision = element.parentElement?.dataset.precision;
     const seconds = Math.trunc((time - now()) / 1000);
-    let text = precision === "full" ? absolute.format(time) : relative(seconds);
+    // UTC, like the times in messages and in the CLI. The tooltip adds the reader's own zone.
+    const utc = `${new Date(time).toISOString().slice(0, 19).replace("T", " ")} UTC`;
+    let text = precision === "full" ? utc : relative(seconds);
     if (precision === "minute" && seconds > -120) text = "in the last 2 minutes";
     if (element.textContent !== text) element.textContent = text;
-    if (element.title !== element.dateTime) element.title = element.dateTime;
+    if (!element.title.startsWith(utc)) element.title = `${utc} (${local.format(time)})`;
   }
 }

@@ -89,6 +89,7 @@ impl Client {
         list_bundle_deployments(ListBundleDeploymentsRequest) -> ListBundleDeploymentsResponse;
         list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse;
         list_events(ListEventsRequest) -> ListEventsResponse;
+        list_labels(ListLabelsRequest) -> ListLabelsResponse;
         list_assignments(ListAssignmentsRequest) -> ListAssignmentsResponse;
         list_image_policies(ListImagePoliciesRequest) -> ListImagePoliciesResponse;
         list_objects(ListObjectsRequest) -> ListObjectsResponse;

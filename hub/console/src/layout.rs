@@ -16,7 +16,7 @@ const SECTIONS: [(&str, &str); 8] = [
     ("bundles", "Bundles"),
     ("images", "Images"),
     ("sources", "Sources"),
-    ("audit", "Audit"),
+    ("audit", "Timeline"),
     ("hub", "Hub"),
 ];
 
@@ -95,10 +95,10 @@ fn top_bar(location: &Location, caller: Option<&Caller>, session: &Session) -> M
                     a href={ "/" (path) } aria-current=[(path == current).then_some("page")] { (name) }
                 }
             }
-            form.find role="search" aria-label="Fleet" action="/clusters" {
+            form.find role="search" aria-label="Fleet" action="/search" {
                 (icon("search"))
-                input #find type="search" name="q" placeholder="Find a cluster or bundle" autocomplete="off"
-                    aria-label="Find a cluster or bundle" aria-keyshortcuts="/";
+                input #find type="search" name="q" placeholder="Name, label or commit" autocomplete="off"
+                    aria-label="Find a cluster, bundle, label or commit" aria-keyshortcuts="/";
                 kbd aria-hidden="true" { "/" }
             }
             span #live-state hidden {}

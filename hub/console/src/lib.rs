@@ -44,6 +44,8 @@ pub const ROUTES: &[(&str, &str)] = &[
     ("GET", "/images"),
     ("GET", "/sources"),
     ("GET", "/audit"),
+    ("GET", "/audit/export"),
+    ("GET", "/search"),
     ("GET", "/hub"),
     ("GET", "/actions/{action}"),
     ("POST", "/actions/{action}"),

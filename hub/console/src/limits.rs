@@ -12,6 +12,10 @@ pub const CONSOLE_MAP_GROUPS_MAX: usize = 60;
 pub const CONSOLE_SUSPENSION_NAMES_MAX: usize = 1_000;
 /// Steps back in a cluster's history per page.
 pub const CONSOLE_HISTORY_STEPS_MAX: usize = 15;
+/// Results of each type that the search shows.
+pub const CONSOLE_SEARCH_RESULTS_MAX: usize = 20;
+/// An export of the timeline ends with the event that reaches this size.
+pub const CONSOLE_EXPORT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// One API response. The heat map of 100,000 clusters with the longest names takes 7 MiB.
 pub const CONSOLE_RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How long a page waits for the API.

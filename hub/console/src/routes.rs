@@ -21,6 +21,7 @@ pub(crate) fn router() -> Router {
     let add = |router: Router, &(method, path): &(&str, &str)| match (method, path) {
         ("POST", _) => router.route(path, post(submit)),
         (_, "/live") => router.route(path, get(live::serve).with_state(streams.clone())),
+        (_, "/audit/export") => router.route(path, get(export)),
         _ => router.route(path, get(show)),
     };
     ROUTES.iter().fold(Router::new(), add).fallback(show)
@@ -32,6 +33,16 @@ async fn show(Extension(session): Extension<Session>, uri: Uri) -> Response {
     let ((page, _), caller) = tokio::join!(render(&client, &location), client.caller());
     (page.status, layout::document(&page, &location, caller.ok().as_ref(), &client.session, !page.is_static))
         .into_response()
+}
+
+async fn export(Extension(session): Extension<Session>, uri: Uri) -> Response {
+    let location = Location::parse(uri.path()).with_form(uri.query().unwrap_or_default().as_bytes());
+    let client = Client::new(session);
+    pages::audit::export::download(&client, &location).await.unwrap_or_else(|error| {
+        let mut page = Page::default();
+        add_error(&mut page, &error);
+        (page.status, layout::document(&page, &location, None, &client.session, false)).into_response()
+    })
 }
 
 async fn submit(Extension(session): Extension<Session>, uri: Uri, form: Bytes) -> Response {
@@ -78,6 +89,7 @@ async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
         ["images"] => pages::images::fill(page, client, at).await,
         ["sources"] | ["actions", "fetch"] => pages::sources::fill(page, client, at).await,
         ["audit"] => pages::audit::fill(page, client, at).await,
+        ["search"] => pages::search::fill(page, client, at).await,
         ["hub"] => pages::hub::fill(page, client).await,
         ["actions", "suspend" | "unsuspend"] => actions::suspension::confirm(page, client, at).await,
         ["actions", _] => actions::confirm(page, client, at).await,

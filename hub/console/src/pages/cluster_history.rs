@@ -38,7 +38,7 @@ pub(super) async fn fill(page: &mut Page, client: &Client, at: &Location, cluste
         (view::pager(at, &steps.next))
     };
     page.add(Slot::Main, "assignments", view::card("Releases", "Newest first", content));
-    let request = ListEventsRequest { clusters: names(name), page_size: 10, ..<_>::default() };
+    let request = ListEventsRequest { clusters: names(name), all_kinds: true, page_size: 10, ..<_>::default() };
     let all = Location::of("audit", "").with("cluster", name).with("kind", "all");
     page.add(Slot::Side, "events", events::activity("Events", &client.list_events(request).await?.events, &all));
     Ok(())

@@ -15,6 +15,7 @@ pub(crate) mod logs;
 mod pipeline;
 pub(crate) mod rollout;
 pub(crate) mod rollouts;
+pub(crate) mod search;
 pub(crate) mod sources;
 
 use proto_wire::status::{Filter, GetClusterMapRequest, LabelKey};

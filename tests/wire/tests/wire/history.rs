@@ -144,5 +144,6 @@ fn replica_that_joins_later_fetches_the_history() -> Result<()> {
     fs::write(hub.fleet.context(), context.to_string())?;
     wait_for("the same events on the new replica", || Ok(events(&hub.fleet, &[]).is_ok_and(|all| all == expected)))?;
     assert_eq!(assignment(&hub.fleet, &["--at", &second_time])?["commit"], *second);
+    assert!(!events(&hub.fleet, &["--kind", "apply", "--cluster", "a", "--search", &second])?.is_empty());
     Ok(())
 }

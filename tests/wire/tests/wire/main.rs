@@ -65,6 +65,7 @@ mod status_details;
 mod status_index;
 mod suspend_and_remove;
 mod thin_link;
+mod timeline;
 mod traces;
 mod up;
 mod wait;

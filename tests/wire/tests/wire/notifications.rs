@@ -94,7 +94,7 @@ fn each_event_is_sent_once_whatever_other_receivers_do() -> Result<()> {
         forge("gitlab", "acme/ops/fleet"),
     ];
     let files = [("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))];
-    let args = ["--credentials-dir", &dir.path().to_string_lossy(), "--metrics", "127.0.0.1:0"];
+    let args = ["--credentials-dir", &dir.path().to_string_lossy(), "--metrics", "127.0.0.1:0", "--web=127.0.0.1:0"];
     let mut hub = Hub::start_with_args(&files, &args)?;
     hub.fleet.join_all(&["a", "b"])?;
     let old = hub.head()?;
@@ -116,6 +116,7 @@ fn each_event_is_sent_once_whatever_other_receivers_do() -> Result<()> {
     let events = hook.about("");
     ensure!(field(&events, "type") == ["started", "awaitingApproval", "succeeded", "defects"], "{events:#?}");
     events.iter().try_for_each(verify)?;
+    ensure!(events[2].json["data"]["url"] == hub.fleet.endpoint("web")? + "/rollouts/main/web", "{events:#?}");
     ensure!(
         events[2].json["data"]["bundle"] == "main/web" && events[2].body.contains("2 clusters healthy"),
         "{events:#?}"

@@ -25,6 +25,8 @@ const TABLE: &[(&str, &str, [u16; 5])] = &[
     ("GET /images", "/images", READ),
     ("GET /sources", "/sources", READ),
     ("GET /audit", "/audit", READ),
+    ("GET /audit/export", "/audit/export", READ),
+    ("GET /search", "/search?q=a", READ),
     ("GET /hub", "/hub", READ),
     ("GET /live", "/live?page=/", [401, 403, 200, 200, 200]),
     ("GET /actions/{action}", "/actions/pause?bundle=main/web", READ),
