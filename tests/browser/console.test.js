@@ -2,52 +2,14 @@
 
 import assert from "node:assert/strict";
 import { ask, withBrowser } from "./harness.js";
+import { fetchesASource, steersARollout, suspendsClusters } from "./incident.js";
+import { confirm, forceSubmit, link, release } from "./steps.js";
 import { checkPage, faults, see, signIn, visit } from "./user.js";
 
 /** @typedef {import("playwright-core").Page} Page */
 
 const SUBJECT = 'Sell more <img src=x onerror="alert(1)"> & <b>faster</b>';
 const REASON = "Checked <script>alert(1)</script> on the canary";
-
-/**
- * Commits a version of the bundle `web`, and returns the short commit id.
- * @param {string} version
- * @param {string} message
- * @returns {Promise<string>}
- */
-async function release(version, message) {
-  const text = `apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata: {version: "${version}"}\n`;
-  return (await ask({ commit: message, path: "web/web.yaml", text })).slice(0, 8);
-}
-
-/** @param {Page} page @param {string} name */
-function link(page, name) {
-  return page.getByRole("main").getByRole("link", { name, exact: true });
-}
-
-/**
- * Fills in and sends a confirmation form, and waits for the page that it returns to.
- * @param {Page} page
- * @param {string} action
- * @param {string} reason
- */
-async function confirm(page, action, reason) {
-  await page.getByLabel("Reason").fill(reason);
-  await page.getByRole("button", { name: action, exact: true }).click();
-  await see(page, "#done", "You ");
-}
-
-/**
- * Sends the current form although its button is disabled, and returns the status of the response.
- * @param {Page} page
- */
-async function forceSubmit(page) {
-  await page.getByLabel("Reason").fill("regardless");
-  const response = page.waitForResponse((response) => response.request().method() === "POST");
-  await page.locator("form.confirm").evaluate((/** @type {HTMLFormElement} */ form) => form.submit());
-  await see(page, "#refusal", "Nothing was changed");
-  return (await response).status();
-}
 
 /** @param {Page} page */
 async function findsAFailingCluster(page) {
@@ -81,9 +43,14 @@ async function filtersAreInTheUrl(page) {
   await page.getByLabel("Clusters of eu").click({ position: { x: 3, y: 3 } });
   await see(page, "h1", "canary");
   await visit(page, "/");
+  await page.getByLabel("Label selector").fill("tier in (");
+  await see(page, "#error", "Invalid request");
+  assert.equal(await page.locator(":focus").inputValue(), "tier in (");
   await page.getByLabel("Label selector").fill("tier=live");
+  await see(page, "#header", "3 clusters");
+  assert.equal(await page.locator(":focus").inputValue(), "tier=live");
   await page.getByLabel("Group by").selectOption("tier");
-  await page.getByRole("button", { name: "Apply" }).click();
+  await see(page, "#map h2", "Clusters by tier");
   await page.waitForURL("/?selector=tier%3Dlive&by=tier");
   await see(page, ".tiles a", "zanesville: Degraded");
   await checkPage(page);
@@ -167,7 +134,8 @@ async function pausesAndResumes(page) {
 async function survivesARestart(page) {
   await visit(page, "/");
   await page.locator("#errors summary").click();
-  await page.getByLabel("Label selector").fill("half=typ");
+  await page.getByLabel("Label selector").fill("half!=typ");
+  await page.waitForURL(/selector=half/);
   await ask({ hub: "stop" });
   await see(page, "#connection .notice", "This data is stale");
   await see(page, "#approvals", "main/web");
@@ -182,7 +150,7 @@ async function survivesARestart(page) {
   await ask({ commit: "Drop the volume", path: "data/data.yaml", text });
   await see(page, "#approvals", "Deletions in 3 clusters");
   await see(page, "#errors details[open]", "zanesville");
-  assert.equal(await page.locator(":focus").inputValue(), "half=typ");
+  assert.equal(await page.locator(":focus").inputValue(), "half!=typ");
 }
 
 /** @param {Page} page */
@@ -238,9 +206,12 @@ await withBrowser(async (browser) => {
     await approvesOnlyTheCommitOnScreen(page, viewer);
     await rollsBack(page, first);
     await pausesAndResumes(page);
+    await suspendsClusters(page, viewer);
     await survivesARestart(page);
     await approvesDeletions(page);
     await showsTheOtherPages(page);
+    await fetchesASource(page, viewer);
+    await steersARollout(page);
     await noticesARevokedSession(viewer);
   } catch (error) {
     const text = (await page.locator("main").innerText()).replace(/\s+/g, " ");

@@ -12,6 +12,8 @@ import { STEP_MILLIS, input } from "./harness.js";
  */
 export const faults = [];
 
+let screenshots = 0;
+
 /**
  * Signs in at the OpenID Connect provider.
  * @param {import("playwright-core").Browser} browser
@@ -95,5 +97,16 @@ export async function checkPage(page) {
   const size = page.viewportSize();
   await page.setViewportSize({ width: 375, height: 700 });
   await page.waitForFunction(() => document.documentElement.scrollWidth <= 375);
+  if (process.env.DROVER_TEST_SCREENSHOTS) await saveScreenshots(page, process.env.DROVER_TEST_SCREENSHOTS);
   if (size) await page.setViewportSize(size);
+}
+
+/** @param {Page} page @param {string} folder */
+async function saveScreenshots(page, folder) {
+  const name = `${++screenshots}${new URL(page.url()).pathname}`.replace(/\W+/g, "-");
+  for (const [colorScheme, width] of /** @type {const} */ ([["light", 390], ["dark", 1280], ["light", 1280]])) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 720 });
+    await page.screenshot({ path: `${folder}/${name}-${colorScheme}-${width}.png`, fullPage: true });
+  }
 }

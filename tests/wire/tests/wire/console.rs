@@ -47,6 +47,7 @@ fn operators_and_viewers_use_the_console_in_a_browser() -> Result<()> {
             (Ok("start"), ..) => fleet.start_hub()?,
             (_, Ok(bundle), _) => supersede(&fleet, bundle, text("by")?)?,
             (.., Json::Array(args)) => drop(fleet.drover(&args.iter().filter_map(Json::as_str).collect::<Vec<_>>())?),
+            _ if request["write"] == true => fleet.repo.write(text("path")?, text("text")?)?,
             _ if request["head"] == true => return Ok(first.as_str().into()),
             _ => bail!("unknown request"),
         }

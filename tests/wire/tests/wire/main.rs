@@ -26,6 +26,7 @@ mod holds;
 mod image_commits;
 mod images;
 mod import;
+mod incident_actions;
 mod join_tokens;
 mod kubectl_habits;
 mod large_fleet;

@@ -4,7 +4,7 @@ use proto_model::suspend::CLUSTER;
 
 use super::*;
 use crate::planner::guard::InvalidMove;
-use crate::state::command::{Bits, BundleMoves, RolloutAction};
+use crate::state::command::{Bits, BulkSuspension, BundleMoves, RolloutAction};
 
 const HOUR: u64 = 3_600_000;
 
@@ -245,4 +245,23 @@ fn removed_cluster_is_dropped_from_the_queued_goal() {
         assert_eq!(fixture.clusters_with(three).len(), 2, "the other clusters continue");
         assert_eq!(fixture.hub.bundle("web").goal.len(), 2);
     }
+}
+
+#[test]
+fn bulk_suspension_changes_all_clusters_or_none() {
+    let (mut hub, ..) = hub();
+    let bulk = |duration_millis| {
+        let (selector, clusters) = ("site".into(), Bits([0, 1].into()));
+        OperatorAction::BulkSuspension(BulkSuspension { selector, clusters, bundle: None, duration_millis })
+    };
+    hub.fleet.level = 8;
+    assert!(hub.request(bulk(Some(HOUR))).unwrap_err().to_string().contains("upgrade all replicas"));
+    hub.fleet.level = 9;
+    hub.suspend(None, HOUR).unwrap();
+    assert!(hub.request(bulk(None)).is_err(), "b is not suspended");
+    assert!(hub.fleet.has_suspension("a", None));
+    let result = hub.request(bulk(Some(2 * HOUR))).unwrap();
+    assert!(result.starts_with("suspended 2 clusters until 2023-11-15T00:13:20Z"), "{result}");
+    assert_eq!(hub.request(bulk(None)).unwrap(), "resumed 2 clusters");
+    assert!(hub.fleet.suspensions.is_empty());
 }
