@@ -18,7 +18,7 @@ pub(crate) fn marker(event: &Event) -> Markup {
         (EventKind::Health, _) => (Tone::Busy, "pending"),
     };
     let kind = event.kind().name();
-    html! { span class={ "event-kind " (tone.class()) } title=(kind) { (icon(shape)) span.visually-hidden { (kind) ":" } } }
+    html! { span class=(tone.class()) title=(kind) { (icon(shape)) span.visually-hidden { (kind) ":" } } }
 }
 
 /// The timeline of a head commit.
