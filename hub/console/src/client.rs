@@ -93,6 +93,8 @@ impl Client {
         list_assignments(ListAssignmentsRequest) -> ListAssignmentsResponse;
         list_image_policies(ListImagePoliciesRequest) -> ListImagePoliciesResponse;
         list_objects(ListObjectsRequest) -> ListObjectsResponse;
+        list_object_tree(ListObjectTreeRequest) -> ListObjectTreeResponse;
+        get_object(GetObjectRequest) -> GetObjectResponse;
         list_sources(ListSourcesRequest) -> ListSourcesResponse;
         list_bundle_details(ListBundleDetailsRequest) -> ListBundleDetailsResponse;
         list_replicas(ListReplicasRequest) -> ListReplicasResponse;

@@ -37,6 +37,7 @@ pub const ROUTES: &[(&str, &str)] = &[
     ("GET", "/clusters"),
     ("GET", "/clusters/{cluster}"),
     ("GET", "/clusters/{cluster}/logs"),
+    ("GET", "/clusters/{cluster}/object"),
     ("GET", "/rollouts"),
     ("GET", "/rollouts/{source}/{bundle}"),
     ("GET", "/bundles"),

@@ -33,3 +33,5 @@ pub const CONSOLE_LIVE_POLL_MILLIS: u64 = 600;
 pub const CONSOLE_LIVE_KEEPALIVE_SECS: u64 = 5;
 /// How often a live page is rendered although nothing has signalled a change.
 pub const CONSOLE_LIVE_IDLE_SECS: u64 = 60;
+/// How long a live page keeps the objects that a spoke has read, unless their deployment changes.
+pub const CONSOLE_TREE_SECS: u64 = 15;

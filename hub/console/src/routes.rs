@@ -82,6 +82,7 @@ async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
         ["clusters"] => pages::clusters::fill(page, client, at).await,
         ["clusters", cluster] => pages::cluster::fill(page, client, at, cluster).await,
         ["clusters", cluster, "logs"] => pages::logs::fill(page, client, at, cluster).await,
+        ["clusters", cluster, "object"] => pages::object::fill(page, client, at, cluster).await,
         ["rollouts"] => pages::rollouts::fill(page, client, at).await,
         ["rollouts", source, name] => pages::rollout::fill(page, client, at, &format!("{source}/{name}")).await,
         ["bundles"] => pages::bundles::fill(page, client, at).await,

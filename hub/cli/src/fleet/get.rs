@@ -35,7 +35,7 @@ pub enum Resource {
     Bundles(BundleArguments),
     /// List a bundle's objects in one cluster with their health, worst first
     ///
-    /// The cluster's spoke answers from memory, and never sends object content. Exits 8 if the spoke does not answer.
+    /// The cluster's spoke is asked each time, and masks secrets. Exits 8 if the spoke does not answer.
     #[command(alias = "object")]
     Objects(objects::Arguments),
     /// List Git sources with their head commit and last fetch

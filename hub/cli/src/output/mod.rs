@@ -9,6 +9,7 @@ pub mod document;
 pub mod history;
 pub mod images;
 pub mod list;
+pub mod objects;
 pub mod plan;
 pub mod ranking;
 pub mod record;

@@ -2,15 +2,17 @@
 
 use maud::{Markup, html};
 use proto_wire::status::{
-    BundleDeployment, ChangeKind, GetLiveDiffRequest, GetLiveDiffResponse, ListObjectsRequest, ListObjectsResponse,
-    ObjectDiff,
+    Backend, BundleDeployment, ChangeKind, GetClusterRequest, GetLiveDiffRequest, GetLiveDiffResponse,
+    ListObjectTreeRequest, ListObjectTreeResponse, ListObjectsRequest, ObjectDiff,
 };
 use tonic::{Code, Status};
 
+use super::logs;
+use super::object_tree::{self, Tree};
 use crate::client::{Client, ROWS, Result};
 use crate::location::Location;
 use crate::page::{Page, Slot};
-use crate::view::state::{self, badge};
+use crate::view::state::badge;
 use crate::view::{self, Tone, changes, count};
 
 /// Without the parameter `bundle`, it shows the worst deployment.
@@ -31,7 +33,9 @@ pub(super) async fn fill(page: &mut Page, client: &Client, at: &Location, all: &
         view::card("Live objects compared with the desired state", chooser, or_explanation(content)?)
     } else {
         let request = ListObjectsRequest { cluster, bundle, page_size: ROWS, page_token: at.get("page").into() };
-        let content = client.list_objects(request).await.map(|found| objects(&found, at));
+        let listed = client.cached("objects", object_tree::cache_key(Some(shown)), list(client, request)).await;
+        page.add(Slot::Top, "gaps", object_tree::gaps(listed.as_ref().map_or(&[][..], |listed| &listed.tree.gaps)));
+        let content = listed.map(|listed| objects(&listed, shown, at));
         view::card("Objects", chooser, or_explanation(content)?)
     };
     page.add(Slot::Main, "objects", card);
@@ -54,22 +58,39 @@ fn or_explanation(content: Result<Markup>) -> Result<Markup> {
     })
 }
 
-fn objects(found: &ListObjectsResponse, at: &Location) -> Markup {
-    let rows = html! {
-        @for object in &found.objects {
-            tr {
-                th scope="row" { span.name { (object.name) } }
-                td { (state::health(object.health())) }
-                td { (object.kind) @if !object.group.is_empty() { span.muted { "." (object.group) } } }
-                td data-label="Namespace" { (object.namespace) }
-                td.text { (view::message(&object.message)) }
+struct Listed {
+    tree: ListObjectTreeResponse,
+    is_tree: bool,
+    has_hosts: bool,
+    unix_millis: u64,
+}
+
+/// A spoke that is too old for a tree, or whose API server is down, still lists the bundle's own objects.
+async fn list(client: &Client, request: ListObjectsRequest) -> Result<Listed> {
+    let ListObjectsRequest { cluster, bundle, page_size, page_token } = request.clone();
+    let about = GetClusterRequest { cluster: cluster.clone(), bundle: bundle.clone(), ..<_>::default() };
+    let has_hosts = client.get_cluster(about).await?.cluster.is_some_and(|found| found.backend() == Backend::Ansible);
+    let (tree, is_tree) =
+        match client.list_object_tree(ListObjectTreeRequest { cluster, bundle, page_size, page_token }).await {
+            Err(error) if error.code() == Code::FailedPrecondition => {
+                let flat = client.list_objects(request).await?.into();
+                (ListObjectTreeResponse { gaps: vec![error.message().to_owned()], ..flat }, false)
             }
-        }
-    };
+            tree => (tree?, true),
+        };
+    Ok(Listed { tree, is_tree, has_hosts, unix_millis: view::now_millis() })
+}
+
+fn objects(listed: &Listed, deployment: &BundleDeployment, at: &Location) -> Markup {
+    let BundleDeployment { cluster, bundle, .. } = deployment;
+    let tree = Tree { cluster, bundle, has_details: listed.is_tree && !listed.has_hosts };
     html! {
-        @if found.objects.is_empty() { (view::empty("No objects", "")) }
-        @else { (view::table(&["Name", "Health", "Kind", "Namespace", "Details"], rows)) }
-        (view::pager(at, &found.next_page_token))
+        @if listed.tree.nodes.is_empty() { (view::empty("No objects", "")) } @else { (tree.table(&listed.tree.nodes)) }
+        p.more {
+            (object_tree::read_time(listed.unix_millis, at))
+            @if listed.has_hosts { " · " a href=(logs::link(cluster, bundle, "", "")) { "Playbook output" } }
+        }
+        (view::pager(at, &listed.tree.next_page_token))
     }
 }
 

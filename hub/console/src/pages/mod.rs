@@ -12,6 +12,8 @@ pub(crate) mod fleet;
 pub(crate) mod hub;
 pub(crate) mod images;
 pub(crate) mod logs;
+pub(crate) mod object;
+mod object_tree;
 mod pipeline;
 pub(crate) mod rollout;
 pub(crate) mod rollouts;

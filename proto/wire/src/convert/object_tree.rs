@@ -5,8 +5,8 @@ use proto_model::object_tree::{ContainerSummary, ObjectTree, PodSummary, TreeNod
 
 use super::report::{read_identity, write_identity};
 use super::{WireError, at_most, object_list, required};
-use crate::sync as msg;
 use crate::sync::tree_question::Subject;
+use crate::{status, sync as msg};
 
 pub(super) fn write_question(query: &TreeQuery) -> msg::TreeQuestion {
     let subject = match query {
@@ -84,4 +84,13 @@ fn read_node(node: msg::TreeNode) -> Result<TreeNode, WireError> {
     });
     let status = object_list::read_object(required("node.status", status)?)?;
     Ok(TreeNode { status, depth, omitted_children, created_unix_millis, pod })
+}
+
+/// A list is a tree without descendants, so that a client can show both in one way.
+impl From<status::ListObjectsResponse> for status::ListObjectTreeResponse {
+    fn from(list: status::ListObjectsResponse) -> Self {
+        let status::ListObjectsResponse { objects, next_page_token, total_size } = list;
+        let nodes = objects.into_iter().map(|object| status::ObjectNode { object: Some(object), ..Default::default() });
+        Self { nodes: nodes.collect(), next_page_token, total_size, gaps: Vec::new() }
+    }
 }

@@ -17,6 +17,8 @@ const TABLE: &[(&str, &str, [u16; 5])] = &[
     ("GET /", "/", READ),
     ("GET /clusters", "/clusters", READ),
     ("GET /clusters/{cluster}", "/clusters/a", READ),
+    // Without an object, which the hub tells only a caller who may read one.
+    ("GET /clusters/{cluster}/object", "/clusters/a/object?bundle=main/web", [LOGIN, 403, 400, 400, 400]),
     ("GET /clusters/{cluster}/logs", "/clusters/a/logs?bundle=main/web", [LOGIN, 403, 403, 200, 200]),
     ("GET /rollouts", "/rollouts", READ),
     ("GET /rollouts/{source}/{bundle}", "/rollouts/main/web", READ),

@@ -114,11 +114,15 @@ impl wire::status_service_server::StatusService for StatusService {
         &self,
         request: Request<wire::ListObjectTreeRequest>,
     ) -> Reply<wire::ListObjectTreeResponse> {
-        object_tree::list(&self.diffs, &self.reader(&request).await?, request.into_inner()).await.map(Response::new)
+        object_tree::list(&self.objects.spokes, &self.reader(&request).await?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn get_object(&self, request: Request<wire::GetObjectRequest>) -> Reply<wire::GetObjectResponse> {
-        object_tree::get(&self.diffs, &self.reader(&request).await?, request.into_inner()).await.map(Response::new)
+        object_tree::get(&self.objects.spokes, &self.reader(&request).await?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn list_objects(&self, request: Request<wire::ListObjectsRequest>) -> Reply<wire::ListObjectsResponse> {

@@ -13,7 +13,7 @@ use crate::limits;
 use crate::spokes::{QueryError, SpokeCaller};
 
 pub(crate) struct ObjectQueries {
-    spokes: SpokeCaller,
+    pub(super) spokes: SpokeCaller,
 }
 
 impl ObjectQueries {
