@@ -11,6 +11,7 @@ mod connected;
 mod delivery;
 mod failover;
 mod first_read;
+mod followed_logs;
 mod lagging_replica;
 mod log;
 mod log_append;
@@ -119,6 +120,8 @@ enum Measure {
     FailingPods,
     /// Bytes and time for a first sync and one change at 64 kbit/s with 600 ms delay and disconnects, against the ideal
     ThinLink,
+    /// Time and memory of a rollout with 20 followed logs, and one change at 64 kbit/s with one, against no logs
+    Logs,
     /// Time from a commit until hosts are configured, against plain ansible-playbook; an idle host spoke's memory
     Ansible,
     /// Ten minutes of commits to 10,000 clusters on three replicas, with a leader kill, a reconnect storm and stalled spokes
@@ -203,6 +206,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds))?,
             Measure::FailingPods => runtime(2)?.block_on(spoke::failing_pods::run())?,
             Measure::ThinLink => thin_link::run()?,
+            Measure::Logs => runtime(1)?.block_on(followed_logs::run(args.rounds))?,
             Measure::Ansible => ansible::run(args.rounds, Duration::from_secs(args.idle_secs))?,
             Measure::Soak => soak::run(args.soak, shape)?,
             Measure::Spoke => {

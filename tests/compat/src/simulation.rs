@@ -233,6 +233,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         Command::JoinReplica { token: "r1".into(), replica: 7 },
         operator(OperatorAction::RemoveReplica(7)),
         operator(OperatorAction::Backup),
+        operator(log_read(&cluster)),
         operator(bulk_suspension(fleet.clusters[&cluster].number)),
         operator(OperatorAction::RevokeCluster(cluster.clone())),
         Command::Declare { source: name.clone(), declared: [].into(), undeclared: [cluster.clone()].into() },
@@ -328,4 +329,9 @@ impl Collected {
             _ => {}
         }
     }
+}
+
+fn log_read(cluster: &str) -> OperatorAction {
+    let [cluster, bundle, pod, container] = [cluster, "main/web", "shop/web-0", "app"].map(str::to_owned);
+    OperatorAction::ReadLog { cluster, bundle, pod, container }
 }

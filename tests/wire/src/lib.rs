@@ -7,6 +7,7 @@ pub mod github;
 pub mod history;
 pub mod hub;
 pub mod link;
+pub mod logs;
 pub mod network;
 pub mod procfs;
 pub mod raw;

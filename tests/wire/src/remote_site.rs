@@ -14,9 +14,9 @@ use tonic::transport::Channel;
 
 use crate::hub::{Credentials, channel};
 use crate::link::{Link, Shape};
-use crate::poll_until;
+use crate::{access, logs, poll_until, status_client};
 
-const CLUSTER: &str = "site";
+pub const CLUSTER: &str = "site";
 
 /// A ConfigMap with a small field and random text.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +55,7 @@ pub struct RemoteSite {
     pub link: Link,
     /// The size of all objects, compressed together.
     pub content_bytes: u64,
-    fleet: Fleet,
+    pub fleet: Fleet,
     /// Does not use the link.
     control: ControlClient<Channel>,
     objects: u64,
@@ -100,9 +100,30 @@ impl RemoteSite {
         Ok(started)
     }
 
+    /// Like [`Self::first_sync`], and adds a Pod with this log to the bundle `web`.
+    pub async fn first_sync_with_log(&mut self, log: &str) -> Result<()> {
+        self.fleet.spoke_args(&["--ask", "logs"]);
+        self.fleet.repo.write("web/pod.yaml", &logs::pod("web"))?;
+        (self.head, self.objects) = (self.fleet.repo.commit("a Pod")?, self.objects + 1);
+        self.first_sync().await?;
+        self.fleet.wait_settled(&self.head)?;
+        logs::append(&self.fleet, CLUSTER, "web_web_app", log).map(drop)
+    }
+
+    /// Has a connection of its own, which does not use the link.
+    pub fn status_client(&self) -> Result<status_client::Client> {
+        let context = access::read_context(&self.fleet.context())?;
+        status_client::client(&context, context.addresses.first().context("the context has no address")?)
+    }
+
     /// Commits a new value of the object's field and waits until it is applied. Returns when the hub published it.
     pub async fn change(&mut self, object: &NoisyObject, field: &str) -> Result<Instant> {
-        self.fleet.repo.write(&object.path(), &object.yaml(field))?;
+        self.change_all(&[*object], field).await
+    }
+
+    /// Like [`Self::change`], for several objects in one commit.
+    pub async fn change_all(&mut self, objects: &[NoisyObject], field: &str) -> Result<Instant> {
+        objects.iter().try_for_each(|object| self.fleet.repo.write(&object.path(), &object.yaml(field)))?;
         self.head = self.fleet.repo.commit("a change")?;
         self.wait_published().await?;
         let published = Instant::now();

@@ -2,6 +2,7 @@
 
 mod bad_updates;
 mod charts;
+mod logs;
 mod slow_starts;
 mod workloads;
 
@@ -35,6 +36,6 @@ impl Scenario {
 }
 
 pub(crate) fn all() -> Vec<Scenario> {
-    let groups = [bad_updates::all(), slow_starts::all(), workloads::all(), charts::all()];
+    let groups = [bad_updates::all(), slow_starts::all(), workloads::all(), logs::all(), charts::all()];
     groups.into_iter().flatten().collect()
 }
