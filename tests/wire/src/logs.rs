@@ -5,12 +5,14 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
+use hub_server::identity::Context;
 use proto_wire::status::{StreamLogsRequest, StreamLogsResponse};
 use tests_tools::fleet::Fleet;
 use tokio::time::timeout;
 use tonic::Streaming;
 
 use crate::STEP_TIMEOUT;
+use crate::hub::{Credentials, channel};
 use crate::status_client::Client;
 
 /// A Pod with the containers `app` and `proxy`.
@@ -35,6 +37,12 @@ pub fn append(fleet: &Fleet, cluster: &str, container: &str, bytes: impl AsRef<[
 #[must_use]
 pub fn numbered(lines: usize) -> String {
     (0..lines).map(|number| format!("{number:099}\n")).collect::<Vec<_>>().concat()
+}
+
+/// Its window is small, so that an unread log soon stalls.
+pub fn client(context: &Context, address: &str) -> Result<Client> {
+    let own = Credentials { certificate: context.certificate.clone(), key: context.key.clone() };
+    channel(context, address, Some(&own)).map(Client::new)
 }
 
 pub struct Follower(Streaming<StreamLogsResponse>);

@@ -113,7 +113,7 @@ impl RemoteSite {
     /// Has a connection of its own, which does not use the link.
     pub fn status_client(&self) -> Result<status_client::Client> {
         let context = access::read_context(&self.fleet.context())?;
-        status_client::client(&context, context.addresses.first().context("the context has no address")?)
+        logs::client(&context, context.addresses.first().context("the context has no address")?)
     }
 
     /// Commits a new value of the object's field and waits until it is applied. Returns when the hub published it.

@@ -9,11 +9,10 @@ use tests_tools::fleet::{Fleet, wait_for};
 use tests_tools::process;
 use tests_wire::access::{Cli, binding, create_operator, read_context};
 use tests_wire::hub::{DECLARATIONS, Hub, config_map};
-use tests_wire::logs::{Follower, append, numbered, pod};
+use tests_wire::logs::{Follower, append, client, numbered, pod};
 use tests_wire::poll_until;
 use tests_wire::replicas::Replicas;
 use tests_wire::spoke::Spoke;
-use tests_wire::status_client::client;
 use tests_wire::web::WebHub;
 
 const PAY: &str = "---\napiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {name: pay}\n\
