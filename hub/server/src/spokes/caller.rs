@@ -130,6 +130,9 @@ pub(crate) fn deployed_bundle(fleet: &Fleet, cluster: &str, name: &str) -> Resul
         (Some((first, _)), Some((second, _))) => Err(Status::invalid_argument(format!(
             "bundle name {name:?} is ambiguous ({first} or {second}); use the full name"
         ))),
+        (None, _) if known.key.is_none() => Err(Status::not_found(format!(
+            "cluster {cluster} has not joined, so it has no live objects; add it with `drover cluster join {cluster}`"
+        ))),
         (None, _) => Err(Status::not_found(format!(
             "cluster {cluster} does not run bundle {name:?}; list its bundles with `drover explain {cluster}`"
         ))),

@@ -14,12 +14,12 @@ use super::discovery::Discovery;
 use super::manifest;
 use super::object_state::ObjectState;
 use super::ownership::Owners;
-use super::request::{Comparison, Request, into_failure};
+use super::request::{Comparison, ComparisonStep as Step, Request, into_failure};
 use super::scheduler::RequestScheduler;
 use crate::backend::{DiffPolicy, Env};
 use crate::context::Context;
 use crate::object::{kept_values, owner};
-use crate::port::{Live, Op, Outcome};
+use crate::port::{Live, Op, Outcome, Reason};
 use crate::{ledger, limits};
 
 #[derive(Debug, Default)]
@@ -125,7 +125,8 @@ impl LiveDiff {
                 continue;
             };
             let op = Op::Get { identity: identity.clone(), version: target.version.clone() };
-            let comparison = Comparison { diff_token: diff.token, bundle: diff.bundle.clone(), identity, live: None };
+            let comparison =
+                Comparison { diff_token: diff.token, bundle: diff.bundle.clone(), identity, step: Step::Get };
             self.active = Some(diff);
             return requests.send(env, bundles, Request::Diff(comparison), op);
         }
@@ -141,11 +142,23 @@ impl LiveDiff {
         comparison: Comparison,
         outcome: Outcome,
     ) {
-        let Comparison { diff_token, bundle: name, identity, live } = comparison;
+        let Comparison { diff_token, bundle: name, identity, step } = comparison;
         let Some(mut diff) = self.active.take_if(|diff| diff.token == diff_token) else { return };
-        match (live, outcome) {
-            (None, Outcome::Got(None)) => diff.push(identity, Change::Missing),
-            (None, Outcome::Got(Some(live))) => {
+        match (step, outcome) {
+            (Step::Get, Outcome::Got(None)) => {
+                if let Some(manifest) = manifest::desired(bundles, env, discovery.scopes(), &name, &identity) {
+                    let op = Op::Apply { manifest, manager: names::field_manager(&name), dry_run: true };
+                    let comparison = Comparison { diff_token, bundle: name, identity, step: Step::DryRunCreate };
+                    self.active = Some(diff);
+                    return requests.send(env, bundles, Request::Diff(comparison), op);
+                }
+                diff.push(identity, Change::Missing);
+            }
+            (Step::DryRunCreate, outcome) => {
+                let change = creation(bundles.get(&name), &identity, outcome);
+                diff.push(identity, change);
+            }
+            (Step::Get, Outcome::Got(Some(live))) => {
                 let conflict =
                     owner::conflict_message(&Owners::new(bundles, env.store).ownership(&name, &live), &identity);
                 if let Some(conflict) = conflict.filter(|_| !bundles.tracks(&name, &identity, &live.uid)) {
@@ -160,19 +173,39 @@ impl LiveDiff {
                         return self.get_next(env, bundles, requests, diff);
                     }
                     let op = Op::Apply { manifest, manager: names::field_manager(&name), dry_run: true };
-                    let comparison = Comparison { diff_token, bundle: name, identity, live: live.object };
+                    let comparison =
+                        Comparison { diff_token, bundle: name, identity, step: Step::DryRunUpdate(live.object) };
                     self.active = Some(diff);
                     return requests.send(env, bundles, Request::Diff(comparison), op);
                 }
             }
-            (Some(live), Outcome::Applied(Live { object: Some(desired), .. })) => match compare(&live, &desired) {
-                Change::Fields { fields, .. } if fields.is_empty() => diff.result.unchanged += 1,
-                change => diff.push(identity, change),
-            },
+            (Step::DryRunUpdate(Some(live)), Outcome::Applied(Live { object: Some(desired), .. })) => {
+                match compare(&live, &desired) {
+                    Change::Fields { fields, .. } if fields.is_empty() => diff.result.unchanged += 1,
+                    change => diff.push(identity, change),
+                }
+            }
             (_, other) => diff.push(identity, Change::Unknown(into_failure(other).message)),
         }
         self.get_next(env, bundles, requests, diff);
     }
+}
+
+/// The change for a missing object, from the dry-run of its creation.
+fn creation(bundle: Option<&Bundle>, identity: &Identity, outcome: Outcome) -> Change {
+    let Outcome::Failed(failure) = outcome else { return Change::Missing };
+    // An apply creates the bundle's own namespaces and CRDs first.
+    let is_provided = bundle.and_then(|bundle| bundle.desired()).is_some_and(|desired| match failure.reason {
+        Reason::NoSuchNamespace => {
+            desired.own_namespaces.iter().chain(&desired.namespace).any(|name| *name == identity.namespace)
+        }
+        Reason::NoSuchKind => desired.crds.contains_key(&identity.kind),
+        _ => false,
+    });
+    if is_provided {
+        return Change::Missing;
+    }
+    Change::Unknown(format!("it is missing, and a dry-run of its creation failed: {}", failure.message))
 }
 
 impl ActiveDiff {

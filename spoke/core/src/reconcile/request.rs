@@ -126,8 +126,15 @@ pub(super) struct Comparison {
     pub(super) diff_token: u64,
     pub(super) bundle: String,
     pub(super) identity: Identity,
-    /// `None` for the GET, and the GET's result for the dry-run that follows.
-    pub(super) live: Option<Arc<Json>>,
+    pub(super) step: ComparisonStep,
+}
+
+#[derive(Debug)]
+pub(super) enum ComparisonStep {
+    Get,
+    DryRunCreate,
+    /// Has the live object.
+    DryRunUpdate(Option<Arc<Json>>),
 }
 
 impl Request {

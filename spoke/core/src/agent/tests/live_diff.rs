@@ -133,3 +133,20 @@ fn other_queries_are_answered_during_a_diff_even_if_unknown() {
     world.release();
     assert_eq!(world.diff_response(1).unwrap().unwrap().unchanged, 2);
 }
+
+#[test]
+fn missing_object_would_be_created_only_if_the_server_accepts_it() {
+    let mut world = World::new();
+    let settings = Settings { namespace: Some("shop".into()), ..Settings::default() };
+    world.assign("main/web", settings, &[config("a", "1"), config("b", "1"), config("c", "1")]);
+    for name in ["a", "b", "c"] {
+        let identity = world.find(name);
+        world.objects.remove(&identity);
+    }
+    world.failures.insert("dry-run ConfigMap shop/b".into(), failure(Reason::Invalid, "denied by a policy"));
+    world.failures.insert("dry-run ConfigMap shop/c".into(), failure(Reason::NoSuchNamespace, "no namespace"));
+    let diff = world.request_diff(1, "main/web").unwrap().unwrap();
+    let rejected = "ConfigMap shop/b: unknown: it is missing, and a dry-run of its creation failed: denied by a policy";
+    assert_eq!(describe_diff(&diff), ["ConfigMap shop/a: missing", rejected, "ConfigMap shop/c: missing"]);
+    assert!(world.objects.keys().all(|identity| identity.name != "a"), "a diff creates nothing");
+}
