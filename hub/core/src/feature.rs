@@ -102,6 +102,7 @@ features! {
     CommitHistory { level: 9, text: "authors and subjects of commits in `drover get events`" }
     ApprovedTransfers { level: 9, text: "guarding transferred objects whose deletion was approved" }
     ReasonCodes { level: 9, text: "reasons of defects, and the result `RolloutSuperseded`" }
+    CommitRanges { level: 9, text: "the commits of a rollout in previews" }
 }
 
 impl Feature {

@@ -14,7 +14,7 @@ use crate::{limits, mirror};
 /// Maximum length of a commit's author and subject.
 const TEXT_CHARS_MAX: usize = 200;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CommitInfo {
     pub author: String,
     /// Commit time, in Unix seconds.
@@ -68,19 +68,15 @@ pub async fn commits_between(dir: &Path, old: &str, new: &str, max: usize) -> Re
 }
 
 /// Reads a commit's author, time and subject from the mirror.
-pub async fn commit_info(dir: &Path, commit: &str) -> Result<CommitInfo, ReadError> {
-    let commit = commit.to_owned();
-    on_mirror(dir.to_owned(), move |repository| {
-        let id = parse(&commit)?;
-        let found = repository.find_commit(id).map_err(|_| ReadError::NoCommit { commit: commit.clone() })?;
-        let read = || -> gix::Result<CommitInfo> {
-            let author = found.author()?.name.to_string();
-            let subject = found.message()?.summary().to_string();
-            Ok(CommitInfo { author: shortened(&author), time: found.time()?.seconds, subject: shortened(&subject) })
-        };
-        read().map_err(|error| corrupt(&commit, &error))
-    })
-    .await
+pub(crate) fn info_of(repository: &gix::Repository, commit: &str) -> Result<CommitInfo, ReadError> {
+    let found =
+        repository.find_commit(parse(commit)?).map_err(|_| ReadError::NoCommit { commit: commit.to_owned() })?;
+    let read = || -> gix::Result<CommitInfo> {
+        let author = found.author()?.name.to_string();
+        let subject = found.message()?.summary().to_string();
+        Ok(CommitInfo { author: shortened(&author), time: found.time()?.seconds, subject: shortened(&subject) })
+    };
+    read().map_err(|error| corrupt(commit, &error))
 }
 
 /// Resolves a branch, tag, revision such as `HEAD~2`, or abbreviated id in a local repository to a full commit id.

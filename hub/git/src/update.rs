@@ -8,7 +8,7 @@ mod attempt;
 mod branch;
 mod commit;
 mod forge;
-mod history;
+pub(crate) mod history;
 mod marked;
 mod objects;
 mod protocol;

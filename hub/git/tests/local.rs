@@ -7,7 +7,7 @@ use crate::common;
 use std::fs;
 
 use common::{Mirror, Repo, fetch, git};
-use hub_git::{FetchError, Fetched, ReadError, commit_info, is_descendant, read};
+use hub_git::{FetchError, Fetched, ReadError, is_descendant, pushed, read};
 
 fn changed(commit: &str) -> Fetched {
     Fetched { commit: commit.to_owned(), unchanged: false }
@@ -33,7 +33,7 @@ async fn a_branch_is_followed_from_commit_to_commit() {
         let tree = read(dir, commit, "", |_, _| true).await.unwrap();
         assert_eq!(tree.snapshot.read("a.yaml").map(|b| b.to_vec()), Some(text.as_bytes().to_vec()));
     }
-    let info = commit_info(dir, &second).await.unwrap();
+    let info = pushed(dir, None, &second, 1).await.unwrap().commits.remove(0).info;
     assert_eq!((info.author.as_str(), info.subject.as_str()), ("Ada", "write a.yaml"));
     assert!(info.time > 1_600_000_000);
 }

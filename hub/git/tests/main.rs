@@ -6,6 +6,7 @@ mod faults;
 mod hosts;
 mod images;
 mod local;
+mod pushed;
 mod read;
 mod remote;
 mod signed;

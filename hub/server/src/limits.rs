@@ -121,7 +121,13 @@ pub const CA_DRAIN_SECS_MAX: u64 = 3;
 pub const CA_REPLICA_WAIT_SECS_MAX: u64 = 5;
 
 /// Commits per source whose author and subject the hub keeps.
-pub const COMMIT_NOTES_MAX: usize = 100;
+pub const COMMIT_NOTES_MAX: usize = 500;
+/// Their authors, subjects and bundle names together.
+pub const COMMIT_NOTES_BYTES_MAX: usize = 128 * 1024;
+/// Commits that are noted from one fetch.
+pub const PUSH_COMMITS_MAX: usize = 100;
+/// The time for finding the bundles that those commits touch, by which the head's deployment is delayed.
+pub const PUSH_COMPARE_SECS_MAX: u64 = 5;
 pub const EVENT_SEARCH_BYTES_MAX: usize = 256;
 
 /// Marked lines in the status of one policy. The others are only counted.

@@ -13,17 +13,17 @@ use super::marked::{File, Scanner};
 use super::objects::{self, unreadable};
 use crate::limits;
 
-pub(super) struct Commit {
-    pub(super) id: ObjectId,
+pub(crate) struct Commit {
+    pub(crate) id: ObjectId,
     /// Only those that were fetched.
-    pub(super) parents: Vec<ObjectId>,
+    pub(crate) parents: Vec<ObjectId>,
     /// From its trailers, so it is empty for a person's commit.
     pub(super) images: Images,
 }
 
 /// The newest commits from `tip`, without those in `hidden` and their ancestors. All parents are followed, because a
 /// `git pull` moves the commits of the server to a second parent.
-pub(super) fn walk(repository: &gix::Repository, tip: ObjectId, hidden: &[Commit]) -> Result<Vec<Commit>, String> {
+pub(crate) fn walk(repository: &gix::Repository, tip: ObjectId, hidden: &[Commit]) -> Result<Vec<Commit>, String> {
     let mut seen: HashSet<ObjectId> = hidden.iter().map(|commit| commit.id).collect();
     let (mut found, mut queue) = (Vec::new(), BinaryHeap::new());
     if seen.insert(tip) {

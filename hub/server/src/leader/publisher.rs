@@ -27,7 +27,7 @@ use super::cluster_changes::{ClusterChanges, facts};
 use crate::metrics::Metrics;
 use crate::runtime::{panicked, unix_millis};
 use crate::status::StatusStore;
-use crate::storage::commit_notes::{self, CommitNote};
+use crate::storage::commit_notes::{self, Push};
 use crate::storage::{BodyCache, Defects, FleetState, RenderNote};
 use crate::{ROOT_SOURCE, limits};
 
@@ -46,7 +46,7 @@ pub(crate) struct PreparedCommit {
     /// Defects that do not depend on a cluster.
     pub(crate) defects: Vec<Defect>,
     pub(crate) notes: Vec<RenderNote>,
-    pub(crate) commit_note: Option<CommitNote>,
+    pub(crate) push: Push,
 }
 
 /// The renderings that goals still need, by source.
@@ -417,7 +417,7 @@ fn plan(
     let error_count = defects.iter().filter(|defect| !defect.note).count();
     let defects = Defects::of(defects, before.as_ref(), unix_millis()).with_notes(computed.head.notes.clone());
     let earlier = before.map(|before| before.commits).unwrap_or_default();
-    let commits = commit_notes::retained(fleet, &computed.head.source, computed.head.commit_note.as_ref(), earlier);
+    let commits = commit_notes::retained(fleet, &computed.head.source, &computed.head.push, earlier);
     let defects = Defects { commits, ..defects }.readable_by(fleet);
     let wanted = store(&computed, goals, &defects, new_bodies, bodies).map_err(|error| error.to_string())?;
     let mut commands = rendered(fleet, &computed.head);

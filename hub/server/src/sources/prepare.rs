@@ -3,14 +3,16 @@
 //! Renderings recorded in the log by any leader are reused. A source's permissions are enforced only in `hub_core`,
 //! when the catalog is parsed and when goals are computed.
 
+mod push;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
 use hub_core::desired::{
-    ClusterFacts, Inputs, RecipeOptions, RecipePasses, RenderInput, RenderPlan, Renderings, Round, SharedDeclarations,
-    SourceRecipes, Tools,
+    ClusterFacts, CommitInputs, Inputs, RecipeOptions, RecipePasses, RenderInput, RenderPlan, Renderings, Round,
+    SharedDeclarations, SourceRecipes, Tools, VariantMeta,
 };
 use hub_core::source::catalog::{self, Catalog, Defect, DefectReason};
 use hub_core::source::tree::{Snapshot, is_declaration};
@@ -22,7 +24,6 @@ use super::{SourceConfig, SourceError, SourceService};
 use crate::leader::{PreparedCommit, assignable};
 use crate::rendering::{RenderResults, first_within, sizes};
 use crate::runtime::Panicked;
-use crate::storage::commit_notes::CommitNote;
 use crate::{ROOT_SOURCE, limits};
 
 /// Keeps caches and results from one commit of a source to the next.
@@ -36,6 +37,8 @@ pub(super) struct Preparer {
     results: RenderResults,
     /// The commit prepared last.
     head: Option<Head>,
+    /// Its id and inputs, which the next commit is compared with.
+    inputs: Option<(String, CommitInputs)>,
 }
 
 struct Head {
@@ -51,7 +54,7 @@ struct Head {
 impl Preparer {
     pub(super) fn new(service: Arc<SourceService>, spec: SourceConfig, mirror: PathBuf) -> Self {
         let results = RenderResults::new(Arc::clone(&service.rendering), spec.name.clone(), mirror.clone());
-        Self { service, spec, mirror, last: None, cache: catalog::Cache::default(), results, head: None }
+        Self { service, spec, mirror, last: None, cache: catalog::Cache::default(), results, head: None, inputs: None }
     }
 
     pub(super) fn mirror(&self) -> &Path {
@@ -88,9 +91,6 @@ impl Preparer {
             self.last = head.and_then(|head| self.service.bodies.catalog(&head.catalog)).map(Arc::new);
         }
         let tree = hub_git::read(&self.mirror, commit, &self.spec.path, |path, _| is_declaration(path)).await?;
-        // A commit whose author or message is malformed is still deployed.
-        let commit_note =
-            hub_git::commit_info(&self.mirror, commit).await.ok().map(|info| CommitNote::new(commit, info));
         let (mut snapshot, parsed) = self.parse(tree.snapshot).await?;
         let catalog = Arc::new(parsed.catalog);
         let wanted = self.wanted(&catalog, &mut snapshot).await?;
@@ -115,21 +115,13 @@ impl Preparer {
         let mut defects = tree.defects;
         defects.extend(parsed.defects);
         defects.extend(wanted.defects.iter().cloned());
-        self.last = Some(Arc::clone(&catalog));
         let (source, commit, wanted) = (self.spec.name.clone(), commit.to_owned(), Arc::new(wanted));
+        let inputs = CommitInputs::new(Arc::clone(&catalog), Arc::clone(&wanted), &snapshot);
+        let push = Box::pin(self.describe_push(&commit, inputs, rendered_objects(&needed, &renderings))).await;
+        self.last = Some(Arc::clone(&catalog));
         let (kept, notes) = (defects.clone(), Vec::new());
-        let prepared = PreparedCommit {
-            source,
-            commit,
-            catalog,
-            catalog_digest,
-            wanted,
-            renderings,
-            tools,
-            defects,
-            notes,
-            commit_note,
-        };
+        let prepared =
+            PreparedCommit { source, commit, catalog, catalog_digest, wanted, renderings, tools, defects, notes, push };
         Ok(self.set_current(prepared, snapshot, kept, needed))
     }
 
@@ -258,6 +250,12 @@ impl Preparer {
         let state = self.service.log.state();
         state.fleet().sources.get(ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url))
     }
+}
+
+/// The objects of each finished rendering, with its bundle.
+fn rendered_objects(inputs: &[(Digest, String)], renderings: &Renderings) -> Arc<[(String, Arc<VariantMeta>)]> {
+    let meta = |input: &Digest| Some(Arc::clone(&renderings.done.get(input)?.meta));
+    inputs.iter().filter_map(|(input, bundle)| Some((bundle.clone(), meta(input)?))).collect()
 }
 
 fn drop_content(snapshot: &mut Snapshot) {

@@ -1,6 +1,10 @@
 //! The author and subject of a source's recent commits, which are stored with its head for display.
+//!
+//! **Invariant:** wherever a commit that may touch a bundle is missing from the list, a newer note says so.
 
-use std::collections::BTreeSet;
+pub(crate) mod range;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::feature::Feature;
 use hub_core::state::Fleet;
@@ -22,6 +26,21 @@ pub struct CommitNote {
     /// Whether it was never the head, but came with the nearest head before it in the list.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub is_intermediate: bool,
+    /// Whether `bundles` is known, and the hub saw every commit between this one and the next in the list.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub is_contiguous: bool,
+    /// The bundles of which earlier commits were dropped from the list.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub cut_bundles: BTreeSet<String>,
+}
+
+/// A head and the commits that came with it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Push {
+    /// The head first.
+    pub(crate) notes: Vec<CommitNote>,
+    /// The earlier head that they lead back to, if any.
+    pub(crate) base: Option<String>,
 }
 
 impl CommitNote {
@@ -38,29 +57,110 @@ pub fn pushed_with<'a>(notes: &'a [CommitNote], head: &str) -> &'a [CommitNote] 
     from.get(..=intermediate).unwrap_or_default()
 }
 
-/// The notes to store with a head: its own, then those of `earlier` that a release or rollout refers to.
-pub(crate) fn retained(
-    fleet: &Fleet,
-    source: &str,
-    head: Option<&CommitNote>,
-    earlier: Vec<CommitNote>,
-) -> Vec<CommitNote> {
+/// The notes to store with a head: those of its push, then those of `earlier` that belong to a retained release.
+pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<CommitNote>) -> Vec<CommitNote> {
     // The same head must give the same body, or it would be published again.
-    let Some(head) = head.filter(|head| fleet.supports(Feature::CommitNotes) && earlier.first() != Some(head)) else {
+    let is_new = |head: &&CommitNote| earlier.first().is_none_or(|last| last.id != head.id);
+    let Some(head) = push.notes.first().filter(is_new).filter(|_| fleet.supports(Feature::CommitNotes)) else {
         return earlier;
     };
+    let CommitNote { id, author, subject, unix_secs, .. } = head.clone();
+    let plain =
+        Push { notes: vec![CommitNote { id, author, subject, unix_secs, ..CommitNote::default() }], base: None };
+    let push = if fleet.supports(Feature::CommitRanges) { push } else { &plain };
     let prefix = format!("{source}/");
-    let mut used = BTreeSet::new();
-    for (_, bundle) in fleet.bundles.iter().filter(|(name, _)| name.starts_with(&prefix)) {
-        used.extend(bundle.releases.iter().map(|release| &release.commit));
-        used.extend(bundle.revisions.iter().map(|revision| &revision.commit).chain(bundle.commits.values()));
-        used.extend(bundle.history.iter().map(|record| &record.commit));
-        used.extend(bundle.rollout.iter().map(|rollout| &rollout.commit));
+    let mut used = Releases::new();
+    for (name, bundle) in fleet.bundles.iter().filter(|(name, _)| name.starts_with(&prefix)) {
+        let commits = used.entry(name.as_str()).or_default();
+        commits.extend(bundle.releases.iter().map(|release| &release.commit));
+        commits.extend(bundle.revisions.iter().map(|revision| &revision.commit).chain(bundle.commits.values()));
+        commits.extend(bundle.history.iter().map(|record| &record.commit));
+        commits.extend(bundle.rollout.iter().map(|rollout| &rollout.commit));
+        commits.extend(bundle.queued.iter().map(|queued| &queued.commit));
     }
     // The previous head is kept too, because a rollout that is still queued may come to refer to it.
-    let kept = earlier.into_iter().enumerate().filter(|(at, note)| *at == 0 || used.contains(&note.id));
-    let kept = kept.map(|(_, note)| note).filter(|note| note.id != head.id);
-    std::iter::once(head.clone()).chain(kept).take(limits::COMMIT_NOTES_MAX).collect()
+    trimmed(joined(push, earlier), &used, push.notes.len() + 1, limits::COMMIT_NOTES_MAX)
+}
+
+/// The commits of each bundle's retained releases.
+type Releases<'a> = BTreeMap<&'a str, BTreeSet<&'a String>>;
+
+fn joined(push: &Push, earlier: Vec<CommitNote>) -> Vec<CommitNote> {
+    let is_pushed = |note: &CommitNote| push.notes.iter().any(|pushed| pushed.id == note.id);
+    // A part of the push may have been published while its head was being prepared.
+    let published = earlier.iter().take_while(|note| is_pushed(note)).count();
+    let mut notes = push.notes.clone();
+    if earlier.get(published).is_some_and(|next| push.base.as_ref() == Some(&next.id))
+        && !earlier.iter().skip(published).any(is_pushed)
+        && earlier.iter().all(|note| push.notes.first().is_none_or(|head| head.id != note.id))
+    {
+        notes.retain(|note| earlier.iter().take(published).all(|known| known.id != note.id));
+        notes.extend(earlier);
+        return notes;
+    }
+    let mut has_gap = true;
+    for mut note in earlier {
+        let Some(newer) = notes.last_mut() else { break };
+        newer.is_contiguous &= !has_gap;
+        note.is_intermediate &= !has_gap;
+        has_gap = is_pushed(&note);
+        if has_gap {
+            newer.cut_bundles.extend(note.cut_bundles);
+        } else {
+            notes.push(note);
+        }
+    }
+    notes
+}
+
+/// For each note, how many releases ago a bundle last needed it; `None` if no retained release does.
+fn ages(notes: &[CommitNote], releases: &Releases<'_>) -> Vec<Option<usize>> {
+    let mut released: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (bundle, commits) in releases {
+        commits.iter().for_each(|commit| released.entry(commit.as_str()).or_default().push(*bundle));
+    }
+    let (mut ages, mut newer) = (Vec::new(), BTreeMap::<&str, usize>::new());
+    for note in notes {
+        let own = released.remove(note.id.as_str()).unwrap_or_default();
+        let bundles = own.iter().copied().chain(note.bundles.iter().map(String::as_str));
+        let age = bundles.map(|bundle| newer.get(bundle).copied().unwrap_or(0));
+        ages.push(age.min().filter(|age| *age < limits::RELEASES_KEPT || !own.is_empty()));
+        own.into_iter().for_each(|bundle| *newer.entry(bundle).or_default() += 1);
+    }
+    ages
+}
+
+/// Keeps the first `recent` notes and then the youngest, so that a busy bundle does not push out a quiet one's commits.
+fn trimmed(mut notes: Vec<CommitNote>, releases: &Releases<'_>, recent: usize, max: usize) -> Vec<CommitNote> {
+    // A bundle that is still defective or rendering is not in the fleet yet, so only old notes forget unknown names.
+    for note in notes.iter_mut().skip(limits::PUSH_COMMITS_MAX) {
+        note.bundles.retain(|bundle| releases.contains_key(bundle.as_str()));
+        note.cut_bundles.retain(|bundle| releases.contains_key(bundle.as_str()));
+    }
+    let ages = ages(&notes, releases).into_iter().enumerate();
+    let order: BTreeSet<(usize, usize)> =
+        ages.filter_map(|(at, age)| Some((if at < recent { 0 } else { age? }, at))).collect();
+    let mut bytes = 0;
+    let fits = |at: &usize| {
+        let (note, is_within) = (&notes[*at], bytes < limits::COMMIT_NOTES_BYTES_MAX);
+        bytes += note.bundles.iter().chain([&note.author, &note.subject]).map(String::len).sum::<usize>();
+        is_within
+    };
+    let chosen: BTreeSet<usize> = order.into_iter().map(|(_, at)| at).take(max).take_while(fits).collect();
+    let (mut kept, mut cut, mut has_lost_head) = (Vec::<CommitNote>::new(), BTreeSet::new(), false);
+    for (at, mut note) in notes.into_iter().enumerate() {
+        note.cut_bundles.retain(|bundle| cut.insert(bundle.clone()));
+        if chosen.contains(&at) {
+            note.is_intermediate &= !std::mem::take(&mut has_lost_head);
+            kept.push(note);
+        } else if let Some(newer) = kept.last_mut() {
+            has_lost_head |= !note.is_intermediate;
+            newer.is_contiguous &= note.is_contiguous;
+            newer.cut_bundles.extend(note.cut_bundles);
+            newer.cut_bundles.extend(note.bundles.into_iter().filter(|bundle| cut.insert(bundle.clone())));
+        }
+    }
+    kept
 }
 
 #[cfg(test)]
@@ -71,13 +171,61 @@ mod tests {
         CommitNote { id: id.into(), author: "a".into(), subject: "s".into(), unix_secs: 1, ..CommitNote::default() }
     }
 
+    /// Each word is a commit, followed by the bundles that it touches: `3:web:db`.
+    fn push(commits: &str, base: Option<&str>) -> Push {
+        let notes = commits.split(' ').enumerate().map(|(at, word)| {
+            let mut parts = word.split(':');
+            let plain = note(parts.next().unwrap_or_default());
+            let bundles = parts.map(str::to_owned).collect();
+            CommitNote { bundles, is_intermediate: at > 0, is_contiguous: true, ..plain }
+        });
+        Push { notes: notes.collect(), base: base.map(str::to_owned) }
+    }
+
+    fn listed(notes: &[CommitNote], bundle: &str, base: &str, target: &str) -> String {
+        let found = range::between(notes, bundle, &[base], target);
+        let words = found.commits.iter().map(|note| note.id.as_str());
+        let words = words.chain(found.is_undone.then_some("undone")).chain(found.is_incomplete.then_some("incomplete"));
+        words.collect::<Vec<_>>().join(" ")
+    }
+
     #[test]
     fn notes_wait_for_the_level_and_unused_ones_are_dropped() {
         let mut fleet = Fleet::new("hub");
-        assert_eq!(retained(&fleet, "main", Some(&note("1")), Vec::new()), []);
+        assert_eq!(retained(&fleet, "main", &push("1", None), Vec::new()), []);
         fleet.level = Feature::CommitNotes.level();
         let earlier = vec![note("2"), note("1")];
-        assert_eq!(retained(&fleet, "main", Some(&note("2")), earlier.clone()), earlier);
-        assert_eq!(retained(&fleet, "main", Some(&note("3")), earlier), [note("3"), note("2")]);
+        assert_eq!(retained(&fleet, "main", &push("2", None), earlier.clone()), earlier);
+        let pushed = push("4:web 3", Some("2"));
+        assert_eq!(retained(&fleet, "main", &pushed, earlier.clone()), [note("4"), note("2")]);
+        fleet.level = Feature::CommitRanges.level();
+        assert_eq!(pushed_with(&retained(&fleet, "main", &pushed, earlier), "4"), pushed.notes);
+    }
+
+    #[test]
+    fn ranges_span_pushes_and_stop_at_gaps() {
+        let notes = joined(&push("3:web", Some("2")), vec![note("2"), note("1")]);
+        // Prepared before commit 3 was published.
+        let notes = joined(&push("6 5:web 4:db 3:web", Some("2")), notes);
+        assert_eq!(pushed_with(&notes, "6").len(), 3);
+        assert_eq!(listed(&notes, "web", "2", "6"), "5 3");
+        assert_eq!(listed(&notes, "web", "6", "3"), "5 undone");
+        assert_eq!(listed(&notes, "web", "1", "6"), "5 3 incomplete", "an older hub noted commit 2");
+        assert_eq!(listed(&notes, "web", "6", "6"), "");
+        let titles = ["web", "db", "other"].map(|bundle| range::title(&notes, bundle, "6").map(|note| &*note.id));
+        assert_eq!(titles, [Some("5"), Some("4"), None]);
+        let rewritten = joined(&push("7:web", None), notes);
+        assert_eq!(listed(&rewritten, "web", "2", "7"), "7 incomplete");
+    }
+
+    #[test]
+    fn a_busy_bundle_loses_its_own_commits_first() {
+        let ids = ["8", "7", "6", "5", "2", "1"].map(str::to_owned);
+        let releases = Releases::from([("busy", ids[..5].iter().collect()), ("quiet", ids[4..].iter().collect())]);
+        let all = push("8:busy 7:busy 6:busy 5:busy 4 3 2:quiet:busy 1:quiet", None).notes;
+        let notes = trimmed(all, &releases, 1, 4);
+        assert_eq!(listed(&notes, "quiet", "1", "8"), "2");
+        assert_eq!(listed(&notes, "busy", "7", "8"), "8");
+        assert_eq!(listed(&notes, "busy", "2", "8"), "8 7 incomplete");
     }
 }

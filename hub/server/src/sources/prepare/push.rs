@@ -1,0 +1,77 @@
+//! Notes the commits that came with a new head, and the bundles that each one touches.
+//!
+//! **Invariant:** a failure here only leaves a marked gap. It never keeps the head from being deployed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hub_core::desired::{CommitInputs, VariantMeta};
+use hub_core::source::tree::is_declaration;
+use tokio::task::spawn_blocking;
+
+use super::Preparer;
+use crate::limits;
+use crate::storage::commit_notes::{CommitNote, Push};
+
+/// By commit id.
+type KnownInputs = BTreeMap<String, CommitInputs>;
+
+impl Preparer {
+    /// `rendered` has the objects of each bundle at `head`.
+    pub(super) async fn describe_push(
+        &mut self,
+        head: &str,
+        inputs: CommitInputs,
+        rendered: Arc<[(String, Arc<VariantMeta>)]>,
+    ) -> Push {
+        let state = self.service.log.state();
+        let accepted = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
+        let base = accepted.map(|accepted| accepted.commit.clone());
+        let pushed = hub_git::pushed(&self.mirror, base.as_deref(), head, limits::PUSH_COMMITS_MAX).await;
+        let pushed = pushed.unwrap_or_default();
+        let current = (head.to_owned(), inputs);
+        let mut known: KnownInputs = self.inputs.replace(current.clone()).into_iter().chain([current]).collect();
+        let deadline = Instant::now() + Duration::from_secs(limits::PUSH_COMPARE_SECS_MAX);
+        let mut notes = Vec::new();
+        for commit in pushed.commits {
+            let parents = self.inputs_of(&commit.parents, &mut known, deadline).await;
+            let (own, state, rendered) = (known.remove(&commit.id), state.clone(), Arc::clone(&rendered));
+            // As in `git log PATH`, a merge counts only where it differs from all its parents.
+            let compare = move || -> Option<BTreeSet<String>> {
+                let own = own?;
+                let each = parents?.into_iter().map(|parent| own.touched(&parent, state.fleet(), &rendered));
+                each.reduce(|all, next| &all & &next)
+            };
+            let bundles = spawn_blocking(compare).await.ok().flatten();
+            notes.push(CommitNote {
+                is_intermediate: commit.id != head,
+                is_contiguous: bundles.is_some(),
+                bundles: bundles.unwrap_or_default(),
+                ..CommitNote::new(&commit.id, commit.info)
+            });
+        }
+        Push { notes, base: base.filter(|_| pushed.is_complete) }
+    }
+
+    /// `None` if one of the commits cannot be read in time.
+    async fn inputs_of(
+        &mut self,
+        commits: &[String],
+        known: &mut KnownInputs,
+        deadline: Instant,
+    ) -> Option<Vec<CommitInputs>> {
+        for commit in commits {
+            if known.contains_key(commit) || Instant::now() >= deadline {
+                continue;
+            }
+            let tree =
+                hub_git::read(&self.mirror, commit, &self.spec.path, |path, _| is_declaration(path)).await.ok()?;
+            let (mut snapshot, parsed) = self.parse(tree.snapshot).await.ok()?;
+            let catalog = Arc::new(parsed.catalog);
+            let recipes = self.wanted(&catalog, &mut snapshot).await.ok()?;
+            known.insert(commit.clone(), CommitInputs::new(catalog, Arc::new(recipes), &snapshot));
+        }
+        commits.iter().map(|commit| known.get(commit).cloned()).collect()
+    }
+}

@@ -1,0 +1,49 @@
+//! Reads one bundle's commits from the notes of its source.
+
+use super::CommitNote;
+
+/// The commits that touch a bundle between two of its releases.
+#[derive(Debug, Default)]
+pub(crate) struct CommitRange<'a> {
+    /// Newest first.
+    pub(crate) commits: Vec<&'a CommitNote>,
+    /// The commit that is replaced.
+    pub(crate) base: Option<&'a str>,
+    pub(crate) is_undone: bool,
+    pub(crate) is_incomplete: bool,
+}
+
+/// The commits from the newest of `bases` to `target`. A commit without a note counts as older than all others.
+pub(crate) fn between<'a>(notes: &'a [CommitNote], bundle: &str, bases: &[&'a str], target: &str) -> CommitRange<'a> {
+    let position = |id: &str| notes.iter().position(|note| note.id == id).unwrap_or(notes.len());
+    let base = bases.iter().copied().min_by_key(|id| position(id));
+    if base == Some(target) || target.is_empty() || base == Some("") {
+        return CommitRange { base, is_incomplete: target.is_empty() || base == Some(""), ..CommitRange::default() };
+    }
+    let (from, to) = (base.map_or(notes.len(), position), position(target));
+    let (newer, older) = (from.min(to), from.max(to));
+    let span = notes.get(newer..older).unwrap_or_default();
+    // Notes beyond a gap can belong to history that was rewritten.
+    let gap = span.iter().position(|note| !note.is_contiguous);
+    let known = span.iter().take(gap.map_or(span.len(), |gap| gap + 1));
+    let commits: Vec<&CommitNote> = known.filter(|note| note.bundles.contains(bundle)).collect();
+    let is_cut = notes.iter().take(older).any(|note| note.cut_bundles.contains(bundle));
+    // A first release has no history to miss, once the commit that adds the bundle is known.
+    let has_gap = if base.is_some() { gap.is_some() || older == notes.len() } else { commits.is_empty() };
+    CommitRange { commits, base, is_undone: from < to, is_incomplete: is_cut || has_gap }
+}
+
+/// The newest commit up to `commit` that touches the bundle, if that is known.
+pub(crate) fn title<'a>(notes: &'a [CommitNote], bundle: &str, commit: &str) -> Option<&'a CommitNote> {
+    let mut is_reached = false;
+    for note in notes {
+        is_reached |= note.id == commit;
+        if is_reached && note.bundles.contains(bundle) {
+            return Some(note);
+        }
+        if note.cut_bundles.contains(bundle) || is_reached && !note.is_contiguous {
+            break;
+        }
+    }
+    None
+}
