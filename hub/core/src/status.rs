@@ -11,6 +11,7 @@ mod host_holds;
 pub mod index;
 mod names;
 pub mod page_token;
+pub mod preview;
 mod rollback_progress;
 mod rollout;
 pub(crate) mod rollout_cause;

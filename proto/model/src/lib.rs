@@ -32,6 +32,7 @@ pub mod protocol_text;
 pub mod query;
 pub mod replica_token;
 pub mod report;
+pub mod restart;
 pub mod resume;
 pub mod stored;
 pub mod suspend;

@@ -119,6 +119,12 @@ impl Bundle {
         }
     }
 
+    /// The most recent revision that completed, other than the current one.
+    pub(crate) fn last_completed_revision(&self) -> Option<&Revision> {
+        let current = self.current_revision()?;
+        self.revisions.completed().find(|revision| revision.id != current.id)
+    }
+
     /// The last commit that changed the goal from Git.
     #[must_use]
     pub fn last_commit(&self) -> Option<&str> {
@@ -229,6 +235,12 @@ impl Fleet {
     pub(crate) fn completed_variants(&self, bundle: &Bundle) -> BTreeMap<u32, Digest> {
         let goal = bundle.revisions.completed().next().and_then(|revision| self.goal_at(bundle, &revision.id));
         goal.into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair.variant)).collect()
+    }
+
+    /// Each cluster's pair in [`Bundle::last_completed_revision`].
+    pub(crate) fn last_completed_pairs(&self, bundle: &Bundle) -> Option<BTreeMap<u32, Pair>> {
+        let goal = self.goal_at(bundle, &bundle.last_completed_revision()?.id)?;
+        Some(goal.into_iter().map(|(cluster, (pair, _))| (cluster, pair)).collect())
     }
 
     fn newest_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Content<'a>> {

@@ -2,14 +2,17 @@
 //!
 //! **Invariant:** no value of a Secret, and no decrypted value, is part of the result.
 
+mod content;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::printable::truncate;
-use proto_model::{Digest, Identity, Variables, Variant, ansible, decrypted, difference, object};
+use proto_model::{Digest, Identity, Variables, Variant, decrypted, difference};
 use serde_json::Value as Json;
 
+use self::content::{Content, Form, concerns_pods};
 use crate::limits;
 use crate::state::command::Pair;
 use crate::state::{Bundle, Fleet, RollbackTarget};
@@ -38,13 +41,18 @@ pub struct Changes {
     pub variables_omitted: usize,
 }
 
-/// The changes in the clusters that go from the same variant to the same variant.
+/// The changes in the clusters that go from the same variant to the same variant, with the same changes to variables.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ChangeSet {
     pub clusters: Vec<u32>,
     pub objects: Vec<ObjectChange>,
     pub objects_omitted: usize,
     pub settings: Vec<FieldChange>,
+    /// The workloads whose Pods are replaced.
+    pub restarts: Vec<Identity>,
+    pub restarts_omitted: usize,
+    /// Set if the objects are bound with this cluster's variables, and those of the others differ.
+    pub values_from: Option<u32>,
     /// Whether some content was missing or beyond the limit on reading.
     pub is_incomplete: bool,
 }
@@ -64,7 +72,7 @@ pub struct ObjectChange {
     pub fields_omitted: usize,
 }
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FieldChange {
     pub path: String,
     pub before: Option<String>,
@@ -75,6 +83,7 @@ pub struct FieldChange {
 #[must_use]
 pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
     let earlier = bundle.releases.iter().rev().nth(1);
+    let completed = bundle.rollout.is_none().then(|| fleet.last_completed_pairs(bundle)).flatten();
     let moved = bundle.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
     let clusters: BTreeSet<u32> = bundle.goal.keys().chain(bundle.assigned.keys()).chain(moved).copied().collect();
     let transition = |cluster: u32| {
@@ -84,7 +93,10 @@ pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
                 Some(previous) => previous.and_then(|pair| fleet.pairs.pair(pair)),
                 None => assigned,
             },
-            // Without a rollout, only the earlier release remembers what an updated cluster had, and not its variables.
+            (None, Some(_)) if assigned == after && completed.is_some() => {
+                completed.as_ref().and_then(|pairs| pairs.get(&cluster)).copied()
+            }
+            // Without revisions, only the earlier release remembers what an updated cluster had, and not its variables.
             (None, Some(pair)) if assigned == after => {
                 let mut variants = earlier.iter().flat_map(|release| &release.clusters);
                 variants.find(|(_, members)| members.contains(cluster)).map(|(was, _)| Pair { variant: *was, ..pair })
@@ -107,30 +119,62 @@ pub fn rollback_transitions(fleet: &Fleet, bundle: &Bundle, target: &RollbackTar
     target.pairs.iter().map(transition).collect()
 }
 
+/// The transitions from the clusters' assignments to the goal from Git.
+#[must_use]
+pub fn queued_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
+    let wanted = bundle.wanted().0;
+    let clusters: BTreeSet<u32> = wanted.keys().chain(bundle.assigned.keys()).copied().collect();
+    let transition = |cluster: u32| Transition {
+        cluster,
+        before: fleet.assigned(bundle, cluster),
+        after: fleet.pair_of(wanted.get(&cluster).copied()),
+    };
+    clusters.into_iter().map(transition).collect()
+}
+
 #[must_use]
 pub fn compare(transitions: &[Transition], read: ReadBody<'_>) -> Changes {
-    let mut by_variants: BTreeMap<(Option<Digest>, Option<Digest>), Vec<u32>> = BTreeMap::new();
-    let mut by_tables: BTreeMap<(Digest, Digest), Vec<u32>> = BTreeMap::new();
-    for Transition { cluster, before, after } in transitions {
-        let variants = (before.map(|pair| pair.variant), after.map(|pair| pair.variant));
-        if variants.0 != variants.1 {
-            by_variants.entry(variants).or_default().push(*cluster);
-        }
-        if let Some((before, after)) = before.zip(*after).filter(|(old, new)| old.variables != new.variables) {
-            by_tables.entry((before.variables, after.variables)).or_default().push(*cluster);
-        }
+    let pairs: BTreeMap<u32, Pairs> = transitions.iter().map(|one| (one.cluster, [one.before, one.after])).collect();
+    let mut by_pairs: BTreeMap<Pairs, Vec<u32>> = BTreeMap::new();
+    for (cluster, both) in pairs.iter().filter(|(_, [before, after])| before != after) {
+        by_pairs.entry(*both).or_default().push(*cluster);
     }
-    let mut comparer =
-        Comparer { read, read_bytes: limits::CHANGES_READ_BYTES_MAX, text_bytes: limits::CHANGES_TEXT_BYTES_MAX };
-    let (variables, omitted) = largest(comparer.variables(by_tables), limits::CHANGED_VARIABLES_MAX);
+    let (read_bytes, text_bytes) = (limits::CHANGES_READ_BYTES_MAX, limits::CHANGES_TEXT_BYTES_MAX);
+    let mut comparer = Comparer { read, read_bytes, text_bytes, counted: BTreeSet::new(), inert: BTreeSet::new() };
+    let mut by_variable: BTreeMap<FieldChange, Vec<u32>> = BTreeMap::new();
+    let mut by_edit: BTreeMap<Edit, Vec<u32>> = BTreeMap::new();
+    for (both, clusters) in by_pairs {
+        let mut values = comparer.variables(both).unwrap_or_default();
+        values.iter().for_each(|change| by_variable.entry(change.clone()).or_default().extend(&clusters));
+        values.retain(|change| change.before.is_some() && change.after.is_some());
+        let variants = both.map(|pair| pair.map(|pair| pair.variant));
+        by_edit.entry(Edit { variants, values }).or_default().extend(clusters);
+    }
+    let (variables, omitted) = largest(by_variable, limits::CHANGED_VARIABLES_MAX);
     let variables_omitted = omitted.len();
-    let (listed, omitted) = largest(by_variants, limits::CHANGE_SETS_MAX);
-    let sets = listed.into_iter().map(|((before, after), clusters)| {
-        let set = comparer.variants(before, after).unwrap_or(ChangeSet { is_incomplete: true, ..<_>::default() });
-        ChangeSet { clusters, ..set }
+    let (listed, omitted) = largest(by_edit, limits::CHANGE_SETS_MAX);
+    let sets = listed.into_iter().filter_map(|(edit, clusters)| {
+        let (example, both) = pairs.get_key_value(clusters.first()?)?;
+        let is_uniform = clusters.iter().all(|cluster| pairs.get(cluster) == Some(both));
+        let form = if edit.values.is_empty() { Form::Unbound } else { Form::Bound };
+        let set = comparer.contents(*both, form, is_uniform);
+        let set = set.unwrap_or(ChangeSet { is_incomplete: true, ..ChangeSet::default() });
+        let values_from = (form == Form::Bound && !is_uniform).then_some(*example);
+        let is_change = edit.variants[0] != edit.variants[1] || set != ChangeSet::default();
+        is_change.then_some(ChangeSet { clusters, values_from, ..set })
     });
     let clusters_omitted = omitted.iter().map(|(_, clusters)| clusters.len()).sum();
     Changes { sets: sets.collect(), clusters_omitted, variables, variables_omitted }
+}
+
+/// Before and after.
+type Pairs = [Option<Pair>; 2];
+
+/// The part of a transition that the clusters of a [`ChangeSet`] share.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Edit {
+    variants: [Option<Digest>; 2],
+    values: Vec<FieldChange>,
 }
 
 type Groups<K> = Vec<(K, Vec<u32>)>;
@@ -138,6 +182,7 @@ type Groups<K> = Vec<(K, Vec<u32>)>;
 /// Splits off the `max` groups with the most clusters.
 fn largest<K>(groups: BTreeMap<K, Vec<u32>>, max: usize) -> (Groups<K>, Groups<K>) {
     let mut listed: Groups<K> = groups.into_iter().collect();
+    listed.iter_mut().for_each(|(_, clusters)| clusters.sort_unstable());
     listed.sort_by_key(|(_, clusters)| Reverse(clusters.len()));
     let omitted = listed.split_off(max.min(listed.len()));
     (listed, omitted)
@@ -148,33 +193,45 @@ struct Comparer<'a> {
     read: ReadBody<'a>,
     read_bytes: usize,
     text_bytes: usize,
+    /// Bodies count against the limit once.
+    counted: BTreeSet<Digest>,
+    /// Manifests that have no variables and restart nothing, so they matter only where they change.
+    inert: BTreeSet<Digest>,
 }
 
 impl Comparer<'_> {
     fn body(&mut self, digest: &Digest) -> Option<Arc<[u8]>> {
         let body = (self.read_bytes > 0).then(|| (self.read)(digest))??;
-        self.read_bytes = self.read_bytes.saturating_sub(body.len());
+        if self.counted.insert(*digest) {
+            self.read_bytes = self.read_bytes.saturating_sub(body.len());
+        }
         Some(body)
     }
 
-    fn variables(&mut self, tables: BTreeMap<(Digest, Digest), Vec<u32>>) -> BTreeMap<FieldChange, Vec<u32>> {
-        let mut changes: BTreeMap<FieldChange, Vec<u32>> = BTreeMap::new();
-        for ((before, after), clusters) in tables {
-            let [old, new] = [before, after].map(|digest| Variables::decode(&self.body(&digest)?).ok());
-            let (Some(Variables(old)), Some(Variables(new))) = (old, new) else { continue };
-            let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-            for name in names.into_iter().filter(|name| old.get(*name) != new.get(*name)) {
-                let [before, after] = [&old, &new].map(|table| table.get(name).map(ToString::to_string));
-                changes.entry(shortened(name.clone(), before, after)).or_default().extend(&clusters);
-            }
+    fn table(&mut self, pair: Option<Pair>) -> Option<Variables> {
+        match pair {
+            Some(pair) if pair.has_variables() => Variables::decode(&self.body(&pair.variables)?).ok(),
+            _ => Some(Variables::default()),
         }
-        changes
+    }
+
+    fn variables(&mut self, [before, after]: Pairs) -> Option<Vec<FieldChange>> {
+        if before?.variables == after?.variables {
+            return None;
+        }
+        let (Variables(old), Variables(new)) = (self.table(before)?, self.table(after)?);
+        let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+        let changes = names.into_iter().filter(|name| old.get(*name) != new.get(*name)).map(|name| {
+            let [before, after] = [&old, &new].map(|table| table.get(name).map(ToString::to_string));
+            shortened(name.clone(), before, after)
+        });
+        Some(changes.collect())
     }
 
     /// `None` if content is missing. A part of it would show objects as added or removed that are not.
-    fn variants(&mut self, before: Option<Digest>, after: Option<Digest>) -> Option<ChangeSet> {
-        let mut variant = |digest: Option<Digest>| match digest {
-            Some(digest) => Variant::decode(&self.body(&digest)?).ok(),
+    fn contents(&mut self, [before, after]: Pairs, form: Form, is_uniform: bool) -> Option<ChangeSet> {
+        let mut variant = |pair: Option<Pair>| match pair {
+            Some(pair) => Variant::decode(&self.body(&pair.variant)?).ok(),
             None => Some(Variant::default()),
         };
         let (old, new) = (variant(before)?, variant(after)?);
@@ -183,13 +240,22 @@ impl Comparer<'_> {
             let [was, now] = [&old, &new].map(|variant| serde_json::to_value(&variant.settings).unwrap_or_default());
             set.settings = self.listed(difference::fields(&was, &now));
         }
-        let (old, new) = (self.manifests_only_in(&old, &new)?, self.manifests_only_in(&new, &old)?);
+        let (old, new) = (self.content(&old, &new, before)?, self.content(&new, &old, after)?);
+        let mut restarts = new.restarts(&old, Form::Bound);
+        if !is_uniform {
+            // An edit that one cluster's variables cancel out can still restart the others.
+            restarts.extend(new.restarts(&old, Form::Unbound));
+        }
+        set.restarts_omitted = restarts.len().saturating_sub(limits::CHANGED_OBJECTS_MAX);
+        set.restarts = restarts.into_iter().take(limits::CHANGED_OBJECTS_MAX).collect();
+        let (old, new) = (old.objects(form)?, new.objects(form)?);
         let kind = |object: &Identity| match (old.contains_key(object), new.contains_key(object)) {
             (true, true) => ChangeKind::Changed,
             (true, false) => ChangeKind::Removed,
             (false, _) => ChangeKind::Added,
         };
-        let objects: BTreeSet<_> = old.keys().chain(new.keys()).map(|object| (kind(object), object)).collect();
+        let differing = old.keys().chain(new.keys()).filter(|object| old.get(*object) != new.get(*object));
+        let objects: BTreeSet<_> = differing.map(|object| (kind(object), object)).collect();
         set.objects_omitted = objects.len().saturating_sub(limits::CHANGED_OBJECTS_MAX);
         for (kind, object) in objects.into_iter().take(limits::CHANGED_OBJECTS_MAX) {
             let both = old.get(object).zip(new.get(object));
@@ -202,18 +268,24 @@ impl Comparer<'_> {
         Some(set)
     }
 
-    fn manifests_only_in(&mut self, variant: &Variant, other: &Variant) -> Option<BTreeMap<Identity, Json>> {
+    /// Leaves out the inert manifests that `other` has too.
+    fn content<'v>(&mut self, variant: &'v Variant, other: &Variant, pair: Option<Pair>) -> Option<Content<'v>> {
         let shared: BTreeSet<&Digest> = other.objects.iter().collect();
-        let manifest = |digest: &Digest| {
-            let manifest: Json = serde_json::from_slice(&self.body(digest)?).ok()?;
-            let mut identity = object::identity(&manifest).ok()?;
-            // The name of a file is its escaped path.
-            if let Some(path) = manifest["path"].as_str().filter(|_| ansible::is_file(&identity.kind)) {
-                identity.name = manifest["part"].as_u64().map_or(path.into(), |part| format!("{path} (part {part})"));
+        let mut manifests = Vec::new();
+        for digest in &variant.objects {
+            let is_shared = shared.contains(digest);
+            if is_shared && (variant.settings.ansible.is_some() || self.inert.contains(digest)) {
+                continue;
             }
-            Some((identity, manifest))
-        };
-        variant.objects.iter().filter(|digest| !shared.contains(digest)).map(manifest).collect()
+            let body = self.body(digest)?;
+            let manifest: Json = serde_json::from_slice(&body).ok()?;
+            if is_shared && !concerns_pods(&manifest) && !body.windows(2).any(|bytes| bytes == b"${") {
+                self.inert.insert(*digest);
+            } else {
+                manifests.push(manifest);
+            }
+        }
+        Content::new(&variant.settings, manifests, &self.table(pair)?)
     }
 
     /// The fields that fit within the limits, as text.
@@ -255,7 +327,8 @@ fn shortened(path: String, before: Option<String>, after: Option<String>) -> Fie
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
-    use proto_model::Value;
+    use proto_model::variant::Binds;
+    use proto_model::{Settings, Value};
     use serde_json::json;
 
     use super::*;
@@ -282,6 +355,29 @@ mod tests {
             Some(Pair { variant: self.put(variant), variables: self.put(variables) })
         }
 
+        /// A Deployment that reads a ConfigMap with this text and a Secret, and one that reads neither.
+        fn shop(&mut self, text: &str, [banner, site]: [&str; 2]) -> Option<Pair> {
+            let deployment = |name: &str, volumes: Json| {
+                let spec = json!({"template": {"spec": {"volumes": volumes}}});
+                json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec})
+            };
+            let manifests = [
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": {"k": text}}),
+                json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "stringData": {"k": text}}),
+                deployment("web", json!([{"configMap": {"name": "c"}}, {"secret": {"secretName": "s"}}])),
+                deployment("other", json!([])),
+            ];
+            let objects = manifests.iter().map(|manifest| self.put(manifest.to_string().into_bytes())).collect();
+            let values = [("banner", banner), ("site", site)];
+            let binds = values.map(|(name, _)| (name.to_owned(), Binds::default())).into();
+            let settings = Settings { namespace: Some("shop".into()), binds, ..Settings::default() };
+            let table = Variables::from_iter(values.map(|(name, value)| (name.to_owned(), Value::Text(value.into()))));
+            Some(Pair {
+                variant: self.put(Variant { settings, objects }.encode()),
+                variables: self.put(table.encode()),
+            })
+        }
+
         fn compare(&self, transitions: &[(Option<Pair>, Option<Pair>)]) -> Changes {
             let all =
                 transitions.iter().zip(0..).map(|(&(before, after), cluster)| Transition { cluster, before, after });
@@ -299,7 +395,8 @@ mod tests {
         let old = [("ConfigMap", "a", "1"), ("ConfigMap", "same", "1"), ("Secret", "s", "old"), ("Service", "z", "1")];
         let new = [("ConfigMap", "a", "2"), ("ConfigMap", "same", "1"), ("Secret", "s", "new"), ("Pod", "b", "1")];
         let (before, after, resized) = (store.pair(&old, "s"), store.pair(&new, "s"), store.pair(&new, "l"));
-        let changes = store.compare(&[(before, after), (before, resized), (None, after), (after, after)]);
+        let changes =
+            store.compare(&[(before, after), (before, after), (None, after), (after, after), (after, resized)]);
         let [updated, installed] = &changes.sets[..] else { unreachable!("{changes:?}") };
         assert_eq!((&updated.clusters[..], &installed.clusters[..]), (&[0, 1][..], &[2][..]));
         let listed: Vec<_> = updated.objects.iter().map(|one| (one.kind, &*one.object.name, &one.fields[..])).collect();
@@ -311,7 +408,34 @@ mod tests {
         ];
         assert_eq!(listed, expected);
         assert_eq!(installed.objects.len(), 4);
-        assert_eq!(changes.variables, [(field("size", "s", "l"), vec![1])]);
+        assert_eq!(changes.variables, [(field("size", "s", "l"), vec![4])]);
+    }
+
+    #[test]
+    fn a_variable_changes_its_objects_and_restarts_their_readers() {
+        let mut store = Store::default();
+        let text = "${banner} in ${site}";
+        let transitions = ["a", "b"].map(|site| (store.shop(text, ["Hi", site]), store.shop(text, ["Sale", site])));
+        let changes = store.compare(&transitions);
+        let [set] = &changes.sets[..] else { unreachable!("{changes:?}") };
+        assert_eq!((&set.clusters[..], set.values_from), (&[0, 1][..], Some(0)));
+        let fields: Vec<_> = set.objects.iter().flat_map(|one| one.fields.clone()).collect();
+        assert_eq!(fields, [field("/data/k", "Hi in a", "Sale in a"), field("/stringData/k", "***", "***")]);
+        assert_eq!(set.restarts.iter().map(ToString::to_string).collect::<Vec<_>>(), ["Deployment.apps shop/web"]);
+    }
+
+    #[test]
+    fn restarts_follow_the_bound_content() {
+        let mut store = Store::default();
+        let mut restarts = |old: &str, new: &str, sites: &[&str]| {
+            let both = sites.iter().map(|&site| (store.shop(old, ["a", site]), store.shop(new, ["a", site])));
+            let transitions: Vec<_> = both.collect();
+            store.compare(&transitions).sets[0].restarts.len()
+        };
+        assert_eq!(restarts("one", "two", &["a"]), 0, "a ConfigMap without variables restarts nothing");
+        assert_eq!(restarts("one ${site}", "two ${site}", &["a"]), 1);
+        assert_eq!(restarts("${banner}", "${site}", &["a"]), 0, "the result is the same");
+        assert_eq!(restarts("${banner}", "${site}", &["a", "b"]), 1, "it differs in the second cluster");
     }
 
     #[test]

@@ -3,7 +3,9 @@
 use roaring::RoaringBitmap;
 
 use super::StatusSource;
-use crate::state::rollout::State;
+use super::changes::Transition;
+use crate::planner::guard;
+use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Fleet, RollbackTarget, RolloutRecord};
 
 /// Clusters that one sentence names; the rest are counted.
@@ -81,7 +83,7 @@ pub fn unrestored_count(bundle: &Bundle, records: &[RolloutRecord], at: usize) -
     }
 }
 
-/// Why a cluster is not rolled back. Ordered worst first.
+/// Why a cluster is not rolled back or updated. Ordered worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     /// It is assigned the earlier content, but did not become Healthy in time.
@@ -89,9 +91,13 @@ pub enum Obstacle {
     NothingToReturnTo,
     /// An operator skipped it, or paused or aborted the rollback.
     Stopped,
+    Skipped,
+    /// Its spoke cannot run the content.
+    Unsupported,
     Guarded,
     Suspended,
     Offline,
+    NotJoined,
     Updating,
 }
 
@@ -103,6 +109,9 @@ impl Obstacle {
             Self::Unhealthy => "unhealthy",
             Self::NothingToReturnTo => "nothing_to_return_to",
             Self::Stopped => "stopped",
+            Self::Skipped => "skipped",
+            Self::Unsupported => "unsupported",
+            Self::NotJoined => "not_joined",
             Self::Guarded => "guard",
             Self::Suspended => "suspended",
             Self::Offline => "offline",
@@ -115,6 +124,8 @@ impl Obstacle {
             Self::NothingToReturnTo => "no earlier release to return to",
             Self::Stopped => "skipped, or the rollback was stopped",
             Self::Guarded => "held by the deletion guard",
+            Self::Unsupported => "its spoke is too old for the release, or of the wrong kind",
+            Self::NotJoined => "has not joined",
             other => other.as_str(),
         }
     }
@@ -147,7 +158,7 @@ impl Unrestored {
     }
 }
 
-/// Lists the clusters of one bundle that a rollback does not reach.
+/// Lists the clusters of one bundle that a rollback or rollout does not reach.
 pub struct RollbackCheck<'a, S> {
     pub fleet: &'a Fleet,
     pub replica: &'a S,
@@ -192,6 +203,37 @@ impl<S: StatusSource> RollbackCheck<'_, S> {
         let unavailable =
             changed.filter_map(|(cluster, _)| Some((self.unavailable(*cluster, &disconnected)?, *cluster)));
         self.list(unavailable.chain(target.stranded.iter().map(|cluster| (Obstacle::NothingToReturnTo, cluster))))
+    }
+
+    /// The clusters that would not make their transition now. `rollout` makes them, if it has started.
+    pub(super) fn unreached(&self, transitions: &[Transition], rollout: Option<&Rollout>) -> Unrestored {
+        let (fleet, bundle) = (self.fleet, self.bundle);
+        let disconnected = self.replica.planner_inputs().connectivity.disconnected;
+        let obstacle = |&Transition { cluster, after, .. }: &Transition| {
+            let (_, known) = fleet.by_number(cluster)?;
+            let is_assigned = fleet.assigned(bundle, cluster) == after;
+            let is_unsupported = after.is_some_and(|pair| {
+                guard::unsupported_rules(fleet, self.replica, cluster, &pair.variant).is_some()
+                    || guard::missing_backend(fleet, self.replica, cluster, &pair.variant).is_some()
+            });
+            let is_done = if after.is_some() { bundle.is_settled(cluster) } else { !bundle.removing.contains(cluster) };
+            let found = match self.unavailable(cluster, &disconnected) {
+                _ if is_assigned && is_done => return None,
+                _ if known.key.is_none() => Obstacle::NotJoined,
+                Some(obstacle) => obstacle,
+                None if is_assigned => return None,
+                None if rollout.is_some_and(|rollout| rollout.skipped.contains(cluster)) => Obstacle::Skipped,
+                None if is_unsupported => Obstacle::Unsupported,
+                None if bundle.held.contains_key(&cluster) && fleet.goal(bundle, cluster) == after => Obstacle::Guarded,
+                None => return None,
+            };
+            Some((found, cluster))
+        };
+        let is_rollback = rollout.is_some_and(|rollout| rollout.is_rollback);
+        let is_stranded = |cluster: &u32| is_rollback && bundle.awaits_restore(*cluster) && bundle.has_goal(*cluster);
+        let stranded = bundle.unrestored.keys().copied().filter(is_stranded);
+        let stranded = stranded.map(|cluster| (Obstacle::NothingToReturnTo, cluster));
+        self.list(transitions.iter().filter_map(obstacle).chain(stranded))
     }
 
     fn unavailable(&self, cluster: u32, disconnected: &RoaringBitmap) -> Option<Obstacle> {

@@ -67,7 +67,9 @@ fn content(object: &Json) -> Digest {
     Digest::of_parts(parts.iter().map(Vec::as_slice))
 }
 
-fn is_workload(object: &Json) -> bool {
+/// Whether a controller replaces the object's Pods when its template changes.
+#[must_use]
+pub fn is_workload(object: &Json) -> bool {
     let kind = kind_of(object);
     ["Deployment", "StatefulSet", "DaemonSet"].iter().any(|kind_name| kind.is("apps", kind_name))
 }

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hub_core::access::Coverage;
+use hub_core::source::commit_link::commit_url;
 use hub_core::state::Fleet;
 use hub_core::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
-use hub_core::status::{RollbackCheck, Unrestored, UnrestoredCluster};
+use hub_core::status::preview::{Preview, Subject, preview};
+use hub_core::status::{RollbackCheck, UnrestoredCluster};
 use proto_model::limits;
 use proto_wire::{Timestamp, status as wire};
 use tonic::Status;
@@ -16,6 +19,7 @@ use crate::api::auth::Caller;
 use crate::api::read::read;
 use crate::status::StatusStore;
 use crate::storage::BodyCache;
+use crate::storage::commit_notes::{CommitNote, range};
 
 pub(crate) struct ChangeQueries {
     bodies: Arc<BodyCache>,
@@ -46,27 +50,73 @@ impl ChangeQueries {
             let visible = caller.visible();
             let is_visible = |source: &&String| visible.as_ref().is_none_or(|visible| visible.has_source(source));
             let wanted: BTreeSet<&String> = request.commits.iter().collect();
-            let mut commits = Vec::new();
+            let fleet = caller.state.fleet();
+            let mut response = wire::GetCommitsResponse::default();
             for source in request.sources.iter().filter(is_visible).collect::<BTreeSet<_>>() {
-                let head = caller.state.fleet().sources.get(source).and_then(|known| known.head.as_ref());
-                let notes = head.and_then(|head| bodies.defects(&head.defects)).unwrap_or_default().commits;
-                commits.extend(notes.into_iter().filter(|note| wanted.contains(&note.id)).map(|note| {
-                    wire::Commit {
-                        source: source.clone(),
-                        url: String::new(),
-                        id: note.id,
-                        author: note.author,
-                        subject: note.subject,
-                        // Git allows dates that a Timestamp does not.
-                        time: (0..1 << 37)
-                            .contains(&note.unix_secs)
-                            .then_some(Timestamp { seconds: note.unix_secs, nanos: 0 }),
+                let log = CommitLog::of(fleet, &bodies, source);
+                let notes = log.notes.iter().filter(|note| wanted.contains(&note.id));
+                response.commits.extend(notes.map(|note| log.commit(note)));
+                let releases = request.releases.iter().filter(|release| source_of(&release.bundle) == source);
+                for release in releases.take(limits::PAGE_ITEMS_MAX) {
+                    let Some(title) = range::title(&log.notes, &release.bundle, &release.commit) else { continue };
+                    if visible.as_ref().is_none_or(|visible| visible.coverage(fleet, &release.bundle) != Coverage::None)
+                    {
+                        let (release, commit) = (Some(release.clone()), Some(log.commit(title)));
+                        response.titles.push(wire::ReleaseTitle { release, commit });
                     }
-                }));
+                }
             }
-            Ok(wire::GetCommitsResponse { commits })
+            Ok(response)
         })
         .await
+    }
+}
+
+fn source_of(bundle: &str) -> &str {
+    bundle.split('/').next().unwrap_or_default()
+}
+
+/// The commits of one source that are stored with its head, so every replica has them.
+struct CommitLog<'a> {
+    source: &'a str,
+    url: &'a str,
+    notes: Vec<CommitNote>,
+}
+
+impl<'a> CommitLog<'a> {
+    fn of(fleet: &'a Fleet, bodies: &BodyCache, source: &'a str) -> Self {
+        let known = fleet.sources.get(source);
+        let notes = known.and_then(|known| bodies.defects(&known.head.as_ref()?.defects)).unwrap_or_default().commits;
+        Self { source, url: known.map_or("", |known| known.url.as_str()), notes }
+    }
+
+    fn commit(&self, note: &CommitNote) -> wire::Commit {
+        wire::Commit {
+            source: self.source.to_owned(),
+            id: note.id.clone(),
+            author: note.author.clone(),
+            subject: note.subject.clone(),
+            // Git allows dates that a Timestamp does not.
+            time: (0..1 << 37).contains(&note.unix_secs).then_some(Timestamp { seconds: note.unix_secs, nanos: 0 }),
+            url: commit_url(self.url, &note.id).unwrap_or_default(),
+        }
+    }
+
+    fn range(&self, bundle: &str, preview: &Preview<'_>) -> wire::CommitRange {
+        let found = range::between(&self.notes, bundle, &preview.bases, preview.commit);
+        // Only a rollback goes backwards. For a rollout, it means that its own commit has no note.
+        let is_unknown = found.is_undone && !preview.is_rollback;
+        wire::CommitRange {
+            commits: found.commits.iter().filter(|_| !is_unknown).map(|note| self.commit(note)).collect(),
+            undone: preview.is_rollback && (found.is_undone || found.commits.is_empty()),
+            incomplete: found.is_incomplete || is_unknown,
+            base_commit: found.base.unwrap_or_default().to_owned(),
+        }
+    }
+
+    fn title(&self, bundle: &str, commit: &str) -> Option<wire::Commit> {
+        let own = || self.notes.iter().find(|note| note.id == commit);
+        range::title(&self.notes, bundle, commit).or_else(own).map(|note| self.commit(note))
     }
 }
 
@@ -81,25 +131,24 @@ fn rollout_changes(
     let name = name.into_iter().next().unwrap_or_default();
     let bundle = fleet.bundles.get(&name).ok_or_else(|| Status::not_found(format!("bundle {name} not found")))?;
     let covered = visible.as_ref().map(|visible| visible.clusters_of(&name));
-    let (mut rollback_target, mut unreached) = (String::new(), Unrestored::default());
-    let (release, commit, mut transitions) = if let Some(text) = &request.rollback_to {
-        let refused = |reason| Status::failed_precondition(format!("{name}: {reason}"));
-        let to = fleet.find_rollback_target(bundle, text).map_err(refused)?;
-        let target = fleet.rollback_target(bundle, &to);
-        let target = target.ok_or_else(|| refused("that release is no longer in the history".into()))?;
-        rollback_target = to.to_string();
-        unreached =
-            RollbackCheck { fleet, replica: status, name: &name, bundle, covered: covered.as_ref() }.preview(&target);
-        (target.release, target.commit.clone(), changes::rollback_transitions(fleet, bundle, &target))
-    } else {
-        let current = bundle.rollout.as_ref().map(|rollout| (rollout.release, rollout.commit.clone()));
-        let latest = || Some((bundle.release, bundle.last_commit()?.to_owned()));
-        let (release, commit) = current.or_else(latest).unwrap_or_default();
-        (release, commit, changes::rollout_transitions(fleet, bundle))
+    let refused = |reason: String| Status::failed_precondition(format!("{name}: {reason}"));
+    let to = request.rollback_to.as_ref().map(|text| fleet.find_rollback_target(bundle, text));
+    let to = to.transpose().map_err(refused)?;
+    let target = to.map(|to| fleet.rollback_target(bundle, &to));
+    let subject = match (&target, request.queued) {
+        (Some(_), true) => return Err(Status::invalid_argument("set only one of rollback_to and queued")),
+        (Some(Some(target)), false) => Subject::Rollback(target),
+        (Some(None), false) => return Err(refused("that release is no longer in the history".into())),
+        (None, true) if bundle.queued.is_some() => Subject::Queued,
+        (None, true) => {
+            return Err(refused(format!("no release is queued; `drover rollout diff {name}` shows the current one")));
+        }
+        (None, false) => Subject::CurrentRollout,
     };
-    if let Some(covered) = covered {
-        transitions.retain(|transition| covered.contains(transition.cluster));
-    }
+    let check = RollbackCheck { fleet, replica: status, name: &name, bundle, covered: covered.as_ref() };
+    let (preview, log) = (preview(&check, subject), CommitLog::of(fleet, bodies, source_of(&name)));
+    let commit_range = Some(log.range(&name, &preview));
+    let Preview { release, commit, is_rollback, transitions, unreached, .. } = preview;
     // Not through the cache, which would ask other replicas for content that a recovery has lost permanently.
     let found = changes::compare(&transitions, &|digest| bodies.store().get(digest).ok().flatten());
     let variables = found.variables.into_iter().map(|(change, clusters)| wire::VariableChange {
@@ -113,12 +162,16 @@ fn rollout_changes(
         message,
     };
     Ok(wire::GetRolloutChangesResponse {
-        rollback_target,
+        rollback_target: to.map(|to| to.to_string()).unwrap_or_default(),
+        commit_range,
+        title: log.title(&name, commit),
+        is_rollback,
+        has_queued: bundle.queued.is_some(),
         unreached_clusters: unreached.clusters.into_iter().map(cluster).collect(),
         unreached_clusters_omitted: count(unreached.more),
         goal: bundle.rollout.as_ref().map(|rollout| rollout.goal.0.to_vec().into()).unwrap_or_default(),
         release: release.to_string(),
-        commit,
+        commit: commit.to_owned(),
         change_sets: found.sets.into_iter().map(|set| change_set(fleet, set)).collect(),
         clusters_omitted: count(found.clusters_omitted as u64),
         variables: variables.collect(),
@@ -139,6 +192,9 @@ fn change_set(fleet: &Fleet, set: ChangeSet) -> wire::ChangeSet {
         objects_omitted: count(set.objects_omitted as u64),
         settings: set.settings.into_iter().map(field).collect(),
         incomplete: set.is_incomplete,
+        restarts: set.restarts.iter().map(ToString::to_string).collect(),
+        restarts_omitted: count(set.restarts_omitted as u64),
+        values_from_cluster: examples(fleet, set.values_from.as_slice()).pop().unwrap_or_default(),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Serves `GetLiveDiff`.
 
+use hub_core::status::preview::{self, Waiting};
 use proto_model::protocol_text::DIFF_PENDING;
 use proto_wire::control::object_diff::Kind;
 use proto_wire::{control, status as wire};
@@ -30,6 +31,7 @@ pub(super) async fn get(
     request: wire::GetLiveDiffRequest,
 ) -> Result<wire::GetLiveDiffResponse, Status> {
     let bundle = super::names::lenient_bundles(caller, &[request.bundle]).0.pop().unwrap_or_default();
+    let waiting = preview::waiting(caller.state.fleet(), &bundle, &request.cluster);
     match scoped(diffs, caller, request.cluster, bundle).await {
         Ok(diff) => Ok(wire::GetLiveDiffResponse {
             objects: diff.objects.into_iter().map(object).collect(),
@@ -38,6 +40,11 @@ pub(super) async fn get(
             variant: diff.variant,
             generation: diff.generation,
             pending: false,
+            waiting: waiting.map(|Waiting { commit, is_queued, message }| wire::WaitingRelease {
+                commit,
+                queued: is_queued,
+                message,
+            }),
         }),
         // This text is part of the spoke protocol.
         Err(error) if error.message().contains(DIFF_PENDING) => {
