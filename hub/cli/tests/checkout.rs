@@ -167,6 +167,7 @@ fn plan_and_render_show_the_restart_for_a_plain_config_map_only_with_all() {
         fs::read_to_string(&path).unwrap().replace(r#""path":"app""#, r#""path":"app","restartOnChange":"all""#);
     fs::write(path, declared).unwrap();
     assert!(repo.plan("text").contains("drover.dev/bound"));
+    assert!(repo.plan("text").contains("Deployment.apps shop/web (restarts its Pods)"));
     let stamp = || render().lines().find(|line| line.contains("drover.dev/bound")).unwrap().to_owned();
     let before = stamp();
     repo.set(&[config_map("settings", json!({"mode": "b"})), web]);

@@ -489,6 +489,7 @@ fn schemas_are_up_to_date() {
         ("up-event", schemars::schema_for!(event::Event)),
         ("rollouts", schemars::schema_for!(rollout::Rollouts)),
         ("rollout", schemars::schema_for!(rollout::Rollout)),
+        ("rollout-diff", schemars::schema_for!(output::preview::Preview)),
         ("wait", schemars::schema_for!(rollout::CommitStatus)),
         ("history", schemars::schema_for!(rollout::History)),
         ("simulation", schemars::schema_for!(rollout::Simulation)),

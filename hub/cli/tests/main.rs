@@ -8,5 +8,6 @@ mod common;
 mod completion;
 mod golden;
 mod hosts;
+mod preview;
 mod rollouts;
 mod summary;

@@ -117,6 +117,7 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
             object: entry.object.to_string(),
             other: entry.other_bundle,
             confirm: entry.confirm,
+            restarts: entry.restarts,
             fields: fields.collect(),
         }
     };

@@ -2,7 +2,6 @@
 
 mod blocks;
 mod comment;
-mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -114,11 +113,12 @@ fn sign(object: &Object) -> (&'static str, Tone) {
     }
 }
 
-/// The suffix that explains a transfer, an orphaned object or a deletion that needs approval.
+/// The suffix that explains a transfer, an orphaned object, a restart or a deletion that needs approval.
 fn change_note(object: &Object) -> String {
     match (&*object.change, &object.other) {
         ("added", Some(other)) => format!(" (transferred from {other})"),
         ("handedOver", Some(other)) => format!(" (transferred to {other})"),
+        _ if object.restarts => " (restarts its Pods)".into(),
         ("kept", _) => " (kept, no longer managed)".into(),
         ("removed", _) if object.confirm => " (deleted only after approval)".into(),
         _ => String::new(),

@@ -57,7 +57,11 @@ pub fn text(diff: &Diff, display: DisplayOptions) -> String {
     if diff.unchecked > 0 {
         let _ = write!(text, ", {} not checked (object or time limit reached)", diff.unchecked);
     }
-    text + "\n"
+    text.push('\n');
+    if let Some(waiting) = &diff.waiting {
+        push_line(&mut text, &waiting.message);
+    }
+    text
 }
 
 fn write_object(text: &mut String, object: &DiffObject, display: DisplayOptions) {

@@ -94,6 +94,19 @@ pub struct Diff {
     pub unchecked: u64,
     /// Deprecated: use `unchecked`.
     pub unseen: u64,
+    /// A release or rollback that the cluster does not have yet, and that was not compared; otherwise null.
+    pub waiting: Option<WaitingRelease>,
+}
+
+/// Content for a cluster that it does not have yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct WaitingRelease {
+    /// Full id of its commit; null if not recorded.
+    pub commit: Option<String>,
+    /// Whether it is queued behind the current rollout or a pin.
+    pub queued: bool,
+    /// The explanation and the next step.
+    pub message: String,
 }
 
 /// An object that differs from the desired state or could not be compared.
@@ -160,6 +173,11 @@ impl Diff {
             same: response.in_sync.into(),
             unchecked: response.unchecked.into(),
             unseen: response.unchecked.into(),
+            waiting: response.waiting.map(|wire::WaitingRelease { commit, queued, message }| WaitingRelease {
+                commit: non_empty(&commit),
+                queued,
+                message,
+            }),
         }
     }
 }

@@ -6,11 +6,13 @@
 pub mod access;
 pub mod detail;
 pub mod document;
+pub(crate) mod field_diff;
 pub mod history;
 pub mod images;
 pub mod list;
 pub mod objects;
 pub mod plan;
+pub mod preview;
 pub mod ranking;
 pub mod record;
 pub mod rollout;

@@ -63,6 +63,8 @@ pub struct Object {
     pub other: Option<String>,
     /// Whether the object is deleted only after an operator's approval.
     pub confirm: bool,
+    /// Whether the change replaces the Pods of a Deployment, StatefulSet or DaemonSet.
+    pub restarts: bool,
     /// The differing fields of a changed object.
     pub fields: Vec<Field>,
 }

@@ -234,6 +234,9 @@ pub struct PastRollout {
     /// Start of the first wave, for relative times in the table.
     #[serde(skip)]
     pub began_unix_millis: u64,
+    /// For the current rollout, its [`Rollout::status`], which the table shows.
+    #[serde(skip)]
+    pub status: Option<String>,
 }
 
 /// A wave that started.
@@ -449,6 +452,7 @@ impl From<status::PastRollout> for PastRollout {
             failed_more: past.failed_omitted.into(),
             not_rolled_back: past.not_rolled_back.into(),
             began_unix_millis,
+            status: None,
         }
     }
 }

@@ -10,8 +10,9 @@ use proto_model::printable;
 use proto_wire::control::SteerRollout;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
+use proto_wire::status::GetRolloutChangesRequest;
 
-use super::show;
+use super::{diff, show};
 use crate::client::Client;
 use crate::fleet::qualify_bundle;
 use crate::output::{self, Output};
@@ -56,6 +57,9 @@ pub struct Rollback {
     /// Remove the pin and follow Git again
     #[arg(long)]
     unpin: bool,
+    /// Only show the undone commits, changed objects and restarts, and the clusters that would not be reached
+    #[arg(long, conflicts_with = "unpin")]
+    dry_run: bool,
 }
 
 /// Applies an action that takes no further arguments to the current rollout.
@@ -76,9 +80,13 @@ pub async fn retry(mut client: Client, RetryArguments { common, cluster }: Retry
     send(client, common, SteerRollout { goal, order: Order::Retry.into(), cluster, ..SteerRollout::default() }).await
 }
 
-pub async fn rollback(mut client: Client, Rollback { common, to, unpin }: Rollback) -> Result<ExitCode> {
+pub async fn rollback(mut client: Client, Rollback { common, to, unpin, dry_run }: Rollback) -> Result<ExitCode> {
     let order = if unpin { Order::Unpin } else { Order::RollBack };
     let (bundle, release) = (qualify_bundle(&common.bundle), to.unwrap_or_default());
+    if dry_run {
+        let request = GetRolloutChangesRequest { bundle, rollback_to: Some(release), queued: false };
+        return diff::show(client, request, common.output).await;
+    }
     let request = SteerRollout { bundle: bundle.clone(), order: order.into(), release, ..SteerRollout::default() };
     let response = client.execute(Command::SteerRollout(request), &common.reason).await?;
     let code = common.output.show_result(response)?;

@@ -53,7 +53,7 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let deployed = rollout.commit.as_deref().unwrap_or_default();
     if let Some(commit) = commit.filter(|commit| commit.is_empty() || !deployed.starts_with(&**commit)) {
         let message = format!(
-            "the rollout of {} is deploying commit {}, not {commit}; review it with `drover rollout describe`",
+            "the rollout of {} is deploying commit {}, not {commit}; review it with `drover rollout diff`",
             rollout.bundle,
             short(deployed)
         );
@@ -64,7 +64,14 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         None => wave.status == "awaiting_approval",
     };
     let selected: Vec<&Wave> = rollout.waves.iter().filter(is_selected).collect();
+    let pause = rollout.stopped_by.as_ref().filter(|_| rollout.state == "paused").map(|by| {
+        let (bundle, by) = (&rollout.bundle, show::attribution(by));
+        format!("the rollout of {bundle} is paused {by}; no wave starts before `drover rollout resume {bundle}`")
+    });
     let Some(first) = selected.first() else {
+        if let Some(pause) = pause.filter(|_| requested.is_none()) {
+            return Err(Error::Refused(format!("{pause}. Approve after that, or now with --wave N")).into());
+        }
         let message = format!(
             "no {} of {} is waiting for approval; check its progress with `drover rollout describe`, or pass \
              --deletions to approve blocked deletions",
@@ -81,6 +88,9 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
             short(deployed),
             wave.title
         ));
+    }
+    if let Some(pause) = pause {
+        output::write_stderr(&format!("warning: {pause}"));
     }
     let (goal, wave) = (rollout.goal.into(), first.wave - 1);
     let request = SteerRollout { goal, order: Order::Approve.into(), wave, ..SteerRollout::default() };

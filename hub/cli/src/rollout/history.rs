@@ -9,7 +9,7 @@ use super::show::{self, Arguments, HUB_OPERATOR};
 use crate::client::Client;
 use crate::fleet::{qualify_bundle, short};
 use crate::output;
-use crate::output::rollout::{History, PastRollout};
+use crate::output::rollout::{History, PastRollout, STATUSES};
 use crate::output::table::{Cell, DisplayOptions, Table, Tone};
 
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
@@ -21,7 +21,9 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
 }
 
 /// The current rollout and the earlier ones, newest first.
-fn rollouts(current: RolloutDetails) -> Vec<PastRollout> {
+#[must_use]
+pub fn rollouts(current: RolloutDetails) -> Vec<PastRollout> {
+    let status = STATUSES.iter().find(|(state, _)| *state == current.state()).map(|(_, name)| (*name).to_owned());
     let mut rollouts: Vec<PastRollout> = Vec::new();
     for mut past in current.record.into_iter().chain(current.history.into_iter().rev()).map(PastRollout::from) {
         let next = rollouts.last().filter(|next| next.is_rollback && next.number == past.number + 1);
@@ -32,7 +34,26 @@ fn rollouts(current: RolloutDetails) -> Vec<PastRollout> {
         }
         rollouts.push(past);
     }
+    let first = rollouts.len() - without_blocked_retry(&rollouts).len();
+    // A stopped rollout keeps its state after Git has reverted it, when the bundle's status is "succeeded".
+    if let Some(shown) = rollouts.get_mut(first).filter(|past| matches!(&*past.state, "running" | "done")) {
+        shown.status = status;
+    }
     rollouts
+}
+
+/// After a rollback, the hub records that it does not deploy the undone commit again. That is no rollout to an operator.
+fn without_blocked_retry(rollouts: &[PastRollout]) -> &[PastRollout] {
+    match rollouts {
+        [retry, rollback, undone, ..] if is_blocked(retry) && rollback.is_rollback && retry.commit == undone.commit => {
+            &rollouts[1..]
+        }
+        _ => rollouts,
+    }
+}
+
+fn is_blocked(past: &PastRollout) -> bool {
+    past.state == "aborted" && past.stopped_by.as_ref().is_some_and(|action| action.actor == HUB_OPERATOR)
 }
 
 /// Formats one row per rollout. `-o wide` adds tables of the waves and the failed clusters.
@@ -77,7 +98,7 @@ pub fn text(rollouts: &[PastRollout], display: DisplayOptions) -> String {
 #[must_use]
 pub fn table(rollouts: &[PastRollout], display: DisplayOptions) -> Table {
     let mut table = Table::new(&["ROLLOUT", "RELEASE", "COMMIT", "AGE", "STATE", "CLUSTERS", "FAILED", "REASON"]);
-    for past in rollouts {
+    for past in without_blocked_retry(rollouts) {
         let failed = past.failed.len() as u64 + past.failed_more;
         table.push(vec![
             number(past),
@@ -98,9 +119,15 @@ fn number(past: &PastRollout) -> Cell {
     Cell::or_dash((past.number > 0).then(|| past.number.to_string()).as_deref())
 }
 
+/// In the words of `drover rollout list`.
 fn state(past: &PastRollout) -> String {
+    if let Some(status) = &past.status {
+        return status.replace('_', " ");
+    }
     match past.not_rolled_back {
-        0 if past.rolled_back => "rolled back".into(),
+        0 if past.rolled_back || past.is_rollback && past.state == "done" => "rolled back".into(),
+        0 if past.state == "done" && past.failed.is_empty() => "succeeded".into(),
+        0 if is_blocked(past) => "blocked".into(),
         0 => past.state.clone(),
         _ if past.is_rollback && past.state == "done" => "incomplete".into(),
         _ if past.is_rollback => past.state.clone(),

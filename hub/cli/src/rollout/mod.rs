@@ -2,6 +2,7 @@
 
 pub mod actions;
 pub mod approve;
+pub mod diff;
 pub mod history;
 pub(crate) mod poll;
 pub mod show;
@@ -22,6 +23,10 @@ pub enum Action {
     List(BundleArguments),
     /// Show a rollout's waves and the clusters that are failing or still updating
     Describe(show::Arguments),
+    /// Show a rollout's commits, changed objects and restarts, and the clusters that it will not reach
+    ///
+    /// Compares with what the clusters had before the rollout, and exits 0 whether or not anything differs.
+    Diff(diff::Arguments),
     /// Wait for a rollout to finish; exit 1 if it fails
     ///
     /// Exits 0 when the rollout has ended and every connected cluster is healthy. Exits 1 after a defect, a failed
@@ -63,6 +68,7 @@ pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
         Action::List(arguments) => show::list(client, arguments).await,
         Action::History(arguments) => history::run(client, arguments).await,
         Action::Describe(arguments) => show::describe(client, arguments).await,
+        Action::Diff(arguments) => diff::run(client, arguments).await,
         Action::Watch(arguments) => watch::run(client, arguments).await,
         Action::Pause(arguments) => actions::order(client, arguments, Order::Pause).await,
         Action::Resume(arguments) => actions::order(client, arguments, Order::Resume).await,

@@ -142,7 +142,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     text
 }
 
-fn attribution(action: &Attribution) -> String {
+pub(super) fn attribution(action: &Attribution) -> String {
     match &action.reason {
         Some(reason) => format!("by {}: {reason}", action.actor),
         None => format!("by {}", action.actor),

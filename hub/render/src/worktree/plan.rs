@@ -15,7 +15,7 @@ use hub_core::state::command::UnrenderedGap;
 use proto_model::annotations::Prune;
 use proto_model::difference::{self, Field};
 use proto_model::object::identity;
-use proto_model::{GroupKind, Identity, decrypted};
+use proto_model::{GroupKind, Identity, decrypted, restart};
 use serde_json::Value as Json;
 
 use super::Worktree;
@@ -70,6 +70,8 @@ pub struct ObjectChange {
     pub other_bundle: Option<String>,
     /// Whether its deletion needs confirmation.
     pub confirm: bool,
+    /// Whether its Pods are replaced.
+    pub restarts: bool,
     /// The changed fields. Values of Secrets and encrypted values are masked.
     pub fields: Vec<Field>,
 }
@@ -327,7 +329,8 @@ fn differences(old: &BTreeMap<Identity, Json>, new: &BTreeMap<Identity, Json>) -
             (None, _) => (ChangeKind::Added, Vec::new()),
             (_, None) => (ChangeKind::Removed, Vec::new()),
         };
-        found.push(ObjectChange { kind, object: id.clone(), other_bundle: None, confirm: false, fields });
+        let restarts = old.get(id).zip(new.get(id)).is_some_and(|(old, new)| restart::replaces_pods(old, new));
+        found.push(ObjectChange { kind, object: id.clone(), other_bundle: None, confirm: false, restarts, fields });
     }
     found
 }

@@ -41,6 +41,7 @@ mod partitions;
 mod policies;
 mod ports;
 mod preflight;
+mod preview;
 mod probes;
 mod providers;
 mod provision;

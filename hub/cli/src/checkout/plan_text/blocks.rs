@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::change_note;
-use super::values::field_lines;
+use crate::output::field_diff::field_lines;
 use crate::output::plan::{Change, Object};
 
 const EXAMPLES_MAX: usize = 3;

@@ -25,6 +25,7 @@ struct Key {
     edited_variables: Vec<(String, Value, Value)>,
     /// Each object's change without names and values.
     outline: Vec<(ChangeKind, GroupKind, Option<String>, bool, usize)>,
+    restarts: Vec<bool>,
 }
 
 impl Folds {
@@ -50,7 +51,8 @@ impl Folds {
         let outline = objects.iter().map(|change| {
             (change.kind, change.object.kind.clone(), change.other_bundle.clone(), change.confirm, change.fields.len())
         });
-        let key = Key { edit, edited_variables: edited.collect(), outline: outline.collect() };
+        let restarts = objects.iter().map(|change| change.restarts).collect();
+        let key = Key { edit, edited_variables: edited.collect(), outline: outline.collect(), restarts };
         let next = self.numbers.len();
         *self.numbers.entry(key).or_insert(next)
     }

@@ -4,7 +4,7 @@ use proto_model::printable;
 use serde_json::Value as Json;
 use similar::{DiffTag, TextDiff};
 
-use crate::output::plan::Field;
+use super::plan::Field;
 
 const VALUE_CHARS_MAX: usize = 100;
 /// Unchanged characters kept on each side of a difference.
@@ -13,7 +13,7 @@ const CONTEXT_CHARS: usize = 25;
 const CONTEXT_LINES: usize = 2;
 
 /// The first line names the field.
-pub(super) fn field_lines(field: &Field) -> Vec<String> {
+pub(crate) fn field_lines(field: &Field) -> Vec<String> {
     let path = &field.path;
     let line = match (&field.before, &field.after) {
         (Some(Json::String(before)), Some(Json::String(after))) if before.contains('\n') || after.contains('\n') => {
