@@ -109,7 +109,7 @@ test-dist: dist build-tests
 	DROVER_DIST='$(abspath $(DIST))' $(TESTKUBE) test --workspace --profile dist
 
 # Unless the caller names a cluster, the tests run inside a node that cannot download anything.
-NODE_TOOLS = $(if $(DROVER_TEST_KUBECONFIG),,$(TESTKUBE) node check &&) $(TESTKUBE) build busybox crane helm kubectl >/dev/null
+NODE_TOOLS = $(if $(DROVER_TEST_KUBECONFIG),,$(TESTKUBE) node check &&) $(TESTKUBE) build busybox chromium crane helm kubectl node >/dev/null
 NODE_TESTS = $(if $(DROVER_TEST_KUBECONFIG),,$(TESTKUBE) node run) $(CARGO_TARGET_DIR)/debug/tests-node $(ONLY)
 
 test-node: build-tests

@@ -78,7 +78,7 @@ impl Packaged {
             })
         };
         let image = cluster.image("drover-spoke");
-        let values = json!({"cluster": CANARY, "image": {"repository": image}, "token": token(CANARY)?});
+        let values = json!({"cluster": CANARY, "ask": "logs", "image": {"repository": image}, "token": token(CANARY)?});
         cluster.apply(&[restricted_namespace("drover-system")])?;
         let (chart, values) = (chart(dist, "drover-spoke"), format!("--set-json={values}"));
         cluster.helm(&["install", "drover-spoke", &chart, "--namespace=drover-system", &values])?;

@@ -15,6 +15,7 @@ impl Processes {
         let mut fleet = Fleet::new()?;
         declare_clusters(&fleet.repo)?;
         fleet.hub_args(&["--web", "127.0.0.1:0"]);
+        fleet.spoke_args(&["--ask", "logs"]);
         fleet.start_hub()?;
         fleet.join(CANARY, Backend::Kube(cluster.kubeconfig.clone()))?;
         fleet.join(LATER, Backend::Memory)?;

@@ -39,7 +39,7 @@ pub(crate) struct Site {
     /// Held from the first write of a commit until its push.
     committing: Mutex<()>,
     console: WebClient,
-    console_url: String,
+    pub(crate) console_url: String,
 }
 
 /// Makes the first commit, which declares the clusters.

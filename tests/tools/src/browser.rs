@@ -22,7 +22,7 @@ fn checkout() -> PathBuf {
 }
 
 /// Installs the pinned npm packages into the cache, and links them into `tests/browser`, where Node.js looks for them.
-fn install_packages() -> Result<PathBuf> {
+pub fn install_packages() -> Result<PathBuf> {
     let scripts = checkout().join("tests/browser");
     let lock = fs::read(scripts.join(MANIFESTS[1])).context("cannot read the lock file of tests/browser")?;
     let key = format!("npm-{}", hex::encode(&Sha256::digest(lock)[..8]));

@@ -29,3 +29,4 @@ mod resume;
 mod safety;
 mod session;
 mod suspend;
+mod tree;

@@ -12,6 +12,7 @@ use proto_model::decrypted::{self, Redactor};
 use proto_model::difference::MASK;
 use serde_json::Value as Json;
 
+use super::reader;
 use crate::object::pod::RuntimeError;
 
 /// The fields from which controllers create children.
@@ -84,9 +85,16 @@ impl Secrets {
                 self.marked.push(Arc::new(value.clone()));
             }
         }
-        // Annotations are left out, because they often repeat a name or an address that messages need.
+        // Operators pass a Pod its own name and its program's, and annotations repeat its address. Messages need those.
+        let names = [
+            "/metadata/name",
+            "/metadata/namespace",
+            "/spec/containers/0/image",
+            "/spec/template/spec/containers/0/image",
+        ];
+        let is_name = |text: &str| names.iter().any(|pointer| reader::text(object, pointer).contains(text));
         visit(&object["spec"], "/spec", &mut |pointer, text| {
-            hidden.extend(self.is_unvouched(pointer, text).then(|| text.to_owned()));
+            hidden.extend((self.is_unvouched(pointer, text) && !is_name(text)).then(|| text.to_owned()));
         });
         for text in hidden.into_iter().filter(|text| text.len() >= SEARCHED_BYTES_MIN) {
             if !self.searched.iter().any(|known| **known == *text) {

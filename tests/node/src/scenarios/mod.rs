@@ -3,6 +3,7 @@
 mod bad_updates;
 mod charts;
 mod logs;
+mod on_call;
 mod slow_starts;
 mod workloads;
 
@@ -36,6 +37,6 @@ impl Scenario {
 }
 
 pub(crate) fn all() -> Vec<Scenario> {
-    let groups = [bad_updates::all(), slow_starts::all(), workloads::all(), logs::all(), charts::all()];
+    let groups = [bad_updates::all(), slow_starts::all(), workloads::all(), logs::all(), on_call::all(), charts::all()];
     groups.into_iter().flatten().collect()
 }

@@ -93,6 +93,10 @@ fn build(programs: &[Program]) -> Result<ExitCode> {
     let standard = Program::standard();
     for program in if programs.is_empty() { &standard } else { programs } {
         writeln!(out, "{}", tools::program(*program)?.display())?;
+        // A test on the real node has no route to download them.
+        if *program == Program::Node {
+            tests_tools::browser::install_packages()?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

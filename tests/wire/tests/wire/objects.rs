@@ -1,4 +1,4 @@
-//! Tests `ListObjects` and `drover get objects` with real hubs and spokes.
+//! Tests `ListObjects`, `ListObjectTree`, `GetObject` and `drover get objects` with real hubs and spokes.
 
 use anyhow::{Result, bail, ensure};
 use proto_model::delta::{ToHub, ToSpoke};
@@ -12,6 +12,7 @@ use tests_tools::process::{self, Process};
 use tests_wire::hub::{DECLARATIONS, Hub, config_map};
 use tests_wire::replicas::Replicas;
 use tests_wire::spoke::Spoke;
+use tests_wire::web::WebHub;
 use tonic::{Code, Status};
 
 const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {password: hunter2}\n";
@@ -77,17 +78,67 @@ fn lists_objects_worst_first_without_content() -> Result<()> {
     let names: Vec<_> = unhealthy["objects"].as_array().into_iter().flatten().map(|object| &object["name"]).collect();
     ensure!(names == ["c", "b"] && unhealthy["total"] == 4, "{unhealthy}");
 
+    check_details(&hub.fleet)?;
+    expect_failure(&hub.fleet, &["z"], 5, "not found")?;
     expect_failure(&hub.fleet, &["z", "web"], 5, "not found")?;
     expect_failure(&hub.fleet, &["a", "wbe"], 5, "does not run bundle")?;
     hub.fleet.kill_spoke("a");
     hub.fleet.wait("the spoke disconnects", |status| status["clusters"][0]["connected"] == false)?;
-    expect_failure(&hub.fleet, &["a", "web"], 8, "is not connected")?;
+    let questions: [&[&str]; 4] = [&["a", "web"], &["a"], &["a", "web", "--tree"], &["a", "web", "cm/a"]];
+    questions.iter().try_for_each(|args| expect_failure(&hub.fleet, args, 8, "is not connected"))?;
 
     let mut command = hub.fleet.command("drover-spoke");
     command.args(["--cluster", "a", "--memory", "--ask", "none", "--dir"]).arg(hub.fleet.spoke_dir("a"));
     let _spoke = Process::start("a", command, &hub.fleet.dir().join("declining.log"))?;
     hub.fleet.wait("the spoke connects", |status| status["clusters"][0]["connected"] == true)?;
-    expect_failure(&hub.fleet, &["a", "web"], 8, "--ask none")
+    questions.iter().try_for_each(|args| expect_failure(&hub.fleet, args, 8, "--ask none"))
+}
+
+fn check_details(fleet: &Fleet) -> Result<()> {
+    let get = |args: &[&str]| fleet.drover(&[&["get", "objects", "a"], args].concat());
+    let first_words =
+        |text: String| text.lines().filter_map(|line| line.split(' ').next()).collect::<Vec<_>>().join(" ");
+    assert_eq!(first_words(get(&["--unhealthy"])?), "BUNDLE main/web main/web");
+    assert_eq!(first_words(get(&["--tree", "--unhealthy"])?), "main/web OBJECT ConfigMap/c ConfigMap/b");
+    ensure!(get(&["web", "cm/c", "--manifest"])?.contains("\n  key: broken\n"));
+    let secret: Json = serde_json::from_str(&get(&["web", "secret/login", "-n", "shop", "-o", "json"])?)?;
+    ensure!(secret["manifest"]["data"] == json!({"password": "***"}) && secret["gaps"] == json!([]), "{secret}");
+    expect_failure(fleet, &["a", "web", "namespace/kube-system"], 5, "does not belong to main/web")?;
+    expect_failure(fleet, &["a", "web", "login"], 2, "expected KIND/NAME")
+}
+
+#[test]
+fn trees_are_paged_and_stay_within_the_callers_scope() -> Result<()> {
+    let mut web = WebHub::start()?;
+    let binding = "apiVersion: drover.dev/v1alpha1\nkind: RoleBinding\nmetadata: {name: eve}\n\
+                   spec: {role: viewer, subjects: [{kind: Token, name: eve}], clusters: {selector: {matchLabels: {team: eve}}}}\n";
+    let fleet = &mut web.hub.fleet;
+    fleet.repo.write("drover.yaml", &DECLARATIONS.replace("{name: a}", "{name: a, labels: {team: eve}}"))?;
+    fleet.repo.write("eve.drover.yaml", binding)?;
+    fleet.repo.write("web/secret.yaml", SECRET)?;
+    let commit = fleet.repo.commit("Add a Secret")?;
+    fleet.join_all(&["a", "b"])?;
+    fleet.drover(&["wait", "--commit", &commit, "--timeout", "3m"])?;
+    let token = web.api_token("eve", "ROLE_UNSPECIFIED")?;
+    let call = |method: &str, request| web.call(&token, &format!("status.v1.StatusService/{method}"), &request);
+
+    let page = |token: &Json| {
+        call("ListObjectTree", json!({"cluster": "a", "bundle": "web", "pageSize": 1, "pageToken": token}))
+    };
+    let first = page(&json!(""))?.1;
+    let second = page(&first["nextPageToken"])?.1;
+    ensure!(first["nodes"][0]["object"]["name"] == "web" && first["totalSize"] == 2, "{first}");
+    ensure!(second["nodes"][0]["object"]["name"] == "login", "{second}");
+    ensure!(call("ListObjectTree", json!({"cluster": "b", "bundle": "web"}))?.0 == 404);
+    for (cluster, status) in [("a", 200), ("b", 404)] {
+        let request = json!({"cluster": cluster, "bundle": "web", "object": {"kind": "Secret", "name": "login"}});
+        ensure!(call("GetObject", request)?.0 == status);
+        let path = format!("/clusters/{cluster}/object?bundle=main/web&kind=Secret&name=login");
+        let page = web.sign_in_with(&token)?.get(&format!("{}{path}", web.url))?;
+        ensure!(page.status == status && page.text.contains("password:") == (status == 200), "{page:?}");
+        ensure!(!page.text.contains("aHVudGVyMg"), "{page:?}");
+    }
+    Ok(())
 }
 
 #[test]
@@ -104,6 +155,7 @@ fn every_replica_answers() -> Result<()> {
             Ok(code == Some(0) && text.contains("ConfigMap") && text.contains("Healthy"))
         })?;
         hub.fleet.drover(&["diff", "a", "web"])?;
+        ensure!(get_objects(&hub.fleet, &["a", "web", "cm/web", "--manifest"])?.1.contains("key: one"));
     }
     Ok(())
 }
@@ -114,6 +166,7 @@ async fn old_spoke_is_not_asked_and_a_new_one_is_paged() -> Result<()> {
     let (mut spoke, _old_stream) = Spoke::attached(&hub, "a").await?;
     let error = list(&hub, "web", 0, "").await.unwrap_err();
     ensure!(error.code() == Code::FailedPrecondition && error.message().contains("upgrade it"), "{error}");
+    expect_failure(&hub.fleet, &["a", "web", "--tree"], 8, "too old to support object tree")?;
 
     for is_legacy in [true, false] {
         spoke.hello.queries = Capabilities { is_legacy, ..Capabilities::all() };
