@@ -17,8 +17,8 @@ use crate::{Api, Session, limits};
 
 pub(crate) type Result<T, E = Status> = std::result::Result<T, E>;
 
-/// Commits by id.
-pub(crate) type Commits = BTreeMap<String, status::Commit>;
+/// The commit that describes each id, by the source or bundle that it was looked up for.
+pub(crate) type Commits = BTreeMap<String, BTreeMap<String, status::Commit>>;
 
 type Cached = (String, Arc<dyn Any + Send + Sync>);
 
@@ -151,16 +151,31 @@ impl Client {
         found.rollout.ok_or_else(|| Status::not_found(format!("bundle {bundle:?} not found")))
     }
 
-    /// Looks up commits, each given with its source or with one of that source's bundles.
+    /// Looks up commits, each given with its source or with one of that source's bundles. For a bundle, the result is
+    /// the last commit up to that one that touches it.
     pub(crate) async fn commits(&self, wanted: Vec<(&str, &str)>) -> Result<Commits> {
         let (sources, ids): (BTreeSet<&str>, BTreeSet<&str>) =
-            wanted.into_iter().map(|(name, id)| (name.split('/').next().unwrap_or(name), id)).unzip();
+            wanted.iter().map(|&(name, id)| (name.split('/').next().unwrap_or(name), id)).unzip();
         if ids.is_empty() {
             return Ok(Commits::new());
         }
         let [sources, commits] = [sources, ids].map(|set| set.into_iter().map(str::to_owned).collect());
-        let found = self.get_commits(status::GetCommitsRequest { sources, commits }).await?;
-        Ok(found.commits.into_iter().map(|commit| (commit.id.clone(), commit)).collect())
+        let releases = wanted
+            .iter()
+            .map(|&(name, id)| status::BundleCommit { bundle: name.into(), commit: id.into() })
+            .filter(|release| release.bundle.contains('/'))
+            .collect();
+        let found = self.get_commits(status::GetCommitsRequest { sources, commits, releases }).await?;
+        let mut described = Commits::new();
+        for (name, id) in wanted {
+            if let Some(commit) = found.commits.iter().find(|commit| commit.id == id) {
+                described.entry(id.into()).or_default().insert(name.into(), commit.clone());
+            }
+        }
+        for (release, commit) in found.titles.into_iter().filter_map(|title| title.release.zip(title.commit)) {
+            described.entry(release.commit).or_default().insert(release.bundle, commit);
+        }
+        Ok(described)
     }
 }
 

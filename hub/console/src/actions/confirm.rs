@@ -1,13 +1,13 @@
 //! The confirmation page of an action: what it applies to, what it does, and a form for the reason.
 
+use std::sync::Arc;
+
 use maud::{Markup, html};
-use proto_wire::status::{
-    GetRolloutChangesResponse, ListBundleDetailsRequest, ResourceKind, RolloutDetails, RolloutPhase, Wave, WaveState,
-};
+use proto_wire::status::{GetRolloutChangesRequest, ResourceKind, RolloutDetails, RolloutPhase, Wave, WaveState};
 
 use super::form::{short_field, with_reason};
 use super::{Action, changes, deletions, wave_name};
-use crate::client::{Client, Result, names, of_bundle};
+use crate::client::{Client, Result, of_bundle};
 use crate::location::Location;
 use crate::page::{Page, Slot};
 use crate::view::{self, Tone, count};
@@ -79,7 +79,16 @@ async fn review_rollout(
     if view::hex(&rollout.goal) != at.get("goal") || !action.applies_to(rollout) || !is_due {
         return Ok(None);
     }
-    let found = changes(client, rollout, (action == Action::RollBack).then(|| at.get("release"))).await?;
+    let queued = matches!(action, Action::Supersede | Action::Unpin) && rollout.has_queued;
+    let rollback_to = (action == Action::RollBack).then(|| at.get("release").to_owned());
+    let shows_changes = queued || matches!(action, Action::Approve | Action::Expedite | Action::RollBack);
+    // A preview is not cached, because it names the clusters that are offline or suspended now.
+    let request = GetRolloutChangesRequest { bundle: rollout.bundle.clone(), rollback_to, queued };
+    let found = if shows_changes {
+        Arc::new(client.get_rollout_changes(request).await?)
+    } else {
+        changes(client, rollout, None).await?
+    };
     if found.goal != rollout.goal {
         return Ok(None);
     }
@@ -101,28 +110,13 @@ async fn review_rollout(
             }),
         ],
     });
-    if action == Action::Supersede {
-        facts.push(("Queued", queued_commit(client, &rollout.bundle).await?));
+    if queued {
+        facts.push(("Queued", commit(&found.commit)));
     }
-    let shows_changes = matches!(action, Action::Approve | Action::Expedite | Action::RollBack);
-    let details = html! { (unreached(&found)) @if shows_changes { (view::changes::changes("What changes", &found)) } };
-    Ok(Some(Review { facts, details, release: found.rollback_target.clone() }))
-}
-
-fn unreached(found: &GetRolloutChangesResponse) -> Markup {
-    let omitted = found.unreached_clusters_omitted;
-    let total = found.unreached_clusters.len() as u64 + u64::from(omitted);
-    let list = html! {
-        @for one in &found.unreached_clusters { (view::cluster_link(&one.cluster)) ": " (one.message) br; }
-        @if omitted > 0 { "and " (count(omitted, "more cluster")) }
+    let details = html! {
+        @if shows_changes { (view::changes::unreached(&found)) (view::changes::changes("What changes", &found)) }
     };
-    html! { @if total > 0 { (view::notice(Tone::Wait, &format!("{} will not be rolled back now", count(total, "cluster")), list)) } }
-}
-
-async fn queued_commit(client: &Client, bundle: &str) -> Result<Markup> {
-    let request = ListBundleDetailsRequest { bundles: names(bundle), ..<_>::default() };
-    let id = client.list_bundle_details(request).await?.bundles.pop().unwrap_or_default().change_commit;
-    Ok(view::commit_in_full(&id, &client.commits(vec![(bundle, id.as_str())]).await?))
+    Ok(Some(Review { facts, details, release: found.rollback_target.clone() }))
 }
 
 fn question(action: Action) -> &'static str {

@@ -162,7 +162,11 @@ pub(crate) async fn changes(
     rollback_to: Option<&str>,
 ) -> Result<Arc<GetRolloutChangesResponse>> {
     let key = format!("{:?}", (rollout.number, &rollout.goal, &rollout.release, rollout.clusters));
-    let request = GetRolloutChangesRequest { bundle: rollout.bundle.clone(), rollback_to: rollback_to.map(Into::into) };
+    let request = GetRolloutChangesRequest {
+        bundle: rollout.bundle.clone(),
+        rollback_to: rollback_to.map(Into::into),
+        queued: false,
+    };
     match rollback_to {
         // It names the clusters that are offline or suspended now.
         Some(_) => client.get_rollout_changes(request).await.map(Arc::new),

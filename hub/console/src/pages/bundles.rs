@@ -32,7 +32,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
                 td {
                     @for commit in counts.commits.iter().take(COMMITS_SHOWN) {
                         p.row {
-                            (view::commit(&commit.commit, &commits))
+                            (view::commit_of(&one.name, &commit.commit, &commits))
                             @if counts.commits.len() > 1 { span.pill { (view::count(commit.deployments, "cluster")) } }
                         }
                     }

@@ -28,7 +28,7 @@ pub(super) async fn fill(page: &mut Page, client: &Client, at: &Location, cluste
             tr {
                 td.nowrap { (view::timestamp(one.assign_time.as_ref())) }
                 td { (view::bundle_link("bundles", &one.bundle)) }
-                td { (view::commit(&one.commit, &commits)) }
+                td { (view::commit_of(&one.bundle, &one.commit, &commits)) }
             }
         }
     };

@@ -50,7 +50,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
                 th scope="row" { (view::bundle_link("rollouts", &one.bundle)) }
                 td { (state::rollout(one.state())) }
                 td { (view::progress(one.clusters, one.healthy_clusters, one.failed_clusters)) }
-                td { (view::commit(&one.commit, &commits)) p.muted { (view::timestamp(one.start_time.as_ref())) } }
+                td { (view::commit_of(&one.bundle, &one.commit, &commits)) p.muted { (view::timestamp(one.start_time.as_ref())) } }
                 td.text { (view::message(&one.message)) }
             }
         }

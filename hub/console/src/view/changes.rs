@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use proto_wire::status::{ChangeKind, ChangeSet, FieldChange, GetRolloutChangesResponse, ObjectChange};
+use proto_wire::status::{ChangeKind, ChangeSet, CommitRange, FieldChange, GetRolloutChangesResponse, ObjectChange};
 use similar::{ChangeTag, TextDiff};
 
 use super::state::{Tone, badge};
-use super::{card, count, empty, some_clusters};
+use super::{card, cluster_link, commit_id, count, empty, notice, some_clusters, titled_commit};
 
 /// Sets of changes that are unfolded at first.
 const SETS_OPEN: usize = 3;
@@ -23,7 +23,7 @@ pub(crate) fn changes(title: &str, changes: &GetRolloutChangesResponse) -> Marku
     let content = html! {
         @if changes.change_sets.is_empty() && changes.variables.is_empty() {
             (empty("No differences", "The clusters had the same objects and variables before."))
-        }
+        } @else if let Some(range) = &changes.commit_range { (commits(range)) }
         @for (at, set) in sets.iter().enumerate() { (change_set(set, at == 0 || (at < SETS_OPEN && !only_adds(set)))) }
         @if changes.clusters_omitted > 0 {
             p.more { (count(changes.clusters_omitted, "more cluster")) " with other changes. See them with "
@@ -45,6 +45,34 @@ pub(crate) fn changes(title: &str, changes: &GetRolloutChangesResponse) -> Marku
     card(title, "", content)
 }
 
+fn commits(range: &CommitRange) -> Markup {
+    html! {
+        details.fold open data-key="commits" {
+            summary {
+                strong { (count(range.commits.len(), "commit")) @if range.undone { " undone" } } " "
+                @if !range.undone && !range.base_commit.is_empty() { span.muted { "since " (commit_id(&range.base_commit)) } }
+            }
+            @for commit in &range.commits { p.object { (titled_commit(&commit.id, Some(commit))) } }
+            @if range.incomplete {
+                p.object { "This list is incomplete: the hub lacks part of the history. See " code { "git log" } "." }
+            } @else if range.commits.is_empty() {
+                p.object.muted { "None in the bundle's source. The cause can be a new cluster or another source." }
+            }
+        }
+    }
+}
+
+pub(crate) fn unreached(found: &GetRolloutChangesResponse) -> Markup {
+    let omitted = found.unreached_clusters_omitted;
+    let total = found.unreached_clusters.len() as u64 + u64::from(omitted);
+    let verb = if found.is_rollback { "rolled back" } else { "updated" };
+    let list = html! {
+        @for one in &found.unreached_clusters { (cluster_link(&one.cluster)) ": " (one.message) br; }
+        @if omitted > 0 { "and " (count(omitted, "more cluster")) }
+    };
+    html! { @if total > 0 { (notice(Tone::Wait, &format!("{} will not be {verb} now", count(total, "cluster")), list)) } }
+}
+
 fn only_adds(set: &ChangeSet) -> bool {
     !set.objects.is_empty() && set.settings.is_empty() && set.objects.iter().all(|one| one.kind() == ChangeKind::Added)
 }
@@ -57,7 +85,14 @@ fn change_set(set: &ChangeSet, is_open: bool) -> Markup {
                 strong { (count(set.clusters, "cluster")) } " "
                 span.muted { (count(objects, if only_adds(set) { "new object" } else { "object" })) }
             }
-            p.object.muted { "In " (some_clusters(&set.example_clusters, set.clusters)) }
+            p.object.muted {
+                "In " (some_clusters(&set.example_clusters, set.clusters))
+                @if !set.values_from_cluster.is_empty() { "; shown with the variables of " (set.values_from_cluster) }
+            }
+            @for workload in &set.restarts {
+                p.object { (badge(Tone::Wait, "alert", "Restarts")) " " code.plain { (workload) } }
+            }
+            @if set.restarts_omitted > 0 { p.object.muted { "and " (count(set.restarts_omitted, "more workload")) } }
             @if set.incomplete {
                 p.object { "The hub cannot compare this content. Use " code { "drover plan" } " on a checkout." }
             }

@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use maud::{Markup, html};
-use proto_wire::status::Attribution;
+use proto_wire::status::{Attribution, Commit};
 use proto_wire::{Timestamp, unix_millis};
 
 use crate::client::Commits;
@@ -61,24 +61,48 @@ pub(crate) fn commit_id(id: &str) -> Markup {
     html! { @if id.is_empty() { span.muted { "–" } } @else { code.commit title=(id) { (short(id)) } } }
 }
 
+/// `None` also if the id was looked up for several bundles that different commits describe.
+fn description<'a>(id: &str, commits: &'a Commits) -> Option<&'a Commit> {
+    let mut all = commits.get(id)?.values();
+    let first = all.next()?;
+    all.all(|other| other.id == first.id).then_some(first)
+}
+
 /// A commit's id and subject, on one line.
 pub(crate) fn commit(id: &str, commits: &Commits) -> Markup {
+    commit_line(id, description(id, commits))
+}
+
+/// Like [`commit`], on a page with several bundles.
+pub(crate) fn commit_of(bundle: &str, id: &str, commits: &Commits) -> Markup {
+    commit_line(id, commits.get(id).and_then(|by_name| by_name.get(bundle)))
+}
+
+fn commit_line(id: &str, known: Option<&Commit>) -> Markup {
     html! {
         span.commit-line {
             (commit_id(id))
-            @if let Some(known) = commits.get(id) { " " bdi.subject title=(known.subject) { (known.subject) } }
+            @if let Some(known) = known {
+                " " bdi.subject title={ (short(&known.id)) " " (known.subject) } { (known.subject) }
+            }
         }
     }
 }
 
 /// A commit's id, subject, author and time.
 pub(crate) fn commit_in_full(id: &str, commits: &Commits) -> Markup {
+    titled_commit(id, description(id, commits))
+}
+
+/// `title` is the commit `id`, or an earlier one that describes it.
+pub(crate) fn titled_commit(id: &str, title: Option<&Commit>) -> Markup {
+    let Some(title) = title else { return commit_id(id) };
     html! {
-        (commit_id(id))
-        @if let Some(known) = commits.get(id) {
-            " " bdi.subject { (known.subject) } " "
-            span.muted { "by " bdi { (known.author) } ", " (timestamp(known.time.as_ref())) }
-        }
+        @if title.id != id { (commit_id(id)) span.muted { " includes " } }
+        @if title.url.is_empty() { (commit_id(&title.id)) }
+        @else { a href=(title.url) rel="noreferrer" { (commit_id(&title.id)) } }
+        " " bdi.subject { (title.subject) } " "
+        span.muted { "by " bdi { (title.author) } ", " (timestamp(title.time.as_ref())) }
     }
 }
 
@@ -116,6 +140,22 @@ mod tests {
     #[test]
     fn numbers_have_separators() {
         assert_eq!([0, 999, 1_000, 200_000, 1_234_567].map(number), ["0", "999", "1,000", "200,000", "1,234,567"]);
+    }
+
+    #[test]
+    fn each_bundle_has_its_own_title_with_a_link() {
+        let title = |id: &str| Commit {
+            id: id.into(),
+            subject: format!("Update {id}"),
+            url: format!("https://example.com/{id}"),
+            ..Commit::default()
+        };
+        let by_name = ["db", "web"].map(|name| (name.to_owned(), title(name)));
+        let commits = Commits::from([("head".to_owned(), by_name.into())]);
+        assert!(commit_of("web", "head", &commits).0.contains(">Update web<"));
+        assert!(!commit("head", &commits).0.contains("Update"));
+        let full = titled_commit("head", Some(&title("web"))).0;
+        assert!(full.contains(r#"includes </span><a href="https://example.com/web""#), "{full}");
     }
 
     #[test]

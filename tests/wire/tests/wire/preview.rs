@@ -114,11 +114,15 @@ fn rollout_and_rollback_show_commits_restarts_and_unreached_clusters() -> Result
         ("/", &["Shorten &lt;b&gt;receipts"][..]),
         ("/rollouts", &["Shorten &lt;b&gt;receipts"]),
         ("/rollouts/main/pos", &["Announce the sale", "Deployment.apps shop/till", "say Sale</ins>"]),
-        ("/clusters/a?tab=diff&bundle=main/pos", &["A newer release"]),
     ] {
         let page = web.admin.get(&format!("{}{path}", web.url))?.text;
         ensure!(expected.iter().all(|text| page.contains(text)), "{path}: {page}");
     }
+    let page = web.admin.get(&format!("{}/rollouts/main/pos", web.url))?.text;
+    let link = page.split('"').find(|part| part.starts_with("/actions/approve?")).unwrap_or_default();
+    let form = web.admin.get(&format!("{}{}", web.url, link.replace("&amp;", "&")))?.text;
+    let expected = ["Announce the sale", "Restarts", "1 cluster will not be updated now"];
+    ensure!(expected.iter().all(|text| form.contains(text)) && !form.contains("Fix a typo"), "{form}");
     ensure!(json(fleet, &["diff", "a", "pos"])?["waiting"]["commit"] == *second);
     ensure!(fleet.drover(&["diff", "a", "pos"])?.contains("`drover rollout diff main/pos`"));
     ensure!(refusal(fleet, &["diff", "absent", "pos"]).contains("has not joined"));
