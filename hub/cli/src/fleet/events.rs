@@ -250,8 +250,8 @@ fn by_commit(event: &Event) -> Vec<Event> {
     if commits.is_empty() {
         return vec![base];
     }
-    if base.commits_omitted > 0 {
-        base.message += &format!("; earlier commits not recorded: {}", base.commits_omitted);
+    if base.commits_incomplete {
+        base.message += "; the push may have more commits";
     }
     let head = event.commit.as_deref().unwrap_or_default();
     let rows = commits.into_iter().map(|commit| {

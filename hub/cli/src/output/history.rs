@@ -46,8 +46,8 @@ pub struct Event {
     pub reason: Option<String>,
     /// For a new head: the commits of the push that match the filters, newest first.
     pub commits: Vec<EventCommit>,
-    /// The number of further commits of the push that the hub read but did not record.
-    pub commits_omitted: u32,
+    /// Whether the push may have had further commits: it was very large, or rewrote the branch.
+    pub commits_incomplete: bool,
     /// For apply and health: the selected clusters that reported it together. `cluster` is set if there is one.
     pub clusters: Vec<String>,
     /// For apply: Applied, Failed or Removed. For health: Healthy, Progressing, Degraded or Unknown.
@@ -118,7 +118,7 @@ impl From<wire::Event> for Event {
             actor: event.actor,
             reason: non_empty(&event.reason),
             commits: event.commits.into_iter().map(EventCommit::from).collect(),
-            commits_omitted: event.commits_omitted,
+            commits_incomplete: event.commits_incomplete,
             clusters: event.clusters,
             state: non_empty(&event.state),
             flapping_clusters: event.flapping_clusters,

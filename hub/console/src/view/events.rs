@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use proto_wire::status::{Event, EventKind};
 
-use super::{Tone, card, commit_id, count, empty, icon, message, timestamp};
+use super::{Tone, card, commit_id, empty, icon, message, timestamp};
 use crate::location::Location;
 
 /// The icon of an event's kind, or of the state that clusters entered.
@@ -36,7 +36,7 @@ pub(crate) fn commits(event: &Event) -> Markup {
                 " " bdi { (commit.subject) } " " span.muted { "by " bdi { (commit.author) } }
             }
         }
-        @if event.commits_omitted > 0 { p.muted { "Not recorded: " (count(event.commits_omitted, "earlier commit")) } }
+        @if event.commits_incomplete { p.muted { "The push may have more commits." } }
     }
 }
 

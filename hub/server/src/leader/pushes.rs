@@ -21,6 +21,7 @@ pub(super) async fn add_commits(commands: &mut [Command], fleet: &Fleet, bodies:
         let (bodies, digest) = (Arc::clone(bodies), publish.defects);
         let Ok(Some(stored)) = spawn_blocking(move || bodies.defects(&digest)).await else { continue };
         let notes = pushed_with(&stored.commits, &publish.commit);
+        publish.push.is_incomplete = accepted.is_some() && notes.iter().any(|note| !note.is_contiguous);
         publish.add_commits(notes.iter().map(|note| PushedCommit {
             id: note.id.clone(),
             author: note.author.clone(),

@@ -80,6 +80,7 @@ fn an_incident_is_on_one_timeline() -> Result<()> {
     let by_author = events(fleet, "--kind all --actor åsa")?;
     let expected = json!([{"id": bad, "author": "Åsa Berg", "subject": SUBJECT, "url": null}]);
     ensure!(by_author.len() == 1 && by_author[0]["commits"] == expected, "{by_author:?}");
+    ensure!(by_author[0]["commits_incomplete"] == false);
     let is_released = |event: &Json| matches!(event["kind"].as_str(), Some("commit" | "rollout" | "operator"));
     ensure!(events(fleet, "")?.iter().all(is_released));
     let table = get(fleet, "--since 2020-12-26")?;

@@ -70,7 +70,7 @@ fn to_json(event: &Event) -> Json {
         "actor": event.actor,
         "reason": or_null(&event.reason),
         "commits": event.commits.iter().map(commit).collect::<Vec<_>>(),
-        "commits_omitted": event.commits_omitted,
+        "commits_incomplete": event.commits_incomplete,
         "clusters": event.clusters,
         "state": or_null(&event.state),
         "flapping_clusters": event.flapping_clusters,

@@ -113,9 +113,9 @@ fn filters_find_the_commits_of_a_push() {
 
 #[test]
 fn a_large_push_is_cut_to_fit_its_entry() {
-    let Push { commits, omitted } = pushed(&vec![commit("c3", &"🐑".repeat(200), &"🐑".repeat(200)); 100]).push;
-    assert!(commits.len() > 30 && omitted > 0);
-    assert_eq!(commits.len() + omitted as usize, 100);
+    let Push { commits, is_incomplete } = pushed(&vec![commit("c3", &"🐑".repeat(200), &"🐑".repeat(200)); 100]).push;
+    assert!((30..100).contains(&commits.len()) && is_incomplete);
+    assert!(!pushed(&commits).push.is_incomplete);
 }
 
 #[test]

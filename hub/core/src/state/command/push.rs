@@ -13,8 +13,8 @@ const ENTRY_RESERVE_BYTES: usize = 2_048;
 pub struct Push {
     /// Newest first, starting with the head.
     pub commits: Vec<PushedCommit>,
-    /// The number of older ones that did not fit.
-    pub omitted: u32,
+    /// Whether some did not fit, or the hub could not read back to the previous head.
+    pub is_incomplete: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ impl Publish {
             if bytes <= limits::ENTRY_BYTES_MAX {
                 self.push.commits.push(commit);
             } else {
-                self.push.omitted += 1;
+                self.push.is_incomplete = true;
             }
         }
     }

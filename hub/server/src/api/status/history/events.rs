@@ -175,7 +175,7 @@ fn to_wire(fleet: &Fleet, id: String, event: Event) -> wire::Event {
         time: timestamp(at_unix_millis),
         kind: wire_kind(kind).into(),
         commits: commits.collect(),
-        commits_omitted: push.omitted,
+        commits_incomplete: push.is_incomplete,
         bundle: <[String; 1]>::try_from(bundles).map(|[only]| only).unwrap_or_default(),
         message,
         source,
