@@ -3,17 +3,17 @@
 
 import assert from "node:assert/strict";
 import { STEP_MILLIS, ask, input, withBrowser } from "./harness.js";
+import { confirm, link } from "./steps.js";
 import { checkPage, faults, see, visit } from "./user.js";
 
 /** @typedef {import("playwright-core").Page} Page */
 
 const CLICKS_MAX = 4;
-const DESKTOP = { width: 1280, height: 720 };
 const BUNDLE = `main/${input.bundle}`;
 
 /** @param {import("playwright-core").Browser} browser @param {string} role */
 async function signIn(browser, role) {
-  const context = await browser.newContext({ baseURL: input.url, ignoreHTTPSErrors: true, viewport: DESKTOP });
+  const context = await browser.newContext({ baseURL: input.url, ignoreHTTPSErrors: true });
   context.setDefaultTimeout(STEP_MILLIS);
   const page = await context.newPage();
   page.on("pageerror", (error) => faults.push(`${page.url()}: ${error.stack}`));
@@ -22,27 +22,9 @@ async function signIn(browser, role) {
   return page;
 }
 
-/** @param {Page} page @param {string} name */
-function link(page, name) {
-  return page.getByRole("main").getByRole("link", { name, exact: true }).first();
-}
-
-/** @param {Page} page @param {string} name */
-async function capture(page, name) {
-  const folder = process.env.DROVER_TEST_SCREENSHOTS;
-  if (!folder) return;
-  const views = /** @type {const} */ ([["dark", DESKTOP.width], ["light", 390], ["light", DESKTOP.width]]);
-  for (const [colorScheme, width] of views) {
-    await page.emulateMedia({ colorScheme });
-    await page.setViewportSize({ ...DESKTOP, width });
-    await page.screenshot({ path: `${folder}/${name}-${colorScheme}-${width}.png`, fullPage: true });
-  }
-}
-
-/** @param {Page} page @param {string} name */
-async function inspect(page, name) {
+/** @param {Page} page */
+async function inspect(page) {
   await page.waitForLoadState();
-  await capture(page, name);
   await checkPage(page);
 }
 
@@ -51,32 +33,31 @@ async function clickToTheLog(page) {
   const before = await page.evaluate(() => history.length);
   await page.locator(".tiles a").filter({ hasText: input.cluster }).click();
   await page.locator(`tr[data-key="${BUNDLE}"]`).getByRole("link", { name: "2 objects" }).click();
-  await link(page, `Log of ${input.pod}`).click();
+  await link(page, `Log of ${input.pod}`).first().click();
   await page.waitForURL(/\/logs\?/);
   assert.ok((await page.evaluate(() => history.length)) - before <= CLICKS_MAX);
 }
 
 /** @param {Page} page */
 async function readsTheLogAndThePod(page) {
-  await capture(page, "fleet");
   await clickToTheLog(page);
   assert.equal((await page.getByLabel("Log lines").innerText()).trim().split("\n").at(-1), input.line);
-  await inspect(page, "log");
+  await inspect(page);
   await link(page, BUNDLE).click();
   await see(page, "tr.descendant", new RegExp(`${input.pod}.*Degraded.*exit code 3.*[1-9]\\d* restart.*Node `));
-  await inspect(page, "objects");
+  await inspect(page);
   await link(page, input.pod).click();
   await see(page, "#containers tr", /app.*exit code 3.*busybox:1/);
   await see(page, "#events tr", "Back-off restarting failed container");
   await see(page, "#manifest", "kind: Pod");
-  await inspect(page, "pod");
+  await inspect(page);
   const podUrl = page.url();
   await link(page, "Log of app").click();
   await see(page, ".log", input.line);
   await page.goBack();
   await link(page, input.bundle).click();
   await see(page, "#children", input.pod);
-  await capture(page, "deployment");
+  await inspect(page);
   return podUrl;
 }
 
@@ -86,24 +67,21 @@ async function isRefusedTheLog(page) {
   await see(page, "#error", /Not allowed.*operator/);
   assert.equal((await page.reload())?.status(), 403);
   assert.ok(!(await page.content()).includes("price list"));
-  await capture(page, "refused");
+  await inspect(page);
   await page.close();
 }
 
 /** @param {Page} page */
 async function rollsBack(page) {
   await visit(page, `/rollouts/${BUNDLE}`);
-  await capture(page, "rollout");
-  await link(page, "Roll back").click();
+  await link(page, "Roll back").first().click();
   await see(page, "#facts", new RegExp(`To\\s*${input.commit.slice(0, 8)}`));
   await see(page, "main del", "exit 3");
   await see(page, "main ins", "httpd");
-  await see(page, "main", new RegExp(`restart.*Deployment.*${input.bundle}`, "i"));
-  await inspect(page, "rollback");
+  await see(page, "p.object", new RegExp(`Restarts Deployment.*${input.bundle}`));
+  await inspect(page);
   assert.ok((await ask({ podReleases: true })).includes("next"), "the preview changed the cluster");
-  await page.getByLabel("Reason").fill("The till crashes");
-  await page.getByRole("button", { name: "Roll back", exact: true }).click();
-  await see(page, "#done", "You ");
+  await confirm(page, "Roll back", "The till crashes");
   await ask({ waitForRollback: true });
 }
 
@@ -114,6 +92,6 @@ await withBrowser(async (browser) => {
   await rollsBack(operator);
   await operator.goto(podUrl);
   await see(operator, "#absence", "was deleted");
-  await capture(operator, "deleted");
+  await inspect(operator);
   assert.deepEqual(faults, []);
 });
