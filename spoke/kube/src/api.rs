@@ -204,7 +204,7 @@ pub(crate) mod tests {
                 std::future::pending::<()>().await;
             }
             let found = serde_json::json!({"metadata": {"name": "x", "resourceVersion": "1"}, "spec": {}});
-            Ok::<_, std::convert::Infallible>(http::Response::new(Body::from(found.to_string().into_bytes())))
+            Ok::<_, std::convert::Infallible>(Response::new(Body::from(found.to_string().into_bytes())))
         };
         Client::new(tower::service_fn(exchange), "default")
     }
