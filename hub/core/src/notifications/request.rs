@@ -144,8 +144,7 @@ fn google_chat(message: &Message, link: Option<&str>) -> Json {
 
 /// An event as one line.
 fn sentence(Message { source, commit, subject, text }: &Message) -> String {
-    let text = proto_model::printable::reveal_bidi(text.clone());
-    let text = printable::line(text);
+    let text = printable::reveal_bidi(text.clone());
     let Subject::Rollout { event, bundle, .. } = subject else {
         return format!("Commit {commit:.8} of source {source} has errors: {text}");
     };

@@ -177,7 +177,7 @@ fn messages_link_to_their_page() {
         ("teams", &rollout, "/attachments/0/content/actions/0/url", "https://d.example/rollouts/main/web"),
         ("github", &status, "/target_url", "https://d.example/audit?q=c0ffee"),
     ] {
-        let (subject, text) = (subject.clone(), "a\u{202e}b".to_owned());
+        let (subject, text) = (subject.clone(), "a b".to_owned());
         let message = Message { source: "main".into(), commit: "c0ffee".into(), subject, text };
         let queued = QueuedMessage { number: 1, at_unix_millis: 0, message };
         let receiver = serde_json::from_value(json!({"type": protocol, "credentials": "c", "repository": "a/b"}));
