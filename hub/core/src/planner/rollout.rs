@@ -432,7 +432,7 @@ pub fn awaited(rollout: &Rollout, inputs: &RolloutInputs<'_>, group: &WaveGroup)
     let Some(members) = inputs.groups.get(group).filter(|_| is_current_group) else { return RoaringBitmap::new() };
     let pending = evaluator.pending(members);
     // Deferred clusters are waited for as long as no other cluster has tried the goal.
-    let is_held_up = pending.is_empty() && !evaluator.is_tried(group);
+    let is_held_up = pending.is_empty() && !is_tried(rollout, group);
     let deferred = if is_held_up { (members & &rollout.deferred.0) - &rollout.skipped.0 } else { RoaringBitmap::new() };
     (pending & inputs.offline) | deferred
 }
