@@ -174,6 +174,7 @@ async function showsTheOtherPages(page) {
   assert.deepEqual(await page.locator("tbody q").allTextContents(), [REASON]);
   await checkPage(page);
   for (const [path, text] of /** @type {const} */ ([
+    ["/audit", "Drop the volume"],
     ["/audit?q=regardless", "No event matches"],
     ["/rollouts", "Awaiting approval"],
     ["/bundles", "main/agent"],

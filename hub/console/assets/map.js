@@ -6,7 +6,7 @@
  * @typedef {{states: string, columns: number, pitch: number}} Grid
  */
 
-const FAILING = "f";
+const [FAILING, HEALTHY] = ["f", "h"];
 const [BEHIND, SUSPENDED, BOTH] = ["b", "s", "x"];
 
 /** @type {WeakMap<HTMLCanvasElement, Grid & {marks: string, signature: string}>} */
@@ -98,8 +98,9 @@ export function drawMap() {
     grids.set(canvas, { states, marks, columns, pitch, signature });
     [canvas.width, canvas.height] = [width, Math.ceil(states.length / columns) * pitch];
     drawCells(canvas.getContext("2d"), { states, columns, pitch }, sprites);
-    // A cell has room for one mark.
-    drawCells(canvas.getContext("2d"), { states: marks.replaceAll(BOTH, SUSPENDED), columns, pitch }, sprites);
+    // A cell has room for one mark, and only a plain square has room for the arrow.
+    const drawn = marks.replaceAll(BEHIND, (mark, at) => (states.charAt(at) === HEALTHY ? mark : "-"));
+    drawCells(canvas.getContext("2d"), { states: drawn.replaceAll(BOTH, SUSPENDED), columns, pitch }, sprites);
   }
   pick(picked);
 }

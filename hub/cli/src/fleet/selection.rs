@@ -1,9 +1,7 @@
 //! The flags that select clusters by label and deployments by state.
 
 use hub_core::source::selector::Selector;
-use proto_wire::status::{
-    ClusterDetails, DeploymentDetails, Filter, FleetStatus, GetFleetStatusRequest, Hold, HoldKind,
-};
+use proto_wire::status::{ClusterDetails, DeploymentDetails, Filter, FleetStatus, GetFleetStatusRequest};
 
 use crate::output::ranking::is_healthy;
 
@@ -21,10 +19,6 @@ pub struct Selection {
     /// Show only what is suspended, at the hub or in the cluster
     #[arg(long)]
     suspended: bool,
-}
-
-fn is_suspension(hold: Option<&Hold>) -> bool {
-    hold.is_some_and(|hold| hold.kind() == HoldKind::Suspended)
 }
 
 fn parse_selector(text: &str) -> Result<(String, Selector), String> {
@@ -47,8 +41,8 @@ impl Selection {
 
     #[must_use]
     pub fn matches(&self, cluster: &ClusterDetails) -> bool {
-        let needs_deployment =
-            self.unhealthy || self.behind || (self.suspended && !is_suspension(cluster.hold.as_ref()));
+        // Only the hub knows whether a cluster without deployments is suspended.
+        let needs_deployment = self.unhealthy || self.behind;
         self.selector.as_ref().is_none_or(|(_, selector)| selector.matches(&cluster.labels))
             && (!needs_deployment || cluster.deployments.iter().any(|one| self.has_state(one)))
     }
@@ -57,7 +51,7 @@ impl Selection {
         let conditions = [
             (self.unhealthy, !is_healthy(deployment)),
             (self.behind, !deployment.up_to_date),
-            (self.suspended, deployment.suspended || is_suspension(deployment.hold.as_ref())),
+            (self.suspended, deployment.suspended || !deployment.suspensions.is_empty()),
         ];
         conditions.into_iter().all(|(is_wanted, holds)| !is_wanted || holds)
     }

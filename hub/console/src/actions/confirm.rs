@@ -137,7 +137,7 @@ fn question(action: Action) -> &'static str {
 
 fn consequence(action: Action, rollout: &RolloutDetails) -> &'static str {
     match (action, rollout.phase()) {
-        (Action::Approve, _) => "The wave's clusters start to update. The approval covers only this commit.",
+        (Action::Approve, _) => "The wave's clusters start to update. The approval covers no later commit.",
         (Action::Pause, _) => "No more clusters start to update. Those that are updating finish.",
         (Action::Resume, RolloutPhase::Failed) => {
             "The failed clusters are ignored, and the failing release goes to more clusters."

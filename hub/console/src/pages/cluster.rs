@@ -65,6 +65,7 @@ fn header(cluster: &ClusterDetails, member: &map::Member, is_operator: bool) -> 
     };
     let mut suspensions = cluster.deployments.iter().flat_map(|one| &one.suspensions);
     let is_suspended = suspensions.any(|one| one.whole_cluster)
+        || (cluster.deployments.is_empty() && member.marks.contains(&state::Mark::Suspended))
         || cluster.hold.as_ref().is_some_and(|hold| hold.kind() == HoldKind::Suspended);
     let controls = html! {
         @if is_operator { div.actions {
@@ -130,12 +131,16 @@ fn has_own_suspension(deployment: &DeploymentDetails) -> bool {
 fn causes(deployment: &BundleDeployment, details: Option<&DeploymentDetails>) -> Markup {
     let problems = details.map_or(&[][..], |details| &details.problems);
     let more = details.map_or(0, |details| details.problems_omitted);
+    // A suspension is a hold only while it blocks a change.
+    let is_held = deployment.hold.as_ref().is_some_and(|hold| hold.kind() == HoldKind::Suspended);
+    let suspensions = details.into_iter().flat_map(|details| &details.suspensions).skip(usize::from(is_held));
     html! {
         @for problem in problems {
             p { @if !problem.object.is_empty() { code { (problem.object) } " " } (view::message(&problem.message)) }
         }
         @if more > 0 { p.muted { (view::count(more, "more problem")) } }
         @if let Some(hold) = &deployment.hold { (view::hold(hold)) }
+        @for one in suspensions { p { strong { "Suspended: " } (view::message(&one.message)) } }
         @if deployment.drifted { p { strong { "Drifted: " } "an object was changed outside Drover" } }
         @if !deployment.up_to_date { p { a href=(Location::of("rollouts", &deployment.bundle)) { "See the rollout" } } }
         @else if problems.is_empty() && deployment.hold.is_none() && !deployment.drifted { span.muted { "Up to date" } }

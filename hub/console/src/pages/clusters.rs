@@ -122,6 +122,7 @@ fn row(cluster: &Cluster, member: &Member, worst: Option<&BundleDeployment>) -> 
                 @if hold.kind() == HoldKind::Offline { (view::message(&hold.message)) }
                 @else { (one.bundle) " waits: " (state::hold(hold.kind()).to_lowercase()) }
             }
+            @else if one.suspended { (one.bundle) " is suspended" }
             @else if one.drifted { (one.bundle) " has drifted" }
             @else if member.state != ClusterState::Healthy { (one.bundle) ": " (state::deployment(one).name) }
         },

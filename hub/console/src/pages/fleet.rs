@@ -59,7 +59,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
 fn filters(at: &Location, bundles: &[Bundle], grouping: Markup) -> Markup {
     let mut options: Vec<(&str, &str)> = bundles.iter().map(|bundle| (&*bundle.name, &*bundle.name)).collect();
     options.sort_unstable();
-    options.insert(0, ("", "All bundles"));
+    options.insert(0, ("", "All"));
     let fields = html! {
         (view::text_field(at, "selector", "Label selector", "region=eu,tier!=dev"))
         (view::select_field("bundle", "Bundle", at.get("bundle"), &options))

@@ -40,7 +40,7 @@ fn filter(at: &Location) -> Filter {
 /// Sets the parameter `only`.
 fn mark_field(at: &Location) -> maud::Markup {
     let marks = Mark::ALL.into_iter().map(|mark| (mark.value(), mark.badge().name));
-    let options: Vec<_> = [("", "All clusters")].into_iter().chain(marks).collect();
+    let options: Vec<_> = [("", "All")].into_iter().chain(marks).collect();
     view::select_field("only", "Show", at.get("only"), &options)
 }
 

@@ -33,7 +33,7 @@ fn release(fleet: &Fleet, version: &str) -> Result<String> {
 
 fn wait_for_clusters(fleet: &Fleet, flag: &str, expected: &[&str]) -> Result<()> {
     let list = || {
-        let found: Json = serde_json::from_str(&fleet.drover(&["get", "clusters", flag, "-o", "json"])?)?;
+        let found: Json = serde_json::from_str(&fleet.drover(&["get", "clusters", "-lsite", flag, "-o", "json"])?)?;
         let clusters = found["clusters"].as_array().context("no clusters")?.iter();
         let mut names: Vec<String> = clusters.filter_map(|one| one["cluster"].as_str().map(Into::into)).collect();
         names.sort();

@@ -8,6 +8,7 @@ use roaring::RoaringBitmap;
 
 use super::tables::Facet;
 use super::{ClusterRow, ConnectionState, Selection, Severity};
+use crate::status::HoldKind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterState {
@@ -60,9 +61,10 @@ impl<'a> Selection<'a> {
                 _ if waiting.contains(number) || row.hold.is_some() => ClusterState::Waiting,
                 _ => ClusterState::Healthy,
             };
-            let is_stuck = drifted.contains(number) || (row.hold.is_some() && !row.is_suspended());
+            let is_stuck =
+                drifted.contains(number) || row.hold.as_ref().is_some_and(|hold| hold.kind != HoldKind::Suspended);
             let health = if state == ClusterState::Waiting && !is_stuck { ClusterState::Healthy } else { state };
-            let is_suspended = suspended.contains(number) || row.is_suspended();
+            let is_suspended = suspended.contains(number) || row.suspended;
             (row, MapEntry { state, health, is_behind: behind.contains(number), is_suspended })
         })
     }

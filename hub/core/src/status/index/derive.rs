@@ -215,6 +215,7 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
             connection: connection_state,
             severity: totals.worst.map_or(own, |(_, worst)| worst.severity().min(own)),
             hold,
+            suspended: self.fleet.has_suspension(name, None),
             deployments: totals.deployments,
             unhealthy_deployments: totals.unhealthy,
             message: totals.worst.and_then(|(bundle, row)| describe(bundle, row)).unwrap_or_default(),

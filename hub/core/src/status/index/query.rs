@@ -168,7 +168,7 @@ impl StatusIndex {
         if filter.narrows_clusters() {
             let mut own = RoaringBitmap::new();
             if filter.suspended && !filter.needs_deployment() && filter.bundles.is_empty() {
-                let is_suspended = |number: &u32| self.clusters.rows.get(number).is_some_and(ClusterRow::is_suspended);
+                let is_suspended = |number: &u32| self.clusters.rows.get(number).is_some_and(|row| row.suspended);
                 own.extend(clusters.iter().filter(is_suspended));
             }
             clusters = bundles.iter().fold(own, |all, bundle| all | &bundle.clusters);

@@ -100,6 +100,8 @@ pub struct ClusterRow {
     pub connection: ConnectionState,
     pub severity: Severity,
     pub hold: Option<Arc<Hold>>,
+    /// Whether the hub has suspended the whole cluster. Another hold, such as being offline, hides that in `hold`.
+    pub suspended: bool,
     pub deployments: u32,
     pub unhealthy_deployments: u32,
     /// The bundle and problem of its worst deployment; empty if there is none.
@@ -108,10 +110,4 @@ pub struct ClusterRow {
     pub backend: Backend,
     /// 0 unless the cluster is offline and was seen before.
     pub last_seen_unix_millis: u64,
-}
-
-impl ClusterRow {
-    pub(super) fn is_suspended(&self) -> bool {
-        self.hold.as_ref().is_some_and(|hold| hold.kind == HoldKind::Suspended)
-    }
 }

@@ -58,7 +58,7 @@ fn scan<'a>(index: &'a StatusIndex, filter: &Filter) -> (Vec<&'a ClusterRow>, Ve
             });
             rows.extend(row.map(|row| (cluster, &**name, row)));
         }
-        let matches_alone = !filter.narrows_clusters() || (filter.suspended && cluster.is_suspended());
+        let matches_alone = !filter.narrows_clusters() || (filter.suspended && cluster.suspended);
         clusters.extend((rows.len() > before || matches_alone).then_some(cluster));
     }
     (clusters, rows)
