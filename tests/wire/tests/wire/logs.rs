@@ -78,6 +78,7 @@ async fn a_log_needs_the_operator_role_in_scope_and_ends_with_it() -> Result<()>
     let declarations = |site: &str| {
         let scope = "clusters: {selector: {matchLabels: {site: own}}}";
         DECLARATIONS.replace("{name: a}", &format!("{{name: a, labels: {{site: {site}}}}}"))
+            + "---\napiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {name: old}\n"
             + &binding("ann", "operator", "Operator ann", scope)
             + &binding("bob", "operator", "Operator bob", scope)
     };
