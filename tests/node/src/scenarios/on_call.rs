@@ -32,8 +32,9 @@ fn on_call(bundle: &Bundle<'_>) -> Result<()> {
         release.policy["onFailure"] = "pause".into();
         release
     });
-    let first = bundle.commit(&good)?;
-    bundle.wait_succeeded(&first)?;
+    bundle.deploy(&good)?;
+    // The hub may have fetched another scenario's commit along with this one, and a rollout is named after the head.
+    let first = bundle.rollouts()?.first().context("no rollout")?["commit"].clone();
     bundle.wait_failed(&bundle.commit(&bad)?, &["exit code 3"])?;
 
     let pod = check_tree(bundle)?;
