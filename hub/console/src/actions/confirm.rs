@@ -87,7 +87,7 @@ async fn review_rollout(
     let found = if shows_changes {
         Arc::new(client.get_rollout_changes(request).await?)
     } else {
-        changes(client, rollout, None).await?
+        changes(client, rollout).await?
     };
     if found.goal != rollout.goal {
         return Ok(None);

@@ -155,23 +155,11 @@ pub(crate) fn wave_name(groups: &[Wave]) -> &str {
     }
 }
 
-/// The changes of a rollout, or of its rollback.
-pub(crate) async fn changes(
-    client: &Client,
-    rollout: &RolloutDetails,
-    rollback_to: Option<&str>,
-) -> Result<Arc<GetRolloutChangesResponse>> {
+/// The changes of a rollout.
+pub(crate) async fn changes(client: &Client, rollout: &RolloutDetails) -> Result<Arc<GetRolloutChangesResponse>> {
     let key = format!("{:?}", (rollout.number, &rollout.goal, &rollout.release, rollout.clusters));
-    let request = GetRolloutChangesRequest {
-        bundle: rollout.bundle.clone(),
-        rollback_to: rollback_to.map(Into::into),
-        queued: false,
-    };
-    match rollback_to {
-        // It names the clusters that are offline or suspended now.
-        Some(_) => client.get_rollout_changes(request).await.map(Arc::new),
-        None => client.cached("changes", key, client.get_rollout_changes(request)).await,
-    }
+    let request = GetRolloutChangesRequest { bundle: rollout.bundle.clone(), rollback_to: None, queued: false };
+    client.cached("changes", key, client.get_rollout_changes(request)).await
 }
 
 /// Sends the command of a submitted form, and returns the page to show next.

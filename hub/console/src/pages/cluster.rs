@@ -99,7 +99,7 @@ fn bundles(cluster: &ClusterDetails, deployments: &[BundleDeployment], commits: 
             tr data-key=(one.bundle) {
                 th scope="row" { (view::bundle_link("bundles", &one.bundle)) }
                 td { (state::deployment(one)) p.muted.nowrap { (view::timestamp(one.change_time.as_ref())) } }
-                td { (view::commit(&one.commit, commits)) }
+                td { (view::commit_of(&one.bundle, &one.commit, commits)) }
                 @let details = cluster.deployments.iter().find(|known| known.bundle == one.bundle);
                 td.text {
                     (causes(one, details))
@@ -111,6 +111,9 @@ fn bundles(cluster: &ClusterDetails, deployments: &[BundleDeployment], commits: 
                 td.nowrap {
                     a href=(tab("objects")) { (view::count(one.objects, noun)) }
                     " · " a href=(tab("diff")) { "Diff" }
+                    @if !one.problem.is_empty() {
+                        " · " a href=(super::logs::link(&one.cluster, &one.bundle, "", "")) { "Log" }
+                    }
                 }
             }
         }

@@ -96,6 +96,9 @@ fn objects(listed: &Listed, deployment: &BundleDeployment, at: &Location) -> Mar
 
 fn diff(found: &GetLiveDiffResponse, unix_millis: u64, at: &Location) -> Markup {
     html! {
+        @if let Some(waiting) = &found.waiting {
+            p.object { (badge(Tone::Wait, "alert", "Waiting")) " " (view::message(&waiting.message)) }
+        }
         @if found.objects.is_empty() { (view::empty("No differences", "")) }
         @else { p.object.muted { "Lines with − are live, and lines with + are desired." } }
         @for object in &found.objects { (object_diff(object)) }

@@ -113,7 +113,7 @@ fn approvals(rollouts: &[Rollout], bundles: &[Bundle], sources: &[SourceDetails]
             ul.entries {
                 @for one in waves {
                     (entry(&one.bundle, Location::of("rollouts", &one.bundle).to_string(), html! {
-                        p { "Wave " strong { (one.wave) } } p { (view::commit(&one.commit, commits)) }
+                        p { "Wave " strong { (one.wave) } } p { (view::commit_of(&one.bundle, &one.commit, commits)) }
                     }))
                 }
                 @for (bundle, clusters) in deletions {

@@ -33,7 +33,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
     page.add(Slot::Top, "waves", pipeline::waves(&overview, window.and_then(|hold| hold.end_time.as_ref())));
     page.add(Slot::Main, "not-rolled-back", not_rolled_back(&overview.rollout));
     page.add(Slot::Main, "issues", issues(&overview.rollout, overview.may_operate));
-    let found = actions::changes(client, &overview.rollout, None).await?;
+    let found = actions::changes(client, &overview.rollout).await?;
     page.add(Slot::Main, "changes", changes::changes("What changes", &found));
     page.add(Slot::Side, "waiting", waiting_card(bundle, &waiting));
     let all = Location::of("audit", "").with("bundle", bundle).with("kind", "all");

@@ -114,6 +114,7 @@ fn rollout_and_rollback_show_commits_restarts_and_unreached_clusters() -> Result
         ("/", &["Shorten &lt;b&gt;receipts"][..]),
         ("/rollouts", &["Shorten &lt;b&gt;receipts"]),
         ("/rollouts/main/pos", &["Announce the sale", "Deployment.apps shop/till", "say Sale</ins>"]),
+        ("/clusters/a?tab=diff&bundle=main/pos", &["A newer release"]),
     ] {
         let page = web.admin.get(&format!("{}{path}", web.url))?.text;
         ensure!(expected.iter().all(|text| page.contains(text)), "{path}: {page}");

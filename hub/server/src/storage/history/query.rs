@@ -216,7 +216,7 @@ impl Reader {
         let (mut records, mut room) = (Vec::new(), limits::HISTORY_BATCH_CLUSTER_CHANGES_MAX);
         for mut record in following {
             let row: ClusterChanges = get(&self.changes, (within.epoch, record.revision))?;
-            room = room.saturating_sub(row.changes.len());
+            room = room.saturating_sub(row.changes.len() + record.events.len());
             record.cluster_changes = row.changes;
             records.push(record);
             if room == 0 {
