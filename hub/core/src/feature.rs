@@ -91,6 +91,7 @@ features! {
         level: 9, rules: 5, text: "`restartOnChange: all`, `replaceStuckPods`",
         fields: ["Bundle.restartOnChange=all", "Bundle.replaceStuckPods"]
     }
+    AppliedVersions { level: 9, text: "chart versions, and the versions of clusters that have not applied their assignment" }
     BulkSuspensions { level: 9, text: "`suspend` and `resume` with a selector" }
     SourceAccounts { level: 9, text: "`may.serviceAccount`", fields: ["Source.may.serviceAccount"] }
     ChatReceivers {

@@ -11,6 +11,14 @@ pub const REPORT_PAUSE_MILLIS_MAX: u64 = 200;
 pub const JOIN_PAUSE_MILLIS_PER_1000_PAIRS: u64 = 40;
 pub const JOIN_PAUSE_MILLIS_MAX: u64 = 10_000;
 
+/// Versions listed for one bundle in one group of clusters.
+pub const CELL_VERSIONS_MAX: usize = 10;
+pub const VERSION_EXAMPLE_CLUSTERS_MAX: usize = 3;
+pub const VERSION_IMAGES_MAX: usize = 200;
+pub const VERSION_CHARTS_MAX: usize = 20;
+/// Longest image, image pattern or chart name. With the limits above, a cell fits in a page.
+pub const VERSION_TEXT_BYTES_MAX: usize = 400;
+
 /// Largest file read from a source. Projects ship all their CRDs in one file, and such files have exceeded 4 MiB.
 pub const FILE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Largest `drover.yaml`.

@@ -3,11 +3,14 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use proto_model::printable::truncate;
+
 use super::collector::{InputCollector, PathKind};
-use super::input::Subchart;
+use super::input::{Chart, Subchart};
 use super::lock::Origin;
 use super::paths::join;
 use crate::limits;
+use crate::source::tree::Snapshot;
 use crate::source::yaml::{self, Data, Node};
 
 /// Adds a chart and its transitive dependencies to `reader`. Uses a queue, because a chain of dependencies can be too
@@ -36,6 +39,18 @@ pub(super) fn collect_files(root: &str, reader: &mut InputCollector<'_>) {
             pending.push_back((dependency, depth + 1));
         }
     }
+}
+
+/// Such as `podinfo-6.5.0`, the form of `helm list`.
+pub(super) fn name_and_version(chart: &Chart, snapshot: &Snapshot) -> Option<String> {
+    let text = match chart {
+        Chart::Archive { origin, .. } => format!("{}-{}", origin.chart, origin.version),
+        Chart::Folder(folder) => {
+            let root = yaml::read(snapshot.read(&join(folder, "Chart.yaml")?)?).ok()?.into_iter().next()?.root;
+            format!("{}-{}", scalar(&root, "name"), scalar(&root, "version"))
+        }
+    };
+    Some(truncate(text, limits::VERSION_TEXT_BYTES_MAX))
 }
 
 /// The file that declares a chart's dependencies (requirements.yaml for `apiVersion: v1` charts), and the line and
@@ -120,7 +135,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::source::tree::{File, Mode, Snapshot};
+    use crate::source::tree::{File, Mode};
 
     fn snapshot(files: impl Iterator<Item = (String, String)>) -> Snapshot {
         let file = |(path, text): (String, String)| {

@@ -70,10 +70,20 @@ impl BundleUpdate {
                 guard: desired.guard.clone(),
                 policy: policy(fleet, name, desired),
                 site_dependencies: desired.site_dependencies.clone(),
+                chart: String::new(),
             };
             (head, goal_parts(name, desired))
         });
         Self { clusters: desired.goal.iter().flat_map(|(_, clusters)| clusters).collect(), change }
+    }
+
+    /// Names the chart that the goal was rendered from. That alone is no change.
+    #[must_use]
+    pub fn with_chart(mut self, fleet: &Fleet, chart: Option<&str>) -> Self {
+        if let Some((head, _)) = self.change.as_mut().filter(|_| fleet.supports(Feature::AppliedVersions)) {
+            head.chart = chart.unwrap_or_default().to_owned();
+        }
+        self
     }
 
     /// The clusters that should run the bundle.
@@ -195,7 +205,7 @@ fn split_heads(
     for head in bundles {
         let kinds: usize = head.guard.protected_kinds.iter().map(|kind| kind.len() + 4).sum();
         let sites: usize = head.site_dependencies.iter().map(|on| on.bundle.len() + on.label.len() + 48).sum();
-        reserve(&mut part, head.bundle.len() + head.path.len() + kinds + sites + 256);
+        reserve(&mut part, head.bundle.len() + head.path.len() + head.chart.len() + kinds + sites + 256);
         part.bundles.push(head);
     }
     for name in removed {

@@ -33,6 +33,8 @@ pub struct Recipe {
     pub(super) providers: Vec<Arc<ProviderRecipe>>,
     /// The name of the credentials that decrypt the files of its source.
     pub decryption_key: Option<String>,
+    /// The name and version of its Helm chart, for display.
+    pub chart: Option<String>,
 }
 
 /// An engine and the files that it reads.

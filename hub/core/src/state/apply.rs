@@ -199,6 +199,7 @@ impl Fleet {
         for part in &staged.parts {
             self.add_goals(part, &staying)?;
         }
+        heads().filter(|head| !head.chart.is_empty()).for_each(|head| self.record_chart(&head.bundle, &head.chart));
         for (name, before) in names().zip(&before) {
             self.handle_new_goal(name, before.as_deref(), &publish.commit);
             self.tidy_bundle(name);
@@ -313,6 +314,7 @@ impl Fleet {
                     .values()
                     .chain(bundle.assigned.values())
                     .chain(bundle.proven.values())
+                    .chain(bundle.applied.pairs())
                     .chain(bundle.rejected_in.iter().map(|(_, pair)| pair))
                     .chain(bundle.queued.iter().flat_map(|next| next.goal.values()))
                     .chain(bundle.rollout.iter().flat_map(|rollout| rollout.previous_pairs.values().flatten()))
@@ -321,6 +323,7 @@ impl Fleet {
             })
             .collect();
         self.pairs.sweep(&used);
+        self.drop_unused_charts();
     }
 
     /// Refuses a command about an earlier incarnation, from a replica that has not seen the replacement yet. 0 matches
@@ -403,6 +406,9 @@ impl Fleet {
                             bundle.confirmed.insert(item.cluster, at);
                         }
                         bundle.record_status(item.cluster, status);
+                        if self.supports(Feature::AppliedVersions) {
+                            bundle.record_applied(item.cluster);
+                        }
                         bundle.update_rollout_health(item.cluster, self.clock_millis);
                     }
                     Some(status) if bundle.removing.contains(item.cluster) => {

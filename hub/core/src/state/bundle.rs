@@ -9,7 +9,7 @@ use proto_model::{Digest, Health, Permit, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{Column, Grouped, QueuedGoal, Release, Revisions, RolloutRecord};
+use super::{AppliedContent, Column, Grouped, QueuedGoal, Release, Revisions, RolloutRecord};
 use crate::limits;
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
@@ -129,6 +129,12 @@ pub struct Bundle {
     /// Clusters that have not carried out their approved deletions yet.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub deleting: Bits,
+    /// Read it with [`Fleet::applied_content`](super::Fleet).
+    #[serde(default, skip_serializing_if = "AppliedContent::is_empty")]
+    pub applied: Arc<AppliedContent>,
+    /// The name and version of the chart that each variant was rendered from.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub charts: OrdMap<Digest, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -209,6 +215,7 @@ impl Bundle {
 
     /// Records that the bundle is gone from a cluster. The goal stays, because Git may have added the cluster again.
     pub(super) fn mark_removed(&mut self, cluster: u32) {
+        self.forget_applied(cluster);
         self.clear_status(cluster);
         self.installed.0.remove(cluster);
         self.removing.0.remove(cluster);
@@ -240,12 +247,12 @@ impl Bundle {
             // Cleared above.
             goal: _, queued: _, assigned: _, removing: _, unconfirmed: _, confirmed: _, permits: _, transferring: _,
             discovered: _, sync: _, health: _, drifted: _, suspended: _, crashing: _, installed: _, missed: _,
-            unproven: _, unrestored: _, deleting: _, commits: _, held: _, approved: _,
+            unproven: _, unrestored: _, deleting: _, commits: _, held: _, approved: _, applied: _,
             // Records of rollouts, which keep naming the cluster.
             rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _,
             // Not per cluster.
             path: _, declared: _, stale: _, guard: _, goal_guard: _, policy: _, pinned: _, rejected: _, release: _,
-            site_dependencies: _,
+            site_dependencies: _, charts: _,
         } = self;
         deleted.remove(&cluster);
         emptied.remove(&cluster);
@@ -425,6 +432,7 @@ impl Bundle {
         if let Some((_, counted)) = permit.filter(|(_, counted)| *counted > 0 && !approved) {
             self.count_deleted(cluster, counted, at_unix_millis);
         }
+        self.retain_applied(cluster);
         if let Some(goal) = goal {
             self.assigned.insert(cluster, goal);
             self.removing.0.remove(cluster);
@@ -457,6 +465,7 @@ impl Bundle {
     /// Removes the bundle from a cluster and orphans its objects.
     pub(super) fn release(&mut self, cluster: u32, generation: u64) {
         let permit = Permit { orphan: true, ..Permit::default() };
+        self.retain_applied(cluster);
         let was_assigned = self.assigned.remove(&cluster).is_some();
         let was_removed = self.removing.contains(cluster) && self.permits.get(&cluster) == Some(&permit);
         self.held.remove(&cluster);

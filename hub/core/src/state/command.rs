@@ -323,6 +323,9 @@ pub struct BundleHead {
     /// From level 7.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub site_dependencies: Vec<SiteDependency>,
+    /// The name and version of its Helm chart. From level 9.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub chart: String,
 }
 
 /// A bundle that must be current and healthy on the spokes that share a label value with a cluster.

@@ -30,10 +30,14 @@ impl Fleet {
         }
         let crosses = |feature: Feature| (self.level + 1..=level).contains(&feature.level());
         let (adds_revisions, adds_relapses) = (crosses(Feature::Revisions), crosses(Feature::Relapses));
+        let adds_applied = crosses(Feature::AppliedVersions);
         self.level = level;
         for (name, mut bundle) in self.bundles.clone() {
             if adds_revisions {
                 bundle = Arc::new(self.seed_revisions(&name, &bundle));
+            }
+            if adds_applied {
+                Arc::make_mut(&mut bundle).seed_applied();
             }
             if adds_relapses && let Some(rollout) = &mut Arc::make_mut(&mut bundle).rollout {
                 Arc::make_mut(rollout).relapses = Some(Relapses::default());

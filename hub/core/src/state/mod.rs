@@ -17,6 +17,7 @@
 
 mod access;
 mod age_recipients;
+mod applied;
 mod apply;
 mod backend;
 mod bundle;
@@ -63,6 +64,7 @@ use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
 pub use access::{Access, Credential};
+pub use applied::{AppliedContent, Deployed};
 pub use apply::{CommandOutput, Refused};
 pub use backend::{BACKEND_LABEL, labelled_backend};
 pub use bundle::Bundle;

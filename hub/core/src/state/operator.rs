@@ -265,6 +265,7 @@ impl Fleet {
         for (bundle, known) in self.bundles.clone() {
             let mut next = (*known).clone();
             next.clear_status(number);
+            next.forget_applied(number);
             // The approval was for the previous cluster.
             next.approved.remove(&number);
             next.installed.0.remove(number);

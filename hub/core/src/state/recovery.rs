@@ -201,12 +201,15 @@ impl Fleet {
         })
     }
 
-    /// Drops lost pairs that no assignment or goal refers to.
+    /// Drops lost pairs that no assignment, goal or applied content refers to.
     pub(super) fn forget_lost(&mut self) {
         if self.lost.is_empty() {
             return;
         }
-        let named = self.bundles.values().flat_map(|one| one.assigned.values().chain(one.goal.values()));
+        let named = self
+            .bundles
+            .values()
+            .flat_map(|one| one.assigned.values().chain(one.goal.values()).chain(one.applied.pairs()));
         let named: BTreeSet<u32> = named.copied().collect();
         let used: BTreeSet<Pair> = named.into_iter().filter_map(|number| self.pairs.pair(number)).collect();
         self.lost = self.lost.iter().filter(|(pair, _)| used.contains(pair)).map(|(a, b)| (*a, *b)).collect();

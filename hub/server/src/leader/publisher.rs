@@ -401,7 +401,10 @@ fn plan(
         .as_ref()
         .map(|(last, common)| desired::PreviousGoals { inputs: last.inputs(common), bundles: &last.bundles });
     let mut new_bodies = NewBodies::new();
-    let reduce = |name: &str, goal| BundleUpdate::new(fleet, name, &by_digest(goal, &mut new_bodies));
+    let reduce = |name: &str, goal| {
+        let chart = computed.head.wanted.recipes.get(name).and_then(|recipe| recipe.chart.as_deref());
+        BundleUpdate::new(fleet, name, &by_digest(goal, &mut new_bodies)).with_chart(fleet, chart)
+    };
     let mut goals = desired::goals_after(computed.inputs(&common), guard, last, reduce);
     let missing = std::mem::take(&mut goals.missing);
     if !is_below_limit {

@@ -1,0 +1,179 @@
+//! Remembers the content that each cluster has applied, which can be older than its assignment. From level 9.
+//!
+//! A spoke reports only on its newest assignment, so the hub must keep the rest:
+//!
+//! | event | applied | partial |
+//! |---|---|---|
+//! | A is reported as Applied | A | |
+//! | B is assigned | A | |
+//! | B is reported as Failed | A | B |
+//! | C is assigned | A | B |
+//! | C is reported as Applied | C | |
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto_model::Sync;
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+
+use super::{Bundle, Column, Fleet};
+use crate::feature::Feature;
+use crate::state::command::{Bits, Pair};
+
+/// Unfinished assignments that are kept per cluster. It decides what is stored, so it cannot change within a level.
+const ABANDONED_MAX: usize = 4;
+
+/// In a settled fleet, this is one bitmap.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AppliedContent {
+    /// Clusters that have reported their assignment as Applied, whatever they reported afterwards.
+    current: Bits,
+    /// Other clusters that have reported working on their assignment.
+    started: Bits,
+    /// The last pair that the clusters outside `current` applied.
+    earlier: Column<u32>,
+    earlier_commits: BTreeMap<String, Bits>,
+    /// The pairs and commits that they started since, and that were replaced before they were Applied. Oldest first.
+    abandoned: Column<Vec<(u32, String)>>,
+    /// Clusters with more of those than are kept.
+    truncated: Bits,
+}
+
+/// A pair, and the commit that gave it to a cluster; empty if that is unknown.
+pub type Deployed<'a> = (Pair, &'a str);
+
+impl AppliedContent {
+    pub(super) fn is_empty(&self) -> bool {
+        self.current.is_empty() && self.started.is_empty() && self.earlier.is_empty() && self.abandoned.is_empty()
+    }
+
+    /// The pairs that must be kept although they may be assigned nowhere.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = &u32> {
+        self.earlier.values().chain(self.abandoned.values().flatten().map(|(pair, _)| pair))
+    }
+
+    pub(crate) fn is_truncated(&self, cluster: u32) -> bool {
+        self.truncated.contains(cluster)
+    }
+
+    pub(crate) fn changed_clusters(&self, new: &Self) -> RoaringBitmap {
+        let mut changed = (&self.current.0 ^ &new.current.0) | (&self.started.0 ^ &new.started.0);
+        changed.extend(self.earlier.changed_keys(&new.earlier).chain(self.abandoned.changed_keys(&new.abandoned)));
+        changed
+    }
+}
+
+impl Bundle {
+    /// Call it after a report on the cluster's assignment was stored.
+    pub(super) fn record_applied(&mut self, cluster: u32) {
+        if self.applied.current.contains(cluster) {
+            return;
+        }
+        match self.sync(cluster) {
+            Sync::Applied => {
+                self.forget_applied(cluster);
+                Arc::make_mut(&mut self.applied).current.0.insert(cluster);
+            }
+            Sync::Applying | Sync::Waiting | Sync::Failed if !self.suspended.contains(cluster) => {
+                Arc::make_mut(&mut self.applied).started.0.insert(cluster);
+            }
+            _ => {}
+        }
+    }
+
+    /// Call it before a cluster's assignment and commit are replaced.
+    pub(super) fn retain_applied(&mut self, cluster: u32) {
+        let is_reported = self.applied.current.contains(cluster) || self.applied.started.contains(cluster);
+        let Some(&pair) = self.assigned.get(&cluster).filter(|_| is_reported) else { return };
+        let commit = self.commits.get(cluster).cloned().unwrap_or_default();
+        let applied = Arc::make_mut(&mut self.applied);
+        if applied.current.0.remove(cluster) {
+            applied.earlier.insert(cluster, pair);
+            applied.earlier_commits.entry(commit).or_default().0.insert(cluster);
+            return;
+        }
+        applied.started.0.remove(cluster);
+        let abandoned = applied.abandoned.get_or_insert(cluster, Vec::new());
+        abandoned.retain(|(known, _)| *known != pair);
+        abandoned.push((pair, commit));
+        if abandoned.len() > ABANDONED_MAX {
+            abandoned.remove(0);
+            applied.truncated.0.insert(cluster);
+        }
+    }
+
+    pub(super) fn forget_applied(&mut self, cluster: u32) {
+        let AppliedContent { current, started, earlier, earlier_commits, abandoned, truncated } =
+            Arc::make_mut(&mut self.applied);
+        for clusters in [current, started, truncated].into_iter().chain(earlier_commits.values_mut()) {
+            clusters.0.remove(cluster);
+        }
+        earlier_commits.retain(|_, clusters| !clusters.is_empty());
+        earlier.remove(&cluster);
+        abandoned.remove(&cluster);
+    }
+
+    /// Starts from the stored reports. Content from before the current assignments is unknown.
+    pub(super) fn seed_applied(&mut self) {
+        for cluster in self.assigned.clone().keys() {
+            self.record_applied(*cluster);
+        }
+    }
+}
+
+impl Fleet {
+    /// The clusters that have applied their current assignment.
+    pub(crate) fn applied_clusters<'a>(&self, bundle: &'a Bundle) -> Cow<'a, RoaringBitmap> {
+        if self.supports(Feature::AppliedVersions) {
+            Cow::Borrowed(&bundle.applied.current.0)
+        } else {
+            bundle.with_sync(Sync::Applied)
+        }
+    }
+
+    /// The last content that a cluster reported as Applied.
+    #[must_use]
+    pub fn applied_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Deployed<'a>> {
+        if self.applied_clusters(bundle).contains(cluster) {
+            return self.assigned_content(bundle, cluster);
+        }
+        let pair = self.pairs.pair(*bundle.applied.earlier.get(&cluster)?)?;
+        let (commit, _) = bundle.applied.earlier_commits.iter().find(|(_, clusters)| clusters.contains(cluster))?;
+        Some((pair, commit))
+    }
+
+    /// The content that a cluster has begun to apply since [`Self::applied_content`], oldest first.
+    pub(crate) fn partial_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Vec<Deployed<'a>> {
+        let abandoned = bundle.applied.abandoned.get(&cluster).into_iter().flatten();
+        let abandoned = abandoned.filter_map(|(pair, commit)| Some((self.pairs.pair(*pair)?, commit.as_str())));
+        let started = bundle.applied.started.contains(cluster).then(|| self.assigned_content(bundle, cluster));
+        abandoned.chain(started.flatten()).collect()
+    }
+
+    fn assigned_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Deployed<'a>> {
+        Some((self.assigned(bundle, cluster)?, self.assigned_commit(bundle, cluster).unwrap_or_default()))
+    }
+
+    /// Records the chart of the variants in a bundle's new goal.
+    pub(super) fn record_chart(&mut self, name: &str, chart: &str) {
+        let Some(bundle) = self.bundles.get_mut(name).map(Arc::make_mut) else { return };
+        for pair in bundle.goal.values().filter_map(|number| self.pairs.pair(*number)) {
+            if bundle.charts.get(&pair.variant).is_none_or(|known| known != chart) {
+                bundle.charts.insert(pair.variant, chart.to_owned());
+            }
+        }
+    }
+
+    pub(super) fn drop_unused_charts(&mut self) {
+        let mut used = None;
+        for (name, mut bundle) in self.bundles.clone().into_iter().filter(|(_, bundle)| !bundle.charts.is_empty()) {
+            let used = used.get_or_insert_with(|| self.variants());
+            let charts = &mut Arc::make_mut(&mut bundle).charts;
+            *charts = std::mem::take(charts).into_iter().filter(|(variant, _)| used.contains(variant)).collect();
+            self.bundles.insert(name, bundle);
+        }
+    }
+}
