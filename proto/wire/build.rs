@@ -5,7 +5,7 @@ use std::{env, error, fs};
 
 use prost::Message as _;
 
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     "drover/access/v1/access.proto",
     "drover/sync/v1/sync.proto",
     "drover/sync/v1/logs.proto",
@@ -19,6 +19,7 @@ const FILES: [&str; 13] = [
     "drover/status/v1/preview.proto",
     "drover/status/v1/status.proto",
     "drover/status/v1/types.proto",
+    "drover/status/v1/versions.proto",
 ];
 
 fn main() -> Result<(), Box<dyn error::Error>> {

@@ -22,6 +22,7 @@ mod rollout_summary;
 pub mod scoped;
 mod summary;
 mod suspension;
+pub mod versions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -31,6 +31,7 @@ mod rollout;
 mod suspend_and_remove;
 mod unproven;
 mod version_skew;
+mod versions;
 
 /// Fake facts: the objects, dependencies and apply rules of each variant.
 #[derive(Default)]

@@ -5,6 +5,7 @@
 //!
 //! **Invariant:** an updated index equals one that is built from the same inputs at once.
 
+mod axes;
 mod cluster_map;
 mod derive;
 mod errors;

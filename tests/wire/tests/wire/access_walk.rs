@@ -50,6 +50,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.status.v1.StatusService", "ListRollouts GetCommitStatus ListEvents ListLabels ListAssignments", Viewer),
     ("drover.status.v1.StatusService", "ListImagePolicies ListObjects ListObjectTree GetObject Watch", Viewer),
     ("drover.status.v1.StatusService", "GetClusterMap GetRolloutChanges GetCommits", Viewer),
+    ("drover.status.v1.StatusService", "ListVersions CompareVersions", Viewer),
     ("drover.status.v1.StatusService", "GetRollout ListRolloutDetails ListSources ListBundleDetails", Viewer),
     ("drover.status.v1.StatusService", "GetCluster GetFleetStatus GetLiveDiff ListReplicas", Viewer),
     ("drover.status.v1.StatusService", "ListJoinTokens GetAuditLog", FleetViewer),

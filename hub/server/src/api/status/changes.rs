@@ -184,7 +184,7 @@ fn examples(fleet: &Fleet, clusters: &[u32]) -> Vec<String> {
     names.take(limits::SUMMARY_EXAMPLE_CLUSTERS_MAX).collect()
 }
 
-fn change_set(fleet: &Fleet, set: ChangeSet) -> wire::ChangeSet {
+pub(super) fn change_set(fleet: &Fleet, set: ChangeSet) -> wire::ChangeSet {
     wire::ChangeSet {
         clusters: count(set.clusters.len() as u64),
         example_clusters: examples(fleet, &set.clusters),
@@ -212,6 +212,6 @@ fn object(change: ObjectChange) -> wire::ObjectChange {
     }
 }
 
-fn field(FieldChange { path, before, after }: FieldChange) -> wire::FieldChange {
+pub(super) fn field(FieldChange { path, before, after }: FieldChange) -> wire::FieldChange {
     wire::FieldChange { path, before, after }
 }

@@ -225,7 +225,7 @@ fn source(mut summary: SourceSummary, scoped: Option<&ScopedIndex<'_>>) -> Optio
     Some(fleet_wire::source(summary))
 }
 
-fn check_by_label(key: &str) -> Result<(), Status> {
+pub(super) fn check_by_label(key: &str) -> Result<(), Status> {
     let key = truncate(key.to_owned(), limits::STATUS_TEXT_BYTES_MAX);
     check_label(&key, "").map_err(|cause| Status::invalid_argument(format!("by_label: {cause}")))
 }

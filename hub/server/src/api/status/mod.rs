@@ -16,6 +16,7 @@ mod object_tree;
 mod objects;
 mod paging;
 mod rollouts;
+mod versions;
 mod watch;
 
 use proto_wire::status as wire;
@@ -32,6 +33,7 @@ pub(crate) use images::{ImageQueries, list_on_leader as list_images_on_leader};
 pub(crate) use logs::LogQueries;
 pub(crate) use objects::ObjectQueries;
 pub(crate) use rollouts::RolloutQueries;
+pub(crate) use versions::VersionQueries;
 
 type Reply<T> = Result<Response<T>, Status>;
 type WatchStream = Guarded<wire::WatchResponse>;
@@ -47,6 +49,7 @@ pub(crate) struct StatusService {
     pub(crate) objects: ObjectQueries,
     pub(crate) images: ImageQueries,
     pub(crate) logs: LogQueries,
+    pub(crate) versions: VersionQueries,
 }
 
 impl StatusService {
@@ -82,6 +85,17 @@ impl wire::status_service_server::StatusService for StatusService {
         request: Request<wire::ListBundleDeploymentsRequest>,
     ) -> Reply<wire::ListBundleDeploymentsResponse> {
         self.fleet.list_bundle_deployments(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn list_versions(&self, request: Request<wire::ListVersionsRequest>) -> Reply<wire::ListVersionsResponse> {
+        self.versions.list(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn compare_versions(
+        &self,
+        request: Request<wire::CompareVersionsRequest>,
+    ) -> Reply<wire::CompareVersionsResponse> {
+        self.versions.compare(self.reader(&request).await?, request.into_inner()).await
     }
 
     async fn list_rollouts(&self, request: Request<wire::ListRolloutsRequest>) -> Reply<wire::ListRolloutsResponse> {

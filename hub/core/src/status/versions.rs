@@ -1,0 +1,216 @@
+//! The images, charts and commits that clusters have applied, as a matrix of bundles by groups of clusters.
+//!
+//! The index is updated by its readers, and only for the deployments that changed since the last one.
+//!
+//! **Invariant:** no value that depends on a decrypted one enters the index, so a search cannot reveal it.
+
+mod pattern;
+mod table;
+mod template;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto_model::{Digest, Variables};
+use roaring::RoaringBitmap;
+
+pub use pattern::ImagePattern;
+use table::VersionTable;
+
+use crate::limits;
+use crate::state::Fleet;
+
+/// Reads stored content; `None` while it is missing.
+pub trait Bodies {
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>>;
+
+    fn variable_table(&self, digest: &Digest) -> Option<Arc<Variables>> {
+        Variables::decode(&self.body(digest)?).ok().map(Arc::new)
+    }
+}
+
+impl Bodies for BTreeMap<Digest, Arc<[u8]>> {
+    fn body(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+        self.get(digest).cloned()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version {
+    /// Sorted.
+    pub images: Box<[Arc<str>]>,
+    pub charts: Box<[Arc<str>]>,
+    /// Empty if unknown.
+    pub commit: Box<str>,
+    /// Whether there may be other images.
+    pub is_incomplete: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Grouping {
+    None,
+    Label(String),
+    Cluster,
+}
+
+/// The selected clusters of each row and each column, in name order.
+pub struct Axes {
+    pub(crate) fleet: Fleet,
+    pub(crate) bundles: Vec<(Arc<str>, RoaringBitmap)>,
+    pub(crate) groups: Vec<(String, RoaringBitmap)>,
+    pub(crate) offline: RoaringBitmap,
+}
+
+/// One bundle in one group of clusters.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Cell<'a> {
+    pub bundle: &'a str,
+    pub group: &'a str,
+    pub versions: Vec<VersionCount<'a>>,
+    pub versions_omitted: u64,
+    pub clusters: u64,
+    /// Clusters without any version.
+    pub unreported: u64,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct VersionCount<'a> {
+    pub version: &'a Version,
+    /// Whether the clusters began to apply it and did not finish.
+    pub is_partial: bool,
+    pub clusters: u64,
+    pub example_clusters: Vec<&'a str>,
+    pub offline: u64,
+    /// Clusters whose objects may have changed since.
+    pub unconfirmed: u64,
+}
+
+#[derive(Default)]
+pub struct VersionIndex {
+    tables: BTreeMap<Arc<str>, VersionTable>,
+}
+
+pub struct Matrix<'a> {
+    axes: &'a Axes,
+    index: &'a VersionIndex,
+    /// Clusters that have not resynchronized since a hub recovery.
+    unsynced: RoaringBitmap,
+}
+
+/// One version of one cluster.
+struct Member<'a> {
+    is_partial: bool,
+    version: &'a Version,
+    cluster: u32,
+}
+
+impl Member<'_> {
+    /// A table holds each version once, so its address identifies it.
+    fn key(&self) -> (bool, *const Version) {
+        (self.is_partial, std::ptr::from_ref(self.version))
+    }
+}
+
+impl VersionIndex {
+    /// Brings the selected bundles to the state of `axes`, which may be older than that of the last call.
+    pub fn matrix<'a>(&'a mut self, axes: &'a Axes, bodies: &dyn Bodies) -> Matrix<'a> {
+        let fleet = &axes.fleet;
+        self.tables.retain(|name, _| fleet.bundles.contains_key(&**name));
+        for (name, _) in &axes.bundles {
+            if let Some(bundle) = fleet.bundles.get(&**name) {
+                self.tables.entry(Arc::clone(name)).or_default().update(fleet, bundle, bodies);
+            }
+        }
+        let mut unsynced = RoaringBitmap::new();
+        if fleet.was_recovered() {
+            let clusters = fleet.clusters.values().filter(|cluster| !fleet.is_resynced(cluster));
+            unsynced.extend(clusters.map(|cluster| cluster.number));
+        }
+        Matrix { axes, index: self, unsynced }
+    }
+}
+
+impl Matrix<'_> {
+    fn rows(&self) -> impl Iterator<Item = (&str, &RoaringBitmap, &VersionTable)> {
+        let bundles = self.axes.bundles.iter();
+        bundles.filter_map(|(name, selected)| Some((&**name, selected, self.index.tables.get(name)?)))
+    }
+
+    /// The number of selected deployments that may have an image which no pattern finds.
+    #[must_use]
+    pub fn incomplete_deployments(&self) -> u64 {
+        self.rows().map(|(_, selected, table)| selected.intersection_len(&table.incomplete)).sum()
+    }
+
+    /// The cells that follow `after` and are not empty, in the order of bundle and group.
+    pub fn cells<'a>(
+        &'a self,
+        pattern: Option<&'a ImagePattern>,
+        after: Option<(&'a str, &'a str)>,
+    ) -> impl Iterator<Item = Cell<'a>> {
+        self.rows().flat_map(move |(bundle, selected, table)| {
+            let groups = &self.axes.groups;
+            let start = groups.partition_point(|(group, _)| Some((bundle, group.as_str())) <= after);
+            let confirmed = &table.confirmed - &self.unsynced;
+            groups.iter().skip(start).filter_map(move |(group, members)| {
+                let cell = self.cell((bundle, group), table, &(members & selected), &confirmed, pattern);
+                (cell.clusters > 0).then_some(cell)
+            })
+        })
+    }
+
+    fn cell<'a>(
+        &'a self,
+        (bundle, group): (&'a str, &'a str),
+        table: &'a VersionTable,
+        selected: &RoaringBitmap,
+        confirmed: &RoaringBitmap,
+        pattern: Option<&ImagePattern>,
+    ) -> Cell<'a> {
+        let (mut members, mut unreported) = (Vec::with_capacity(selected.len() as usize), 0);
+        for cluster in selected {
+            let before = members.len();
+            if let Some(version) = table.applied.get(&cluster) {
+                members.push(Member { is_partial: false, version, cluster });
+            }
+            if let Some(versions) = table.partial.get(&cluster) {
+                members.extend(versions.iter().map(|version| Member { is_partial: true, version, cluster }));
+            }
+            unreported += u64::from(members.len() == before);
+        }
+        members.sort_by_key(Member::key);
+        let mut shared: Vec<&[Member<'a>]> = members.chunk_by(|one, next| one.key() == next.key()).collect();
+        let mut clusters = selected.len();
+        if let Some(pattern) = pattern {
+            shared.retain(|same| same[0].version.images.iter().any(|image| pattern.matches(image)));
+            let mut matching: Vec<u32> = shared.iter().copied().flatten().map(|member| member.cluster).collect();
+            matching.sort_unstable();
+            matching.dedup();
+            (clusters, unreported) = (matching.len() as u64, 0);
+        }
+        let rank = |same: &&[Member<'a>]| (same[0].is_partial, Reverse(same.len()), same[0].cluster, same[0].version);
+        let versions_omitted = shared.len().saturating_sub(limits::CELL_VERSIONS_MAX) as u64;
+        if versions_omitted > 0 {
+            shared.select_nth_unstable_by_key(limits::CELL_VERSIONS_MAX, rank);
+            shared.truncate(limits::CELL_VERSIONS_MAX);
+        }
+        shared.sort_unstable_by_key(rank);
+        let versions = shared.into_iter().map(|same| {
+            let names = same.iter().filter_map(|member| self.axes.fleet.names.get(&member.cluster));
+            VersionCount {
+                version: same[0].version,
+                is_partial: same[0].is_partial,
+                clusters: same.len() as u64,
+                example_clusters: names.take(limits::VERSION_EXAMPLE_CLUSTERS_MAX).map(String::as_str).collect(),
+                offline: count_in(same, &self.axes.offline),
+                unconfirmed: same.len() as u64 - count_in(same, confirmed),
+            }
+        });
+        Cell { bundle, group, versions: versions.collect(), versions_omitted, clusters, unreported }
+    }
+}
+
+fn count_in(members: &[Member<'_>], clusters: &RoaringBitmap) -> u64 {
+    members.iter().filter(|member| clusters.contains(member.cluster)).count() as u64
+}
