@@ -231,7 +231,9 @@ impl RecipeBuilder<'_> {
             Ok(Some(origin)) => self.pinned(&origin, spec.credentials.as_ref(), &mut reader, build),
             Ok(None) => self.folder_chart(&spec.chart, &mut reader, build),
         };
-        build.recipe.chart = chart::name_and_version(&chart, self.snapshot);
+        if self.item.spec.targets.iter().all(|target| target.kustomize.is_none()) {
+            build.recipe.chart = chart::name_and_version(&chart, self.snapshot);
+        }
         let mut values_files = Vec::new();
         for (index, file) in spec.values_files.iter().enumerate() {
             let target = join(&build.recipe.path, file);
