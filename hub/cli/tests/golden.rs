@@ -468,6 +468,7 @@ fn schemas_are_up_to_date() {
         ("whoami", schemars::schema_for!(output::access::Caller)),
         ("audit", schemars::schema_for!(record::AuditLog)),
         ("events", schemars::schema_for!(output::history::Events)),
+        ("versions", schemars::schema_for!(output::versions::Versions)),
         ("images", schemars::schema_for!(output::images::Images)),
         ("assignments", schemars::schema_for!(output::history::Assignments)),
         ("explain", schemars::schema_for!(document::Explain)),

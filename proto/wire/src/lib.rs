@@ -14,6 +14,7 @@ pub mod partial;
 mod status_names;
 pub mod to_hub;
 pub mod to_spoke;
+pub mod version_text;
 
 pub use chunk::{Encoded, Messages};
 pub use convert::WireError;

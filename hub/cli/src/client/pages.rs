@@ -32,6 +32,7 @@ pages!(
     ListEventsResponse,
     ListAssignmentsResponse,
     ListImagePoliciesResponse,
+    ListVersionsResponse,
     ListObjectsResponse
 );
 

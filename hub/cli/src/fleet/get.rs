@@ -13,7 +13,7 @@ use proto_wire::status::{
 };
 
 use super::selection::Selection;
-use super::{events, images, objects, records, short, tone};
+use super::{events, images, objects, records, short, tone, versions};
 use crate::client::Client;
 use crate::fleet::shown_commit;
 use crate::output::list::ListOutput;
@@ -38,6 +38,12 @@ pub enum Resource {
     /// The cluster's spoke is asked each time, and masks secrets. Exits 8 if the spoke does not answer.
     #[command(alias = "object")]
     Objects(objects::Arguments),
+    /// List the images, charts and commits that clusters have applied, including offline clusters
+    ///
+    /// A cluster whose update has failed or is in progress counts for its last complete version, and again for the one
+    /// that is not fully applied. To name the clusters with an image, use --image PATTERN --by-cluster -o name.
+    #[command(alias = "version")]
+    Versions(versions::Arguments),
     /// List Git sources with their head commit and last fetch
     #[command(alias = "source")]
     Sources {
@@ -103,6 +109,7 @@ impl BundleArguments {
 pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     match resource {
         Resource::Objects(arguments) => return objects::run(client, arguments).await,
+        Resource::Versions(arguments) => return versions::run(client, arguments).await,
         Resource::Images { output } => return images::run(client, output).await,
         Resource::Clusters(arguments) => return clusters(client, arguments).await,
         Resource::Events(arguments) => return events::events(client, arguments).await,

@@ -13,6 +13,7 @@ pub mod selection;
 pub mod status;
 pub mod summary;
 pub mod suspend;
+pub mod versions;
 
 pub use crate::names::qualify_bundle;
 use crate::output::table::Tone;

@@ -43,6 +43,11 @@ impl ListOutput {
         Output { format }
     }
 
+    #[must_use]
+    pub fn is_names(self) -> bool {
+        self.format == ListFormat::Name
+    }
+
     /// The first column of `table` must hold the names.
     #[must_use]
     pub fn text(self, table: &Table, display: DisplayOptions) -> String {

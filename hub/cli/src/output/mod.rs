@@ -21,6 +21,7 @@ pub mod screen;
 pub mod summary;
 pub mod table;
 pub mod time;
+pub mod versions;
 
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
