@@ -87,6 +87,8 @@ impl Client {
         list_clusters(ListClustersRequest) -> ListClustersResponse;
         list_bundles(ListBundlesRequest) -> ListBundlesResponse;
         list_bundle_deployments(ListBundleDeploymentsRequest) -> ListBundleDeploymentsResponse;
+        list_versions(ListVersionsRequest) -> ListVersionsResponse;
+        compare_versions(CompareVersionsRequest) -> CompareVersionsResponse;
         list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse;
         list_events(ListEventsRequest) -> ListEventsResponse;
         list_labels(ListLabelsRequest) -> ListLabelsResponse;

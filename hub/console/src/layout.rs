@@ -9,11 +9,12 @@ use crate::view::{self, icon};
 use crate::{CSRF_FIELD, Session, assets};
 
 /// The first path segment and the name of each section.
-const SECTIONS: [(&str, &str); 8] = [
+const SECTIONS: [(&str, &str); 9] = [
     ("", "Fleet"),
     ("rollouts", "Rollouts"),
     ("clusters", "Clusters"),
     ("bundles", "Bundles"),
+    ("versions", "Versions"),
     ("images", "Images"),
     ("sources", "Sources"),
     ("audit", "Timeline"),
@@ -97,8 +98,8 @@ fn top_bar(location: &Location, caller: Option<&Caller>, session: &Session) -> M
             }
             form.find role="search" aria-label="Fleet" action="/search" {
                 (icon("search"))
-                input #find type="search" name="q" placeholder="Name, label or commit" autocomplete="off"
-                    aria-label="Find a cluster, bundle, label or commit" aria-keyshortcuts="/";
+                input #find type="search" name="q" placeholder="Name, image or commit" autocomplete="off"
+                    aria-label="Find a cluster, bundle, label, image or commit" aria-keyshortcuts="/";
                 kbd aria-hidden="true" { "/" }
             }
             span #live-state hidden {}

@@ -42,6 +42,7 @@ pub const ROUTES: &[(&str, &str)] = &[
     ("GET", "/rollouts/{source}/{bundle}"),
     ("GET", "/bundles"),
     ("GET", "/bundles/{source}/{bundle}"),
+    ("GET", "/versions"),
     ("GET", "/images"),
     ("GET", "/sources"),
     ("GET", "/audit"),

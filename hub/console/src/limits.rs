@@ -8,6 +8,8 @@ pub const CONSOLE_ROWS_MAX: usize = 50;
 pub const CONSOLE_MAP_TILES_MAX: usize = 96;
 /// Groups of the heat map. The clusters of further label values share the last one.
 pub const CONSOLE_MAP_GROUPS_MAX: usize = 60;
+/// Label values in the versions matrix.
+pub const CONSOLE_VERSION_COLUMNS_MAX: usize = 24;
 /// Clusters that the form of a suspension names.
 pub const CONSOLE_SUSPENSION_NAMES_MAX: usize = 1_000;
 /// Steps back in a cluster's history per page.

@@ -87,6 +87,7 @@ async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
         ["rollouts", source, name] => pages::rollout::fill(page, client, at, &format!("{source}/{name}")).await,
         ["bundles"] => pages::bundles::fill(page, client, at).await,
         ["bundles", source, name] => pages::bundle::fill(page, client, at, &format!("{source}/{name}")).await,
+        ["versions"] => pages::versions::fill(page, client, at).await,
         ["images"] => pages::images::fill(page, client, at).await,
         ["sources"] | ["actions", "fetch"] => pages::sources::fill(page, client, at).await,
         ["audit"] => pages::audit::fill(page, client, at).await,

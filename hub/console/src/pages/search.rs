@@ -1,11 +1,15 @@
-//! The results of the search box: clusters, bundles, labels and commits.
+//! The results of the search box: clusters, bundles, labels, images and commits.
+
+use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 use proto_wire::status::{
     EventKind, Filter, GetClusterMapRequest, ListBundlesRequest, ListClustersRequest, ListEventsRequest,
-    ListLabelsRequest,
+    ListLabelsRequest, ListVersionsRequest,
 };
+use tonic::Code;
 
+use super::versions;
 use crate::client::{ALL, Client, Result};
 use crate::limits::CONSOLE_SEARCH_RESULTS_MAX as SHOWN;
 use crate::location::Location;
@@ -16,19 +20,20 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     page.title = "Search".into();
     // A search can read the whole history, so it is not repeated.
     page.is_static = true;
-    let form = view::filters(at, &[], view::text_field(at, "q", "Search for", "name, label, commit"));
-    page.add(Slot::Top, "header", view::header("Search", "Clusters, bundles, labels and commits", form));
+    let form = view::filters(at, &[], view::text_field(at, "q", "Search for", "name, image, commit"));
+    page.add(Slot::Top, "header", view::header("Search", "Clusters, bundles, labels, images and commits", form));
     let (text, regions) = (at.get("q").to_lowercase(), page.regions.len());
     if !text.is_empty() {
         page.add(Slot::Main, "clusters", clusters(client, &text).await?);
         page.add(Slot::Main, "bundles", bundles(client, &text).await?);
         page.add(Slot::Main, "labels", labels(client, &text).await?);
+        page.add(Slot::Main, "images", images(client, at.get("q")).await?);
         // Last, so that the other results stay if the history is unavailable.
         page.add(Slot::Main, "commits", commits(client, &text).await?);
     }
     if page.regions.len() == regions {
         let hint =
-            "Type part of a name or a label, the start of a commit id, or words of a commit's subject or author.";
+            "Type part of a name, label or image, the start of a commit id, or words of a commit's subject or author.";
         page.add(Slot::Main, "nothing", view::card("Results", "", view::empty("Nothing found", hint)));
     }
     Ok(())
@@ -95,6 +100,23 @@ async fn labels(client: &Client, text: &str) -> Result<Markup> {
         }
     };
     Ok(results("Labels", found.len(), links))
+}
+
+async fn images(client: &Client, text: &str) -> Result<Markup> {
+    let pattern = format!("*{text}*");
+    let request = ListVersionsRequest { image: pattern.clone(), page_size: ALL, ..<_>::default() };
+    let cells = match client.list_versions(request).await {
+        // No image can contain the text.
+        Err(error) if error.code() == Code::InvalidArgument => Vec::new(),
+        found => found?.cells,
+    };
+    let images: BTreeSet<_> =
+        cells.iter().flat_map(|cell| &cell.versions).flat_map(|version| &version.images).collect();
+    let links = html! {
+        p.object.links { @for image in images.iter().take(SHOWN) { a.name href=(versions::of_image(image)) { (image) } " " } }
+    };
+    let all = html! { a href=(versions::of_image(&pattern)) { "List all, with their clusters" } };
+    Ok(html! { @if !images.is_empty() { (view::card("Images", all, links)) } })
 }
 
 async fn commits(client: &Client, text: &str) -> Result<Markup> {

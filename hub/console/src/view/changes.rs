@@ -93,16 +93,22 @@ fn change_set(set: &ChangeSet, is_open: bool) -> Markup {
                 p.object { (badge(Tone::Wait, "alert", "Restarts")) " " code.plain { (workload) } }
             }
             @if set.restarts_omitted > 0 { p.object.muted { "and " (count(set.restarts_omitted, "more workload")) } }
-            @if set.incomplete {
-                p.object { "The hub cannot compare this content. Use " code { "drover plan" } " on a checkout." }
-            }
-            @for object in &set.objects { (object_change(object)) }
-            @if set.objects_omitted > 0 { p.more { (count(set.objects_omitted, "more object")) } }
-            @if !set.settings.is_empty() {
-                div.object {
-                    p { (badge(Tone::Busy, "changed", "Changed")) " Bundle settings" }
-                    @for change in &set.settings { (field_change(change)) }
-                }
+            (objects_and_settings(set))
+        }
+    }
+}
+
+pub(crate) fn objects_and_settings(set: &ChangeSet) -> Markup {
+    html! {
+        @if set.incomplete {
+            p.object { "The hub cannot compare this content. Use " code { "drover plan" } " on a checkout." }
+        }
+        @for object in &set.objects { (object_change(object)) }
+        @if set.objects_omitted > 0 { p.more { (count(set.objects_omitted, "more object")) } }
+        @if !set.settings.is_empty() {
+            div.object {
+                p { (badge(Tone::Busy, "changed", "Changed")) " Bundle settings" }
+                @for change in &set.settings { (field_change(change)) }
             }
         }
     }
@@ -123,7 +129,7 @@ fn object_change(object: &ObjectChange) -> Markup {
     }
 }
 
-fn field_change(change: &FieldChange) -> Markup {
+pub(crate) fn field_change(change: &FieldChange) -> Markup {
     field(&change.path, change.before.as_deref(), change.after.as_deref())
 }
 
