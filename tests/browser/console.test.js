@@ -5,6 +5,7 @@ import { ask, withBrowser } from "./harness.js";
 import { fetchesASource, steersARollout, suspendsClusters } from "./incident.js";
 import { confirm, forceSubmit, link, release } from "./steps.js";
 import { checkPage, faults, see, signIn, visit } from "./user.js";
+import { comparesVersions } from "./versions.js";
 
 /** @typedef {import("playwright-core").Page} Page */
 
@@ -210,6 +211,7 @@ await withBrowser(async (browser) => {
     await suspendsClusters(page, viewer);
     await survivesARestart(page);
     await approvesDeletions(page);
+    await comparesVersions(page);
     await showsTheOtherPages(page);
     await fetchesASource(page, viewer);
     await steersARollout(page);

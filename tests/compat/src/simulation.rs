@@ -146,7 +146,9 @@ fn host_commands() -> Result<Log> {
     let token = Token { id: "t".into(), secret: digest, names, labels, uses: 1, expires_unix_millis: u64::MAX };
     let (url, reference) = ("https://git.example.com/fleet.git".into(), "main".into());
     let site_dependencies = vec![SiteDependency { bundle: "main/tills".into(), label: "site".into(), backend }];
-    let bundles = [("main/web".to_owned(), publish::DesiredBundle { site_dependencies, ..<_>::default() })].into();
+    let goal = vec![(hub_core::state::command::Pair { variant: digest, variables: digest }, [0].into())];
+    let bundles =
+        [("main/web".to_owned(), publish::DesiredBundle { site_dependencies, goal, ..<_>::default() })].into();
     let head = publish::Head { source: "main".into(), commit: "0".repeat(40), bundles, ..<_>::default() };
     let mut fleet = Fleet::new("fixture");
     let commands = [
@@ -157,7 +159,10 @@ fn host_commands() -> Result<Log> {
         Command::Attach { cluster, session: 1, presented: 0, uid: "fixture".into(), incarnation: 0, backend },
     ];
     let mut log = Log::new(&fleet);
-    for command in commands.into_iter().chain(publish::publish(&fleet, &head)) {
+    for mut command in commands.into_iter().chain(publish::publish(&fleet, &head)) {
+        if let Command::Publish(publish) = &mut command {
+            publish.bundles.iter_mut().for_each(|head| head.chart = "web-1.0.0".into());
+        }
         let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands: vec![command] };
         fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
         log.push(&entry, &fleet);

@@ -3,6 +3,7 @@
 pub(crate) mod console;
 mod queries;
 mod rollout;
+mod versions;
 mod watch;
 
 use std::time::Duration;
@@ -59,6 +60,7 @@ async fn start(size: Size, shape: RunSize, args: &[&str]) -> Result<Connected> {
 }
 
 pub(crate) async fn run(size: Size, shape: RunSize) -> Result<()> {
+    Box::pin(versions::run(size)).await?;
     let fleet = Box::pin(start(size, shape, &[])).await?;
     show(&[(
         "clusters, bundles, connected clusters",

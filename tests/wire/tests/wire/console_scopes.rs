@@ -66,7 +66,8 @@ fn pages_show_nothing_outside_the_scope_and_no_secret() -> Result<()> {
     let mut seen_by_admin = String::new();
     let tabs = ["objects", "diff", "variables", "history"].map(|tab| format!("/clusters/paris?tab={tab}"));
     let paths = "/ /?by=region /clusters?q=a /clusters/paris /rollouts /rollouts/main/web /bundles /bundles/main/web \
-                 /images /sources /audit?kind=all /audit/export /search?q=a /search?q=o /hub";
+                 /images /sources /audit?kind=all /audit/export /search?q=a /search?q=o /hub \
+                 /versions?by=region /versions?tab=clusters";
     for path in paths.split(' ').chain(tabs.iter().map(String::as_str)) {
         let page = eve.get(&format!("{url}{path}"))?;
         let leaked: Vec<_> = HIDDEN.iter().filter(|word| page.text.contains(**word)).collect();

@@ -71,6 +71,7 @@ mod thin_link;
 mod timeline;
 mod traces;
 mod up;
+mod versions;
 mod wait;
 mod waves;
 mod web;

@@ -24,6 +24,7 @@ const TABLE: &[(&str, &str, [u16; 5])] = &[
     ("GET /rollouts/{source}/{bundle}", "/rollouts/main/web", READ),
     ("GET /bundles", "/bundles", READ),
     ("GET /bundles/{source}/{bundle}", "/bundles/main/web", READ),
+    ("GET /versions", "/versions", READ),
     ("GET /images", "/images", READ),
     ("GET /sources", "/sources", READ),
     ("GET /audit", "/audit", READ),
