@@ -33,7 +33,7 @@ fn counts(clusters: u32, degraded: u32, offline: u32) -> Option<wire::Counts> {
 }
 
 fn pages() -> Vec<wire::GetSummaryResponse> {
-    let group = |name: &str, counts| wire::Group { name: name.into(), counts };
+    let group = |name: &str, counts| wire::Group { name: name.into(), counts, ..Default::default() };
     let error = |message: &str, clusters, examples: &[&str]| wire::ErrorCount {
         bundle: "main/web".into(),
         message: message.into(),

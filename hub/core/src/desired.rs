@@ -25,6 +25,7 @@ mod goals;
 pub mod health;
 mod input;
 mod kustomization;
+pub mod live_fields;
 pub mod lock;
 pub mod meta;
 mod patch;

@@ -99,6 +99,7 @@ features! {
         fields: ["Receiver.type=teams", "Receiver.type=googleChat"]
     }
     Logs { level: 9, text: "`drover logs`" }
+    LiveFields { level: 9, text: "`report`", fields: ["Bundle.report"] }
     MergeKeys { level: 9, rules: 5, text: "YAML merge keys in `encryptedVars`" }
     CommitHistory { level: 9, text: "authors and subjects of commits in `drover get events`" }
     ApprovedTransfers { level: 9, text: "guarding transferred objects whose deletion was approved" }

@@ -9,6 +9,7 @@ mod commit_tests;
 mod hold;
 mod host_holds;
 pub mod index;
+mod live_fields;
 mod names;
 pub mod page_token;
 pub mod preview;
@@ -33,6 +34,7 @@ use proto_model::{Digest, Health, Report, Sync};
 pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
 pub use commit_scope::commit_status_within;
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
+pub use live_fields::{LiveField, ReceivedFields};
 pub use names::{NameError, resolve_bundle, unknown_cluster};
 pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster, unrestored_count};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
@@ -52,6 +54,10 @@ pub trait StatusSource: Facts {
     /// `None` if the cluster never connected to this replica.
     fn connection(&self, cluster: &str) -> Option<Connection>;
     fn report(&self, _cluster: &str, _bundle: &str) -> Option<Arc<Report>> {
+        None
+    }
+    /// A bundle's newest live fields, and the session that [`Self::connection`] describes.
+    fn live_fields(&self, _cluster: &str, _bundle: &str) -> Option<(Arc<ReceivedFields>, crate::state::SessionId)> {
         None
     }
     /// The error of a source's last fetch; `None` if it succeeded.

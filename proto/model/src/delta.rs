@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::annotations::Prune;
 use crate::ansible::Backend;
 use crate::assign::{Entry, Fence};
+use crate::live_fields::{FieldReport, FieldRequest};
 use crate::query::{Capabilities, Query, QueryResult};
 use crate::report::Report;
 use crate::resume::{Interrupted, ReceivedVariants};
@@ -82,10 +83,16 @@ pub enum ToSpoke {
     Refused(Refusal),
     /// All of the hub's suspensions for this cluster. Replaces the previous list.
     Suspensions(Suspensions),
+    FieldRequest(FieldRequest),
     /// The spoke replies with a [`ToHub::Answer`] that has the same id.
-    Query { id: u64, query: Query },
+    Query {
+        id: u64,
+        query: Query,
+    },
     /// A query that this version does not understand. The spoke replies with a refusal.
-    UnknownQuery { id: u64 },
+    UnknownQuery {
+        id: u64,
+    },
 }
 
 /// The header of an assignment change.
@@ -195,6 +202,8 @@ pub enum ToHub {
     },
     /// The status of one bundle. Supersedes earlier reports.
     Report(Report),
+    /// Sent only for a bundle whose fields were requested on this stream.
+    Fields(FieldReport),
     /// A certificate signing request, PEM, for a renewal.
     Renew(Vec<u8>),
     Answer {

@@ -21,6 +21,7 @@ pub mod identity;
 pub mod join;
 pub mod limits;
 pub mod live_diff;
+pub mod live_fields;
 pub mod logs;
 pub mod name;
 pub mod object;

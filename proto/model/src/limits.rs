@@ -80,6 +80,18 @@ pub const HEALTH_WORK_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Total size of the strings and lists that a health check may concatenate with `+`.
 pub const HEALTH_CONCAT_BYTES_MAX: usize = 1024 * 1024;
 
+pub const LIVE_FIELDS_PER_BUNDLE_MAX: usize = 16;
+pub const LIVE_FIELD_NAME_BYTES_MAX: usize = 63;
+/// Length of a live field's value or error, and of each part of its target.
+pub const LIVE_FIELD_BYTES_MAX: usize = 256;
+/// The shortest time between two messages of a spoke with the live fields of one bundle.
+pub const LIVE_FIELDS_SEND_MILLIS_MIN: u64 = 3_000;
+/// The hub accepts one such message in this time, after a burst. The burst covers those that a stalled link delivers at once.
+pub const LIVE_FIELDS_ACCEPT_MILLIS_MIN: u64 = 1_000;
+pub const LIVE_FIELDS_BURST_MAX: u64 = 100;
+/// How long a spoke may take to read an object again before its live fields lose their values.
+pub const LIVE_FIELDS_READ_MILLIS_MAX: u64 = 2_000;
+
 /// Length of a source's name, in bytes. With [`BUNDLE_NAME_BYTES_MAX`] it keeps the field manager
 /// `drover/<source>/<bundle>` within the API server's 128.
 pub const SOURCE_NAME_BYTES_MAX: usize = 40;

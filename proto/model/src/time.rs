@@ -39,6 +39,13 @@ pub fn parse_unix_secs(text: &str) -> Option<u64> {
     u64::try_from(text.parse::<Timestamp>().ok()?.as_second()).ok()
 }
 
+/// Parses an RFC 3339 time, or a date as its start in UTC, into microseconds since the Unix epoch.
+#[must_use]
+pub fn parse_unix_micros(text: &str) -> Option<i64> {
+    let time = text.parse::<Timestamp>().or_else(|_| format!("{text}T00:00:00Z").parse::<Timestamp>());
+    Some(time.ok()?.as_microsecond())
+}
+
 /// Formats a duration in at most two units: `3d 4h`, `12m`, `5s`.
 #[must_use]
 pub fn format_duration(secs: u64) -> String {

@@ -6,6 +6,7 @@ use proto_model::delta::{Recount, ToHub};
 use proto_model::{Digest, Report, report};
 
 use crate::chunk::{Assembler, Encoded};
+use crate::convert::live_fields::{read_report, write_report};
 use crate::convert::query::{read_answer, write_answer};
 use crate::convert::{
     WireError, at_most, decode_strict, digest, digest_bytes, read_holding, read_resume, write_holding, write_resume,
@@ -35,6 +36,7 @@ pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, Wire
             };
             (Blob::Need, need.encode_to_vec().into())
         }
+        ToHub::Fields(report) => (Blob::Fields, write_report(report)),
         ToHub::Report(report) => (Blob::Report, msg::Report::from(report).encode_to_vec().into()),
         ToHub::Renew(csr) => (Blob::Renew, Bytes::copy_from_slice(csr)),
         ToHub::Answer { id, result } => {
@@ -70,6 +72,7 @@ impl Reader {
             Kind::Recount(chunk) => (Blob::Recount, chunk),
             Kind::Resume(chunk) => (Blob::Resume, chunk),
             Kind::Need(chunk) => (Blob::Need, chunk),
+            Kind::Fields(chunk) => (Blob::Fields, chunk),
             Kind::Report(chunk) => (Blob::Report, chunk),
             Kind::Renew(chunk) => (Blob::Renew, chunk),
             Kind::Answer(chunk) => (Blob::Answer, chunk),
@@ -91,6 +94,7 @@ enum Blob {
     Recount,
     Resume,
     Need,
+    Fields,
     Report,
     Renew,
     Answer,
@@ -106,6 +110,7 @@ impl Blob {
             Self::Recount => ("recount", limits::SYNC_RECOUNT_BYTES_MAX),
             Self::Resume => ("resume", limits::SYNC_RESUME_BYTES_MAX),
             Self::Need => ("need", limits::SYNC_NEED_BYTES_MAX),
+            Self::Fields => ("fields", limits::SYNC_FIELDS_BYTES_MAX),
             Self::Report => ("report", limits::SYNC_REPORT_BYTES_MAX),
             Self::Renew => ("renew", limits::SYNC_CERTIFICATE_BYTES_MAX),
             Self::Answer => ("answer", limits::SYNC_ANSWER_BYTES_MAX),
@@ -119,6 +124,7 @@ impl Blob {
             Self::Recount => |chunk| msg::SpokeMessage { kind: Some(Kind::Recount(chunk)) },
             Self::Resume => |chunk| msg::SpokeMessage { kind: Some(Kind::Resume(chunk)) },
             Self::Need => |chunk| msg::SpokeMessage { kind: Some(Kind::Need(chunk)) },
+            Self::Fields => |chunk| msg::SpokeMessage { kind: Some(Kind::Fields(chunk)) },
             Self::Report => |chunk| msg::SpokeMessage { kind: Some(Kind::Report(chunk)) },
             Self::Renew => |chunk| msg::SpokeMessage { kind: Some(Kind::Renew(chunk)) },
             Self::Answer => |chunk| msg::SpokeMessage { kind: Some(Kind::Answer(chunk)) },
@@ -157,6 +163,7 @@ fn read_blob(blob: Blob, name: &'static str, bytes: Bytes) -> Result<ToHub, Wire
                 bodies: read_digests("need.bodies", &need.bodies)?,
             }
         }
+        Blob::Fields => ToHub::Fields(read_report(bytes)?),
         Blob::Report => ToHub::Report(Report::try_from(decode_strict::<msg::Report>(name, bytes)?)?),
         Blob::Answer => answer(decode_strict(name, bytes)?)?,
         Blob::ObjectList => answer(legacy_query::from_object_list(decode_strict(name, bytes)?))?,

@@ -7,6 +7,7 @@ use proto_model::query::{Capabilities, Query};
 use proto_model::resume::PartialPart;
 
 use crate::chunk::{Assembler, Encoded};
+use crate::convert::live_fields::{read_request, write_request};
 use crate::convert::query::{read_query, write_query};
 use crate::convert::{WireError, at_most, decode_strict, read_suspensions, required, write_suspensions};
 use crate::sync::hub_message::Kind;
@@ -33,6 +34,7 @@ pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, Wire
         ToSpoke::Delta(delta) => (msg::Delta::from(delta).encode_to_vec().into(), Blob::Delta),
         ToSpoke::Variant(part) => (msg::VariantPart::from(part).encode_to_vec().into(), Blob::Variant),
         ToSpoke::Body(part) => (msg::BodyPart::from(part).encode_to_vec().into(), Blob::Body),
+        ToSpoke::FieldRequest(request) => (write_request(request), Blob::FieldRequest),
         ToSpoke::Certificate(pem) => (Bytes::copy_from_slice(pem), Blob::Certificate),
         ToSpoke::Suspensions(suspensions) => (write_suspensions(suspensions).encode_to_vec().into(), Blob::Suspensions),
     };
@@ -109,6 +111,7 @@ impl Reader {
             Kind::Delta(chunk) => (Blob::Delta, chunk),
             Kind::Variant(chunk) => (Blob::Variant, chunk),
             Kind::Body(chunk) => (Blob::Body, chunk),
+            Kind::FieldRequest(chunk) => (Blob::FieldRequest, chunk),
             Kind::Certificate(chunk) => (Blob::Certificate, chunk),
             Kind::Suspensions(chunk) => (Blob::Suspensions, chunk),
         };
@@ -127,6 +130,7 @@ enum Blob {
     Delta,
     Variant,
     Body,
+    FieldRequest,
     Certificate,
     Suspensions,
 }
@@ -137,6 +141,7 @@ impl Blob {
             Self::Delta => "delta",
             Self::Variant => "variant",
             Self::Body => "body",
+            Self::FieldRequest => "field_request",
             Self::Certificate => "certificate",
             Self::Suspensions => "suspensions",
         }
@@ -147,6 +152,7 @@ impl Blob {
             Self::Delta => |chunk| msg::HubMessage { kind: Some(Kind::Delta(chunk)) },
             Self::Variant => |chunk| msg::HubMessage { kind: Some(Kind::Variant(chunk)) },
             Self::Body => |chunk| msg::HubMessage { kind: Some(Kind::Body(chunk)) },
+            Self::FieldRequest => |chunk| msg::HubMessage { kind: Some(Kind::FieldRequest(chunk)) },
             Self::Certificate => |chunk| msg::HubMessage { kind: Some(Kind::Certificate(chunk)) },
             Self::Suspensions => |chunk| msg::HubMessage { kind: Some(Kind::Suspensions(chunk)) },
         }
@@ -190,6 +196,7 @@ fn read_blob(blob: Blob, bytes: Bytes) -> Result<ToSpoke, WireError> {
         Blob::Delta => ToSpoke::Delta(Delta::try_from(decode_strict::<msg::Delta>(name, bytes)?)?),
         Blob::Variant => ToSpoke::Variant(VariantPart::try_from(decode_strict::<msg::VariantPart>(name, bytes)?)?),
         Blob::Body => ToSpoke::Body(BodyPart::try_from(decode_strict::<msg::BodyPart>(name, bytes)?)?),
+        Blob::FieldRequest => ToSpoke::FieldRequest(read_request(bytes)?),
         Blob::Certificate if bytes.is_empty() => return Err(WireError::Missing(name)),
         Blob::Certificate => ToSpoke::Certificate(bytes.into()),
         Blob::Suspensions => ToSpoke::Suspensions(read_suspensions(decode_strict::<msg::Suspensions>(name, bytes)?)?),

@@ -226,6 +226,7 @@ impl Agent {
         self.session.open(&mut self.cx, &self.lifecycle, &self.store, &self.version, self.reconciler.as_ref());
         self.session.queue_reports(self.reconciler.take_changed_reports());
         self.session.send_reports(&mut self.cx, &self.store, |name| self.reconciler.report(name));
+        self.session.send_fields(&mut self.cx, &self.store, self.reconciler.as_ref());
         for (id, query) in self.session.take_queries(&self.store) {
             self.with_backend(|backend, env| start_query(backend, env, id, query));
         }
@@ -333,6 +334,10 @@ impl Agent {
                 self.resume_session();
             }
             ToSpoke::Suspensions(all) => self.on_hub_suspensions(all),
+            ToSpoke::FieldRequest(request) => {
+                self.reconciler.define_fields(&request);
+                self.session.on_field_request(request.bundle);
+            }
             ToSpoke::Query { id, query } => self.session.on_query(id, Some(query)),
             ToSpoke::UnknownQuery { id } => self.session.on_query(id, None),
             ToSpoke::Delta(_) | ToSpoke::Variant(_) | ToSpoke::Body(_) => {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::annotations::Prune;
+use proto_model::live_fields::{FieldRequest, Reading};
 use proto_model::logs::LogQuery;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::object_tree::{ObjectTree, TreeNode, TreeQuery};
@@ -92,7 +93,13 @@ pub(crate) trait Backend: Send + Sync {
     // Status and queries.
     fn report(&self, name: &str) -> Option<&Report>;
     fn reports(&self) -> Vec<&Report>;
+    /// The bundles whose report or live fields changed.
     fn take_changed_reports(&mut self) -> BTreeSet<String>;
+    fn define_fields(&mut self, _request: &FieldRequest) {}
+    /// A bundle's live fields, once they are known.
+    fn readings(&self, _name: &str, _now: u64) -> Option<Vec<Reading>> {
+        None
+    }
     /// The objects in a bundle's inventory, each with its prune policy.
     fn prune_policies(&self, _name: &str) -> BTreeMap<Identity, Prune> {
         BTreeMap::new()

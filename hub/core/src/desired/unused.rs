@@ -15,6 +15,7 @@ use crate::source::yaml::closest;
 pub fn unused(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>) -> Vec<Defect> {
     let mut notes = Vec::new();
     own_checks(catalog, metas, &mut notes);
+    super::live_fields::lint(catalog, metas, &mut notes);
     // Skip the checks if a bundle has no valid version, because it might use anything.
     let is_known = |bundle_name: &String| catalog.bundles.contains_key(bundle_name);
     if catalog.held.keys().all(is_known) && !catalog.bundles.is_empty() {

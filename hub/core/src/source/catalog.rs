@@ -22,6 +22,7 @@ mod parse;
 mod permissions;
 mod policy_spec;
 mod references;
+mod report_spec;
 mod restart_on_change;
 mod role_binding;
 mod scalar;

@@ -87,6 +87,8 @@ impl Fleet {
                 }
             }
             Command::RoleBinding { name, spec } => self.set_role_binding(name, spec.as_ref())?,
+            Command::LiveFields { bundle, fields } if fields.is_empty() => drop(self.live_fields.remove(bundle)),
+            Command::LiveFields { bundle, fields } => drop(self.live_fields.insert(bundle.clone(), Arc::clone(fields))),
             Command::Forget { source } => self.forget_source(source)?,
             Command::Rewind { source, commit } => self.hold_rewind(source, commit)?,
             Command::Declare { source, declared, undeclared } => {

@@ -226,6 +226,11 @@ pub enum Command {
     Ca(CaEvent),
     /// Stores a join token that a management cluster requested. From level 7.
     ProvisionToken(Box<ProvisionToken>),
+    /// Replaces the definitions of a bundle's live fields. From level 9.
+    LiveFields {
+        bundle: String,
+        fields: proto_model::live_fields::FieldDefinitions,
+    },
 }
 
 impl Command {

@@ -157,6 +157,9 @@ pub struct Fleet {
     /// `None` while the hub has the CA from `init`. From level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<Arc<CaRotation>>,
+    /// The definitions of live fields, by bundle. Their values are never stored. From level 9.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub live_fields: OrdMap<String, proto_model::live_fields::FieldDefinitions>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -375,6 +378,7 @@ impl Fleet {
             replica_tokens: OrdMap::new(),
             recovery: None,
             lost: OrdMap::new(),
+            live_fields: OrdMap::new(),
             notifications: notifications::Notifications::default(),
             access: Arc::default(),
             ca: None,

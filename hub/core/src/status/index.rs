@@ -9,6 +9,8 @@ mod axes;
 mod cluster_map;
 mod derive;
 mod errors;
+mod field_condition;
+mod field_groups;
 mod journal;
 mod query;
 mod rows;
@@ -24,6 +26,8 @@ use std::sync::Arc;
 use proto_model::printable::truncate;
 
 pub use cluster_map::{ClusterState, LabelKey, MapEntry};
+pub use field_condition::FieldCondition;
+pub use field_groups::FieldGroup;
 pub use query::{Counts, ErrorCount, Filter, Group, GroupKey, Selection};
 pub use rows::{ClusterRow, ConnectionState, DeploymentRow, Problem, Severity};
 pub use scoped::ScopedIndex;

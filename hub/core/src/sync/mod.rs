@@ -1,6 +1,7 @@
 //! The hub's side of one spoke's stream: admission, deltas, and resynchronization after a restore.
 
 pub mod admission;
+pub mod field_requests;
 pub mod resync;
 pub mod session;
 mod target;

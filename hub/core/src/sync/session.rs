@@ -82,6 +82,7 @@ pub enum SessionEvent {
     /// The spoke has sent all its assignments.
     ResyncComplete,
     Report(Report),
+    Fields(proto_model::live_fields::FieldReport),
     /// A certificate signing request, PEM.
     Renew(Vec<u8>),
     /// The response to the query with this id.
@@ -270,6 +271,7 @@ impl Session {
             ToHub::Ack { generation, root } => self.acked(generation, root),
             ToHub::Nack { generation, message } => self.nacked(generation, message),
             ToHub::Report(report) => Some(SessionEvent::Report(report)),
+            ToHub::Fields(report) => Some(SessionEvent::Fields(report)),
             ToHub::Renew(csr) => Some(SessionEvent::Renew(csr)),
             ToHub::Answer { id, result } => Some(SessionEvent::Answer(id, result)),
         }

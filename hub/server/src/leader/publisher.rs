@@ -345,7 +345,7 @@ fn round_robin<'a>(sources: &'a BTreeSet<String>, last: &'a str) -> impl Iterato
 fn is_publish_command(command: &Command) -> bool {
     use Command::{Collect, Declare, Goal, Heads, Publish, Rendered};
     matches!(command, Declare { .. } | Rendered { .. } | Collect { .. } | Heads(_) | Goal(_) | Publish(_))
-        || matches!(command, Command::RoleBinding { .. })
+        || matches!(command, Command::RoleBinding { .. } | Command::LiveFields { .. })
 }
 
 pub(crate) fn assignable(fleet: &Fleet) -> impl Iterator<Item = ClusterFacts> {
@@ -424,6 +424,7 @@ fn plan(
     let defects = Defects { commits, ..defects }.readable_by(fleet);
     let wanted = store(&computed, goals, &defects, new_bodies, bodies).map_err(|error| error.to_string())?;
     let mut commands = rendered(fleet, &computed.head);
+    commands.extend(desired::live_fields::commands(fleet, &computed.head.source, &computed.head.catalog));
     commands.extend(publish::publish_updates(fleet, wanted));
     drop(common);
     (computed.bundles, computed.error_count) = (bundles, error_count);

@@ -1,10 +1,14 @@
-//! Encodes spokes' reports for transfer between replicas.
+//! Encodes spokes' reports and live fields for transfer between replicas.
+
+use std::sync::Arc;
 
 use hub_core::state::SessionId;
+use hub_core::status::ReceivedFields;
 use prost::Message as _;
 use proto_model::Report;
 use proto_model::delta::ToHub;
-use proto_wire::peer::{ClusterReport, Session};
+use proto_wire::convert::live_fields::{read_report, write_report};
+use proto_wire::peer::{ClusterReport, FieldMemory, Session};
 use proto_wire::to_hub;
 use tonic::Status;
 
@@ -48,4 +52,17 @@ pub(crate) fn decode(report: &ClusterReport) -> Result<(Option<SessionId>, Repor
         }
     }
     Err(bad("the report is truncated".into()))
+}
+
+pub(super) fn encode_fields(fields: &ReceivedFields) -> FieldMemory {
+    let (session, report) = (Some(session(fields.session)), write_report(&fields.report));
+    FieldMemory { session, received_unix_millis: fields.received_unix_millis, report }
+}
+
+/// Also returns the bundle's name.
+pub(super) fn decode_fields(memory: &FieldMemory) -> Result<(String, Arc<ReceivedFields>), Status> {
+    let report = read_report(memory.report.clone()).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let (session, received_unix_millis) =
+        (memory.session.map(session_id).unwrap_or_default(), memory.received_unix_millis);
+    Ok((report.bundle.clone(), Arc::new(ReceivedFields { session, received_unix_millis, report })))
 }

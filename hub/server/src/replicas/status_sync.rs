@@ -167,7 +167,7 @@ fn split_messages(clusters: &[(String, ClusterSnapshot)]) -> Vec<Vec<ClusterMemo
 }
 
 fn encode_cluster(name: &str, one: &ClusterSnapshot) -> ClusterMemory {
-    let ClusterSnapshot { session, connection, reports } = one;
+    let ClusterSnapshot { session, connection, reports, fields } = one;
     ClusterMemory {
         cluster: name.to_owned(),
         last_session: Some(report_codec::session(*session)),
@@ -178,6 +178,7 @@ fn encode_cluster(name: &str, one: &ClusterSnapshot) -> ClusterMemory {
         sent_delta_bytes: connection.sent_delta_bytes,
         nack: connection.nack.as_ref().map(|nack| nack.message.clone()),
         ignores_suspensions: connection.ignores_suspensions,
+        fields: fields.values().map(|fields| report_codec::encode_fields(fields)).collect(),
         reports: reports
             .values()
             .filter_map(|(report, since)| report_codec::encode(name, *session, report, *since))
@@ -201,6 +202,7 @@ fn decode_cluster(one: &ClusterMemory) -> Result<ClusterSnapshot, Status> {
             nack: one.nack.clone().map(Into::into),
             ignores_suspensions: one.ignores_suspensions,
         },
+        fields: one.fields.iter().map(report_codec::decode_fields).collect::<Result<_, Status>>()?,
         reports: reports.collect::<Result<_, Status>>()?,
     })
 }

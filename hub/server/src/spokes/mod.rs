@@ -109,7 +109,8 @@ impl SpokeServer {
             }
             // Suspensions are sent again when a recovered hub is resumed.
             let is_resumed = before.fleet().recovery.is_some() && now.fleet().recovery.is_none();
-            if is_resumed || before.fleet().level != now.fleet().level {
+            let has_new_fields = before.fleet().live_fields.diff(&now.fleet().live_fields).next().is_some();
+            if is_resumed || has_new_fields || before.fleet().level != now.fleet().level {
                 self.registry.wake_all();
             }
             before = now;

@@ -7,6 +7,7 @@ use hub_core::leader::proposals::changes_fleet;
 use hub_core::state::command::Command;
 use hub_core::state::{Cluster, Fleet, SessionId};
 use hub_core::sync::admission;
+use hub_core::sync::field_requests::FieldRequests;
 use hub_core::sync::session::{Item, Session, SessionEvent, Target, remaining_suspensions};
 use proto_model::delta::{Hello, Refusal, ToHub, ToSpoke};
 use proto_model::resume::PartialPart;
@@ -179,6 +180,8 @@ struct SpokeStream<'a> {
     hello_generation: u64,
     age_recipients: proto_model::encrypted::AgeRecipients,
     resync: Resync,
+    fields: FieldRequests,
+    opened_at: Instant,
     /// The apply rules from the spoke's Hello.
     apply_rules: u32,
     /// Whether the spoke has sent a message since its Hello.
@@ -244,6 +247,9 @@ impl<'a> SpokeStream<'a> {
             let held = fence.generation;
             server.status.update_connection(cluster, |connection| connection.acked_generation = held);
         }
+        let mut fields = FieldRequests::default();
+        fields.update(state.fleet(), known.number, hello.apply_rules);
+        server.status.retain_fields(cluster, |bundle| fields.is_requested(bundle));
         Ok(Self {
             server,
             cluster,
@@ -260,6 +266,8 @@ impl<'a> SpokeStream<'a> {
             hello_generation: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
             age_recipients: hello.age_recipients.clone(),
             resync: Resync::default(),
+            fields,
+            opened_at: Instant::now(),
             apply_rules: hello.apply_rules,
             is_confirmed: false,
             must_update_fleet: true,
@@ -313,6 +321,8 @@ impl<'a> SpokeStream<'a> {
             if let Some((id, query)) = self.stream.queries.next(Instant::now()) {
                 let query = to_spoke::encode_query(id, &query, &self.stream.capabilities).map_err(unencodable)?;
                 self.sending = Some(sending(&query, false));
+            } else if let Some(request) = self.fields.take_unsent() {
+                self.sending = Some(sending(&encoded(&ToSpoke::FieldRequest(request))?, false));
             }
             return Ok(());
         };
@@ -460,6 +470,13 @@ impl<'a> SpokeStream<'a> {
                 self.session.mark_resynced();
                 return self.refresh();
             }
+            Some(SessionEvent::Fields(report)) => {
+                let now_millis = self.opened_at.elapsed().as_millis() as u64;
+                self.fields.admit(&report, now_millis).map_err(|refused| End::ProtocolError(refused.to_string()))?;
+                if self.fields.is_requested(&report.bundle) {
+                    self.server.status.record_fields(self.cluster, self.id, report);
+                }
+            }
             Some(SessionEvent::Report(report)) => {
                 self.server.metrics.reports.inc();
                 // Reports for unknown bundles must not take up the leader's queue.
@@ -488,6 +505,9 @@ impl<'a> SpokeStream<'a> {
             return Err(End::Refused(Refusal::Displaced));
         }
         state.fleet().suspensions_to_send(self.cluster).iter().for_each(|all| self.session.suspend(all));
+        if self.fields.update(state.fleet(), known.number, self.apply_rules) {
+            self.server.status.retain_fields(self.cluster, |bundle| self.fields.is_requested(bundle));
+        }
         // The cluster needs a resync, which can only be requested at the start of a session.
         if !state.fleet().is_resynced(known) && !self.session.is_resyncing() {
             return Err(End::Refused(Refusal::Retry));

@@ -37,6 +37,9 @@ impl ChangeLog {
                 let bundles = old.reports.keys().chain(new.reports.keys());
                 let changed = bundles.filter(|bundle| old.reports.get(*bundle) != new.reports.get(*bundle));
                 changed.for_each(|bundle| self.report(cluster, bundle));
+                let bundles = old.fields.keys().chain(new.fields.keys());
+                let changed = bundles.filter(|bundle| old.fields.get(*bundle) != new.fields.get(*bundle));
+                changed.for_each(|bundle| self.report(cluster, bundle));
             }
             None => self.cluster(cluster),
         }

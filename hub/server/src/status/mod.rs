@@ -6,6 +6,7 @@
 mod change_log;
 mod gauges;
 mod indexer;
+mod live_fields;
 mod planner_inputs;
 mod queries;
 mod remote;
@@ -51,6 +52,7 @@ pub(crate) struct StatusStore {
 struct ClusterStatus {
     connection: Connection,
     reports: Reports,
+    fields: live_fields::FieldsByBundle,
     /// The last session opened here, to which `reports` belong.
     session: SessionId,
 
@@ -284,6 +286,11 @@ impl StatusStore {
 impl ClusterStatus {
     fn snapshot(&self) -> ClusterSnapshot {
         let reports = self.reports.with_times().map(|(one, since)| (one.bundle.clone(), (Arc::clone(one), since)));
-        ClusterSnapshot { session: self.session, connection: self.connection.clone(), reports: reports.collect() }
+        ClusterSnapshot {
+            session: self.session,
+            connection: self.connection.clone(),
+            reports: reports.collect(),
+            fields: self.fields.clone(),
+        }
     }
 }

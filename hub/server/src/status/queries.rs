@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use hub_core::planner::PlannerInputs;
 use hub_core::planner::guard::{Facts, Identities};
+use hub_core::state::SessionId;
 use hub_core::state::command::Pair;
-use hub_core::status::{Connection, Defect, StatusSource};
+use hub_core::status::{Connection, Defect, ReceivedFields, StatusSource};
 use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Report};
@@ -64,6 +65,10 @@ impl StatusSource for StatusStore {
                 .with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(report, _)| Arc::clone(report)))?;
         }
         self.clusters.lock().get(cluster)?.reports.get(bundle).cloned()
+    }
+
+    fn live_fields(&self, cluster: &str, bundle: &str) -> Option<(Arc<ReceivedFields>, SessionId)> {
+        self.newest_fields(cluster, bundle)
     }
 
     fn since_unix_millis(&self, cluster: &str, bundle: &str) -> Option<u64> {

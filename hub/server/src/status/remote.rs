@@ -19,6 +19,7 @@ pub(crate) struct ClusterSnapshot {
     pub(crate) connection: Connection,
     /// By bundle, the last report and when its state was first reported.
     pub(crate) reports: BTreeMap<String, (Arc<Report>, u64)>,
+    pub(crate) fields: super::live_fields::FieldsByBundle,
 }
 
 /// The digest of a replica's Fleet at one revision.
@@ -146,6 +147,11 @@ impl RemoteStatus {
         Some(read(id, newest))
     }
 
+    /// Calls `read` with the cluster's status on each replica that has one.
+    pub(super) fn map_cluster<T>(&self, cluster: &str, read: impl Fn(&ClusterSnapshot) -> T) -> Vec<T> {
+        self.replicas.lock().values().filter_map(|status| status.clusters.get(cluster)).map(read).collect()
+    }
+
     /// A source's status, if another replica is the leader.
     pub(crate) fn source(&self, source: &str) -> Option<SourceState> {
         self.replicas.lock().values().find_map(|status| status.sources.as_ref()?.get(source).cloned())
@@ -166,7 +172,7 @@ mod tests {
     fn attached(number: u64, connected: bool) -> Vec<(String, ClusterSnapshot)> {
         let (session, connection) =
             (SessionId { incarnation: 1, number }, Connection { connected, ..Connection::default() });
-        vec![("a".into(), ClusterSnapshot { session, connection, reports: BTreeMap::new() })]
+        vec![("a".into(), ClusterSnapshot { session, connection, ..ClusterSnapshot::default() })]
     }
 
     #[test]

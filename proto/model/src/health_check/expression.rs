@@ -1,10 +1,12 @@
 //! Compiles and evaluates CEL with limits on the available functions, nesting depth, loop steps and allocation.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use cel::common::ast::{CallExpr, ComprehensionExpr, EntryExpr, Expr, LiteralValue, operators};
 use cel::common::types::CelBool;
+use cel::common::value::Val;
 use cel::parser::Parser;
 use cel::{Context, Env, ExecutionError, IdedExpr, Value};
 use serde_json::Value as Json;
@@ -27,7 +29,7 @@ const TYPES: [&str; 10] = ["bool", "bytes", "double", "int", "list", "map", "nul
 
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
-/// A boolean CEL expression over `object`.
+/// A CEL expression over `object`.
 #[derive(Clone, Debug)]
 pub struct Expression {
     root: IdedExpr,
@@ -52,6 +54,8 @@ pub enum InvalidExpression {
     UnknownType(String),
     #[error("does not evaluate to a boolean; add a comparison")]
     NotBoolean,
+    #[error("does not evaluate to a string, number or boolean; select one item")]
+    NotScalar,
 }
 
 /// An evaluation error. It may quote the expression, but never object content.
@@ -63,6 +67,8 @@ pub enum EvaluationError {
     AllocationLimit,
     #[error("result is not a boolean")]
     NotBoolean,
+    #[error("result is not a string, finite number or boolean")]
+    NotScalar,
     #[error("field {0:?} does not exist")]
     NoField(String),
     /// A value has the wrong type or is out of range.
@@ -71,7 +77,26 @@ pub enum EvaluationError {
 }
 
 impl Expression {
+    /// Compiles a condition.
     pub fn compile(text: &str) -> Result<Self, InvalidExpression> {
+        let parsed = Self::parse(text)?;
+        match &parsed.root.expr {
+            Expr::Literal(LiteralValue::Boolean(_)) => Ok(parsed),
+            Expr::List(_) | Expr::Map(_) | Expr::Literal(_) => Err(InvalidExpression::NotBoolean),
+            _ => Ok(parsed),
+        }
+    }
+
+    pub fn compile_scalar(text: &str) -> Result<Self, InvalidExpression> {
+        let parsed = Self::parse(text)?;
+        if matches!(parsed.root.expr, Expr::List(_) | Expr::Map(_)) {
+            Err(InvalidExpression::NotScalar)
+        } else {
+            Ok(parsed)
+        }
+    }
+
+    fn parse(text: &str) -> Result<Self, InvalidExpression> {
         if text.len() > limits::HEALTH_EXPRESSION_BYTES_MAX {
             return Err(InvalidExpression::TooLong(text.len()));
         }
@@ -89,18 +114,52 @@ impl Expression {
             Err(_) => return Err(InvalidExpression::Syntax("syntax error".into())),
         };
         prepare(&mut root, limits::HEALTH_EXPRESSION_DEPTH_MAX, &mut vec![OBJECT.to_owned()])?;
-        match &root.expr {
-            Expr::List(_) | Expr::Map(_) => return Err(InvalidExpression::NotBoolean),
-            Expr::Literal(literal) if !matches!(literal, LiteralValue::Boolean(_)) => {
-                return Err(InvalidExpression::NotBoolean);
-            }
-            _ => {}
-        }
         Ok(Self { root, text: text.to_owned() })
     }
 
-    /// Evaluates the expression against an object.
+    /// Evaluates a condition against an object.
     pub fn evaluate(&self, object: &Json) -> Result<bool, EvaluationError> {
+        let result = self.resolve(object, |value| value.downcast_ref::<CelBool>().map(|value| *value.inner()))?;
+        result.ok_or(EvaluationError::NotBoolean)
+    }
+
+    /// Returns a string as it is, and a number or boolean as text.
+    pub fn evaluate_scalar(&self, object: &Json) -> Result<String, EvaluationError> {
+        self.resolve(object, value::scalar_text)?.ok_or(EvaluationError::NotScalar)
+    }
+
+    /// The map keys that the expression can look up, at any depth. `None` if it computes one.
+    #[must_use]
+    pub fn keys(&self) -> Option<BTreeSet<&str>> {
+        let (mut keys, mut rest) = (BTreeSet::new(), vec![&self.root]);
+        while let Some(node) = rest.pop() {
+            match &node.expr {
+                Expr::Literal(LiteralValue::String(text)) => keys.extend([text.inner()]),
+                Expr::Select(select) => {
+                    keys.insert(select.field.as_str());
+                    rest.push(&select.operand);
+                }
+                Expr::Call(call) => {
+                    if call.func_name == operators::INDEX && !matches!(call.args.last()?.expr, Expr::Literal(_)) {
+                        return None;
+                    }
+                    rest.extend(call.args.iter().chain(call.target.as_deref()));
+                }
+                Expr::List(list) => rest.extend(&list.elements),
+                Expr::Map(map) => {
+                    for entry in &map.entries {
+                        let EntryExpr::MapEntry(entry) = &entry.expr else { return None };
+                        rest.extend([&entry.key, &entry.value]);
+                    }
+                }
+                Expr::Comprehension(item) => rest.extend([&item.iter_range, &item.loop_cond, &item.loop_step]),
+                Expr::Unspecified | Expr::Literal(_) | Expr::Ident(_) | Expr::Struct(_) => {}
+            }
+        }
+        Some(keys)
+    }
+
+    fn resolve<T>(&self, object: &Json, convert: fn(&dyn Val) -> T) -> Result<T, EvaluationError> {
         // One step may read the whole object, so larger objects get fewer steps.
         let steps = (limits::HEALTH_WORK_BYTES_MAX / value::bytes(object).max(1)).min(limits::HEALTH_STEPS_MAX);
         let left = Arc::new(AtomicUsize::new(steps));
@@ -132,7 +191,7 @@ impl Expression {
             return Err(EvaluationError::TooManySteps);
         }
         match result {
-            Ok(value) => value.downcast_ref::<CelBool>().map(|value| *value.inner()).ok_or(EvaluationError::NotBoolean),
+            Ok(value) => Ok(convert(value.as_ref())),
             Err(error) => Err(self.explain(&error)),
         }
     }

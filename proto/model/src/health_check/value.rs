@@ -21,6 +21,14 @@ pub(super) fn of(json: &Json) -> Box<dyn Val + '_> {
     }
 }
 
+pub(super) fn scalar_text(value: &dyn Val) -> Option<String> {
+    let text = value.downcast_ref::<CelString<'_>>().map(|text| text.inner().to_owned());
+    text.or_else(|| Some(value.downcast_ref::<CelBool>()?.inner().to_string()))
+        .or_else(|| Some(value.downcast_ref::<CelInt>()?.inner().to_string()))
+        .or_else(|| Some(value.downcast_ref::<CelUInt>()?.inner().to_string()))
+        .or_else(|| Some(*value.downcast_ref::<CelDouble>()?.inner()).filter(|n| n.is_finite()).map(|n| n.to_string()))
+}
+
 /// The approximate size of a JSON value, in bytes.
 pub(super) fn bytes(json: &Json) -> usize {
     match json {

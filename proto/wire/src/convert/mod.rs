@@ -8,6 +8,7 @@ mod delta;
 mod enums;
 mod hello;
 mod live_diff;
+pub mod live_fields;
 pub mod logs;
 mod object_list;
 mod object_tree;

@@ -1,4 +1,4 @@
-//! Per-session queue of messages to the hub. Reports are coalesced per bundle; all other messages keep their order.
+//! Per-session queue of messages to the hub. Reports and live fields are coalesced per bundle; all other messages keep their order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -9,6 +9,7 @@ use futures::Stream;
 use parking_lot::Mutex;
 use proto_model::Report;
 use proto_model::delta::ToHub;
+use proto_model::live_fields::FieldReport;
 use proto_model::resume::PartialPart;
 use proto_wire::sync::SpokeMessage;
 use proto_wire::{Messages, to_hub};
@@ -23,11 +24,20 @@ struct Queue {
     reports: BTreeMap<String, Report>,
     /// Bundles with a queued report, oldest first.
     report_order: VecDeque<String>,
+    /// Sent last, so that they never delay a rollout.
+    fields: VecDeque<FieldReport>,
 }
 
 impl Queue {
     /// Returns false if the queue has overflowed.
     fn push(&mut self, message: ToHub) -> bool {
+        if let ToHub::Fields(report) = message {
+            match self.fields.iter_mut().find(|queued| queued.bundle == report.bundle) {
+                Some(queued) => *queued = report,
+                None => self.fields.push_back(report),
+            }
+            return true;
+        }
         if let ToHub::Report(report) = message {
             let bundle = report.bundle.clone();
             if self.reports.insert(bundle.clone(), report).is_none() {
@@ -45,7 +55,7 @@ impl Queue {
         if let Some(message) = self.messages.pop_front() {
             return Some(message);
         }
-        let bundle = self.report_order.pop_front()?;
+        let Some(bundle) = self.report_order.pop_front() else { return self.fields.pop_front().map(ToHub::Fields) };
         self.reports.remove(&bundle).map(ToHub::Report)
     }
 }

@@ -10,6 +10,7 @@ mod drift;
 mod inspect;
 mod inventories;
 mod live_diff;
+mod live_fields;
 mod manifest;
 mod object_list;
 mod object_state;
@@ -27,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::annotations::Prune;
 use proto_model::assign::Entry;
+use proto_model::live_fields::{FieldRequest, Reading};
 use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::{Identity, Report, ansible};
 
@@ -48,6 +50,7 @@ use discovery::Discovery;
 use inspect::Inspector;
 use inventories::InventoryWriter;
 use live_diff::LiveDiff;
+use live_fields::LiveFields;
 use ownership::Owners;
 use queue::WorkQueue;
 use recovery::InventoryRecovery;
@@ -65,6 +68,8 @@ pub(crate) struct Reconciler {
     recovery: InventoryRecovery,
     inventories: InventoryWriter,
     live_diff: LiveDiff,
+    /// By bundle. A request can arrive before its bundle, and outlasts its stream so that a reconnect restarts no watch.
+    live_fields: BTreeMap<String, LiveFields>,
     changed_reports: BTreeSet<String>,
 }
 
@@ -273,6 +278,15 @@ impl Backend for Reconciler {
         std::mem::take(&mut self.changed_reports)
     }
 
+    fn define_fields(&mut self, request: &FieldRequest) {
+        self.live_fields.entry(request.bundle.clone()).or_default().define(&request.fields);
+        self.queue.push(&request.bundle);
+    }
+
+    fn readings(&self, name: &str, now: u64) -> Option<Vec<Reading>> {
+        self.live_fields.get(name)?.readings(now)
+    }
+
     fn prune_policies(&self, name: &str) -> BTreeMap<Identity, Prune> {
         let objects = self.bundles.get(name).into_iter().flat_map(|bundle| &bundle.objects);
         objects.map(|(identity, object)| (identity.clone(), object.policy().prune)).collect()
@@ -362,7 +376,18 @@ impl Reconciler {
     }
 
     fn reconcile_bundle(&mut self, env: &mut Env<'_>, name: &str) {
+        if let Some((fields, bundle)) = self.live_fields.get_mut(name).zip(self.bundles.get_mut(name)) {
+            fields.select(bundle, &mut self.watches, self.live_diff.policy());
+        }
+        if self.live_fields.get(name).is_some_and(LiveFields::is_empty) {
+            self.live_fields.remove(name);
+        }
         self.bundle(env, name).reconcile();
+        if let Some((fields, bundle)) = self.live_fields.get_mut(name).zip(self.bundles.get_mut(name))
+            && fields.refresh(bundle, &self.watches, env.store.contents().get(name), env.cx.now())
+        {
+            self.changed_reports.insert(name.to_owned());
+        }
         let is_scan_pending = self.recovery.is_first_scan_pending(env.store.ledger());
         if report::refresh(env, &mut self.bundles, &mut self.queue, &self.watches, name, is_scan_pending) {
             self.changed_reports.insert(name.to_owned());

@@ -50,7 +50,7 @@ fn assigned<'a>(bundles: &'a Bundles, name: &str) -> Result<&'a Bundle, String> 
     bundles.get(name).ok_or_else(|| format!("the spoke has not received an assignment for bundle {name} yet"))
 }
 
-fn desired_marks(content: &Content, object: &ObjectState) -> Option<BTreeSet<String>> {
+pub(super) fn desired_marks(content: &Content, object: &ObjectState) -> Option<BTreeSet<String>> {
     let body = content.body(content.variant().objects.get(object.target.as_ref()?.index)?)?;
     let text = std::str::from_utf8(body).ok().filter(|text| text.contains(decrypted::ANNOTATION))?;
     Some(decrypted::paths(&[&serde_json::from_str(text).ok()?]))

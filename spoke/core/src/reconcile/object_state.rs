@@ -3,6 +3,7 @@
 mod preflight;
 mod readiness;
 mod requests;
+mod sample;
 
 use proto_model::annotations::{Prune, Replace};
 use proto_model::{Digest, Health, ObjectPolicy, name as names};
@@ -20,6 +21,7 @@ use preflight::Preflight;
 use readiness::Readiness;
 pub(super) use readiness::StorageClassCheck;
 use requests::Requests;
+use sample::Sample;
 
 #[derive(Debug, Default)]
 pub(super) struct ObjectState {
@@ -35,6 +37,8 @@ pub(super) struct ObjectState {
     pub(super) is_from_ledger: bool,
 
     pub(super) observed: LiveState,
+    /// Set if a live field reads the object.
+    pub(super) sample: Option<Box<Sample>>,
     /// The watch run that last reported the object.
     pub(super) seen_in_run: Option<u32>,
     /// We deleted it, or an earlier process may have. It counts against the permit once it is gone.
@@ -254,6 +258,9 @@ impl ObjectState {
         let new = LiveSummary::of(live, &names::field_manager(bundle), &self.observed, checks);
         if !self.live().is_some_and(|known| known.uid == new.uid && known.resource_version > new.resource_version) {
             self.observed = LiveState::Live(new);
+            if let Some(sample) = &mut self.sample {
+                sample.update(live);
+            }
         }
     }
 

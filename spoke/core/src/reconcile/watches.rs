@@ -85,9 +85,12 @@ impl Watches {
                 *chosen = version;
             }
         }
+        let sampled = bundles.all_objects().filter(|(_, object)| object.sample.is_some());
+        let sampled: Vec<&GroupKind> = sampled.map(|(identity, _)| &identity.kind).collect();
         let watch = |(kind, version): (&&GroupKind, &&str)| {
-            // One bundle's health check is enough to require whole objects.
+            // One bundle's health check or live field is enough to require whole objects.
             let depth = bundles.values().map(|bundle| bundle.checks.depth(kind)).max();
+            let depth = depth.max(sampled.contains(kind).then_some(Depth::Whole));
             (
                 Kind { kind: (*kind).clone(), version: (*version).to_owned() },
                 depth.unwrap_or_else(|| health::depth(kind)),
@@ -143,8 +146,9 @@ impl Watches {
                 object.drift.changed_by.clone_from(&live.changed_by);
             }
             became_healthy |= !was_healthy && object.is_healthy();
+            let is_sampled = object.sample.as_mut().is_some_and(|sample| sample.update(live));
             // Most events only repeat the response to our own apply.
-            let is_changed = previous != object.observed || object.requests.needs_get != needed_get;
+            let is_changed = is_sampled || previous != object.observed || object.requests.needs_get != needed_get;
             // The event can also precede that response. The queued steps then end with a full pass anyway.
             let is_pass_coming = object.requests.is_in_flight() && !bundle.queued_steps.is_empty();
             if object.record_completion() {

@@ -1,5 +1,6 @@
 //! The spoke's side of the sync protocol: the handshake, receiving changes and sending reports.
 
+mod field_sender;
 pub mod inbox;
 pub mod received;
 pub mod unpack;
@@ -22,6 +23,7 @@ use crate::ledger_store::{Commit, LedgerStore};
 use crate::lifecycle::Lifecycle;
 use crate::limits;
 use crate::status::ReportState;
+use field_sender::FieldSender;
 use inbox::Inbox;
 use received::Received;
 
@@ -53,6 +55,7 @@ struct Stream {
     sent_reports: BTreeMap<String, SentReport>,
     /// When the first rate-limited report may be sent.
     reports_due_at: Option<u64>,
+    fields: FieldSender,
     /// The change being received.
     inbox: Option<Inbox>,
     /// Change messages that wait for a ledger write to finish.
@@ -262,7 +265,22 @@ impl HubSession {
     }
 
     pub(crate) fn queue_reports(&mut self, bundles: impl IntoIterator<Item = String>) {
-        self.changed_reports.extend(bundles);
+        for bundle in bundles {
+            self.stream.iter_mut().for_each(|stream| stream.fields.on_change(&bundle));
+            self.changed_reports.insert(bundle);
+        }
+    }
+
+    pub(crate) fn on_field_request(&mut self, bundle: String) {
+        if let Some(stream) = &mut self.stream {
+            stream.fields.on_request(bundle);
+        }
+    }
+
+    pub(crate) fn send_fields(&mut self, cx: &mut Context, store: &LedgerStore, backend: &dyn Backend) {
+        if let Some(stream) = self.ready_stream(store) {
+            stream.fields.send(cx, backend);
+        }
     }
 
     /// Sends the queued reports that differ from the hub's copy.
@@ -299,7 +317,8 @@ impl HubSession {
         let stream = self.stream.as_ref()?;
         let missing_parts = stream.inbox.as_ref().map(|_| stream.request_missing_at);
         // A stream that is not ready needs no timer: the event that makes it ready also sends the reports.
-        let reports = stream.reports_due_at.filter(|_| stream.is_ready(store));
+        let reports =
+            stream.reports_due_at.into_iter().chain(stream.fields.next_wake()).filter(|_| stream.is_ready(store));
         missing_parts.into_iter().chain(reports).min()
     }
 

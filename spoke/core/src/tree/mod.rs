@@ -7,6 +7,7 @@
 
 mod answer;
 mod events;
+mod masked;
 mod reader;
 mod secrets;
 mod summary;
@@ -21,6 +22,7 @@ use proto_model::variant::ServiceAccount;
 
 use crate::port::Cluster;
 pub use answer::{Subject, TreeRead};
+pub(crate) use masked::evaluate_masked;
 use walk::Walk;
 
 /// What may be read on behalf of one bundle.

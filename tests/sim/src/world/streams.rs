@@ -104,7 +104,10 @@ impl World {
             }
             Some(SessionEvent::ResyncItem(recount)) => self.receive_recount(stream, recount),
             Some(SessionEvent::ResyncComplete) => self.finish_recount(stream),
-            Some(SessionEvent::Acked(_) | SessionEvent::Renew(_) | SessionEvent::Answer(..)) | None => {}
+            Some(
+                SessionEvent::Acked(_) | SessionEvent::Fields(_) | SessionEvent::Renew(_) | SessionEvent::Answer(..),
+            )
+            | None => {}
         }
         self.pump(stream);
     }

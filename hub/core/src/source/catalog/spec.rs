@@ -13,6 +13,7 @@ pub use super::image_spec::*;
 pub use super::metric_spec::*;
 pub use super::notification_spec::*;
 pub use super::policy_spec::*;
+pub use super::report_spec::{FieldTarget, ReportedField};
 pub use super::restart_on_change::RestartOnChange;
 pub use super::role_binding::{BindingSubject, BindingSubjectKind, Role, RoleBindingSpec};
 use super::scalar::Scalar;
@@ -126,6 +127,9 @@ pub struct BundleSpec {
     /// not replace such a Pod, so it blocks every rollback and fix. Defaults to `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replace_stuck_pods: bool,
+    /// Live fields: scalars that each cluster reports from the bundle's live objects. Changing them starts no rollout.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub report: Vec<ReportedField>,
 }
 
 /// Syntax of variable references.

@@ -4,6 +4,7 @@ mod ansible;
 mod apply_options;
 mod enroll_grants;
 mod metric_gates;
+mod report;
 
 use std::collections::BTreeMap;
 
@@ -258,6 +259,7 @@ pub(super) fn bundle(item: &Declared<BundleSpec>, out: &mut Vec<Finding>) {
     variables(item, &mut findings);
     render(item, &mut findings);
     apply_options::check(item, &mut findings);
+    report::check(&item.spec.report, &mut findings);
     ansible::check(item, &mut findings);
     ansible::check_site_dependencies(item, &mut findings);
 }

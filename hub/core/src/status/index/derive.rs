@@ -155,6 +155,7 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
             problem: problem.map(|problem| self.shared.problem(problem, target.cluster)),
             objects: u32::try_from(view.objects).unwrap_or(u32::MAX),
             changed_unix_millis: view.since_unix_millis.unwrap_or_default(),
+            fields: crate::status::live_fields::of(self.fleet, self.replica, target),
         })
     }
 

@@ -9,6 +9,7 @@ use proto_model::{Health, ProblemReason, Sync};
 use roaring::RoaringBitmap;
 
 use super::StatusIndex;
+use super::field_condition::FieldCondition;
 use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Severity};
 use super::tables::{Bitmaps, BundleTable, Facet};
 use crate::access::Scope;
@@ -31,6 +32,9 @@ pub struct Filter {
     /// Not assigned what Git asks for.
     pub behind: bool,
     pub suspended: bool,
+    pub fields: Vec<FieldCondition>,
+    /// The bundle declares live fields.
+    pub has_fields: bool,
     /// The caller's scope; `None` for everything. Pass the selected rows through [`super::ScopedIndex`].
     pub scope: Option<Scope>,
 }
@@ -42,7 +46,13 @@ impl Filter {
 
     /// Whether a state is asked for that a cluster cannot have on its own.
     fn needs_deployment(&self) -> bool {
-        self.unhealthy || self.behind || !self.health.is_empty() || !self.sync.is_empty() || !self.holds.is_empty()
+        self.unhealthy
+            || self.behind
+            || !self.health.is_empty()
+            || !self.sync.is_empty()
+            || !self.holds.is_empty()
+            || self.has_fields
+            || !self.fields.is_empty()
     }
 
     /// Whether a cluster is selected only through a deployment.
@@ -61,6 +71,9 @@ impl Filter {
     }
 
     fn deployments(&self, table: &BundleTable, clusters: &RoaringBitmap) -> RoaringBitmap {
+        if self.has_fields && table.fields.is_empty() {
+            return RoaringBitmap::new();
+        }
         let conditions: [Vec<Facet>; 6] = [
             self.health.iter().copied().map(Facet::Health).collect(),
             self.sync.iter().copied().map(Facet::Sync).collect(),
@@ -70,7 +83,8 @@ impl Filter {
             self.suspended.then_some(Facet::Suspended).into_iter().collect(),
         ];
         let conditions = conditions.into_iter().filter(|facets| !facets.is_empty());
-        conditions.fold(&table.all & clusters, |found, facets| found & table.facets.any_of(facets))
+        let found = conditions.fold(&table.all & clusters, |found, facets| found & table.facets.any_of(facets));
+        self.fields.iter().fold(found, |found, condition| found & table.meeting(condition))
     }
 }
 
@@ -128,7 +142,7 @@ pub struct Selection<'a> {
 
 pub(super) struct SelectedBundle<'a> {
     pub(super) name: &'a Arc<str>,
-    table: &'a BundleTable,
+    pub(super) table: &'a BundleTable,
     pub(super) clusters: RoaringBitmap,
 }
 
@@ -207,7 +221,7 @@ impl<'a> Selection<'a> {
         self.count(&group.clusters, bundles)
     }
 
-    fn count(&self, clusters: &RoaringBitmap, bundles: &[SelectedBundle<'_>]) -> Counts {
+    pub(super) fn count(&self, clusters: &RoaringBitmap, bundles: &[SelectedBundle<'_>]) -> Counts {
         let mut counts = Counts { clusters: clusters.len(), ..Counts::default() };
         let connections = self.index.clusters.by_connection.0.iter();
         let connections = connections.map(|(state, members)| (*state, members.intersection_len(clusters)));

@@ -7,7 +7,7 @@ use proto_model::ansible::Backend;
 use proto_model::{Health, ProblemReason, Sync};
 use serde::{Deserialize, Serialize};
 
-use crate::status::{Hold, HoldKind};
+use crate::status::{Hold, HoldKind, LiveField};
 
 /// The order of lists, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -68,9 +68,15 @@ pub struct DeploymentRow {
     pub objects: u32,
     /// 0 if unknown.
     pub changed_unix_millis: u64,
+    pub(super) fields: Option<Arc<Vec<LiveField>>>,
 }
 
 impl DeploymentRow {
+    #[must_use]
+    pub fn fields(&self) -> &[LiveField] {
+        self.fields.as_deref().map(Vec::as_slice).unwrap_or_default()
+    }
+
     /// Includes a suspension that an old spoke ignores, because the hub still holds back its updates.
     pub(super) fn is_suspended(&self) -> bool {
         self.suspended || self.hold.as_ref().is_some_and(|hold| hold.kind == HoldKind::Suspended)

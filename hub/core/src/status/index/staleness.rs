@@ -137,6 +137,9 @@ impl BundleTracker {
             self.stale |= &table.all;
             self.is_rollout_stale = true;
         }
+        if before.live_fields.get(name) != fleet.live_fields.get(name) {
+            self.stale |= &table.all;
+        }
         let (old, new) = (before.bundles.get(name), fleet.bundles.get(name));
         let site_waits = new.map(|new| sites::waits(fleet, new)).unwrap_or_default();
         self.stale |= changed_members(&mem::replace(&mut self.site_waits, site_waits), &self.site_waits);

@@ -6,11 +6,12 @@ use std::sync::{Arc, LazyLock};
 use proto_model::{Health, Sync};
 use roaring::RoaringBitmap;
 
+use super::field_condition::{FieldCondition, SortedValue};
 use super::journal::{Batch, Table};
 use super::rows::{ClusterRow, ConnectionState, DeploymentRow, Severity};
 use crate::source::selector;
 use crate::state::Column;
-use crate::status::HoldKind;
+use crate::status::{HoldKind, LiveField};
 
 /// Sets of cluster numbers by key. None of them is empty.
 #[derive(Clone, Debug, PartialEq)]
@@ -85,6 +86,30 @@ fn error(row: &DeploymentRow) -> Option<&Arc<str>> {
     row.problem.as_ref().filter(|_| row.is_unhealthy()).map(|problem| &problem.folded)
 }
 
+/// One live field in the deployments of one bundle.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct FieldColumn {
+    pub(super) values: Bitmaps<Option<SortedValue>>,
+    pub(super) stale: RoaringBitmap,
+}
+
+fn replace_fields(columns: &mut BTreeMap<String, FieldColumn>, number: u32, old: &[LiveField], new: &[LiveField]) {
+    let key = |field: &LiveField| field.value.as_ref().ok().cloned().map(SortedValue::new);
+    for field in old.iter().filter(|field| !new.contains(field)) {
+        let Some(column) = columns.get_mut(&field.name) else { continue };
+        column.values.remove(&key(field), number);
+        column.stale.remove(number);
+        if column.values.0.is_empty() {
+            columns.remove(&field.name);
+        }
+    }
+    for field in new.iter().filter(|field| !old.contains(field)) {
+        let column = columns.entry(field.name.clone()).or_default();
+        column.values.insert(key(field), number);
+        column.stale.extend(field.stale_since_unix_millis.map(|_| number));
+    }
+}
+
 /// The deployments of one bundle.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct BundleTable {
@@ -92,15 +117,25 @@ pub(super) struct BundleTable {
     pub(super) all: RoaringBitmap,
     pub(super) facets: Bitmaps<Facet>,
     pub(super) errors: Bitmaps<Arc<str>>,
+    pub(super) fields: BTreeMap<String, FieldColumn>,
 }
 
 impl BundleTable {
+    pub(super) fn meeting(&self, condition: &FieldCondition) -> RoaringBitmap {
+        let values = self.fields.get(&condition.name).into_iter().flat_map(|column| &column.values.0);
+        let matching = values.filter(|(value, _)| condition.matches(value.as_ref()));
+        roaring::MultiOps::union(matching.map(|(_, members)| members))
+    }
+
     /// Stores or removes a row, and returns whether that changed it.
     pub(super) fn set(&mut self, number: u32, row: Option<DeploymentRow>) -> bool {
         let old = self.rows.get(&number);
         if old == row.as_ref() {
             return false;
         }
+        let [old_fields, new_fields] =
+            [old, row.as_ref()].map(|row| row.map(DeploymentRow::fields).unwrap_or_default());
+        replace_fields(&mut self.fields, number, old_fields, new_fields);
         if let Some(old) = old {
             for facet in facets(old) {
                 self.facets.remove(&facet, number);

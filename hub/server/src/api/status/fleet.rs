@@ -54,22 +54,30 @@ impl FleetQueries {
         mut request: wire::GetSummaryRequest,
     ) -> Reply<wire::GetSummaryResponse> {
         let (size, token) = (std::mem::take(&mut request.page_size), std::mem::take(&mut request.page_token));
-        let page = Page::<GroupKey>::new(size, &token, &request)?;
         if let Some(GroupBy::ByLabel(key)) = &request.group_by {
             check_by_label(key)?;
         }
         let indexer = Arc::clone(&self.indexer);
-        self.query(caller, request.filter, move |index, filter, scoped| {
+        self.query(caller, request.filter.clone(), move |index, filter, scoped| {
             let selection = index.select(&filter);
-            let groups = match request.group_by {
-                Some(GroupBy::ByBundle(true)) => selection.by_bundle(),
-                Some(GroupBy::ByLabel(key)) => selection.by_label(&key),
-                Some(GroupBy::ByBundle(false)) | None => Vec::new(),
+            let worst_first = |groups: Vec<Group>| {
+                let page = Page::<GroupKey>::new(size, &token, &request)?;
+                Ok::<_, Status>(page.fill(following(&groups, &page).map(|group| {
+                    let counts = Some(fleet_wire::counts(&selection.counts(group)));
+                    (group.key.clone(), wire::Group { name: group.name().to_owned(), counts, ..Default::default() })
+                })))
             };
-            let (groups, next_page_token) = page.fill(following(&groups, &page).map(|group| {
-                let counts = Some(fleet_wire::counts(&selection.counts(group)));
-                (group.key.clone(), wire::Group { name: group.name().to_owned(), counts })
-            }));
+            let (groups, next_page_token) = match &request.group_by {
+                Some(GroupBy::ByBundle(true)) => worst_first(selection.by_bundle())?,
+                Some(GroupBy::ByLabel(key)) => worst_first(selection.by_label(key))?,
+                Some(GroupBy::ByBundle(false)) | None => worst_first(Vec::new())?,
+                Some(GroupBy::ByField(name)) => {
+                    super::live_fields::check(index, &filter, name)?;
+                    let page = Page::<Option<String>>::new(size, &token, &request)?;
+                    let groups = selection.by_field(name, page.after.as_ref().map(|value| value.as_deref()));
+                    page.fill(groups.map(|group| (group.value.map(str::to_owned), fleet_wire::field_group(&group))))
+                }
+            };
             let (errors, omitted) = selection.errors();
             Ok(wire::GetSummaryResponse {
                 total: Some(fleet_wire::counts(&selection.total())),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::access::Scope;
 use hub_core::status::index::{
-    ClusterRow, ConnectionState, Counts, DeploymentRow, ErrorCount, Filter, Kind, ScopedIndex, StatusIndex,
+    ClusterRow, ConnectionState, Counts, DeploymentRow, ErrorCount, FieldGroup, Filter, Kind, ScopedIndex, StatusIndex,
 };
 use hub_core::status::{Hold, HoldKind};
 use proto_model::ansible::Backend;
@@ -13,7 +13,7 @@ use proto_model::{Health, Sync};
 use proto_wire::{status as wire, timestamp};
 use tonic::Status;
 
-use super::names;
+use super::{live_fields, names};
 use crate::limits;
 use crate::status::SourceSummary;
 
@@ -82,7 +82,7 @@ pub(super) fn filter(
     let bundles = bundles.into_iter().map(|name| {
         scoped.as_ref().map_or_else(|| index.resolve_bundle(name), |one| one.resolve_bundle(name)).map(str::to_owned)
     });
-    Ok(Filter {
+    let checked = Filter {
         selector,
         bundles: bundles.collect::<Result<_, _>>().map_err(names::to_status)?,
         health: enum_values("filter.health", &filter.health, health_from)?,
@@ -94,7 +94,10 @@ pub(super) fn filter(
         suspended: filter.suspended,
         scope,
         clusters: filter.clusters.into_iter().collect(),
-    })
+        fields: Vec::new(),
+        has_fields: filter.has_fields,
+    };
+    live_fields::add_conditions(index, checked, &filter.fields)
 }
 
 pub(super) fn count(number: u64) -> u32 {
@@ -138,6 +141,15 @@ pub(super) fn counts(counts: &Counts) -> wire::Counts {
         up_to_date: count(counts.up_to_date),
         holds: holds.collect(),
         commits: commits.collect(),
+    }
+}
+
+pub(super) fn field_group(group: &FieldGroup<'_>) -> wire::Group {
+    wire::Group {
+        name: group.value.unwrap_or_default().to_owned(),
+        counts: Some(counts(&group.counts)),
+        no_value: group.value.is_none(),
+        stale_deployments: count(group.stale_deployments),
     }
 }
 
@@ -210,5 +222,6 @@ pub(super) fn deployment(cluster: &str, bundle: &str, row: &DeploymentRow) -> wi
         problem_reason: row.problem.as_ref().and_then(|problem| Some(problem.reason?.to_string())).unwrap_or_default(),
         objects: row.objects,
         change_time: timestamp(row.changed_unix_millis),
+        fields: row.fields().iter().map(live_fields::to_wire).collect(),
     }
 }

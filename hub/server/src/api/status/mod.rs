@@ -10,6 +10,7 @@ mod history;
 mod images;
 mod labels;
 pub(super) mod live_diff;
+mod live_fields;
 mod logs;
 pub(super) mod names;
 mod object_tree;

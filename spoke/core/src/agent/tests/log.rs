@@ -59,6 +59,7 @@ impl World {
             ToHub::Report(report) => {
                 format!("send Report {} {} {}", report.bundle, report.sync, report.health)
             }
+            ToHub::Fields(report) => format!("send Fields {}", report.bundle),
             ToHub::Resume(received) => {
                 format!("send Resume {}", received.keys().cloned().collect::<Vec<_>>().join(" "))
             }
