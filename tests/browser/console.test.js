@@ -1,6 +1,7 @@
 // Uses the console as an operator and as a viewer. tests/wire/tests/wire/console.rs runs the fleet in `fleet/`.
 
 import assert from "node:assert/strict";
+import { filtersByField } from "./fields.js";
 import { ask, withBrowser } from "./harness.js";
 import { fetchesASource, steersARollout, suspendsClusters } from "./incident.js";
 import { confirm, forceSubmit, link, release } from "./steps.js";
@@ -212,6 +213,7 @@ await withBrowser(async (browser) => {
     await survivesARestart(page);
     await approvesDeletions(page);
     await comparesVersions(page);
+    await filtersByField(page);
     await showsTheOtherPages(page);
     await fetchesASource(page, viewer);
     await steersARollout(page);

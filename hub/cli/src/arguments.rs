@@ -107,7 +107,7 @@ enum Command {
     /// On a terminal, more than 100 deployments are shown as a summary with the worst ones; --all lists every one. A
     /// deployment is one bundle in one cluster.
     Status(fleet::status::Arguments),
-    /// List clusters, bundles, versions, rollouts, objects, sources, join tokens, events or past assignments
+    /// List clusters, bundles, versions, fields, rollouts, objects, sources, join tokens, events or past assignments
     #[command(subcommand)]
     Get(Get),
     /// Show the details of a cluster or of a bundle's rollout

@@ -13,7 +13,7 @@ use proto_wire::status::{
 };
 
 use super::selection::Selection;
-use super::{events, images, objects, records, short, tone, versions};
+use super::{events, fields, images, objects, records, short, tone, versions};
 use crate::client::Client;
 use crate::fleet::shown_commit;
 use crate::output::list::ListOutput;
@@ -44,6 +44,11 @@ pub enum Resource {
     /// that is not fully applied. To name the clusters with an image, use --image PATTERN --by-cluster -o name.
     #[command(alias = "version")]
     Versions(versions::Arguments),
+    /// List the live fields that clusters report, as a bundle's `report` declares them
+    ///
+    /// AGE is the time since the value changed. An offline cluster shows its last value, marked as stale.
+    #[command(alias = "field")]
+    Fields(fields::Arguments),
     /// List Git sources with their head commit and last fetch
     #[command(alias = "source")]
     Sources {
@@ -110,6 +115,7 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     match resource {
         Resource::Objects(arguments) => return objects::run(client, arguments).await,
         Resource::Versions(arguments) => return versions::run(client, arguments).await,
+        Resource::Fields(arguments) => return Box::pin(fields::run(client, arguments)).await,
         Resource::Images { output } => return images::run(client, output).await,
         Resource::Clusters(arguments) => return clusters(client, arguments).await,
         Resource::Events(arguments) => return events::events(client, arguments).await,

@@ -3,6 +3,7 @@
 pub mod diff;
 pub mod events;
 pub mod explain;
+pub mod fields;
 pub mod get;
 pub mod images;
 pub mod inventory;

@@ -7,6 +7,7 @@ pub mod access;
 pub mod detail;
 pub mod document;
 pub(crate) mod field_diff;
+pub mod fields;
 pub mod history;
 pub mod images;
 pub mod list;

@@ -4,8 +4,8 @@ use maud::{Markup, html};
 use proto_wire::status::get_summary_request::GroupBy;
 use proto_wire::status::{Counts, Filter, GetSummaryRequest, HoldKind, ListBundleDeploymentsRequest, PastRollout};
 
-use super::Grouping;
 use super::bundle_header::Overview;
+use super::{Grouping, live_fields};
 use crate::actions::{Action, deletions};
 use crate::client::{Client, ROWS, Result, of_bundle};
 use crate::location::Location;
@@ -15,6 +15,9 @@ use crate::view::{self, count, map, number, state};
 pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle: &str) -> Result<()> {
     let overview = Overview::start(page, client, at, bundle).await?;
     let at = &at.clone().with("done", "");
+    if at.get("tab") == live_fields::TAB {
+        return Box::pin(live_fields::fill(page, client, at, &overview.rollout.bundle)).await;
+    }
     if overview.held_by(HoldKind::Guard) > 0 {
         let blocked = deletions::load(client, bundle).await?;
         let link = Action::ApproveDeletions.link(&overview.rollout).with("goal", &blocked.digest);

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use proto_wire::status::{Counts, GetSummaryRequest, HoldKind, ResourceKind, RolloutDetails, RolloutPhase};
 
+use super::live_fields;
 use crate::actions::Action;
 use crate::client::{Client, Commits, Result, of_bundle};
 use crate::location::Location;
@@ -68,8 +69,13 @@ impl Overview {
                 @if !self.may_operate { p #read-only .muted { "Actions need the operator role for this bundle." } }
             }
         };
-        let tabs = [("Rollout", "rollouts", is_rollout), ("Clusters and history", "bundles", !is_rollout)];
-        let tabs = tabs.map(|(name, path, is_current)| (name, Location::of(path, &rollout.bundle), is_current));
+        let is_fields = !is_rollout && at.get("tab") == live_fields::TAB;
+        let link = |section| Location::of(section, &rollout.bundle);
+        let tabs = [
+            ("Rollout", link("rollouts"), is_rollout),
+            ("Clusters and history", link("bundles"), !is_rollout && !is_fields),
+            ("Fields", link("bundles").with("tab", live_fields::TAB), is_fields),
+        ];
         let section = if is_rollout { "Rollouts" } else { "Bundles" };
         html! {
             (view::item_header(section, &rollout.bundle, state::rollout(rollout.state()), details, controls))

@@ -50,6 +50,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, name: 
         _ => {
             let commits = client.commits(deployments.iter().map(|one| (&*one.bundle, &*one.commit)).collect()).await?;
             page.add(Slot::Main, "bundles", bundles(cluster, &deployments, &commits, !grants.is_empty()));
+            page.add(Slot::Main, "fields", super::live_fields::of_cluster(&deployments));
         }
     }
     Ok(())

@@ -11,6 +11,7 @@ pub(crate) mod clusters;
 pub(crate) mod fleet;
 pub(crate) mod hub;
 pub(crate) mod images;
+mod live_fields;
 pub(crate) mod logs;
 pub(crate) mod object;
 mod object_tree;

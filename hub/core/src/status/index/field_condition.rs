@@ -69,6 +69,12 @@ enum Test {
 }
 
 impl FieldCondition {
+    /// Whether it tests the value, and not only that there is one.
+    #[must_use]
+    pub fn is_comparison(&self) -> bool {
+        !matches!(self.test, Test::HasValue(_))
+    }
+
     /// `None` is a field without a value.
     pub(super) fn matches(&self, value: Option<&SortedValue>) -> bool {
         match (&self.test, value) {
