@@ -39,6 +39,7 @@ mod settings;
 mod site_dependencies;
 pub mod sops;
 mod source_recipes;
+mod supplied;
 mod touched;
 mod unread_files;
 mod unused;

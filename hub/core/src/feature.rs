@@ -100,6 +100,10 @@ features! {
     }
     Logs { level: 9, text: "`drover logs`" }
     LiveFields { level: 9, text: "`report`", fields: ["Bundle.report"] }
+    SuppliedVariables {
+        level: 9, rules: proto_model::supplied::APPLY_RULES, text: "variables from a cluster's ConfigMap or Secret",
+        fields: ["VariableSet.fromCluster", "VariableSet.fromSecret", "VariableSet.examples", "Source.may.secretVariables"]
+    }
     MergeKeys { level: 9, rules: 5, text: "YAML merge keys in `encryptedVars`" }
     CommitHistory { level: 9, text: "authors and subjects of commits in `drover get events`" }
     ApprovedTransfers { level: 9, text: "guarding transferred objects whose deletion was approved" }

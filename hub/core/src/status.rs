@@ -73,6 +73,10 @@ pub trait StatusSource: Facts {
     fn since_unix_millis(&self, _cluster: &str, _bundle: &str) -> Option<u64> {
         None
     }
+    /// `None` while the body is missing.
+    fn variable_table(&self, _: &Digest) -> Option<Arc<proto_model::Variables>> {
+        None
+    }
     fn planner_inputs(&self) -> PlannerInputs {
         PlannerInputs::default()
     }

@@ -15,6 +15,7 @@ mod parallel;
 mod redact;
 mod rendered;
 mod renderer;
+mod supplied;
 pub mod worktree;
 
 pub use chart_cache::ChartCache;

@@ -63,7 +63,13 @@ impl Renderer {
         read: impl Fn(&str) -> Option<Arc<[u8]>>,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<Rendered, RenderError> {
-        self.render_with(input, &read, is_wanted, Decryption::Keys(&self.keys))
+        self.render_with(input, &read, is_wanted, Decryption::Keys(&self.keys)).map_err(|mut error| {
+            // One cluster's value is no defect of the commit. The goals hold that cluster, or the bundle if nothing renders.
+            if !input.supplied.is_empty() && input.instance.is_none() && !error.is_transient {
+                error.defects.iter_mut().for_each(|defect| defect.note = true);
+            }
+            error
+        })
     }
 
     pub(crate) fn render_with(
@@ -77,7 +83,11 @@ impl Renderer {
         let read = |path: &str| {
             archives.get(path).cloned().or_else(|| read(path)).or_else(|| self.provider_archive(input, path))
         };
-        encrypted::render(Runner::new(&self.programs, is_wanted, decryption), input, &read)
+        let render =
+            |input: &RenderInput| encrypted::render(Runner::new(&self.programs, is_wanted, decryption), input, &read);
+        let rendered = render(input)?;
+        crate::supplied::check(input, &rendered, render)?;
+        Ok(rendered)
     }
 
     fn archives(&self, input: &RenderInput) -> Result<Files, RenderError> {

@@ -169,7 +169,7 @@ impl Worktree {
         defects.extend(wanted.defects.iter().cloned());
         let clusters: Vec<ClusterFacts> = (0..)
             .zip(role.clusters(&parsed.catalog))
-            .map(|(number, (name, labels))| ClusterFacts { number, name, labels })
+            .map(|(number, (name, labels))| ClusterFacts { number, name, labels, ..ClusterFacts::default() })
             .collect();
         let mut worktree = Self {
             role: role.clone(),
@@ -213,6 +213,7 @@ impl Worktree {
                     Err(error) => {
                         renderings.failed.insert(input.digest);
                         self.defects.extend(error.defects);
+                        self.defects.extend(self.example_note(input));
                     }
                 }
             }
@@ -238,7 +239,7 @@ impl Worktree {
 
     /// The shared declarations, with those of the root source first.
     fn common(&self) -> SharedDeclarations<'_> {
-        SharedDeclarations::of(self.role.root.as_deref().into_iter().chain([&self.catalog]))
+        SharedDeclarations::of(self.role.root.as_deref().into_iter().chain([&self.catalog])).with_examples()
     }
 
     /// All defects and notes, sorted by file and line.
@@ -251,6 +252,7 @@ impl Worktree {
         self.rollout_notes(&mut defects);
         self.check_bundle_limit(&mut defects);
         self.variable_notes(&mut defects);
+        self.hiding_default_notes(&mut defects);
         self.host_notes(&mut defects);
         for (full_path, item) in &self.catalog.bundles {
             let note = |path: &str, message: &str| item.defect(path, message).as_note();

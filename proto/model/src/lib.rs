@@ -36,6 +36,7 @@ pub mod report;
 pub mod restart;
 pub mod resume;
 pub mod stored;
+pub mod supplied;
 pub mod suspend;
 pub mod time;
 pub mod token;

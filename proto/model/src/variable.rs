@@ -14,6 +14,8 @@ pub enum Value {
     /// A number, exactly as written.
     Number(String),
     Bool(bool),
+    /// Stands for the entry of this name in the cluster's Secret, which only the spoke knows.
+    Secret,
 }
 
 impl Value {
@@ -24,6 +26,7 @@ impl Value {
             Self::Text(text) | Self::Number(text) => text,
             Self::Bool(true) => "true",
             Self::Bool(false) => "false",
+            Self::Secret => crate::difference::MASK,
         }
     }
 }
@@ -43,6 +46,8 @@ enum Stored {
     Number(String),
     #[serde(rename = "b")]
     Bool(bool),
+    #[serde(rename = "secret")]
+    Secret,
 }
 
 impl Serialize for Value {
@@ -51,6 +56,7 @@ impl Serialize for Value {
             Self::Text(text) => Stored::Text(text),
             Self::Number(text) => Stored::Number(text),
             Self::Bool(value) => Stored::Bool(value),
+            Self::Secret => Stored::Secret,
         }
         .serialize(serializer)
     }
@@ -63,6 +69,7 @@ impl<'de> Deserialize<'de> for Value {
             Stored::Number(text) if text.len() <= 64 => Self::Number(text),
             Stored::Number(_) => return Err(de::Error::custom("number is longer than 64 digits")),
             Stored::Bool(value) => Self::Bool(value),
+            Stored::Secret => Self::Secret,
         })
     }
 }
@@ -74,6 +81,11 @@ impl<'de> Deserialize<'de> for Value {
 pub struct Variables(pub BTreeMap<String, Value>);
 
 impl Variables {
+    /// The names whose values are in the cluster's Secret.
+    pub fn secret_names(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().filter(|(_, value)| **value == Value::Secret).map(|(name, _)| name)
+    }
+
     #[must_use]
     pub fn digest(&self) -> Digest {
         Digest::of(&self.encode())

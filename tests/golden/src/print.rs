@@ -95,7 +95,7 @@ fn variables(variables: &Variables) -> String {
     let entries = variables.0.iter().map(|(name, value)| match value {
         Value::Text(text) => format!("{name}={text:?}"),
         Value::Number(text) => format!("{name}={text}"),
-        Value::Bool(value) => format!("{name}={value}"),
+        Value::Bool(_) | Value::Secret => format!("{name}={value}"),
     });
     let entries: Vec<String> = entries.collect();
     if entries.is_empty() { "no variables".into() } else { entries.join(" ") }

@@ -13,6 +13,7 @@ use super::early_binding::NeededVariable;
 use super::input::{Engine, Provider, RENDERER_VERSION, RenderInput, Tools};
 use super::recipe::{OverrideInput, ProviderRecipe, Recipe};
 use super::sops;
+use super::supplied::{self, Need, Withheld};
 use super::variables::{ClusterFacts, SharedDeclarations, fill_optional, layers, needed_variables, optional_names};
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
@@ -34,8 +35,9 @@ pub struct Clusters<'a> {
     pub by_number: &'a BTreeMap<u32, &'a ClusterFacts>,
 }
 
-/// Distinguishes renderings: the index of the engine input, the matching overrides and the early variables.
-type CombinationKey = (usize, Vec<usize>, Variables);
+/// Distinguishes renderings: the index of the engine input, the matching overrides, the early variables and the names
+/// among them that the cluster supplied.
+type CombinationKey = (usize, Vec<usize>, Variables, BTreeSet<String>);
 
 impl Recipe {
     /// The renderings that these clusters need. A bundle without clusters is rendered once with its defaults, so that
@@ -48,19 +50,35 @@ impl Recipe {
         clusters: Clusters<'_>,
         tools: &Tools,
     ) -> Result<Vec<Combination>, Vec<Defect>> {
+        self.expand(item, common, clusters, tools).map(|(combinations, _)| combinations)
+    }
+
+    /// Like [`Self::combinations`], with the clusters that are in none of them for want of a value of their own.
+    pub(super) fn expand(
+        &self,
+        item: &Declared<BundleSpec>,
+        common: &SharedDeclarations<'_>,
+        clusters: Clusters<'_>,
+        tools: &Tools,
+    ) -> Result<(Vec<Combination>, Withheld), Vec<Defect>> {
         let mut by_key: BTreeMap<CombinationKey, RoaringBitmap> = BTreeMap::new();
-        let mut defects = Vec::new();
+        let (mut defects, mut withheld) = (Vec::new(), Withheld::new());
         let layers = layers(common, item, clusters.index);
         for ((engine_input, overrides), members) in self.groups(item, clusters.index) {
             let needs = self.needs(engine_input, &overrides);
             if needs.is_empty() {
-                by_key.insert((engine_input, overrides, Variables::default()), members);
+                by_key.insert((engine_input, overrides, Variables::default(), BTreeSet::new()), members);
                 continue;
             }
             let optional = optional_names(needs.iter().map(|need| (&*need.name, need.has_default)));
+            let open = needs.iter().map(Need::early).collect();
             for cluster in members.iter().filter_map(|number| clusters.by_number.get(&number)) {
-                let names = needs.iter().map(|need| &*need.name);
-                let table = fill_optional(needed_variables(&layers, names, cluster), &optional);
+                let mut table = needed_variables(&layers, needs.iter().map(|need| &*need.name), cluster);
+                let own = supplied::add_to(&mut table, &open, &layers, cluster);
+                let Ok(own) = own.map_err(|why| withheld.entry(why).or_default().insert(cluster.number)) else {
+                    continue;
+                };
+                let table = fill_optional(table, &optional);
                 if defects.len() < limits::DEFECTS_PER_BUNDLE_MAX {
                     defects.extend(variable_problems(&table, &needs).map(|problem| {
                         let message =
@@ -68,26 +86,22 @@ impl Recipe {
                         item.defect("spec.variables", message)
                     }));
                 }
-                by_key.entry((engine_input, overrides.clone(), table)).or_default().insert(cluster.number);
+                by_key.entry((engine_input, overrides.clone(), table, own)).or_default().insert(cluster.number);
             }
         }
         if by_key.len() > limits::RENDERINGS_PER_BUNDLE_MAX {
-            let (found, max) = (by_key.len(), limits::RENDERINGS_PER_BUNDLE_MAX);
-            let message = format!(
-                "the bundle's clusters need {found} different renderings, and the limit is {max}; use \
-                     variables in Helm values and Kustomize generators only where a template computes on them, \
-                     and leave the rest to be substituted in the cluster"
-            );
-            defects.push(item.defect("spec.variables", message));
+            defects.push(item.defect("spec.variables", too_many_renderings(by_key.len())));
         }
         if !defects.is_empty() {
             return Err(defects);
         }
-        if by_key.is_empty() {
+        if by_key.is_empty() && withheld.is_empty() {
             let engine_input = self.targets.first().copied().unwrap_or_default();
             let needs = self.needs(engine_input, &[]);
-            by_key
-                .extend(defaults(item, &needs).map(|table| ((engine_input, Vec::new(), table), RoaringBitmap::new())));
+            by_key.extend(
+                defaults(item, &needs)
+                    .map(|table| ((engine_input, Vec::new(), table, BTreeSet::new()), RoaringBitmap::new())),
+            );
         }
         let combine = |(key, clusters)| Combination { input: self.input(key, tools), clusters };
         let mut all: Vec<Combination> = by_key.into_iter().map(combine).collect();
@@ -97,7 +111,7 @@ impl Recipe {
         for entry in &mut all {
             entry.input.digest = input_digest(&entry.input);
         }
-        Ok(all)
+        Ok((all, withheld))
     }
 
     /// Groups clusters by engine input and by the overrides that affect their rendering.
@@ -141,7 +155,7 @@ impl Recipe {
         needs
     }
 
-    fn input(&self, (engine_input, overrides, early): CombinationKey, tools: &Tools) -> RenderInput {
+    fn input(&self, (engine_input, overrides, early, supplied): CombinationKey, tools: &Tools) -> RenderInput {
         let engine_input = self.engine_inputs.get(engine_input).cloned().unwrap_or_default();
         let overrides: Vec<_> = overrides.iter().filter_map(|index| self.overrides.get(*index)).collect();
         let mut how = engine_input.engine;
@@ -174,6 +188,7 @@ impl Recipe {
             engine: how,
             patches,
             early,
+            supplied,
             tools: tools.clone(),
             instance: None,
             additions,
@@ -187,9 +202,10 @@ impl ProviderRecipe {
     /// Gives each combination one rendering of this bundle from its own clusters. Splitting the combination by the
     /// renderings of its dependencies would multiply the renderings of every chart.
     fn add_to(&self, all: &mut [Combination], common: &SharedDeclarations<'_>, clusters: Clusters<'_>, tools: &Tools) {
-        let own =
-            self.valid.as_ref().and_then(|(item, recipe)| recipe.combinations(item, common, clusters, tools).ok());
-        let own: Option<Vec<_>> = own.map(|own| {
+        let own = self.valid.as_ref().and_then(|(item, recipe)| recipe.expand(item, common, clusters, tools).ok());
+        // A provider that is withheld everywhere still has its CRDs. Rendering without them would delete objects.
+        let own = own.filter(|(own, withheld)| !own.is_empty() || withheld.is_empty());
+        let own: Option<Vec<_>> = own.map(|(own, _)| {
             own.into_iter().map(|combination| (combination.clusters, Arc::new(combination.input))).collect()
         });
         for combination in all {
@@ -238,6 +254,7 @@ fn input_digest(input: &RenderInput) -> Digest {
         engine: how,
         patches,
         early,
+        supplied,
         tools,
         additions,
         providers,
@@ -261,7 +278,16 @@ fn input_digest(input: &RenderInput) -> Digest {
         Some(name) => json!([key, bundle.split_once('/').map(|(source, _)| source), name]),
         None => key,
     };
+    let key = if supplied.is_empty() { key } else { json!([key, supplied]) };
     let key = key.to_string().into_bytes();
     let files = files.iter().flat_map(|file| [file.path.as_bytes(), file.id.as_bytes()]);
     Digest::of_parts(head.iter().map(Vec::as_slice).chain([&*key]).chain(files))
+}
+
+fn too_many_renderings(found: usize) -> String {
+    format!(
+        "the bundle's clusters need {found} different renderings, and the limit is {}; use variables in Helm values and \
+         Kustomize generators only where a template computes on them, and leave the rest to be substituted in the cluster",
+        limits::RENDERINGS_PER_BUNDLE_MAX
+    )
 }

@@ -13,14 +13,16 @@ use super::meta::VariantMeta;
 use super::recipe::Recipe;
 use super::settings::LateSettings;
 use super::source_recipes::SourceRecipes;
+use super::supplied::{self, Need, Withheld};
 use super::variables::{
     ClusterFacts, Layers, SharedDeclarations, fill_optional, layers, needed_variables, optional_names,
 };
 use super::{ansible, health, site_dependencies, sops};
 use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
-use crate::source::catalog::{Catalog, Declared, Defect, Guard, full_name};
+use crate::source::catalog::{Catalog, Declared, Defect, DefectReason, Guard, full_name};
 use crate::source::selector::Index;
 use crate::state::command::{SiteDependency, UnrenderedGap};
+use crate::state::withheld;
 
 /// The clusters that have each table of variables.
 type Tables = BTreeMap<Variables, RoaringBitmap>;
@@ -168,12 +170,15 @@ pub fn goals_after<B>(
             goals.unchanged.insert(bundle_name.clone());
             continue;
         }
-        let result = recipe.combinations(item, inputs.common, clusters, inputs.tools).and_then(|combinations| {
-            let Some(rendered) = rendered(combinations, clusters, inputs.renderings, bundle_name, &mut goals) else {
-                return Ok(None);
-            };
-            BundleGoalsBuilder { inputs, item, recipe, rendered, clusters }.goals(hub_guard).map(Some)
-        });
+        let result =
+            recipe.expand(item, inputs.common, clusters, inputs.tools).and_then(|(mut combinations, mut withheld)| {
+                withhold_failed(item, inputs.renderings, &mut combinations, &mut withheld)?;
+                let Some(rendered) = rendered(combinations, clusters, inputs.renderings, bundle_name, &mut goals)
+                else {
+                    return Ok(None);
+                };
+                BundleGoalsBuilder { inputs, item, recipe, rendered, clusters }.goals(hub_guard, withheld).map(Some)
+            });
         match result {
             Ok(Some(bundle)) => {
                 goals.bundles.insert(bundle_name.clone(), reduce(bundle_name, bundle));
@@ -298,6 +303,30 @@ fn excluded_target_notes(item: &Declared<BundleSpec>, visible: &Index, excluded:
     excluded_only.map(note).collect()
 }
 
+/// Withholds the clusters whose own values do not render. If nothing renders, the cause is more likely in Git.
+fn withhold_failed(
+    item: &Declared<BundleSpec>,
+    renderings: &Renderings,
+    combinations: &mut Vec<Combination>,
+    withheld: &mut Withheld,
+) -> Result<(), Vec<Defect>> {
+    let has_failed = |one: &mut Combination| {
+        !renderings.is_preview && !one.input.supplied.is_empty() && renderings.failed.contains(&one.input.digest)
+    };
+    let failed: Vec<Combination> = combinations.extract_if(.., has_failed).collect();
+    for Combination { input, clusters } in failed {
+        let reason = format!(
+            "rendering fails with the cluster's value of {}; the source's notes in `drover status` have the cause",
+            Vec::from_iter(input.supplied).join(", ")
+        );
+        if combinations.is_empty() {
+            return Err(vec![item.defect("spec.render", reason).with_reason(DefectReason::RenderFailed)]);
+        }
+        *withheld.entry(reason).or_default() |= clusters;
+    }
+    Ok(())
+}
+
 /// The renderings of all combinations. If one is unavailable, holds the bundle and returns `None`.
 fn rendered<'a, B>(
     combinations: Vec<Combination>,
@@ -348,18 +377,34 @@ struct BundleGoalsBuilder<'a> {
 }
 
 impl BundleGoalsBuilder<'_> {
-    fn goals(&self, hub_guard: &Guard) -> Result<BundleGoals, Vec<Defect>> {
+    fn goals(&self, hub_guard: &Guard, mut withheld: Withheld) -> Result<BundleGoals, Vec<Defect>> {
         let layers = layers(self.inputs.common, self.item, self.clusters.index);
         let mut pairs: BTreeMap<PairContent, RoaringBitmap> = BTreeMap::new();
         let (mut checked, mut found, mut forbidden) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (rendering, clusters) in &self.rendered {
             let variant = self.add_checks(rendering, &mut checked)?;
-            let tables = self.tables(&rendering.meta, clusters, &layers);
+            let tables = self.tables(&rendering.meta, clusters, &layers, &mut withheld);
             self.check_variables(&rendering.meta, &tables, &mut found);
             self.check_permissions(&rendering.meta, &tables, &mut forbidden);
+            let mut with_secrets = None;
             for (variables, members) in tables {
+                let variant = match variables.secret_names().next() {
+                    Some(_) => {
+                        *with_secrets.get_or_insert_with(|| self.require_secrets(rendering, variant, &mut checked))
+                    }
+                    None => variant,
+                };
                 *pairs.entry(PairContent { variant, variables }).or_default() |= members;
             }
+        }
+        for (reason, clusters) in withheld {
+            if layers.uses_examples() {
+                found.push(reason);
+                continue;
+            }
+            let variant = withheld::digest();
+            checked.insert(variant, VariantWithChecks { rendered: variant, variant: withheld::variant() });
+            pairs.insert(PairContent { variant, variables: withheld::table(reason) }, clusters);
         }
         if !found.is_empty() || !forbidden.is_empty() {
             let mut defects = self.shorten("spec.variables", found);
@@ -399,8 +444,35 @@ impl BundleGoalsBuilder<'_> {
         Ok(digest)
     }
 
+    /// The digest of a copy of the variant that needs a spoke which can bind values from its Secret.
+    fn require_secrets(
+        &self,
+        rendering: &Rendering,
+        variant: Digest,
+        checked: &mut BTreeMap<Digest, VariantWithChecks>,
+    ) -> Digest {
+        let plain = || rendering.meta.variant(&self.recipe.settings, Vec::new());
+        let mut variant = checked.get(&variant).map_or_else(plain, |one| one.variant.clone());
+        variant.settings.apply_rules = variant.settings.apply_rules.max(proto_model::supplied::APPLY_RULES);
+        let digest = variant.digest();
+        checked.insert(digest, VariantWithChecks { rendered: rendering.variant, variant });
+        digest
+    }
+
+    fn forbidden_secret(&self, table: &Variables) -> Option<String> {
+        let may = self.inputs.catalog.may.as_ref()?;
+        let name = table.secret_names().find(|name| !may.secret_variables.contains(*name))?;
+        Some(format!("this source may not use the secret variable {name}; add it to may.secretVariables of its Source"))
+    }
+
     /// Groups clusters by the values of the variables that the objects use.
-    fn tables(&self, meta: &VariantMeta, clusters: &RoaringBitmap, layers: &Layers<'_>) -> Tables {
+    fn tables(
+        &self,
+        meta: &VariantMeta,
+        clusters: &RoaringBitmap,
+        layers: &Layers<'_>,
+        withheld: &mut Withheld,
+    ) -> Tables {
         let used = meta.used();
         let mut tables: Tables = BTreeMap::new();
         if clusters.is_empty() {
@@ -411,13 +483,19 @@ impl BundleGoalsBuilder<'_> {
             return tables;
         }
         let uses = meta.objects.iter().flat_map(|object| &object.uses);
+        let needs = uses.clone().map(Need::late).collect();
         let optional = optional_names(uses.map(|used| (&*used.name, used.has_default)));
         for cluster in clusters.iter().filter_map(|number| self.clusters.by_number.get(&number)) {
-            let table = match meta.ansible {
+            let mut table = match meta.ansible {
                 Some(_) => ansible::extra_vars(meta, layers, cluster),
-                None => fill_optional(needed_variables(layers, used.iter().copied(), cluster), &optional),
+                None => needed_variables(layers, used.iter().copied(), cluster),
             };
-            tables.entry(table).or_default().insert(cluster.number);
+            let problem = supplied::add_to(&mut table, &needs, layers, cluster).err();
+            let group = match problem.or_else(|| self.forbidden_secret(&table)) {
+                Some(reason) => withheld.entry(reason).or_default(),
+                None => tables.entry(fill_optional(table, &optional)).or_default(),
+            };
+            group.insert(cluster.number);
         }
         tables
     }

@@ -1,6 +1,6 @@
 //! Defines [`RenderInput`], which holds everything that determines one rendering.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::{Digest, Settings, Variables};
@@ -30,6 +30,8 @@ pub struct RenderInput {
     pub patches: Vec<Arc<Patch>>,
     /// Values to substitute in Helm values and Kustomize generator inputs before the program runs.
     pub early: Variables,
+    /// The names in `early` whose values a cluster chose.
+    pub supplied: BTreeSet<String>,
     /// The program versions that `digest` was computed with.
     pub tools: Tools,
     /// Set where this fills in the generated values of one cluster.

@@ -54,7 +54,8 @@ impl DesiredBundle {
     /// The release digest, which depends only on the set of variants.
     #[must_use]
     pub fn release(&self) -> Digest {
-        let variants: BTreeSet<Digest> = self.goal.iter().map(|(pair, _)| pair.variant).collect();
+        let variants: BTreeSet<Digest> =
+            self.goal.iter().filter(|(pair, _)| !pair.is_withheld()).map(|(pair, _)| pair.variant).collect();
         Digest::of_parts(variants.iter().map(|digest| &digest.0[..]))
     }
 }

@@ -81,7 +81,15 @@ impl CommitInputs {
 
     fn variable_sets(&self, bundle: &BundleSpec) -> Vec<(&Selector, Scalars)> {
         let sets = self.catalog.variable_sets.iter();
-        let sets = sets.map(|set| (&set.spec.selector, listed(bundle, &set.spec.variables)));
+        let sets = sets.map(|set| {
+            let mut values = listed(bundle, &set.spec.variables);
+            // An admission counts like a value, under a key that no variable can have.
+            for (field, names) in [("fromCluster", &set.spec.from_cluster), ("fromSecret", &set.spec.from_secret)] {
+                let names = names.iter().filter(|name| bundle.variables.contains_key(*name));
+                values.extend(names.map(|name| (format!("{field}/{name}"), Scalar(proto_model::Value::Bool(true)))));
+            }
+            (&set.spec.selector, values)
+        });
         sets.filter(|(_, values)| !values.is_empty()).collect()
     }
 

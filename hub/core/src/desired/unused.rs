@@ -42,6 +42,11 @@ fn variables(catalog: &Catalog, notes: &mut Vec<Defect>) {
         for name in set.spec.variables.keys().filter(|name| !bound.contains(name.as_str())) {
             notes.push(set.defect(&format!("spec.variables.{name}"), message(name)).as_note());
         }
+        for (field, names) in [("spec.fromCluster", &set.spec.from_cluster), ("spec.fromSecret", &set.spec.from_secret)]
+        {
+            let unbound = names.iter().filter(|name| !bound.contains(name.as_str()));
+            notes.extend(unbound.map(|name| set.defect(field, message(name)).as_note()));
+        }
     }
     // One note per name, because many clusters usually set the same variables.
     let mut by_name: BTreeMap<&str, Vec<_>> = BTreeMap::new();

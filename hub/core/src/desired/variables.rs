@@ -1,9 +1,10 @@
-//! Resolves the value of a variable for a cluster. From lowest to highest precedence: the bundle's default, variable
-//! sets in file order, the bundle's overrides in order, and the Cluster.
+//! Resolves the value of a variable for a cluster. From lowest to highest precedence: what the cluster supplies, the
+//! bundle's default, variable sets in file order, the bundle's overrides in order, and the Cluster.
 
 use std::collections::BTreeMap;
 
 use proto_model::bind::CLUSTER;
+use proto_model::supplied::SECRET_PREFIX;
 use proto_model::{Value, Variables};
 use roaring::RoaringBitmap;
 
@@ -19,6 +20,8 @@ pub struct ClusterFacts {
     pub name: String,
     /// Labels from Git take precedence over those from the join token.
     pub labels: BTreeMap<String, String>,
+    /// The admitted entries that its spoke reported; `None` until it has.
+    pub variables: Option<BTreeMap<String, String>>,
 }
 
 /// Values from one declaration, and the clusters that they apply to.
@@ -43,6 +46,7 @@ pub struct SharedDeclarations<'a> {
     variable_sets: Vec<&'a Declared<VariableSetSpec>>,
     health_checks: Vec<&'a Declared<HealthCheckSpec>>,
     default_policy: Option<&'a RolloutPolicySpec>,
+    uses_examples: bool,
 }
 
 impl<'a> SharedDeclarations<'a> {
@@ -60,6 +64,12 @@ impl<'a> SharedDeclarations<'a> {
             common.default_policy = common.default_policy.or_else(|| policies.next().map(|policy| &policy.spec));
         }
         common
+    }
+
+    /// For `lint`, `render` and `plan`, which cannot know what clusters supply: assumes examples or placeholders.
+    #[must_use]
+    pub fn with_examples(self) -> Self {
+        Self { uses_examples: true, ..self }
     }
 
     /// The policy for bundles that name none and whose own source has no default.
@@ -80,6 +90,15 @@ impl<'a> SharedDeclarations<'a> {
 pub struct Layers<'a> {
     common: &'a SharedDeclarations<'a>,
     layers: Vec<Layer<'a>>,
+    /// The sets that admit one of the bundle's variables, last first.
+    admissions: Vec<&'a Declared<VariableSetSpec>>,
+}
+
+/// The sets that let one cluster supply one name. At least one is present.
+#[derive(Clone, Copy)]
+pub(super) struct Admitted<'a> {
+    pub(super) config_map: Option<&'a Declared<VariableSetSpec>>,
+    pub(super) secret: Option<&'a Declared<VariableSetSpec>>,
 }
 
 /// A value and its origin. Variable values are not secrets: anyone with read access sees them. They are never logged.
@@ -132,11 +151,15 @@ pub fn layers<'a>(common: &'a SharedDeclarations<'a>, bundle: &'a Declared<Bundl
         values: defaults.collect(),
     });
     layers.retain(|layer| !layer.values.is_empty() && !layer.clusters.is_empty());
-    Layers { common, layers }
+    // A host spoke has no ConfigMap or Secret.
+    let sets = common.variable_sets.iter().rev().copied().filter(|_| bundle.spec.ansible().is_none());
+    let admissions =
+        sets.filter(|set| set.spec.from_cluster.union(&set.spec.from_secret).any(|name| names.contains_key(name)));
+    Layers { common, layers, admissions: admissions.collect() }
 }
 
 impl Layers<'_> {
-    /// The value of a variable in a cluster; `None` if no layer sets it.
+    /// The value of a variable in a cluster; `None` if Git sets none.
     #[must_use]
     pub fn value(&self, name: &str, cluster: &ClusterFacts) -> Option<Value> {
         if let Some(builtin) = builtin_value(name, cluster) {
@@ -150,7 +173,7 @@ impl Layers<'_> {
         self.layer(name, cluster.number).map(|(_, value)| value.0.clone())
     }
 
-    /// Like [`Self::value`], with the value's origin.
+    /// The value from Git or from the cluster, with its origin.
     #[must_use]
     pub fn resolve(&self, name: &str, cluster: &ClusterFacts) -> Option<Resolved> {
         self.resolve_all(name, cluster).into_iter().next()
@@ -179,7 +202,38 @@ impl Layers<'_> {
             file: layer.file.to_owned(),
             line: layer.lines.get(name).copied().unwrap_or(layer.line),
         });
-        declared.into_iter().chain(layers).collect()
+        declared.into_iter().chain(layers).chain(self.supplied(name, cluster)).collect()
+    }
+
+    pub(super) fn uses_examples(&self) -> bool {
+        self.common.uses_examples
+    }
+
+    pub(super) fn admitted(&self, name: &str, cluster: &ClusterFacts) -> Option<Admitted<'_>> {
+        let sets = || self.admissions.iter().copied().filter(|set| set.spec.selector.matches(&cluster.labels));
+        let config_map = sets().find(|set| set.spec.from_cluster.contains(name));
+        let secret = sets().find(|set| set.spec.from_secret.contains(name));
+        config_map.or(secret).map(|_| Admitted { config_map, secret })
+    }
+
+    /// The cluster's own value for an admitted name. The Secret takes precedence over the ConfigMap.
+    pub(super) fn supplied(&self, name: &str, cluster: &ClusterFacts) -> Option<Resolved> {
+        let Admitted { config_map, secret } = self.admitted(name, cluster)?;
+        let reported = |key: &str| cluster.variables.as_ref()?.get(key);
+        let is_secret = || match self.uses_examples() {
+            true => config_map.is_none(),
+            false => reported(&format!("{SECRET_PREFIX}{name}")).is_some(),
+        };
+        let (set, field, origin, value) = match secret.filter(|_| is_secret()) {
+            Some(set) => (set, "spec.fromSecret", "the cluster's Secret", Value::Secret),
+            None if self.uses_examples() => {
+                let example = config_map?.spec.examples.get(name)?.0.text();
+                (config_map?, "spec.examples", "an example", Value::Text(example.into()))
+            }
+            None => (config_map?, "spec.fromCluster", "the cluster's ConfigMap", Value::Text(reported(name)?.clone())),
+        };
+        let origin = format!("{origin}, through VariableSet {}", set.name);
+        Some(Resolved { value, origin, file: set.file.clone(), line: set.line_of(field) })
     }
 
     fn layer<'b>(&'b self, name: &'b str, cluster: u32) -> Option<(&'b Layer<'b>, &'b Scalar)> {

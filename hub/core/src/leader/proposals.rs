@@ -220,6 +220,9 @@ impl ProposalQueue {
                 self.dirty.append(&mut self.publishing);
                 self.dirty.extend(publish.bundles.iter().map(|head| head.bundle.clone()));
                 self.dirty.extend(publish.gone.iter().cloned());
+                // A deletion may be held only for another bundle's withheld goal.
+                let held = fleet.bundles.iter().filter(|(_, bundle)| !bundle.held.is_empty());
+                self.dirty.extend(held.map(|(name, _)| name.clone()));
             }
             Some(Command::Operator(request)) => match &request.action {
                 OperatorAction::ApproveDeletions { bundle, .. } | OperatorAction::Rollout { bundle, .. } => {

@@ -75,7 +75,8 @@ fn disproven_variants(fleet: &Fleet, bundle: &Bundle) -> BTreeSet<Digest> {
 }
 
 fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool {
-    facts.has_all_variables(pair)
+    !pair.is_withheld()
+        && facts.has_all_variables(pair)
         && guard::unsupported_rules(fleet, facts, cluster, &pair.variant).is_none()
         && guard::missing_backend(fleet, facts, cluster, &pair.variant).is_none()
 }

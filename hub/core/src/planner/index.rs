@@ -19,7 +19,7 @@ use super::rollout::{GroupMembers, WaveMembers, by_wave};
 use super::rollout_gate::group_clusters;
 use crate::planner::guard::{Facts, QueuedTransfers, RemovalCache};
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::{Bundle, Column, Fleet};
+use crate::state::{Bundle, Column, Fleet, withheld};
 
 #[derive(Debug, Default)]
 pub struct PlannerIndex {
@@ -147,6 +147,11 @@ impl BundleIndex {
             self.index_cluster(cluster, bundle, cache);
             let goal = cache.fleet().goal(bundle, cluster).map(|pair| pair.variant);
             let Some(goal) = goal else { continue };
+            // Known without its body, which this replica may lack.
+            if goal == withheld::digest() {
+                self.required_rules.entry(u32::MAX).or_default().insert(cluster);
+                continue;
+            }
             match known
                 .entry(goal)
                 .or_insert_with(|| cache.facts().depends_on(&goal).zip(cache.facts().required_rules(&goal)))

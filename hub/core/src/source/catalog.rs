@@ -6,6 +6,7 @@
 //!
 //! **Invariant:** nothing in a declaration is silently ignored. An unknown field is a defect.
 
+mod admission;
 mod amount;
 mod ansible_spec;
 mod cycles;

@@ -138,7 +138,8 @@ impl Fleet {
 
     /// The release digest of the bundle's current goal.
     pub(super) fn release_of(&self, bundle: &Bundle) -> Digest {
-        let variant = |pair: &u32| self.pairs.pair(*pair).map(|Pair { variant, .. }| variant);
+        let variant =
+            |pair: &u32| self.pairs.pair(*pair).filter(|pair| !pair.is_withheld()).map(|Pair { variant, .. }| variant);
         let variants: BTreeSet<Digest> = bundle.goal.values().filter_map(variant).collect();
         Digest::of_parts(variants.iter().map(|digest| &digest.0[..]))
     }

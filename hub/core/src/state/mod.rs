@@ -51,6 +51,7 @@ mod suspend;
 mod template;
 #[cfg(test)]
 mod tests;
+pub mod withheld;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -275,7 +276,8 @@ impl Cluster {
     /// The newest apply rules that variants assigned to this cluster may need.
     #[must_use]
     pub fn supported_rules(&self) -> u32 {
-        self.apply_rules.unwrap_or(BASELINE_APPLY_RULES)
+        // The highest number marks a withheld goal.
+        self.apply_rules.unwrap_or(BASELINE_APPLY_RULES).min(u32::MAX - 1)
     }
 
     /// The labels that selectors match. Labels from Git override those from the join token.

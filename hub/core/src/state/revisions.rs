@@ -167,8 +167,12 @@ impl Fleet {
         let changed: RoaringBitmap = earlier.changed_keys(&bundle.goal).collect();
         let pair = |goal: &Column<u32>, cluster: u32| self.pair_of(goal.get(&cluster).copied());
         let known = |cluster: u32| bundle.revisions.commits.get(cluster).map_or("", String::as_str);
+        // A cluster that supplies its first values is joining, not changing.
+        let content = |cluster: u32| {
+            pair(earlier, cluster).filter(|pair| !pair.is_withheld() || bundle.assigned.contains_key(&cluster))
+        };
         let mut undo = Undo::of(changed.iter().map(|cluster| {
-            (cluster, pair(earlier, cluster).map(|pair| (pair, known(cluster))), pair(&bundle.goal, cluster))
+            (cluster, content(cluster).map(|pair| (pair, known(cluster))), pair(&bundle.goal, cluster))
         }));
         // A cluster that gets what others have shares their commit, whichever commit is the head when it joins.
         let added: BTreeSet<&u32> = undo.added.0.iter().filter_map(|cluster| bundle.goal.get(&cluster)).collect();
@@ -228,6 +232,7 @@ impl Fleet {
         for later in bundle.revisions.iter().rev().take_while(|revision| revision.id != *id) {
             later.undo.apply(&mut goal);
         }
+        goal.retain(|_, (pair, _)| !pair.is_withheld());
         Some(goal)
     }
 

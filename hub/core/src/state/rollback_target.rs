@@ -68,7 +68,10 @@ impl Fleet {
         let is_changed = |(cluster, (pair, _)): (u32, (Pair, &str))| {
             let is_served =
                 self.by_number(cluster).is_some_and(|(_, known)| known.leaving.is_none() && !known.is_undeclared());
-            is_served && clusters.contains(cluster) && now.get(&cluster).is_none_or(|(now, _)| *now != pair)
+            let kept = || self.assigned(bundle, cluster).filter(|_| self.is_withheld(bundle.goal.get(&cluster)));
+            is_served
+                && clusters.contains(cluster)
+                && now.get(&cluster).map(|(now, _)| *now).or_else(kept) != Some(pair)
         };
         revisions
             .completed()
@@ -245,6 +248,8 @@ impl Similar {
             values.first().copied().filter(|_| values.len() == 1)
         }
         match self.by_pair.get(&now) {
+            // Clusters that lack the same value have nothing else in common.
+            _ if now.is_withheld() => None,
             Some(pairs) => only(pairs),
             None => Some(Pair { variant: only(self.by_variant.get(&now.variant)?)??, ..now }),
         }

@@ -127,7 +127,8 @@ impl Fleet {
             _ => RoaringBitmap::new(),
         };
         let clusters = if matches!(rollout.state, State::Failed(_)) { clusters } else { clusters | &rollout.moved.0 };
-        let found: Vec<(u32, u32)> = clusters.iter().filter_map(|one| Some((one, *deployed(one)?))).collect();
+        let found = clusters.iter().filter_map(|one| Some((one, *deployed(one)?)));
+        let found: Vec<(u32, u32)> = found.filter(|(_, pair)| !self.is_withheld(Some(pair))).collect();
         let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
         // A variant that other clusters run is not the cause.
         let others = bundle.assigned.iter().filter(|(cluster, _)| !clusters.contains(**cluster));

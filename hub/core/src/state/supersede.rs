@@ -53,7 +53,7 @@ impl Fleet {
                 let revision = bundle.revisions.newest().map(|newest| newest.id);
                 let mut next = Rollout { goal, release, revision, ..rollout.clone() };
                 bundle.adopt_unproven_clusters(&mut next, self.clock_millis);
-                let is_changed = changed(before, &bundle).next().is_some();
+                let is_changed = changed(self, before, &bundle).next().is_some();
                 if is_changed || release != rollout.release {
                     next.commit = commit.into();
                 }
@@ -99,7 +99,10 @@ impl Fleet {
         for (cluster, wanted) in &next.goal {
             current_pairs.entry(*wanted).or_default().extend(bundle.goal.get(cluster));
         }
-        let new = next.goal.iter().filter(|(cluster, _)| !bundle.goal.contains_key(cluster));
+        let new = next
+            .goal
+            .iter()
+            .filter(|(cluster, pair)| !bundle.goal.contains_key(cluster) && !self.is_withheld(Some(*pair)));
         let same = |pair: &u32| current_pairs.get(pair).filter(|old| old.len() == 1)?.first().copied();
         let new: Vec<(u32, u32)> = new.filter_map(|(cluster, pair)| Some((*cluster, same(pair)?))).collect();
         bundle.goal.extend(new);
@@ -111,7 +114,7 @@ impl Fleet {
 
     /// Whether the new goal brings no new variant to clusters whose wave has already passed.
     fn skips_no_wave(&self, before: &Bundle, rollout: &Rollout, now: &Bundle) -> bool {
-        let mut changed = changed(before, now).peekable();
+        let mut changed = changed(self, before, now).peekable();
         if changed.peek().is_none() {
             return true;
         }
@@ -241,9 +244,14 @@ impl Fleet {
     }
 }
 
-/// The clusters whose goal changed, each with its new pair. Added and removed clusters are left out.
-fn changed<'a>(before: &'a Bundle, now: &'a Bundle) -> impl Iterator<Item = (u32, u32)> + 'a {
-    let is_changed = |(cluster, pair): &(&u32, &u32)| before.goal.get(cluster).is_some_and(|old| old != *pair);
+/// The clusters whose goal changed, each with its new pair. Added and removed clusters are left out, and so are
+/// withheld goals and the first values of a joining cluster.
+fn changed<'a>(fleet: &'a Fleet, before: &'a Bundle, now: &'a Bundle) -> impl Iterator<Item = (u32, u32)> + 'a {
+    let is_changed = move |(cluster, pair): &(&u32, &u32)| {
+        let old = before.goal.get(cluster);
+        let is_joining = || fleet.is_withheld(old) && !before.assigned.contains_key(cluster);
+        old.is_some_and(|old| old != *pair) && !fleet.is_withheld(Some(*pair)) && !is_joining()
+    };
     now.goal.iter().filter(is_changed).map(|(cluster, pair)| (*cluster, *pair))
 }
 

@@ -105,7 +105,12 @@ pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
         };
         Transition { cluster, before, after }
     };
-    clusters.into_iter().map(transition).collect()
+    clusters.into_iter().map(transition).filter(is_known).collect()
+}
+
+/// A withheld goal has no objects, which must not look like their deletion.
+fn is_known(transition: &Transition) -> bool {
+    !transition.after.is_some_and(|pair| pair.is_withheld())
 }
 
 /// The transitions that a rollback would make.
@@ -129,7 +134,7 @@ pub fn queued_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
         before: fleet.assigned(bundle, cluster),
         after: fleet.pair_of(wanted.get(&cluster).copied()),
     };
-    clusters.into_iter().map(transition).collect()
+    clusters.into_iter().map(transition).filter(is_known).collect()
 }
 
 #[must_use]

@@ -12,8 +12,8 @@ use super::{BundleView, ClusterBundle, Connection, Defect, Nack, StatusSource, h
 use crate::feature::Feature;
 use crate::planner::guard::{self, PossibleTransfer};
 use crate::source::catalog::DefectReason;
-use crate::state::command::{Quarantine, UnrenderedGap};
-use crate::state::{Cluster, Fleet, Leaving};
+use crate::state::command::{Pair, Quarantine, UnrenderedGap};
+use crate::state::{Cluster, Fleet, Leaving, withheld};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hold {
@@ -84,6 +84,8 @@ pub enum HoldKind {
     Pinned,
     /// The bundle is for Kubernetes and the spoke runs Ansible, or the other way round.
     WrongBackend,
+    /// A value that the cluster must supply is missing or invalid.
+    ClusterValue,
 }
 
 impl HoldKind {
@@ -115,6 +117,7 @@ impl HoldKind {
             Self::Impaired => "impaired",
             Self::Pinned => "pinned",
             Self::WrongBackend => "wrongBackend",
+            Self::ClusterValue => "clusterValue",
         }
     }
 }
@@ -213,6 +216,9 @@ pub(super) fn of_bundle(
     if let Some(held) = target.bundle.held.get(&target.record.number) {
         return Some(of_guard(fleet, replica, target, held.since_unix_millis));
     }
+    if let Some(hold) = of_withheld(fleet, replica, target) {
+        return Some(hold);
+    }
     if let Some(hold) = host_holds::of_backend(fleet, replica, target).or_else(|| of_old_spoke(fleet, replica, target))
     {
         return Some(hold);
@@ -233,6 +239,22 @@ pub(super) fn of_bundle(
         let Defect { message, reason, since_unix_millis } = target.defect?;
         let message = format!("{message} (the cluster keeps its current release until this is fixed)");
         Some(Hold { defect: *reason, ..hold(HoldKind::Defect, *since_unix_millis, message) })
+    })
+}
+
+fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let (bundle, number) = (target.bundle, target.record.number);
+    let wanted = fleet.pair_of(bundle.wanted().0.get(&number).copied()).filter(Pair::is_withheld);
+    if wanted.is_none() && !fleet.is_withheld(bundle.goal.get(&number)) {
+        return None;
+    }
+    of_cluster(target.record, target.connection).or_else(|| {
+        let table = wanted.map(|pair| replica.variable_table(&pair.variables));
+        let reason = match &table {
+            Some(table) => table.as_deref().and_then(withheld::reason).unwrap_or("a value of the cluster is unusable"),
+            None => "the current rollout began without this cluster's values, and its update is queued",
+        };
+        Some(hold(HoldKind::ClusterValue, None, format!("{reason}. The cluster keeps what it runs")))
     })
 }
 
@@ -440,6 +462,10 @@ fn describe_possible_transfer(target: &ClusterBundle<'_>, transfer: PossibleTran
         PossibleTransfer::Unrendered(_) => format!(
             "some bundles of this source are not rendered yet and may now declare {them}; `drover status` \
                  shows why they are not rendered"
+        ),
+        PossibleTransfer::Withheld(other) => format!(
+            "bundle {other} lacks a value from this cluster and may now declare {them}; see `drover explain {} {other}`",
+            target.cluster
         ),
         PossibleTransfer::WantedAgain(object) => {
             format!(

@@ -63,7 +63,7 @@ fn typed(value: &Value) -> Json {
         Value::Number(text) => {
             serde_json::from_str(text).ok().filter(|number: &Json| *text == format!("{number}")).unwrap_or(json!(text))
         }
-        Value::Text(text) => json!(text),
+        Value::Text(_) | Value::Secret => json!(value.text()),
     }
 }
 

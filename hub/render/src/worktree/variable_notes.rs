@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::desired::ObjectMeta;
 use hub_core::desired::early_binding::ListedVariables;
+use hub_core::desired::{ObjectMeta, RenderInput};
 use hub_core::source::catalog::Defect;
 use hub_core::source::kind_scope::scope;
 use proto_model::bind::{self, Form};
@@ -30,6 +30,30 @@ const NUMBERS: [&str; 12] = [
 const OPT_IN: &str = "set `variableSyntax: flux` in the bundle to read it as Flux does";
 
 impl Worktree {
+    pub(super) fn hiding_default_notes(&self, defects: &mut BTreeSet<Defect>) {
+        let sets = self.role.root_catalog(&self.catalog).variable_sets.iter();
+        let admitted: BTreeSet<&String> =
+            sets.flat_map(|set| set.spec.from_cluster.union(&set.spec.from_secret)).collect();
+        for item in self.catalog.bundles.values() {
+            for (name, _) in
+                item.spec.variables.iter().filter(|(name, spec)| spec.default.is_some() && admitted.contains(name))
+            {
+                let message =
+                    format!("the default of {name} overrides what clusters supply; remove it to use their values");
+                defects.insert(item.defect(&format!("spec.variables.{name}"), message).as_note());
+            }
+        }
+    }
+
+    /// For a rendering that failed with assumed values.
+    pub(super) fn example_note(&self, input: &RenderInput) -> Option<Defect> {
+        let item = self.catalog.bundles.get(&input.bundle).filter(|_| !input.supplied.is_empty())?;
+        let names = Vec::from_iter(input.supplied.iter().cloned()).join(", ");
+        let message =
+            format!("rendered with assumed values for {names}; set realistic ones in the VariableSet's examples");
+        Some(item.defect("spec.variables", message).as_note())
+    }
+
     pub(super) fn variable_notes(&self, defects: &mut BTreeSet<Defect>) {
         for (name, variants) in &self.rendered {
             let Some(item) = self.catalog.bundles.get(name) else { continue };

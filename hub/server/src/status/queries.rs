@@ -46,6 +46,10 @@ impl Facts for StatusStore {
 }
 
 impl StatusSource for StatusStore {
+    fn variable_table(&self, digest: &Digest) -> Option<Arc<proto_model::Variables>> {
+        self.bodies.variables(digest)
+    }
+
     fn connection(&self, cluster: &str) -> Option<Connection> {
         let mut connection = match self.is_remote(cluster) {
             true => self.remote.with_cluster(cluster, |_, one| one.connection.clone())?,

@@ -109,6 +109,7 @@ fn write_variables(variables: &Variables) -> Vec<msg::Variable> {
             Value::Text(text) => Wire::Text(text),
             Value::Number(text) => Wire::Number(text),
             Value::Bool(value) => Wire::Boolean(value),
+            Value::Secret => Wire::FromSecret(true),
         };
         msg::Variable { name: name.clone(), value: Some(value) }
     };
@@ -127,6 +128,7 @@ fn read_variables(variables: Vec<msg::Variable>) -> Result<Variables, WireError>
             }
             Wire::Number(text) => Value::Number(required_text("variable.number", text, limits::NUMBER_BYTES_MAX)?),
             Wire::Boolean(value) => Value::Bool(value),
+            Wire::FromSecret(_) => Value::Secret,
         };
         if table.insert(name.clone(), value).is_some() {
             return Err(WireError::Duplicate { field: "assignment.variables", name });

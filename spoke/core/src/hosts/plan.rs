@@ -101,7 +101,7 @@ fn plain_vars(variables: &Variables) -> Map<String, Json> {
 fn typed(value: &Value) -> Json {
     match value {
         Value::Bool(flag) => Json::Bool(*flag),
-        Value::Text(text) => text.as_str().into(),
+        Value::Text(_) | Value::Secret => value.text().into(),
         Value::Number(text) => {
             let number = text.parse::<serde_json::Number>().ok().filter(|number| number.to_string() == *text);
             number.map_or_else(|| text.as_str().into(), Json::Number)

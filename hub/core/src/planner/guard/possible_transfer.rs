@@ -21,6 +21,8 @@ use crate::state::{Bundle, Fleet};
 pub(crate) enum PossibleTransfer<'a> {
     /// Part of the source's head is not rendered and may declare the object.
     Unrendered(&'a UnrenderedGap),
+    /// The goal of this other bundle is withheld in the cluster, and may declare the object.
+    Withheld(&'a str),
     /// The bundle's own queued goal declares the object, for example because a transfer was reverted.
     WantedAgain(&'a Identity),
     /// The bundle is rolling back to before it took the object over, and Git still declares the object.
@@ -63,6 +65,9 @@ pub(crate) fn find_possible_transfer<'a>(
     if let Some(gap) = gap_of(fleet, name).filter(|gap| gap.clusters.contains(cluster) && !dropped.is_empty()) {
         return Some(PossibleTransfer::Unrendered(gap));
     }
+    if let Some(other) = withheld_sibling(fleet, name, cluster).filter(|_| !dropped.is_empty()) {
+        return Some(PossibleTransfer::Withheld(other));
+    }
     if !bundle.is_rolling_back() {
         return wanted.into_iter().next().map(PossibleTransfer::WantedAgain);
     }
@@ -80,4 +85,12 @@ pub(crate) fn find_possible_transfer<'a>(
 /// team's bundles.
 fn gap_of<'a>(fleet: &'a Fleet, bundle: &str) -> Option<&'a UnrenderedGap> {
     fleet.sources.get(bundle.split('/').next()?)?.head.as_ref()?.gap.as_ref()
+}
+
+/// A cluster that has not joined has supplied nothing yet, and has no objects to lose.
+fn withheld_sibling<'a>(fleet: &'a Fleet, name: &str, cluster: u32) -> Option<&'a str> {
+    fleet.by_number(cluster)?.1.key.as_ref()?;
+    let is_sibling = |other: &str| other != name && other.split('/').next() == name.split('/').next();
+    let mut siblings = fleet.bundles.iter().filter(|(other, _)| is_sibling(other));
+    siblings.find(|(_, bundle)| fleet.is_withheld(bundle.wanted().0.get(&cluster))).map(|(other, _)| other.as_str())
 }

@@ -115,6 +115,7 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
     }
 
     fn between(&mut self, (assigned, goal): Transition) -> MaybeRemovals {
+        let goal = if self.fleet.is_withheld(goal.as_ref()) { assigned } else { goal };
         let (before, after) = (self.identities(assigned)?, self.identities(goal)?);
         // The cache keeps the lists alive, so that their addresses remain unique. An empty goal differs from no goal.
         let address = |set: &Arc<Identities>| Arc::as_ptr(set) as usize;

@@ -102,6 +102,7 @@ pub fn parse_within(
     }
     builder.keep_unreadable();
     builder.drop_forbidden();
+    builder.defects.extend(super::admission::drop_outside_root(&mut builder.catalog));
     references::check(&mut builder.catalog, builder.last, source, &mut builder.defects);
     notifications::check_references(&mut builder.catalog, builder.last, &mut builder.defects);
     super::image_policies::check_permissions(&mut builder.catalog, &mut builder.defects);

@@ -112,6 +112,10 @@ pub struct May {
     /// Permits ImagePolicies within these limits. They push to the source's repository with its credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub images: Option<super::image_spec::MayImages>,
+    /// Names in a VariableSet's `fromSecret` that the source's bundles may use. Anyone who can write to the source can
+    /// read their values.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub secret_variables: BTreeSet<String>,
 }
 
 /// Kinds that a source can be permitted to declare. Clusters and Sources belong in the root source.
@@ -149,6 +153,7 @@ impl Default for May {
             prometheus: Vec::new(),
             receivers: BTreeSet::new(),
             images: None,
+            secret_variables: BTreeSet::new(),
         }
     }
 }

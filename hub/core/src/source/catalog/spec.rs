@@ -1,6 +1,6 @@
 //! The spec types of the declarations. The JSON Schemas are generated from them, with the doc comments as descriptions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::variant::{Drift, Until};
 use schemars::JsonSchema;
@@ -45,6 +45,17 @@ pub struct VariableSetSpec {
     /// Values by variable name.
     #[serde(default)]
     pub variables: BTreeMap<String, Scalar>,
+    /// Names that these clusters may supply from their ConfigMap `drover-variables`. Any value in Git takes precedence.
+    /// Only in the root source.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub from_cluster: BTreeSet<String>,
+    /// Names that these clusters may supply from their Secret `drover-variables`. The values never leave the cluster, so
+    /// they work only in manifests. Only in the root source.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub from_secret: BTreeSet<String>,
+    /// Values that `lint`, `render` and `plan` assume for names in `fromCluster`. They are never deployed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub examples: BTreeMap<String, Scalar>,
 }
 
 /// A set of Kubernetes objects that are deployed together, or an Ansible playbook with its files.

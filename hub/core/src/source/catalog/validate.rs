@@ -147,6 +147,15 @@ pub(super) fn variable_set(item: &Declared<VariableSetSpec>, out: &mut Vec<Findi
     let mut findings = Findings { item, out };
     findings.selector("spec.selector", &item.spec.selector);
     findings.variables("spec.variables", &item.spec.variables);
+    for (path, names) in [("spec.fromCluster", &item.spec.from_cluster), ("spec.fromSecret", &item.spec.from_secret)] {
+        findings.at_most(path, names.len(), limits::VARIABLES_PER_SET_MAX);
+        names.iter().for_each(|name| findings.variable_name(path, name));
+    }
+    findings.variables("spec.examples", &item.spec.examples);
+    for name in item.spec.examples.keys().filter(|name| !item.spec.from_cluster.contains(*name)) {
+        let message = format!("{name:?} is not in fromCluster; add it there, or remove its example");
+        findings.defect(&format!("spec.examples.{name}"), message);
+    }
 }
 
 pub(super) fn health_check(item: &Declared<HealthCheckSpec>, out: &mut Vec<Finding>) {

@@ -167,7 +167,10 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
         }
         let (assigned, goal) = (self.fleet.assigned(bundle, number), self.fleet.goal(bundle, number));
         let mut pairs = assigned.iter().chain(&goal);
-        if row.hold.as_ref().is_none_or(reads_objects) {
+        let wanted = self.fleet.pair_of(bundle.wanted().0.get(&number).copied());
+        if let Some(pair) = wanted.filter(|pair| pair.is_withheld()) {
+            self.replica.variable_table(&pair.variables).is_none()
+        } else if row.hold.as_ref().is_none_or(reads_objects) {
             pairs.any(|pair| self.replica.identities(pair).is_none())
         } else {
             goal.is_some_and(|pair| self.replica.required_rules(&pair.variant).is_none())

@@ -1,0 +1,127 @@
+//! Takes the variables that Git leaves open from the cluster, and validates them.
+//!
+//! **Invariant:** a problem with such a value concerns one cluster. It withholds that cluster's goal, and is no defect
+//! of the bundle. Messages never quote a value.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::bind::{Form, Use, check_value};
+use proto_model::supplied::{OBJECT_NAME, may_hold_secret};
+use proto_model::{Value, Variables};
+use roaring::RoaringBitmap;
+
+use super::early_binding::NeededVariable;
+use super::sops;
+use super::variables::{Admitted, ClusterFacts, Layers};
+
+/// The clusters whose goal is withheld, by reason.
+pub(super) type Withheld = BTreeMap<String, RoaringBitmap>;
+
+/// The punctuation that a template may get. A chart pastes values into YAML text, may run them as templates, and its
+/// output is bound again, so this has no quotes, brackets, `#`, `$` or line breaks. The renderer checks the rest.
+const TEMPLATE_PUNCTUATION: &str = "-_./:@+=,*?&%~;() ";
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Place {
+    /// Helm values or the input of a Kustomize generator.
+    Template,
+    /// An object's name or namespace.
+    Identity,
+    /// A field that status shows unmasked.
+    PublicField,
+    Field,
+}
+
+/// One way in which a bundle uses a variable.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Need<'a> {
+    name: &'a str,
+    form: Form,
+    has_default: bool,
+    place: Place,
+}
+
+impl<'a> Need<'a> {
+    pub(super) fn early(need: &'a NeededVariable) -> Self {
+        Self { name: &need.name, form: need.form, has_default: need.has_default, place: Place::Template }
+    }
+
+    pub(super) fn late(used: &'a Use) -> Self {
+        let field = if may_hold_secret(&used.pointer) { Place::Field } else { Place::PublicField };
+        let place = if used.identity { Place::Identity } else { field };
+        Self { name: &used.name, form: used.form, has_default: used.has_default, place }
+    }
+
+    /// The error is worded to follow the variable's name.
+    fn check(&self, value: &Value) -> Result<(), String> {
+        let is_safe = |one: char| one.is_ascii_alphanumeric() || TEMPLATE_PUNCTUATION.contains(one);
+        let problem = match (value, self.place) {
+            (_, Place::Identity) => "cannot be used in an object's name or namespace; set it in Git",
+            _ if self.form == Form::Json => "cannot be used with |json; use a variable for each scalar",
+            (Value::Secret, Place::Template) => {
+                "cannot be used in Helm values or generators, which the hub renders; use it in a manifest or a patch"
+            }
+            (Value::Secret, Place::PublicField) => {
+                "cannot be used in a name, a label or an annotation that Drover reads; move it to the ConfigMap"
+            }
+            (Value::Secret, _) if self.form != Form::Text => "can only be text; remove the type from its reference",
+            _ if sops::in_text(value.text()) => "is SOPS ciphertext; supply the plain value",
+            (_, Place::Template) if !value.text().chars().all(is_safe) => {
+                return Err(format!(
+                    "is used in Helm values or a generator, so it may have only letters, digits, spaces and \
+                     {TEMPLATE_PUNCTUATION}in it; change the value, or use it in a patch"
+                ));
+            }
+            _ => return check_value(self.form, value).map_err(|error| error.to_string()),
+        };
+        Err(problem.into())
+    }
+}
+
+/// Adds the cluster's values to the `table` from Git, and returns their names. The error is the reason to withhold the goal.
+pub(super) fn add_to(
+    table: &mut Variables,
+    needs: &BTreeSet<Need<'_>>,
+    layers: &Layers<'_>,
+    cluster: &ClusterFacts,
+) -> Result<BTreeSet<String>, String> {
+    let mut supplied: BTreeMap<String, Value> = BTreeMap::new();
+    // In reverse, so that a typed reference chooses the placeholder.
+    for need in needs.iter().rev().filter(|need| !table.0.contains_key(need.name)) {
+        let name = need.name;
+        let Some(admitted) = layers.admitted(name, cluster) else { continue };
+        let known = supplied.get(name).cloned().or_else(|| layers.supplied(name, cluster).map(|found| found.value));
+        let assumed = || (layers.uses_examples() && !need.has_default).then(|| placeholder(need));
+        let Some(value) = known.or_else(assumed) else {
+            if need.has_default && (cluster.variables.is_some() || layers.uses_examples()) {
+                continue;
+            }
+            return Err(missing(name, admitted));
+        };
+        let kind = if value == Value::Secret { "Secret" } else { "ConfigMap" };
+        need.check(&value).map_err(|problem| format!("variable {name} from the cluster's {kind} {problem}"))?;
+        supplied.insert(name.to_owned(), value);
+    }
+    let names = supplied.keys().cloned().collect();
+    table.0.extend(supplied);
+    Ok(names)
+}
+
+fn missing(name: &str, admitted: Admitted<'_>) -> String {
+    let kind = match (admitted.config_map, admitted.secret) {
+        (Some(_), Some(_)) => "ConfigMap or Secret",
+        (Some(_), None) => "ConfigMap",
+        (None, _) => "Secret",
+    };
+    format!(
+        "variable {name} has no value; add it to the cluster's {kind} drover-system/{OBJECT_NAME}, or set it in Git"
+    )
+}
+
+fn placeholder(need: &Need<'_>) -> Value {
+    Value::Text(match need.form {
+        Form::Int => "1".into(),
+        Form::Bool => "true".into(),
+        Form::Text | Form::Json => format!("from-cluster-{}", need.name.to_lowercase().replace(['_', '.'], "-")),
+    })
+}
