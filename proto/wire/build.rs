@@ -5,10 +5,11 @@ use std::{env, error, fs};
 
 use prost::Message as _;
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "drover/access/v1/access.proto",
     "drover/sync/v1/sync.proto",
     "drover/sync/v1/logs.proto",
+    "drover/sync/v1/profile.proto",
     "drover/sync/v1/fields.proto",
     "drover/status/v1/logs.proto",
     "drover/enroll/v1/enroll.proto",

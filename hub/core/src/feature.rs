@@ -105,6 +105,10 @@ features! {
         fields: ["VariableSet.fromCluster", "VariableSet.fromSecret", "VariableSet.examples", "Source.may.secretVariables"]
     }
     MergeKeys { level: 9, rules: 5, text: "YAML merge keys in `encryptedVars`" }
+    Profiles {
+        level: 9, text: "cluster facts, and `kubeVersion: cluster`",
+        fields: ["Bundle.render.kubeVersion=cluster"]
+    }
     CommitHistory { level: 9, text: "authors and subjects of commits in `drover get events`" }
     ApprovedTransfers { level: 9, text: "guarding transferred objects whose deletion was approved" }
     ReasonCodes { level: 9, text: "reasons of defects, and the result `RolloutSuperseded`" }

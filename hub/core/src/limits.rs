@@ -7,6 +7,10 @@ const DAY_SECS: u64 = 24 * 3600;
 /// After taking a batch of reports, a replica collects the next ones for this long per report in the batch.
 pub const REPORT_PAUSE_MILLIS_PER_REPORT: u64 = 10;
 pub const REPORT_PAUSE_MILLIS_MAX: u64 = 200;
+/// The time between two log entries for the profile of one spoke.
+pub const PROFILE_PAUSE_MILLIS: u64 = 5_000;
+/// The same if only the number of nodes has changed, as it does all day under an autoscaler.
+pub const NODE_COUNT_PAUSE_MILLIS: u64 = 3_600_000;
 /// The time between two publishes for clusters that have joined, for each 1,000 bundle-cluster pairs in the fleet.
 pub const JOIN_PAUSE_MILLIS_PER_1000_PAIRS: u64 = 40;
 pub const JOIN_PAUSE_MILLIS_MAX: u64 = 10_000;

@@ -204,6 +204,8 @@ pub enum ToHub {
     Report(Report),
     /// Sent only for a bundle whose fields were requested on this stream.
     Fields(FieldReport),
+    /// Sent only to a hub that asks for it. Supersedes earlier profiles.
+    Profile(Box<crate::profile::Profile>),
     /// A certificate signing request, PEM, for a renewal.
     Renew(Vec<u8>),
     Answer {

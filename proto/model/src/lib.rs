@@ -29,6 +29,7 @@ pub mod object_list;
 pub mod object_tree;
 pub mod plural;
 pub mod printable;
+pub mod profile;
 pub mod protocol_text;
 pub mod query;
 pub mod replica_token;

@@ -29,6 +29,9 @@ pub const LEADERLESS: &str = "drover-leaderless";
 /// Response metadata key, sent once a hub has rotated its CA: SHA-256 of the current CA certificate, in hexadecimal.
 pub const CURRENT_CA: &str = "drover-ca";
 
+/// Response metadata key of a sync stream: the replica accepts `SpokeMessage.profile`.
+pub const WANTS_PROFILE: &str = "drover-wants-profile";
+
 /// The value of [`CURRENT_CA`].
 #[must_use]
 pub fn current_ca(metadata: &tonic::metadata::MetadataMap) -> Option<proto_model::Digest> {

@@ -4,6 +4,8 @@ pub use proto_model::limits::*;
 
 /// Largest list of ledger entries that a spoke may send.
 pub const SYNC_HOLDING_BYTES_MAX: usize = 256 * 1024;
+/// Largest profile: the variables, their framing and the facts.
+pub const SYNC_PROFILE_BYTES_MAX: usize = proto_model::profile::VARIABLES_BYTES_MAX + 4 * 1024;
 /// Largest recount of one bundle.
 pub const SYNC_RECOUNT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Largest list of missing variants and bodies.

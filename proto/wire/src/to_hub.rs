@@ -37,6 +37,7 @@ pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, Wire
             (Blob::Need, need.encode_to_vec().into())
         }
         ToHub::Fields(report) => (Blob::Fields, write_report(report)),
+        ToHub::Profile(profile) => (Blob::Profile, msg::Profile::from(&**profile).encode_to_vec().into()),
         ToHub::Report(report) => (Blob::Report, msg::Report::from(report).encode_to_vec().into()),
         ToHub::Renew(csr) => (Blob::Renew, Bytes::copy_from_slice(csr)),
         ToHub::Answer { id, result } => {
@@ -73,6 +74,7 @@ impl Reader {
             Kind::Resume(chunk) => (Blob::Resume, chunk),
             Kind::Need(chunk) => (Blob::Need, chunk),
             Kind::Fields(chunk) => (Blob::Fields, chunk),
+            Kind::Profile(chunk) => (Blob::Profile, chunk),
             Kind::Report(chunk) => (Blob::Report, chunk),
             Kind::Renew(chunk) => (Blob::Renew, chunk),
             Kind::Answer(chunk) => (Blob::Answer, chunk),
@@ -95,6 +97,7 @@ enum Blob {
     Resume,
     Need,
     Fields,
+    Profile,
     Report,
     Renew,
     Answer,
@@ -111,6 +114,7 @@ impl Blob {
             Self::Resume => ("resume", limits::SYNC_RESUME_BYTES_MAX),
             Self::Need => ("need", limits::SYNC_NEED_BYTES_MAX),
             Self::Fields => ("fields", limits::SYNC_FIELDS_BYTES_MAX),
+            Self::Profile => ("profile", limits::SYNC_PROFILE_BYTES_MAX),
             Self::Report => ("report", limits::SYNC_REPORT_BYTES_MAX),
             Self::Renew => ("renew", limits::SYNC_CERTIFICATE_BYTES_MAX),
             Self::Answer => ("answer", limits::SYNC_ANSWER_BYTES_MAX),
@@ -125,6 +129,7 @@ impl Blob {
             Self::Resume => |chunk| msg::SpokeMessage { kind: Some(Kind::Resume(chunk)) },
             Self::Need => |chunk| msg::SpokeMessage { kind: Some(Kind::Need(chunk)) },
             Self::Fields => |chunk| msg::SpokeMessage { kind: Some(Kind::Fields(chunk)) },
+            Self::Profile => |chunk| msg::SpokeMessage { kind: Some(Kind::Profile(chunk)) },
             Self::Report => |chunk| msg::SpokeMessage { kind: Some(Kind::Report(chunk)) },
             Self::Renew => |chunk| msg::SpokeMessage { kind: Some(Kind::Renew(chunk)) },
             Self::Answer => |chunk| msg::SpokeMessage { kind: Some(Kind::Answer(chunk)) },
@@ -164,6 +169,7 @@ fn read_blob(blob: Blob, name: &'static str, bytes: Bytes) -> Result<ToHub, Wire
             }
         }
         Blob::Fields => ToHub::Fields(read_report(bytes)?),
+        Blob::Profile => ToHub::Profile(Box::new(decode_strict::<msg::Profile>(name, bytes)?.try_into()?)),
         Blob::Report => ToHub::Report(Report::try_from(decode_strict::<msg::Report>(name, bytes)?)?),
         Blob::Answer => answer(decode_strict(name, bytes)?)?,
         Blob::ObjectList => answer(legacy_query::from_object_list(decode_strict(name, bytes)?))?,

@@ -6,6 +6,10 @@ pub use spoke_core::limits::*;
 /// This one is large because h2 charges 256 bytes for each unread small frame and closes the connection above half of
 /// it.
 pub const SYNC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// The time between two readings of the cluster's variables, of its version, and of its nodes.
+pub const PROFILE_POLL_SECS: u64 = 5;
+pub const VERSION_POLL_SECS: u64 = 60;
+pub const NODES_POLL_SECS: u64 = 300;
 /// Log data in transit on a slow link and on a fast one. The first takes half a second at 64 kbit/s.
 pub const LOG_MESSAGE_BYTES_MIN: usize = 4 * 1024;
 pub const LOG_MESSAGE_BYTES_MAX: usize = 16 * 1024;

@@ -113,7 +113,11 @@ async fn open_managed(
     }
     if args.memory {
         let memory = Memory::open(&args.dir.join("cluster"), &args.cluster);
-        return Ok((Managed::Cluster(Arc::new(memory.context("cannot open the in-memory cluster")?)), None, None));
+        let mut memory = memory.context("cannot open the in-memory cluster")?;
+        if let Some(minor) = &args.memory_kube_version {
+            memory = memory.with_kube_version(minor);
+        }
+        return Ok((Managed::Cluster(Arc::new(memory)), None, None));
     }
     let access = match &args.kubeconfig {
         Some(path) => Access::Kubeconfig { path: path.clone(), context: args.context.clone() },

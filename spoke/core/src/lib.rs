@@ -7,6 +7,7 @@ pub mod agent;
 mod backend;
 mod context;
 mod effect;
+pub mod facts;
 mod hosts;
 pub mod ledger;
 pub(crate) mod ledger_store;

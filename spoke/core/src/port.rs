@@ -17,6 +17,7 @@ use proto_model::Identity;
 use proto_model::variant::ServiceAccount;
 use serde_json::Value as Json;
 
+pub use crate::facts::Nodes;
 pub use crate::object::contents::Contents;
 pub use crate::object::live::{
     Depth, Failure, FieldPath, Kind, Live, OWNER_ANNOTATION, OWNER_LABEL, OwnerMark, Reason,
@@ -220,6 +221,11 @@ pub trait Cluster: LedgerStorage {
 
     /// The metadata of all objects of a kind that have [`OWNER_LABEL`].
     fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>>;
+
+    /// The API server's `gitVersion`.
+    fn version(&self) -> ClusterFuture<'_, Result<String, Failure>>;
+
+    fn nodes(&self) -> ClusterFuture<'_, Result<Nodes, Failure>>;
 
     /// Opens a container's log, without a time limit. Fails with [`Reason::Gone`] if the Pod does not exist.
     fn open_log(&self, _request: log::LogRequest) -> ClusterFuture<'_, Result<Box<dyn log::LogReader>, Failure>> {

@@ -12,7 +12,8 @@ use proto_dial::Proxy;
 use serde_json::{Value as Json, json};
 use spoke_core::port::log::{LogReader, LogRequest};
 use spoke_core::port::{
-    Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, LedgerStorage, Live, Op, Outcome, Reason, Sink, Write,
+    Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, LedgerStorage, Live, Nodes, Op, Outcome, Reason, Sink,
+    Write,
 };
 
 use crate::api::{Api, Call, JSON};
@@ -220,6 +221,14 @@ impl Cluster for KubeCluster {
 
     fn kinds(&self) -> ClusterFuture<'_, Result<BTreeSet<Kind>, Failure>> {
         Box::pin(self.inner.discovery.listable_kinds(&self.inner.api))
+    }
+
+    fn version(&self) -> ClusterFuture<'_, Result<String, Failure>> {
+        Box::pin(crate::facts::version(&self.inner.api))
+    }
+
+    fn nodes(&self) -> ClusterFuture<'_, Result<Nodes, Failure>> {
+        Box::pin(crate::facts::nodes(&self.inner.api))
     }
 
     fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>> {

@@ -15,6 +15,7 @@ mod contents;
 mod credential_plugin;
 mod credentials;
 mod discovery;
+mod facts;
 mod failure;
 mod identity;
 mod key_secret;

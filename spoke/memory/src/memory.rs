@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use spoke_core::ledger::ROOT_KEY;
 use spoke_core::port::log::{LogReader, LogRequest};
 use spoke_core::port::{
-    Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, LedgerStorage, Live, Observation, Op, Outcome, Reason,
-    Sink, Write,
+    Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, LedgerStorage, Live, Nodes, Observation, Op, Outcome,
+    Reason, Sink, Write,
 };
 use tokio::sync::Notify;
 
@@ -27,6 +27,7 @@ pub struct Memory {
     shared: Arc<Shared>,
     /// `None` for a volatile cluster.
     dir: Option<Arc<Path>>,
+    kube_version: Arc<str>,
     /// The version of each ledger record that this client last read or wrote.
     seen_versions: Arc<Mutex<BTreeMap<String, u64>>>,
 }
@@ -102,13 +103,19 @@ impl Memory {
         let ledger = ledger.into_iter().map(|(key, value)| (key, LedgerRecord { value, version: 0 })).collect();
         let world = World { state, ledger, last_version: 0, journal, sink: None, running: false };
         let shared = Shared { world: Mutex::new(world), wake: Arc::new(Notify::new()), clock: Clock::new() };
-        Self { shared: Arc::new(shared), dir: None, seen_versions: Arc::default() }
+        Self { shared: Arc::new(shared), dir: None, kube_version: "1.33".into(), seen_versions: Arc::default() }
+    }
+
+    /// Sets the minor version that the cluster reports. It serves the same kinds at every version.
+    #[must_use]
+    pub fn with_kube_version(self, minor: &str) -> Self {
+        Self { kube_version: minor.into(), ..self }
     }
 
     /// A second client of the same cluster, which has not read the ledger yet.
     #[must_use]
     pub fn new_client(&self) -> Self {
-        Self { shared: self.shared.clone(), dir: self.dir.clone(), seen_versions: Arc::default() }
+        Self { seen_versions: Arc::default(), ..self.clone() }
     }
 
     fn read_ledger(&self) -> BTreeMap<String, Vec<u8>> {
@@ -338,6 +345,16 @@ impl Cluster for Memory {
 
     fn kinds(&self) -> ClusterFuture<'_, Result<BTreeSet<Kind>, Failure>> {
         Box::pin(async { Ok(self.shared.access(|state, _| state.kinds())) })
+    }
+
+    fn version(&self) -> ClusterFuture<'_, Result<String, Failure>> {
+        Box::pin(async { Ok(format!("v{}.0+memory", self.kube_version)) })
+    }
+
+    fn nodes(&self) -> ClusterFuture<'_, Result<Nodes, Failure>> {
+        let mut nodes = Nodes::default();
+        nodes.add(&serde_json::json!({"kubernetes.io/arch": "amd64"}));
+        Box::pin(async { Ok(nodes) })
     }
 
     fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>> {

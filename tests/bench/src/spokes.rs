@@ -14,7 +14,9 @@ use proto_model::{GroupKind, Identity};
 use serde_json::{Value as Json, json};
 use spoke_agent::{Config, Managed};
 use spoke_core::ledger::{Ledger, ROOT_KEY};
-use spoke_core::port::{Cluster, ClusterFuture, Depth, Failure, Kind, LedgerStorage, Live, Op, Outcome, Sink, Write};
+use spoke_core::port::{
+    Cluster, ClusterFuture, Depth, Failure, Kind, LedgerStorage, Live, Nodes, Op, Outcome, Sink, Write,
+};
 use spoke_memory::Memory;
 use tests_tools::sys;
 use tokio::sync::watch;
@@ -195,6 +197,14 @@ impl Cluster for CountingCluster {
 
     fn kinds(&self) -> ClusterFuture<'_, Result<BTreeSet<Kind>, Failure>> {
         self.memory.kinds()
+    }
+
+    fn version(&self) -> ClusterFuture<'_, Result<String, Failure>> {
+        self.memory.version()
+    }
+
+    fn nodes(&self) -> ClusterFuture<'_, Result<Nodes, Failure>> {
+        self.memory.nodes()
     }
 
     fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>> {

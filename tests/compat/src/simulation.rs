@@ -223,6 +223,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
             session: session.number,
             apply_rules: 2,
         },
+        profile(&cluster, session),
         Command::AgeRecipients {
             cluster: cluster.clone(),
             incarnation: session.incarnation,
@@ -339,4 +340,12 @@ impl Collected {
 fn log_read(cluster: &str) -> OperatorAction {
     let [cluster, bundle, pod, container] = [cluster, "main/web", "shop/web-0", "app"].map(str::to_owned);
     OperatorAction::ReadLog { cluster, bundle, pod, container }
+}
+
+fn profile(cluster: &str, session: SessionId) -> Command {
+    let profile = proto_model::profile::Profile {
+        facts: [(proto_model::profile::KUBERNETES.into(), "1.31".into())].into(),
+        variables: Some([("zone".into(), "a".into())].into()),
+    };
+    Command::Profile { cluster: cluster.into(), incarnation: session.incarnation, session: session.number, profile }
 }

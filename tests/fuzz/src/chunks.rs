@@ -194,6 +194,10 @@ fn from_spoke() -> Result<Vec<Vec<SpokeMessage>>> {
         ToHub::Ack { generation: 1, root: digest },
         ToHub::Nack { generation: 1, message: "no".into() },
         ToHub::Renew(b"PEM".into()),
+        ToHub::Profile(Box::new(proto_model::profile::Profile {
+            facts: [(proto_model::profile::KUBERNETES.into(), "1.31".into())].into(),
+            variables: Some([("zone".into(), "a".into())].into()),
+        })),
         ToHub::Answer { id: 1, result: Ok(Answer::Diff(BundleDiff { objects, ..Default::default() })) },
         ToHub::Answer { id: 1, result: Ok(page.clone()) },
         // The highest bit of the id makes it an `ObjectList`.

@@ -43,6 +43,7 @@ fn clusters(labels: &[(&str, &str)]) -> Vec<ClusterFacts> {
         number,
         name: format!("c{number}"),
         labels: BTreeMap::from([((*key).to_owned(), (*value).to_owned())]),
+        ..ClusterFacts::default()
     };
     (0..).zip(labels).map(cluster).collect()
 }
@@ -542,6 +543,7 @@ proptest! {
             number: 7,
             name: "c".into(),
             labels: catalog.clusters["c"].labels.clone(),
+            ..ClusterFacts::default()
         };
         let index: Index = [(7, &cluster.labels)].into_iter().collect();
         let common = SharedDeclarations::of([&catalog]);

@@ -20,8 +20,18 @@ pub struct ClusterFacts {
     pub name: String,
     /// Labels from Git take precedence over those from the join token.
     pub labels: BTreeMap<String, String>,
-    /// The admitted entries that its spoke reported; `None` until it has.
+    /// Reported by its spoke, by label key. Only overrides may select by them.
+    pub facts: BTreeMap<String, String>,
+    /// Reported by its spoke, admitted or not; `None` until it has.
     pub variables: Option<BTreeMap<String, String>>,
+}
+
+impl ClusterFacts {
+    #[must_use]
+    pub fn of(name: &str, known: &crate::state::Cluster) -> Self {
+        let (facts, variables) = (known.facts().clone(), known.reported_variables().cloned());
+        Self { number: known.number, name: name.to_owned(), labels: known.labels(), facts, variables }
+    }
 }
 
 /// Values from one declaration, and the clusters that they apply to.

@@ -131,6 +131,9 @@ impl Fleet {
                     recipients,
                 )?;
             }
+            Command::Profile { cluster, incarnation, session, profile } => {
+                self.set_profile(cluster, SessionId { incarnation: *incarnation, number: *session }, profile)?;
+            }
             Command::Level(level) => self.raise_level(*level)?,
             Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
                 self.set_spoke_rules(cluster, SessionId { incarnation: *incarnation, number: *session }, *apply_rules)?;

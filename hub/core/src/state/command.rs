@@ -231,6 +231,13 @@ pub enum Command {
         bundle: String,
         fields: proto_model::live_fields::FieldDefinitions,
     },
+    /// Stores the facts and variables that a spoke has reported. From level 9.
+    Profile {
+        cluster: String,
+        incarnation: u64,
+        session: u64,
+        profile: proto_model::profile::Profile,
+    },
 }
 
 impl Command {

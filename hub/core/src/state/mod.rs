@@ -34,6 +34,7 @@ mod metric_gate;
 mod moves;
 pub mod notifications;
 mod operator;
+mod profile;
 mod provision;
 mod recovery;
 mod relapses;
@@ -79,6 +80,7 @@ pub use intern::Interner;
 pub use level::{next_common_level, unsupported_level};
 pub use metric_gate::{GateResult, GateVerdict};
 pub use moves::{held, held_digest};
+pub use profile::{ProfileUpdate, StoredProfile};
 pub use recovery::Recovery;
 pub use relapses::Relapses;
 pub use replica_tokens::ReplicaToken;
@@ -258,6 +260,9 @@ pub struct Cluster {
     /// From its spoke's last Hello; see [`Cluster::backend`]. From level 7.
     #[serde(default, skip_serializing_if = "is_default")]
     pub spoke_backend: Backend,
+    /// From level 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profile: Option<Arc<StoredProfile>>,
 }
 
 /// Identifies a spoke's session. Later sessions compare greater.

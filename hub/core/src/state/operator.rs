@@ -252,6 +252,7 @@ impl Fleet {
         cluster.key = None;
         cluster.token = None;
         cluster.age_recipients = None;
+        cluster.profile = None;
         cluster.uid = None;
         cluster.apply_rules = None;
         // Session tokens include the incarnation, so the counter can restart.

@@ -214,6 +214,7 @@ mod tests {
             resynced_in: 0,
             apply_rules: None,
             spoke_backend: Backend::Kubernetes,
+            profile: None,
         }
     }
 

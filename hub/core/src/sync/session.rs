@@ -83,6 +83,7 @@ pub enum SessionEvent {
     ResyncComplete,
     Report(Report),
     Fields(proto_model::live_fields::FieldReport),
+    Profile(Box<proto_model::profile::Profile>),
     /// A certificate signing request, PEM.
     Renew(Vec<u8>),
     /// The response to the query with this id.
@@ -272,6 +273,7 @@ impl Session {
             ToHub::Nack { generation, message } => self.nacked(generation, message),
             ToHub::Report(report) => Some(SessionEvent::Report(report)),
             ToHub::Fields(report) => Some(SessionEvent::Fields(report)),
+            ToHub::Profile(profile) => Some(SessionEvent::Profile(profile)),
             ToHub::Renew(csr) => Some(SessionEvent::Renew(csr)),
             ToHub::Answer { id, result } => Some(SessionEvent::Answer(id, result)),
         }

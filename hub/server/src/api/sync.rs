@@ -59,7 +59,9 @@ impl tower::Service<hyper::Request<Body>> for SyncService {
             let mut grpc = Grpc::new(SmallBuffers)
                 .max_decoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX);
-            Ok(grpc.streaming(connect, request).await)
+            let mut response = grpc.streaming(connect, request).await;
+            response.headers_mut().insert(proto_wire::WANTS_PROFILE, hyper::header::HeaderValue::from_static("1"));
+            Ok(response)
         })
     }
 }

@@ -11,7 +11,7 @@ use imbl::ordmap::DiffItem;
 #[derive(Default)]
 pub(super) struct ClusterChanges {
     seen: OrdMap<String, Cluster>,
-    /// Whether clusters have joined since goals were last due.
+    /// Whether clusters have joined or changed their profile since goals were last due.
     has_joins: bool,
     /// Joins alone do not make goals due before this time.
     paused_until: Option<Instant>,
@@ -28,6 +28,8 @@ impl ClusterChanges {
                 // After a recovery, a resynced cluster may have reported bundles that their source must evaluate.
                 DiffItem::Update { old: (_, old), new: (_, new) } => {
                     has_changed |= facts(old) != facts(new) || old.resynced_in != new.resynced_in;
+                    self.has_joins |=
+                        old.facts() != new.facts() || old.reported_variables() != new.reported_variables();
                 }
             }
         }
@@ -46,9 +48,12 @@ impl ClusterChanges {
 }
 
 /// The cluster's number and labels; `None` if nothing may be assigned to it.
-pub(super) fn facts(cluster: &Cluster) -> Option<(u32, BTreeMap<String, String>)> {
-    let is_assignable = cluster.is_assignable() && !cluster.declaration_removed;
-    is_assignable.then(|| (cluster.number, cluster.labels()))
+fn facts(cluster: &Cluster) -> Option<(u32, BTreeMap<String, String>)> {
+    gets_goals(cluster).then(|| (cluster.number, cluster.labels()))
+}
+
+pub(super) fn gets_goals(cluster: &Cluster) -> bool {
+    cluster.is_assignable() && !cluster.declaration_removed
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 use tracing::{error, info};
 
 use super::CommandError;
-use super::cluster_changes::{ClusterChanges, facts};
+use super::cluster_changes::{ClusterChanges, gets_goals};
 use crate::metrics::Metrics;
 use crate::runtime::{panicked, unix_millis};
 use crate::status::StatusStore;
@@ -349,10 +349,11 @@ fn is_publish_command(command: &Command) -> bool {
 }
 
 pub(crate) fn assignable(fleet: &Fleet) -> impl Iterator<Item = ClusterFacts> {
-    fleet.clusters.iter().filter_map(|(name, cluster)| {
-        let (number, labels) = facts(cluster)?;
-        Some(ClusterFacts { number, name: name.clone(), labels })
-    })
+    fleet
+        .clusters
+        .iter()
+        .filter(|(_, cluster)| gets_goals(cluster))
+        .map(|(name, cluster)| ClusterFacts::of(name, cluster))
 }
 
 /// The inputs from which a source's goals were computed.

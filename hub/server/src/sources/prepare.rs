@@ -274,7 +274,8 @@ fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
         let mut labels = known.map(|known| known.token_labels.clone()).unwrap_or_default();
         labels.extend(item.labels.clone());
         let number = known.map_or(number, |known| known.number);
-        clusters.insert(name.clone(), ClusterFacts { number, name: name.clone(), labels });
+        let reported = known.map(|known| ClusterFacts::of(name, known)).unwrap_or_default();
+        clusters.insert(name.clone(), ClusterFacts { number, name: name.clone(), labels, ..reported });
     }
     clusters.into_values().collect()
 }

@@ -9,6 +9,7 @@ mod caller;
 mod log_caller;
 mod log_relay;
 mod outgoing;
+mod profile;
 mod query_queue;
 mod registry;
 mod resync;

@@ -23,6 +23,7 @@ use tracing::{debug, error, info, warn};
 use super::SpokeServer;
 use super::admission::admitted;
 use super::outgoing::{Batch, Sender as Out};
+use super::profile::ProfileWriter;
 use super::registry::StreamHandle;
 use super::resync::Resync;
 use crate::identity::authority::Request;
@@ -179,6 +180,7 @@ struct SpokeStream<'a> {
     /// The generation in the spoke's Hello.
     hello_generation: u64,
     age_recipients: proto_model::encrypted::AgeRecipients,
+    profile: ProfileWriter,
     resync: Resync,
     fields: FieldRequests,
     opened_at: Instant,
@@ -265,6 +267,7 @@ impl<'a> SpokeStream<'a> {
             // Without a hub id, the generation is not covered by a MAC.
             hello_generation: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
             age_recipients: hello.age_recipients.clone(),
+            profile: ProfileWriter::default(),
             resync: Resync::default(),
             fields,
             opened_at: Instant::now(),
@@ -293,6 +296,7 @@ impl<'a> SpokeStream<'a> {
                     self.refresh()
                 }
                 () = stream.changed.notified() => self.refresh(),
+                () = self.profile.due() => self.refresh(),
                 permit = out.reserve(), if self.sending.is_some() => match permit {
                     Ok(permit) => self.send(permit),
                     Err(_) => Err(End::Disconnected),
@@ -356,6 +360,7 @@ impl<'a> SpokeStream<'a> {
         self.store_spoke_rules().await;
         self.store_ca().await;
         self.store_age_recipients().await;
+        self.profile.write(self.server, self.cluster, self.id).await;
         self.complete_removal().await;
     }
 
@@ -433,7 +438,8 @@ impl<'a> SpokeStream<'a> {
     }
 
     async fn receive(&mut self, incoming: ToHub) -> Result<(), End> {
-        if !std::mem::replace(&mut self.is_confirmed, true) {
+        // A spoke may send its profile before it has stored the session token.
+        if !matches!(incoming, ToHub::Profile(_)) && !std::mem::replace(&mut self.is_confirmed, true) {
             self.server.registry.confirm(self.cluster, self.id);
         }
         self.server.status.mark_seen(self.cluster);
@@ -485,6 +491,7 @@ impl<'a> SpokeStream<'a> {
                     self.server.leader.report(self.cluster, self.id, report, Instant::now()).await;
                 }
             }
+            Some(SessionEvent::Profile(profile)) => self.profile.receive(profile),
             Some(SessionEvent::Renew(csr)) => self.renew(&csr)?,
             Some(SessionEvent::Answer(id, result)) => self.stream.queries.respond(id, result),
             Some(SessionEvent::ProtocolError(what)) => return Err(End::ProtocolError(what.into())),

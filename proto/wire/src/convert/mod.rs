@@ -12,6 +12,7 @@ pub mod live_fields;
 pub mod logs;
 mod object_list;
 mod object_tree;
+mod profile;
 pub mod query;
 mod recount;
 mod report;

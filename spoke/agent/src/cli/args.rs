@@ -160,6 +160,9 @@ pub(crate) struct RunArgs {
     /// Simulate a cluster in memory, persisted in --dir, instead of using a real one
     #[arg(long, conflicts_with_all = ["kubeconfig", "context"])]
     pub(crate) memory: bool,
+    /// With --memory, the Kubernetes version that the cluster reports. Default: 1.33
+    #[arg(long, value_name = "MINOR", requires = "memory", value_parser = parse_minor)]
+    pub(crate) memory_kube_version: Option<String>,
     /// Manage hosts with Ansible instead of a Kubernetes cluster. The hub can then run any command as this user
     #[arg(long, conflicts_with_all = ["memory", "kubeconfig", "context", "identity", "age_key_secret"])]
     pub(crate) ansible: bool,
@@ -290,6 +293,11 @@ impl RunArgs {
             host_network: self.cluster_api_host_network,
         })
     }
+}
+
+fn parse_minor(text: &str) -> Result<String, &'static str> {
+    let is_valid = proto_model::profile::is_valid_fact(proto_model::profile::KUBERNETES, text);
+    is_valid.then(|| text.to_owned()).ok_or("expected a minor version, such as 1.31")
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use proto_dial::Tls;
 use proto_model::delta::Refusal;
+use proto_model::profile::Profile;
 use proto_model::token::JoinToken;
 use proto_wire::to_spoke::Reader;
 use tokio::sync::{mpsc, watch};
@@ -57,6 +58,7 @@ pub(crate) struct Reconnector {
     /// The TLS configuration and the chain that it presents. Cached because it holds the TLS session tickets.
     tls: Option<(String, Tls)>,
     channel: watch::Sender<Option<Channel>>,
+    profile: watch::Sender<Profile>,
     /// Shared by all streams, because it holds the start of an interrupted part.
     reader: Reader,
 }
@@ -85,6 +87,7 @@ impl Reconnector {
             has_warned_of_ca: false,
             tls: None,
             channel: watch::Sender::default(),
+            profile: watch::Sender::default(),
             reader: Reader::default(),
         }
     }
@@ -92,6 +95,11 @@ impl Reconnector {
     /// The connection of the current stream, for other calls that need the client certificate.
     pub(crate) fn channel(&self) -> watch::Receiver<Option<Channel>> {
         self.channel.subscribe()
+    }
+
+    /// Takes the cluster's profile, which is sent on each stream and after each change.
+    pub(crate) fn profile(&self) -> watch::Sender<Profile> {
+        self.profile.clone()
     }
 
     /// Runs until the event loop has stopped.
@@ -130,7 +138,15 @@ impl Reconnector {
             return Err(ConnectError::new(SHUTTING_DOWN));
         }
         let (identity, events) = (&mut self.identity, &self.events);
-        let stream = SyncStream { identity, outbox: &outbox, events, validity, address, reporter: &mut self.reporter };
+        let stream = SyncStream {
+            identity,
+            outbox: &outbox,
+            events,
+            validity,
+            address,
+            reporter: &mut self.reporter,
+            profile: self.profile.subscribe(),
+        };
         self.channel.send_replace(Some(channel.clone()));
         let end = Box::pin(stream.run(channel, &mut self.reader)).await;
         self.channel.send_replace(None);

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use proto_model::delta::{Refusal, ToHub, ToSpoke};
+use proto_model::profile::Profile;
 use proto_wire::WireError;
 use proto_wire::sync::HubMessage;
 use proto_wire::sync::sync_client::SyncClient;
 use proto_wire::to_spoke::{FromHub, Reader};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tonic::codec::Streaming;
 use tonic::transport::Channel;
@@ -98,6 +99,7 @@ pub(super) struct SyncStream<'a> {
     pub(super) validity: Validity,
     pub(super) address: &'a str,
     pub(super) reporter: &'a mut JoinReporter,
+    pub(super) profile: watch::Receiver<Profile>,
 }
 
 impl SyncStream<'_> {
@@ -111,6 +113,8 @@ impl SyncStream<'_> {
         };
         let is_behind = |ca| self.identity.enrollment().is_some_and(|own| !roots::is_only(&own.roots, ca));
         let must_move = proto_wire::current_ca(response.metadata()).is_some_and(is_behind);
+        let wants_profile = response.metadata().contains_key(proto_wire::WANTS_PROFILE);
+        self.profile.mark_changed();
         let (mut messages, mut move_at) = (response.into_inner(), Instant::now());
         let mut renewal = Renewal { at: self.validity.renew_at(rand::random()) };
         let mut is_established = false;
@@ -133,6 +137,10 @@ impl SyncStream<'_> {
                     }
                     let retry = Duration::from_secs(limits::CA_MOVE_RETRY_SECS);
                     move_at = Instant::now() + retry.mul_f64(1.0 + rand::random::<f64>());
+                    continue;
+                }
+                Ok(()) = self.profile.changed(), if is_established && wants_profile => {
+                    self.outbox.push(ToHub::Profile(Box::new(self.profile.borrow_and_update().clone())));
                     continue;
                 }
                 message = messages.message() => message,

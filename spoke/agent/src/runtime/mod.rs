@@ -7,6 +7,7 @@ mod executor;
 mod lease;
 mod logs;
 mod playbooks;
+mod profile;
 mod recorder;
 mod tree_read;
 mod watch_queue;
@@ -70,6 +71,12 @@ pub enum Managed {
     Cluster(Arc<dyn Cluster>),
     /// The ledger is kept in the state directory.
     Hosts(Runner),
+}
+
+impl Managed {
+    fn cluster(&self) -> Option<Arc<dyn Cluster>> {
+        if let Self::Cluster(cluster) = self { Some(Arc::clone(cluster)) } else { None }
+    }
 }
 
 impl Config {
@@ -140,6 +147,7 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
         config.identity_secret.map(|secret| tokio::spawn(join_report::publish(secret, reporter.subscribe())));
     let reconnector = Reconnector::new(identity, config.token, event_sender, is_ready, reporter);
     let provision_task = config.provisioning.map(|one| tokio::spawn(provision::run(one, reconnector.channel())));
+    let profile_task = managed.cluster().map(|cluster| tokio::spawn(profile::poll(cluster, reconnector.profile())));
     let logs = Logs::new(reconnector.channel());
     let hub_task = tokio::spawn(Box::pin(reconnector.run()));
 
@@ -159,7 +167,7 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.
     let optional = admin_task.into_iter().chain(metrics_task).chain(report_task).chain(provision_task);
-    for task in optional.chain([hub_task, key_task]) {
+    for task in optional.chain(profile_task).chain([hub_task, key_task]) {
         task.abort();
         let _ = task.await;
     }

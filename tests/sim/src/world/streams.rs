@@ -105,7 +105,11 @@ impl World {
             Some(SessionEvent::ResyncItem(recount)) => self.receive_recount(stream, recount),
             Some(SessionEvent::ResyncComplete) => self.finish_recount(stream),
             Some(
-                SessionEvent::Acked(_) | SessionEvent::Fields(_) | SessionEvent::Renew(_) | SessionEvent::Answer(..),
+                SessionEvent::Acked(_)
+                | SessionEvent::Fields(_)
+                | SessionEvent::Profile(_)
+                | SessionEvent::Renew(_)
+                | SessionEvent::Answer(..),
             )
             | None => {}
         }

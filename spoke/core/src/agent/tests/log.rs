@@ -64,6 +64,7 @@ impl World {
                 format!("send Resume {}", received.keys().cloned().collect::<Vec<_>>().join(" "))
             }
             ToHub::Renew(_) => "send Renew".into(),
+            ToHub::Profile(_) => "send Profile".into(),
             ToHub::Answer { id, .. } => format!("send Answer {id}"),
         }
     }

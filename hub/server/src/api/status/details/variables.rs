@@ -23,7 +23,7 @@ pub(super) fn origins(
     known: &Cluster,
     view: &ClusterView,
 ) -> Vec<wire::VariableOrigin> {
-    let facts = ClusterFacts { number: known.number, name: view.cluster.clone(), labels: known.labels() };
+    let facts = ClusterFacts::of(&view.cluster, known);
     let index: Index = [(facts.number, &facts.labels)].into_iter().collect();
     let decode = |source: &Source| bodies.catalog(&source.head.as_ref()?.catalog);
     let catalogs: BTreeMap<&str, Catalog> =

@@ -1,0 +1,137 @@
+//! Stores the facts and variables that spokes report, so that they are also known for clusters that are offline.
+//!
+//! **Invariant:** facts are never part of [`Cluster::labels`], which decide targets, waves and permissions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto_model::profile::{NODES, Profile};
+use serde::{Deserialize, Serialize};
+
+use super::command::Command;
+use super::{Cluster, Fleet, Refused, SessionId};
+use crate::feature::Feature;
+use crate::limits;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StoredProfile {
+    pub reported: Profile,
+    pub at_unix_millis: u64,
+}
+
+/// The next step for a profile that a spoke has sent.
+#[derive(Debug, PartialEq)]
+pub enum ProfileUpdate {
+    Discard,
+    /// Keep it until every replica can read the command.
+    AwaitLevel,
+    AwaitMillis(u64),
+    Store(Box<Command>),
+}
+
+impl Cluster {
+    /// The facts that its spoke last reported, by label key.
+    #[must_use]
+    pub fn facts(&self) -> &BTreeMap<String, String> {
+        static NONE: BTreeMap<String, String> = BTreeMap::new();
+        self.profile.as_ref().map_or(&NONE, |stored| &stored.reported.facts)
+    }
+
+    /// The variables that its spoke last reported, admitted or not.
+    #[must_use]
+    pub fn reported_variables(&self) -> Option<&BTreeMap<String, String>> {
+        self.profile.as_ref()?.reported.variables.as_ref()
+    }
+}
+
+impl Fleet {
+    #[must_use]
+    pub fn profile_update(
+        &self,
+        cluster: &str,
+        session: SessionId,
+        sent: &Profile,
+        now_unix_millis: u64,
+    ) -> ProfileUpdate {
+        let Some(known) = self.clusters.get(cluster).filter(|known| known.session_id() == session) else {
+            return ProfileUpdate::Discard;
+        };
+        let facts = if sent.facts.is_empty() { known.facts() } else { &sent.facts };
+        let variables = sent.variables.as_ref().or(known.reported_variables());
+        if variables == known.reported_variables() && facts.keys().eq(known.facts().keys()) {
+            let Some(stored) = known.profile.as_ref().filter(|_| facts != known.facts()) else {
+                return ProfileUpdate::Discard;
+            };
+            // A stored time in the future must not freeze the count.
+            let left = limits::NODE_COUNT_PAUSE_MILLIS.saturating_sub(now_unix_millis.abs_diff(stored.at_unix_millis));
+            if left > 0 && facts.iter().zip(known.facts()).all(|(new, old)| new == old || new.0 == NODES) {
+                return ProfileUpdate::AwaitMillis(left);
+            }
+        }
+        if !self.supports(Feature::Profiles) {
+            return ProfileUpdate::AwaitLevel;
+        }
+        ProfileUpdate::Store(Box::new(Command::Profile {
+            cluster: cluster.to_owned(),
+            incarnation: session.incarnation,
+            session: session.number,
+            profile: Profile { facts: facts.clone(), variables: variables.cloned() },
+        }))
+    }
+
+    pub(super) fn set_profile(&mut self, cluster: &str, session: SessionId, profile: &Profile) -> Result<(), Refused> {
+        let known = self.clusters.get_mut(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
+        if known.session_id() != session {
+            return Err(Refused::Invalid(format!("cluster {cluster} has a newer session")));
+        }
+        known.profile =
+            Some(Arc::new(StoredProfile { reported: profile.clone(), at_unix_millis: self.at_unix_millis }));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto_model::profile::KUBERNETES;
+
+    use super::*;
+    use crate::state::command::Entry;
+
+    /// Returns whether the profile was written to the log.
+    fn send(fleet: &mut Fleet, sent: &Profile, minute: u64) -> bool {
+        let at_unix_millis = minute * 60_000;
+        let ProfileUpdate::Store(command) = fleet.profile_update("a", SessionId::default(), sent, at_unix_millis)
+        else {
+            return false;
+        };
+        fleet.apply(&Entry { parent: fleet.revision, at_unix_millis, commands: vec![*command] }).is_ok()
+    }
+
+    fn profile(version: &str, nodes: u64) -> Profile {
+        Profile {
+            facts: [(KUBERNETES.into(), version.into()), (NODES.into(), nodes.to_string())].into(),
+            variables: None,
+        }
+    }
+
+    #[test]
+    fn profile_waits_for_its_level_and_an_autoscaler_adds_one_entry_an_hour() {
+        let mut fleet = Fleet::new("h");
+        fleet.clusters.insert("a".into(), Cluster::default());
+        assert_eq!(fleet.profile_update("a", SessionId::default(), &profile("1.30", 0), 0), ProfileUpdate::AwaitLevel);
+        fleet.level = Feature::Profiles.level();
+        let stored: Vec<u64> = (0..150).filter(|minute| send(&mut fleet, &profile("1.30", *minute), *minute)).collect();
+        assert_eq!(stored, [0, 60, 120]);
+        assert!(send(&mut fleet, &profile("1.31", 7), 150), "an upgrade does not wait");
+
+        let variables = Some(BTreeMap::from([("zone".to_owned(), "a".to_owned())]));
+        assert!(send(&mut fleet, &Profile { variables: variables.clone(), ..Profile::default() }, 150));
+        assert!(!send(&mut fleet, &profile("1.31", 7), 999), "unread parts keep their values");
+        let known = &fleet.clusters["a"];
+        assert_eq!((known.facts(), known.reported_variables()), (&profile("1.31", 7).facts, variables.as_ref()));
+        assert!(known.labels().is_empty());
+        let other = SessionId { incarnation: 0, number: 1 };
+        assert_eq!(fleet.profile_update("a", other, &profile("1.32", 1), 0), ProfileUpdate::Discard);
+    }
+}

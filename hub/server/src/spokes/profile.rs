@@ -1,0 +1,54 @@
+//! Writes a spoke's profile to the log at a limited rate. Only the newest one waits.
+
+use std::time::Duration;
+
+use hub_core::state::{ProfileUpdate, SessionId};
+use proto_model::profile::Profile;
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::SpokeServer;
+use crate::limits;
+use crate::runtime::unix_millis;
+
+#[derive(Default)]
+pub(super) struct ProfileWriter {
+    pending: Option<Box<Profile>>,
+    paused_until: Option<Instant>,
+    due_at: Option<Instant>,
+}
+
+impl ProfileWriter {
+    pub(super) fn receive(&mut self, profile: Box<Profile>) {
+        self.pending = Some(profile);
+        self.due_at = Some(self.paused_until.unwrap_or_else(Instant::now));
+    }
+
+    /// Resolves when [`Self::write`] has work even if Fleet has not changed.
+    pub(super) async fn due(&self) {
+        match self.due_at {
+            Some(at) => Box::pin(tokio::time::sleep_until(at)).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    pub(super) async fn write(&mut self, server: &SpokeServer, cluster: &str, session: SessionId) {
+        let is_paused = self.paused_until.is_some_and(|end| Instant::now() < end);
+        let Some(profile) = self.pending.as_ref().filter(|_| !is_paused) else { return };
+        let after = |millis| Some(Instant::now() + Duration::from_millis(millis));
+        let update = server.log.state().fleet().profile_update(cluster, session, profile, unix_millis());
+        self.due_at = None;
+        match update {
+            ProfileUpdate::Discard => self.pending = None,
+            ProfileUpdate::AwaitLevel => {}
+            ProfileUpdate::AwaitMillis(millis) => self.due_at = after(millis),
+            ProfileUpdate::Store(command) => {
+                if let Err(error) = server.leader.command(*command).await {
+                    debug!(cluster, %error, "cannot store the cluster's facts and variables; will retry");
+                }
+                self.paused_until = after(limits::PROFILE_PAUSE_MILLIS);
+                self.due_at = self.paused_until;
+            }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Polls the cluster's facts and variables. The sync stream sends each change to the hub.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto_model::profile::{Profile, check_variables};
+use spoke_core::facts::facts;
+use spoke_core::port::{Cluster, Failure, Nodes, Reason};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::limits;
+
+pub(super) async fn poll(cluster: Arc<dyn Cluster>, changes: watch::Sender<Profile>) {
+    let (mut reader, mut fact_error, mut variable_error) = (FactReader::default(), None, None);
+    loop {
+        let error = Box::pin(reader.refresh(&*cluster)).await.err().map(|failure| failure.message);
+        warn_once(&mut fact_error, "facts", error);
+        let variables = None;
+        warn_once(&mut variable_error, "variables", variables.as_ref().and_then(|all| check_variables(all).err()));
+        let profile =
+            Profile { facts: reader.facts.clone(), variables: variables.filter(|_| variable_error.is_none()) };
+        changes.send_if_modified(|sent| std::mem::replace(sent, profile) != *sent);
+        tokio::time::sleep(Duration::from_secs(limits::PROFILE_POLL_SECS)).await;
+    }
+}
+
+fn warn_once(last: &mut Option<String>, part: &str, error: Option<String>) {
+    if let Some(error) = error.as_ref().filter(|_| last.is_none()) {
+        warn!("cannot report the cluster's {part}, so the hub keeps the previous ones: {error}");
+    }
+    *last = error;
+}
+
+#[derive(Default)]
+struct FactReader {
+    facts: BTreeMap<String, String>,
+    read_at: Option<Instant>,
+    /// `None` if the spoke may not list them.
+    nodes: Option<Nodes>,
+    listed_at: Option<Instant>,
+}
+
+impl FactReader {
+    /// Keeps the previous facts after a failure.
+    async fn refresh(&mut self, cluster: &dyn Cluster) -> Result<(), Failure> {
+        let is_due = |last: Option<Instant>, secs: u64| last.is_none_or(|last| last.elapsed().as_secs() >= secs);
+        if !is_due(self.read_at, limits::VERSION_POLL_SECS) {
+            return Ok(());
+        }
+        let version = cluster.version().await?;
+        if is_due(self.listed_at, limits::NODES_POLL_SECS) {
+            match cluster.nodes().await {
+                Ok(nodes) => self.nodes = Some(nodes),
+                Err(failure) if failure.reason == Reason::Forbidden => {
+                    if self.nodes.take().is_some() || self.listed_at.is_none() {
+                        warn!("the cluster's architectures and node count are unknown; allow the spoke to list nodes");
+                    }
+                }
+                Err(failure) => return Err(failure),
+            }
+            self.listed_at = Some(Instant::now());
+        }
+        (self.facts, self.read_at) = (facts(&version, self.nodes.as_ref()), Some(Instant::now()));
+        Ok(())
+    }
+}
