@@ -21,6 +21,7 @@ use hub_core::state::rollout::{Rollout, WaveGroup};
 use hub_core::state::{Bundle, Fleet, GateResult, GateVerdict};
 use proto_model::Digest;
 use proto_model::delta::ToHub;
+use proto_model::live_fields::{FieldDefinition, ObjectPattern};
 use spoke_core::ledger::inventory::Inventory;
 use tests_sim::Settings;
 use tests_sim::invariants::{Context, Invariant, Occurrence};
@@ -154,6 +155,15 @@ fn host_commands() -> Result<Log> {
     let commands = [
         Command::Level(hub_core::state::LEVEL),
         Command::Source { source: "main".into(), url, reference, path: String::new(), verified: false },
+        Command::LiveFields {
+            bundle: "main/web".into(),
+            fields: vec![FieldDefinition::new(
+                "expires",
+                ObjectPattern::named("Certificate", "*"),
+                "object.status.notAfter",
+            )]
+            .into(),
+        },
         Command::Token(token),
         Command::Enrol { cluster: cluster.clone(), token: "t".into(), key: digest },
         Command::Attach { cluster, session: 1, presented: 0, uid: "fixture".into(), incarnation: 0, backend },

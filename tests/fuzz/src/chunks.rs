@@ -9,6 +9,7 @@ use proto_model::annotations::Prune;
 use proto_model::assign::{Entry, RULES};
 use proto_model::delta::{BodyPart, HeldEntry, Recount, Refusal, ToHub, ToSpoke, VariantPart};
 use proto_model::live_diff::{BundleDiff, Change, FieldDiff, ObjectDiff};
+use proto_model::live_fields::{FieldDefinition, FieldReport, FieldRequest, ObjectPattern, Reading};
 use proto_model::object_list::{ObjectHealth, ObjectPage, ObjectQuery};
 use proto_model::query::{Answer, Capabilities, Query, Question};
 use proto_model::resume::ReceivedVariant;
@@ -157,6 +158,10 @@ fn from_hub() -> Result<Vec<Vec<HubMessage>>> {
         ToSpoke::Certificate(b"PEM".into()),
         ToSpoke::Refused(Refusal::Retry),
         ToSpoke::ResumeRequest,
+        ToSpoke::FieldRequest(FieldRequest {
+            bundle: "main/web".into(),
+            fields: vec![FieldDefinition::new("f", ObjectPattern::named("Pod", "*"), "1")].into(),
+        }),
         ToSpoke::Query { id: 1, query: diff.clone() },
         ToSpoke::Suspensions([(bundle(), suspension)].into()),
         ToSpoke::Query { id: 1, query: list.clone() },
@@ -194,6 +199,10 @@ fn from_spoke() -> Result<Vec<Vec<SpokeMessage>>> {
         ToHub::Ack { generation: 1, root: digest },
         ToHub::Nack { generation: 1, message: "no".into() },
         ToHub::Renew(b"PEM".into()),
+        ToHub::Fields(FieldReport {
+            bundle: "main/web".into(),
+            readings: vec![Reading { id: 1, value: Ok("1".into()), age_millis: 1 }],
+        }),
         ToHub::Profile(Box::new(proto_model::profile::Profile {
             facts: [(proto_model::profile::KUBERNETES.into(), "1.31".into())].into(),
             variables: Some([("zone".into(), "a".into())].into()),

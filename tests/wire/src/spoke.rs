@@ -7,6 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use proto_model::assign::{self, Entry, RULES};
 use proto_model::delta::{Delta, HeldEntry, Hello, Refusal, ToHub, ToSpoke, reports_digest};
+use proto_model::live_fields::{FieldDefinitions, FieldReport, Reading};
 use proto_model::query::{Capabilities, QueryKind};
 use proto_model::{Digest, Fence, Health, Report, Sync, Variant, limits, suspend};
 use proto_wire::sync::HubMessage;
@@ -34,6 +35,8 @@ pub struct Spoke {
     pub entries: BTreeMap<String, Entry>,
     /// The last report for each bundle.
     pub reports: BTreeMap<String, Report>,
+    /// The live fields that the hub has requested, by bundle.
+    pub fields: BTreeMap<String, FieldDefinitions>,
     /// Variants and objects.
     pub bodies: BTreeMap<Digest, Vec<u8>>,
     /// Number of accepted deltas.
@@ -90,6 +93,7 @@ impl Spoke {
             hello,
             entries: BTreeMap::new(),
             reports: BTreeMap::new(),
+            fields: BTreeMap::new(),
             bodies: BTreeMap::new(),
             deltas: 0,
             is_silent: false,
@@ -139,6 +143,7 @@ impl Spoke {
                 ToSpoke::Delta(delta) => pending = Some(delta),
                 ToSpoke::Variant(part) => self.store_body(part.digest, part.base, &part.bytes)?,
                 ToSpoke::Body(part) => self.store_body(part.digest, part.base, &part.bytes)?,
+                ToSpoke::FieldRequest(request) => drop(self.fields.insert(request.bundle, request.fields)),
                 other => bail!("unexpected: {other:?}"),
             }
             if let Some(delta) = pending.take_if(|delta| self.has_all_bodies(delta)) {
@@ -146,6 +151,18 @@ impl Spoke {
             }
         }
         Ok(())
+    }
+
+    /// A message with these values for the first of a bundle's requested fields.
+    #[must_use]
+    pub fn field_report(&self, bundle: &str, values: &[&str]) -> ToHub {
+        let fields = self.fields.get(bundle).into_iter().flat_map(|fields| fields.iter());
+        let readings = fields.zip(values).map(|(field, value)| Reading {
+            id: field.id,
+            value: Ok((*value).into()),
+            age_millis: 0,
+        });
+        ToHub::Fields(FieldReport { bundle: bundle.into(), readings: readings.collect() })
     }
 
     fn holding(&self) -> BTreeMap<String, HeldEntry> {

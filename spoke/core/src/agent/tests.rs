@@ -14,6 +14,7 @@ mod health_checks;
 mod ledger;
 mod ledger_full;
 mod live_diff;
+mod live_fields;
 mod local;
 mod objects;
 mod offline;

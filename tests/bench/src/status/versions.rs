@@ -27,7 +27,7 @@ const CASES: [(&str, &str, &str); 3] = [
 ];
 const CALLS: usize = 21;
 /// Spokes that connect at once, and the pause that keeps them below the hub's rate limit.
-const BATCH: usize = limits::ATTACHES_PER_SEC_MAX as usize / 5;
+pub(super) const BATCH: usize = limits::ATTACHES_PER_SEC_MAX as usize / 5;
 const BATCH_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(size: Size) -> Result<()> {
@@ -65,7 +65,7 @@ pub(super) async fn run(size: Size) -> Result<()> {
     Ok(())
 }
 
-async fn join(hub: &Hub, size: Size) -> Result<Vec<Spoke>> {
+pub(super) async fn join(hub: &Hub, size: Size) -> Result<Vec<Spoke>> {
     let token = hub.token("cluster-*", u32::try_from(size.clusters)?, 3_600).await?;
     let mut pace = interval(Duration::from_millis(1_050) / limits::ENROLMENTS_PER_SEC_MAX);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -80,7 +80,7 @@ async fn join(hub: &Hub, size: Size) -> Result<Vec<Spoke>> {
 }
 
 /// Waits until every deployment is assigned the commit, and this many have applied it.
-async fn wait_for_applied(client: &mut Client, size: Size, commit: &str, applied: usize) -> Result<()> {
+pub(super) async fn wait_for_applied(client: &mut Client, size: Size, commit: &str, applied: usize) -> Result<()> {
     let start = Instant::now();
     loop {
         sleep(BATCH_PAUSE).await;

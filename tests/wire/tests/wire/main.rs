@@ -30,6 +30,7 @@ mod incident_actions;
 mod join_tokens;
 mod kubectl_habits;
 mod large_fleet;
+mod live_fields;
 mod logs;
 mod messages;
 mod metric_gates;
