@@ -33,6 +33,7 @@ mod immutable;
 mod join;
 mod large;
 mod ledger_volume;
+mod live_fields;
 mod offline;
 mod order;
 mod packages;
