@@ -180,8 +180,8 @@ fn check_cli(fleet: &Fleet, first: &str, second: &str) -> Result<()> {
     );
     let us = format!("main/web 1 init@sha256:0123456789ab,report:1.0.0,web:1.4 shop-1.0.0 {first}");
     assert_eq!(rows(fleet, "-l region=us")?, [us.as_str(), "main/web 1 - - - nothing applied yet"]);
-    let by_fact = || rows(fleet, "--group-by FACTLABEL --image us.test/*");
-    let expected = [format!("main/web FACTVALUE 1 web:1.4 shop-1.0.0 {first}")];
+    let by_fact = || rows(fleet, "--group-by facts.drover.dev/kubernetes --image us.test/*");
+    let expected = [format!("main/web 1.33 1 web:1.4 shop-1.0.0 {first}")];
     wait_for_value("the cluster's facts", by_fact, |found| *found == expected)?;
 
     create_operator(fleet, "eve", "none")?;
