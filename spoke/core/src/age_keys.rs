@@ -1,6 +1,8 @@
-//! The private keys with which the spoke decrypts SOPS files. The runtime loads them.
+//! The private keys with which the spoke decrypts SOPS files, and its secret variables. The runtime loads them.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use proto_model::encrypted::{AgeRecipients, is_classic_recipient};
 use proto_model::{Digest, limits};
@@ -15,6 +17,7 @@ pub struct AgeKeys {
     sources: Vec<KeySources>,
     recipients: AgeRecipients,
     salt: Digest,
+    variables: Arc<BTreeMap<String, String>>,
 }
 
 impl AgeKeys {
@@ -28,7 +31,25 @@ impl AgeKeys {
         };
         let mut ring = own.clone();
         ring.extend(shared);
-        Self { all: ring.clone(), ring, own: own.recipients(), sources: Vec::new(), recipients, salt }
+        Self {
+            all: ring.clone(),
+            ring,
+            own: own.recipients(),
+            sources: Vec::new(),
+            recipients,
+            salt,
+            variables: Arc::default(),
+        }
+    }
+
+    /// Adds the entries of the cluster's Secret with variables.
+    #[must_use]
+    pub fn with_variables(self, variables: BTreeMap<String, String>) -> Self {
+        Self { variables: Arc::new(variables), ..self }
+    }
+
+    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
+        self.variables.get(name).map(String::as_str)
     }
 
     /// Unless `sources` is empty, a key that it does not cover serves no bundle, so a new key is never open to all.

@@ -22,4 +22,5 @@ pub mod pod;
 pub mod prune;
 pub(crate) mod scaler;
 pub(crate) mod secret;
+pub(crate) mod secret_variables;
 pub mod target;

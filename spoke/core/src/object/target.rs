@@ -14,6 +14,7 @@ use crate::object::encrypted::{self, Decryptor};
 use crate::object::hook_run::Role;
 use crate::object::live::Kind;
 use crate::object::order::{self, Stage};
+use crate::object::secret_variables::{self, Binder};
 use crate::object::{injected_ca, lost_fields, scaler, secret};
 
 const WRONG_BACKEND: &str =
@@ -84,23 +85,24 @@ pub fn bind_all(
     }
     let mut bound = Vec::with_capacity(variant.objects.len());
     let mut was_bound = Vec::with_capacity(variant.objects.len());
-    let mut problems = Vec::new();
+    let (mut problems, mut with_secrets) = (Vec::new(), Vec::new());
+    let binder = Binder::new(variables, &variant.settings.binds, keys)
+        .map_err(|message| vec![ObjectProblem::new(None, true, truncate_message(&message))])?;
     for digest in &variant.objects {
         // A `Content` contains every body of its variant.
         let Some(body) = content.body(digest) else {
             continue;
         };
         let manifest = Object { digest: *digest, body: body.clone() }.manifest();
-        match bind::bind(&manifest, variables, &variant.settings.binds) {
-            Ok(object) => {
+        match binder.bind(&manifest) {
+            Ok((object, has_secret)) => {
+                with_secrets.extend(has_secret.then_some(bound.len()));
                 was_bound.push(object != manifest);
                 bound.push(object);
             }
-            Err(error) => problems.push(ObjectProblem::new(
-                object::identity(&manifest).ok(),
-                true,
-                truncate_message(&error.to_string()),
-            )),
+            Err(error) => {
+                problems.push(ObjectProblem::new(object::identity(&manifest).ok(), true, truncate_message(&error)))
+            }
         }
     }
     if !problems.is_empty() {
@@ -120,7 +122,10 @@ pub fn bind_all(
     if variant.settings.restarts_on_any_change {
         decrypted.extend(fingerprint_plain_secrets(&mut bound, &decrypted, keys));
     }
+    let swap = |index: usize| Some((index, secret_variables::swap_for_fingerprint(&mut bound[index], keys)?));
+    let originals: Vec<(usize, Json)> = with_secrets.into_iter().filter_map(swap).collect();
     bind::stamp(&mut bound, &was_bound, &variant.settings);
+    originals.into_iter().for_each(|(index, original)| bound[index] = original);
     decrypted.into_iter().for_each(|(index, data)| bound[index]["data"] = data);
     bound.iter_mut().for_each(secret::encode);
     Ok(bound)
@@ -426,6 +431,49 @@ mod tests {
                 .unwrap();
         assert_eq!(bound[0]["data"], json!({"key": "c3RvcmUgMTQy", "other": "JHtvdGhlcn0="}));
         assert_eq!(bound[0].get("stringData"), None);
+    }
+
+    /// Binds `${pw}` from the cluster's Secret.
+    fn bind_secret(manifests: &[Json], value: Option<&str>, salt: u8) -> Result<Vec<Json>, Vec<ObjectProblem>> {
+        let plain = content(manifests, None);
+        let mut variant = plain.variant().clone();
+        variant.settings.binds.insert("pw".into(), proto_model::variant::Binds::default());
+        let content = Content::new(variant, |digest: &Digest| plain.body(digest).cloned()).unwrap();
+        let keys = AgeKeys::new(&Default::default(), &Default::default(), Digest::of(&[salt]));
+        let keys = keys.with_variables(value.iter().map(|value| ("pw".to_owned(), (*value).to_owned())).collect());
+        bind_all(
+            &content,
+            &Variables::from_iter([("pw".to_owned(), proto_model::Value::Secret)]),
+            &Scopes::new(),
+            &keys,
+        )
+    }
+
+    #[test]
+    fn marks_secret_variables_and_stamps_with_a_keyed_digest() {
+        let (mut config, mut web) = (manifest("v1", "ConfigMap", "c"), manifest("apps/v1", "Deployment", "web"));
+        config["data"] = json!({"url": "pg://${pw}@db", "plain": "x"});
+        web["spec"]["template"]["spec"]["containers"] =
+            json!([{"name": "app", "args": ["${pw}"], "envFrom": [{"configMapRef": {"name": "c"}}]}]);
+        let manifests = [config, web];
+        let bound = bind_secret(&manifests, Some("a\"\nb: ${pw}"), 1).unwrap();
+        assert_eq!(bound[0]["data"], json!({"url": "pg://a\"\nb: ${pw}@db", "plain": "x"}));
+        let marks = Vec::from_iter(proto_model::decrypted::paths(&[&bound[0], &bound[1]]));
+        assert_eq!(marks, ["/data/url", "/spec/template/spec/containers/app/args/*"]);
+        let stamp =
+            |value, salt| bind_secret(&manifests, Some(value), salt).unwrap()[1]["spec"]["template"]["metadata"].take();
+        assert_eq!(stamp("one", 1), stamp("one", 1));
+        assert_ne!(stamp("one", 1), stamp("two", 1));
+        assert_ne!(stamp("one", 1), stamp("one", 2));
+    }
+
+    #[test]
+    fn refuses_a_missing_or_misplaced_secret_variable() {
+        let mut config = manifest("v1", "ConfigMap", "c");
+        config["metadata"]["labels"] = json!({"a": "${pw}"});
+        let message = |value| bind_secret(std::slice::from_ref(&config), value, 1).unwrap_err().remove(0).message;
+        assert!(message(None).starts_with("variable pw has no value"));
+        assert!(message(Some("hunter2")).starts_with("/metadata/labels/a: secret variable pw cannot be used here"));
     }
 
     #[test]

@@ -128,12 +128,13 @@ impl Backend for Reconciler {
         self.queue.release_commit_waiters();
     }
 
-    /// Plans the bundles with encrypted or fingerprinted Secrets again.
+    /// Plans the bundles with encrypted or fingerprinted Secrets, or secret variables, again.
     fn on_age_keys_changed(&mut self, store: &LedgerStore, _now: Now) {
         for (name, content) in store.contents() {
-            let is_assigned = matches!(store.ledger().entries.get(name), Some(Entry::Run(_)));
+            let Some(Entry::Run(assignment)) = store.ledger().entries.get(name) else { continue };
+            let has_secrets = assignment.variables.secret_names().next().is_some();
             let uses_keys = || content.variant().settings.restarts_on_any_change || has_encrypted(content);
-            if let Some(bundle) = self.bundles.get_mut(name).filter(|_| is_assigned && uses_keys()) {
+            if let Some(bundle) = self.bundles.get_mut(name).filter(|_| has_secrets || uses_keys()) {
                 bundle.invalidate_plan();
                 self.queue.push(name);
             }
