@@ -9,6 +9,7 @@ mod kubeconfig;
 mod options;
 mod preflight;
 mod progress;
+mod variables;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,6 +21,7 @@ use proto_model::join::{FIELD_MANAGER, IDENTITY_SECRET, NAMESPACE};
 use proto_model::token::JoinToken;
 use proto_wire::control::CreateJoinToken;
 use proto_wire::control::execute_request::Command;
+use serde_json::Value as Json;
 
 use super::join_token::{parse_label, warn_of_undeclared};
 use crate::client::Client;
@@ -51,6 +53,10 @@ pub struct Arguments {
     /// Label for the cluster (repeatable); labels declared in Git take precedence
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
+    /// Variable to set in the ConfigMap drover-variables, also in a cluster that has joined. It takes effect if a
+    /// VariableSet lists it in fromCluster. Not for secrets (repeatable)
+    #[arg(long = "variable", value_name = "NAME=VALUE", value_parser = variables::parse)]
+    variables: Vec<(String, String)>,
     /// How long the join token is valid
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
     ttl: Duration,
@@ -77,9 +83,15 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     }
     let api = Api::new(arguments.kubeconfig.as_deref(), arguments.kube_context.as_deref())?;
     let found = progress::installed(&api).await?;
-    let attempt = match preflight::decide(name, &client.context().hub_id, hub, &found)? {
+    let decision = preflight::decide(name, &client.context().hub_id, hub, &found)?;
+    let config_map = variables::merged(&api, &arguments.variables).await?;
+    if let Some(config_map) = config_map.as_ref().filter(|_| !matches!(decision, Decision::Install)) {
+        api.apply(config_map, false).await?;
+    }
+    let attempt = match decision {
         Decision::AlreadyJoined => {
-            return show(&arguments, hub, format!("cluster {name} is already connected; nothing was changed"));
+            let result = if config_map.is_some() { "only its variables were set" } else { "nothing was changed" };
+            return show(&arguments, hub, format!("cluster {name} is already connected; {result}"));
         }
         Decision::Wait => {
             output::write_stderr("the spoke was installed with other manifests, so it is left unchanged");
@@ -89,7 +101,7 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
             output::write_stderr(&format!("the spoke's Deployment belongs to {owner}; restarting it with a new token"));
             Some(restart(&mut client, &api, &arguments).await?)
         }
-        Decision::Install => Some(install(&mut client, &api, &arguments).await?),
+        Decision::Install => Some(install(&mut client, &api, &arguments, config_map.as_ref()).await?),
     };
     let poller = Poller::new(Some(arguments.timeout));
     let hub = match Box::pin(progress::wait(&mut client, &api, name, attempt.as_ref(), poller)).await? {
@@ -121,8 +133,10 @@ async fn create_token(client: &mut Client, arguments: &Arguments) -> Result<Stri
 
 async fn print(client: &mut Client, arguments: &Arguments, hub: Membership) -> Result<ExitCode> {
     let name = &arguments.name;
+    let config_map = variables::config_map(&Json::Null, &arguments.variables)?;
     let token = create_token(client, arguments).await?;
-    let documents: Result<Vec<String>> = arguments.spoke.objects(name, &token)?.iter().map(output::yaml).collect();
+    let documents: Result<Vec<String>> =
+        objects(arguments, config_map.as_ref(), &token)?.iter().map(output::yaml).collect();
     output::write_data(&documents?.join("---\n"))?;
     if hub.is_joined {
         output::write_stderr(&format!(
@@ -136,10 +150,17 @@ async fn print(client: &mut Client, arguments: &Arguments, hub: Membership) -> R
     Ok(ExitCode::SUCCESS)
 }
 
-async fn install(client: &mut Client, api: &Api, arguments: &Arguments) -> Result<Attempt> {
-    let (name, spoke) = (&arguments.name, &arguments.spoke);
+/// The variables follow the Namespace, so that the spoke's first report has them.
+fn objects(arguments: &Arguments, config_map: Option<&Json>, token: &str) -> Result<Vec<Json>> {
+    let mut objects = arguments.spoke.objects(&arguments.name, token)?;
+    objects.splice(1..1, config_map.cloned());
+    Ok(objects)
+}
+
+async fn install(client: &mut Client, api: &Api, arguments: &Arguments, config_map: Option<&Json>) -> Result<Attempt> {
+    let spoke = &arguments.spoke;
     // A missing permission or a policy's denial then leaves neither a token nor half an installation.
-    for object in spoke.objects(name, "dry-run")? {
+    for object in objects(arguments, config_map, "dry-run")? {
         api.apply(&object, true).await?;
     }
     let token = create_token(client, arguments).await?;
@@ -155,7 +176,7 @@ async fn install(client: &mut Client, api: &Api, arguments: &Arguments) -> Resul
             api.delete(&manifests::path_of(&secret)).await?;
         }
     }
-    for object in spoke.objects(name, &token)? {
+    for object in objects(arguments, config_map, &token)? {
         api.apply(&object, false).await?;
     }
     Ok(Attempt { token_id: JoinToken::parse(&token)?.id, checksum: Some(manifests::checksum(&token)) })
