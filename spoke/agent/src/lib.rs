@@ -22,4 +22,5 @@ pub use identity::state_dir::DirError;
 pub use provision::Provisioning;
 pub use runtime::age_keys::SharedKeys;
 pub use runtime::event_loop::RunError;
+pub use runtime::variables::VariableSources;
 pub use runtime::{Config, Managed, run};

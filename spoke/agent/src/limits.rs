@@ -33,6 +33,8 @@ pub const AGE_KEY_FILE_BYTES_MAX: u64 = 1024 * 1024;
 pub const AGE_KEY_RELOAD_SECS: u64 = 10;
 /// Attempts to read the age keys from an unavailable API server before a spoke starts without them.
 pub const AGE_KEY_START_ATTEMPTS_MAX: u32 = 5;
+/// The interval at which the ConfigMaps and Secrets with variables are read.
+pub const VARIABLES_POLL_SECS: u64 = 5;
 
 /// Initial backoff after losing the connection to the hub, before jitter; doubles each time.
 pub const RECONNECT_MILLIS_MIN: u64 = 200;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use clap::CommandFactory as _;
 use clap::error::ErrorKind;
-use spoke_agent::{Config, Managed, Provisioning, SharedKeys};
+use spoke_agent::{Config, Managed, Provisioning, SharedKeys, VariableSources};
 use spoke_ansible::{Runner, supervisor};
 use spoke_kube::{Access, IdentitySecret, KeySecret, KubeCluster, ManagementCluster};
 use spoke_memory::Memory;
@@ -91,7 +91,12 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
             _ = interrupt.recv() => {}
         }
     };
+    let variables = match args.memory || args.ansible {
+        true => VariableSources::default(),
+        false => VariableSources { config_maps: args.variables_configmap, secrets: args.variables_secret },
+    };
     let config = Config {
+        variables,
         ask: args.ask.into(),
         metrics: args.metrics.unwrap_or_default().0,
         lease_secs: args.lease_secs,

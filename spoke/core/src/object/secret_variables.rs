@@ -50,7 +50,7 @@ impl<'a> Binder<'a> {
             if !annotations.is_null() && !annotations.is_object() {
                 return Err("metadata.annotations is not a map".into());
             }
-            annotations[decrypted::ANNOTATION] = json!(marks(manifest, self.assigned, self.binds)).to_string().into();
+            annotations[decrypted::ANNOTATION] = json!(marks(manifest, &uses)).to_string().into();
         }
         Ok((bound, !uses.is_empty()))
     }
@@ -63,9 +63,9 @@ fn secret_uses(manifest: &Json, assigned: &Variables, binds: &BTreeMap<String, B
 }
 
 /// All marks that an unbound manifest will have.
-pub(crate) fn marks(manifest: &Json, assigned: &Variables, binds: &BTreeMap<String, Binds>) -> BTreeSet<String> {
+fn marks(manifest: &Json, uses: &[Use]) -> BTreeSet<String> {
     let mut marks = decrypted::paths(&[manifest]);
-    for used in secret_uses(manifest, assigned, binds) {
+    for used in uses {
         // A Secret's `stringData` is applied as `data`.
         marks.extend(used.pointer.strip_prefix("/stringData/").map(|key| format!("/data/{key}")));
         marks.insert(path_of(manifest, &used.pointer));

@@ -51,6 +51,8 @@ pub struct Target {
     pub is_strict: bool,
     /// Whether the manifest sets `spec.replicas`.
     pub sets_replicas: bool,
+    /// The paths of its secret fields, including those that binding marked.
+    pub marks: BTreeSet<String>,
 }
 
 /// A bundle's desired objects. Those of unknown kinds are listed separately.
@@ -87,7 +89,7 @@ pub fn bind_all(
     let mut was_bound = Vec::with_capacity(variant.objects.len());
     let (mut problems, mut with_secrets) = (Vec::new(), Vec::new());
     let binder = Binder::new(variables, &variant.settings.binds, keys)
-        .map_err(|message| vec![ObjectProblem::new(None, true, truncate_message(&message))])?;
+        .map_err(|message| vec![ObjectProblem::new(None, false, truncate_message(&message))])?;
     for digest in &variant.objects {
         // A `Content` contains every body of its variant.
         let Some(body) = content.body(digest) else {
@@ -198,6 +200,7 @@ impl Target {
             role: Role::Ordinary,
             ignored: Vec::new(),
             is_strict: false,
+            marks: proto_model::decrypted::paths(&[manifest]),
             sets_replicas: !manifest["spec"]["replicas"].is_null(),
             policy,
             calls: order::called_services(&identity.kind, manifest),

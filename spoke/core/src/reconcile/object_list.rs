@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use proto_model::assign::Entry;
 use proto_model::object_list::{ObjectHealth, ObjectPage, ObjectQuery};
 use proto_model::report::abridge_message;
-use proto_model::{Health, Identity, Variables, decrypted};
+use proto_model::{Health, Identity, decrypted};
 
 use super::bundle_state::{Bundle, Bundles};
 use super::object_state::ObjectState;
@@ -14,7 +13,6 @@ use super::watches::Watches;
 use crate::backend::DiffPolicy;
 use crate::ledger::pack::Content;
 use crate::ledger_store::LedgerStore;
-use crate::object::secret_variables;
 use crate::tree::{Root, Scope};
 
 pub(super) fn list(
@@ -36,17 +34,13 @@ pub(super) fn list(
 
 pub(super) fn scope(bundles: &Bundles, watches: &Watches, store: &LedgerStore, name: &str) -> Result<Scope, String> {
     let (bundle, content) = (assigned(bundles, name)?, store.contents().get(name));
-    let variables = match store.ledger().entries.get(name) {
-        Some(Entry::Run(assignment)) => Some(&assignment.variables),
-        _ => None,
-    };
     let roots = bundle.objects.iter().map(|(identity, object)| {
         let (health, message) = assess(identity, object, watches);
         Root {
             status: ObjectHealth { object: identity.clone(), health, message: abridge_message(message) },
             version: object.tracked.version.clone(),
             uid: object.tracked.uid.clone().filter(|_| object.exists()),
-            marks: content.and_then(|content| desired_marks(content, object, variables)).unwrap_or_default(),
+            marks: content.and_then(|content| desired_marks(content, object)).unwrap_or_default(),
         }
     });
     Ok(Scope { account: bundle.account.clone(), roots: roots.collect() })
@@ -56,16 +50,11 @@ fn assigned<'a>(bundles: &'a Bundles, name: &str) -> Result<&'a Bundle, String> 
     bundles.get(name).ok_or_else(|| format!("the spoke has not received an assignment for bundle {name} yet"))
 }
 
-pub(super) fn desired_marks(
-    content: &Content,
-    object: &ObjectState,
-    variables: Option<&Variables>,
-) -> Option<BTreeSet<String>> {
-    let body = content.body(content.variant().objects.get(object.target.as_ref()?.index)?)?;
-    if let Some(variables) = variables.filter(|variables| variables.secret_names().next().is_some()) {
-        let binds = &content.variant().settings.binds;
-        return Some(secret_variables::marks(&serde_json::from_slice(body).ok()?, variables, binds));
+pub(super) fn desired_marks(content: &Content, object: &ObjectState) -> Option<BTreeSet<String>> {
+    if let Some(target) = object.target.as_ref().filter(|target| !target.marks.is_empty()) {
+        return Some(target.marks.clone());
     }
+    let body = content.body(content.variant().objects.get(object.target.as_ref()?.index)?)?;
     let text = std::str::from_utf8(body).ok().filter(|text| text.contains(decrypted::ANNOTATION))?;
     Some(decrypted::paths(&[&serde_json::from_str(text).ok()?]))
 }
