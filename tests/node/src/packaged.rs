@@ -18,7 +18,7 @@ use tests_tools::process::Process;
 
 use crate::cluster::{Cluster, eventually};
 use crate::manifests::object;
-use crate::site::{CANARY, Installation, LATER, declare_clusters};
+use crate::site::{CANARY, Installation, LATER, declare_clusters, supply_zone};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The hub's namespace and release.
@@ -80,6 +80,7 @@ impl Packaged {
         let image = cluster.image("drover-spoke");
         let values = json!({"cluster": CANARY, "ask": "logs", "image": {"repository": image}, "token": token(CANARY)?});
         cluster.apply(&[restricted_namespace("drover-system")])?;
+        supply_zone(cluster, self.cli())?;
         let (chart, values) = (chart(dist, "drover-spoke"), format!("--set-json={values}"));
         cluster.helm(&["install", "drover-spoke", &chart, "--namespace=drover-system", &values])?;
 

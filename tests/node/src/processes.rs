@@ -6,7 +6,7 @@ use anyhow::Result;
 use tests_tools::fleet::{Backend, Fleet, Repo};
 
 use crate::cluster::Cluster;
-use crate::site::{CANARY, Installation, LATER, declare_clusters};
+use crate::site::{CANARY, Installation, LATER, declare_clusters, supply_zone};
 
 pub(crate) struct Processes(Fleet);
 
@@ -17,9 +17,12 @@ impl Processes {
         fleet.hub_args(&["--web", "127.0.0.1:0"]);
         fleet.spoke_args(&["--ask", "logs"]);
         fleet.start_hub()?;
-        fleet.join(CANARY, Backend::Kube(cluster.kubeconfig.clone()))?;
-        fleet.join(LATER, Backend::Memory)?;
-        Ok(Self(fleet))
+        let mut this = Self(fleet);
+        cluster.run(&["create", "namespace", "drover-system"])?;
+        supply_zone(cluster, this.cli())?;
+        this.0.join(CANARY, Backend::Kube(cluster.kubeconfig.clone()))?;
+        this.0.join(LATER, Backend::Memory)?;
+        Ok(this)
     }
 }
 

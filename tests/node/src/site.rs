@@ -20,6 +20,9 @@ pub(crate) const CANARY: &str = "berlin";
 /// The in-memory cluster.
 pub(crate) const LATER: &str = "lisbon";
 
+/// The variable `zone`, with which the real cluster joins. It is never committed.
+pub(crate) const ZONE: &str = "zone-from-terraform";
+
 /// A running hub and the spokes of both clusters.
 pub(crate) trait Installation: Send + Sync {
     fn repo(&self) -> &Repo;
@@ -51,6 +54,14 @@ pub(crate) fn declare_clusters(repo: &Repo) -> Result<()> {
     };
     repo.write("drover.yaml", &documents(&[cluster(CANARY, "canary"), cluster(LATER, "later")]))?;
     repo.commit("Declare the clusters").map(drop)
+}
+
+/// Applies the ConfigMap of `drover cluster join --variable`. The spoke itself runs as a process or from its chart.
+pub(crate) fn supply_zone(cluster: &Cluster, mut drover: Command) -> Result<()> {
+    drover.args(["cluster", "join", CANARY, "--print", "--image=unused", &format!("--variable=zone={ZONE}")]);
+    let printed = fleet::run(drover)?;
+    let config_map = printed.split("---\n").find(|document| document.contains("kind: ConfigMap"));
+    cluster.run_with_input(&["create", "-f", "-"], config_map.context("join printed no ConfigMap")?).map(drop)
 }
 
 impl Site {

@@ -4,6 +4,7 @@
 mod deadline_tests;
 mod notification_tests;
 mod rollback_tests;
+mod withheld_tests;
 
 use proto_model::{GroupKind, Identity, ObjectProblem};
 
@@ -83,7 +84,8 @@ fn pair(content: &str) -> Pair {
         Some((variant, variables)) => (variant, Digest::of(variables.as_bytes())),
         None => (content, proto_model::Variables::default().digest()),
     };
-    Pair { variant: Digest::of(variant.as_bytes()), variables }
+    let variant = if variant == "withheld" { crate::state::withheld::digest() } else { Digest::of(variant.as_bytes()) };
+    Pair { variant, variables }
 }
 
 impl Hub {

@@ -5,6 +5,7 @@ mod charts;
 mod logs;
 mod on_call;
 mod slow_starts;
+mod variables;
 mod workloads;
 
 use anyhow::Result;
@@ -37,6 +38,14 @@ impl Scenario {
 }
 
 pub(crate) fn all() -> Vec<Scenario> {
-    let groups = [bad_updates::all(), slow_starts::all(), workloads::all(), logs::all(), on_call::all(), charts::all()];
+    let groups = [
+        bad_updates::all(),
+        slow_starts::all(),
+        workloads::all(),
+        logs::all(),
+        on_call::all(),
+        variables::all(),
+        charts::all(),
+    ];
     groups.into_iter().flatten().collect()
 }
