@@ -69,4 +69,6 @@ pub use variables::{ClusterFacts, Layer, Layers, Resolved, SharedDeclarations, l
 #[cfg(test)]
 mod source_tests;
 #[cfg(test)]
+mod supplied_tests;
+#[cfg(test)]
 mod tests;

@@ -13,6 +13,7 @@ use roaring::RoaringBitmap;
 use super::early_binding::NeededVariable;
 use super::sops;
 use super::variables::{Admitted, ClusterFacts, Layers};
+use crate::source::catalog::UNSET_PREFIX;
 
 /// The clusters whose goal is withheld, by reason.
 pub(super) type Withheld = BTreeMap<String, RoaringBitmap>;
@@ -93,7 +94,9 @@ pub(super) fn add_to(
         let known = supplied.get(name).cloned().or_else(|| layers.supplied(name, cluster).map(|found| found.value));
         let assumed = || (layers.uses_examples() && !need.has_default).then(|| placeholder(need));
         let Some(value) = known.or_else(assumed) else {
-            if need.has_default && (cluster.variables.is_some() || layers.uses_examples()) {
+            let is_unset =
+                cluster.variables.as_ref().is_some_and(|all| all.contains_key(&format!("{UNSET_PREFIX}{name}")));
+            if need.has_default && (is_unset || layers.uses_examples()) {
                 continue;
             }
             return Err(missing(name, admitted));

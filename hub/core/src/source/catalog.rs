@@ -41,6 +41,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 
+pub use admission::Admissions;
+pub(crate) use admission::UNSET_PREFIX;
 pub use amount::{Amount, DurationSpec};
 pub use guard::{Allowance, Guard, GuardSpec};
 pub(crate) use notifications::is_repository;

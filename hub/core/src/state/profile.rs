@@ -38,7 +38,7 @@ impl Cluster {
         self.profile.as_ref().map_or(&NONE, |stored| &stored.reported.facts)
     }
 
-    /// The variables that its spoke last reported, admitted or not.
+    /// The admitted variables that its spoke last reported.
     #[must_use]
     pub fn reported_variables(&self) -> Option<&BTreeMap<String, String>> {
         self.profile.as_ref()?.reported.variables.as_ref()

@@ -5,6 +5,7 @@
 //! message is computed from the latest state.
 
 mod admission;
+mod admissions;
 mod caller;
 mod log_caller;
 mod log_relay;
@@ -18,7 +19,9 @@ mod stream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hub_core::source::catalog::Admissions;
 use imbl::ordmap::DiffItem;
+use parking_lot::RwLock;
 use proto_model::delta::Refusal;
 use proto_wire::sync::SpokeMessage;
 use tonic::Streaming;
@@ -51,6 +54,8 @@ pub(crate) struct SpokeServer {
     log: LogReader,
     registry: Arc<SpokeRegistry>,
     attaches: RateLimiter,
+    /// `None` until the root source's catalog has been read.
+    admissions: RwLock<Option<Admissions>>,
 }
 
 impl SpokeServer {
@@ -66,7 +71,19 @@ impl SpokeServer {
         let log = replicas.log();
         let registry = Arc::new(SpokeRegistry::new(Arc::clone(&status)));
         let attaches = RateLimiter::new(limits::ATTACHES_PER_SEC_MAX, Instant::now());
-        Self { identity, bodies, status, replicas, leader, metrics, stop, log, registry, attaches }
+        Self {
+            identity,
+            bodies,
+            status,
+            replicas,
+            leader,
+            metrics,
+            stop,
+            log,
+            registry,
+            admissions: RwLock::default(),
+            attaches,
+        }
     }
 
     pub(crate) fn registry(&self) -> Arc<SpokeRegistry> {
@@ -89,6 +106,13 @@ impl SpokeServer {
 
     /// Watches the log and wakes the streams of the clusters that changed.
     pub(crate) async fn dispatch(self: Arc<Self>) {
+        tokio::select! {
+            () = self.wake_changed() => {}
+            () = admissions::follow(&self) => {}
+        }
+    }
+
+    async fn wake_changed(&self) {
         let mut applied = self.log.subscribe();
         let mut before = FleetState::of(&applied.borrow_and_update());
         while applied.changed().await.is_ok() {

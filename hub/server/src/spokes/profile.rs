@@ -34,12 +34,18 @@ impl ProfileWriter {
 
     pub(super) async fn write(&mut self, server: &SpokeServer, cluster: &str, session: SessionId) {
         let is_paused = self.paused_until.is_some_and(|end| Instant::now() < end);
-        let Some(profile) = self.pending.as_ref().filter(|_| !is_paused) else { return };
+        let Some(profile) = self.pending.as_mut().filter(|_| !is_paused) else { return };
         let after = |millis| Some(Instant::now() + Duration::from_millis(millis));
-        let update = server.log.state().fleet().profile_update(cluster, session, profile, unix_millis());
+        let update = server.log.state().fleet().profile_update(
+            cluster,
+            session,
+            &admitted(server, cluster, profile),
+            unix_millis(),
+        );
         self.due_at = None;
         match update {
-            ProfileUpdate::Discard => self.pending = None,
+            // The variables stay in memory, because a commit may admit more of them.
+            ProfileUpdate::Discard => profile.facts.clear(),
             ProfileUpdate::AwaitLevel => {}
             ProfileUpdate::AwaitMillis(millis) => self.due_at = after(millis),
             ProfileUpdate::Store(command) => {
@@ -51,4 +57,12 @@ impl ProfileWriter {
             }
         }
     }
+}
+
+fn admitted(server: &SpokeServer, cluster: &str, sent: &Profile) -> Profile {
+    let variables = sent.variables.as_ref().and_then(|reported| {
+        let labels = server.log.state().fleet().clusters.get(cluster)?.labels();
+        Some(server.admissions.read().as_ref()?.filter(&labels, reported))
+    });
+    Profile { facts: sent.facts.clone(), variables }
 }

@@ -10,10 +10,11 @@ mod playbooks;
 mod profile;
 mod recorder;
 mod tree_read;
+pub(crate) mod variables;
 mod watch_queue;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use proto_model::name::check_cluster;
@@ -42,6 +43,7 @@ use executor::Executor;
 use lease::Lease;
 use logs::Logs;
 use playbooks::Playbooks;
+use variables::{VariableReader, VariableSources};
 
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -53,6 +55,7 @@ pub struct Config {
     pub shared_keys: SharedKeys,
     /// Empty if every age key serves every source.
     pub key_sources: Vec<proto_sops::KeySources>,
+    pub variables: VariableSources,
     /// The name of the cluster.
     pub cluster: String,
     /// Only needed to join the hub.
@@ -87,6 +90,7 @@ impl Config {
             identity_secret: None,
             shared_keys: SharedKeys::default(),
             key_sources: Vec::new(),
+            variables: VariableSources::default(),
             cluster,
             token,
             lease_secs: limits::LEASE_SECS,
@@ -120,6 +124,8 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
         started = Box::pin(loader.start()) => started,
         () = &mut stop => return Ok(()),
     };
+    let reader = VariableReader::new(managed.cluster(), config.variables);
+    let (variable_task, age_keys, variables) = Box::pin(reader.start(age_keys)).await;
 
     let (probe_sender, probes) = mpsc::channel(1);
     let metrics_task = match config.metrics.last() {
@@ -130,16 +136,7 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
         None => None,
     };
     let (call_sender, calls) = mpsc::channel(1);
-    let admin_task = match AdminSocket::open(&config.dir) {
-        Ok(socket) => Some(tokio::spawn(socket.serve(call_sender))),
-        Err(error) => {
-            warn!(
-                %error, dir = %config.dir.display(),
-                "cannot open the admin socket; `drover-spoke status` will not work"
-            );
-            None
-        }
-    };
+    let admin_task = open_admin_socket(&config.dir).map(|socket| tokio::spawn(socket.serve(call_sender)));
     let (event_sender, events) = mpsc::channel(limits::SPOKE_INBOX_MAX);
     let (ready, is_ready) = watch::channel(false);
     let reporter = JoinReporter::new(token.map(|token| token.id.clone()).unwrap_or_default());
@@ -147,7 +144,8 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
         config.identity_secret.map(|secret| tokio::spawn(join_report::publish(secret, reporter.subscribe())));
     let reconnector = Reconnector::new(identity, config.token, event_sender, is_ready, reporter);
     let provision_task = config.provisioning.map(|one| tokio::spawn(provision::run(one, reconnector.channel())));
-    let profile_task = managed.cluster().map(|cluster| tokio::spawn(profile::poll(cluster, reconnector.profile())));
+    let profile_task =
+        managed.cluster().map(|cluster| tokio::spawn(profile::poll(cluster, variables, reconnector.profile())));
     let logs = Logs::new(reconnector.channel());
     let hub_task = tokio::spawn(Box::pin(reconnector.run()));
 
@@ -167,9 +165,16 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.
     let optional = admin_task.into_iter().chain(metrics_task).chain(report_task).chain(provision_task);
-    for task in optional.chain(profile_task).chain([hub_task, key_task]) {
+    for task in optional.chain(profile_task).chain([hub_task, key_task, variable_task]) {
         task.abort();
         let _ = task.await;
     }
     result
+}
+
+fn open_admin_socket(dir: &Path) -> Option<AdminSocket> {
+    let socket = AdminSocket::open(dir).inspect_err(|error| {
+        warn!(%error, dir = %dir.display(), "cannot open the admin socket; `drover-spoke status` will not work");
+    });
+    socket.ok()
 }

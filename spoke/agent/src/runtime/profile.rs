@@ -4,32 +4,33 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto_model::profile::{Profile, check_variables};
+use proto_model::profile::Profile;
 use spoke_core::facts::facts;
 use spoke_core::port::{Cluster, Failure, Nodes, Reason};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::variables::Reported;
 use crate::limits;
 
-pub(super) async fn poll(cluster: Arc<dyn Cluster>, changes: watch::Sender<Profile>) {
-    let (mut reader, mut fact_error, mut variable_error) = (FactReader::default(), None, None);
+pub(super) async fn poll(cluster: Arc<dyn Cluster>, mut variables: Reported, changes: watch::Sender<Profile>) {
+    let (mut reader, mut fact_error) = (FactReader::default(), None);
     loop {
         let error = Box::pin(reader.refresh(&*cluster)).await.err().map(|failure| failure.message);
-        warn_once(&mut fact_error, "facts", error);
-        let variables = None;
-        warn_once(&mut variable_error, "variables", variables.as_ref().and_then(|all| check_variables(all).err()));
-        let profile =
-            Profile { facts: reader.facts.clone(), variables: variables.filter(|_| variable_error.is_none()) };
+        warn_once(&mut fact_error, error);
+        let profile = Profile { facts: reader.facts.clone(), variables: variables.borrow_and_update().clone() };
         changes.send_if_modified(|sent| std::mem::replace(sent, profile) != *sent);
-        tokio::time::sleep(Duration::from_secs(limits::PROFILE_POLL_SECS)).await;
+        tokio::select! {
+            () = tokio::time::sleep(Duration::from_secs(limits::PROFILE_POLL_SECS)) => {}
+            Ok(()) = variables.changed() => {}
+        }
     }
 }
 
-fn warn_once(last: &mut Option<String>, part: &str, error: Option<String>) {
+fn warn_once(last: &mut Option<String>, error: Option<String>) {
     if let Some(error) = error.as_ref().filter(|_| last.is_none()) {
-        warn!("cannot report the cluster's {part}, so the hub keeps the previous ones: {error}");
+        warn!("cannot report the cluster's facts, so the hub keeps the previous ones: {error}");
     }
     *last = error;
 }

@@ -148,7 +148,7 @@ pub(super) fn variable_set(item: &Declared<VariableSetSpec>, out: &mut Vec<Findi
     findings.selector("spec.selector", &item.spec.selector);
     findings.variables("spec.variables", &item.spec.variables);
     for (path, names) in [("spec.fromCluster", &item.spec.from_cluster), ("spec.fromSecret", &item.spec.from_secret)] {
-        findings.at_most(path, names.len(), limits::VARIABLES_PER_SET_MAX);
+        findings.at_most(path, names.len(), proto_model::profile::VARIABLES_MAX);
         names.iter().for_each(|name| findings.variable_name(path, name));
     }
     findings.variables("spec.examples", &item.spec.examples);
