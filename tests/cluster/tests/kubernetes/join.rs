@@ -175,6 +175,7 @@ fn join_names_the_failed_step_and_can_be_repeated() -> Result<()> {
 
     kubelet.edit_token(Some(behind_proxy));
     let args = format!("edge --proxy http://site:right@{proxy} --restricted --impersonate deployer --label tier=edge");
+    let args = format!("{args} --variable role=arn:a=b --variable zone=a");
     expect_success(&fleet, &admin, &args, "cluster edge is connected")?;
     ensure!(fleet.cluster("edge")?["labels"]["tier"] == "edge");
     ensure!(!first_key.is_empty() && key(&cluster)? == first_key, "a repeated join changed the key");
@@ -185,6 +186,8 @@ fn join_names_the_failed_step_and_can_be_repeated() -> Result<()> {
         || anyhow::Ok((get(&cluster, "deployment/drover-spoke", "{.metadata.generation}")?, token_count(&fleet)?));
     let before = state()?;
     expect_success(&fleet, &admin, &format!("edge --image {IMAGE}:other"), "nothing was changed")?;
+    expect_success(&fleet, &admin, "edge --variable zone=b", "only its variables were set")?;
+    ensure!(get(&cluster, "configmap/drover-variables", "{.data.role} {.data.zone}")? == "arn:a=b b");
     expect_failure(&fleet, &admin, "core", "preflight", "has the spoke of \"edge\"")?;
     expect_failure(&start_hub()?, &admin, "edge", "preflight", "belongs to another hub")?;
     ensure!(state()? == before, "a repeat changed the Deployment or created a token");

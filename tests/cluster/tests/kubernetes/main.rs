@@ -16,6 +16,7 @@ mod bundle_settings;
 mod cluster_api;
 mod cluster_removal;
 mod cluster_restore;
+mod cluster_variables;
 mod encrypted_secrets;
 mod encrypted_values;
 mod faults;

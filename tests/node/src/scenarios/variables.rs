@@ -35,7 +35,7 @@ fn own_values(bundle: &Bundle<'_>) -> Result<()> {
     ensure_names(&explained, &[ZONE, "the cluster's ConfigMap", "the cluster's Secret"])?;
     let pods = site.cluster.pods(bundle.name)?;
     let pod = format!("Pod/{}", pods[0]["metadata"]["name"].as_str().unwrap_or_default());
-    let shown = site.drover(&["describe", CANARY, bundle.name, &pod])?;
+    let shown = site.drover(&["get", "objects", CANARY, bundle.name, &pod, "--manifest"])?;
     ensure!(shown.contains("ANSWER") && !shown.contains(PIN) && !explained.contains(PIN), "{explained}{shown}");
     Ok(())
 }
