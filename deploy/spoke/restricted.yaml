@@ -141,7 +141,7 @@ subjects:
   name: drover-spoke
   namespace: drover-system
 ---
-# The uid of kube-system identifies the cluster.
+# The uid of kube-system identifies the cluster. Nodes give its architectures and size; that rule is optional.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -151,6 +151,9 @@ rules:
   resources: [namespaces]
   resourceNames: [kube-system]
   verbs: [get]
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -20,6 +20,7 @@ mod chart;
 mod collector;
 mod combination;
 pub mod early_binding;
+mod facts;
 mod forbidden;
 mod goals;
 pub mod health;
@@ -66,6 +67,8 @@ pub use unread_files::unread_files;
 pub use unused::unused;
 pub use variables::{ClusterFacts, Layer, Layers, Resolved, SharedDeclarations, layers, needed_variables};
 
+#[cfg(test)]
+mod fact_tests;
 #[cfg(test)]
 mod source_tests;
 #[cfg(test)]

@@ -140,6 +140,7 @@ impl Connection {
 pub struct ClusterView {
     pub cluster: String,
     pub labels: BTreeMap<String, String>,
+    pub facts: BTreeMap<String, String>,
     pub connected: bool,
     pub generation: u64,
     pub incarnation: u64,
@@ -222,6 +223,7 @@ pub fn clusters(
             ClusterView {
                 cluster: name.clone(),
                 labels: known.labels(),
+                facts: known.facts().clone(),
                 connected: connection.as_ref().is_some_and(|one| one.connected),
                 generation: known.generation,
                 incarnation: known.incarnation,

@@ -3,6 +3,7 @@
 //! Imports run one way: `worktree` → `renderer` → `engine`, `chart_cache` → `generated` → `manifest`, `exec` → `error`,
 //! `decryption`, `redact`, `rendered`.
 
+mod baseline;
 mod chart_cache;
 mod decryption;
 pub mod engine;

@@ -65,7 +65,7 @@ impl Renderer {
     ) -> Result<Rendered, RenderError> {
         self.render_with(input, &read, is_wanted, Decryption::Keys(&self.keys)).map_err(|mut error| {
             // One cluster's value is no defect of the commit. The goals hold that cluster, or the bundle if nothing renders.
-            if !input.supplied.is_empty() && input.instance.is_none() && !error.is_transient {
+            if input.depends_on_spoke() && input.instance.is_none() && !error.is_transient {
                 error.defects.iter_mut().for_each(|defect| defect.note = true);
             }
             error
@@ -86,6 +86,7 @@ impl Renderer {
         let render =
             |input: &RenderInput| encrypted::render(Runner::new(&self.programs, is_wanted, decryption), input, &read);
         let rendered = render(input)?;
+        crate::baseline::check(input, &rendered, render)?;
         crate::supplied::check(input, &rendered, render)?;
         Ok(rendered)
     }

@@ -3,6 +3,7 @@
 
 mod ansible;
 mod duplicate_owners;
+mod facts;
 mod fetch_base;
 mod ignored;
 mod image_markers;
@@ -167,9 +168,16 @@ impl Worktree {
         let is_whole = parsed.defects.iter().all(|defect| defect.note);
         let mut defects: BTreeSet<Defect> = parsed.defects.into_iter().collect();
         defects.extend(wanted.defects.iter().cloned());
+        let facts = facts::assumed(role, renderer);
         let clusters: Vec<ClusterFacts> = (0..)
             .zip(role.clusters(&parsed.catalog))
-            .map(|(number, (name, labels))| ClusterFacts { number, name, labels, ..ClusterFacts::default() })
+            .map(|(number, (name, labels))| ClusterFacts {
+                number,
+                name,
+                labels,
+                facts: facts.clone(),
+                ..ClusterFacts::default()
+            })
             .collect();
         let mut worktree = Self {
             role: role.clone(),
@@ -203,7 +211,11 @@ impl Worktree {
         let plan = self.with_inputs(&renderings, &tools, |inputs| RenderPlan::of(inputs, is_selected));
         let read = |path: &str| snapshot.read(path).cloned();
         for round in Round::ALL {
-            let inputs = plan.inputs(round, &renderings);
+            let mut inputs = plan.inputs(round, &renderings);
+            for input in &mut inputs {
+                input.notes_version =
+                    self.catalog.bundles.get(&input.bundle).is_some_and(|item| item.spec.kube_version().is_none());
+            }
             let render = |index: usize| renderer.render_with(&inputs[index], &read, &|| true, decryption);
             let mut results = parallel_map(inputs.len(), render);
             results.sort_by_key(|(index, _)| *index);

@@ -118,6 +118,9 @@ rules:
   resources: [namespaces]
   resourceNames: [kube-system]
   verbs: [get]
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [list]
 ---
 {{ include "drover-spoke.binding" (list "drover-spoke-uid" "drover-spoke-uid") }}
 {{- if (.Values.clusterApi).enabled }}

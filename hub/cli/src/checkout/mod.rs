@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use hub_render::worktree::{RoleError, SourceRole, Worktree};
 use hub_render::{ChartCache, KUBE_VERSION, Options, Programs, Renderer};
+use proto_model::profile::{FACT_PREFIX, is_valid_fact};
 
 use crate::output;
 
@@ -76,21 +77,34 @@ pub struct SourceOptions {
     /// Read the files as this source, with the permissions that --root grants it [default: the root source]
     #[arg(long = "as", value_name = "NAME", requires = "root")]
     name: Option<String>,
+    /// Assume that every cluster reports this fact, such as kubernetes=1.31 or arch=arm64 (repeatable)
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_fact)]
+    fact: Vec<(String, String)>,
+}
+
+fn parse_fact(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.trim_start_matches(FACT_PREFIX).split_once('=').unwrap_or_default();
+    let key = format!("{FACT_PREFIX}{name}");
+    is_valid_fact(&key, value)
+        .then(|| (key, value.to_owned()))
+        .ok_or("expected one like kubernetes=1.31, kubernetes-patch=1.31.4, distribution=k3s, arch=arm64 or nodes=3")
 }
 
 impl SourceOptions {
     /// Reads the root source's declarations if `--root` is set.
     pub fn role(&self) -> Result<SourceRole, RoleError> {
-        match (&self.root, &self.name) {
-            (Some(root), Some(name)) => SourceRole::of(root, name),
-            _ => Ok(SourceRole::default()),
-        }
+        let role = match (&self.root, &self.name) {
+            (Some(root), Some(name)) => SourceRole::of(root, name)?,
+            _ => SourceRole::default(),
+        };
+        Ok(role.with_facts(self.fact.iter().cloned().collect()))
     }
 }
 
 /// Says which permissions applied to an additional source. For a tree with bundles but no clusters, which probably is
 /// one, suggests `--root` and `--as`.
 fn describe_role(role: &SourceRole, tree: &Worktree) {
+    tree.assumptions().iter().for_each(|line| output::write_stderr(line));
     if let Some(restriction) = role.restriction() {
         output::write_stderr(&restriction);
     }

@@ -45,6 +45,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let offline = Worktree::load_one(&arguments.source, &role, &arguments.bundle, &renderer)?;
     let mut objects =
         offline.render(&arguments.bundle, &arguments.cluster).map_err(|error| add_hint(error, &offline))?;
+    offline.assumptions().iter().for_each(|line| output::write_stderr(line));
     proto_model::apply_order::sort(&mut objects);
     let text = match arguments.format {
         OutputFormat::Yaml => {

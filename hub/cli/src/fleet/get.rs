@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Subcommand;
 use hub_core::source::selector::Selector;
+use proto_model::profile;
 use proto_wire::millis;
 use proto_wire::status::{
     Backend, BundleDetails, ClusterDetails, DeploymentDetails, FleetStatus, GetAuditLogRequest, GetFleetStatusRequest,
@@ -209,6 +210,13 @@ fn recount(bundles: &mut Vec<BundleDetails>, clusters: &[ClusterDetails]) {
     });
 }
 
+const FACT_COLUMNS: [(&str, &str); 4] = [
+    ("KUBERNETES", profile::KUBERNETES_PATCH),
+    ("DISTRIBUTION", profile::DISTRIBUTION),
+    ("ARCH", profile::ARCH),
+    ("NODES", profile::NODES),
+];
+
 /// One row per cluster, worst first.
 #[must_use]
 pub fn clusters_table(clusters: &[ClusterDetails], display: DisplayOptions) -> Table {
@@ -220,6 +228,9 @@ pub fn clusters_table(clusters: &[ClusterDetails], display: DisplayOptions) -> T
     if display.is_wide {
         heading.extend(["DELIVERED", "SENT", "VERSION", "DECLARED"]);
     }
+    let has_facts = display.is_wide && clusters.iter().any(|cluster| !cluster.facts.is_empty());
+    let facts = if has_facts { &FACT_COLUMNS[..] } else { &[] };
+    heading.extend(facts.iter().map(|(name, _)| *name));
     heading.extend(["LABELS", "REASON"]);
     let mut table = Table::new(&heading);
     for cluster in clusters {
@@ -237,6 +248,7 @@ pub fn clusters_table(clusters: &[ClusterDetails], display: DisplayOptions) -> T
             row.push(Cell::or_dash(Some(&cluster.spoke_version)));
             row.push(Cell::from(if cluster.declared { "yes" } else { "no" }));
         }
+        row.extend(facts.iter().map(|(_, key)| Cell::or_dash(cluster.facts.get(*key).map(String::as_str))));
         let labels: Vec<String> = cluster.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         row.push(Cell::or_dash(Some(&labels.join(","))));
         row.push(Cell::from(ranking::cluster_reason(cluster)));

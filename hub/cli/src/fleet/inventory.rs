@@ -29,7 +29,9 @@ pub struct Arguments {
 
 /// AWX sets the variable of an empty field to the empty string, which both parsers accept.
 fn parse_selector(text: &str) -> Result<Selector, String> {
-    if text.trim().is_empty() { Ok(Selector::default()) } else { text.parse() }
+    let selector = if text.trim().is_empty() { Selector::default() } else { text.parse()? };
+    // An inventory decides where playbooks run, like targets.
+    selector.check_without_facts().map(|()| selector)
 }
 
 fn parse_key(text: &str) -> Result<String, String> {

@@ -1,6 +1,6 @@
 //! The flags that select clusters by label and deployments by state.
 
-use hub_core::source::selector::Selector;
+use hub_core::source::selector::{Selector, with_facts};
 use proto_wire::status::{ClusterDetails, DeploymentDetails, Filter, FleetStatus, GetFleetStatusRequest};
 
 use crate::output::ranking::is_healthy;
@@ -43,7 +43,9 @@ impl Selection {
     pub fn matches(&self, cluster: &ClusterDetails) -> bool {
         // Only the hub knows whether a cluster without deployments is suspended.
         let needs_deployment = self.unhealthy || self.behind;
-        self.selector.as_ref().is_none_or(|(_, selector)| selector.matches(&cluster.labels))
+        self.selector
+            .as_ref()
+            .is_none_or(|(_, selector)| selector.matches(&with_facts(&cluster.labels, &cluster.facts)))
             && (!needs_deployment || cluster.deployments.iter().any(|one| self.has_state(one)))
     }
 

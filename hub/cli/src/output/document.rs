@@ -71,6 +71,8 @@ pub struct StatusCluster {
     pub hold: Option<String>,
     /// Cluster labels. Labels from Git take precedence over labels from the join token.
     pub labels: std::collections::BTreeMap<String, String>,
+    /// Facts that the spoke last reported, by label key. Unknown ones are absent.
+    pub facts: std::collections::BTreeMap<String, String>,
     /// The system that the spoke manages: kubernetes or ansible.
     pub backend: String,
 }
@@ -159,6 +161,8 @@ pub struct Cluster {
     pub revoked: bool,
     /// Cluster labels. Labels from Git take precedence over labels from the join token.
     pub labels: std::collections::BTreeMap<String, String>,
+    /// Facts that the spoke last reported, by label key. Unknown ones are absent.
+    pub facts: std::collections::BTreeMap<String, String>,
     /// Increases by one each time the cluster's assignments change.
     pub generation: u64,
     /// Newest generation that the spoke has stored; 0 if it has acknowledged none since the hub started.
@@ -401,6 +405,7 @@ impl From<&wire::ClusterDetails> for StatusCluster {
             backend: cluster.backend().name().to_owned(),
             hold: non_empty(ranking::cluster_hold(cluster)),
             labels: cluster.labels.clone(),
+            facts: cluster.facts.clone(),
         }
     }
 }
@@ -453,6 +458,7 @@ impl From<&wire::ClusterDetails> for Cluster {
             declared: cluster.declared,
             revoked: cluster.revoked,
             labels: cluster.labels.clone(),
+            facts: cluster.facts.clone(),
             generation: cluster.generation,
             acked_generation: cluster.acked_generation,
             incarnation: cluster.incarnation,

@@ -62,6 +62,7 @@ fn header(cluster: &ClusterDetails, member: &map::Member, is_operator: bool) -> 
         @if cluster.connected { span { "Connected" } }
         @else if cluster.last_seen_time.is_some() { span { "Last seen " (view::timestamp(cluster.last_seen_time.as_ref())) } }
         @if cluster.backend() == Backend::Ansible { span { "Ansible hosts" } }
+        (view::facts::links(&cluster.facts))
         @if !cluster.spoke_version.is_empty() { span { "Spoke " bdi { (cluster.spoke_version) } } }
     };
     let mut suspensions = cluster.deployments.iter().flat_map(|one| &one.suspensions);

@@ -79,7 +79,7 @@ impl Grouping {
 
     fn field(&self) -> maud::Markup {
         let keys = self.map.labels.iter().map(|label| (&*label.key, &*label.key));
-        let options: Vec<_> = [(UNGROUPED, "Nothing")].into_iter().chain(keys).collect();
+        let options: Vec<_> = [(UNGROUPED, "Nothing")].into_iter().chain(keys).chain(view::facts::NAMES).collect();
         view::select_field("by", "Group by", if self.key.is_empty() { UNGROUPED } else { &self.key }, &options)
     }
 }

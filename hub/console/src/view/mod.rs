@@ -2,6 +2,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod events;
+pub(crate) mod facts;
 mod icons;
 pub(crate) mod map;
 pub(crate) mod state;

@@ -52,7 +52,7 @@ impl SuspensionQuery<'_> {
         let (mut targets, mut has_match) = (SuspensionTargets::default(), false);
         for (name, cluster) in &fleet.clusters {
             let is_in = |set: &Option<RoaringBitmap>| set.as_ref().is_none_or(|set| set.contains(cluster.number));
-            if !is_in(&seen) || !self.selector.matches(&cluster.labels()) {
+            if !is_in(&seen) || !cluster.matches_filter(&self.selector) {
                 continue;
             }
             has_match = true;

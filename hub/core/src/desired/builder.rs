@@ -31,6 +31,8 @@ impl RecipeBuilder<'_> {
         let listed = settings.binds.clone();
         build.recipe = Recipe { bundle: item.full_name(), path, settings, ..Recipe::default() };
         build.recipe.decryption_key = self.rules.decryption_key.map(str::to_owned);
+        let follows_cluster = item.spec.kube_version() == Some(crate::source::catalog::CLUSTER_VERSION);
+        build.recipe.default_version = follows_cluster.then(|| self.rules.kube_version.to_owned());
         self.add_engine_inputs(&listed, &mut build);
         let mut budget = PatchBudget::default();
         build.recipe.patches = self.patches("spec.patches", &item.spec.patches, &mut budget, &mut build);

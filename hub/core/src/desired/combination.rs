@@ -12,9 +12,11 @@ use serde_json::json;
 use super::early_binding::NeededVariable;
 use super::input::{Engine, Provider, RENDERER_VERSION, RenderInput, Tools};
 use super::recipe::{OverrideInput, ProviderRecipe, Recipe};
-use super::sops;
 use super::supplied::{self, Need, Withheld};
-use super::variables::{ClusterFacts, SharedDeclarations, fill_optional, layers, needed_variables, optional_names};
+use super::variables::{
+    ClusterFacts, Layers, SharedDeclarations, fill_optional, layers, needed_variables, optional_names,
+};
+use super::{facts, sops};
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Declared, Defect};
@@ -38,6 +40,13 @@ pub struct Clusters<'a> {
 /// Distinguishes renderings: the index of the engine input, the matching overrides, the early variables and the names
 /// among them that the cluster supplied.
 type CombinationKey = (usize, Vec<usize>, Variables, BTreeSet<String>);
+
+/// The clusters of each engine input and list of overrides.
+type Groups = BTreeMap<(usize, Vec<usize>), RoaringBitmap>;
+/// A key, with the version for `kubeVersion: cluster`.
+type VersionedKey = (CombinationKey, Option<String>);
+/// The clusters of each rendering and of its baseline, if it has one.
+type Renderings = BTreeMap<(VersionedKey, Option<VersionedKey>), RoaringBitmap>;
 
 impl Recipe {
     /// The renderings that these clusters need. A bundle without clusters is rendered once with its defaults, so that
@@ -64,7 +73,11 @@ impl Recipe {
         let mut by_key: BTreeMap<CombinationKey, RoaringBitmap> = BTreeMap::new();
         let (mut defects, mut withheld) = (Vec::new(), Withheld::new());
         let layers = layers(common, item, clusters.index);
-        for ((engine_input, overrides), members) in self.groups(item, clusters.index) {
+        let mut groups = self.groups(item, clusters);
+        // Without a hub, an override that depends on an unknown fact is left out.
+        let waiting =
+            if layers.uses_examples() { Withheld::new() } else { self.take_waiting(&item.spec, clusters, &mut groups) };
+        for ((engine_input, overrides), members) in groups {
             let needs = self.needs(engine_input, &overrides);
             if needs.is_empty() {
                 by_key.insert((engine_input, overrides, Variables::default(), BTreeSet::new()), members);
@@ -89,12 +102,6 @@ impl Recipe {
                 by_key.entry((engine_input, overrides.clone(), table, own)).or_default().insert(cluster.number);
             }
         }
-        if by_key.len() > limits::RENDERINGS_PER_BUNDLE_MAX {
-            defects.push(item.defect("spec.variables", too_many_renderings(by_key.len())));
-        }
-        if !defects.is_empty() {
-            return Err(defects);
-        }
         if by_key.is_empty() && withheld.is_empty() {
             let engine_input = self.targets.first().copied().unwrap_or_default();
             let needs = self.needs(engine_input, &[]);
@@ -103,20 +110,89 @@ impl Recipe {
                     .map(|table| ((engine_input, Vec::new(), table, BTreeSet::new()), RoaringBitmap::new())),
             );
         }
-        let combine = |(key, clusters)| Combination { input: self.input(key, tools), clusters };
+        let by_key = self.split_by_facts(&item.spec, &layers, clusters, by_key);
+        if by_key.len() > limits::RENDERINGS_PER_BUNDLE_MAX {
+            defects.push(item.defect("spec.variables", too_many_renderings(by_key.len())));
+        }
+        if !defects.is_empty() {
+            return Err(defects);
+        }
+        withheld.extend(waiting);
+        let combine =
+            |((key, baseline), clusters)| Combination { input: self.versioned_input(key, baseline, tools), clusters };
         let mut all: Vec<Combination> = by_key.into_iter().map(combine).collect();
         for provider in &self.providers {
             provider.add_to(&mut all, common, clusters, tools);
         }
-        for entry in &mut all {
-            entry.input.digest = input_digest(&entry.input);
-        }
+        all.iter_mut().for_each(|entry| set_digests(&mut entry.input));
         Ok((all, withheld))
     }
 
+    /// Removes the clusters that wait for a fact.
+    fn take_waiting(&self, spec: &BundleSpec, clusters: Clusters<'_>, groups: &mut Groups) -> Withheld {
+        let mut waiting = Withheld::new();
+        for ((engine_input, overrides), members) in groups.iter_mut().filter(|_| spec.used_facts().next().is_some()) {
+            let needs_version = self.follows_cluster(*engine_input, overrides);
+            for cluster in members.clone().into_iter().filter_map(|number| clusters.by_number.get(&number)) {
+                if let Some(reason) = facts::missing(spec, cluster, needs_version) {
+                    waiting.entry(reason).or_default().insert(cluster.number);
+                    members.remove(cluster.number);
+                }
+            }
+        }
+        groups.retain(|_, members| !members.is_empty());
+        waiting
+    }
+
+    /// Splits each key by Kubernetes version and by baseline.
+    fn split_by_facts(
+        &self,
+        spec: &BundleSpec,
+        layers: &Layers<'_>,
+        clusters: Clusters<'_>,
+        by_key: BTreeMap<CombinationKey, RoaringBitmap>,
+    ) -> Renderings {
+        let (mut split, selects) = (Renderings::new(), spec.overrides.iter().any(|one| one.selector.uses_facts()));
+        for (key, members) in by_key {
+            let follows = self.follows_cluster(key.0, &key.1);
+            if members.is_empty() || !(follows || selects) {
+                *split.entry(((key, None), None)).or_default() |= members;
+                continue;
+            }
+            let version = |cluster: &ClusterFacts| cluster.kube_version().filter(|_| follows).cloned();
+            for cluster in members.iter().filter_map(|number| clusters.by_number.get(&number).copied()) {
+                let (name, labels) = (cluster.name.clone(), cluster.labels.clone());
+                let plain = ClusterFacts { number: cluster.number, name, labels, ..ClusterFacts::default() };
+                let (engine_input, mut overrides, mut early, supplied) = key.clone();
+                overrides
+                    .retain(|index| spec.overrides.get(*index).is_some_and(|one| plain.is_selected(&one.selector)));
+                early.0.extend(needed_variables(layers, key.2.0.keys().map(String::as_str), &plain).0);
+                let own = (key.clone(), version(cluster));
+                let baseline =
+                    Some(((engine_input, overrides, early, supplied), version(&plain))).filter(|one| *one != own);
+                split.entry((own, baseline)).or_default().insert(cluster.number);
+            }
+        }
+        split
+    }
+
+    fn versioned_input(
+        &self,
+        (key, version): VersionedKey,
+        baseline: Option<VersionedKey>,
+        tools: &Tools,
+    ) -> RenderInput {
+        let mut input = self.input(key, tools);
+        if let Some(version) = version.as_ref().or(self.default_version.as_ref()) {
+            input.set_cluster_version(version);
+        }
+        input.baseline = baseline.map(|key| Arc::new(self.versioned_input(key, None, tools)));
+        input
+    }
+
     /// Groups clusters by engine input and by the overrides that affect their rendering.
-    fn groups(&self, item: &Declared<BundleSpec>, index: &Index) -> BTreeMap<(usize, Vec<usize>), RoaringBitmap> {
-        let mut groups: BTreeMap<(usize, Vec<usize>), RoaringBitmap> = BTreeMap::new();
+    fn groups(&self, item: &Declared<BundleSpec>, Clusters { index, by_number }: Clusters<'_>) -> Groups {
+        let mut groups = Groups::new();
         let mut remaining = index.all().clone();
         for (target, engine_input) in item.spec.targets.iter().zip(&self.targets) {
             let members = index.select(&target.selector) & &remaining;
@@ -129,7 +205,11 @@ impl Recipe {
             if self.overrides.get(position).is_none_or(OverrideInput::is_empty) {
                 continue;
             }
-            let matched = index.select(&override_spec.selector);
+            let selector = &override_spec.selector;
+            let matched: RoaringBitmap = match selector.uses_facts() {
+                true => by_number.values().filter(|one| one.is_selected(selector)).map(|one| one.number).collect(),
+                false => index.select(selector),
+            };
             let before = std::mem::take(&mut groups);
             for ((engine_input, overrides), members) in before {
                 let (with, without) = (&members & &matched, &members - &matched);
@@ -190,6 +270,8 @@ impl Recipe {
             early,
             supplied,
             tools: tools.clone(),
+            baseline: None,
+            notes_version: false,
             instance: None,
             additions,
             providers: Vec::new(),
@@ -212,8 +294,10 @@ impl ProviderRecipe {
             let mut provider = Provider { bundle: self.bundle.clone(), input: None };
             if let Some(own) = &own {
                 let shared = own.iter().find(|(clusters, _)| !clusters.is_disjoint(&combination.clusters));
-                let Some((_, input)) = shared.or(own.first()) else { continue };
-                provider.input = Some(Arc::clone(input));
+                let Some((members, input)) = shared.or(own.first()) else { continue };
+                // The facts of one cluster must not change the rendering of another.
+                let is_own = combination.input.baseline.is_some() && combination.clusters.is_subset(members);
+                provider.input = Some(Arc::clone(input.baseline.as_ref().filter(|_| !is_own).unwrap_or(input)));
             }
             combination.input.providers.push(provider);
         }
@@ -243,9 +327,27 @@ fn variable_problems<'a>(
     })
 }
 
+/// The digest covers the baseline, because a cached rendering has passed only the comparison with its own.
+fn set_digests(input: &mut RenderInput) {
+    input.digest = input_digest(input);
+    let Some(baseline) = input.baseline.as_mut().map(Arc::make_mut) else { return };
+    baseline.providers.clone_from(&input.providers);
+    for provider in baseline.providers.iter_mut().filter_map(|provider| provider.input.as_mut()) {
+        if let Some(plain) = provider.baseline.clone() {
+            *provider = plain;
+        }
+    }
+    baseline.digest = input_digest(baseline);
+    if baseline.digest != input.digest {
+        input.digest = Digest::of_parts([&input.digest.0[..], &baseline.digest.0[..]]);
+    }
+}
+
 fn input_digest(input: &RenderInput) -> Digest {
     let RenderInput {
         digest: _,
+        baseline: _,
+        notes_version: _,
         instance: _,
         bundle,
         path,

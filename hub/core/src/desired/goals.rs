@@ -17,7 +17,7 @@ use super::supplied::{self, Need, Withheld};
 use super::variables::{
     ClusterFacts, Layers, SharedDeclarations, fill_optional, layers, needed_variables, optional_names,
 };
-use super::{ansible, health, site_dependencies, sops};
+use super::{ansible, facts, health, site_dependencies, sops};
 use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
 use crate::source::catalog::{Catalog, Declared, Defect, DefectReason, Guard, full_name};
 use crate::source::selector::Index;
@@ -311,13 +311,16 @@ fn withhold_failed(
     withheld: &mut Withheld,
 ) -> Result<(), Vec<Defect>> {
     let has_failed = |one: &mut Combination| {
-        !renderings.is_preview && !one.input.supplied.is_empty() && renderings.failed.contains(&one.input.digest)
+        !renderings.is_preview && one.input.depends_on_spoke() && renderings.failed.contains(&one.input.digest)
     };
     let failed: Vec<Combination> = combinations.extract_if(.., has_failed).collect();
     for Combination { input, clusters } in failed {
+        let values = input.supplied.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        let parts =
+            [input.baseline.map(|_| "facts".to_owned()), (!values.is_empty()).then(|| format!("value of {values}"))];
         let reason = format!(
-            "rendering fails with the cluster's value of {}; the source's notes in `drover status` have the cause",
-            Vec::from_iter(input.supplied).join(", ")
+            "rendering fails with the cluster's {}; the source's notes in `drover status` have the cause",
+            Vec::from_iter(parts.into_iter().flatten()).join(" and ")
         );
         if combinations.is_empty() {
             return Err(vec![item.defect("spec.render", reason).with_reason(DefectReason::RenderFailed)]);
@@ -385,6 +388,7 @@ impl BundleGoalsBuilder<'_> {
             let variant = self.add_checks(rendering, &mut checked)?;
             let tables = self.tables(&rendering.meta, clusters, &layers, &mut withheld);
             self.check_variables(&rendering.meta, &tables, &mut found);
+            found.extend(facts::secret_variables(&self.item.spec, &rendering.meta));
             self.check_permissions(&rendering.meta, &tables, &mut forbidden);
             let mut with_secrets = None;
             for (variables, members) in tables {

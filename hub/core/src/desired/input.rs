@@ -32,6 +32,10 @@ pub struct RenderInput {
     pub early: Variables,
     /// The names in `early` whose values a cluster chose.
     pub supplied: BTreeSet<String>,
+    /// Set if it depends on facts: the input without them, whose secrets it must have.
+    pub baseline: Option<Arc<Self>>,
+    /// For `lint`: notes a chart that reads the Kubernetes version. Not part of `digest`.
+    pub notes_version: bool,
     /// The program versions that `digest` was computed with.
     pub tools: Tools,
     /// Set where this fills in the generated values of one cluster.

@@ -21,6 +21,8 @@ pub struct Recipe {
     /// The bundle's folder, relative to the source's path; empty for its root.
     pub path: String,
     pub settings: Settings,
+    /// With `kubeVersion: cluster`, the hub's version, for renderings that have no cluster's.
+    pub(super) default_version: Option<String>,
     /// Without duplicates.
     pub(super) engine_inputs: Vec<EngineInput>,
     /// For each target, its index in `engine_inputs`.

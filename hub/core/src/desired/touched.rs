@@ -126,7 +126,8 @@ fn tells_apart(bundle: &BundleSpec, sets: &[(&Selector, Scalars)], old: &Cluster
     }
     let overrides = bundle.overrides.iter().map(|extra| &extra.selector);
     let mut selectors = overrides.chain(sets.iter().map(|(selector, _)| *selector));
-    selectors.any(|selector| selector.matches(&old.0) != selector.matches(&new.0))
+    selectors.any(|selector| selector.decide(&old.0, &BTreeMap::new()) != selector.decide(&new.0, &BTreeMap::new()))
+        || bundle.used_facts().any(|key| old.0.get(key) != new.0.get(key))
         || listed(bundle, &old.1) != listed(bundle, &new.1)
         || bundle.variables.contains_key(CLUSTER) && old.0 != new.0
 }

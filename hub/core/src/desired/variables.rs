@@ -10,7 +10,7 @@ use roaring::RoaringBitmap;
 
 use crate::source::catalog::spec::{BundleSpec, ClusterSpec, HealthCheckSpec, RolloutPolicySpec, VariableSetSpec};
 use crate::source::catalog::{Catalog, DEFAULT_POLICY, Declared, Scalar};
-use crate::source::selector::Index;
+use crate::source::selector::{Index, Selector};
 
 /// A cluster that can receive assignments. Clusters that are not listed keep what they have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +27,11 @@ pub struct ClusterFacts {
 }
 
 impl ClusterFacts {
+    /// For the selector of an override. It does not match while it depends on an unknown fact.
+    pub(super) fn is_selected(&self, selector: &Selector) -> bool {
+        selector.decide(&self.labels, &self.facts) == Ok(true)
+    }
+
     #[must_use]
     pub fn of(name: &str, known: &crate::state::Cluster) -> Self {
         let (facts, variables) = (known.facts().clone(), known.reported_variables().cloned());
@@ -45,6 +50,8 @@ pub struct Layer<'a> {
     /// The line of each value, if known.
     lines: BTreeMap<&'a str, u32>,
     clusters: RoaringBitmap,
+    /// Set if the selector uses facts, which no index has. It must match as well.
+    by_facts: Option<&'a Selector>,
     values: BTreeMap<&'a str, &'a Scalar>,
 }
 
@@ -127,12 +134,14 @@ pub fn layers<'a>(common: &'a SharedDeclarations<'a>, bundle: &'a Declared<Bundl
     let names = &bundle.spec.variables;
     let mut layers = Vec::new();
     for (position, override_spec) in bundle.spec.overrides.iter().enumerate().rev() {
+        let by_facts = Some(&override_spec.selector).filter(|selector| selector.uses_facts());
         layers.push(Layer {
             origin: format!("override {}", position + 1),
             file: &bundle.file,
             line: bundle.line_of(&format!("spec.overrides.{position}")),
             lines: BTreeMap::new(),
-            clusters: index.select(&override_spec.selector),
+            clusters: if by_facts.is_some() { index.all().clone() } else { index.select(&override_spec.selector) },
+            by_facts,
             values: override_spec.variables.iter().map(|(name, value)| (&**name, value)).collect(),
         });
     }
@@ -146,6 +155,7 @@ pub fn layers<'a>(common: &'a SharedDeclarations<'a>, bundle: &'a Declared<Bundl
                 line: set.line,
                 lines: values.keys().map(|name| (*name, set.line_of(&format!("spec.variables.{name}")))).collect(),
                 clusters: index.select(&set.spec.selector),
+                by_facts: None,
                 values,
             });
         }
@@ -158,6 +168,7 @@ pub fn layers<'a>(common: &'a SharedDeclarations<'a>, bundle: &'a Declared<Bundl
         line: bundle.line_of("spec.variables"),
         lines: names.keys().map(|name| (&**name, line_of(name))).collect(),
         clusters: index.all().clone(),
+        by_facts: None,
         values: defaults.collect(),
     });
     layers.retain(|layer| !layer.values.is_empty() && !layer.clusters.is_empty());
@@ -180,7 +191,7 @@ impl Layers<'_> {
         {
             return Some(value.0.clone());
         }
-        self.layer(name, cluster.number).map(|(_, value)| value.0.clone())
+        self.layer(name, cluster).map(|(_, value)| value.0.clone())
     }
 
     /// The value from Git or from the cluster, with its origin.
@@ -206,7 +217,7 @@ impl Layers<'_> {
             let line = item.line_of(&format!("spec.variables.{name}"));
             Some(Resolved { value, origin: format!("Cluster {}", item.name), file: item.file.clone(), line })
         });
-        let layers = self.layers_of(name, cluster.number).map(|(layer, value)| Resolved {
+        let layers = self.layers_of(name, cluster).map(|(layer, value)| Resolved {
             value: value.0.clone(),
             origin: layer.origin.clone(),
             file: layer.file.to_owned(),
@@ -246,14 +257,19 @@ impl Layers<'_> {
         Some(Resolved { value, origin, file: set.file.clone(), line: set.line_of(field) })
     }
 
-    fn layer<'b>(&'b self, name: &'b str, cluster: u32) -> Option<(&'b Layer<'b>, &'b Scalar)> {
+    fn layer<'b>(&'b self, name: &'b str, cluster: &'b ClusterFacts) -> Option<(&'b Layer<'b>, &'b Scalar)> {
         self.layers_of(name, cluster).next()
     }
 
-    fn layers_of<'b>(&'b self, name: &'b str, cluster: u32) -> impl Iterator<Item = (&'b Layer<'b>, &'b Scalar)> {
+    fn layers_of<'b>(
+        &'b self,
+        name: &'b str,
+        cluster: &'b ClusterFacts,
+    ) -> impl Iterator<Item = (&'b Layer<'b>, &'b Scalar)> {
         self.layers
             .iter()
-            .filter(move |layer| layer.clusters.contains(cluster))
+            .filter(move |layer| layer.clusters.contains(cluster.number))
+            .filter(move |layer| layer.by_facts.is_none_or(|selector| cluster.is_selected(selector)))
             .filter_map(move |layer| Some((layer, *layer.values.get(name)?)))
     }
 }

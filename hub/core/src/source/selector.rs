@@ -1,5 +1,6 @@
 //! Kubernetes label selectors, and a bitmap index that evaluates them over all clusters.
 
+mod facts;
 mod text;
 
 use std::collections::BTreeMap;
@@ -8,6 +9,8 @@ use proto_model::health_check::{LabelRule, LabelTest};
 use roaring::RoaringBitmap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+pub use facts::with_facts;
 
 /// A Kubernetes label selector. All requirements must be met; an empty selector matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -101,15 +104,21 @@ impl Selector {
     #[must_use]
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
         self.match_labels.iter().all(|(key, value)| labels.get(key) == Some(value))
-            && self.match_expressions.iter().all(|Expression { key, operator, values }| {
-                let found = labels.get(key);
-                match operator {
-                    Operator::In => found.is_some_and(|value| values.contains(value)),
-                    Operator::NotIn => !found.is_some_and(|value| values.contains(value)),
-                    Operator::Exists => found.is_some(),
-                    Operator::DoesNotExist => found.is_none(),
-                }
-            })
+            && self
+                .match_expressions
+                .iter()
+                .all(|Expression { key, operator, values }| operator.accepts(labels.get(key), values))
+    }
+}
+
+impl Operator {
+    fn accepts(self, found: Option<&String>, values: &[String]) -> bool {
+        match self {
+            Self::In => found.is_some_and(|value| values.contains(value)),
+            Self::NotIn => !found.is_some_and(|value| values.contains(value)),
+            Self::Exists => found.is_some(),
+            Self::DoesNotExist => found.is_none(),
+        }
     }
 }
 

@@ -12,12 +12,20 @@ use super::command::Command;
 use super::{Cluster, Fleet, Refused, SessionId};
 use crate::feature::Feature;
 use crate::limits;
+use crate::source::selector::{Selector, with_facts};
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoredProfile {
     pub reported: Profile,
     pub at_unix_millis: u64,
+}
+
+impl StoredProfile {
+    pub(crate) fn facts(stored: Option<&Self>) -> &BTreeMap<String, String> {
+        static NONE: BTreeMap<String, String> = BTreeMap::new();
+        stored.map_or(&NONE, |stored| &stored.reported.facts)
+    }
 }
 
 /// The next step for a profile that a spoke has sent.
@@ -31,11 +39,17 @@ pub enum ProfileUpdate {
 }
 
 impl Cluster {
+    /// Whether a status filter selects it, by labels and facts.
+    #[must_use]
+    pub fn matches_filter(&self, selector: &Selector) -> bool {
+        let labels = self.labels();
+        selector.matches(&if selector.uses_facts() { with_facts(&labels, self.facts()) } else { labels })
+    }
+
     /// The facts that its spoke last reported, by label key.
     #[must_use]
     pub fn facts(&self) -> &BTreeMap<String, String> {
-        static NONE: BTreeMap<String, String> = BTreeMap::new();
-        self.profile.as_ref().map_or(&NONE, |stored| &stored.reported.facts)
+        StoredProfile::facts(self.profile.as_deref())
     }
 
     /// The admitted variables that its spoke last reported.

@@ -209,7 +209,7 @@ fn select_clusters(fleet: &Fleet, selector: &Selector) -> RoaringBitmap {
     if *selector == Selector::default() {
         return fleet.names.keys().copied().collect();
     }
-    fleet.clusters.values().filter(|cluster| selector.matches(&cluster.labels())).map(|one| one.number).collect()
+    fleet.clusters.values().filter(|cluster| cluster.matches_filter(selector)).map(|one| one.number).collect()
 }
 
 #[derive(Default)]

@@ -22,6 +22,8 @@ pub struct SourceRole {
     pub(super) may: Option<May>,
     /// The labels of clusters that joined with a token and need no declaration.
     pub(super) joined: BTreeMap<String, BTreeMap<String, String>>,
+    /// The facts to assume for every cluster.
+    pub(super) facts: BTreeMap<String, String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -36,7 +38,7 @@ pub enum RoleError {
 impl Default for SourceRole {
     /// The root source.
     fn default() -> Self {
-        Self { source: SOURCE.into(), root: None, may: None, joined: BTreeMap::new() }
+        Self { source: SOURCE.into(), root: None, may: None, joined: BTreeMap::new(), facts: BTreeMap::new() }
     }
 }
 
@@ -65,6 +67,11 @@ impl SourceRole {
     #[must_use]
     pub fn with_joined(self, joined: BTreeMap<String, BTreeMap<String, String>>) -> Self {
         Self { joined, ..self }
+    }
+
+    #[must_use]
+    pub fn with_facts(self, facts: BTreeMap<String, String>) -> Self {
+        Self { facts, ..self }
     }
 
     /// Whether the root source declares this source without a decryption key. The root's own key is not in Git.

@@ -1,9 +1,10 @@
 //! Tells the publisher when clusters have changed in a way that can affect goals.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use hub_core::leader::join_pacing;
+use hub_core::source::catalog::Catalog;
 use hub_core::state::{Cluster, Fleet};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
@@ -15,9 +16,18 @@ pub(super) struct ClusterChanges {
     has_joins: bool,
     /// Joins alone do not make goals due before this time.
     paused_until: Option<Instant>,
+    used_facts: BTreeSet<String>,
+    uses_variables: bool,
 }
 
 impl ClusterChanges {
+    /// From now on, ignores the parts of profiles that none of these catalogs uses.
+    pub(super) fn watch_for<'a>(&mut self, catalogs: impl Iterator<Item = &'a Catalog> + Clone) {
+        self.used_facts = catalogs.clone().flat_map(Catalog::used_facts).map(str::to_owned).collect();
+        let mut sets = catalogs.flat_map(|catalog| &catalog.variable_sets);
+        self.uses_variables = sets.any(|set| !set.spec.from_cluster.is_empty() || !set.spec.from_secret.is_empty());
+    }
+
     /// Whether all goals must be recomputed now.
     pub(super) fn take_due(&mut self, fleet: &Fleet, now: Instant) -> bool {
         let mut has_changed = false;
@@ -28,8 +38,8 @@ impl ClusterChanges {
                 // After a recovery, a resynced cluster may have reported bundles that their source must evaluate.
                 DiffItem::Update { old: (_, old), new: (_, new) } => {
                     has_changed |= facts(old) != facts(new) || old.resynced_in != new.resynced_in;
-                    self.has_joins |=
-                        old.facts() != new.facts() || old.reported_variables() != new.reported_variables();
+                    self.has_joins |= self.used_facts.iter().any(|key| old.facts().get(key) != new.facts().get(key))
+                        || self.uses_variables && old.reported_variables() != new.reported_variables();
                 }
             }
         }
@@ -72,6 +82,20 @@ mod tests {
         let declared = [(name.to_owned(), [("region".to_owned(), region.to_owned())].into())].into();
         let commands = vec![Command::Declare { source: "main".into(), declared, undeclared: BTreeSet::new() }];
         fleet.apply(&Entry { parent: fleet.revision, at_unix_millis: 0, commands }).unwrap();
+    }
+
+    #[test]
+    fn only_a_used_fact_makes_goals_due() {
+        use proto_model::profile::{KUBERNETES, NODES};
+        let mut changes = ClusterChanges { used_facts: [KUBERNETES.to_owned()].into(), ..ClusterChanges::default() };
+        let mut fleet = Fleet::new("h");
+        add(&mut fleet, "a", "eu");
+        assert!(changes.take_due(&fleet, Instant::now()));
+        for (key, value, is_due) in [(NODES, "3", false), (KUBERNETES, "1.31", true)] {
+            let stored = fleet.clusters.get_mut("a").unwrap().profile.get_or_insert_default();
+            Arc::make_mut(stored).reported.facts.insert(key.into(), value.into());
+            assert_eq!(changes.take_due(&fleet, Instant::now()), is_due, "{key}");
+        }
     }
 
     #[test]

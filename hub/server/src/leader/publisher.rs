@@ -132,6 +132,7 @@ impl Publisher {
             self.status.update_source(&source, |state| state.unpublished = Some(reason));
         }
         let before = self.heads.insert(source.clone(), Arc::clone(&prepared));
+        self.clusters.watch_for(self.heads.values().map(|head| &*head.catalog));
         let is_same = |before: &PreparedCommit| {
             before.catalog.clusters == prepared.catalog.clusters
                 && before.catalog.variable_sets == prepared.catalog.variable_sets
@@ -348,12 +349,13 @@ fn is_publish_command(command: &Command) -> bool {
         || matches!(command, Command::RoleBinding { .. } | Command::LiveFields { .. })
 }
 
-pub(crate) fn assignable(fleet: &Fleet) -> impl Iterator<Item = ClusterFacts> {
-    fleet
-        .clusters
-        .iter()
-        .filter(|(_, cluster)| gets_goals(cluster))
-        .map(|(name, cluster)| ClusterFacts::of(name, cluster))
+pub(crate) fn assignable(fleet: &Fleet, catalog: &Catalog) -> impl Iterator<Item = ClusterFacts> {
+    // Otherwise a node count that nothing uses would make the next commit recompute every bundle.
+    let used = catalog.used_facts();
+    fleet.clusters.iter().filter(|(_, cluster)| gets_goals(cluster)).map(move |(name, cluster)| {
+        let all = ClusterFacts::of(name, cluster);
+        ClusterFacts { facts: all.facts.into_iter().filter(|(key, _)| used.contains(key.as_str())).collect(), ..all }
+    })
 }
 
 /// The inputs from which a source's goals were computed.
@@ -394,8 +396,8 @@ fn plan(
     // it.
     let new_bundles = head.catalog.bundles.keys().filter(|name| !fleet.bundles.contains_key(*name)).count();
     let is_below_limit = fleet.bundles.len() + new_bundles <= limits::BUNDLES_PER_CLUSTER_MAX;
-    let mut computed =
-        GoalInputs { head, all, clusters: assignable(fleet).collect(), bundles: BTreeSet::new(), error_count: 0 };
+    let clusters = assignable(fleet, &head.catalog).collect();
+    let mut computed = GoalInputs { head, all, clusters, bundles: BTreeSet::new(), error_count: 0 };
     let common = computed.common();
     let before = last.filter(|_| is_below_limit).map(|last| (last, last.common()));
     let last = before

@@ -267,7 +267,7 @@ fn drop_content(snapshot: &mut Snapshot) {
 /// The clusters as they will be once this catalog is published, with its labels.
 fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
     let mut clusters: BTreeMap<String, ClusterFacts> =
-        assignable(fleet).map(|cluster| (cluster.name.clone(), cluster)).collect();
+        assignable(fleet, catalog).map(|cluster| (cluster.name.clone(), cluster)).collect();
     let free = (0..=u32::MAX).rev();
     for (number, (name, item)) in free.zip(&catalog.clusters) {
         let known = fleet.clusters.get(name);

@@ -27,7 +27,9 @@ impl Catalog {
         let mut features: Vec<Feature> = Feature::ALL.iter().copied().filter(|one| one.level() > level).collect();
         if !features.is_empty() {
             let stored = serde_json::to_value(self).unwrap_or_default();
-            features.retain(|feature| feature.fields().iter().any(|field| uses(&stored, field)));
+            // An older leader would read a fact as a label that no cluster has.
+            let uses_facts = |feature: &Feature| *feature == Feature::Profiles && !self.used_facts().is_empty();
+            features.retain(|feature| uses_facts(feature) || feature.fields().iter().any(|field| uses(&stored, field)));
         }
         features
     }

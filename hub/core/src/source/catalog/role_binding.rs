@@ -119,8 +119,8 @@ pub(super) fn validate(item: &Declared<RoleBindingSpec>, out: &mut Vec<Finding>)
     if item.lines.contains_key("spec.clusters") && selector.is_none_or(|one| *one == Selector::default()) {
         defect("spec.clusters", "clusters is empty; give a selector, or remove the field to cover all of them".into());
     }
-    if let Some(Err(error)) = selector.map(Selector::check) {
-        defect("spec.clusters.selector", error.to_string());
+    if let Some(Err(error)) = selector.map(Selector::check_without_facts) {
+        defect("spec.clusters.selector", error);
     }
     let max = limits::ROLE_BINDING_BYTES_MAX;
     if serde_json::to_vec(spec).map_or(usize::MAX, |bytes| bytes.len()) > max {

@@ -178,7 +178,7 @@ pub struct RenderSpec {
     /// Run a playbook on host spokes, instead of applying objects to Kubernetes clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ansible: Option<AnsibleSpec>,
-    /// Kubernetes version to render charts for.
+    /// Kubernetes version to render charts for, or `cluster` for each cluster's minor version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kube_version: Option<String>,
     /// Additional API versions for `.Capabilities.APIVersions` in charts.
@@ -279,7 +279,7 @@ pub struct Target {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Override {
-    /// Selects clusters by label; `{}` matches all.
+    /// Selects clusters by label or by fact; `{}` matches all.
     pub selector: Selector,
     /// Helm values.
     #[serde(default)]

@@ -4,6 +4,7 @@ mod ansible;
 mod apply_options;
 mod enroll_grants;
 mod metric_gates;
+mod overrides;
 mod report;
 
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use super::scalar::Scalar;
 use super::spec::{
     BundleSpec, ClusterSpec, HealthCheckSpec, RolloutPolicySpec, SourceSpec, VariableSetSpec, Verify, Window,
 };
-use super::{Amount, Declared};
+use super::{Amount, CLUSTER_VERSION, Declared};
 use crate::limits;
 use crate::source::selector::Selector;
 use crate::source::window;
@@ -64,8 +65,8 @@ impl<S> Findings<'_, S> {
     }
 
     fn selector(&mut self, path: &str, selector: &Selector) {
-        if let Err(error) = selector.check() {
-            self.defect(path, error.to_string());
+        if let Err(error) = selector.check_without_facts() {
+            self.defect(path, error);
         }
     }
 
@@ -297,9 +298,7 @@ fn bundle_fields(item: &Declared<BundleSpec>, findings: &mut Findings<'_, Bundle
     for (index, target) in spec.targets.iter().enumerate() {
         findings.selector(&format!("spec.targets.{index}"), &target.selector);
     }
-    for (index, override_spec) in spec.overrides.iter().enumerate() {
-        findings.selector(&format!("spec.overrides.{index}"), &override_spec.selector);
-    }
+    overrides::check(spec, findings);
     for (index, dependency) in spec.depends_on.iter().enumerate() {
         let path = format!("spec.dependsOn.{index}");
         let qualified_name = super::full_name("x", &dependency.bundle);
@@ -352,9 +351,13 @@ fn render(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) 
         findings.defect(second, "set only one of manifests, helm and kustomize; use a second bundle for the other");
     }
     if let Some(version) = &render.kube_version
+        && version != CLUSTER_VERSION
         && !is_kube_version(version)
     {
-        findings.defect("spec.render.kubeVersion", format!("invalid kubeVersion {version:?}; expected 1.33 or 1.33.1"));
+        findings.defect(
+            "spec.render.kubeVersion",
+            format!("invalid kubeVersion {version:?}; expected cluster, 1.33 or 1.33.1"),
+        );
     }
     for error in render.chart_credentials.values().filter_map(|name| name::check_label("credentials", name, 63).err()) {
         findings.defect("spec.render.chartCredentials", error.to_string());

@@ -216,6 +216,7 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
         Some(ClusterRow {
             name: name.into(),
             labels: record.labels(),
+            profile: record.profile.clone(),
             connection: connection_state,
             severity: totals.worst.map_or(own, |(_, worst)| worst.severity().min(own)),
             hold,

@@ -7,6 +7,7 @@ use proto_model::ansible::Backend;
 use proto_model::{Health, ProblemReason, Sync};
 use serde::{Deserialize, Serialize};
 
+use crate::state::StoredProfile;
 use crate::status::{Hold, HoldKind, LiveField};
 
 /// The order of lists, worst first.
@@ -103,6 +104,8 @@ impl DeploymentRow {
 pub struct ClusterRow {
     pub name: Arc<str>,
     pub labels: BTreeMap<String, String>,
+    /// Shared with Fleet.
+    pub(super) profile: Option<Arc<StoredProfile>>,
     pub connection: ConnectionState,
     pub severity: Severity,
     pub hold: Option<Arc<Hold>>,
@@ -116,4 +119,11 @@ pub struct ClusterRow {
     pub backend: Backend,
     /// 0 unless the cluster is offline and was seen before.
     pub last_seen_unix_millis: u64,
+}
+
+impl ClusterRow {
+    #[must_use]
+    pub fn facts(&self) -> &BTreeMap<String, String> {
+        StoredProfile::facts(self.profile.as_deref())
+    }
 }

@@ -30,7 +30,7 @@ impl StatusIndex {
     /// Costs a few bitmap operations for each bundle.
     #[must_use]
     pub fn within(&self, scope: &Scope) -> ScopedIndex<'_> {
-        let visible = scope.evaluate_with(|selector| self.clusters.labels.select(selector));
+        let visible = scope.evaluate_with(|selector| self.clusters.trusted_labels.select(selector));
         let bundles = self.bundles.iter().filter_map(|(name, bundle)| {
             let (table, coverage) =
                 (&bundle.table, visible.coverage_of(&self.fleet, name, |_| bundle.table.all.clone()));

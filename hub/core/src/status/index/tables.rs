@@ -163,7 +163,10 @@ impl BundleTable {
 pub(super) struct ClusterTable {
     pub(super) rows: BTreeMap<u32, ClusterRow>,
     pub(super) numbers: BTreeMap<Arc<str>, u32>,
+    /// With facts, for filters and grouping.
     pub(super) labels: selector::Index,
+    /// Without facts, for scopes.
+    pub(super) trusted_labels: selector::Index,
     pub(super) by_connection: Bitmaps<ConnectionState>,
     pub(super) by_severity: Bitmaps<Severity>,
 }
@@ -176,13 +179,15 @@ impl ClusterTable {
         }
         batch.keys.insert(Table::Clusters, number);
         let old = self.rows.remove(&number);
-        let is_same_scope =
-            |(old, new): (&ClusterRow, &ClusterRow)| old.connection == new.connection && old.labels == new.labels;
+        let is_same_scope = |(old, new): (&ClusterRow, &ClusterRow)| {
+            old.connection == new.connection && old.labels == new.labels && old.facts() == new.facts()
+        };
         let is_rescoped = !old.as_ref().zip(row.as_ref()).is_some_and(is_same_scope);
         if let Some(old) = old {
             self.by_severity.remove(&old.severity, number);
             if is_rescoped {
-                self.labels.remove(number, &old.labels);
+                self.labels.remove(number, &selector::with_facts(&old.labels, old.facts()));
+                self.trusted_labels.remove(number, &old.labels);
                 self.by_connection.remove(&old.connection, number);
             }
             if row.is_none() {
@@ -196,7 +201,8 @@ impl ClusterTable {
         let Some(row) = row else { return };
         self.by_severity.insert(row.severity, number);
         if is_rescoped {
-            self.labels.insert(number, &row.labels);
+            self.labels.insert(number, &selector::with_facts(&row.labels, row.facts()));
+            self.trusted_labels.insert(number, &row.labels);
             self.by_connection.insert(row.connection, number);
             self.numbers.insert(Arc::clone(&row.name), number);
             batch.rescoped.insert(number);

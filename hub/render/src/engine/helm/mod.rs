@@ -70,6 +70,7 @@ pub(crate) fn objects(
     reject_lfs_pointers(&chart)?;
     reject_ciphertext(helm, &chart, &files)?;
     check_lookups(helm, &chart, notes)?;
+    notes.extend(capabilities::version_note(input, helm, &chart));
     let mut capabilities = Capabilities::of(helm, &chart);
     if capabilities.may_need_crds() {
         capabilities.provide(providers::apis(runner, input, read)?, &chart);

@@ -10,7 +10,7 @@ use super::fleet_wire::{convert_enum, count};
 pub(super) fn response(selection: &Selection<'_>, by_label: &str) -> wire::GetClusterMapResponse {
     let mut groups: BTreeMap<&str, wire::ClusterGroup> = BTreeMap::new();
     for (row, entry) in selection.cluster_states() {
-        let value = row.labels.get(by_label).map_or("", String::as_str);
+        let value = row.labels.get(by_label).or_else(|| row.facts().get(by_label)).map_or("", String::as_str);
         let group = groups.entry(value).or_insert_with(|| wire::ClusterGroup { name: value.into(), ..<_>::default() });
         group.clusters.push(row.name.to_string());
         group.push_states(to_wire(entry.state));

@@ -195,6 +195,7 @@ pub(super) fn cluster(row: &ClusterRow) -> wire::Cluster {
     wire::Cluster {
         name: row.name.to_string(),
         labels: row.labels.clone(),
+        facts: row.facts().clone(),
         connection: connection(row.connection).into(),
         health: health(row.severity.health()).into(),
         hold: row.hold.as_deref().map(hold),

@@ -26,6 +26,7 @@ pub(super) fn cluster(view: ClusterView) -> wire::ClusterDetails {
         connected: view.connected,
         generation: view.generation,
         deployments: view.bundles.into_iter().map(deployment).collect(),
+        facts: view.facts,
         labels: view.labels.into_iter().collect(),
         hold: view.hold.as_ref().map(hold),
         last_seen_time: timestamp(connection.seen_unix_millis),

@@ -122,7 +122,7 @@ impl<'a> Query<'a> {
     /// Does not check the scope.
     pub(super) fn has_cluster(&self, name: &str) -> bool {
         let is_selected =
-            |selector: &Selector| self.fleet.clusters.get(name).is_some_and(|known| selector.matches(&known.labels()));
+            |selector: &Selector| self.fleet.clusters.get(name).is_some_and(|known| known.matches_filter(selector));
         (self.clusters.is_empty() || self.clusters.contains(name)) && self.selector.as_ref().is_none_or(is_selected)
     }
 

@@ -1,0 +1,39 @@
+//! Assumes facts for the clusters of a working tree, whose real ones only the hub knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::profile::{FACT_PREFIX, KUBERNETES, KUBERNETES_PATCH};
+
+use super::{SourceRole, Worktree};
+use crate::renderer::Renderer;
+
+pub(super) fn assumed(role: &SourceRole, renderer: &Renderer) -> BTreeMap<String, String> {
+    let version = role.facts.get(KUBERNETES_PATCH).unwrap_or(&renderer.kube_version);
+    let minor = Vec::from_iter(version.trim_start_matches('v').split('.').take(2)).join(".");
+    let mut facts = role.facts.clone();
+    facts.entry(KUBERNETES.into()).or_insert(minor);
+    facts
+}
+
+impl Worktree {
+    /// A sentence for each fact that the rendered bundles use, and that neither the user nor labels have given.
+    #[must_use]
+    pub fn assumptions(&self) -> Vec<String> {
+        let mut used = BTreeSet::new();
+        for (name, item) in self.catalog.bundles.iter().filter(|(name, _)| self.rendered.contains_key(*name)) {
+            used.extend(item.spec.overrides.iter().flat_map(|extra| extra.selector.fact_keys()));
+            used.extend(self.recipe(name).filter(|recipe| recipe.uses_cluster_version()).map(|_| KUBERNETES));
+        }
+        let describe = |key: &str| {
+            let cluster = self.clusters.iter().find(|cluster| !cluster.labels.contains_key(key))?;
+            let name = key.strip_prefix(FACT_PREFIX)?;
+            Some(match cluster.facts.get(key) {
+                Some(value) => format!("Assumed {key}={value}; for other clusters, pass --fact {name}=VALUE."),
+                None => {
+                    format!("Left out the overrides that select by {key}; to include them, pass --fact {name}=VALUE.")
+                }
+            })
+        };
+        used.into_iter().filter(|key| !self.role.facts.contains_key(*key)).filter_map(describe).collect()
+    }
+}
