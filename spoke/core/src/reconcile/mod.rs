@@ -285,7 +285,7 @@ impl Backend for Reconciler {
     }
 
     fn readings(&self, name: &str, now: u64) -> Option<Vec<Reading>> {
-        self.live_fields.get(name)?.readings(now)
+        self.live_fields.get(name).filter(|_| self.bundles.contains_key(name))?.readings(now)
     }
 
     fn prune_policies(&self, name: &str) -> BTreeMap<Identity, Prune> {
