@@ -147,7 +147,7 @@ fn host_commands() -> Result<Log> {
     let token = Token { id: "t".into(), secret: digest, names, labels, uses: 1, expires_unix_millis: u64::MAX };
     let (url, reference) = ("https://git.example.com/fleet.git".into(), "main".into());
     let site_dependencies = vec![SiteDependency { bundle: "main/tills".into(), label: "site".into(), backend }];
-    let goal = vec![(hub_core::state::command::Pair { variant: digest, variables: digest }, [0].into())];
+    let goal = vec![(Pair { variant: digest, variables: digest }, [0].into())];
     let bundles =
         [("main/web".to_owned(), publish::DesiredBundle { site_dependencies, goal, ..<_>::default() })].into();
     let head = publish::Head { source: "main".into(), commit: "0".repeat(40), bundles, ..<_>::default() };

@@ -171,6 +171,9 @@ impl Fleet {
         let mut used = None;
         for (name, mut bundle) in self.bundles.clone().into_iter().filter(|(_, bundle)| !bundle.charts.is_empty()) {
             let used = used.get_or_insert_with(|| self.variants());
+            if bundle.charts.keys().all(|variant| used.contains(variant)) {
+                continue;
+            }
             let charts = &mut Arc::make_mut(&mut bundle).charts;
             *charts = std::mem::take(charts).into_iter().filter(|(variant, _)| used.contains(variant)).collect();
             self.bundles.insert(name, bundle);

@@ -102,8 +102,7 @@ impl Template {
         for (pointer, text) in &self.found.unbound {
             match bind::bind(&json!({"spec": text}), variables, &self.binds) {
                 Ok(bound) => walk.value(pointer, &bound["spec"]),
-                // Only the spoke has the value.
-                Err(_) => walk.mask(pointer),
+                Err(_) => walk.found.is_incomplete = true,
             }
         }
         let is_cut = cut(&mut walk.found.images);
@@ -153,6 +152,7 @@ impl Walk<'_> {
     fn value(&mut self, pointer: &str, value: &Json) {
         match value {
             Json::Object(fields) => {
+                self.found.is_incomplete |= has_image_in_parts(value);
                 for (key, field) in fields.iter().filter(|(key, _)| !SKIPPED_FIELDS.contains(&key.as_str())) {
                     self.value(&decrypted::child(pointer, key), field);
                 }
@@ -168,7 +168,8 @@ impl Walk<'_> {
     }
 
     fn text(&mut self, pointer: &str, text: &str) {
-        if self.is_hidden(pointer) {
+        // A variable from the cluster's Secret is bound as the mask.
+        if self.is_hidden(pointer) || text.contains(MASK) {
             self.mask(pointer);
         } else if text.len() > limits::VERSION_TEXT_BYTES_MAX || self.ignored.iter().any(|at| overlaps(at, pointer)) {
             self.found.is_incomplete = true;
@@ -188,6 +189,15 @@ impl Walk<'_> {
     fn mask(&mut self, pointer: &str) {
         self.found.images.extend(is_image_field(pointer).then(|| Arc::<str>::from(MASK)));
         self.found.is_incomplete = true;
+    }
+}
+
+/// Only the resource's controller knows how it joins `image: {repository, tag}`, or an image and a version beside it.
+fn has_image_in_parts(parent: &Json) -> bool {
+    let has_tag = |value: &Json| ["tag", "version", "imageTag"].iter().any(|key| value.get(key).is_some());
+    match &parent["image"] {
+        Json::String(image) => has_tag(parent) && image.rsplit('/').next().is_some_and(|name| !name.contains(':')),
+        image => has_tag(image) || image.get("repository").is_some() || image.get("name").is_some(),
     }
 }
 
@@ -214,7 +224,7 @@ mod tests {
 
     use super::*;
 
-    /// The images of one object, and `?` if there may be others. The variable `local` has no value.
+    /// The images of one object, and `?` if there may be others. The variable `local` is from a Secret.
     fn images(kind: &str, annotations: Json, spec: Json) -> String {
         let metadata = json!({"name": "web", "annotations": annotations});
         let manifest = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec});
@@ -222,7 +232,9 @@ mod tests {
         let ignore = vec![Ignore { fields: vec!["/spec/ignored/*/image".into()], ..Ignore::default() }];
         let settings = Settings { binds, ignore, ..Settings::default() };
         let values = [("tag", "1.4"), ("extra", r#"[{"image": "proxy:2"}]"#)];
-        let variables = Variables::from_iter(values.map(|(name, text)| (name.to_owned(), Value::Text(text.into()))));
+        let mut variables =
+            Variables::from_iter(values.map(|(name, text)| (name.to_owned(), Value::Text(text.into()))));
+        variables.0.insert("local".into(), Value::Secret);
         let version = Template { found: scan(&manifest, &settings), binds: settings.binds }.version(&variables, "");
         version.images.join(" ") + if version.is_incomplete { "?" } else { "" }
     }
@@ -237,6 +249,9 @@ mod tests {
             ("Database", json!({"imageName": "postgres:17", "pooler": {"image": "pool"}}), "pool postgres:17"),
             ("Pod", json!({"containers": "${extra|json}"}), "proxy:2"),
             ("Policy", json!([{"image": "!*:latest"}, {"image": "https://example.com/logo.png"}]), ""),
+            ("Release", json!({"image": {"repository": "web", "tag": "1.4"}}), "?"),
+            ("Release", json!({"image": "web", "version": "1.4"}), "web?"),
+            ("Release", json!({"image": "web:1.4", "version": "1.4"}), "web:1.4"),
             ("Secret", json!({"image": "web:1"}), ""),
             ("Pod", json!({"image": "web:1", "ignored": [{"image": "web:2"}]}), "web:1?"),
             ("Pod", json!({"image": "${local}/web"}), "***?"),
