@@ -319,7 +319,7 @@ fn withhold_failed(
         let parts =
             [input.baseline.map(|_| "facts".to_owned()), (!values.is_empty()).then(|| format!("value of {values}"))];
         let reason = format!(
-            "rendering fails with the cluster's {}; the source's notes in `drover status` have the cause",
+            "rendering fails with the cluster's {}; the notes in `drover get sources -o json` have the cause",
             Vec::from_iter(parts.into_iter().flatten()).join(" and ")
         );
         if combinations.is_empty() {

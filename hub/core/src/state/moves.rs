@@ -63,7 +63,7 @@ impl Fleet {
         self.record_commits(&mut bundle, current, &moves.clusters.0);
         self.apply_fallbacks(&mut bundle, moves, &permits, moved)?;
         bundle.update_proven(&moves.steps);
-        if moves.steps.contains(&super::rollout::Step::End) {
+        if moves.steps.contains(&Step::End) {
             self.drop_withheld_from_proven(&mut bundle);
         }
         let since = |number: &u32| bundle.held.get(number).map_or(at, |hold| hold.since_unix_millis);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_core::source::catalog::Admissions;
+use hub_core::source::catalog::{Admissions, Catalog};
 use tokio::task::spawn_blocking;
 
 use super::SpokeServer;
@@ -19,8 +19,7 @@ pub(super) async fn follow(server: &SpokeServer) {
             server.log.state().fleet().sources.get(ROOT_SOURCE).and_then(|root| Some(root.head.as_ref()?.catalog));
         if let Some(digest) = head.filter(|_| head != loaded) {
             let bodies = Arc::clone(&server.bodies);
-            let Ok(Some(now)) = spawn_blocking(move || bodies.catalog(&digest).map(|root| Admissions::of(&root))).await
-            else {
+            let Ok(Some(now)) = spawn_blocking(move || read(&bodies.get(&digest)?)).await else {
                 tokio::time::sleep(RETRY).await;
                 continue;
             };
@@ -34,4 +33,13 @@ pub(super) async fn follow(server: &SpokeServer) {
             return;
         }
     }
+}
+
+/// A large fleet's catalog is costly to decode, and has these fields only if they are set.
+fn read(catalog: &[u8]) -> Option<Admissions> {
+    let text = String::from_utf8_lossy(catalog);
+    if !text.contains("fromCluster") && !text.contains("fromSecret") {
+        return Some(Admissions::default());
+    }
+    Some(Admissions::of(&Catalog::decode(catalog).ok()?))
 }

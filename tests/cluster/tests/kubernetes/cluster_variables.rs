@@ -106,7 +106,7 @@ fn works_without_a_hub(site: &Site) -> Result<()> {
     template(&config_map("network", "{{ .Values.subnets }}"))?;
     expect(site, "render app --cluster shop", &["from-cluster-role", "pg://***@db"])?;
     expect(site, "render chart --cluster shop", &["a,b"])?;
-    expect(site, "plan --base HEAD", &["network", "login"])?;
+    expect(site, "plan --against HEAD", &["network", "login"])?;
     template("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: network}\ndata: {key: {{ .Values.subnets }} }\n")
 }
 
@@ -114,7 +114,7 @@ fn bad_values_hold_one_cluster(site: &Site) -> Result<()> {
     supply(site, &json!({"subnets": "a, injected: b"}), &json!({"pw": format!("{MARKER}2")}))?;
     site.wait_explained("app", &["variable role has no value"])?;
     site.wait_explained("chart", &["rendering fails with the cluster's value of subnets"])?;
-    expect(site, "status", &["changes the structure"])?;
+    expect(site, "get sources -o json", &["changes the structure"])?;
     wait_value(site, "login", &format!("pg://{MARKER}2@db"))?;
 
     site.write("app/more.yaml", &config_map("more", "${role}"))?;
@@ -137,8 +137,8 @@ fn bad_values_hold_one_cluster(site: &Site) -> Result<()> {
 
 fn secrets_are_masked(site: &Site) -> Result<()> {
     expect(site, "get objects shop app configmap/login --manifest", &["***"])?;
-    let fields = || drover(site, "get deployments -o json");
-    fleet::wait_for_value("the live fields", fields, |text| text.contains("second"))?;
+    let fields = || drover(site, "get fields app");
+    fleet::wait_for_value("the live fields", fields, |text| text.contains("second") && text.contains("login"))?;
     site.kubectl(&["patch", "configmap", "login", "-n", "default", "-p", r#"{"data": {"key": "edited"}}"#])?;
     expect(site, "diff shop app", &["login", "***"])?;
     let service = "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {type: '${pw}', ports: [{port: 80}]}\n";
