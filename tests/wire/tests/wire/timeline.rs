@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 use tests_tools::browser;
 use tests_tools::fleet::{Fleet, wait_for};
 use tests_wire::hub::Hub;
-use tests_wire::web::sign_in;
+use tests_wire::web::{session, sign_in};
 
 use super::notifications::document;
 
@@ -113,7 +113,8 @@ fn check_pages_and_exports(fleet: &Fleet, until: &str, expected: &[Json]) -> Res
     let list = format!("{url}/api/drover.status.v1.StatusService/ListEvents?allKinds=true&endTime={until}&pageSize=1");
     let mut token = String::new();
     for event in expected {
-        let page: Json = serde_json::from_str(&admin.get(&format!("{list}&pageToken={token}"))?.text)?;
+        let request = admin.request("GET", &format!("{list}&pageToken={token}"))?.bearer_auth(session(&admin)?);
+        let page: Json = serde_json::from_str(&admin.send(request)?.text)?;
         ensure!(page["events"][0]["id"] == event["id"], "{page} lacks {event}");
         token = page["nextPageToken"].as_str().unwrap_or_default().to_owned();
     }
