@@ -48,6 +48,9 @@ fn notices(overview: &Overview) -> Markup {
         !matches!(rollout.state(), RolloutState::Running | RolloutState::AwaitingApproval | RolloutState::Succeeded);
     let guarded = overview.held_by(HoldKind::Guard);
     let is_only_guarded = guarded > 0 && rollout.state() == RolloutState::Blocked && !rollout.blocked_by_defect;
+    // An automatic rollback has the failure as its reason.
+    let is_manual = rollout.is_rollback && rollout.record.as_ref().is_some_and(|own| own.requested_by.is_some());
+    let failure = rollout.history.last().filter(|_| is_manual).and_then(|undone| undone.failed.first());
     html! {
         @if guarded > 0 {
             (view::notice(Tone::Wait, &format!("The deletion guard is blocking {}", count(guarded, "cluster")), html! {
@@ -56,6 +59,9 @@ fn notices(overview: &Overview) -> Markup {
         }
         @if is_stopped && !is_only_guarded {
             (view::notice(badge.tone, badge.name, view::message(&rollout.message)))
+        }
+        @if let Some(failure) = failure {
+            (view::notice(Tone::Off, &format!("The previous rollout failed in {}", failure.cluster), view::message(&failure.message)))
         }
         @if !rollout.awaited_clusters.is_empty() {
             (view::notice(Tone::Wait, "The wave waits for clusters that are offline, suspended or not joined", html! {
