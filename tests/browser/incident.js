@@ -84,13 +84,14 @@ export async function fetchesASource(page, viewer) {
 }
 
 /**
- * Gives `web` a canary that soaks for an hour, from the next commit on. Its version "broken" is Degraded.
+ * Gives `web` a second wave that soaks for an hour, so that a newer commit is queued. Its version "broken" is Degraded.
  * @param {string} deadline
  */
 function useSlowPolicy(deadline) {
   const live = { matchLabels: { tier: "live" } };
   const waves = [
-    { name: "canary", selector: { matchLabels: { canary: "true" } }, soak: "1h" },
+    { name: "canary", selector: { matchLabels: { canary: "true" } } },
+    { name: "us", selector: { matchLabels: { tier: "live", region: "us" } }, soak: "1h" },
     { name: "rest", selector: live, approval: "required" },
   ];
   const degraded = "object.data.version == 'broken'";

@@ -14,7 +14,7 @@ function screenshot(page, name) {
 /** @param {Page} page @param {string} label @param {string} value */
 async function filter(page, label, value) {
   await page.getByLabel(label).fill(value);
-  await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: "Apply" }).click()]);
+  await page.locator(`a[href^="/audit/export"][href*="${value.slice(0, 10)}"]`).first().waitFor();
 }
 
 /** @param {Page} page */

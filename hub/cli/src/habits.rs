@@ -3,7 +3,7 @@
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 
 /// Replaces clap's guess at a misspelling if the rejected word is a known habit.
-pub fn add_tip(mut error: Error) -> Error {
+pub(crate) fn add_tip(mut error: Error) -> Error {
     let word = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let tip = match error.kind() {
         ErrorKind::InvalidSubcommand => for_command(&word(ContextKind::InvalidSubcommand)),

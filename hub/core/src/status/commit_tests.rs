@@ -359,7 +359,7 @@ fn commit_waits_with_a_reason_until_everything_is_healthy() {
 
 #[test]
 fn wave_names_the_absent_cluster_that_it_waits_for() {
-    let summary = |hub: &Hub| crate::status::rollout_summaries(&hub.fleet, &hub.replica).remove(0);
+    let summary = |hub: &Hub| rollout_summaries(&hub.fleet, &hub.replica).remove(0);
     let mut hub = Hub::new();
     hub.waves(SOAK, "", "").offline(&["a"]).commit(2, "two");
     let cause = "wave \"canary\" is waiting for a, which is offline; reconnect it, or run `drover rollout skip main/web \
