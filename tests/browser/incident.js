@@ -120,15 +120,15 @@ export async function steersARollout(page) {
   await confirm(page, "Supersede", "The fix is urgent");
   await see(page, "#header", queued);
   await see(page, ".stage", "Soaking");
+  await link(page, "Expedite").click();
+  await confirm(page, "Expedite", "Cannot wait an hour");
+  await see(page, "#notices", "Cannot wait an hour");
+  await see(page, "#header .badge", "Awaiting approval");
   await link(page, "Skip a cluster").click();
   await page.getByLabel("Cluster to skip").fill("lisbon");
   await checkPage(page);
   await confirm(page, "Skip a cluster", "Stocktaking");
   await see(page, "#waiting li", /Skipped.*lisbon/);
-  await link(page, "Expedite").click();
-  await confirm(page, "Expedite", "Cannot wait an hour");
-  await see(page, "#notices", "Cannot wait an hour");
-  await see(page, "#header .badge", "Awaiting approval");
 
   await useSlowPolicy("1s");
   await ask({ supersede: "web", by: await release("broken", "Rewrite the checkout") });

@@ -1,4 +1,5 @@
-// An incident on real Pods: finds a crashed container's log, and rolls back. tests/node/src/scenarios/on_call.rs sets it up.
+// An incident on real Pods: finds a crashed container's log, and rolls back.
+// tests/node/src/scenarios/on_call.rs sets it up.
 // If DROVER_TEST_SCREENSHOTS names a folder, each page is saved there in both themes and at phone width.
 
 import assert from "node:assert/strict";
