@@ -26,7 +26,8 @@ function decode(runs) {
 
 /** @param {string} letters a cell's state and its mark */
 function describe(letters) {
-  return [...letters.replace(BOTH, BEHIND + SUSPENDED)].flatMap((one) => legendEntry(one)?.textContent ?? []).join(", ");
+  const single = [...letters.replace(BOTH, BEHIND + SUSPENDED)];
+  return single.flatMap((one) => legendEntry(one)?.textContent ?? []).join(", ");
 }
 
 /** @param {Cell} cell */
