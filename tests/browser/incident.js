@@ -84,13 +84,14 @@ export async function fetchesASource(page, viewer) {
 }
 
 /**
- * Gives `web` a canary that soaks for an hour, from the next commit on. Its version "broken" is Degraded.
+ * Gives `web` a second wave that soaks for an hour, so that a newer commit is queued. Its version "broken" is Degraded.
  * @param {string} deadline
  */
 function useSlowPolicy(deadline) {
   const live = { matchLabels: { tier: "live" } };
   const waves = [
-    { name: "canary", selector: { matchLabels: { canary: "true" } }, soak: "1h" },
+    { name: "canary", selector: { matchLabels: { canary: "true" } } },
+    { name: "us", selector: { matchLabels: { tier: "live", region: "us" } }, soak: "1h" },
     { name: "rest", selector: live, approval: "required" },
   ];
   const degraded = "object.data.version == 'broken'";
@@ -119,15 +120,15 @@ export async function steersARollout(page) {
   await confirm(page, "Supersede", "The fix is urgent");
   await see(page, "#header", queued);
   await see(page, ".stage", "Soaking");
+  await link(page, "Expedite").click();
+  await confirm(page, "Expedite", "Cannot wait an hour");
+  await see(page, "#notices", "Cannot wait an hour");
+  await see(page, "#header .badge", "Awaiting approval");
   await link(page, "Skip a cluster").click();
   await page.getByLabel("Cluster to skip").fill("lisbon");
   await checkPage(page);
   await confirm(page, "Skip a cluster", "Stocktaking");
   await see(page, "#waiting li", /Skipped.*lisbon/);
-  await link(page, "Expedite").click();
-  await confirm(page, "Expedite", "Cannot wait an hour");
-  await see(page, "#notices", "Cannot wait an hour");
-  await see(page, "#header .badge", "Awaiting approval");
 
   await useSlowPolicy("1s");
   await ask({ supersede: "web", by: await release("broken", "Rewrite the checkout") });
