@@ -7,6 +7,9 @@ use sha2::{Digest, Sha256};
 pub enum Program {
     Etcd,
     KubeApiserver,
+    /// The oldest version that Drover supports. It has no source build, so it is installed on first use.
+    #[value(skip)]
+    OldestKubeApiserver,
     KubeControllerManager,
     KubeScheduler,
     Kubectl,
@@ -107,7 +110,7 @@ impl Program {
     pub fn file_name(self) -> &'static str {
         match self {
             Self::Etcd => "etcd",
-            Self::KubeApiserver => "kube-apiserver",
+            Self::KubeApiserver | Self::OldestKubeApiserver => "kube-apiserver",
             Self::KubeControllerManager => "kube-controller-manager",
             Self::KubeScheduler => "kube-scheduler",
             Self::Kubectl => "kubectl",
@@ -162,6 +165,7 @@ impl Program {
             Self::KubeApiserver | Self::KubeControllerManager | Self::KubeScheduler if wants_oldest_kubernetes() => {
                 &[OLDEST_SERVER]
             }
+            Self::OldestKubeApiserver => &[OLDEST_SERVER],
             Self::KubeApiserver => &[SERVER, Go(&KUBERNETES, "k8s.io/kubernetes/cmd/kube-apiserver")],
             Self::KubeControllerManager => &[SERVER, Go(&KUBERNETES, "k8s.io/kubernetes/cmd/kube-controller-manager")],
             Self::KubeScheduler => &[SERVER, Go(&KUBERNETES, "k8s.io/kubernetes/cmd/kube-scheduler")],

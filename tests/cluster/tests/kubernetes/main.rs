@@ -14,6 +14,7 @@ mod api_access;
 mod api_errors;
 mod bundle_settings;
 mod cluster_api;
+mod cluster_facts;
 mod cluster_removal;
 mod cluster_restore;
 mod cluster_variables;

@@ -35,8 +35,14 @@ pub(super) fn etcd(files: &Files, port: u16) -> Result<Command> {
     Ok(command)
 }
 
-pub(super) fn apiserver(files: &Files, port: u16, etcd_port: u16, has_controllers: bool) -> Result<Command> {
-    let mut command = base(files.dir(), Program::KubeApiserver)?;
+pub(super) fn apiserver(
+    program: Program,
+    files: &Files,
+    port: u16,
+    etcd_port: u16,
+    has_controllers: bool,
+) -> Result<Command> {
+    let mut command = base(files.dir(), program)?;
     command.args(["--bind-address", "127.0.0.1", "--advertise-address", "127.0.0.1"]);
     command.args(["--secure-port", &port.to_string()]);
     command.args(["--etcd-servers", &format!("http://127.0.0.1:{etcd_port}")]);

@@ -36,6 +36,7 @@ pub struct Options {
     /// Also runs controllers, scheduler and one fake node, so that workloads become Available (560 MB instead of 320
     /// MB). Without them no pods are created, and a deleted namespace never goes away.
     pub workloads: bool,
+    pub server: Program,
     /// A new or empty work directory to keep afterwards. `None` uses a temporary one.
     pub dir: Option<PathBuf>,
 }
@@ -44,7 +45,7 @@ impl Options {
     /// etcd and kube-apiserver.
     #[must_use]
     pub fn bare(name: &str) -> Self {
-        Self { name: name.into(), workloads: false, dir: None }
+        Self { name: name.into(), workloads: false, server: Program::KubeApiserver, dir: None }
     }
 
     /// With controllers, scheduler and a node.
@@ -55,7 +56,7 @@ impl Options {
 
     /// Installs the programs that this cluster needs.
     pub fn install_tools(&self) -> Result<()> {
-        let mut programs = vec![Program::Etcd, Program::KubeApiserver, Program::Kubectl];
+        let mut programs = vec![Program::Etcd, self.server, Program::Kubectl];
         if self.workloads {
             programs.extend([Program::KubeControllerManager, Program::KubeScheduler, Program::Kwok]);
         }
@@ -69,6 +70,7 @@ pub struct Cluster {
     name: String,
     client: Client,
     workloads: bool,
+    server: Program,
     port: u16,
     etcd_port: u16,
     apiserver: Process,
@@ -92,7 +94,7 @@ impl Cluster {
         let files = Files::create(&name, options.dir.as_deref())?;
         let (etcd, etcd_port) = start_on_free_port("etcd", &files.log("etcd"), |port| commands::etcd(&files, port))?;
         let (apiserver, port) = start_on_free_port("kube-apiserver", &files.log("kube-apiserver"), |port| {
-            commands::apiserver(&files, port, etcd_port, workloads)
+            commands::apiserver(options.server, &files, port, etcd_port, workloads)
         })?;
         files.write_kubeconfigs(&name, port)?;
         let client = Client { dir: files.dir().to_owned() };
@@ -105,6 +107,7 @@ impl Cluster {
             apiserver,
             etcd,
             others: Vec::new(),
+            server: options.server,
             audit: Mutex::default(),
             files,
         };
@@ -154,7 +157,7 @@ impl Cluster {
         if self.apiserver.exit_status()?.is_none() {
             bail!("kube-apiserver of cluster {} still runs: stop it first", self.name);
         }
-        let command = || commands::apiserver(&self.files, self.port, self.etcd_port, self.workloads);
+        let command = || commands::apiserver(self.server, &self.files, self.port, self.etcd_port, self.workloads);
         self.apiserver = restart("kube-apiserver", &self.files.log("kube-apiserver"), self.port, command)?;
         self.wait_ready()
     }

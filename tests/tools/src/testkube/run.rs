@@ -63,7 +63,7 @@ fn options(arguments: &Arguments) -> Vec<Options> {
     let option = |number| {
         let name = format!("cluster-{number}");
         let dir = arguments.dir.as_ref().map(|dir| dir.join(&name));
-        Options { name, workloads: !arguments.bare, dir }
+        Options { workloads: !arguments.bare, dir, ..Options::bare(&name) }
     };
     (1..=arguments.clusters).map(option).collect()
 }

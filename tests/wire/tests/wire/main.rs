@@ -12,6 +12,7 @@ mod ca_rotation;
 mod certificates;
 mod checkout;
 mod cli_reference;
+mod cluster_facts;
 mod console;
 mod console_scopes;
 mod encrypted_backups;
