@@ -10,6 +10,7 @@ use tests_tools::sops::{self, AgeKey};
 use tests_tools::{Program, tools};
 use tests_wire::access::{Cli, binding, create_operator};
 use tests_wire::hub::{Hub, config_map};
+use tests_wire::spoke::Spoke;
 use tests_wire::web::sign_in;
 use tests_wire::webhook::metric;
 
@@ -64,6 +65,9 @@ fn facts_choose_renderings_and_filter_status() -> Result<()> {
         &files,
         &["--web=127.0.0.1:0", "--metrics=127.0.0.1:0", "--helm", &helm.to_string_lossy()],
     )?;
+    // Like a released spoke, this one sends no profile.
+    let runtime = tokio::runtime::Runtime::new()?;
+    let _silent = runtime.block_on(async { anyhow::Ok(Spoke::join(&hub, "g").await?.connect(&hub).await?) })?;
     wait_explained(&hub.fleet, "g", "has not reported facts.drover.dev/kubernetes")?;
     assert_eq!(join(&mut hub, ["a", "b", "c"])?, 4, "one for each version, and one before any was known");
     assert_eq!(join(&mut hub, ["d", "e", "f"])?, 4);
