@@ -106,6 +106,8 @@ enum Measure {
     Status,
     /// Time until the console's Fleet page is usable with 10,000 clusters and 20 bundles, against 60 clusters
     Console,
+    /// Cost of a summary by a live field against one by label, and the time until a watcher sees a changed field
+    Fields,
     /// Cost of a commit to one of 1,000 bundles on 1,000 clusters, against a single bundle
     Commits,
     /// Time for the first read of 100,000 files, against plain Git
@@ -200,6 +202,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Waves => runtime(2)?.block_on(waves::run(RunSize { spokes: args.wave, ..shape }))?,
             Measure::Status => runtime(2)?.block_on(status::run(args.status, shape))?,
             Measure::Console => runtime(2)?.block_on(status::console::run(args.status, shape))?,
+            Measure::Fields => runtime(2)?.block_on(status::fields::run(args.status))?,
             Measure::Commits => commits::run(args.fleet, args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,

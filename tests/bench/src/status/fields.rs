@@ -29,7 +29,7 @@ const JANUARY_2027_UNIX_MILLIS: u64 = 1_798_761_600_000;
 const CALLS: usize = 51;
 const CHANGES: usize = 10;
 
-pub(super) async fn run(size: Size) -> Result<()> {
+pub(crate) async fn run(size: Size) -> Result<()> {
     let declare = |(path, text): (String, String)| {
         let report = if path.starts_with("bundle-00/") { format!("{VERSION}, {EXPIRES}") } else { VERSION.into() };
         (path, text.replace("targets:", &format!("report: [{report}], targets:")))

@@ -1,7 +1,7 @@
 //! Benchmarks `StatusService` on a large declared fleet, part of which is connected.
 
 pub(crate) mod console;
-mod fields;
+pub(crate) mod fields;
 mod queries;
 mod rollout;
 mod versions;
@@ -61,7 +61,6 @@ async fn start(size: Size, shape: RunSize, args: &[&str]) -> Result<Connected> {
 }
 
 pub(crate) async fn run(size: Size, shape: RunSize) -> Result<()> {
-    Box::pin(fields::run(size)).await?;
     Box::pin(versions::run(size)).await?;
     let fleet = Box::pin(start(size, shape, &[])).await?;
     show(&[(

@@ -197,7 +197,7 @@ fn lint_finds_invalid_fields() -> Result<()> {
     fleet.repo.write("drover.yaml", &clusters(&["a"]))?;
     fleet.repo.write("web/maps.yaml", &format!("{}---\n{}", config_map("a", "1"), config_map("b", "2")))?;
     for (report, code, message) in [
-        (KEY.replace("ConfigMap", "Secret"), 1, "web/drover.yaml:8: a field cannot read a Secret"),
+        (KEY.replace("ConfigMap", "Secret"), 1, "web/drover.yaml:8: defect: a field cannot read a Secret"),
         (KEY.replace("name: key", "name: a=b"), 1, "must start with a letter"),
         (KEY.replace("object.", "objct."), 1, "value uses unknown variable"),
         (KEY.replace("object.data.key", "'[1]'"), 1, "does not evaluate to a string"),
