@@ -79,6 +79,8 @@ fn cluster_supplies_variables_and_its_secrets_stay_there() -> Result<()> {
     site.write("own.drover.yaml", FLEET)?;
     site.bundle("app", APP)?;
     site.write("app/all.yaml", &(config_map("role", "${role}") + &config_map("login", "pg://${pw}@db")))?;
+    site.bundle("old", "")?;
+    site.write("old/all.yaml", &(config_map("stays", "x") + &config_map("more", "old")))?;
     site.bundle("chart", CHART)?;
     site.write("chart/Chart.yaml", "{apiVersion: v2, name: chart, version: 1.0.0}")?;
     works_without_a_hub(&site)?;
@@ -117,12 +119,15 @@ fn bad_values_hold_one_cluster(site: &Site) -> Result<()> {
     expect(site, "get sources -o json", &["changes the structure"])?;
     wait_value(site, "login", &format!("pg://{MARKER}2@db"))?;
 
+    let before = site.object("configmap", "more", "default")?;
+    site.write("old/all.yaml", &config_map("stays", "x"))?;
     site.write("app/more.yaml", &config_map("more", "${role}"))?;
-    let commit = site.fleet.repo.commit("a release while a value is missing")?;
+    let commit = site.fleet.repo.commit("move an object while a value is missing")?;
     site.fleet.wait("edge gets the release", |status| {
         fleet::bundle(status, "edge", "main/app").is_some_and(|one| one["commit"] == *commit && one["objects"] == 3)
     })?;
-    ensure!(site.get("configmap", "more", "default")?.is_none());
+    site.wait_explained("old", &["main/app lacks a value from this cluster"])?;
+    ensure!(site.object("configmap", "more", "default")? == before);
     ensure!(site.object("configmap", "role", "default")?["data"]["key"] == ROLE);
     ensure!(site.object("configmap", "network", "default")?["data"] == json!({"key": "net"}));
 
@@ -132,6 +137,7 @@ fn bad_values_hold_one_cluster(site: &Site) -> Result<()> {
         &json!({"pw": format!("{MARKER}2")}),
     )?;
     wait_value(site, "more", "second\"\nb: c")?;
+    ensure!(site.object("configmap", "more", "default")?["metadata"]["uid"] == before["metadata"]["uid"]);
     wait_value(site, "network", "other")
 }
 
