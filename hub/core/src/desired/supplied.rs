@@ -99,7 +99,7 @@ pub(super) fn add_to(
             if need.has_default && (is_unset || layers.uses_examples()) {
                 continue;
             }
-            return Err(missing(name, admitted));
+            return Err(missing(name, admitted, cluster));
         };
         let kind = if value == Value::Secret { "Secret" } else { "ConfigMap" };
         need.check(&value).map_err(|problem| format!("variable {name} from the cluster's {kind} {problem}"))?;
@@ -110,7 +110,10 @@ pub(super) fn add_to(
     Ok(names)
 }
 
-fn missing(name: &str, admitted: Admitted<'_>) -> String {
+fn missing(name: &str, admitted: Admitted<'_>, cluster: &ClusterFacts) -> String {
+    if cluster.variables.is_none() {
+        return format!("the spoke has not reported variable {name}; if this lasts, read its log or upgrade it");
+    }
     let kind = match (admitted.config_map, admitted.secret) {
         (Some(_), Some(_)) => "ConfigMap or Secret",
         (Some(_), None) => "ConfigMap",
