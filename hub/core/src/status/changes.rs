@@ -89,19 +89,19 @@ pub fn rollout_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
     let transition = |cluster: u32| {
         let (assigned, after) = (fleet.assigned(bundle, cluster), fleet.goal(bundle, cluster));
         let before = match (&bundle.rollout, assigned) {
+            // `previous_pairs` reaches back over unfinished rollouts, whose content this cluster may have.
+            _ if assigned != after => assigned,
             (Some(rollout), _) => match rollout.previous_pairs.get(&cluster) {
                 Some(previous) => previous.and_then(|pair| fleet.pairs.pair(pair)),
                 None => assigned,
             },
-            (None, Some(_)) if assigned == after && completed.is_some() => {
-                completed.as_ref().and_then(|pairs| pairs.get(&cluster)).copied()
-            }
+            (None, Some(_)) if completed.is_some() => completed.as_ref().and_then(|pairs| pairs.get(&cluster)).copied(),
             // Without revisions, only the earlier release remembers what an updated cluster had, and not its variables.
-            (None, Some(pair)) if assigned == after => {
+            (None, Some(pair)) => {
                 let mut variants = earlier.iter().flat_map(|release| &release.clusters);
                 variants.find(|(_, members)| members.contains(cluster)).map(|(was, _)| Pair { variant: *was, ..pair })
             }
-            (None, _) => assigned,
+            (None, None) => None,
         };
         Transition { cluster, before, after }
     };
@@ -116,7 +116,8 @@ pub fn rollback_transitions(fleet: &Fleet, bundle: &Bundle, target: &RollbackTar
         before: fleet.assigned(bundle, cluster),
         after: Some(pair),
     };
-    target.pairs.iter().map(transition).collect()
+    let has_joined = |cluster| fleet.by_number(cluster).is_some_and(|(_, known)| known.key.is_some());
+    target.pairs.iter().map(transition).filter(|one| one.before.is_some() || has_joined(one.cluster)).collect()
 }
 
 /// The transitions from the clusters' assignments to the goal from Git.

@@ -358,6 +358,16 @@ fn commit_waits_with_a_reason_until_everything_is_healthy() {
 }
 
 #[test]
+fn preview_starts_from_what_an_unfinished_rollout_left() {
+    let mut hub = Hub::new();
+    hub.waves(SOAK, "", "").commit(2, "two/x").settle();
+    hub.waves(r#", "approval": "required""#, "", "").commit(3, "two/y");
+    let all = changes::rollout_transitions(&hub.fleet, &hub.fleet.bundles[WEB]);
+    let before: Vec<_> = all.iter().map(|one| one.before.unwrap()).collect();
+    assert_eq!(before, ["two/x", "one", "one"].map(pair));
+}
+
+#[test]
 fn wave_names_the_absent_cluster_that_it_waits_for() {
     let summary = |hub: &Hub| rollout_summaries(&hub.fleet, &hub.replica).remove(0);
     let mut hub = Hub::new();

@@ -108,11 +108,13 @@ pub fn waiting(fleet: &Fleet, name: &str, cluster: &str) -> Option<Waiting> {
         None => bundle.last_commit().unwrap_or_default(),
     };
     let is_rollback = !is_queued && bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback);
+    let is_stopped = !is_rollback && fleet.is_rejected(bundle, bundle.wanted().0);
     let subject = if is_rollback { "A rollback" } else { "A newer release" };
+    let state = if is_stopped { "was aborted or rolled back" } else { "is waiting for this cluster" };
     let id = if commit.is_empty() { String::new() } else { format!(" (commit {commit:.8})") };
     let flag = if is_queued { " --queued" } else { "" };
     let message = format!(
-        "{subject}{id} is waiting for this cluster, and is not part of this comparison. `drover rollout diff \
+        "{subject}{id} {state}, and is not part of this comparison. `drover rollout diff \
          {name}{flag}` shows its changes, and `drover explain {cluster} {name}` why it waits."
     );
     Some(Waiting { commit: commit.into(), is_queued, message })

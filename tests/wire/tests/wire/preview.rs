@@ -138,6 +138,7 @@ fn rollout_and_rollback_show_commits_restarts_and_unreached_clusters() -> Result
     let preview = json(fleet, &["rollback", "pos", "--dry-run"])?;
     ensure!(subjects(&preview) == TOUCHING && preview["commits_undone"] == true, "{preview:#}");
     ensure!(preview["commit"] == *first && preview["variables"][0]["change"]["after"] == "Welcome", "{preview:#}");
+    ensure!(!preview.to_string().contains("absent"), "a cluster that never joined is rolled back: {preview:#}");
     ensure!(json(fleet, &["rollout", "describe", "pos"])?["pinned"].is_null(), "a dry run pinned the bundle");
     fleet.drover(&["rollback", "pos"])?;
     wait_for_rollout(fleet, &first, "status", "rolled_back")?;
@@ -145,6 +146,7 @@ fn rollout_and_rollback_show_commits_restarts_and_unreached_clusters() -> Result
     let queued = json(fleet, &["rollout", "diff", "pos", "--queued"])?;
     ensure!(subjects(&queued) == TOUCHING && queued["commits_undone"] == false, "{queued:#}");
     ensure!(json(fleet, &["diff", "a", "pos"])?["waiting"]["queued"] == true);
+    ensure!(fleet.drover(&["diff", "a", "pos"])?.contains("was aborted or rolled back"));
     Ok(())
 }
 
