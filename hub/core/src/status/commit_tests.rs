@@ -368,6 +368,16 @@ fn preview_starts_from_what_an_unfinished_rollout_left() {
 }
 
 #[test]
+fn abort_keeps_its_actor_when_git_repeats_the_release() {
+    let mut hub = Hub::new();
+    hub.waves(SOAK, "", "").commit(2, "two").act(RolloutAction::Abort).overrides.insert("c", "two/x");
+    let bundle = &hub.publish(3).fleet.bundles[WEB];
+    let rollout = bundle.rollout.as_ref().unwrap();
+    assert!(rollout.state.is_refused());
+    assert_eq!(rollout_holds::with_readable_state(bundle, rollout).state, bundle.history.back().unwrap().state);
+}
+
+#[test]
 fn wave_names_the_absent_cluster_that_it_waits_for() {
     let summary = |hub: &Hub| rollout_summaries(&hub.fleet, &hub.replica).remove(0);
     let mut hub = Hub::new();

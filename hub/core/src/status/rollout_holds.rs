@@ -319,8 +319,11 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
     if !rollout.state.is_refused() {
         return Arc::clone(rollout);
     }
-    let last_attempt =
-        bundle.history.iter().rev().find(|record| record.release == rollout.release && !record.is_rollback);
+    let mut attempts = bundle.history.iter().rev().filter(|record| !record.is_rollback && !record.state.is_refused());
+    let last_attempt = attempts.find(|record| record.release == rollout.release);
+    if let Some(aborted) = last_attempt.filter(|one| matches!(one.state, State::Aborted(_)) && one.failed.is_empty()) {
+        return Arc::new(Rollout { state: aborted.state.clone(), ..(**rollout).clone() });
+    }
     let outcome = match last_attempt.map(|record| &record.failed[..]) {
         Some([only]) => format!("failed on {}", only.0),
         Some([first, ..]) => format!("failed on {} and other clusters", first.0),
