@@ -154,7 +154,10 @@ fn consequence(action: Action, rollout: &RolloutDetails) -> &'static str {
             "The clusters return to the earlier release without soak times, windows or approvals. The bundle then \
              ignores new commits until you unpin it."
         }
-        (Action::Unpin, _) => "The pin is removed. A release that was rolled back stays blocked until you retry it.",
+        (Action::Unpin, _) => {
+            "The bundle follows Git again. If its manifests, or the variables of the clusters that were rolled back, \
+             have changed there, a rollout starts. Otherwise the release stays blocked until you retry it."
+        }
         (Action::Abort, _) => {
             "No more clusters get this release until you retry it. Those that have it keep it; roll back to restore them."
         }
