@@ -46,6 +46,7 @@ fn for_flag(flag: &str) -> Option<&'static str> {
         "-A" | "--all-namespaces" => "lists already cover all clusters and namespaces; omit this flag",
         "-w" | "--watch" => "`drover status -w`, `drover get clusters -w` and `drover rollout watch` follow changes",
         "--no-headers" | "--sort-by" | "--field-selector" => JQ,
+        "--since" | "--since-time" => "`drover logs` takes --tail N, and `drover get events` takes --since",
         "--show-labels" => "`drover get clusters` always shows the labels",
         _ => return None,
     })

@@ -1,5 +1,6 @@
 //! Picks a Pod, one of its containers, and one of that container's runs.
 
+use proto_model::Health;
 use proto_model::logs::{LogQuery, LogRun};
 use proto_model::object_tree::ContainerSummary;
 
@@ -35,7 +36,9 @@ pub(super) fn container<'a>(
     all: &'a BundlePods,
     query: &LogQuery,
 ) -> Result<(&'a BundlePod, &'a ContainerSummary), LogError> {
-    let is_named = |pod: &&BundlePod| ["", &*pod.status.object.name, &*full_name(pod)].contains(&&*query.pod);
+    let bare = ["pod/", "Pod/", "pods/"].iter().find_map(|kind| query.pod.strip_prefix(kind)).unwrap_or(&query.pod);
+    let is_named =
+        |pod: &&BundlePod| query.pod.is_empty() || pod.status.object.name == bare || full_name(pod) == query.pod;
     let pods: Vec<&BundlePod> = all.pods.iter().filter(is_named).collect();
     if !query.pod.is_empty() && pods.len() > 1 {
         let names = examples(pods.into_iter().map(full_name));
@@ -43,7 +46,12 @@ pub(super) fn container<'a>(
     }
     let containers =
         || pods.iter().flat_map(|&pod| pod.summary.containers.iter().map(move |container| (pod, container)));
-    if let Some(found) = containers().find(|(_, container)| ["", &*container.name].contains(&&*query.container)) {
+    let named = containers().filter(|(_, container)| ["", &*container.name].contains(&&*query.container));
+    // A Pod that is only starting, such as a CronJob's, has neither a log nor a failure to show.
+    let is_starting = |(pod, container): &(&BundlePod, &ContainerSummary)| {
+        pod.status.health != Health::Degraded && container.state == "ContainerCreating"
+    };
+    if let Some(found) = named.min_by_key(is_starting) {
         return Ok(found);
     }
     Err(match (pods.first(), all.gaps.first()) {
