@@ -67,7 +67,7 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         (Some(bundle), None) => {
             let lists = [fetch(&mut client, &arguments, bundle).await?];
             arguments.output.show(&lists[0], |display| text(&lists, &arguments, display))?;
-            write_notes(&lists, &arguments.cluster);
+            write_notes(&lists, &arguments);
         }
         (None, _) => show_cluster(&mut client, &arguments).await?,
     }
@@ -120,7 +120,7 @@ async fn show_cluster(client: &mut Client, arguments: &Arguments) -> Result<()> 
     }
     if refusals.is_empty() || !all.bundles.is_empty() {
         arguments.output.show(&all, |display| text(&all.bundles, arguments, display))?;
-        write_notes(&all.bundles, &arguments.cluster);
+        write_notes(&all.bundles, arguments);
     }
     if refusals.is_empty() { Ok(()) } else { Err(Error::SpokeUnavailable(refusals.join("\n")).into()) }
 }
@@ -142,6 +142,8 @@ async fn fetch(client: &mut Client, arguments: &Arguments, bundle: String) -> Re
         }
         gaps.extend(page.gaps);
         if page.next_page_token.is_empty() || is_rest_omitted {
+            list.objects
+                .sort_by_cached_key(|object| object.is_healthy() && object.children.iter().all(Object::is_healthy));
             return Ok(Objects { total: page.total_size.unsigned_abs(), gaps: gaps.into_iter().collect(), ..list });
         }
         token = page.next_page_token;
@@ -177,7 +179,7 @@ fn text(lists: &[Objects], arguments: &Arguments, display: DisplayOptions) -> St
     shown.map(section).collect::<Vec<_>>().join("\n")
 }
 
-fn write_notes(lists: &[Objects], cluster: &str) {
+fn write_notes(lists: &[Objects], Arguments { cluster, tree, .. }: &Arguments) {
     lists.iter().flat_map(|list| &list.gaps).for_each(|gap| output::write_stderr(&format!("warning: {gap}")));
     let total: u64 = lists.iter().map(|list| u64::from(list.total)).sum();
     output::write_stderr(&match lists {
@@ -186,7 +188,8 @@ fn write_notes(lists: &[Objects], cluster: &str) {
         }
         _ if total == 0 => format!("{cluster} has no objects; see `drover explain {cluster}`"),
         _ if lists.iter().all(|list| list.objects.is_empty()) => {
-            format!("No unhealthy objects among {}.", count(total, "object"))
+            let hint = if *tree { "" } else { " --tree also checks their Pods and Jobs." };
+            format!("No unhealthy objects among {}.{hint}", count(total, "object"))
         }
         _ => return,
     });
