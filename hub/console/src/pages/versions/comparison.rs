@@ -43,7 +43,7 @@ pub(super) async fn card(
         let sides = [from, to].map(|value| row.iter().find(|cell| cell.group == value));
         let [before, after] = sides.map(|cell| cell.map(lines));
         let is_cut = |cell: &&VersionCell| cell.versions_omitted > 0 || cell.versions.iter().any(|one| one.incomplete);
-        let is_complete = !sides.iter().flatten().any(is_cut);
+        let is_complete = at.get("image").is_empty() && !sides.iter().flatten().any(is_cut);
         let details = match sides.map(|cell| cell.and_then(example)) {
             [Some(from), Some(to)] if at.get("objects") == bundle => objects(client, bundle, from, to).await?,
             [Some(_), Some(_)] => html! {
