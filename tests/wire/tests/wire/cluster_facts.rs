@@ -26,7 +26,6 @@ fn declarations(spec: &str) -> String {
     let common = "path: web, namespace: shop, variables: {size: large}, targets: [{selector: {}}]";
     ["a", "b", "c", "d", "e", "f", "g"].map(cluster).concat()
         + &document(format!("Bundle\nmetadata: {{name: web}}\nspec: {{{common}, {spec}}}"))
-        + &document("RolloutPolicy\nmetadata: {name: default}\nspec: {waves: [{name: all}]}".into())
         + &binding("eve", "viewer", "Operator eve", "clusters: {selector: {matchLabels: {site: a}}}")
 }
 
