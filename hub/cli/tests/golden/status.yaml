@@ -38,6 +38,7 @@ clusters:
   hold: null
   labels:
     tier: store
+  facts: {}
   backend: kubernetes
 - cluster: store-b
   connected: true
@@ -70,5 +71,6 @@ clusters:
   hold: null
   labels:
     tier: store
+  facts: {}
   backend: kubernetes
 recovery: null

@@ -39,7 +39,7 @@ fn warn_once(last: &mut Option<String>, error: Option<String>) {
 struct FactReader {
     facts: BTreeMap<String, String>,
     read_at: Option<Instant>,
-    /// `None` if the spoke may not list them.
+    /// `None` until they are listed, and while the spoke may not list them.
     nodes: Option<Nodes>,
     listed_at: Option<Instant>,
 }
@@ -53,16 +53,20 @@ impl FactReader {
         }
         let version = cluster.version().await?;
         if is_due(self.listed_at, limits::NODES_POLL_SECS) {
+            let listed_at = self.listed_at.replace(Instant::now());
             match cluster.nodes().await {
                 Ok(nodes) => self.nodes = Some(nodes),
                 Err(failure) if failure.reason == Reason::Forbidden => {
-                    if self.nodes.take().is_some() || self.listed_at.is_none() {
+                    if self.nodes.take().is_some() || listed_at.is_none() {
                         warn!("the cluster's architectures and node count are unknown; allow the spoke to list nodes");
                     }
                 }
-                Err(failure) => return Err(failure),
+                // The version must not wait for the nodes.
+                Err(failure) => {
+                    warn!("cannot list the cluster's nodes; will retry: {}", failure.message);
+                    self.listed_at = listed_at;
+                }
             }
-            self.listed_at = Some(Instant::now());
         }
         (self.facts, self.read_at) = (facts(&version, self.nodes.as_ref()), Some(Instant::now()));
         Ok(())
