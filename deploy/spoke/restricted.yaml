@@ -19,8 +19,8 @@ metadata:
   name: drover-spoke
   namespace: drover-system
 rules:
-- {apiGroups: [""], resources: [secrets], verbs: [get, list, create, patch, delete]}
-- {apiGroups: [""], resources: [configmaps], verbs: [get, create, patch]}
+- {apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, patch, delete]}
+- {apiGroups: [""], resources: [configmaps], verbs: [get, watch, create, patch]}
 - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, create, update, patch]}
 - {apiGroups: [""], resources: [events], verbs: [create, patch]}
 ---

@@ -6,7 +6,7 @@ pub use spoke_core::limits::*;
 /// This one is large because h2 charges 256 bytes for each unread small frame and closes the connection above half of
 /// it.
 pub const SYNC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// The time between two readings of the cluster's variables, of its version, and of its nodes.
+/// The time until a failed reading of facts is retried, and between two readings of the version and of the nodes.
 pub const PROFILE_POLL_SECS: u64 = 5;
 pub const VERSION_POLL_SECS: u64 = 60;
 pub const NODES_POLL_SECS: u64 = 300;
@@ -33,8 +33,11 @@ pub const AGE_KEY_FILE_BYTES_MAX: u64 = 1024 * 1024;
 pub const AGE_KEY_RELOAD_SECS: u64 = 10;
 /// Attempts to read the age keys from an unavailable API server before a spoke starts without them.
 pub const AGE_KEY_START_ATTEMPTS_MAX: u32 = 5;
-/// The interval at which the ConfigMaps and Secrets with variables are read.
+/// The interval at which the ConfigMaps and Secrets with variables are read while they cannot be watched.
 pub const VARIABLES_POLL_SECS: u64 = 5;
+pub const VARIABLES_POLLS_BETWEEN_WATCHES: u32 = 12;
+/// Below the 30 minutes after which an API server may end a watch.
+pub const VARIABLES_WATCH_SECS: u64 = 25 * 60;
 
 /// Initial backoff after losing the connection to the hub, before jitter; doubles each time.
 pub const RECONNECT_MILLIS_MIN: u64 = 200;

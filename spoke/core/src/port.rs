@@ -222,6 +222,12 @@ pub trait Cluster: LedgerStorage {
     /// The metadata of all objects of a kind that have [`OWNER_LABEL`].
     fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>>;
 
+    /// Watches one ConfigMap or Secret, and calls `changed` at the start and whenever it may have changed. Ends with the
+    /// watch, or at once if there can be none.
+    fn watch_object<'a>(&'a self, _: &'a Identity, _changed: &'a (dyn Fn() + Sync)) -> ClusterFuture<'a, ()> {
+        Box::pin(async {})
+    }
+
     /// The API server's `gitVersion`.
     fn version(&self) -> ClusterFuture<'_, Result<String, Failure>>;
 

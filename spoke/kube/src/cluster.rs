@@ -223,6 +223,14 @@ impl Cluster for KubeCluster {
         Box::pin(self.inner.discovery.listable_kinds(&self.inner.api))
     }
 
+    fn watch_object<'a>(
+        &'a self,
+        object: &'a proto_model::Identity,
+        changed: &'a (dyn Fn() + Sync),
+    ) -> ClusterFuture<'a, ()> {
+        Box::pin(crate::object_watch::run(&self.inner.api, object, changed))
+    }
+
     fn version(&self) -> ClusterFuture<'_, Result<String, Failure>> {
         Box::pin(crate::facts::version(&self.inner.api))
     }

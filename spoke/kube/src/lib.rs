@@ -25,6 +25,7 @@ mod ledger;
 mod ledger_spill;
 pub mod limits;
 mod logs;
+mod object_watch;
 mod objects;
 mod provision;
 mod recorder;

@@ -1,4 +1,4 @@
-//! Polls the ConfigMaps and Secrets from which the cluster supplies variables.
+//! Follows the ConfigMaps and Secrets from which the cluster supplies variables.
 //!
 //! **Invariant:** a Secret's values go only to the agent, with its keys. The report for the hub has their names, and
 //! follows after the agent has been sent the values.
@@ -16,8 +16,8 @@ use proto_model::supplied::SECRET_PREFIX;
 use proto_model::{GroupKind, Identity};
 use spoke_core::AgeKeys;
 use spoke_core::port::{Cluster, Op, Outcome, Reason};
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet};
 use tracing::warn;
 
 use crate::limits;
@@ -58,13 +58,14 @@ impl VariableReader {
         let (changes, receiver) = mpsc::channel(1);
         let mut current = loaded.try_recv().unwrap_or_default().with_variables(self.secret.clone().unwrap_or_default());
         let _ = changes.try_send(current.clone());
-        let has_sources = !self.sources.config_maps.is_empty() || !self.sources.secrets.is_empty();
         let poll = async move {
+            let changed = Arc::new(Notify::new());
+            let _watches = self.watch(&changed);
             loop {
                 let keys = tokio::select! {
                     Some(keys) = loaded.recv() => keys,
-                    () = tokio::time::sleep(interval), if has_sources => current.clone(),
-                    else => std::future::pending().await,
+                    () = changed.notified() => current.clone(),
+                    () = tokio::time::sleep(interval), if !self.problems.is_empty() => current.clone(),
                 };
                 let entries = self.read().await;
                 let keys = keys.with_variables(self.secret.clone().unwrap_or_default());
@@ -76,6 +77,18 @@ impl VariableReader {
             }
         };
         (tokio::spawn(Box::pin(poll)), receiver, reported)
+    }
+
+    fn watch(&self, changed: &Arc<Notify>) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        let Some(cluster) = &self.cluster else { return tasks };
+        for (kind, names) in [("Secret", &self.sources.secrets), ("ConfigMap", &self.sources.config_maps)] {
+            for SecretName { namespace, name } in names.iter().cloned() {
+                let object = Identity { kind: GroupKind::of("v1", kind), namespace, name };
+                tasks.spawn(follow(Arc::clone(cluster), object, Arc::clone(changed)));
+            }
+        }
+        tasks
     }
 
     /// Returns the report. An unreadable object keeps its entries, and a deleted one loses them.
@@ -93,6 +106,19 @@ impl VariableReader {
         problems.iter().filter(|problem| !self.problems.contains(problem)).for_each(|problem| warn!("{problem}"));
         self.problems = problems;
         report
+    }
+}
+
+/// Polls between two watches, so a spoke that may not watch still sees changes.
+async fn follow(cluster: Arc<dyn Cluster>, object: Identity, changed: Arc<Notify>) {
+    let (notify, lifetime) = (|| changed.notify_one(), Duration::from_secs(limits::VARIABLES_WATCH_SECS));
+    loop {
+        if tokio::time::timeout(lifetime, cluster.watch_object(&object, &notify)).await.is_ok() {
+            for _ in 0..limits::VARIABLES_POLLS_BETWEEN_WATCHES {
+                tokio::time::sleep(Duration::from_secs(limits::VARIABLES_POLL_SECS)).await;
+                notify();
+            }
+        }
     }
 }
 
