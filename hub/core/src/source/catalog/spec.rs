@@ -180,6 +180,7 @@ pub struct RenderSpec {
     pub ansible: Option<AnsibleSpec>,
     /// Kubernetes version to render charts for, or `cluster` for each cluster's minor version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("anyOf" = [{"const": "cluster"}, {"type": ["string", "null"]}]))]
     pub kube_version: Option<String>,
     /// Additional API versions for `.Capabilities.APIVersions` in charts.
     #[serde(default)]
