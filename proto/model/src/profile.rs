@@ -44,7 +44,8 @@ pub fn is_valid_fact(key: &str, value: &str) -> bool {
     let is_below =
         |text: &str, max: u32| text.parse().is_ok_and(|number: u32| number < max && number.to_string() == text);
     let is_minor = |text: &str| text.strip_prefix("1.").is_some_and(|minor| is_below(minor, 100));
-    let is_word = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let is_word =
+        |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     match key {
         KUBERNETES => is_minor(value),
         KUBERNETES_PATCH => {

@@ -69,7 +69,11 @@ pub async fn run(arguments: Arguments) -> Result<ExitCode> {
     let plan = document(plan::plan(&before, &after), against, commit);
     match arguments.format {
         OutputFormat::Text => output::write(&text(&plan, DisplayOptions::for_stdout()))?,
-        OutputFormat::Markdown => output::write(&markdown(&plan))?,
+        OutputFormat::Markdown => {
+            // The readers of a pull request do not see standard error.
+            let quote = |text: String, line: &String| format!("{text}\n> {line}\n");
+            output::write(&after.assumptions().iter().fold(markdown(&plan), quote))?;
+        }
         OutputFormat::Json => output::write_data(&output::json(&plan)?)?,
         OutputFormat::Yaml => output::write_data(&output::yaml(&plan)?)?,
     }

@@ -138,6 +138,8 @@ fn commands_without_a_hub_assume_facts_and_say_so() -> Result<()> {
     let by_arch = &*SPEC.replace("kubernetes: '1.30'", "arch: arm64");
     let plan = "plan --source REPO --against HEAD";
     ensure!(!offline(fleet, (by_arch, template), plan, 0, "pass --fact arch=VALUE")?.contains("small"));
+    offline(fleet, (by_arch, template), &format!("{plan} -o markdown"), 0, "> Left out the overrides")?;
+    offline(fleet, (&by_arch.replace("arm64", "ARM64"), template), "lint REPO", 1, "is never")?;
     offline(fleet, (by_arch, template), &format!("{plan} --fact arch=arm64"), 0, "33 small").map(drop)
 }
 
