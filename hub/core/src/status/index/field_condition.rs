@@ -59,6 +59,10 @@ enum Test {
         pattern: String,
         is_wanted: bool,
     },
+    Day {
+        start: i64,
+        is_wanted: bool,
+    },
     /// A date stands for its whole day, so a bound has two ends.
     Compare {
         first: Rank,
@@ -84,6 +88,9 @@ impl FieldCondition {
                 let literal_start = pattern.split(['*', '?']).next().unwrap_or_default();
                 (text.starts_with(literal_start) && glob_matches(pattern, text)) == *is_wanted
             }
+            (Test::Day { start, is_wanted }, Some(SortedValue { rank, .. })) => {
+                (Rank::Time(*start)..Rank::Time(start + DAY_MICROS)).contains(rank) == *is_wanted
+            }
             (Test::Compare { first, last, side, or_equal }, Some(SortedValue { rank, .. })) => {
                 let is_met = if first <= rank && rank <= last { *or_equal } else { rank.cmp(first) == *side };
                 is_met && std::mem::discriminant(rank) == std::mem::discriminant(first)
@@ -105,14 +112,22 @@ impl FromStr for FieldCondition {
         let (name, test) = match (name.trim(), &rest[..rest.len() - operand.len()], operand.trim()) {
             (name, "", _) => (name, Test::HasValue(true)),
             ("", "!", name) => (name, Test::HasValue(false)),
-            (name, operator @ ("=" | "==" | "!="), pattern) => {
-                (name, Test::Pattern { pattern: pattern.into(), is_wanted: operator != "!=" })
-            }
+            (name, operator @ ("=" | "==" | "!="), pattern) => (name, equality(pattern, operator != "!=")?),
             (name, operator @ ("<" | "<=" | ">" | ">="), bound) => (name, comparison(operator, bound)?),
             (_, operator, _) => return Err(format!("{operator:?} is not an operator; use =, !=, <, <=, > or >=")),
         };
         check_name(name).map(|()| Self { name: name.to_owned(), test })
     }
+}
+
+fn equality(pattern: &str, is_wanted: bool) -> Result<Test, String> {
+    if pattern.split_once(',').is_some_and(|(_, rest)| rest.contains(['=', '<', '>'])) {
+        return Err("give each condition separately, as in --where a=1 --where b=2; ? matches a comma".into());
+    }
+    Ok(match Rank::of(pattern) {
+        Rank::Time(start) if pattern.len() == "2027-01-31".len() => Test::Day { start, is_wanted },
+        _ => Test::Pattern { pattern: pattern.into(), is_wanted },
+    })
 }
 
 fn comparison(operator: &str, bound: &str) -> Result<Test, String> {
@@ -148,6 +163,9 @@ mod tests {
             ("a>=2027-01-01", "2027-01-01T00:00:00Z", "never"),
             ("a<2027-01-01T12:00:00Z", "2027-01-01T13:00:00+02:00", "5"),
             ("a=1.4.*", "1.4.2", "1.40.2"),
+            ("a=2027-01-31", "2027-01-31T10:00:00Z", "2027-02-01"),
+            ("a!=2027-01-31", "never", "2027-01-31"),
+            ("a=x,y", "x,y", "x"),
             ("a=1.10", "1.10", "1.1"),
             ("a!=x=y", "x", "x=y"),
             ("a=", "", "x"),
@@ -156,7 +174,9 @@ mod tests {
             let matches = |text: &str| parsed.matches(Some(&SortedValue::new(text.into())));
             assert!(matches(matching) && !matches(other) && !parsed.matches(None), "{condition}");
         }
-        for invalid in ["", "=1", "a=>1", "a<1.2.3", "a<2027-02-30", "a<2027-01-01T12:00", "!a=1", "a b", "a>1,a<3"] {
+        for invalid in
+            ["", "=1", "a=>1", "a<1.2.3", "a<2027-02-30", "a<2027-01-01T12:00", "!a=1", "a b", "a>1,a<3", "a=1,b=2"]
+        {
             assert!(invalid.parse::<FieldCondition>().is_err(), "{invalid}");
         }
     }
