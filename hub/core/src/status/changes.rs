@@ -264,7 +264,8 @@ impl Comparer<'_> {
         let objects: BTreeSet<_> = differing.map(|object| (kind(object), object)).collect();
         set.objects_omitted = objects.len().saturating_sub(limits::CHANGED_OBJECTS_MAX);
         for (kind, object) in objects.into_iter().take(limits::CHANGED_OBJECTS_MAX) {
-            let both = old.get(object).zip(new.get(object));
+            let replaced = || old.iter().find(|(was, _)| is_regenerated(was, object) && !new.contains_key(*was));
+            let both = old.get(object).or_else(|| Some(replaced()?.1)).zip(new.get(object));
             let all = both.map(|(old, new)| decrypted::fields(old, new)).unwrap_or_default();
             let all = if object.kind.is("", "Secret") { difference::masked(all) } else { all };
             let (total, fields) = (all.len(), self.listed(all));
@@ -312,6 +313,15 @@ impl Comparer<'_> {
         }
         listed
     }
+}
+
+/// Whether two ConfigMaps differ in name only by the hash that a Kustomize generator appends.
+fn is_regenerated(old: &Identity, new: &Identity) -> bool {
+    let [was, now] = [old, new].map(|object| {
+        let (stem, hash) = object.name.rsplit_once('-')?;
+        (object.kind.is("", "ConfigMap") && hash.len() == 10).then_some((&object.namespace, stem))
+    });
+    was.is_some() && was == now
 }
 
 /// Cuts long values so that they start shortly before their first difference.
@@ -452,6 +462,15 @@ mod tests {
         store.0.remove(&variant.objects[0]);
         let expected = ChangeSet { clusters: vec![0], is_incomplete: true, ..ChangeSet::default() };
         assert_eq!(store.compare(&[(before, after)]).sets, [expected]);
+    }
+
+    #[test]
+    fn generated_config_map_is_compared_with_the_one_that_it_replaces() {
+        let mut store = Store::default();
+        let before = store.pair(&[("ConfigMap", "app-c924h26289", "1")], "s");
+        let after = store.pair(&[("ConfigMap", "app-d97mm4kgbm", "2")], "s");
+        let added = &store.compare(&[(before, after)]).sets[0].objects[1];
+        assert_eq!((added.kind, &added.fields[0]), (ChangeKind::Added, &field("/data/k", "1", "2")));
     }
 
     #[test]
