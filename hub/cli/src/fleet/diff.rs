@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use proto_wire::status::GetLiveDiffRequest;
+use proto_wire::status::{Filter, GetLiveDiffRequest, ListBundleDeploymentsRequest};
 
 use crate::client::Client;
 use crate::error::Error;
@@ -38,7 +38,20 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let document = Diff::new(arguments.cluster, bundle, response);
     arguments.output.show(&document, |display| text(&document, display))?;
     let is_clean = document.objects.is_empty() && document.unchecked == 0;
+    if is_clean && has_drift(&mut client, &request).await {
+        let (cluster, bundle) = (request.cluster, request.bundle);
+        crate::output::write_stderr(&format!(
+            "The spoke reports drift. An apply keeps fields that others added; see `drover explain {cluster} {bundle}`."
+        ));
+    }
     Ok(if is_clean { ExitCode::SUCCESS } else { ExitCode::from(1) })
+}
+
+async fn has_drift(client: &mut Client, of: &GetLiveDiffRequest) -> bool {
+    let filter = Filter { clusters: vec![of.cluster.clone()], bundles: vec![of.bundle.clone()], ..<_>::default() };
+    let request = ListBundleDeploymentsRequest { filter: Some(filter), ..<_>::default() };
+    let found = client.status_call(async |mut hub| hub.list_bundle_deployments(request.clone()).await).await;
+    found.is_ok_and(|page| page.deployments.iter().any(|one| one.drifted))
 }
 
 /// Formats each differing object, followed by a summary line.

@@ -88,6 +88,11 @@ pub fn text(
     if let Some(variables) = variables {
         text.push('\n');
         text.push_str(&variables_table(variables).text(display));
+        let has_variables = |bundle: &&DeploymentDetails| variables.iter().any(|one| one.bundle == bundle.bundle);
+        for behind in cluster.deployments.iter().filter(has_variables).filter(|one| one.variant != one.goal_variant) {
+            let note = "is not up to date, so its Helm values and generators may not have these values";
+            push_line(&mut text, &format!("{} {note}", behind.bundle));
+        }
     }
     text
 }
@@ -178,7 +183,7 @@ fn variables_table(variables: &[VariableOrigin]) -> Table {
     for variable in variables {
         let (value, origin) = if variable.missing { ("-", "not set") } else { (&*variable.value, &*variable.origin) };
         let value = &match &variable.assigned_value {
-            Some(assigned) => format!("{value} (in Git; the cluster has {assigned})"),
+            Some(assigned) => format!("{value} (desired; the cluster has {assigned})"),
             None => value.to_owned(),
         };
         let row = [&*variable.bundle, &variable.name, value, origin, &location(&variable.file, variable.line)];

@@ -72,6 +72,12 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         let document = Versions { cells: cells.iter().map(Into::into).collect(), incomplete_deployments };
         output.show(&document, |display| table(&cells, request.group_by.as_ref(), display))?;
     }
+    if let Some(GroupBy::ByLabel(key)) = &request.group_by
+        && !cells.is_empty()
+        && cells.iter().all(|cell| cell.group.is_empty())
+    {
+        output::write_stderr(&format!("warning: no listed cluster has {key:?}; see `drover get clusters -o wide`"));
+    }
     if image.is_some() && incomplete_deployments > 0 {
         let deployments = output::count(incomplete_deployments.into(), "deployment");
         output::write_stderr(&format!(

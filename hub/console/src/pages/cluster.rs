@@ -159,7 +159,7 @@ fn variables(variables: &[VariableOrigin]) -> Markup {
                 th scope="row" { code.plain { (one.name) } }
                 td.text {
                     @if one.missing { (state::badge(Tone::Bad, "alert", "Not set")) } @else { code { (one.value) } }
-                    @if let Some(assigned) = &one.assigned_value { p.muted { "in Git; the cluster has " code { (assigned) } } }
+                    @if let Some(assigned) = &one.assigned_value { p.muted { "desired; the cluster has " code { (assigned) } } }
                 }
                 td { (view::bundle_link("bundles", &one.bundle)) }
                 td.text {

@@ -86,7 +86,7 @@ fn rollback_restores_the_variables_of_the_named_commit() -> Result<()> {
     let number = rollout(&hub, "web")?["number"].clone();
     roll_back(&hub, "rollback web", "nothing was changed", "1.1/a")?;
     ensure!(rollout(&hub, "web")?["number"] == number);
-    expect(&hub, "explain prod web --variables", 0, "1.3 (in Git; the cluster has 1.1)")?;
+    expect(&hub, "explain prod web --variables", 0, "1.3 (desired; the cluster has 1.1)")?;
 
     expect(&hub, "rollback web --unpin", 0, "Git still asks for the release that was rolled back")?;
     let second = release(&hub, ("2.0", "2.0"), "b")?;
