@@ -10,13 +10,13 @@ use hub_core::source::selector::Selector;
 use hub_core::source::tree::{File, Mode, Snapshot};
 use serde_json::Value as Json;
 
-use crate::finding::{Finding, Level};
+use crate::finding::{Finding, Level, Place};
 use crate::image_policies::ImagePolicy;
 use crate::object::{Field, Object, Rule};
 use crate::paths::{join, label, public_url, repository_id, within};
 use crate::repository::Repository;
 use crate::selectors::{NAME_LABEL, labelled};
-use crate::unit::{Chart, Unit};
+use crate::unit::{Chart, Missed, Unit};
 
 /// Describes the Git repository that the imported folder is in.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +27,22 @@ pub struct Options {
     pub refs: Vec<String>,
     /// The folder's path within the repository.
     pub folder: String,
+    /// If there are any, no other roots are looked for. A cluster can have several.
+    pub roots: Vec<Root>,
+    /// The applications to leave out: names, or the files and folders that define them.
+    pub skipped: Vec<String>,
+    pub takes_over_releases: bool,
+}
+
+/// Where the old tool starts on one cluster. The paths exist, are from the imported folder, and are empty for its root.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Root {
+    /// A valid name.
+    pub cluster: String,
+    /// A file, or a folder of manifests, with a kustomization or with a chart.
+    pub path: String,
+    /// Only for a chart.
+    pub values_files: Vec<String>,
 }
 
 /// Helm and Kustomize. A snapshot that is passed here can lack the content of files that are not YAML.
@@ -55,6 +71,9 @@ pub(crate) struct Context<'a> {
     pub(crate) findings: RefCell<BTreeSet<Finding>>,
     /// The files that the old tool reads.
     pub(crate) reached: RefCell<BTreeSet<String>>,
+    pub(crate) missed: RefCell<Vec<Missed>>,
+    /// The `spec` and place of each application, by scope, kind, namespace and name.
+    pub(crate) definitions: RefCell<BTreeMap<[String; 4], (Json, Place)>>,
     versions: RefCell<BTreeMap<Origin, Result<String, String>>>,
 }
 
@@ -71,6 +90,8 @@ impl<'a> Context<'a> {
             overlays: RefCell::default(),
             findings: RefCell::default(),
             reached: RefCell::default(),
+            missed: RefCell::default(),
+            definitions: RefCell::default(),
             versions: RefCell::default(),
         }
     }

@@ -7,6 +7,7 @@
 //! **Invariant:** a field is either read through `object::Field` or reported. A bundle that would differ from what the
 //! old tool deploys is written as a comment.
 
+mod applications;
 mod argocd;
 mod bundles;
 mod context;
@@ -28,9 +29,9 @@ mod yaml_text;
 
 use hub_core::source::tree::Snapshot;
 
-pub use context::{Options, Programs};
+pub use context::{Options, Programs, Root};
 pub use declarations::{Import, NewFile};
-pub use finding::{Finding, Level, Place};
+pub use finding::{Cause, Finding, Level, Place};
 pub use paths::OUTPUT_FOLDER;
 pub use repository::is_input;
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use hub_core::source::yaml::Node;
 use serde_json::{Map, Value as Json};
 
-use crate::finding::{Finding, Level, Place};
+use crate::finding::{Cause, Finding, Level, Place};
 
 /// A YAML document, or an item of a List.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl Object {
 
     pub(crate) fn finding(&self, level: Level, text: &str) -> Finding {
         let subject = if self.subject.is_empty() { String::new() } else { format!("{}: ", self.subject) };
-        Finding { level, place: self.root().place(), message: format!("{subject}{text}") }
+        Finding { level, place: self.root().place(), message: format!("{subject}{text}"), cause: Cause::Setting }
     }
 
     /// Reports the fields that were not read. Those that share a rule share a finding.

@@ -37,6 +37,15 @@ pub(crate) struct Unit {
     pub(crate) blockers: Vec<Finding>,
 }
 
+/// An application that did not become a unit.
+#[derive(Clone, Debug)]
+pub(crate) struct Missed {
+    pub(crate) name: String,
+    /// Empty if its clusters are unknown.
+    pub(crate) selectors: Vec<Selector>,
+    pub(crate) finding: Finding,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Dependency {
     pub(crate) name: String,
