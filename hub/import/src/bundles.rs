@@ -148,7 +148,7 @@ fn shared_length<T: PartialEq>(units: &[&Unit], list: impl Fn(&Unit) -> &[T]) ->
 /// The fields of a Bundle that decide its objects, for a declaration in the folder `home`.
 pub(crate) fn content(units: &[&Unit], home: &str) -> Values {
     let (first, folder) = (units[0], folder(units).unwrap_or(home));
-    let files = |files: &[String]| files.iter().map(|file| relative(folder, file)).collect::<Vec<_>>();
+    let files = |files: &[String]| files.iter().map(|file| values_file(folder, file)).collect::<Vec<_>>();
     let patches = |patches: &[Json]| patches.iter().map(|patch| rebase(patch, folder)).collect::<Vec<_>>();
     let file_count = shared_length(units, |unit| &unit.values_files);
     let patch_count = shared_length(units, |unit| &unit.patches);
@@ -191,7 +191,14 @@ pub(crate) fn content(units: &[&Unit], home: &str) -> Values {
         }
         Engine::Kustomize { .. } if has_one_engine => drop(render.insert("kustomize".into(), json!({}))),
         Engine::Kustomize { .. } => {}
+        Engine::Remote { from, include, exclude } => {
+            (spec["from"], spec["include"], spec["exclude"]) =
+                (compact(from.clone()).into(), json!(include), json!(exclude));
+        }
         Engine::Helm { chart, release } => {
+            if let Chart::Remote(from) = chart {
+                spec["from"] = compact(from.clone()).into();
+            }
             let mut helm = chart_fields(chart);
             (helm["releaseName"], helm["values"]) = (json!(release), shared_values.into());
             helm["valuesFiles"] = files(&first.values_files[..file_count]).into();
@@ -202,7 +209,14 @@ pub(crate) fn content(units: &[&Unit], home: &str) -> Values {
     compact(spec)
 }
 
+fn values_file(folder: &str, file: &str) -> String {
+    if file.starts_with("$from/") { file.to_owned() } else { relative(folder, file) }
+}
+
 fn chart_fields(chart: &Chart) -> Json {
+    if let Chart::Exact(fields) = chart {
+        return fields.clone();
+    }
     let Chart::Published { url, name, version, credentials } = chart else { return json!({}) };
     let key = if url.starts_with("oci://") { "oci" } else { "repo" };
     json!({key: url, "chart": name, "version": version, "credentials": credentials})

@@ -75,6 +75,12 @@ pub(crate) enum Engine {
         chart: Chart,
         release: String,
     },
+    /// Manifests or a kustomization elsewhere. `from` is the bundle's field.
+    Remote {
+        from: Json,
+        include: Vec<String>,
+        exclude: Vec<String>,
+    },
 }
 
 impl Default for Engine {
@@ -88,13 +94,13 @@ impl Engine {
         Self::Manifests { folder: folder.to_owned(), include: Vec::new(), exclude: Vec::new() }
     }
 
-    /// `None` for a published chart.
+    /// `None` for content that is not in this repository.
     pub(crate) fn folder(&self) -> Option<&str> {
         match self {
             Self::Manifests { folder, .. }
             | Self::Kustomize { folder }
             | Self::Helm { chart: Chart::Folder(folder), .. } => Some(folder),
-            Self::Helm { .. } => None,
+            Self::Helm { .. } | Self::Remote { .. } => None,
         }
     }
 }
@@ -102,7 +108,16 @@ impl Engine {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Chart {
     Folder(String),
-    Published { url: String, name: String, version: String, credentials: Option<String> },
+    Published {
+        url: String,
+        name: String,
+        version: String,
+        credentials: Option<String>,
+    },
+    /// In another Git repository; the bundle's `from`.
+    Remote(Json),
+    /// The fields of `render.helm` that name an archive's URL or an OCI digest.
+    Exact(Json),
 }
 
 /// The settings that are the same for all clusters of a bundle.
