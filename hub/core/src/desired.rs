@@ -6,7 +6,7 @@
 //! one rendering, identified by a digest and listed in a [`RenderPlan`]. [`goals`] then assigns the renderings to clusters.
 //!
 //! Imports run one way: `publish`, `render_plan` → `goals` → `combination`, `source_recipes` → `builder` →
-//! `ansible`, `patch`, `kustomization`, `chart` → `recipe`, `collector` → `input`, `meta`, `variables`, `paths`.
+//! `ansible`, `manifests`, `patch`, `kustomization`, `chart` → `recipe`, `collector` → `input`, `meta`, `variables`, `paths`.
 //!
 //! **Invariant:** the input files of a rendering are known before any program runs, and results whose inputs did not
 //! change are not recomputed.
@@ -24,10 +24,13 @@ mod facts;
 mod forbidden;
 mod goals;
 pub mod health;
+mod helm_ignore;
 mod input;
 mod kustomization;
+mod link_holds;
 pub mod live_fields;
 pub mod lock;
+mod manifests;
 pub mod meta;
 mod patch;
 mod paths;
@@ -45,6 +48,7 @@ mod touched;
 mod unread_files;
 mod unused;
 mod variables;
+mod walk;
 
 pub use combination::{Clusters, Combination};
 pub use forbidden::forbidden_objects;
@@ -52,8 +56,9 @@ pub use goals::{
     BundleGoals, Goals, Inputs, PairContent, PreviousGoals, Rendering, Renderings, VariantWithChecks, goals,
     goals_after,
 };
+pub use helm_ignore::HelmIgnore;
 pub use input::{
-    Additions, AnsibleFile, Base, Chart, Engine, Helm, Inflation, InputFile, Instance, Patch, Provider,
+    Additions, AnsibleFile, Base, BrokenLink, Chart, Engine, Helm, Inflation, InputFile, Instance, Patch, Provider,
     RENDERER_VERSION, RenderInput, Subchart, Tools, Values,
 };
 pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files};

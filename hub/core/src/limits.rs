@@ -236,6 +236,8 @@ pub const RENDER_SECS_MAX: u64 = 60;
 pub const CHART_FILES_MAX: usize = 10_000;
 /// Nesting depth of subcharts, whether unpacked or archived.
 pub const CHART_DEPTH_MAX: usize = 10;
+/// Symbolic links on the way to one file, as in Linux.
+pub const LINK_HOPS_MAX: usize = 40;
 /// Paths scanned to find the files of a chart and its dependencies, counting a folder once per chart.
 pub const CHART_SCANNED_PATHS_MAX: usize = 10 * CHART_FILES_MAX;
 /// Direct and indirect `dependsOn` bundles whose CRDs a chart sees.

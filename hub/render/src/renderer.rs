@@ -1,5 +1,6 @@
 //! The entry point for rendering: fetches an input's remote charts and runs the engine.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::desired::lock::LOCK_FILE;
@@ -80,7 +81,13 @@ impl Renderer {
         decryption: Decryption<'_>,
     ) -> Result<Rendered, RenderError> {
         let archives = self.archives(input)?;
+        let inputs = [input].into_iter().chain(input.baseline.as_deref());
+        let links: BTreeMap<&str, &str> = inputs
+            .flat_map(RenderInput::all_files)
+            .filter_map(|file| Some((&*file.path, file.target.as_deref()?)))
+            .collect();
         let read = |path: &str| {
+            let path = links.get(path).copied().unwrap_or(path);
             archives.get(path).cloned().or_else(|| read(path)).or_else(|| self.provider_archive(input, path))
         };
         let render =

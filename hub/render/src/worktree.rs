@@ -18,9 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use hub_core::desired::{
-    BundleGoals, ClusterFacts, Goals, Inputs, Layers, PairContent, Recipe, RecipeOptions, RenderInput, RenderPlan,
-    Rendering, Renderings, Resolved, Round, SharedDeclarations, SourceRecipes, Tools, VariantMeta, forbidden_objects,
-    goals, layers, publish, source_recipes, unused,
+    BundleGoals, ClusterFacts, Goals, InputFile, Inputs, Layers, PairContent, Recipe, RecipeOptions, RenderInput,
+    RenderPlan, Rendering, Renderings, Resolved, Round, SharedDeclarations, SourceRecipes, Tools, VariantMeta,
+    forbidden_objects, goals, layers, publish, source_recipes, unused,
 };
 use hub_core::planner::rollout::Candidate;
 use hub_core::source::catalog::{Cache, Catalog, Defect, Guard, full_name, parse_within};
@@ -146,7 +146,7 @@ impl Worktree {
         if !wanted.needed_files.is_empty() {
             return wanted.needed_files;
         }
-        let files = wanted.recipes.values().flat_map(Recipe::files).map(|file| &file.path);
+        let files = wanted.recipes.values().flat_map(Recipe::files).map(InputFile::stored_path);
         files.filter(|path| !snapshot.requested.contains(*path)).cloned().collect()
     }
 
@@ -242,7 +242,7 @@ impl Worktree {
     fn record(&mut self, input: &RenderInput, rendered: Rendered) -> Rendering {
         self.defects.extend(rendered.notes.iter().cloned());
         self.encrypted.entry(input.bundle.clone()).or_default().extend(rendered.encrypted.clone());
-        self.input_files.extend(input.files.iter().map(|file| file.path.clone()));
+        self.input_files.extend(input.files.iter().map(|file| file.stored_path().clone()));
         self.encrypted_vars.entry(input.bundle.clone()).or_default().extend(macs::encrypted_vars(input));
         let (variant, meta) = (rendered.variant.digest(), rendered.meta.clone().into());
         self.rendered.entry(input.bundle.clone()).or_default().insert(variant, rendered);

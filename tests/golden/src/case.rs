@@ -156,6 +156,7 @@ impl Case {
                 self.last()?.steps.extend(steps);
             }
             Some(OpenSection::File(mode, path, content)) => {
+                let content = if mode == Mode::Symlink { content.trim_end().to_owned() } else { content };
                 let id = Digest::of(content.as_bytes()).to_string();
                 if path == GIT_MODULES {
                     self.last()?.snapshot.submodules = Submodules::read(content.as_bytes(), "");

@@ -78,7 +78,7 @@ impl RecipeBuilder<'_> {
             .collect();
         build.defects.extend(self.layout_problems(spec, &files));
         let sources: BTreeMap<&String, &File> = found.into_values().collect();
-        let sources = sources.into_iter().map(|(path, entry)| InputFile { path: path.clone(), id: entry.id.clone() });
+        let sources = sources.into_iter().map(|(path, entry)| InputFile::new(path, path, &entry.id));
         EngineInput { engine: Engine::Ansible(files), files: sources.collect(), ..EngineInput::default() }
     }
 

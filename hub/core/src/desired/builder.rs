@@ -10,14 +10,12 @@ use super::early_binding::{self, ListedVariables, NeededVariable};
 use super::input::{Additions, Chart, Engine, Helm, InputFile, Values};
 use super::lock::{LOCK_FILE, Lock, Origin};
 use super::patch::PatchBudget;
-use super::paths::{INVALID_NAME, below, globset, is_in_nested_bundle, join, relative};
+use super::paths::{globset, join};
 use super::recipe::{EngineInput, OverrideInput, Recipe, RecipeBuild, RecipeBuilder};
 use super::remote::Remotes;
 use super::{chart, kustomization};
-use crate::limits;
 use crate::source::catalog::spec::{HelmSpec, Override};
 use crate::source::catalog::{Defect, DefectReason, directory};
-use crate::source::tree::{Mode, is_vendored};
 use crate::source::yaml;
 
 impl RecipeBuilder<'_> {
@@ -33,6 +31,10 @@ impl RecipeBuilder<'_> {
         build.recipe.decryption_key = self.rules.decryption_key.map(str::to_owned);
         let follows_cluster = item.spec.kube_version() == Some(crate::source::catalog::CLUSTER_VERSION);
         build.recipe.default_version = follows_cluster.then(|| self.rules.kube_version.to_owned());
+        if item.spec.ansible().is_none() {
+            let Some(stored) = self.resolve(&build.recipe.path.clone(), &mut build) else { return build };
+            build.recipe.path = stored;
+        }
         self.add_engine_inputs(&listed, &mut build);
         let mut budget = PatchBudget::default();
         build.recipe.patches = self.patches("spec.patches", &item.spec.patches, &mut budget, &mut build);
@@ -49,6 +51,14 @@ impl RecipeBuilder<'_> {
             build.recipe.overrides.clear();
         }
         build
+    }
+
+    /// A folder's path with its links followed; `None` after a defect.
+    fn resolve(&self, folder: &str, build: &mut RecipeBuild) -> Option<String> {
+        let mut reader = InputCollector::new(self.snapshot);
+        let stored = reader.resolve(folder);
+        build.absorb(&mut reader);
+        stored
     }
 
     fn override_values(
@@ -71,8 +81,7 @@ impl RecipeBuilder<'_> {
             }
         }
         build.values_bytes = reader.values_bytes;
-        build.needed_files.append(&mut reader.needed_files);
-        build.defects.append(&mut reader.defects);
+        build.absorb(&mut reader);
         let is_encrypted =
             |file: &InputFile| extra.values.iter().any(|layer| layer.encrypted_file() == Some(&file.path));
         extra.files.extend(reader.files().into_iter().filter(is_encrypted));
@@ -195,7 +204,7 @@ impl RecipeBuilder<'_> {
                 return self.helm(&plain, listed, build);
             }
         }
-        self.manifests(build)
+        self.manifests(&path, build)
     }
 
     fn kustomize(&self, field: &str, folder: &str, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
@@ -203,6 +212,7 @@ impl RecipeBuilder<'_> {
             build.defects.push(self.item.defect(field, format!("path {folder:?} is outside the source")));
             return EngineInput::default();
         };
+        let Some(root) = self.resolve(&root, build) else { return EngineInput::default() };
         let closure = kustomization::closure(&root, self.snapshot, listed);
         build.needed_files.extend(closure.needed_files);
         // A missing kustomization is reported at the field that refers to it.
@@ -210,6 +220,7 @@ impl RecipeBuilder<'_> {
             if defect.file == root && defect.line == 0 { self.item.defect(field, defect.message) } else { defect }
         };
         build.defects.extend(closure.defects.into_iter().map(own));
+        build.recipe.follows_links |= closure.has_links;
         build.scanned_paths += closure.scanned_paths;
         let additions = self.configure(closure.additions, closure.remotes, build);
         EngineInput { engine: Engine::Kustomize { root }, additions, files: closure.files, needs: closure.needs }
@@ -239,8 +250,7 @@ impl RecipeBuilder<'_> {
         let mut values_files = Vec::new();
         for (index, file) in spec.values_files.iter().enumerate() {
             let target = join(&build.recipe.path, file);
-            let found = target.as_deref().map_or(PathKind::Missing, |target| reader.kind_at(target));
-            let Some(target) = target.filter(|_| found == PathKind::File) else {
+            let Some(target) = target.filter(|target| reader.expects_file(target)) else {
                 let message = format!("values file {file} does not exist in the source");
                 build.defects.push(self.item.defect(&field(&format!("valuesFiles.{index}")), message));
                 continue;
@@ -260,9 +270,7 @@ impl RecipeBuilder<'_> {
             Ok(found) => needs.extend(found),
             Err(message) => build.defects.push(self.item.defect(&field("values"), message)),
         }
-        build.needed_files.append(&mut reader.needed_files);
-        build.defects.append(&mut reader.defects);
-        build.scanned_paths += reader.scanned_paths;
+        build.absorb(&mut reader);
         let render = self.item.spec.render.clone().unwrap_or_default();
         let helm = Helm {
             chart,
@@ -286,7 +294,8 @@ impl RecipeBuilder<'_> {
             build.defects.push(self.item.defect(field, format!("chart {folder:?} is outside the source")));
             return Chart::default();
         };
-        let has_chart = join(&root, "Chart.yaml").is_some_and(|file| reader.kind_at(&file) == PathKind::File);
+        let Some(root) = reader.resolve(&root) else { return Chart::default() };
+        let has_chart = join(&root, "Chart.yaml").is_some_and(|file| reader.expects_file(&file));
         if has_chart {
             chart::collect_files(&root, reader);
         } else {
@@ -329,46 +338,6 @@ impl RecipeBuilder<'_> {
         }
         Chart::default()
     }
-
-    fn manifests(&self, build: &mut RecipeBuild) -> EngineInput {
-        let mut engine_input = EngineInput::default();
-        if let Some(reason) = self.folder_error(&build.recipe.path) {
-            build.defects.push(self.item.defect("spec.path", reason));
-            return engine_input;
-        }
-        match PlainManifests::of(self, &build.recipe.path) {
-            Ok(plain) => {
-                engine_input.files = plain.files;
-                build.defects.extend(plain.defects);
-                build.notes.extend(plain.notes);
-            }
-            Err(defect) => build.defects.push(defect),
-        }
-        engine_input
-    }
-
-    /// The error if `path` is not a folder. A misspelled path must not look like an empty bundle, which would delete
-    /// its objects.
-    fn folder_error(&self, path: &str) -> Option<String> {
-        let below = format!("{path}/");
-        let files = &self.snapshot.files;
-        let is_folder =
-            path.is_empty() || files.range(below.clone()..).next().is_some_and(|(file, _)| file.starts_with(&below));
-        if is_folder {
-            return None;
-        }
-        Some(match files.get(path) {
-            Some(file) if file.mode.is_file() => {
-                format!("{path} is a file; set path to its folder, and list the file in include")
-            }
-            Some(_) => {
-                format!("{path} is a symbolic link or a submodule, which Drover does not read; set path to a folder")
-            }
-            None => format!(
-                "folder {path} does not exist; correct the path, or remove the declaration to delete the bundle"
-            ),
-        })
-    }
 }
 
 /// The variables that a values file references.
@@ -380,60 +349,4 @@ fn file_needs(bytes: &[u8], listed: &ListedVariables) -> Result<BTreeSet<NeededV
         needs.extend(found.map_err(|message| (document.line, message))?);
     }
     Ok(needs)
-}
-
-/// The manifests below a bundle's path.
-#[derive(Default)]
-struct PlainManifests {
-    files: Vec<InputFile>,
-    defects: Vec<Defect>,
-    notes: Vec<Defect>,
-}
-
-impl PlainManifests {
-    fn of(builder: &RecipeBuilder<'_>, path: &str) -> Result<Self, Defect> {
-        let item = builder.item;
-        let globs =
-            |globs: &[String], field: &str| globset(globs).map_err(|error| item.defect(field, error.to_string()));
-        let include = globs(&item.spec.include, "spec.include")?;
-        let exclude = globs(&item.spec.exclude, "spec.exclude")?;
-        // The bundle's patch files are not manifests.
-        let patch = |patch: &Json| join(path, patch.get("path")?.as_str()?);
-        let all = item.spec.overrides.iter().flat_map(|one| &one.patches).chain(&item.spec.patches);
-        let patches: BTreeSet<String> = all.filter_map(patch).collect();
-        let mut found = Self::default();
-        for (file, entry) in below(builder.snapshot, path) {
-            let Some(relative) = relative(file, path) else { continue };
-            let is_foreign = is_in_nested_bundle(file, path, builder.boundaries) || is_vendored(file);
-            if is_foreign || builder.snapshot.declares(file) || exclude.is_match(relative) || patches.contains(file) {
-                continue;
-            }
-            let defect = |message| Defect::new(file, 0, message);
-            match entry.mode {
-                Mode::Submodule => {
-                    let message = "is a Git submodule, which Drover does not read; add it to the bundle's exclude";
-                    let (file, line, message) = builder.snapshot.submodules.locate(file, message);
-                    found.defects.push(Defect::new(&file, line, message));
-                }
-                Mode::InvalidName => found.defects.push(defect(INVALID_NAME)),
-                Mode::Symlink => {
-                    let link = defect(
-                        "the file is a symbolic link, which Drover does not follow; add it to the bundle's exclude",
-                    );
-                    if include.is_match(relative) {
-                        found.defects.push(link);
-                    } else {
-                        // Only a note, because the link may not point to a folder with manifests.
-                        found.notes.push(link.as_note());
-                    }
-                }
-                Mode::Regular | Mode::Executable if include.is_match(relative) => {
-                    found.files.push(InputFile { path: file.clone(), id: entry.id.clone() });
-                }
-                Mode::Regular | Mode::Executable => {}
-            }
-        }
-        found.defects.truncate(limits::DEFECTS_MAX);
-        Ok(found)
-    }
 }

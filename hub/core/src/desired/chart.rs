@@ -46,7 +46,11 @@ pub(super) fn name_and_version(chart: &Chart, snapshot: &Snapshot) -> Option<Str
     let text = match chart {
         Chart::Archive { origin, .. } => format!("{}-{}", origin.chart, origin.version),
         Chart::Folder(folder) => {
-            let root = yaml::read(snapshot.read(&join(folder, "Chart.yaml")?)?).ok()?.into_iter().next()?.root;
+            let root = yaml::read(snapshot.read(&snapshot.resolve(&join(folder, "Chart.yaml")?).ok()?)?)
+                .ok()?
+                .into_iter()
+                .next()?
+                .root;
             format!("{}-{}", scalar(&root, "name"), scalar(&root, "version"))
         }
     };

@@ -6,13 +6,16 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 
-use super::input::{Additions, Chart, InputFile, Values};
+use super::helm_ignore::{FILE as HELM_IGNORE, HelmIgnore};
+use super::input::{Additions, BrokenLink, Chart, InputFile, Values};
 use super::lock::{LOCK_FILE, Lock, Origin};
-use super::paths::{below, join};
+use super::paths::{join, relative};
 use super::remote::Remotes;
 use super::sops;
+use super::walk::{Entry, Step, walk};
 use crate::limits;
 use crate::source::catalog::{Defect, DefectReason};
+use crate::source::links::{LinkCause, LinkError};
 use crate::source::tree::{File, Mode, Snapshot};
 use crate::source::yaml;
 
@@ -21,7 +24,7 @@ use crate::source::yaml;
 pub(super) enum PathKind {
     File,
     Folder,
-    /// A symbolic link, or a path below one.
+    /// A symbolic link that cannot be followed, or a path below one. It has been reported.
     Link,
     /// A submodule, or a path below one.
     Submodule,
@@ -32,8 +35,8 @@ pub(super) enum PathKind {
 #[derive(Debug)]
 pub(super) struct InputCollector<'a> {
     snapshot: &'a Snapshot,
-    /// Blob ids by path.
-    files: BTreeMap<String, String>,
+    files: BTreeMap<String, InputFile>,
+    pub(super) has_links: bool,
     /// Files whose content is needed and has not been read yet.
     pub(super) needed_files: BTreeSet<String>,
     pub(super) defects: Vec<Defect>,
@@ -57,19 +60,47 @@ impl<'a> InputCollector<'a> {
             remotes: Remotes::default(),
             additions: Additions::default(),
             lock: None,
+            has_links: false,
             values_bytes: 0,
         }
     }
 
-    /// The kind of entry at a path. The empty path is the root.
-    pub(super) fn kind_at(&self, path: &str) -> PathKind {
-        if path.is_empty() {
-            return PathKind::Folder;
+    /// The path with its links followed. A link that has not been read yet is requested.
+    pub(super) fn try_resolve(&mut self, path: &str) -> Result<String, LinkError> {
+        let stored = self.snapshot.resolve(path).inspect_err(|error| self.request_link(error))?;
+        self.has_links |= stored != path;
+        Ok(stored)
+    }
+
+    /// Like [`Self::try_resolve`], but reports the error.
+    pub(super) fn resolve(&mut self, path: &str) -> Option<String> {
+        self.try_resolve(path).inspect_err(|error| self.defect(&error.link, 0, &error.to_string())).ok()
+    }
+
+    pub(super) fn request_link(&mut self, error: &LinkError) {
+        if error.cause == LinkCause::Unread && !self.snapshot.requested.contains(&error.link) {
+            self.needed_files.insert(error.link.clone());
         }
+    }
+
+    /// Whether a path is a file, or a broken link that already explains why it is not.
+    pub(super) fn expects_file(&mut self, path: &str) -> bool {
+        matches!(self.kind_at(path), PathKind::File | PathKind::Link)
+    }
+
+    /// Whether a path is a folder that is reached without links.
+    pub(super) fn is_plain_folder(&self, path: &str) -> bool {
+        self.snapshot.is_folder(path)
+    }
+
+    /// The kind of entry that a path leads to. The empty path is the root.
+    pub(super) fn kind_at(&mut self, path: &str) -> PathKind {
+        let Some(stored) = self.resolve(path) else { return PathKind::Link };
+        let path = stored.as_str();
         if let Some(file) = self.snapshot.files.get(path) {
             return kind_of(file);
         }
-        if below(self.snapshot, path).next().is_some() {
+        if self.snapshot.is_folder(path) {
             return PathKind::Folder;
         }
         let mut above = path;
@@ -86,41 +117,72 @@ impl<'a> InputCollector<'a> {
     }
 
     pub(super) fn add_file(&mut self, path: &str) {
-        if let Some(file) = self.snapshot.files.get(path) {
-            self.files.insert(path.to_owned(), file.id.clone());
+        if let Some(stored) = self.resolve(path)
+            && let Some(file) = self.snapshot.files.get(&stored)
+        {
+            self.files.insert(path.to_owned(), InputFile::new(path, &stored, &file.id));
         }
     }
 
-    /// Adds all files below a folder, and reports links, submodules and invalid names. Stops and returns `false` at the
-    /// file limit for charts.
+    /// Adds all files below a folder, and follows the links that its `.helmignore` does not list. Stops and returns
+    /// `false` at the file limit for charts.
     pub(super) fn add_folder(&mut self, folder: &str) -> bool {
-        for (path, file) in below(self.snapshot, folder) {
+        let mut ignore = None;
+        if self.resolve(folder).is_none() {
+            return true;
+        }
+        walk(self.snapshot, folder, |path, entry| {
             if self.files.len() >= limits::CHART_FILES_MAX || self.scanned_paths >= limits::CHART_SCANNED_PATHS_MAX {
-                return false;
+                return Step::Stop;
             }
             self.scanned_paths += 1;
-            match file.mode {
-                Mode::Regular | Mode::Executable => {
-                    self.files.insert(path.clone(), file.id.clone());
+            let inside = relative(path, folder).unwrap_or(path);
+            if !matches!(entry, Entry::Stored(stored, _) if stored == path) {
+                self.has_links = true;
+                if let Entry::BrokenLink(error) = &entry {
+                    self.request_link(error);
                 }
-                Mode::Symlink => self.defect(
-                    path,
-                    0,
-                    "the file is a symbolic link, which Drover does not follow; replace it with the file itself",
-                ),
-                Mode::Submodule => {
-                    let message = "is a Git submodule, which Drover does not read; copy the files instead";
-                    let (file, line, message) = self.snapshot.submodules.locate(path, message);
-                    self.defect(&file, line, &message);
+                let rules = ignore.get_or_insert_with(|| self.helm_ignore(folder));
+                let is_ignored =
+                    rules.is_ignored(inside) || !matches!(entry, Entry::Stored(..)) && rules.matches(inside, true);
+                // Helm reads its rules even if they list their own file.
+                if is_ignored && inside != HELM_IGNORE {
+                    return Step::Next;
                 }
-                Mode::InvalidName => self.defect(path, 0, "the file name is invalid; rename the file"),
             }
+            match entry {
+                Entry::Stored(stored, file) => self.add_entry(path, stored, file),
+                Entry::FolderLink => return Step::Follow,
+                Entry::BrokenLink(error) => {
+                    let link = BrokenLink { chart: folder.into(), path: inside.into(), message: error.to_string() };
+                    self.additions.broken_links.push(link);
+                }
+            }
+            Step::Next
+        })
+    }
+
+    fn helm_ignore(&mut self, folder: &str) -> HelmIgnore {
+        let file = join(folder, HELM_IGNORE).filter(|file| self.kind_at(file) == PathKind::File);
+        let bytes = file.and_then(|file| self.content(&file));
+        HelmIgnore::of(|_| bytes.as_deref())
+    }
+
+    fn add_entry(&mut self, path: &str, stored: &str, file: &File) {
+        match file.mode {
+            Mode::Submodule => {
+                let message = "is a Git submodule, which Drover does not read; copy the files instead";
+                let (file, line, message) = self.snapshot.submodules.locate(stored, message);
+                self.defect(&file, line, &message);
+            }
+            Mode::InvalidName => self.defect(stored, 0, "the file name is invalid; rename the file"),
+            _ => drop(self.files.insert(path.to_owned(), InputFile::new(path, stored, &file.id))),
         }
-        true
     }
 
     /// The content of a file. If it has not been read yet, requests it and returns `None`.
     pub(super) fn content(&mut self, path: &str) -> Option<Arc<[u8]>> {
+        let path = &self.resolve(path)?;
         if let Some(bytes) = self.snapshot.read(path) {
             return Some(Arc::clone(bytes));
         }
@@ -162,7 +224,7 @@ impl<'a> InputCollector<'a> {
 
     /// The documents of a values file; `None` if there is no such file.
     pub(super) fn values(&mut self, folder: &str, path: &str) -> Option<Vec<Values>> {
-        let file = join(folder, path).filter(|file| self.kind_at(file) == PathKind::File)?;
+        let file = join(folder, path).filter(|file| self.expects_file(file))?;
         self.add_file(&file);
         let (bytes, mut layers) = (self.content(&file).unwrap_or_default(), Vec::new());
         let max = limits::FILE_BYTES_MAX;
@@ -193,9 +255,9 @@ impl<'a> InputCollector<'a> {
         Some(layers)
     }
 
-    /// The rest of each path that starts with a prefix.
+    /// The rest of each collected path that starts with a prefix.
     pub(super) fn suffixes_after(&self, prefix: &str) -> impl Iterator<Item = &str> {
-        self.snapshot.files.range(prefix.to_owned()..).map_while(move |(path, _)| path.strip_prefix(prefix))
+        self.files.range(prefix.to_owned()..).map_while(move |(path, _)| path.strip_prefix(prefix))
     }
 
     /// Records a defect, unless there are already more than can be shown.
@@ -209,13 +271,14 @@ impl<'a> InputCollector<'a> {
     }
 
     fn push_defect(&mut self, defect: Defect) {
-        if self.defects.len() < limits::DEFECTS_MAX {
-            self.defects.push(defect.sanitized());
+        let defect = defect.sanitized();
+        if self.defects.len() < limits::DEFECTS_MAX && self.defects.last() != Some(&defect) {
+            self.defects.push(defect);
         }
     }
 
     pub(super) fn files(self) -> Vec<InputFile> {
-        self.files.into_iter().map(|(path, id)| InputFile { path, id }).collect()
+        self.files.into_values().collect()
     }
 }
 

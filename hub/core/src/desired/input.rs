@@ -91,6 +91,21 @@ pub struct Additions {
     pub bases: BTreeMap<String, Base>,
     /// Folders of the components that overrides add.
     pub components: Vec<String>,
+    /// The folders that kustomizations reach through symbolic links, by the path that they name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub linked_folders: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub broken_links: Vec<BrokenLink>,
+}
+
+/// A link in a chart that cannot be followed. Only the renderer sees all templates, and so whether it matters.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct BrokenLink {
+    /// The chart's folder.
+    pub chart: String,
+    /// Relative to `chart`.
+    pub path: String,
+    pub message: String,
 }
 
 impl Additions {
@@ -105,6 +120,8 @@ impl Additions {
         add(&mut self.subcharts, &other.subcharts);
         add(&mut self.inflations, &other.inflations);
         add(&mut self.components, &other.components);
+        add(&mut self.broken_links, &other.broken_links);
+        self.linked_folders.extend(other.linked_folders.clone());
         self.bases.extend(other.bases.clone());
     }
 }
@@ -144,6 +161,20 @@ pub struct InputFile {
     pub path: String,
     /// The Git blob id.
     pub id: String,
+    /// The file's own path, if `path` reaches it through a symbolic link.
+    pub target: Option<String>,
+}
+
+impl InputFile {
+    pub(super) fn new(path: &str, stored: &str, id: &str) -> Self {
+        Self { path: path.to_owned(), id: id.to_owned(), target: (stored != path).then(|| stored.to_owned()) }
+    }
+
+    /// The path under which a snapshot has the content.
+    #[must_use]
+    pub fn stored_path(&self) -> &String {
+        self.target.as_ref().unwrap_or(&self.path)
+    }
 }
 
 /// The engine that turns files into objects.

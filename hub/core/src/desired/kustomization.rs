@@ -34,6 +34,7 @@ pub(super) struct Closure {
     pub(super) additions: Additions,
     pub(super) remotes: Remotes,
     pub(super) scanned_paths: usize,
+    pub(super) has_links: bool,
 }
 
 pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &ListedVariables) -> Closure {
@@ -57,6 +58,7 @@ pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &ListedVariables)
         additions: take(&mut reader.additions),
         remotes: take(&mut reader.remotes),
         scanned_paths: reader.scanned_paths,
+        has_links: reader.has_links,
         files: reader.files(),
     }
 }
@@ -64,7 +66,7 @@ pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &ListedVariables)
 /// The files that the kustomization in a folder reads. The list can grow until the snapshot has the content of them all.
 #[must_use]
 pub fn base_files(root: &str, snapshot: &Snapshot) -> BTreeSet<String> {
-    closure(root, snapshot, &ListedVariables::new()).files.into_iter().map(|file| file.path).collect()
+    closure(root, snapshot, &ListedVariables::new()).files.into_iter().map(|file| file.stored_path().clone()).collect()
 }
 
 struct Walk<'a> {
@@ -240,15 +242,23 @@ impl Walk<'_> {
     /// Follows one path in a kustomization.
     fn entry(&mut self, location: Location<'_>, path: &str, accepts: Accepts) {
         let target = join(location.folder, path);
+        let stored = match self.reader.try_resolve(target.as_deref().unwrap_or_default()) {
+            Ok(stored) => stored,
+            Err(error) => return self.reject(location, &error.to_string()),
+        };
         let found = target.as_deref().map_or(PathKind::Missing, |target| self.reader.kind_at(target));
         let problem = match (target, found) {
             (Some(target), PathKind::File) if accepts != Accepts::Folder => return self.reader.add_file(&target),
             (Some(target), PathKind::Folder) if accepts != Accepts::File => {
-                return self.folder(&target, Some(location));
+                // As in Kustomize, the paths of a linked kustomization start at its real folder.
+                if stored != target {
+                    self.reader.additions.linked_folders.insert(target, stored.clone());
+                }
+                return self.folder(&stored, Some(location));
             }
             (_, PathKind::File) => "is a file, but this field needs a folder",
             (_, PathKind::Folder) => "is a folder, but this field needs a file",
-            (_, PathKind::Link) => "goes through a symbolic link, which Drover does not follow",
+            (_, PathKind::Link) => return,
             (_, PathKind::Submodule) => "is in a Git submodule, which Drover does not read; copy the files instead",
             (_, PathKind::Missing) if is_remote(path) => return self.remote(location, path, accepts),
             (None, PathKind::Missing) => "is outside the source",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 
-use super::collector::{InputCollector, PathKind};
+use super::collector::InputCollector;
 use super::input::Patch;
 use super::paths::join;
 use super::recipe::{RecipeBuild, RecipeBuilder};
@@ -61,7 +61,7 @@ impl RecipeBuilder<'_> {
             let mut bytes = None;
             if let Some(path) = map.remove("path") {
                 let target = path.as_str().and_then(|path| join(&build.recipe.path, path));
-                let Some(target) = target.filter(|target| reader.kind_at(target) == PathKind::File) else {
+                let Some(target) = target.filter(|target| reader.expects_file(target)) else {
                     build.defects.push(self.item.defect(&field, format!("patch file {path} does not exist")));
                     continue;
                 };
@@ -82,8 +82,7 @@ impl RecipeBuilder<'_> {
             let (file, line) = (&self.item.file, self.item.line_of(&field));
             inlined.push(Arc::new(Patch::new(file, line, &name, Json::Object(map))));
         }
-        build.needed_files.append(&mut reader.needed_files);
-        build.defects.append(&mut reader.defects);
+        build.absorb(&mut reader);
         inlined
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use proto_model::Settings;
 
+use super::collector::InputCollector;
 use super::early_binding::NeededVariable;
 use super::input::{Additions, Engine, InputFile, Patch, Values};
 use super::remote::Remotes;
@@ -37,6 +38,8 @@ pub struct Recipe {
     pub decryption_key: Option<String>,
     /// The name and version of its Helm chart, for display.
     pub chart: Option<String>,
+    /// Whether a symbolic link was met while collecting its files.
+    pub(super) follows_links: bool,
 }
 
 /// An engine and the files that it reads.
@@ -123,6 +126,16 @@ pub(super) struct RecipeBuild {
     pub(super) scanned_paths: usize,
     pub(super) remotes: Remotes,
     pub(super) values_bytes: usize,
+}
+
+impl RecipeBuild {
+    /// Takes over a collector's defects, requests and counts.
+    pub(super) fn absorb(&mut self, reader: &mut InputCollector<'_>) {
+        self.needed_files.append(&mut reader.needed_files);
+        self.defects.append(&mut reader.defects);
+        self.scanned_paths += reader.scanned_paths;
+        self.recipe.follows_links |= reader.has_links;
+    }
 }
 
 #[derive(Clone, Copy)]

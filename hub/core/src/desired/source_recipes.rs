@@ -110,7 +110,7 @@ impl SourceRecipes {
         }
     }
 
-    fn hold(&mut self, bundle_name: &str, defect: Defect) {
+    pub(super) fn hold(&mut self, bundle_name: &str, defect: Defect) {
         let defect = defect.sanitized();
         self.held.insert(bundle_name.to_owned(), format!("{}: {}", defect.file, defect.message));
         self.defects.push(defect.with_held_bundle(bundle_name));

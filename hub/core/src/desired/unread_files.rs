@@ -14,7 +14,7 @@ use crate::source::tree::{Snapshot, is_vendored};
 #[must_use]
 pub fn unread_files(catalog: &Catalog, wanted: &SourceRecipes, snapshot: &Snapshot) -> BTreeMap<String, &'static str> {
     let mut used: BTreeSet<String> =
-        wanted.recipes.values().flat_map(Recipe::files).map(|file| file.path.clone()).collect();
+        wanted.recipes.values().flat_map(Recipe::files).map(|file| file.stored_path().clone()).collect();
     let mut boundaries = catalog.boundaries.clone();
     for item in catalog.bundles.values() {
         let Some(folder) = directory(&item.file, &item.spec.path) else { continue };

@@ -8,6 +8,7 @@ pub mod credentials;
 pub mod encrypted;
 pub mod image;
 pub mod kind_scope;
+pub mod links;
 pub mod selector;
 pub mod tree;
 pub mod window;

@@ -36,7 +36,7 @@ pub(super) fn notes(root: &Path, catalog: &Catalog, wanted: &SourceRecipes, snap
         notes.push(at_file(path, message));
     }
     for file in wanted.recipes.values().filter(|recipe| recipe.settings.ansible.is_none()).flat_map(Recipe::files) {
-        if snapshot.read(&file.path).is_some_and(|bytes| is_fleet_config(&file.path, bytes)) {
+        if snapshot.read(file.stored_path()).is_some_and(|bytes| is_fleet_config(&file.path, bytes)) {
             notes.push(at_file(&file.path, "Rancher Fleet's settings are ignored; move them to the Bundle"));
         }
     }

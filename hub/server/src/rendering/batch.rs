@@ -25,7 +25,7 @@ impl Batch {
             if own > bundle_max {
                 return (added, count);
             }
-            let size = sizes.get(&file.path).copied().unwrap_or_default();
+            let size = sizes.get(file.stored_path()).copied().unwrap_or_default();
             own += size;
             if !self.loaded.contains(&file.id) && ids.insert(&file.id) {
                 added += size;
@@ -36,7 +36,7 @@ impl Batch {
 
     fn push(&mut self, input: RenderInput, files: usize, bytes: u64) {
         for file in input.all_files().take(files) {
-            self.paths.insert(file.path.clone());
+            self.paths.insert(file.stored_path().clone());
             self.loaded.insert(file.id.clone());
         }
         self.bytes += bytes;
@@ -95,7 +95,7 @@ mod tests {
 
     fn input(bundle: &str, sizes: &BTreeMap<String, u64>, paths: &[&str]) -> RenderInput {
         let id = |path: &str| sizes.get(path).map_or_else(String::new, u64::to_string);
-        let files = paths.iter().map(|&path| InputFile { path: path.to_owned(), id: id(path) }).collect();
+        let files = paths.iter().map(|&path| InputFile { path: path.to_owned(), id: id(path), target: None }).collect();
         RenderInput { bundle: bundle.to_owned(), files, ..RenderInput::default() }
     }
 

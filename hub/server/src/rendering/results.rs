@@ -202,7 +202,7 @@ impl RenderResults {
 
     /// Starts a job and returns its id.
     async fn start(&mut self, inputs: Vec<RenderInput>, snapshot: &Snapshot) -> Result<u64, ReadError> {
-        let files = inputs.iter().flat_map(|input| input.all_files().map(|file| file.path.clone())).collect();
+        let files = inputs.iter().flat_map(|input| input.all_files().map(|file| file.stored_path().clone())).collect();
         let sizes = sizes(&self.mirror, snapshot, &files).await?;
         let digests: Vec<Digest> = inputs.iter().map(|input| input.digest).collect();
         let batches = batches(inputs, &sizes, limits::BUNDLE_BYTES_MAX as u64, limits::RENDER_BATCH_BYTES_MAX as u64);

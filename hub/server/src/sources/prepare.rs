@@ -93,7 +93,13 @@ impl Preparer {
         let tree = hub_git::read(&self.mirror, commit, &self.spec.path, |path, _| is_declaration(path)).await?;
         let (mut snapshot, parsed) = self.parse(tree.snapshot).await?;
         let catalog = Arc::new(parsed.catalog);
-        let wanted = self.wanted(&catalog, &mut snapshot).await?;
+        let mut wanted = self.wanted(&catalog, &mut snapshot).await?;
+        let stored = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
+        if let Some(before) =
+            stored.filter(|head| head.commit == commit).and_then(|head| self.service.bodies.defects(&head.defects))
+        {
+            wanted.keep_link_holds(&before.defects);
+        }
         // Each render batch loads the files it needs.
         drop_content(&mut snapshot);
         let tools = self.tools().await?;
@@ -159,7 +165,9 @@ impl Preparer {
         let mut prepared = PreparedCommit { defects: defects.clone(), ..PreparedCommit::clone(&last) };
         // Skip inputs whose files belong to a different commit.
         let known = |input: &RenderInput| {
-            input.all_files().all(|file| snapshot.files.get(&file.path).is_some_and(|found| found.id == file.id))
+            input
+                .all_files()
+                .all(|file| snapshot.files.get(file.stored_path()).is_some_and(|found| found.id == file.id))
         };
         let missing: Vec<RenderInput> = missing.iter().filter(|input| known(input)).cloned().collect();
         inputs.extend(digests_with_bundles(&missing));

@@ -97,7 +97,7 @@ impl Case {
 
     /// The input with all files listed.
     pub(crate) fn listed(&self) -> RenderInput {
-        let list = self.files.keys().map(|path| InputFile { path: path.clone(), id: "0".into() });
+        let list = self.files.keys().map(|path| InputFile { path: path.clone(), id: "0".into(), target: None });
         RenderInput { files: list.collect(), ..self.input.clone() }
     }
 

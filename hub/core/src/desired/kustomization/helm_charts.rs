@@ -93,7 +93,11 @@ impl Walk<'_> {
         let (name, version, url) = (scalar(entry, "name"), scalar(entry, "version"), scalar(entry, "repo"));
         let is_versioned = !version.is_empty() && !url.is_empty();
         let path = if is_versioned { format!("{home}/{name}-{version}/{name}") } else { format!("{home}/{name}") };
-        if let Some(local) = join(folder, &path).filter(|local| self.reader.kind_at(local) == PathKind::Folder) {
+        // A link never replaces a pinned chart, which releases have deployed in its place.
+        let is_local = |local: &String| {
+            self.reader.is_plain_folder(local) || url.is_empty() && self.reader.kind_at(local) == PathKind::Folder
+        };
+        if let Some(local) = join(folder, &path).filter(is_local) {
             chart::collect_files(&local, &mut self.reader);
             return Ok(Chart::Folder(local));
         }

@@ -5,14 +5,14 @@ mod builtin_apis;
 pub(crate) mod capabilities;
 mod chart;
 mod diagnostics;
-mod ignore;
+mod links;
 mod scan;
 
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
-use hub_core::desired::{Chart as Where, Helm, RenderInput, Values, sops};
+use hub_core::desired::{Chart as Where, Helm, HelmIgnore, RenderInput, Values, sops};
 use hub_core::source::catalog::Defect;
 use hub_core::source::catalog::spec::Lookup;
 use hub_core::source::yaml::{self, Data};
@@ -29,7 +29,6 @@ use crate::rendered::GeneratedValues;
 use archive::ChartBudget;
 use capabilities::Capabilities;
 use chart::{Chart, ChartLocation};
-use ignore::HelmIgnore;
 
 /// The chart's folder in the work directory.
 const CHART: &str = "chart";
@@ -67,6 +66,7 @@ pub(crate) fn objects(
         }
     };
     let mut chart = Chart::of(location.clone(), own, &files)?;
+    links::reject_used(input, helm, &chart, &files)?;
     reject_lfs_pointers(&chart)?;
     reject_ciphertext(helm, &chart, &files)?;
     check_lookups(helm, &chart, notes)?;

@@ -124,7 +124,7 @@ pub(super) fn rewrite(
         if entry.folder == root {
             let listed = |folder: &String| {
                 let mut paths = entry.root.list("components").iter().filter_map(|node| resolve(root, node.text()?));
-                paths.any(|path| path == *folder)
+                paths.any(|path| input.additions.linked_folders.get(&path).unwrap_or(&path) == folder)
             };
             for component in input.additions.components.iter().filter(|folder| !listed(folder)) {
                 append(fields, "components", relative(root, component));
@@ -149,6 +149,9 @@ pub(super) fn original_paths(error: &str) -> String {
 fn local_path(input: &RenderInput, folder: &str, written: &str, files: &mut Files) -> Option<String> {
     let base = input.additions.bases.get(written);
     let target = base.map(|base| base.target.clone()).or_else(|| resolve(folder, written))?;
+    if let Some(stored) = input.additions.linked_folders.get(&target) {
+        return Some(relative(folder, stored));
+    }
     let is_inside = folder.is_empty() || target.starts_with(&format!("{folder}/"));
     let Some(bytes) = files.get(&target).filter(|_| !is_inside).cloned() else {
         return base.map(|_| relative(folder, &target));

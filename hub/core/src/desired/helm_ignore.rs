@@ -2,14 +2,16 @@
 
 use globset::{GlobBuilder, GlobMatcher};
 
-const FILE: &str = ".helmignore";
+pub(super) const FILE: &str = ".helmignore";
 /// A rule that Helm always adds.
 const HIDDEN_TEMPLATES: &str = "templates/.?*";
 
-pub(super) struct HelmIgnore {
+#[derive(Debug)]
+pub struct HelmIgnore {
     rules: Vec<Rule>,
 }
 
+#[derive(Debug)]
 struct Rule {
     glob: GlobMatcher,
     /// Ignores the paths that do not match.
@@ -21,19 +23,20 @@ struct Rule {
 
 impl HelmIgnore {
     /// Parses the rules. `read` returns a file by its path in the chart.
-    pub(super) fn of<'a>(read: impl FnOnce(&str) -> Option<&'a [u8]>) -> Self {
+    pub fn of<'a>(read: impl FnOnce(&str) -> Option<&'a [u8]>) -> Self {
         let text = read(FILE).map(String::from_utf8_lossy).unwrap_or_default();
         // Invalid rules are left for Helm to report.
         Self { rules: text.lines().chain([HIDDEN_TEMPLATES]).filter_map(rule).collect() }
     }
 
     /// Whether a file or one of its parent folders is ignored.
-    pub(super) fn is_ignored(&self, path: &str) -> bool {
+    #[must_use]
+    pub fn is_ignored(&self, path: &str) -> bool {
         let folders = path.match_indices('/').map(|(offset, _)| (&path[..offset], true));
         folders.chain([(path, false)]).any(|(path, is_folder)| self.matches(path, is_folder))
     }
 
-    fn matches(&self, path: &str, is_folder: bool) -> bool {
+    pub(super) fn matches(&self, path: &str, is_folder: bool) -> bool {
         self.rules.iter().any(|rule| {
             let name = if rule.matches_whole_path { path } else { path.rsplit('/').next().unwrap_or(path) };
             let is_match = rule.glob.is_match(name);
