@@ -89,7 +89,7 @@ enum Command {
     Render(checkout::render::Arguments),
     /// Pin remote Helm charts and Kustomize bases in drover.lock
     ///
-    /// Remote Kustomize bases are also copied into drover.vendor/. Commit both.
+    /// Remote Kustomize bases and the content of `from` are also copied into drover.vendor/. Commit both.
     Lock(checkout::lock::Arguments),
     /// Preview what a Git change would add, change and delete across the fleet
     ///

@@ -22,6 +22,7 @@ mod combination;
 pub mod early_binding;
 mod facts;
 mod forbidden;
+mod from;
 mod goals;
 pub mod health;
 mod helm_ignore;
@@ -48,6 +49,7 @@ mod touched;
 mod unread_files;
 mod unused;
 mod variables;
+pub mod vendored;
 mod walk;
 
 pub use combination::{Clusters, Combination};
@@ -58,8 +60,8 @@ pub use goals::{
 };
 pub use helm_ignore::HelmIgnore;
 pub use input::{
-    Additions, AnsibleFile, Base, BrokenLink, Chart, Engine, Helm, Inflation, InputFile, Instance, Patch, Provider,
-    RENDERER_VERSION, RenderInput, Subchart, Tools, Values,
+    Additions, AnsibleFile, Base, BrokenLink, Chart, Engine, Helm, Inflation, InputFile, Instance, Patch, PinnedCopy,
+    Provider, RENDERER_VERSION, RenderInput, Subchart, Tools, Values,
 };
 pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files};
 pub use meta::{ObjectMeta, VariantMeta, playbook_identity};

@@ -112,6 +112,11 @@ features! {
     CommitHistory { level: 9, text: "authors and subjects of commits in `drover get events`" }
     ApprovedTransfers { level: 9, text: "guarding transferred objects whose deletion was approved" }
     ReasonCodes { level: 9, text: "reasons of defects, and the result `RolloutSuperseded`" }
+    RemoteContent {
+        level: 9, text: "`from`, and charts by `url` or `digest`",
+        fields: ["Bundle.from", "Bundle.render.helm.url", "Bundle.render.helm.digest"]
+    }
+    FolderBundles { level: 9, text: "`folders`", fields: ["Bundle.folders"] }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
 }
 

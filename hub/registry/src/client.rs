@@ -84,7 +84,7 @@ impl<'a> Client<'a> {
     async fn failure(&self, answer: Response) -> Error {
         let name = &self.access.name;
         let advice = match (&self.access.login, self.session.reads_metadata) {
-            (None, _) => "or give the policy credentials with a login".to_owned(),
+            (None, _) => "or set credentials with a login".to_owned(),
             (Some(_), false) => format!("and that credentials {name} may pull from it and have not expired"),
             (Some(_), true) => format!("and that credentials {name} have content/read and metadata/read on it"),
         };

@@ -1,8 +1,9 @@
-//! Reads container registries through the OCI distribution API: tags, digests and cosign signatures.
+//! Reads container registries through the OCI distribution API: tags, digests, artifacts and cosign signatures.
 //!
 //! **Invariant:** a login goes only to the registry and to the token service that the registry names. A redirect or a
 //! link never takes it, a token or a client certificate to another host.
 
+mod artifacts;
 mod auth;
 mod client;
 mod cosign;

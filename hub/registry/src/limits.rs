@@ -19,3 +19,5 @@ pub const REGISTRY_SIGNATURES_MAX: usize = 32;
 pub const REGISTRY_RETRY_AFTER_SECS_DEFAULT: u64 = 60;
 /// The longest `Retry-After` that is honoured.
 pub const REGISTRY_RETRY_AFTER_SECS_MAX: u64 = 6 * 3_600;
+/// The layer of an artifact, as it is downloaded.
+pub const ARTIFACT_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use crate::{Client, Error, limits, response};
 
 /// With the index types, a registry answers for a multi-platform image as a whole and not for one platform.
-const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
+pub(crate) const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
                               application/vnd.docker.distribution.manifest.list.v2+json, \
                               application/vnd.oci.image.manifest.v1+json, \
                               application/vnd.docker.distribution.manifest.v2+json";

@@ -33,9 +33,9 @@ pub(crate) fn unreachable(url: &Url, error: reqwest::Error) -> Error {
     }
     let mut cause = hub_http::root_cause(error);
     if cause.contains("UnknownIssuer") || cause.contains("BadSignature") {
-        cause.push_str("; put its CA in the file ca.pem of the policy's credentials");
+        cause.push_str("; put its CA in the file ca.pem of its credentials");
     } else if cause.contains("InvalidContentType") {
-        cause.push_str("; if the registry has no TLS, set plainHttp");
+        cause.push_str("; if the registry has no TLS, an ImagePolicy can set plainHttp");
     }
     Error::Unreachable { host: host(url), cause }
 }

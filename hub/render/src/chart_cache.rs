@@ -52,15 +52,18 @@ impl ChartCache {
     }
 
     fn access(&self, name: &str, origin: &Origin) -> Result<Access, String> {
-        match (&self.credentials, &origin.oci) {
-            (Some(find), Some(oci)) => {
-                find(name)?.for_repository(&format!("{}/{}", oci.trim_end_matches('/'), origin.chart))
-            }
-            (Some(find), None) => find(name),
-            (None, _) => Err(format!(
-                "credentials {name} are required; pass --credentials-dir DIR, where DIR has a folder of that name"
-            )),
+        let access = self.credentials(name)?;
+        match &origin.oci {
+            Some(oci) => access.for_repository(&format!("{}/{}", oci.trim_end_matches('/'), origin.chart)),
+            None => Ok(access),
         }
+    }
+
+    pub(crate) fn credentials(&self, name: &str) -> Result<Access, String> {
+        let find = self.credentials.as_ref().ok_or_else(|| {
+            format!("credentials {name} are required; pass --credentials-dir DIR, where DIR has a folder of that name")
+        })?;
+        find(name)
     }
 
     /// A chart's archive, from the cache or downloaded and verified against `digest`. Blocks.

@@ -26,7 +26,9 @@ pub const CHART_CACHE_BYTES_MAX: u64 = 1 << 30;
 pub const CRD_CACHE_ENTRIES_MAX: usize = 1_024;
 /// Length of the annotation that lists an object's decrypted fields. Beyond it, the whole object is masked.
 pub const DECRYPTED_PATHS_BYTES_MAX: usize = 8 * 1024;
-/// Remote Kustomize bases of one source.
+/// The layer of an OCI artifact after decompression.
+pub const ARTIFACT_UNPACKED_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// Remote Kustomize bases and `from` folders of one source.
 pub const REMOTE_BASES_MAX: usize = 1_000;
 /// How much of an unused file `lint` reads to decide whether it is a manifest.
 pub const MANIFEST_SNIFF_BYTES_MAX: u64 = 64 * 1024;

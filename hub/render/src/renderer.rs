@@ -9,8 +9,8 @@ use hub_core::desired::{RenderInput, Tools};
 use crate::chart_cache::ChartCache;
 use crate::decryption::{Decryption, DecryptionKeys};
 use crate::engine::encrypted;
-use crate::engine::input::{Files, Read, archive_path};
-use crate::error::{RenderError, at_file, too_many_bytes};
+use crate::engine::input::{Files, Read, archive_path, verify_copy};
+use crate::error::{RenderError, at_file, hold_bundle, too_many_bytes};
 use crate::exec::{Programs, Runner};
 use crate::limits;
 use crate::rendered::Rendered;
@@ -92,6 +92,7 @@ impl Renderer {
         };
         let render =
             |input: &RenderInput| encrypted::render(Runner::new(&self.programs, is_wanted, decryption), input, &read);
+        verify_copy(input, &read).map_err(|defects| hold_bundle(input, defects))?;
         let rendered = render(input)?;
         crate::baseline::check(input, &rendered, render)?;
         crate::supplied::check(input, &rendered, render)?;

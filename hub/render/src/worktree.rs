@@ -2,6 +2,7 @@
 //! what the hub would for a commit with these files.
 
 mod ansible;
+mod artifact;
 mod duplicate_owners;
 mod facts;
 mod fetch_base;

@@ -1,11 +1,14 @@
-//! `drover lock`: pins the remote Helm charts and Kustomize bases that bundles use.
+//! `drover lock`: pins the remote Helm charts, Kustomize bases, folders and artifacts that bundles use.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Error, Result};
 use hub_core::desired::lock::LOCK_FILE;
+use hub_core::source::credentials::Access;
+use hub_core::source::remote_url::{artifact_repository, is_artifact_reference};
 use hub_core::source::tree::VENDOR_FOLDER;
+use hub_registry::{Client, Session};
 use hub_render::worktree::lock::{Outcome, lock};
 
 use super::RenderOptions;
@@ -26,7 +29,8 @@ pub struct Arguments {
 /// Fetches unpinned charts and bases, writes the lock file and prints the changes. Writes nothing if a fetch fails.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let Outcome { lock, changes, is_partial } =
-        lock(&arguments.path, arguments.update, &arguments.render_options.renderer()).map_err(Error::msg)?;
+        lock(&arguments.path, arguments.update, &arguments.render_options.renderer(), &pull_artifact)
+            .map_err(Error::msg)?;
     for change in &changes {
         output::write(&format!("{change}\n"))?;
     }
@@ -49,4 +53,15 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
         output::write_stderr(&format!("{LOCK_FILE} is up to date: {pins}"));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn pull_artifact(url: &str, reference: &str, access: Access) -> Result<(String, Vec<u8>), String> {
+    let repository = artifact_repository(url).filter(|_| is_artifact_reference(reference));
+    let repository = repository.ok_or("its pin is not a valid digest")?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
+    let mut session = Session::default();
+    let pulled =
+        runtime.block_on(async { Client::new(repository, false, access, &mut session)?.artifact(reference).await });
+    pulled.map(|(digest, layer)| (digest.to_string(), layer)).map_err(|error| error.to_string())
 }

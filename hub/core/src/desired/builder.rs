@@ -35,7 +35,15 @@ impl RecipeBuilder<'_> {
             let Some(stored) = self.resolve(&build.recipe.path.clone(), &mut build) else { return build };
             build.recipe.path = stored;
         }
+        match item.spec.from.as_ref().map(|from| self.pinned_copy(from, &mut build)).transpose() {
+            Ok(copy) => build.copy = copy,
+            Err(defect) => {
+                build.defects.push(defect);
+                return build;
+            }
+        }
         self.add_engine_inputs(&listed, &mut build);
+        build.attach_copy();
         let mut budget = PatchBudget::default();
         build.recipe.patches = self.patches("spec.patches", &item.spec.patches, &mut budget, &mut build);
         for (index, override_spec) in item.spec.overrides.iter().enumerate() {
@@ -72,7 +80,8 @@ impl RecipeBuilder<'_> {
         let mut reader = InputCollector::new(self.snapshot);
         reader.values_bytes = build.values_bytes;
         for (index, file) in override_spec.values_files.iter().enumerate() {
-            match reader.values(&build.recipe.path, file) {
+            let (folder, path) = build.place(file);
+            match reader.values(&folder, path) {
                 Some(layers) => extra.values.extend(layers),
                 None => {
                     let message = format!("values file {file} does not exist; give its path from the bundle's folder");
@@ -115,8 +124,9 @@ impl RecipeBuilder<'_> {
                 let message = "components need a kustomization; add a kustomization.yaml, or use patches";
                 return build.defects.push(self.item.defect(&field, message));
             }
+            let (base, folder) = build.place(folder);
             if let EngineInput { engine: Engine::Kustomize { root }, additions, files, needs } =
-                self.kustomize(&field, folder, listed, build)
+                self.kustomize_from(&field, &base, folder, listed, build)
             {
                 extra.additions.extend(&additions);
                 extra.additions.components.push(root);
@@ -129,13 +139,16 @@ impl RecipeBuilder<'_> {
     /// Applies the bundle's settings and the hub's rules to the charts that the bundle's files name.
     fn configure(&self, mut additions: Additions, mut remotes: Remotes, build: &mut RecipeBuild) -> Additions {
         let render = self.item.spec.render.clone().unwrap_or_default();
-        let credentials_for = |origin: &Origin| {
+        let credentials_for = |wanted: &str| {
             let mut all = render.chart_credentials.iter();
-            let found = all.find(|(url, _)| url.trim_end_matches('/') == origin.url().trim_end_matches('/'));
+            let found = all.find(|(url, _)| url.trim_end_matches('/') == wanted.trim_end_matches('/'));
             found.map(|(_, name)| name.clone())
         };
         for (origin, credentials) in &mut remotes.charts {
-            *credentials = credentials_for(origin);
+            *credentials = credentials_for(origin.url());
+        }
+        for base in remotes.bases.values_mut().filter(|base| base.is_artifact()) {
+            base.credentials = credentials_for(&base.url);
         }
         build.remotes.extend(remotes);
         for helm in additions.inflations.iter_mut().map(|item| &mut item.helm) {
@@ -147,7 +160,7 @@ impl RecipeBuilder<'_> {
         let inflated = additions.inflations.iter_mut().map(|item| &mut item.helm.chart);
         for chart in additions.subcharts.iter_mut().map(|item| &mut item.chart).chain(inflated) {
             let Chart::Archive { origin, credentials, .. } = chart else { continue };
-            *credentials = credentials_for(origin);
+            *credentials = credentials_for(origin.url());
             if origin.is_local_host() && !self.rules.is_local {
                 let message = format!("{} is on the hub's own machine; serve it from another host", origin.describe());
                 build.defects.push(self.item.defect("spec.path", message));
@@ -180,7 +193,7 @@ impl RecipeBuilder<'_> {
     }
 
     fn own_engine_input(&self, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
-        let path = build.recipe.path.clone();
+        let path = build.content_folder().to_owned();
         let render = self.item.spec.render.clone().unwrap_or_default();
         if let Some(ansible) = &render.ansible {
             return self.ansible(ansible, build);
@@ -208,7 +221,19 @@ impl RecipeBuilder<'_> {
     }
 
     fn kustomize(&self, field: &str, folder: &str, listed: &ListedVariables, build: &mut RecipeBuild) -> EngineInput {
-        let Some(root) = join(&build.recipe.path, folder) else {
+        let base = build.content_folder().to_owned();
+        self.kustomize_from(field, &base, folder, listed, build)
+    }
+
+    fn kustomize_from(
+        &self,
+        field: &str,
+        base: &str,
+        folder: &str,
+        listed: &ListedVariables,
+        build: &mut RecipeBuild,
+    ) -> EngineInput {
+        let Some(root) = join(base, folder) else {
             build.defects.push(self.item.defect(field, format!("path {folder:?} is outside the source")));
             return EngineInput::default();
         };
@@ -236,7 +261,8 @@ impl RecipeBuilder<'_> {
                 Chart::default()
             }
             Ok(Some(origin)) if origin.is_local_host() && !self.rules.is_local => {
-                let position = if origin.repo.is_some() { "repo" } else { "oci" };
+                let position =
+                    origin.archive_url().map_or(if origin.repo.is_some() { "repo" } else { "oci" }, |_| "url");
                 let message = "charts on the hub's own machine are allowed only if the root source is a local path";
                 build.defects.push(self.item.defect(&field(position), message));
                 Chart::default()
@@ -249,7 +275,8 @@ impl RecipeBuilder<'_> {
         }
         let mut values_files = Vec::new();
         for (index, file) in spec.values_files.iter().enumerate() {
-            let target = join(&build.recipe.path, file);
+            let (folder, path) = build.place(file);
+            let target = join(&folder, path);
             let Some(target) = target.filter(|target| reader.expects_file(target)) else {
                 let message = format!("values file {file} does not exist in the source");
                 build.defects.push(self.item.defect(&field(&format!("valuesFiles.{index}")), message));
@@ -290,7 +317,7 @@ impl RecipeBuilder<'_> {
 
     fn folder_chart(&self, folder: &str, reader: &mut InputCollector<'_>, build: &mut RecipeBuild) -> Chart {
         let field = "spec.render.helm.chart";
-        let Some(root) = join(&build.recipe.path, folder) else {
+        let Some(root) = join(build.content_folder(), folder) else {
             build.defects.push(self.item.defect(field, format!("chart {folder:?} is outside the source")));
             return Chart::default();
         };
@@ -314,7 +341,7 @@ impl RecipeBuilder<'_> {
         reader: &mut InputCollector<'_>,
         build: &mut RecipeBuild,
     ) -> Chart {
-        let field = "spec.render.helm.chart";
+        let field = if origin.archive_url().is_some() { "spec.render.helm.url" } else { "spec.render.helm.chart" };
         let unpinned = || {
             let chart = origin.describe();
             self.item

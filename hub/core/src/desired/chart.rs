@@ -44,7 +44,11 @@ pub(super) fn collect_files(root: &str, reader: &mut InputCollector<'_>) {
 /// Such as `podinfo-6.5.0`, the form of `helm list`.
 pub(super) fn name_and_version(chart: &Chart, snapshot: &Snapshot) -> Option<String> {
     let text = match chart {
-        Chart::Archive { origin, .. } => format!("{}-{}", origin.chart, origin.version),
+        Chart::Archive { origin, .. } => match (origin.archive_url(), origin.manifest_digest()) {
+            (Some(url), _) => url.split('?').next()?.rsplit('/').next()?.trim_end_matches(".tgz").to_owned(),
+            (_, Some(digest)) => format!("{}@{digest}", origin.chart),
+            _ => format!("{}-{}", origin.chart, origin.version),
+        },
         Chart::Folder(folder) => {
             let root = yaml::read(snapshot.read(&snapshot.resolve(&join(folder, "Chart.yaml")?).ok()?)?)
                 .ok()?

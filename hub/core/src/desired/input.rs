@@ -52,7 +52,7 @@ impl RenderInput {
     /// Its own files and those of its providers.
     pub fn all_files(&self) -> impl Iterator<Item = &InputFile> {
         let providers = self.providers.iter().filter_map(|provider| provider.input.as_deref());
-        self.files.iter().chain(providers.flat_map(|input| &input.files))
+        self.files.iter().chain(self.additions.other_files()).chain(providers.flat_map(|input| &input.files))
     }
 
     /// The charts to fetch: origin, name of the credentials, and digest.
@@ -96,6 +96,17 @@ pub struct Additions {
     pub linked_folders: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub broken_links: Vec<BrokenLink>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy: Option<PinnedCopy>,
+}
+
+/// The stored copy of a bundle's `from`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct PinnedCopy {
+    pub url: String,
+    pub base: Base,
+    /// The files that the engine does not read. They are needed to verify the digest.
+    pub other_files: Vec<InputFile>,
 }
 
 /// A link in a chart that cannot be followed. Only the renderer sees all templates, and so whether it matters.
@@ -109,6 +120,10 @@ pub struct BrokenLink {
 }
 
 impl Additions {
+    pub(super) fn other_files(&self) -> impl Iterator<Item = &InputFile> {
+        self.copy.iter().flat_map(|copy| &copy.other_files)
+    }
+
     pub(super) fn extend(&mut self, other: &Self) {
         fn add<T: Clone + PartialEq>(to: &mut Vec<T>, items: &[T]) {
             for item in items {
@@ -155,7 +170,7 @@ pub struct Base {
     pub digest: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct InputFile {
     /// Relative to the source's path.
     pub path: String,

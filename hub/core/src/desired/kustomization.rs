@@ -220,11 +220,12 @@ impl Walk<'_> {
 
     /// Follows a URL to the copy that `drover lock` stored.
     fn remote(&mut self, location: Location<'_>, url: &str, accepts: Accepts) {
-        let RemoteBase { folder, path, .. } = match RemoteBase::parse(url) {
+        let base = match RemoteBase::parse(url) {
             Ok(base) => base,
             Err(message) => return self.reject(location, message),
         };
-        self.reader.remotes.bases.insert(url.to_owned());
+        let (folder, path) = (base.folder.clone(), base.path.clone());
+        self.reader.remotes.bases.insert(url.to_owned(), base);
         let digest = self.reader.lock().bases.get(url).map(|locked| locked.digest.clone());
         let target = join(&folder, &path).filter(|target| self.reader.kind_at(target) != PathKind::Missing);
         let (Some(digest), Some(target)) = (digest, target) else {

@@ -8,6 +8,7 @@ use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
 use crate::source::catalog::spec::HelmSpec;
+use crate::source::remote_url::is_digest;
 use crate::source::yaml;
 
 /// The path of the lock, relative to the source's path.
@@ -15,6 +16,7 @@ pub const LOCK_FILE: &str = "drover.lock";
 const API_VERSION: &str = "drover.dev/v1alpha1";
 /// Adds resolved version ranges and remote bases. A lock without them keeps the first version, which older releases read.
 const API_VERSION_2: &str = "drover.dev/v1alpha2";
+const CHART_SCHEMES: [&str; 3] = ["https://", "http://127.0.0.1:", "http://localhost:"];
 const KIND: &str = "Lock";
 
 /// The content of `drover.lock`.
@@ -22,7 +24,7 @@ const KIND: &str = "Lock";
 pub struct Lock {
     /// In file order.
     pub charts: Vec<Locked>,
-    /// Remote Kustomize bases, by URL.
+    /// Remote Kustomize bases and the content of `from`, by URL.
     pub bases: BTreeMap<String, LockedBase>,
 }
 
@@ -30,7 +32,7 @@ pub struct Lock {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LockedBase {
-    /// The commit that was fetched; `None` for a single file.
+    /// The commit or OCI manifest that was fetched; `None` for a single file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     /// `sha256:…` over the paths and contents of the stored files.
@@ -41,14 +43,15 @@ pub struct LockedBase {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Origin {
-    /// A chart repository, `https://…`.
+    /// A chart repository, `https://…`. With an empty `chart` and `version`, the archive itself, in a form that older
+    /// releases can parse.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repo: Option<String>,
     /// A folder of an OCI registry, `oci://…`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oci: Option<String>,
     pub chart: String,
-    /// Its version, or a range for a chart dependency or an entry of `helmCharts`.
+    /// Its version, the digest of its OCI manifest, or a range for a chart dependency or an entry of `helmCharts`.
     pub version: String,
 }
 
@@ -111,6 +114,12 @@ impl Origin {
     /// The origin of a bundle's chart; `None` if the chart is stored in the source. An error names the field below
     /// `spec.render.helm`.
     pub fn of(spec: &HelmSpec) -> Result<Option<Self>, (&'static str, String)> {
+        if spec.digest.is_some() && (spec.oci.is_none() || spec.version.is_some()) {
+            return Err(("digest", "digest requires oci, and replaces version; remove one of them".into()));
+        }
+        if let Some(url) = &spec.url {
+            return Self::of_archive(url, spec).map(Some).map_err(|message| ("url", message.into()));
+        }
         let (repo, oci) = (spec.repo.clone(), spec.oci.clone());
         match (&repo, &oci) {
             (None, None) => {
@@ -126,7 +135,7 @@ impl Origin {
                 };
             }
             (Some(_), Some(_)) => return Err(("oci", "set only one of repo and oci".into())),
-            (Some(url), None) if !is_safe(url, &["https://", "http://127.0.0.1:", "http://localhost:"]) => {
+            (Some(url), None) if !is_safe(url, &CHART_SCHEMES) => {
                 return Err(("repo", format!("repo {url:?} must be an https:// URL without credentials")));
             }
             (None, Some(url)) if !is_safe(url, &["oci://"]) => {
@@ -148,13 +157,38 @@ impl Origin {
             text.starts_with(|first: char| first.is_ascii_digit() || first == 'v')
                 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-+.".contains(&byte))
         };
-        match spec.version.as_deref() {
+        match spec.version.as_deref().or(spec.digest.as_deref()) {
             None => Err(("version", "version is required with repo or oci; set the chart's exact version".into())),
-            Some(version) if !is_exact(version) => {
+            Some(digest) if spec.digest.is_some() && !is_digest(digest) => {
+                Err(("digest", "digest must be `sha256:` followed by 64 hex digits".into()))
+            }
+            Some(version) if spec.digest.is_none() && !is_exact(version) => {
                 Err(("version", format!("{version:?} is not an exact version; ranges are not supported here")))
             }
             Some(version) => Ok(Some(Self { repo, oci, chart: spec.chart.clone(), version: version.into() })),
         }
+    }
+
+    fn of_archive(url: &str, spec: &HelmSpec) -> Result<Self, &'static str> {
+        if spec.repo.is_some() || spec.oci.is_some() || spec.version.is_some() || !matches!(&*spec.chart, "" | ".") {
+            return Err("url names the archive itself; remove chart, version, repo and oci");
+        }
+        if !is_safe(url, &CHART_SCHEMES) {
+            return Err("url must be an https:// URL without credentials");
+        }
+        Ok(Self { repo: Some(url.into()), oci: None, chart: String::new(), version: String::new() })
+    }
+
+    /// The URL of the archive, if the chart is in no repository.
+    #[must_use]
+    pub fn archive_url(&self) -> Option<&str> {
+        self.repo.as_deref().filter(|_| self.chart.is_empty())
+    }
+
+    /// The digest of the OCI manifest, if it selects the chart.
+    #[must_use]
+    pub fn manifest_digest(&self) -> Option<&str> {
+        Some(&*self.version).filter(|version| self.oci.is_some() && is_digest(version))
     }
 
     /// Whether the host is a loopback or link-local address. Services there tend to trust any caller, so write access
@@ -190,6 +224,9 @@ impl Origin {
     #[must_use]
     pub fn describe(&self) -> String {
         let url = self.url();
+        if self.archive_url().is_some() {
+            return format!("chart {url}");
+        }
         format!("chart {} {} from {url}", self.chart, self.version)
     }
 }
@@ -337,6 +374,11 @@ mod tests {
         assert_eq!(field(r#"{"repo":"http://x","chart":"c","version":"1"}"#), "repo");
         assert_eq!(field(r#"{"repo":"https://u:p@x","chart":"c","version":"1"}"#), "repo");
         assert_eq!(field(r#"{"repo":"https://x","oci":"oci://x","chart":"c","version":"1"}"#), "oci");
+        assert_eq!(field(r#"{"url":"https://x/c.tgz","version":"1"}"#), "url");
+        assert_eq!(field(r#"{"url":"https://u:p@x/c.tgz"}"#), "url");
+        assert_eq!(field(r#"{"url":"http://x/c.tgz"}"#), "url");
+        assert_eq!(field(r#"{"oci":"oci://x","chart":"c","digest":"sha256:1"}"#), "digest");
+        assert_eq!(field(&format!(r#"{{"repo":"https://x","chart":"c","digest":"sha256:{:064}"}}"#, 1)), "digest");
         assert_eq!(field(r#"{"oci":"https://x","chart":"c","version":"1"}"#), "oci");
     }
 }

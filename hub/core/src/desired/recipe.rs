@@ -8,7 +8,7 @@ use proto_model::Settings;
 
 use super::collector::InputCollector;
 use super::early_binding::NeededVariable;
-use super::input::{Additions, Engine, InputFile, Patch, Values};
+use super::input::{Additions, Engine, InputFile, Patch, PinnedCopy, Values};
 use super::remote::Remotes;
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Declared, Defect};
@@ -71,7 +71,7 @@ impl OverrideInput {
 
 impl Recipe {
     pub fn files(&self) -> impl Iterator<Item = &InputFile> {
-        let own = self.engine_inputs.iter().flat_map(|input| &input.files);
+        let own = self.engine_inputs.iter().flat_map(|input| input.files.iter().chain(input.additions.other_files()));
         own.chain(self.overrides.iter().flat_map(|extra| &extra.files))
     }
 
@@ -126,6 +126,8 @@ pub(super) struct RecipeBuild {
     pub(super) scanned_paths: usize,
     pub(super) remotes: Remotes,
     pub(super) values_bytes: usize,
+    /// Set for a bundle with `from`.
+    pub(super) copy: Option<PinnedCopy>,
 }
 
 impl RecipeBuild {

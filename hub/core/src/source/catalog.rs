@@ -9,6 +9,7 @@
 mod admission;
 mod amount;
 mod ansible_spec;
+mod content_spec;
 mod cycles;
 mod document;
 mod enroll_grant;

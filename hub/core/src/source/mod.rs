@@ -9,6 +9,7 @@ pub mod encrypted;
 pub mod image;
 pub mod kind_scope;
 pub mod links;
+pub mod remote_url;
 pub mod selector;
 pub mod tree;
 pub mod window;

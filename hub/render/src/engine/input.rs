@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::desired::RenderInput;
 pub(crate) use hub_core::desired::resolve;
-use hub_core::source::catalog::Defect;
+use hub_core::desired::{Base, RenderInput};
+use hub_core::source::catalog::{Defect, DefectReason};
 use proto_model::Digest;
 
 use crate::error::{at_file, too_large, too_many_bytes};
@@ -26,6 +26,23 @@ pub(crate) fn archive_path(digest: &Digest) -> String {
 pub(crate) fn folder_digest(files: &Files, folder: &str) -> String {
     let parts = below(files, folder).flat_map(|(path, bytes)| [path.as_bytes(), &**bytes]);
     format!("sha256:{}", Digest::of_parts(parts))
+}
+
+/// Checks the stored copy of remote content against `drover.lock`.
+pub(crate) fn verify_base(url: &str, base: &Base, files: &Files) -> Result<(), Vec<Defect>> {
+    if folder_digest(files, &base.folder) == base.digest {
+        return Ok(());
+    }
+    let message = format!("this copy of {url} does not match drover.lock; run `drover lock` and commit all its files");
+    Err(vec![at_file(&base.folder, message).with_reason(DefectReason::NotPinned)])
+}
+
+/// Checks the copy of a bundle's `from`.
+pub(crate) fn verify_copy(input: &RenderInput, read: Read<'_>) -> Result<(), Vec<Defect>> {
+    let Some(copy) = &input.additions.copy else { return Ok(()) };
+    let files =
+        input.files.iter().chain(&copy.other_files).filter_map(|file| Some((file.path.clone(), read(&file.path)?)));
+    verify_base(&copy.url, &copy.base, &files.collect())
 }
 
 pub(crate) const LFS_POINTER_ERROR: &str =

@@ -70,7 +70,9 @@ impl Programs {
         let mut tls_args = Vec::new();
         if let Some(access) = access {
             tls_args = write_credentials(&work_dir, origin, access).map_err(failed)?;
-            if let Some(repo) = &origin.repo {
+            if let Some(url) = origin.archive_url() {
+                register_archive(&work_dir, url, access)?;
+            } else if let Some(repo) = &origin.repo {
                 let (args, password) = repo_add_arguments(repo, access, &tls_args)?;
                 self.run_online(Tool::Helm, &work_dir, args, network_access(), password)?;
                 // `helm repo add` has stored the TLS flags.
@@ -80,7 +82,7 @@ impl Programs {
         let args = arguments(origin, access.is_some(), &folder).into_iter().chain(tls_args).collect();
         self.run_online(Tool::Helm, &work_dir, args, network_access(), None)?;
         let mut files = std::fs::read_dir(&folder).map_err(failed)?.flatten().map(|entry| entry.path());
-        let archive = files.find(|path| path.extension().is_some_and(|end| end == "tgz"));
+        let archive = files.find(|path| path.is_file());
         let archive = archive.ok_or_else(|| Failure::Stderr("helm pull produced no archive".into()))?;
         let length = std::fs::metadata(&archive).map_err(failed)?.len();
         let max = limits::FILE_BYTES_MAX;
@@ -94,14 +96,18 @@ impl Programs {
 fn arguments(origin: &Origin, is_registered: bool, folder: &Path) -> Vec<String> {
     let mut args = vec!["pull".to_owned()];
     match (&origin.repo, &origin.oci) {
+        (Some(url), _) if origin.archive_url().is_some() => args.push(url.clone()),
         (Some(_), _) if is_registered => args.push(format!("{REPOSITORY}/{}", origin.chart)),
         (Some(repo), _) => args.extend([origin.chart.clone(), "--repo".into(), repo.clone()]),
         (None, oci) => {
             let folder = oci.as_deref().unwrap_or_default().trim_end_matches('/');
-            args.push(format!("{folder}/{}", origin.chart));
+            let digest = origin.manifest_digest().map(|digest| format!("@{digest}")).unwrap_or_default();
+            args.push(format!("{folder}/{}{digest}", origin.chart));
         }
     }
-    args.extend(["--version".into(), origin.version.clone()]);
+    if origin.archive_url().or(origin.manifest_digest()).is_none() {
+        args.extend(["--version".into(), origin.version.clone()]);
+    }
     args.extend(["--destination".into(), folder.to_string_lossy().into_owned()]);
     args
 }
@@ -121,6 +127,32 @@ fn write_credentials(work_dir: &WorkDir, origin: &Origin, access: &Access) -> io
         work_dir.write_private(REGISTRIES, registry_config(oci, login).as_bytes())?;
     }
     Ok(args)
+}
+
+/// `helm pull URL` takes a password only as an argument, or from a known repository whose index lists the URL. This
+/// writes such a repository.
+fn register_archive(work_dir: &WorkDir, url: &str, access: &Access) -> Result<(), Failure> {
+    let (user, password) = match &access.login {
+        None => return Ok(()),
+        Some(Login::Basic { user, password }) => (user, password),
+        Some(Login::Bearer(_)) => return Err(bearer_error(access)),
+    };
+    let known = json!({"repositories": [{"name": REPOSITORY, "url": url, "username": user, "password": **password}]});
+    let chart = json!({"apiVersion": "v2", "name": "archive", "version": "1.0.0", "urls": [url]});
+    let index = json!({"apiVersion": "v1", "entries": {"archive": [chart]}});
+    let index_path = format!("helm/cache/repository/{REPOSITORY}-index.yaml");
+    for (path, content) in [("helm/config/repositories.yaml", known), (index_path.as_str(), index)] {
+        let written = work_dir.write_private(path, Zeroizing::new(content.to_string()).as_bytes());
+        written.map_err(|error| Failure::Start(format!("cannot write {path}: {error}")))?;
+    }
+    Ok(())
+}
+
+fn bearer_error(Access { name, location: place, .. }: &Access) -> Failure {
+    Failure::Stderr(format!(
+        "credentials {name} ({place}) have a bearerToken, which Helm supports only for OCI registries; provide \
+         username and password, or a token"
+    ))
 }
 
 /// A Docker config file with a login for this registry only.
@@ -150,14 +182,7 @@ fn repo_add_arguments(
             args.extend([format!("--username={user}"), "--password-stdin".into()]);
             Ok((args, Some(Zeroizing::new(password.as_bytes().to_vec()))))
         }
-        Some(Login::Bearer(_)) => {
-            let Access { name, location: place, .. } = access;
-            let reason = format!(
-                "credentials {name} ({place}) have a bearerToken, which Helm supports only for OCI \
-                     registries; provide username and password, or a token"
-            );
-            Err(Failure::Stderr(reason))
-        }
+        Some(Login::Bearer(_)) => Err(bearer_error(access)),
     }
 }
 
@@ -230,6 +255,9 @@ fn ca_advice(origin: &Origin, access: Option<&Access>) -> String {
 }
 
 fn credentials_field(origin: &Origin) -> String {
+    if origin.archive_url().is_some() {
+        return "`credentials: NAME` beside url".into();
+    }
     format!(
         "`render.chartCredentials: {{URL: NAME}}` for a dependency or helmCharts, or otherwise `credentials: \
              NAME` beside {}",

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use hub_core::desired::lock::{LOCK_FILE, Lock, Locked, LockedBase, Origin};
-use hub_core::desired::remote::{RemoteBase, Remotes};
+use hub_core::desired::remote::{RemoteBase, Remotes, is_same_from, vendor_folder};
 use hub_core::desired::{SourceRecipes, source_recipes};
 use hub_core::source::catalog::{Cache, Catalog, parse};
 use hub_core::source::tree::{File, Mode, Snapshot, VENDOR_FOLDER, is_declaration, is_vendored};
 use proto_model::Digest;
 
+use super::fetch_base::Fetcher;
+pub use super::fetch_base::PullArtifact;
 use super::{SOURCE, fetch_base, recipe_options, tree};
 use crate::engine::helm::version_of;
 use crate::engine::input::{Files, folder_digest, join};
@@ -29,7 +31,7 @@ pub struct Outcome {
 
 /// Pins the remote content of the source in a folder. With `update`, existing pins are resolved again. Nothing is
 /// written until every fetch has succeeded.
-pub fn lock(root: &Path, update: bool, renderer: &Renderer) -> Result<Outcome, String> {
+pub fn lock(root: &Path, update: bool, renderer: &Renderer, pull: PullArtifact<'_>) -> Result<Outcome, String> {
     let path = root.join(LOCK_FILE);
     let mut snapshot = tree::paths(root).map_err(|error| error.to_string())?;
     let before = match fs::read(&path) {
@@ -45,7 +47,8 @@ pub fn lock(root: &Path, update: bool, renderer: &Renderer) -> Result<Outcome, S
     tree::read(root, &mut snapshot, declarations).map_err(|error| error.to_string())?;
     let parsed = parse(&snapshot, SOURCE, None, &mut Cache::default());
     let (outcome, folders) = (Outcome::default(), BTreeMap::new());
-    let mut locker = Locker { root, update, renderer, before, snapshot, outcome, folders };
+    let fetcher = Fetcher::new(pull, &renderer.charts);
+    let mut locker = Locker { root, update, renderer, fetcher, before, snapshot, outcome, folders };
     let wanted = locker.pin_all(&parsed.catalog)?;
     locker.outcome.is_partial =
         wanted.remotes.is_partial || !wanted.held.is_empty() || parsed.defects.iter().any(|defect| !defect.note);
@@ -66,6 +69,7 @@ struct Locker<'a> {
     root: &'a Path,
     update: bool,
     renderer: &'a Renderer,
+    fetcher: Fetcher<'a>,
     before: Lock,
     /// The tree as it will be with the pins so far.
     snapshot: Snapshot,
@@ -93,8 +97,8 @@ impl Locker<'_> {
             {
                 self.pin_chart(origin, credentials.as_deref())?;
             }
-            for url in wanted.remotes.bases.iter().filter(|url| !so_far.bases.contains_key(*url)) {
-                self.pin_base(url).map_err(|reason| format!("base {url} cannot be pinned: {reason}"))?;
+            for (url, base) in wanted.remotes.bases.iter().filter(|(url, _)| !so_far.bases.contains_key(*url)) {
+                self.pin_base(url, base).map_err(|reason| format!("base {url} cannot be pinned: {reason}"))?;
             }
             if self.outcome.lock == so_far {
                 return Ok(wanted);
@@ -115,6 +119,9 @@ impl Locker<'_> {
         let archive = self.renderer.charts.fetch(&self.renderer.programs, origin, credentials)?;
         let is_other = |version: &String| version.trim_start_matches('v') != origin.version.trim_start_matches('v');
         let (digest, resolved) = (Digest::of(&archive), version_of(&archive).filter(is_other));
+        if origin.archive_url().is_some() && resolved.is_none() {
+            return Err(format!("{} is not a chart archive; give the URL of the .tgz file itself", origin.describe()));
+        }
         if old.map(|old| old.digest) != Some(digest) {
             let action = if old.is_some() { "changed" } else { "pinned" };
             let version = resolved.as_ref().map(|version| format!(" at {version}")).unwrap_or_default();
@@ -124,14 +131,20 @@ impl Locker<'_> {
         Ok(())
     }
 
-    fn pin_base(&mut self, url: &str) -> Result<(), String> {
-        let base = RemoteBase::parse(url)?;
+    fn pin_base(&mut self, url: &str, base: &RemoteBase) -> Result<(), String> {
         let old = self.before.bases.get(url);
         let kept = old.filter(|_| !self.update);
-        let stored = fetch_base::read(&self.root.join(&base.folder), None).unwrap_or_default();
+        let stored = fetch_base::read(&self.root.join(&base.folder)).unwrap_or_default();
+        // Naming another file of a pinned `from` must not move it to a newer commit.
+        let sibling = self.before.bases.iter().find(|(key, _)| !self.update && is_same_from(key, url));
+        let pinned = kept.or(sibling.map(|(_, locked)| locked)).and_then(|locked| locked.commit.as_deref());
+        let with_pin = |reason: String| match pinned {
+            Some(commit) => format!("{reason}; it is pinned at {commit}, until `drover lock --update`"),
+            None => reason,
+        };
         let (files, commit) = match kept {
             Some(kept) if kept.digest == folder_digest(&stored, "") => (stored.clone(), kept.commit.clone()),
-            _ => fetch_base::fetch(&base, kept.and_then(|kept| kept.commit.as_deref()))?,
+            _ => self.fetcher.fetch(base, pinned).map_err(with_pin)?,
         };
         let locked = LockedBase { commit, digest: folder_digest(&files, "") };
         if kept.is_some_and(|kept| *kept != locked) {
@@ -165,7 +178,7 @@ impl Locker<'_> {
                 lock.bases.insert(url.clone(), locked.clone());
             } else {
                 changes.push(format!("removed base {url}"));
-                self.folders.extend(RemoteBase::parse(url).map(|base| (base.folder, Files::new())));
+                self.folders.insert(vendor_folder(url), Files::new());
             }
         }
     }

@@ -59,7 +59,9 @@ impl Fixture {
     }
 
     fn lock(&self, update: bool) -> Result<Vec<String>> {
-        Ok(hub_render::worktree::lock::lock(&self.source, update, &renderer()?).map_err(Error::msg)?.changes)
+        Ok(hub_render::worktree::lock::lock(&self.source, update, &renderer()?, &|_, _, _| Err("no registry".into()))
+            .map_err(Error::msg)?
+            .changes)
     }
 
     fn has(&self, name: &str, value: &str) -> Result<()> {

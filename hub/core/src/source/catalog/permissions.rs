@@ -59,10 +59,12 @@ impl May {
             defects.push(item.defect("spec.render.helm.credentials", message));
         }
         let names = item.spec.render.iter().flat_map(|render| render.chart_credentials.values());
-        for name in names.filter(|name| !self.credentials.contains(*name)) {
+        let from = item.spec.from.iter().flat_map(|from| &from.credentials).map(|name| ("spec.from.credentials", name));
+        let names = names.map(|name| ("spec.render.chartCredentials", name)).chain(from);
+        for (field, name) in names.filter(|(_, name)| !self.credentials.contains(*name)) {
             let message =
                 format!("this source may not use credentials {name}; add the name to may.credentials of its Source");
-            defects.push(item.defect("spec.render.chartCredentials", message));
+            defects.push(item.defect(field, message));
         }
         defects.extend(self.account_problem(&item.spec).map(|message| item.defect("spec.serviceAccount", message)));
         defects

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 pub use super::ansible_spec::*;
+pub use super::content_spec::{FoldersSpec, FromSpec};
 pub use super::enroll_grant::EnrollGrant;
 pub use super::image_spec::*;
 pub use super::metric_spec::*;
@@ -141,6 +142,12 @@ pub struct BundleSpec {
     /// Live fields: scalars that each cluster reports from the bundle's live objects. Changing them starts no rollout.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub report: Vec<ReportedField>,
+    /// Takes the manifests, chart or kustomization from another Git repository or an OCI artifact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<FromSpec>,
+    /// Declares one bundle for each matching folder. `path` is then relative to that folder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folders: Option<FoldersSpec>,
 }
 
 /// Syntax of variable references.
@@ -210,7 +217,7 @@ pub struct HelmSpec {
     /// The chart's exact version, with `repo` or `oci`. `drover lock` pins its digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Name of a folder in the hub's credentials directory, for `repo` or `oci`. An additional source may use only
+    /// Name of a folder in the hub's credentials directory, for a remote chart. An additional source may use only
     /// those listed in its `may.credentials`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<String>,
@@ -226,6 +233,12 @@ pub struct HelmSpec {
     /// How to handle `lookup` calls in templates.
     #[serde(default)]
     pub lookup: Lookup,
+    /// URL of the chart's archive (`https://…`), instead of `chart`, `repo` and `version`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// With `oci`, the digest of the chart's manifest (`sha256:…`), instead of `version`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
 }
 
 /// How to handle `lookup` calls in templates.

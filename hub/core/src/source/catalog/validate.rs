@@ -3,6 +3,7 @@
 mod ansible;
 mod apply_options;
 mod enroll_grants;
+mod from;
 mod metric_gates;
 mod overrides;
 mod report;
@@ -268,6 +269,7 @@ pub(super) fn bundle(item: &Declared<BundleSpec>, out: &mut Vec<Finding>) {
     bundle_fields(item, &mut findings);
     variables(item, &mut findings);
     render(item, &mut findings);
+    from::check(&item.spec, &mut findings);
     apply_options::check(item, &mut findings);
     report::check(&item.spec.report, &mut findings);
     ansible::check(item, &mut findings);

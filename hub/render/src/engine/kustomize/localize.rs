@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use hub_core::desired::RenderInput;
-use hub_core::source::catalog::{Defect, DefectReason};
+use hub_core::source::catalog::Defect;
 use serde_json::{Map, Value as Json};
 
 use super::graph;
 use crate::engine::helm;
-use crate::engine::input::{Files, Read, folder_digest, join, resolve};
+use crate::engine::input::{Files, Read, join, resolve, verify_base};
 use crate::error::{RenderError, at_file, too_many_bytes};
 use crate::exec::Runner;
 use crate::limits;
@@ -45,14 +45,7 @@ const PATH_FIELDS: [&str; 19] = [
 
 /// Checks the stored copies of remote bases against `drover.lock`.
 pub(super) fn verify_bases(input: &RenderInput, files: &Files) -> Result<(), Vec<Defect>> {
-    for (url, base) in &input.additions.bases {
-        if folder_digest(files, &base.folder) != base.digest {
-            let message =
-                format!("this copy of {url} does not match drover.lock; run `drover lock` and commit all its files");
-            return Err(vec![at_file(&base.folder, message).with_reason(DefectReason::NotPinned)]);
-        }
-    }
-    Ok(())
+    input.additions.bases.iter().try_for_each(|(url, base)| verify_base(url, base, files))
 }
 
 /// The output of `helmCharts`, by the file of the kustomization.

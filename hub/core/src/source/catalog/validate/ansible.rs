@@ -14,7 +14,7 @@ use crate::source::selector::check_label;
 const FIELD: &str = "spec.render.ansible";
 
 /// Fields that apply only to Kubernetes objects, with the alternative if there is one.
-const KUBERNETES_ONLY: [(&str, &str); 20] = [
+const KUBERNETES_ONLY: [(&str, &str); 21] = [
     ("namespace", ""),
     ("patches", ""),
     ("ignore", ""),
@@ -25,6 +25,7 @@ const KUBERNETES_ONLY: [(&str, &str); 20] = [
     ("variableSyntax", ""),
     ("preflight", ""),
     ("report", ""),
+    ("from", ""),
     ("replaceStuckPods", ""),
     ("replaces", "; to rename a bundle without changing its hosts, drop its removalPlaybook first"),
     ("health", " and use render.ansible.healthPlaybook"),
