@@ -56,6 +56,10 @@ pub const INPUT_FILES_PER_SOURCE_MAX: usize = 2_000_000;
 /// Paths scanned to find the input files of one source's bundles, counting a path once per bundle.
 pub const SCANNED_PATHS_PER_SOURCE_MAX: usize = 50_000_000;
 pub const BUNDLES_PER_SOURCE_MAX: usize = 10_000;
+/// Patterns in the `folders` of one declaration.
+pub const FOLDER_GLOBS_MAX: usize = 100;
+/// Folders that the patterns of one source are compared with, counted once per pattern.
+pub const FOLDER_COMPARISONS_MAX: usize = 5_000_000;
 /// Protected kinds that one rollout policy names.
 pub const PROTECTED_KINDS_MAX: usize = 64;
 pub const CLUSTERS_MAX: usize = 20_000;

@@ -15,6 +15,7 @@ mod document;
 mod enroll_grant;
 mod facts;
 mod features;
+mod folders;
 mod guard;
 mod image_policies;
 mod image_spec;
@@ -120,6 +121,9 @@ pub struct Declared<S> {
     /// The line of each field, by a path such as `spec.rollout` or `spec.dependsOn.0`.
     pub lines: BTreeMap<String, u32>,
     pub spec: S,
+    /// For a bundle that `folders` generated, the name of its declaration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
 }
 
 /// An error in a source or, if `note` is set, a warning.

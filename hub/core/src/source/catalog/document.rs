@@ -43,7 +43,7 @@ const KINDS: [(&str, Kind); 10] = [
 ];
 
 /// A parsed document. It records neither source nor file, so that identical content is parsed only once.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ParsedDocument {
     pub(super) line: u32,
     /// Kind and name, if they could be read.
@@ -54,6 +54,8 @@ pub(super) struct ParsedDocument {
     pub(super) findings: Vec<Finding>,
     /// `None` if the document has a defect.
     pub(super) item: Option<Item>,
+    /// Set for a Bundle with `folders`. Its item is validated only for each folder.
+    pub(super) template: Option<Arc<Node>>,
 }
 
 /// A valid declaration. Its source and file are filled in later.
@@ -86,6 +88,12 @@ struct Metadata {
 /// Parses a non-empty document.
 pub(super) fn read(document: &Document) -> ParsedDocument {
     let root = &document.root;
+    let is_template = root.get("kind").and_then(Node::text) == Some("Bundle") && root.at(["spec", "folders"]).is_some();
+    read_with(document, is_template.then(|| Arc::new(root.clone())))
+}
+
+pub(super) fn read_with(document: &Document, template: Option<Arc<Node>>) -> ParsedDocument {
+    let root = &document.root;
     let kind_text = root.get("kind").and_then(Node::text);
     let mut parsed = ParsedDocument {
         line: document.line,
@@ -98,6 +106,7 @@ pub(super) fn read(document: &Document) -> ParsedDocument {
         path: root.at(["spec", "path"]).and_then(Node::text).map(str::to_owned),
         findings: Vec::new(),
         item: None,
+        template,
     };
     if let Err(finding) = header(root, kind_text, &mut parsed) {
         parsed.findings.push(finding);
@@ -160,7 +169,9 @@ fn item(root: &Node, kind: Kind, metadata: Metadata, parsed: &mut ParsedDocument
         }
         Kind::Bundle => {
             let item = declared::<BundleSpec>(root, &expand_variables(spec.clone()), metadata)?;
-            validate::bundle(&item, &mut parsed.findings);
+            if parsed.template.is_none() {
+                validate::bundle(&item, &mut parsed.findings);
+            }
             Item::Bundle(item.into())
         }
         Kind::RolloutPolicy => {
@@ -255,6 +266,7 @@ fn declared<S: DeserializeOwned>(root: &Node, spec: &Node, metadata: Metadata) -
         line: root.line,
         labels: metadata.labels,
         lines,
+        group: None,
         spec: from_node(spec).map_err(|error| Finding::defect(error.line, error.message))?,
     })
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::document::{self, Item, Kind, ParsedDocument};
+use super::folders::Expansion;
 use super::spec::May;
 use super::validate::{Finding, Severity};
 use super::{Catalog, Declared, Defect, full_name, notifications, references, sanitize};
@@ -80,27 +81,20 @@ pub fn parse_within(
         }
     }
     cache.files = used.values().cloned().collect();
-    let mut candidates: BTreeMap<(Kind, &str), Vec<Candidate<'_>>> = BTreeMap::new();
+    let mut documents = Vec::new();
     for (path, (_, file)) in &used {
         match &file.documents {
             Err(error) => builder.reject_file(path, error.line, &error.message),
-            Ok(documents) => {
-                for read in documents {
-                    builder.report_findings(path, read);
-                    match (read.kind, &read.name) {
-                        (Some(kind), Some(name)) => {
-                            candidates.entry((kind, name)).or_default().push(Candidate { file: path, read });
-                        }
-                        _ => builder.reject_document(path, read),
-                    }
-                }
-            }
+            Ok(all) => documents.extend(all.iter().map(|read| (*path, read))),
         }
     }
-    for ((kind, name), candidates) in candidates {
-        builder.resolve(kind, name, candidates);
+    let mut expansion = Expansion::default();
+    for &(path, read) in &documents {
+        expansion.add(snapshot, path, read);
     }
+    builder.resolve_all(documents.into_iter().chain(expansion.documents.iter().map(|(path, read)| (*path, read))));
     builder.keep_unreadable();
+    builder.keep_generated(&expansion);
     builder.drop_forbidden();
     builder.defects.extend(super::admission::drop_outside_root(&mut builder.catalog));
     references::check(&mut builder.catalog, builder.last, source, &mut builder.defects);
@@ -189,7 +183,7 @@ impl<'a> CatalogBuilder<'a> {
     /// Turns the findings of a document into defects.
     fn report_findings(&mut self, file: &str, read: &ParsedDocument) {
         let bundle = match (read.kind, &read.name) {
-            (Some(Kind::Bundle), Some(name)) => Some(self.qualify(name)),
+            (Some(Kind::Bundle), Some(name)) if read.template.is_none() => Some(self.qualify(name)),
             _ => None,
         };
         for Finding { line, message, severity } in &read.findings {
@@ -199,10 +193,49 @@ impl<'a> CatalogBuilder<'a> {
         }
     }
 
+    fn resolve_all(&mut self, documents: impl Iterator<Item = (&'a str, &'a ParsedDocument)>) {
+        let mut candidates: BTreeMap<(Kind, &str), Vec<Candidate<'_>>> = BTreeMap::new();
+        for (file, read) in documents {
+            self.report_findings(file, read);
+            match (read.kind, &read.name) {
+                (_, Some(_)) if read.template.is_some() => {}
+                (Some(kind), Some(name)) => candidates.entry((kind, name)).or_default().push(Candidate { file, read }),
+                _ => self.reject_document(file, read),
+            }
+        }
+        for ((kind, name), candidates) in candidates {
+            self.resolve(kind, name, candidates);
+        }
+    }
+
+    /// Holds the bundles of each `folders` declaration that is invalid or matches nothing.
+    fn keep_generated(&mut self, expansion: &Expansion<'_>) {
+        self.defects.extend(expansion.defects.iter().cloned());
+        let last = self.last;
+        for (qualified, item) in &last.bundles {
+            if let Some(reason) =
+                expansion.reason_to_hold(item).filter(|_| !self.catalog.bundles.contains_key(qualified))
+            {
+                self.hold(qualified.clone(), format!("{}:{}: {}", reason.file, reason.line, reason.message));
+                self.defects.remove(reason);
+                self.defects.insert(Defect { note: false, ..reason.clone() }.with_held_bundle(qualified));
+            }
+        }
+    }
+
+    /// Whether a document gives a bundle from the same declaration as before.
+    fn has_same_group(&self, read: &ParsedDocument) -> bool {
+        let Some(Item::Bundle(item)) = &read.item else { return true };
+        self.last.bundles.get(&self.qualify(&item.name)).is_none_or(|last| last.group == item.group)
+    }
+
     /// Chooses among the documents that declare the same kind and name.
     fn resolve(&mut self, kind: Kind, name: &str, candidates: Vec<Candidate<'a>>) {
         let before = self.last_file(kind, name);
-        let winner = candidates.iter().position(|candidate| Some(candidate.file) == before).unwrap_or(0);
+        let winner = candidates
+            .iter()
+            .position(|candidate| Some(candidate.file) == before && self.has_same_group(candidate.read))
+            .unwrap_or(0);
         let Some(first) = candidates.get(winner) else {
             return;
         };
