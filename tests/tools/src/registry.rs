@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::json;
+use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
 use crate::cluster::free_port;
@@ -101,6 +102,34 @@ impl Registry {
     pub fn push_index(&self, image: &str, members: &[&str]) -> Result<String> {
         let members = members.iter().map(|member| self.name(member)).collect::<Vec<_>>().join(",");
         digest_of(&self.run(Program::Crane, &["index", "append", "-m", &members, "-t", &self.name(image)])?)
+    }
+
+    /// Pushes a folder as `PATH:TAG` with the layout and media types of `flux push artifact`, and returns its digest.
+    pub fn push_artifact(&self, image: &str, folder: &Path) -> Result<String> {
+        let layout = self.dir.path().join("layout");
+        fs::create_dir_all(layout.join("blobs/sha256"))?;
+        let blob = |kind: &str, bytes: &[u8]| -> Result<_> {
+            let hex = hex::encode(Sha256::digest(bytes));
+            fs::write(layout.join("blobs/sha256").join(&hex), bytes)?;
+            Ok(json!({"mediaType": kind, "digest": format!("sha256:{hex}"), "size": bytes.len()}))
+        };
+        let (mut tar, archive) = (Command::new("tar"), self.dir.path().join("artifact.tgz"));
+        tar.arg("-czf").arg(&archive).arg(".").current_dir(folder);
+        run(tar)?;
+        let kind = "application/vnd.oci.image.manifest.v1+json";
+        let config = blob("application/vnd.cncf.flux.config.v1+json", b"{}")?;
+        let layer = blob("application/vnd.cncf.flux.content.v1.tar+gzip", &fs::read(archive)?)?;
+        let manifest = json!({"schemaVersion": 2, "mediaType": kind, "config": config, "layers": [layer]});
+        let index = json!({"schemaVersion": 2, "manifests": [blob(kind, manifest.to_string().as_bytes())?]});
+        fs::write(layout.join("index.json"), index.to_string())?;
+        digest_of(&self.run(Program::Crane, &["push", "layout", &self.name(image)])?)
+    }
+
+    /// Pushes the archive of the chart `NAME:VERSION` below `charts`, and returns the digest of its manifest.
+    pub fn push_chart(&self, chart: &str, archive: &Path) -> Result<String> {
+        let (archive, url) = (archive.to_string_lossy(), format!("oci://{}", self.name("charts")));
+        self.run(Program::Helm, &["push", &archive, &url, "--username", USER, "--password", PASSWORD])?;
+        Ok(self.run(Program::Crane, &["digest", &self.name(&format!("charts/{chart}"))])?.trim().to_owned())
     }
 
     /// Gives the manifest `PATH:TAG` another tag.

@@ -82,7 +82,9 @@ impl RemoteBase {
         let path = join("", &from.path).unwrap_or_default();
         let mut key = format!("{FROM_PREFIX}{url}//{path}?ref={reference}");
         if !reads.iter().eq([&path]) {
-            key.extend(reads.iter().flat_map(|read| [READ_PARAMETER, read.as_str()]));
+            // YAML limits a key to 1,024 characters.
+            key += READ_PARAMETER;
+            key.extend(Digest::of_parts(reads.iter().map(String::as_bytes)).to_string().chars().take(16));
         }
         let (folder, credentials) = (vendor_folder(&key), from.credentials.clone());
         (key, Self { url, reference: Some(reference.to_owned()), path, folder, reads, credentials })

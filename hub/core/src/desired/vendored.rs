@@ -99,5 +99,7 @@ impl Selection {
 
 /// A copy in the link's place would give `..` another meaning.
 fn linked_folder(path: &str) -> String {
-    format!("folder /{path} is behind a symbolic link; name the link's target instead")
+    format!(
+        "folder /{path} is behind a symbolic link; name the link's target instead, or copy the files into the source"
+    )
 }

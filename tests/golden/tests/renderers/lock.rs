@@ -12,6 +12,7 @@ use hub_core::source::tree::{File, Mode, Snapshot};
 use tempfile::TempDir;
 
 use crate::charts::{helm, serve};
+use crate::links::{declare, link};
 use crate::repositories::{CLUSTER, bundle, check, config_map, renderer, write};
 
 struct Fixture {
@@ -156,6 +157,8 @@ pub(crate) fn parses_base_urls() -> Result<()> {
         ("git@h.example:o/r.git/a", "git@h.example:o/r.git a HEAD"),
         ("ssh://git@h.example/g/s/r.git", "ssh://git@h.example/g/s/r.git  HEAD"),
         ("https://h.example/o/p/_git/r/a", "https://h.example/o/p/_git/r a HEAD"),
+        ("oci://h.example/o/r//a/b?ref=v1", "oci://h.example/o/r a/b v1"),
+        ("oci://h.example/r", "oci://h.example/r  latest"),
         ("https://h.example/v1/all.yaml", "https://h.example/v1/all.yaml all.yaml "),
     ] {
         let RemoteBase { url, path, reference, .. } = RemoteBase::parse(written).map_err(Error::msg)?;
@@ -179,4 +182,91 @@ pub(crate) fn hub_rejects_loopback_dependencies() -> Result<()> {
     let catalog = parse(&snapshot, "main", None, &mut Cache::default()).catalog;
     ensure!(source_recipes(&catalog, &snapshot, "1.33".into()).held["main/app"].contains("the hub's own machine"));
     Ok(())
+}
+
+pub(crate) fn stores_a_chart_of_another_repository() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let Fixture { source, served, url, .. } = &fixture;
+    let dependencies = format!(
+        "[{{name: lib, version: 1.0.0, repository: 'file://../lib'}}, {{name: inner, version: 1.0.0, repository: '{url}'}}]"
+    );
+    write(
+        served,
+        "repo/web/Chart.yaml",
+        &format!("apiVersion: v2\nname: web\nversion: 1.0.0\ndependencies: {dependencies}"),
+    )?;
+    write(served, "repo/web/templates/a.yaml", &config_map("web", "{{ .Values.size }}-{{ .Values.replicas }}"))?;
+    write(served, "repo/lib/Chart.yaml", "apiVersion: v2\nname: lib\nversion: 1.0.0")?;
+    link(served, "repo/lib/templates", "../common")?;
+    write(served, "repo/prod.yaml", "{size: large, replicas: 1}")?;
+    write(source, "app/values.yaml", "replicas: 3")?;
+    fixture.commit("first")?;
+    let with = |files: &str| {
+        declare(
+            source,
+            &format!(
+                "from: {{git: '{url}/repo/.git', ref: main, path: ./web}}, render: {{helm: {{valuesFiles: [{files}]}}}}"
+            ),
+        )
+    };
+    with("values.yaml")?;
+    fixture.lock(false)?;
+    fixture.has("web", "-3")?;
+    fixture.has("inner", "1.0.0")?;
+    fixture.commit("second")?;
+    with("$from/../prod.yaml, values.yaml")?;
+    check(source, "defect is remote and not pinned")?;
+    fixture.lock(false)?;
+    ensure!(fixture.lock(false)?.is_empty() && fs::read_dir(source.join("drover.vendor"))?.count() == 1);
+    fixture.has("web", "large-3")?;
+    fixture.has("base", "first")?;
+    fixture.lock(true)?;
+    fixture.has("base", "second")
+}
+
+pub(crate) fn stores_folders_of_another_repository() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let Fixture { source, served, url, .. } = &fixture;
+    write(served, "repo/common/b.yaml", &config_map("excluded", "b"))?;
+    write(served, "repo/common/drover.yaml", &bundle("theirs"))?;
+    write(served, "repo/prod/kustomization.yaml", "resources: [../common/a.yaml]\nnamePrefix: prod-")?;
+    write(served, "repo/docs/README.md", "")?;
+    link(served, "repo/broken/a.yaml", "../../index.yaml")?;
+    fixture.commit("first")?;
+    let from =
+        |path: &str, more: &str| declare(source, &format!("from: {{git: '{url}/repo/.git', path: {path}}}, {more}"));
+    for (path, cause) in
+        [("typo", "/typo does not exist"), ("docs", "has no manifests"), ("broken", "leaves the source")]
+    {
+        from(path, "")?;
+        ensure!(fixture.lock(false).is_err_and(|error| error.to_string().contains(cause)), "{path}");
+    }
+    from("common", "exclude: [b.yaml]")?;
+    fixture.lock(false)?;
+    check(source, "object ConfigMap/base\nabsent ConfigMap/excluded\nabsent Bundle/theirs")?;
+    for copy in fs::read_dir(source.join("drover.vendor"))? {
+        write(&copy?.path(), "common/a.yaml", "")?;
+    }
+    check(source, "defect does not match drover.lock")?;
+    ensure!(fixture.lock(false)?[0].starts_with("restored"));
+    fixture.has("base", "first")?;
+    from(".", "render: {kustomize: {path: prod}}, patches: [{path: patch.yaml}]")?;
+    write(source, "app/patch.yaml", &config_map("prod-base", "patched"))?;
+    fixture.lock(false)?;
+    fixture.has("prod-base", "patched")
+}
+
+pub(crate) fn pins_a_chart_by_url() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let Fixture { source, served, url, .. } = &fixture;
+    declare(source, &format!("render: {{helm: {{url: '{url}/index.yaml'}}}}"))?;
+    ensure!(fixture.lock(false).is_err_and(|error| error.to_string().contains("is not a chart archive")));
+    fs::copy(served.join("inner-1.0.0.tgz"), served.join("download"))?;
+    declare(source, &format!("render: {{helm: {{url: '{url}/download?raw=true'}}}}"))?;
+    check(source, "defect is not pinned in drover.lock")?;
+    fixture.lock(false)?;
+    fixture.has("inner", "1.0.0")?;
+    fixture.publish("2.0.0")?;
+    fs::copy(served.join("inner-2.0.0.tgz"), served.join("download"))?;
+    check(source, "defect does not match the digest in drover.lock")
 }

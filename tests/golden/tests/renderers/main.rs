@@ -9,6 +9,7 @@ mod case;
 mod charts;
 mod equal;
 mod limits;
+mod links;
 mod lock;
 mod repositories;
 mod sandbox;
@@ -57,7 +58,9 @@ fn main() -> ExitCode {
         charts: caches_fetched_chart, rejects_digest_mismatch;
         lock:
             pins_chart_dependencies, keeps_a_range_until_update, follows_chart_lock, pins_kustomize_charts,
-            stores_remote_bases, parses_base_urls, hub_rejects_loopback_dependencies;
+            stores_remote_bases, parses_base_urls, hub_rejects_loopback_dependencies,
+            stores_a_chart_of_another_repository, stores_folders_of_another_repository, pins_a_chart_by_url;
+        links: work_in_manifests, work_in_kustomizations, work_in_charts;
         repositories: too_many_bundles_for_a_cluster, helm_charts_equal_kustomize;
         sandbox:
             program_can_access_only_its_input, killing_the_hub_kills_helm, reports_missing_program,

@@ -48,6 +48,7 @@ mod probes;
 mod providers;
 mod provision;
 mod recovery;
+mod remote_content;
 mod rendering;
 mod replica_admission;
 mod replica_faults;
