@@ -7,7 +7,7 @@ use hub_core::source::catalog::API_VERSION;
 use serde_json::{Value as Json, json};
 
 use crate::finding::Finding;
-use crate::paths::{common_folder, free_name, label, relative};
+use crate::paths::{common_folder, label, relative};
 use crate::selectors::overlap;
 use crate::unit::{Chart, Engine, Unit};
 use crate::values::{self, Values};
@@ -24,7 +24,7 @@ pub(crate) fn declaration(kind: &str, name: &str, spec: Json) -> Json {
     json!({"apiVersion": API_VERSION, "kind": kind, "metadata": {"name": name}, "spec": spec})
 }
 
-/// Also returns the dependencies that no unit provides.
+/// The names are not unique yet. Also returns the dependencies that no unit provides.
 pub(crate) fn group(units: &[Unit]) -> (Vec<Bundle<'_>>, Vec<Finding>) {
     let mut providers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, unit) in units.iter().enumerate() {
@@ -61,7 +61,6 @@ pub(crate) fn group(units: &[Unit]) -> (Vec<Bundle<'_>>, Vec<Finding>) {
             }
         }
     }
-    name(&mut bundles);
     (bundles, missing)
 }
 
@@ -106,24 +105,6 @@ fn split_by_dependencies(mut group_of: Vec<usize>, needs: &[Vec<(usize, &Finding
             return next;
         }
         group_of = next;
-    }
-}
-
-/// Makes the names unique, with the cluster's name where that tells the bundles apart.
-fn name(bundles: &mut [Bundle<'_>]) {
-    let mut variants: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
-    for bundle in bundles.iter() {
-        variants.entry(bundle.name.clone()).or_default().insert(&bundle.units[0].variant);
-    }
-    let mut taken = BTreeSet::new();
-    for bundle in bundles {
-        if let [only] = bundle.units[..]
-            && variants.get(&bundle.name).is_some_and(|variants| variants.len() > 1)
-        {
-            bundle.name = label(&format!("{}-{}", bundle.name, only.variant));
-        }
-        bundle.name = free_name(&bundle.name, |name| !taken.contains(name));
-        taken.insert(bundle.name.clone());
     }
 }
 

@@ -10,7 +10,7 @@ use hub_core::source::selector::Selector;
 use hub_core::source::tree::{File, Mode, Snapshot};
 use serde_json::Value as Json;
 
-use crate::finding::{Finding, Level, Place};
+use crate::finding::{Cause, Finding, Level, Place};
 use crate::image_policies::ImagePolicy;
 use crate::object::{Field, Object, Rule};
 use crate::paths::{join, label, public_url, repository_id, within};
@@ -29,9 +29,30 @@ pub struct Options {
     pub folder: String,
     /// If there are any, no other roots are looked for. A cluster can have several.
     pub roots: Vec<Root>,
-    /// The applications to leave out: names, or the files and folders that define them.
+    /// The bundles to disable, and the files and folders whose applications are left out.
     pub skipped: Vec<String>,
+    /// The bundles that keep an object which others have too. Earlier ones win.
+    pub preferred: Vec<String>,
     pub takes_over_releases: bool,
+    /// The files of the last import, by path.
+    pub earlier: BTreeMap<String, Generated>,
+}
+
+/// A file as an import wrote it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Generated {
+    pub text: String,
+    /// Opaque ids of the applications in a bundle.
+    pub applications: BTreeSet<String>,
+}
+
+/// The objects of a bundle for a cluster, if it can be rendered.
+type Objects = dyn Fn(&str, &str) -> Option<Vec<Json>>;
+
+pub struct Linted {
+    /// With notes.
+    pub defects: Vec<Defect>,
+    pub objects: Box<Objects>,
 }
 
 /// Where the old tool starts on one cluster. The paths exist, are from the imported folder, and are empty for its root.
@@ -49,8 +70,8 @@ pub struct Root {
 pub trait Programs {
     /// The objects of a bundle for a cluster.
     fn render(&self, snapshot: Snapshot, bundle: &str, cluster: &str) -> Result<Vec<Json>, String>;
-    /// The defects and notes that `drover lint` would report.
-    fn lint(&self, snapshot: Snapshot) -> Vec<Defect>;
+    /// Evaluates a tree as `drover lint` does.
+    fn lint(&self, snapshot: Snapshot) -> Linted;
     /// The newest version of a chart within the range that `origin` names.
     fn newest_version(&self, origin: &Origin, credentials: Option<&str>) -> Result<String, String>;
 }
@@ -127,6 +148,19 @@ impl<'a> Context<'a> {
         labelled(NAME_LABEL, &name)
     }
 
+    /// The imported and the declared clusters, with the labels that they will have.
+    pub(crate) fn known_clusters(&self) -> BTreeMap<String, Labels> {
+        let mut clusters = self.clusters.borrow().clone();
+        for (name, declared) in &self.catalog.clusters {
+            // A renamed cluster keeps its label.
+            if let Some(former) = declared.labels.get(NAME_LABEL).filter(|former| *former != name) {
+                clusters.remove(former);
+            }
+            clusters.entry(name.clone()).or_default().extend(declared.labels.clone());
+        }
+        clusters
+    }
+
     /// Fails if `url` is another repository than the imported one.
     pub(crate) fn check_repository(&self, field: &Field<'_>, url: &str) -> Result<(), Finding> {
         let urls = &self.options.urls;
@@ -135,13 +169,14 @@ impl<'a> Context<'a> {
                 "the folder has no Git remote, so {} is taken to be this repository; if it is not, pass --repo",
                 public_url(url)
             );
-            self.report([Finding::at(Level::Note, ".", 0, message)]);
+            self.report([Finding::at(Level::Note, ".", 0, message).because(Cause::Source)]);
         } else if !urls.iter().any(|own| repository_id(own) == repository_id(url)) {
-            return Err(field.skip(&format!(
+            let advice = format!(
                 "{} is another repository; copy this file into a checkout of it, import there and declare it as a \
                  Source, or pass --repo if it is this repository",
                 public_url(url)
-            )));
+            );
+            return Err(field.skip(&advice).because(Cause::Source));
         }
         Ok(())
     }
@@ -155,7 +190,7 @@ impl<'a> Context<'a> {
              the hub will follow it, or move the bundle to a Source with that `ref`"
         );
         let is_own = short == "HEAD" || self.options.refs.iter().any(|own| own == short);
-        (!is_own).then(|| field.finding(Level::Disabled, &advice))
+        (!is_own).then(|| field.finding(Level::Disabled, &advice).because(Cause::Revision))
     }
 
     /// Converts a path from the root of the repository. `None` if it leaves the imported folder.
@@ -163,14 +198,16 @@ impl<'a> Context<'a> {
         within(&self.options.folder, &join("", path)?).map(str::to_owned)
     }
 
-    /// Like [`Self::path`], for a folder that must exist.
+    /// Like [`Self::path`], for a folder that must exist. Follows symbolic links.
     pub(crate) fn folder(&self, field: &Field<'_>, path: &str) -> Result<String, Finding> {
         let outside = format!("{path} is outside the imported folder; import the root of the repository");
-        let folder = self.path(path).ok_or_else(|| field.skip(&outside))?;
+        let folder = self.path(path).ok_or_else(|| field.skip(&outside).because(Cause::File))?;
+        let folder = self.repository.real(&folder);
         if self.repository.folders.contains(&*folder) {
             return Ok(folder);
         }
-        Err(field.skip(&format!("{path} is not a folder here; correct the path, or import the checkout that has it")))
+        let advice = format!("{path} is not a folder here; correct the path, or import the checkout that has it");
+        Err(field.skip(&advice).because(Cause::File))
     }
 
     /// A published chart. A version range becomes the version that the old tool would install now.
@@ -191,11 +228,12 @@ impl<'a> Context<'a> {
                 match self.versions.borrow_mut().entry(origin.clone()).or_insert_with(newest).clone() {
                     Ok(newest) => {
                         let text = format!("{range} is now pinned to {newest}; upgrade by editing `version`");
-                        self.note(at, Level::Note, &text);
+                        self.report([at.finding(Level::Note, &text).because(Cause::Version)]);
                         version = newest;
                     }
                     Err(error) => {
-                        unit.block(at, &format!("cannot resolve {range}: {error}; set the installed `version`"));
+                        let advice = format!("cannot resolve {range}: {error}; set the installed `version`");
+                        unit.blockers.push(at.finding(Level::Disabled, &advice).because(Cause::Version));
                     }
                 }
             }

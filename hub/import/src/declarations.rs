@@ -2,16 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_core::desired::lock::LOCK_FILE;
 use hub_core::source::catalog::{Declared, Defect, DefectReason};
 use proto_model::printable;
 use serde_json::{Value as Json, json};
 
+use crate::applications::{self, Application};
 use crate::bundles::{self, Bundle, compact, declaration};
-use crate::context::{Context, put};
-use crate::finding::{Finding, Level};
+use crate::context::{Context, Linted, put};
+use crate::finding::{Cause, Finding, Level};
 use crate::image_policies::{self, ImagePolicy};
+use crate::names;
+use crate::ownership::Owners;
 use crate::paths::{OUTPUT_FOLDER, within};
-use crate::unit::{Engine, Settings};
+use crate::unit::{Engine, Settings, Unit};
 use crate::{inspect, yaml_text};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +24,8 @@ pub struct Import {
     pub files: Vec<NewFile>,
     /// Sorted by level, file and line.
     pub findings: Vec<Finding>,
+    /// Sorted by name and cluster.
+    pub applications: Vec<Application>,
     /// Whether an enabled bundle has remote content that is not pinned.
     pub needs_lock: bool,
     /// Whether any cluster is declared, in the new files or before.
@@ -34,6 +40,8 @@ pub struct NewFile {
     /// Whether the declaration is commented out.
     pub is_disabled: bool,
     pub text: String,
+    /// Opaque ids of the applications in a bundle.
+    pub applications: BTreeSet<String>,
 }
 
 struct Writer<'a> {
@@ -45,28 +53,47 @@ struct Writer<'a> {
 }
 
 pub(crate) fn write(context: &Context<'_>) -> Import {
-    let units = context.units.take();
-    let (bundles, missing) = bundles::group(&units);
-    context.report(missing);
-    let blockers = |bundle: &Bundle<'_>| bundle.units.iter().flat_map(|unit| unit.blockers.clone()).collect();
-    let images = image_policies::merge(&context.repository, context.image_policies.take());
-    let mut writer = Writer { context, blockers: bundles.iter().map(blockers).collect(), bundles, images };
-    writer.check_names();
-    writer.check_folders();
-    let (files, defects) = loop {
-        let files = writer.files();
-        let mut snapshot = context.snapshot();
-        files.iter().for_each(|file| put(&mut snapshot, &file.path, &file.text));
-        let defects = if files.is_empty() { Vec::new() } else { context.programs.lint(snapshot) };
-        let defects: Vec<Defect> = defects.into_iter().filter(|defect| !defect.note).collect();
-        if !writer.disable_defective(&defects) {
-            break (files, defects);
-        }
-    };
+    let mut units = context.units.take();
+    for unit in units.iter_mut().filter(|unit| context.is_excluded(&unit.origin.file)) {
+        let finding = Finding::at(Level::Disabled, &unit.origin.file, unit.origin.line, "--skip names it");
+        unit.blockers.push(finding.because(Cause::Excluded));
+    }
+    if !context.options.preferred.is_empty() {
+        let (writer, linted) = checked(context, &units);
+        let owners = writer.owners(&linted);
+        let patches: Vec<Vec<Json>> = units.iter().map(|unit| owners.patches(context, unit)).collect();
+        units.iter_mut().zip(patches).for_each(|(unit, patches)| unit.patches.extend(patches));
+    }
+    let (mut writer, linted) = checked(context, &units);
+    let conflicts = writer.owners(&linted).conflicts();
+    for (bundle, blockers) in writer.bundles.iter().zip(&mut writer.blockers) {
+        let own = conflicts.iter().filter(|(names, _)| names.contains(&bundle.name));
+        blockers.extend(own.map(|(_, finding)| finding.clone()));
+    }
     writer.report();
+    let (files, applications) = (writer.files(), applications::count(context, &writer.bundles, &writer.blockers));
     let has_clusters = !context.catalog.clusters.is_empty() || files.iter().any(|file| file.kind == "Cluster");
     let findings = context.findings.take().into_iter().collect();
-    Import { files, findings, needs_lock: defects.iter().any(is_unpinned), has_clusters }
+    Import { files, findings, applications, needs_lock: linted.defects.iter().any(is_unpinned), has_clusters }
+}
+
+/// Makes bundles of the units, and disables those with a defect.
+fn checked<'a>(context: &'a Context<'a>, units: &'a [Unit]) -> (Writer<'a>, Linted) {
+    let (mut bundles, missing) = bundles::group(units);
+    names::assign(&mut bundles, &context.options.earlier);
+    context.report(missing);
+    let blockers = |bundle: &Bundle<'_>| bundle.units.iter().flat_map(|unit| unit.blockers.clone()).collect();
+    let images = image_policies::merge(&context.repository, context.image_policies.borrow().clone());
+    let mut writer = Writer { context, blockers: bundles.iter().map(blockers).collect(), bundles, images };
+    writer.check_options();
+    writer.check_names();
+    writer.check_folders();
+    loop {
+        let linted = writer.lint();
+        if !writer.disable_defective(&linted.defects) {
+            return (writer, linted);
+        }
+    }
 }
 
 fn is_unpinned(defect: &Defect) -> bool {
@@ -88,10 +115,53 @@ impl Writer<'_> {
         self.bundles.iter().enumerate().filter(|(index, _)| self.blockers[*index].is_empty())
     }
 
+    fn owners(&self, linted: &Linted) -> Owners<'_> {
+        Owners::of(self.context, &self.enabled().map(|(_, bundle)| bundle).collect::<Vec<_>>(), linted)
+    }
+
+    /// Returns no notes.
+    fn lint(&self) -> Linted {
+        let mut snapshot = self.context.snapshot();
+        // The result must be the same before and after `drover lock`, and must not depend on a network.
+        snapshot.files.remove(LOCK_FILE);
+        for file in self.files() {
+            // People add labels and variables to a Cluster, which bundles can need.
+            if file.kind != "Cluster" || !snapshot.files.contains_key(&file.path) {
+                put(&mut snapshot, &file.path, &file.text);
+            }
+        }
+        let mut linted = self.context.programs.lint(snapshot);
+        linted.defects.retain(|defect| !defect.note);
+        linted
+    }
+
+    fn check_options(&mut self) {
+        let (context, options) = (self.context, self.context.options);
+        for (option, names) in [("--skip", &options.skipped), ("--prefer", &options.preferred)] {
+            for name in names {
+                let is_path = context.repository.has_file(name)
+                    || name.contains('/') && !context.repository.below(name).is_empty();
+                if !is_path && self.bundles.iter().all(|bundle| bundle.name != *name) {
+                    let text = format!("{option} {name} matches nothing; correct it, and end a folder with /");
+                    context.report([Finding::at(Level::Untranslated, ".", 0, text).because(Cause::Excluded)]);
+                }
+            }
+        }
+        for index in 0..self.bundles.len() {
+            if options.skipped.contains(&self.bundles[index].name) {
+                self.block_for(Cause::Excluded, index, "--skip names it");
+            }
+        }
+    }
+
     fn block(&mut self, index: usize, text: &str) {
+        self.block_for(Cause::Defect, index, text);
+    }
+
+    fn block_for(&mut self, cause: Cause, index: usize, text: &str) {
         let bundle = &self.bundles[index];
         let (place, message) = (bundle.units[0].origin.clone(), format!("bundle {}: {text}", bundle.name));
-        self.blockers[index].insert(Finding { level: Level::Disabled, place, message });
+        self.blockers[index].insert(Finding { level: Level::Disabled, place, message, cause });
     }
 
     fn check_names(&mut self) {
@@ -158,7 +228,9 @@ impl Writer<'_> {
             let Some(known) = self.context.catalog.clusters.get(name) else { continue };
             for (key, value) in labels.iter().filter(|(key, value)| known.labels.get(*key) != Some(value)) {
                 let advice = format!("cluster {name} is already declared; add the label {key}: {value} to it");
-                self.context.report([Finding::at(Level::Untranslated, &known.file, known.line, advice)]);
+                self.context.report([
+                    Finding::at(Level::Untranslated, &known.file, known.line, advice).because(Cause::Cluster)
+                ]);
             }
         }
     }
@@ -166,7 +238,7 @@ impl Writer<'_> {
     fn files(&self) -> Vec<NewFile> {
         let (context, mut files) = (self.context, BTreeMap::new());
         let mut add = |path: String, kind, is_disabled, text| {
-            files.insert(path.clone(), NewFile { path, kind, is_disabled, text });
+            files.insert(path.clone(), NewFile { path, kind, is_disabled, text, applications: BTreeSet::new() });
         };
         for (bundle, blockers) in self.bundles.iter().zip(&self.blockers) {
             add(path("bundles", &bundle.name), "Bundle", !blockers.is_empty(), self.bundle_text(bundle, blockers));
@@ -194,6 +266,11 @@ impl Writer<'_> {
             let text = annotated(&[origin.file.as_str()].into(), blockers, &body);
             add(path("images", name), "ImagePolicy", !blockers.is_empty(), text);
         }
+        for bundle in &self.bundles {
+            if let Some(file) = files.get_mut(&path("bundles", &bundle.name)) {
+                file.applications = bundle.units.iter().map(|unit| unit.id()).collect();
+            }
+        }
         files.into_values().collect()
     }
 
@@ -210,6 +287,7 @@ impl Writer<'_> {
             "onRemoval": settings.orphans.then_some("orphan"),
             "rollout": policy(settings).map(|(name, _)| name),
             "serviceAccount": settings.service_account,
+            "takeOverHelmRelease": settings.helm_release,
             "variableSyntax": settings.has_flux_syntax.then_some("flux"),
         })));
         let body = yaml_text::write(&declaration("Bundle", &bundle.name, spec.into()));

@@ -18,8 +18,10 @@ mod flux;
 mod ignore_file;
 mod image_policies;
 mod inspect;
+mod names;
 mod object;
 mod overlay;
+mod ownership;
 mod paths;
 mod repository;
 mod selectors;
@@ -29,10 +31,11 @@ mod yaml_text;
 
 use hub_core::source::tree::Snapshot;
 
-pub use context::{Options, Programs, Root};
+pub use applications::Application;
+pub use context::{Generated, Linted, Options, Programs, Root};
 pub use declarations::{Import, NewFile};
 pub use finding::{Cause, Finding, Level, Place};
-pub use paths::OUTPUT_FOLDER;
+pub use paths::{OUTPUT_FOLDER, public_url};
 pub use repository::is_input;
 
 /// The tool to import from.
@@ -43,7 +46,7 @@ pub enum Tool {
     Fleet,
 }
 
-/// Translates a tree. `snapshot` must have the content of the files that [`is_input`] accepts.
+/// Translates a tree. `snapshot` must have the content of the links, and of the files that [`is_input`] accepts.
 #[must_use]
 pub fn translate(tool: Tool, snapshot: &Snapshot, options: &Options, programs: &dyn Programs) -> Import {
     let context = context::Context::new(snapshot, options, programs);
@@ -51,6 +54,9 @@ pub fn translate(tool: Tool, snapshot: &Snapshot, options: &Options, programs: &
         Tool::ArgoCd => argocd::read(&context),
         Tool::Flux => flux::read(&context),
         Tool::Fleet => fleet::read(&context),
+    }
+    if tool == Tool::Flux && options.takes_over_releases {
+        context.units.borrow_mut().iter_mut().for_each(unit::Unit::take_over_release);
     }
     declarations::write(&context)
 }

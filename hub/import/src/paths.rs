@@ -76,7 +76,8 @@ pub(crate) fn free_name(name: &str, is_free: impl Fn(&str) -> bool) -> String {
 }
 
 /// Removes the user info and the query, which can hold credentials.
-pub(crate) fn public_url(url: &str) -> String {
+#[must_use]
+pub fn public_url(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").map_or(("", url), |(scheme, rest)| (scheme, rest));
     let rest = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
     let rest = rest.split(['?', '#']).next().unwrap_or_default();

@@ -1,17 +1,17 @@
-//! The imported tree with its YAML files parsed.
+//! The imported tree with its YAML files parsed. Paths can go through symbolic links that stay inside it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use hub_core::desired::{base_files, sops};
 use hub_core::limits;
-use hub_core::source::tree::{Mode, Snapshot, is_declaration, is_vendored};
+use hub_core::source::tree::{Mode, Snapshot, VENDOR_FOLDER, is_declaration, is_vendored};
 use hub_core::source::yaml::{self, Node};
 use serde_json::Value as Json;
 
-use crate::finding::{Finding, Level};
+use crate::finding::{Cause, Finding, Level};
 use crate::object::Document;
-use crate::paths::{OUTPUT_FOLDER, base_name, child, parent, within};
+use crate::paths::{OUTPUT_FOLDER, base_name, child, glob, parent, within};
 
 const KUSTOMIZATIONS: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
@@ -33,6 +33,7 @@ pub(crate) struct Repository<'a> {
     pub(crate) snapshot: &'a Snapshot,
     /// Without chart templates, which are not YAML, and without Drover's own files.
     parsed: BTreeMap<&'a str, Result<Vec<Rc<Document>>, yaml::Error>>,
+    /// Without links.
     pub(crate) folders: BTreeSet<&'a str>,
 }
 
@@ -45,6 +46,7 @@ impl<'a> Repository<'a> {
                 is_declaration(path) || is_vendored(path) || within(&child(OUTPUT_FOLDER, "kustomize"), path).is_some();
             let is_yaml = is_manifest_name(path) || is_kustomization(path);
             if let Some(bytes) = &file.bytes
+                && file.mode.is_file()
                 && is_yaml
                 && !is_own
                 && repository.chart_of_template(path).is_none()
@@ -61,8 +63,36 @@ impl<'a> Repository<'a> {
         folders.filter(|folder| base_name(folder) == "templates").map(parent).find(|chart| self.has_chart(chart))
     }
 
+    /// The path with its links followed. It stays as it is if one of them cannot be followed.
+    pub(crate) fn real(&self, path: &str) -> String {
+        let is_file = self.snapshot.files.get(path).is_some_and(|file| file.mode.is_file());
+        if is_file { path.to_owned() } else { self.snapshot.resolve(path).unwrap_or_else(|_| path.to_owned()) }
+    }
+
+    fn bytes(&self, path: &str) -> Option<&[u8]> {
+        self.snapshot.files.get(&self.real(path)).filter(|file| file.mode.is_file())?.bytes.as_deref()
+    }
+
+    /// The folders and links to folders that a glob matches, in which `*` stays within one name.
+    pub(crate) fn matching_folders(&self, pattern: &str) -> Vec<String> {
+        let mut found = vec![String::new()];
+        for part in pattern.split('/') {
+            let Some(glob) = glob(part) else { return Vec::new() };
+            let children = |folder: &String| {
+                let names = self.below(folder).into_iter().filter_map(|(_, name)| name.split('/').next());
+                let names: BTreeSet<&str> = names.collect();
+                names.into_iter().filter(|name| glob.is_match(name)).map(|name| child(folder, name)).collect::<Vec<_>>()
+            };
+            found = found.iter().flat_map(children).take(limits::TREE_PATHS_MAX).collect();
+            found.retain(|path| {
+                path != OUTPUT_FOLDER && path != VENDOR_FOLDER && self.folders.contains(&*self.real(path))
+            });
+        }
+        found
+    }
+
     pub(crate) fn has_file(&self, path: &str) -> bool {
-        self.snapshot.files.contains_key(path)
+        self.snapshot.files.contains_key(&self.real(path))
     }
 
     pub(crate) fn has_chart(&self, folder: &str) -> bool {
@@ -78,28 +108,28 @@ impl<'a> Repository<'a> {
         base_files(folder, self.snapshot)
     }
 
-    /// The files in a folder and its subfolders, each also relative to the folder.
+    /// The files in a folder and its subfolders, each also relative to the folder. Linked subfolders are not entered.
     pub(crate) fn below(&self, folder: &str) -> Vec<(&'a str, &'a str)> {
-        let prefix = child(folder, "");
+        let prefix = child(&self.real(folder), "");
         let paths = self.snapshot.files.range(prefix.clone()..).map(|(path, _)| path.as_str());
         paths.map_while(|path| Some((path, path.strip_prefix(&prefix)?))).collect()
     }
 
     pub(crate) fn text(&self, path: &str) -> String {
-        self.snapshot.read(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned()).unwrap_or_default()
+        self.bytes(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned()).unwrap_or_default()
     }
 
     pub(crate) fn is_parsed(&self, path: &str) -> bool {
-        self.parsed.get(path).is_some_and(Result::is_ok)
+        self.parsed.get(&*self.real(path)).is_some_and(Result::is_ok)
     }
 
     pub(crate) fn is_encrypted(&self, path: &str) -> bool {
-        self.snapshot.read(path).is_some_and(|bytes| sops::in_yaml(bytes))
+        self.bytes(path).is_some_and(sops::in_yaml)
     }
 
     /// Empty if the file is missing or invalid.
     pub(crate) fn documents(&self, path: &str) -> &[Rc<Document>] {
-        self.parsed.get(path).and_then(|parsed| parsed.as_deref().ok()).unwrap_or_default()
+        self.parsed.get(&*self.real(path)).and_then(|parsed| parsed.as_deref().ok()).unwrap_or_default()
     }
 
     pub(crate) fn all_documents(&self) -> impl Iterator<Item = &Rc<Document>> {
@@ -120,7 +150,8 @@ impl<'a> Repository<'a> {
                     (error.line, format!("{error}; correct the file and import again"))
                 }
                 (Mode::Symlink, _) if is_input(path) || !base_name(path).contains('.') => {
-                    (0, "Drover does not follow symbolic links; if this one leads to manifests, copy them".into())
+                    let Err(error) = self.snapshot.resolve(path) else { continue };
+                    (0, format!("Drover does not follow symbolic links like this one, which {}", error.cause))
                 }
                 (Mode::Submodule, _) => (0, "Drover does not read Git submodules; import it separately".into()),
                 (Mode::InvalidName, _) => (0, "the name is not UTF-8 or has control characters; rename it".into()),
@@ -129,7 +160,7 @@ impl<'a> Repository<'a> {
                 }
                 _ => continue,
             };
-            findings.push(Finding::at(Level::Skipped, path, line, message));
+            findings.push(Finding::at(Level::Skipped, path, line, message).because(Cause::File));
         }
         findings
     }

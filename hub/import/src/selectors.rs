@@ -17,12 +17,30 @@ pub(crate) fn labelled(key: &str, value: &str) -> Selector {
 }
 
 pub(crate) fn parse(field: &Field<'_>, value: &Json) -> Result<Selector, Finding> {
-    let parsed = serde_json::from_value::<Option<Selector>>(value.clone()).map_err(|error| error.to_string());
+    let parsed = serde_json::from_value::<Option<Selector>>(without_nulls(value)).map_err(|error| error.to_string());
     let checked = parsed.map(Option::unwrap_or_default).and_then(|selector| {
         selector.check().map_err(|error| error.to_string())?;
         Ok(selector)
     });
     checked.map_err(|error| field.skip(&format!("invalid label selector: {error}; correct it and import again")))
+}
+
+/// Kubernetes takes a field without a value for absent. A label without one stays an error.
+fn without_nulls(value: &Json) -> Json {
+    match value {
+        Json::Array(items) => items.iter().map(without_nulls).collect(),
+        Json::Object(fields) => {
+            let present = fields.iter().filter(|(_, value)| !value.is_null());
+            let inner = |value: &Json| if value.is_array() { without_nulls(value) } else { value.clone() };
+            present.map(|(key, value)| (key.clone(), inner(value))).collect()
+        }
+        _ => value.clone(),
+    }
+}
+
+/// The only cluster that a selector can match.
+pub(crate) fn named_cluster(selector: &Selector) -> Option<&str> {
+    selector.match_labels.get(NAME_LABEL).map(String::as_str)
 }
 
 pub(crate) fn with(selector: &Selector, key: &str, operator: Operator, values: &[String]) -> Selector {
@@ -44,7 +62,7 @@ pub(crate) fn with(selector: &Selector, key: &str, operator: Operator, values: &
     both
 }
 
-fn requirements(selector: &Selector) -> Vec<Expression> {
+pub(crate) fn requirements(selector: &Selector) -> Vec<Expression> {
     let labels = selector.match_labels.iter();
     let labels =
         labels.map(|(key, value)| Expression { key: key.clone(), operator: Operator::In, values: vec![value.clone()] });
@@ -73,6 +91,9 @@ fn can_match(selector: &Selector) -> bool {
 
 /// `None` if no cluster can match both.
 pub(crate) fn intersect(first: &Selector, second: &Selector) -> Option<Selector> {
+    if first.match_labels.iter().any(|(key, value)| second.match_labels.get(key).is_some_and(|other| other != value)) {
+        return None;
+    }
     let add = |both: Selector, one: &Expression| with(&both, &one.key, one.operator, &one.values);
     Some(requirements(second).iter().fold(first.clone(), add)).filter(can_match)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hub_core::source::selector::Selector;
 use serde_json::{Value as Json, json};
 
-use crate::finding::{Finding, Level, Place};
+use crate::finding::{Cause, Finding, Level, Place};
 use crate::object::Field;
 use crate::values::Values;
 
@@ -56,7 +56,7 @@ pub(crate) struct Dependency {
 impl Dependency {
     pub(crate) fn new(name: String, field: &Field<'_>) -> Self {
         let advice = format!("{name} has no enabled bundle for the same clusters; add `dependsOn` once it has one");
-        Self { name, if_missing: field.finding(Level::Untranslated, &advice) }
+        Self { name, if_missing: field.finding(Level::Untranslated, &advice).because(Cause::Dependency) }
     }
 }
 
@@ -125,6 +125,8 @@ pub(crate) enum Chart {
 pub(crate) struct Settings {
     pub(crate) namespace: Option<String>,
     pub(crate) service_account: Option<String>,
+    /// The Helm release to take over.
+    pub(crate) helm_release: Option<String>,
     pub(crate) kube_version: Option<String>,
     pub(crate) api_versions: Vec<String>,
     pub(crate) ignore: Vec<Json>,
@@ -137,6 +139,26 @@ pub(crate) struct Settings {
 }
 
 impl Unit {
+    /// Recognises the unit in a later import. It is stored, so its form must not change.
+    pub(crate) fn id(&self) -> String {
+        let kind = if self.is_chart() { "chart" } else { "manifests" };
+        format!("{}/{}/{}/{kind}", self.variant, self.settings.namespace.as_deref().unwrap_or_default(), self.name)
+    }
+
+    pub(crate) fn is_chart(&self) -> bool {
+        matches!(self.engine, Engine::Helm { .. })
+    }
+
+    pub(crate) fn targets(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.selectors.iter().any(|selector| selector.matches(labels))
+    }
+
+    pub(crate) fn take_over_release(&mut self) {
+        if let Engine::Helm { release, .. } = &self.engine {
+            self.settings.helm_release = Some(release.clone());
+        }
+    }
+
     pub(crate) fn block(&mut self, field: &Field<'_>, text: &str) {
         self.blockers.push(field.finding(Level::Disabled, text));
     }
