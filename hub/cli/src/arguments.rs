@@ -73,9 +73,10 @@ enum Command {
     Init(init::Arguments),
     /// Write declarations for a repository that Argo CD, Flux or Rancher Fleet deploys
     ///
-    /// Creates files in PATH/drover/ and never changes one. Lists everything that it could not translate as `FILE:LINE:
-    /// LEVEL: MESSAGE`. A bundle that would deploy something else than the old tool does is written as a comment. Exits
-    /// 1, and writes nothing, if there is nothing to import or a file is in the way.
+    /// Creates files in PATH/drover/, and changes them only with --update. Lists everything that it could not translate
+    /// as `FILE:LINE: LEVEL: MESSAGE`, grouped by cause. A bundle that would deploy something else than the old tool
+    /// does is written as a comment. Exits 1, and writes nothing, if there is nothing to import, a file has a conflict,
+    /// an application has two definitions, or two bundles have the same object.
     Import(import::Arguments),
     /// Check a working tree for defects
     ///

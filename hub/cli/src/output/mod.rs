@@ -10,6 +10,7 @@ pub(crate) mod field_diff;
 pub mod fields;
 pub mod history;
 pub mod images;
+pub mod import_causes;
 pub mod list;
 pub mod objects;
 pub mod plan;

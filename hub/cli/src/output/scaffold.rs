@@ -1,20 +1,28 @@
 //! The output of `drover import` and `drover init`.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::import_causes::{Application, Cause, coverage};
 use super::table::{DisplayOptions, Tone};
 use super::{count, defect_line, non_zero, push_line};
 
 /// Output of `drover import`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Imported {
-    /// Whether the new files were created. False for a dry run, and if any file has a conflict.
+    /// Whether the files were written. False for a dry run, a check, and if there is a conflict.
     pub written: bool,
     /// The files of the result, sorted by path.
     pub files: Vec<NewFile>,
     /// Everything that was not translated or that behaves differently, most serious first.
     pub findings: Vec<Finding>,
+    /// The old tool's applications on each cluster, sorted by name and cluster.
+    pub applications: Vec<Application>,
+    /// The reason for each file in the state `conflict`, by path.
+    pub conflicts: BTreeMap<String, String>,
     /// The next steps, in order.
     pub next_steps: Vec<String>,
 }
@@ -51,6 +59,12 @@ pub enum FileState {
     Unchanged,
     /// Something else, which is kept.
     Conflict,
+    /// A file that a person edited or deleted, and that needs no change. Only with `--update` or `--check`.
+    Edited,
+    /// A file that `--update` changes.
+    Stale,
+    /// A file that `--update` removes.
+    Obsolete,
 }
 
 /// Configuration that was not translated, or that behaves differently in Drover.
@@ -58,6 +72,8 @@ pub enum FileState {
 pub struct Finding {
     /// Effect on the result.
     pub level: Level,
+    /// The group that it is listed in.
+    pub cause: Cause,
     /// Path within the directory.
     pub file: String,
     /// Line number; null for the whole file.
@@ -67,7 +83,7 @@ pub struct Finding {
 }
 
 /// Effect of a finding on the result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
     /// Nothing was written for the object or file.
@@ -89,7 +105,20 @@ impl From<&hub_import::Finding> for Finding {
             hub_import::Level::Note => Level::Note,
         };
         let (file, line) = (finding.place.file.clone(), non_zero(finding.place.line));
-        Self { level, file, line, message: finding.message.clone() }
+        Self { level, cause: finding.cause.into(), file, line, message: finding.message.clone() }
+    }
+}
+
+impl Finding {
+    fn line(&self, display: DisplayOptions) -> String {
+        let (label, tone) = match self.level {
+            Level::Note => ("note", Tone::Faint),
+            Level::Untranslated => ("untranslated", Tone::Busy),
+            Level::Disabled => ("disabled", Tone::Bad),
+            Level::Skipped => ("skipped", Tone::Bad),
+        };
+        let message = proto_model::printable::line(&self.message);
+        defect_line(&self.file, self.line, &format!("{}: {message}", tone.paint(label, display.has_colour))) + "\n"
     }
 }
 
@@ -98,20 +127,23 @@ impl Imported {
     #[must_use]
     pub fn text(&self, display: DisplayOptions) -> String {
         let mut text = files_text(&self.files, self.written);
-        if !(self.files.is_empty() || self.findings.is_empty()) {
-            text.push('\n');
+        let mut groups: BTreeMap<Cause, Vec<&Finding>> = BTreeMap::new();
+        self.findings.iter().for_each(|finding| groups.entry(finding.cause).or_default().push(finding));
+        let missed = |cause| self.applications.iter().filter(|application| application.cause == Some(cause)).count();
+        let mut groups: Vec<_> = groups.into_iter().collect();
+        groups.sort_by_key(|(cause, findings)| (*cause == Cause::Conflict, missed(*cause), Reverse(findings[0].level)));
+        for (cause, mut findings) in groups {
+            let gap = if text.is_empty() { "" } else { "\n" };
+            text += &match missed(cause) {
+                0 => format!("{gap}{}:\n", cause.title()),
+                number => format!("{gap}{} ({}):\n", cause.title(), count(number as u64, "application")),
+            };
+            findings.sort_by_key(|finding| Reverse(finding.level));
+            text.extend(findings.iter().map(|finding| finding.line(display)));
         }
-        for (level, label, tone) in [
-            (Level::Note, "note", Tone::Faint),
-            (Level::Untranslated, "untranslated", Tone::Busy),
-            (Level::Disabled, "disabled", Tone::Bad),
-            (Level::Skipped, "skipped", Tone::Bad),
-        ] {
-            for finding in self.findings.iter().filter(|finding| finding.level == level) {
-                let message = proto_model::printable::line(&finding.message);
-                let message = format!("{}: {message}", tone.paint(label, display.has_colour));
-                text += &(defect_line(&finding.file, finding.line, &message) + "\n");
-            }
+        if !self.conflicts.is_empty() {
+            text += "\nConflicting files:\n";
+            self.conflicts.iter().for_each(|(path, reason)| push_line(&mut text, &format!("{path}: {reason}")));
         }
         text + &steps_text(&self.next_steps)
     }
@@ -119,7 +151,8 @@ impl Imported {
     #[must_use]
     pub fn summary(&self) -> String {
         let files = |kind: &str, disabled: bool| {
-            self.files.iter().filter(|file| file.kind == kind && file.disabled == disabled).count() as u64
+            let current = self.files.iter().filter(|file| file.state != FileState::Obsolete);
+            current.filter(|file| file.kind == kind && file.disabled == disabled).count() as u64
         };
         let findings = |level: Level| self.findings.iter().filter(|finding| finding.level == level).count();
         let images = match (files("ImagePolicy", false), files("ImagePolicy", true)) {
@@ -128,13 +161,14 @@ impl Imported {
             (enabled, disabled) => format!(", {enabled} image policies and {disabled} disabled"),
         };
         format!(
-            "{} and {} disabled, {}{images}; {} skipped, {} untranslated{}",
+            "{} and {} disabled, {}{images}; {} skipped, {} untranslated{}\n{}",
             count(files("Bundle", false), "bundle"),
             files("Bundle", true),
             count(files("Cluster", false), "cluster"),
             findings(Level::Skipped),
             findings(Level::Untranslated),
-            if self.written { "" } else { "; nothing was written" }
+            if self.written { "" } else { "; nothing was written" },
+            coverage(&self.applications)
         )
     }
 }
@@ -154,6 +188,11 @@ fn files_text(files: &[NewFile], is_written: bool) -> String {
             FileState::New => "would create",
             FileState::Unchanged => "unchanged",
             FileState::Conflict => "conflict:",
+            FileState::Edited => "edited",
+            FileState::Stale if is_written => "updated",
+            FileState::Stale => "would update",
+            FileState::Obsolete if is_written => "removed",
+            FileState::Obsolete => "would remove",
         };
         push_line(&mut text, &format!("{state} {}{}", file.path, if file.disabled { " (disabled)" } else { "" }));
     }
@@ -161,6 +200,9 @@ fn files_text(files: &[NewFile], is_written: bool) -> String {
 }
 
 fn steps_text(steps: &[String]) -> String {
+    if steps.is_empty() {
+        return String::new();
+    }
     let mut text = "\nNext steps:\n".to_owned();
     for (number, step) in (1..).zip(steps) {
         push_line(&mut text, &format!("  {number}. {step}"));

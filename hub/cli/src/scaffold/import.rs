@@ -1,14 +1,19 @@
 //! `drover import`: writes declarations for the configuration of Argo CD, Flux or Rancher Fleet.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use anyhow::Result;
-use hub_import::{Import, OUTPUT_FOLDER, Options, Tool};
+use anyhow::{Context as _, Result, anyhow, ensure};
+use hub_core::source::tree::{Mode, Snapshot};
+use hub_import::{Cause, Import, OUTPUT_FOLDER, Options, Tool};
 use hub_render::worktree::tree;
 
-use super::new_files;
+use super::new_files::{self, Found};
 use super::programs::Programs;
+use super::record::{Choices, Record};
+use super::refresh::{Refresh, Step};
+use super::roots;
 use crate::checkout::{RenderOptions, commit};
 use crate::output::scaffold::{self, FileState, Imported, NewFile};
 use crate::output::{self, Output, shell_quote};
@@ -34,12 +39,20 @@ pub struct Arguments {
     /// List the files and findings, but write nothing
     #[arg(long)]
     dry_run: bool,
-    /// A URL under which the old tool knows this repository, besides its Git remotes (repeatable)
-    #[arg(long = "repo", value_name = "URL")]
-    urls: Vec<String>,
-    /// The branch or tag that the hub will follow (repeatable); applications that follow another one are disabled
-    #[arg(long = "ref", value_name = "REF", default_values = ["main", "master"])]
-    refs: Vec<String>,
+    /// Refresh the files of the last import and keep your edits; repeats its options, unless they are given again
+    #[arg(long)]
+    update: bool,
+    /// Write nothing, and exit 1 if --update would change a file or fail
+    #[arg(long, conflicts_with_all = ["update", "dry_run"])]
+    check: bool,
+    /// Resolve the conflicts of this file or folder by leaving it as it is (repeatable)
+    #[arg(long, value_name = "PATH", requires = "update")]
+    keep: Vec<PathBuf>,
+    /// Give this file or folder the generated content, and discard its edits (repeatable)
+    #[arg(long, value_name = "PATH", requires = "update")]
+    overwrite: Vec<PathBuf>,
+    #[command(flatten)]
+    choices: Choices,
     /// Do not ask chart repositories for the newest version in a range; such bundles are disabled
     #[arg(long)]
     offline: bool,
@@ -49,44 +62,131 @@ pub struct Arguments {
     output: Output,
 }
 
-/// Exits 1 if there is nothing to write, or if a file is in the way. Then nothing is written, because the new files
-/// refer to each other.
+/// Writes nothing if it fails, because the files refer to each other.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
-    let root = &arguments.path;
-    let import = translate(arguments)?;
-    let mut files = Vec::new();
-    for file in &import.files {
-        let state = new_files::check(root, &file.path, &file.text)?;
-        files.push(NewFile { path: file.path.clone(), kind: file.kind.to_owned(), disabled: file.is_disabled, state });
+    let (root, is_refresh) = (&arguments.path, arguments.update || arguments.check);
+    ensure!(
+        !(arguments.choices.take_over_helm_releases && matches!(arguments.from, OldTool::Argocd)),
+        "Argo CD installs no Helm releases; leave out --take-over-helm-releases"
+    );
+    let snapshot = tree::paths(root)?;
+    let earlier = read_record(root, &record_path(arguments.from))?;
+    let choices = arguments.choices.or(&if is_refresh { earlier.options.clone() } else { Choices::default() });
+    let import = translate(arguments, snapshot, &choices, &earlier)?;
+    let next = Record::of(choices, &import);
+    let refresh = Refresh { earlier: &earlier, next: &next, kept: &arguments.keep, overwritten: &arguments.overwrite };
+    let (mut files, mut steps, mut conflicts) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for (path, file) in earlier.files.iter().chain(&next.files).collect::<BTreeMap<_, _>>() {
+        let found = new_files::read(root, path)?;
+        let step = if is_refresh { refresh.update(path, &found) } else { refresh.create(path, &found) };
+        let state = match &step {
+            Step::Unchanged if !next.files.contains_key(path) => continue,
+            Step::Unchanged => FileState::Unchanged,
+            Step::Edited => FileState::Edited,
+            Step::Create(_) => FileState::New,
+            Step::Replace(_) => FileState::Stale,
+            Step::Remove => FileState::Obsolete,
+            Step::Conflict(reason) => {
+                conflicts.insert(path.clone(), reason.clone());
+                FileState::Conflict
+            }
+        };
+        files.push(NewFile { path: path.clone(), kind: file.kind.clone(), disabled: file.disabled, state });
+        steps.push((path.as_str(), step));
     }
-    let has_conflict = files.iter().any(|file| file.state == FileState::Conflict);
-    let is_written = !(arguments.dry_run || has_conflict || files.is_empty());
-    for (file, _) in import.files.iter().zip(&files).filter(|(_, file)| is_written && file.state == FileState::New) {
-        new_files::create(root, &file.path, &file.text)?;
+    let failure = failure(arguments, &import, &files);
+    let (is_success, written) = (failure.is_none(), failure.is_none() && !(arguments.dry_run || arguments.check));
+    if written {
+        write(root, &steps)?;
+        // Last, so that an interrupted update can be repeated.
+        new_files::replace(root, &record_path(arguments.from), &next.text()?)?;
     }
-    let next_steps = if files.is_empty() {
-        vec!["Check --from and the directory; nothing here could be imported".to_owned()]
-    } else if has_conflict {
-        vec![format!("Move the conflicting files out of {OUTPUT_FOLDER}/, import again, and merge your changes back")]
-    } else if arguments.dry_run {
-        vec!["Run the command again without --dry-run".to_owned()]
-    } else {
-        next_steps(arguments, &import)
+    let next_steps = match failure {
+        Some(advice) => vec![advice.to_owned()],
+        None if arguments.check => Vec::new(),
+        None if arguments.dry_run => vec!["Run the command again without --dry-run".to_owned()],
+        None => next_steps(arguments, &next.options, &import),
     };
-    let is_success = !(has_conflict || files.is_empty());
     let findings = import.findings.iter().map(scaffold::Finding::from).collect();
-    let document = Imported { written: is_written, files, findings, next_steps };
+    let applications = import.applications.iter().map(Into::into).collect();
+    let document = Imported { written, files, findings, applications, conflicts, next_steps };
     arguments.output.show(&document, |display| document.text(display))?;
     output::write_stderr(&document.summary());
     Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn translate(arguments: &Arguments) -> Result<Import> {
+/// The next step, if the command fails.
+fn failure(arguments: &Arguments, import: &Import, files: &[NewFile]) -> Option<&'static str> {
+    let has = |state| files.iter().any(|file| file.state == state);
+    Some(if import.findings.iter().any(|finding| finding.cause == Cause::Conflict) {
+        "Resolve each conflict with an option that it names, and import again"
+    } else if files.is_empty() {
+        "Check --from and the directory; nothing here could be imported"
+    } else if has(FileState::Conflict) && (arguments.update || arguments.check) {
+        "Correct the causes, or decide for each conflicting file with --update and --keep FILE or --overwrite FILE"
+    } else if has(FileState::Conflict) {
+        "Pass --update to refresh the files and keep your edits, or move the conflicting files away"
+    } else if arguments.check && [FileState::New, FileState::Stale, FileState::Obsolete].into_iter().any(has) {
+        "The files are stale; run the command with --update instead of --check, and commit the result"
+    } else {
+        return None;
+    })
+}
+
+fn write(root: &Path, steps: &[(&str, Step)]) -> Result<()> {
+    // --keep can hide a link on the way to every file.
+    ensure!(!root.join(OUTPUT_FOLDER).is_symlink(), "{OUTPUT_FOLDER} is a symbolic link; replace it with a folder");
+    steps.iter().try_for_each(|(path, step)| match step {
+        Step::Create(text) => new_files::create(root, path, text),
+        Step::Replace(text) => new_files::replace(root, path, text),
+        Step::Remove => new_files::remove(root, path),
+        Step::Unchanged | Step::Edited | Step::Conflict(_) => Ok(()),
+    })
+}
+
+fn record_path(tool: OldTool) -> String {
+    let name = match tool {
+        OldTool::Argocd => "argocd",
+        OldTool::Flux => "flux",
+        OldTool::Fleet => "fleet",
+    };
+    format!("{OUTPUT_FOLDER}/{name}.imported")
+}
+
+fn read_record(root: &Path, path: &str) -> Result<Record> {
+    let record = match new_files::read(root, path)? {
+        Found::Text(text) => Record::parse(&text),
+        Found::Other if root.join(path).exists() => Err(anyhow!("it is not a regular file in UTF-8")),
+        Found::Nothing | Found::Other => Ok(Record::default()),
+    };
+    record.map_err(|error| {
+        anyhow!("cannot read {path}: {error}; restore it from Git, or delete it and repeat all options")
+    })
+}
+
+fn translate(arguments: &Arguments, mut snapshot: Snapshot, choices: &Choices, earlier: &Record) -> Result<Import> {
     let root = &arguments.path;
-    let mut snapshot = tree::paths(root)?;
-    let inputs = snapshot.files.keys().filter(|path| hub_import::is_input(path)).cloned().collect();
+    // An import must not read its own result, but labels that a person gave a Cluster are an input.
+    for (path, file) in &earlier.files {
+        if file.kind != "Cluster" || new_files::check(root, path, &file.text())? != FileState::Conflict {
+            snapshot.files.remove(path);
+        }
+    }
+    snapshot.files.remove(&record_path(arguments.from));
+    let inputs = snapshot.files.iter().filter(|(path, file)| hub_import::is_input(path) || file.mode == Mode::Symlink);
+    let inputs = inputs.map(|(path, _)| path.clone()).collect();
     tree::read(root, &mut snapshot, inputs)?;
-    let mut options = Options { urls: arguments.urls.clone(), refs: arguments.refs.clone(), folder: String::new() };
+    let parse = |text: &String| roots::parse(text, &snapshot).with_context(|| format!("invalid --cluster {text}"));
+    let mut options = Options {
+        urls: choices.urls.clone(),
+        refs: if choices.refs.is_empty() { vec!["main".into(), "master".into()] } else { choices.refs.clone() },
+        folder: String::new(),
+        roots: choices.clusters.iter().map(parse).collect::<Result<_>>()?,
+        skipped: choices.skip.clone(),
+        preferred: choices.prefer.clone(),
+        takes_over_releases: choices.take_over_helm_releases,
+        earlier: earlier.generated(),
+    };
     if let Ok(location) = commit::locate(root) {
         options.urls.extend(remotes(&location.repository));
         options.folder = location.path;
@@ -110,7 +210,7 @@ fn remotes(repository: &Path) -> Vec<String> {
     urls.filter(|url| url.contains(':') && !url.starts_with("file:")).map(str::to_owned).collect()
 }
 
-fn next_steps(arguments: &Arguments, import: &Import) -> Vec<String> {
+fn next_steps(arguments: &Arguments, choices: &Choices, import: &Import) -> Vec<String> {
     let (path, mut steps) = (shell_quote(&arguments.path), Vec::new());
     if let Some(file) = import.files.iter().rfind(|file| file.is_disabled) {
         let kind = if file.kind == "Bundle" { "bundles" } else { "declarations" };
@@ -123,14 +223,17 @@ fn next_steps(arguments: &Arguments, import: &Import) -> Vec<String> {
         steps.push(format!("Pin remote charts and bases: drover lock {path}"));
     }
     steps.push(format!("Check the result: drover lint {path}"));
-    steps.push(format!(
-        "Compare with a cluster: drover render BUNDLE --cluster NAME --source {path} | kubectl diff -f -"
-    ));
+    if arguments.update {
+        return steps;
+    }
+    steps.push("Commit, join one cluster with --observe, and compare: drover compare CLUSTER".to_owned());
     let release = match arguments.from {
         OldTool::Argocd => "delete each Application with `argocd app delete --cascade=false`",
-        OldTool::Flux => "suspend and delete each Kustomization and HelmRelease, and set `takeOverHelmRelease`",
-        OldTool::Fleet => "set `keepResources: true`, delete each GitRepo, and set `takeOverHelmRelease`",
+        OldTool::Flux => "suspend and delete each Kustomization and HelmRelease",
+        OldTool::Fleet => "set `keepResources: true` and delete each GitRepo",
     };
-    steps.push(format!("Commit, and join one cluster. To hand its objects over, {release}; see the migration guide"));
+    let is_ready = choices.take_over_helm_releases || matches!(arguments.from, OldTool::Argocd);
+    let first = if is_ready { "" } else { "import with --update --take-over-helm-releases, then " };
+    steps.push(format!("To hand its objects over, {first}{release}; see the migration guide"));
     steps
 }

@@ -1,6 +1,9 @@
-//! Commands that write a repository's first declarations. They only ever create files.
+//! Commands that write a repository's first declarations. Only `import --update` changes a file.
 
 pub mod import;
 pub mod init;
 mod new_files;
 mod programs;
+mod record;
+mod refresh;
+mod roots;

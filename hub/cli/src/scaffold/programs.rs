@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use hub_core::desired::lock::Origin;
-use hub_core::source::catalog::Defect;
 use hub_core::source::tree::Snapshot;
+use hub_import::Linted;
 use hub_render::Renderer;
 use hub_render::worktree::{SourceRole, Worktree, WorktreeError, tree};
 use serde_json::Value as Json;
@@ -47,9 +47,11 @@ impl hub_import::Programs for Programs<'_> {
         })
     }
 
-    fn lint(&self, snapshot: Snapshot) -> Vec<Defect> {
+    fn lint(&self, snapshot: Snapshot) -> Linted {
         // `drover lint`, the next step, reports a file that cannot be read.
-        self.evaluate(snapshot).map(|worktree| worktree.lint()).unwrap_or_default()
+        let worktree = self.evaluate(snapshot).ok();
+        let defects = worktree.as_ref().map(Worktree::lint).unwrap_or_default();
+        Linted { defects, objects: Box::new(move |bundle, cluster| worktree.as_ref()?.render(bundle, cluster).ok()) }
     }
 
     fn newest_version(&self, origin: &Origin, credentials: Option<&str>) -> Result<String, String> {

@@ -1,0 +1,137 @@
+//! The record of the last import, `drover/TOOL.imported`: its options, and its files before anybody edited them.
+//!
+//! It is JSON under another extension, so that neither tool takes it for a manifest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, ensure};
+use hub_import::{Cause, Generated, Import, Level, OUTPUT_FOLDER};
+use serde::{Deserialize, Serialize};
+
+const FORMAT: u32 = 1;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Record {
+    format: u32,
+    pub(super) options: Choices,
+    /// The number of skipped and disabled findings in each of the old tool's files.
+    pub(super) failures: BTreeMap<String, usize>,
+    pub(super) files: BTreeMap<String, File>,
+}
+
+/// The options that a later import repeats.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub(super) struct Choices {
+    /// A cluster and the file or folder at which the old tool starts there, with the values files of a chart
+    /// (repeatable); no other roots are then looked for
+    #[arg(long = "cluster", value_name = "NAME=PATH[,VALUES]")]
+    pub(super) clusters: Vec<String>,
+    /// A URL under which the old tool knows this repository, besides its Git remotes (repeatable)
+    #[arg(long = "repo", value_name = "URL")]
+    pub(super) urls: Vec<String>,
+    /// The branch or tag that the hub will follow (repeatable; default: main and master); applications that follow
+    /// another one are disabled
+    #[arg(long = "ref", value_name = "REF")]
+    pub(super) refs: Vec<String>,
+    /// Disable this bundle, or leave out the applications that this file or FOLDER/ defines (repeatable)
+    #[arg(long, value_name = "BUNDLE|PATH")]
+    pub(super) skip: Vec<String>,
+    /// Remove this bundle's objects from other bundles that have them too (repeatable; earlier ones win)
+    #[arg(long, value_name = "BUNDLE")]
+    pub(super) prefer: Vec<String>,
+    /// Set takeOverHelmRelease for each Helm release of Flux or Fleet
+    #[arg(long)]
+    pub(super) take_over_helm_releases: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct File {
+    pub(super) kind: String,
+    pub(super) disabled: bool,
+    pub(super) applications: BTreeSet<String>,
+    /// One entry per line, so that Git can merge records.
+    pub(super) lines: Vec<String>,
+}
+
+impl File {
+    pub(super) fn text(&self) -> String {
+        self.lines.iter().map(|line| format!("{line}\n")).collect()
+    }
+}
+
+impl Choices {
+    /// Takes each option that was not given from `earlier`.
+    pub(super) fn or(&self, earlier: &Self) -> Self {
+        let pick = |own: &[String], earlier: &[String]| if own.is_empty() { earlier.to_vec() } else { own.to_vec() };
+        Self {
+            clusters: pick(&self.clusters, &earlier.clusters),
+            urls: pick(&self.urls, &earlier.urls).iter().map(|url| hub_import::public_url(url)).collect(),
+            refs: pick(&self.refs, &earlier.refs),
+            skip: pick(&self.skip, &earlier.skip),
+            prefer: pick(&self.prefer, &earlier.prefer),
+            take_over_helm_releases: self.take_over_helm_releases || earlier.take_over_helm_releases,
+        }
+    }
+}
+
+impl Record {
+    pub(super) fn of(options: Choices, import: &Import) -> Self {
+        let mut record = Self { format: FORMAT, options, ..Self::default() };
+        for finding in import.findings.iter().filter(|finding| finding.level <= Level::Disabled) {
+            if !matches!(finding.cause, Cause::Unreached | Cause::Excluded) {
+                *record.failures.entry(finding.place.file.clone()).or_default() += 1;
+            }
+        }
+        for file in &import.files {
+            let (lines, applications) = (file.text.lines().map(str::to_owned).collect(), file.applications.clone());
+            let entry = File { kind: file.kind.to_owned(), disabled: file.is_disabled, applications, lines };
+            record.files.insert(file.path.clone(), entry);
+        }
+        record
+    }
+
+    pub(super) fn parse(text: &str) -> Result<Self> {
+        let format = serde_json::from_str::<serde_json::Value>(text)?["format"].as_u64();
+        ensure!(format <= Some(FORMAT.into()), "a newer version of drover wrote it");
+        let record: Self = serde_json::from_str(text)?;
+        for path in record.files.keys() {
+            let mut parts = path.split('/');
+            let is_inside = parts.next() == Some(OUTPUT_FOLDER) && parts.all(|part| !matches!(part, "" | "." | ".."));
+            ensure!(is_inside, "{path:?} is not in {OUTPUT_FOLDER}/");
+        }
+        Ok(record)
+    }
+
+    pub(super) fn text(&self) -> Result<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
+    }
+
+    pub(super) fn generated(&self) -> BTreeMap<String, Generated> {
+        let generated = |file: &File| Generated { text: file.text(), applications: file.applications.clone() };
+        self.files.iter().map(|(path, file)| (path.clone(), generated(file))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Records are committed, so this text must stay readable.
+    const FORMAT_1: &str = r#"{"format": 1, "failures": {"a.yaml": 2},
+        "options": {"clusters": ["prod=a"], "urls": [], "refs": [], "skip": [], "prefer": [], "takeOverHelmReleases": true},
+        "files": {"drover/a": {"kind": "Bundle", "disabled": false, "applications": ["prod//a/chart"], "lines": ["a", "b"]}}}"#;
+
+    #[test]
+    fn reads_format_1_and_refuses_paths_outside_its_folder() -> Result<()> {
+        let record = Record::parse(FORMAT_1)?;
+        assert_eq!((record.files["drover/a"].text(), record.options.take_over_helm_releases), ("a\nb\n".into(), true));
+        assert_eq!(Record::parse(&record.text()?)?, record);
+        for (from, to) in [("drover/a", "drover/../a"), ("drover/a", "/drover/a"), (": 1,", ": 2,")] {
+            assert!(Record::parse(&FORMAT_1.replace(from, to)).is_err(), "{to}");
+        }
+        Ok(())
+    }
+}
