@@ -100,8 +100,7 @@ impl<'a> Owners<'a> {
 
 /// `None` for the kinds that bundles can share.
 fn object(json: &Json) -> Option<Owned> {
-    let group = json["apiVersion"].as_str()?.split_once('/').map_or("", |(group, _)| group);
-    let kind = GroupKind::new(group, json["kind"].as_str()?);
+    let kind = GroupKind::of(json["apiVersion"].as_str()?, json["kind"].as_str()?);
     let name = json["metadata"]["name"].as_str()?.to_owned();
     let namespace = json["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
     (!kind.is_shared()).then_some(Owned { kind: Some(kind), name, namespace })

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
-use super::{GROUP, helm, is_config};
+use super::{GROUP, helm, is_config, post_render};
 use crate::context::Context;
 use crate::finding::{Finding, Level};
 use crate::object::{Field, Object};
-use crate::paths::{child, join};
+use crate::paths::{base_name, child, join, parent};
 use crate::repository::is_manifest_name;
 use crate::unit::{Engine, Unit};
 use crate::{ignore_file, inspect, yaml_text};
@@ -19,9 +19,10 @@ const OWN: inspect::OwnObjects =
 pub(super) struct Reader<'a> {
     pub(super) context: &'a Context<'a>,
     pub(super) folder: &'a str,
-    pub(super) full_name: Option<String>,
-    /// The subfolders that are bundles of their own.
-    pub(super) nested: BTreeSet<&'a str>,
+    /// The default name of the Helm release, if it is known.
+    pub(super) release: Option<String>,
+    /// Fleet's name for the unit's cluster, if Drover's differs.
+    pub(super) cluster_name: Option<String>,
     pub(super) repo: Option<&'a Object>,
 }
 
@@ -33,8 +34,8 @@ pub(super) fn last<'a>(layers: &[Field<'a>], path: &str) -> (Option<String>, Fie
 }
 
 impl Reader<'_> {
-    /// `layers` are the file and a customization. `None` if the folder has nothing to deploy.
-    pub(super) fn read(&self, layers: &[Field<'_>], mut unit: Unit) -> Option<Unit> {
+    /// `layers` are the file and a customization. Also returns Fleet's own objects.
+    pub(super) fn read(&self, layers: &[Field<'_>], mut unit: Unit) -> (Vec<Unit>, Vec<Object>) {
         let context = self.context;
         let forced_namespace = self.settings(layers, &mut unit);
         let (directory, directory_field) = last(layers, "kustomize.dir");
@@ -44,24 +45,68 @@ impl Reader<'_> {
             unit.block(&directory_field, "it has no kustomization; correct `render`");
         }
         let overlays: Vec<Field<'_>> = layers.iter().flat_map(|layer| layer.get("yaml.overlays").items()).collect();
+        let (plain, mut added) = (unit.clone(), None);
         if helm::read(self, layers, &mut unit) {
-            kustomization.iter().for_each(|file| self.post_render(file, &mut unit));
+            added = kustomization.and_then(|file| post_render::read(context, &file, &mut unit));
         } else if let (Some(folder), Some(_)) = (folder, kustomization) {
             unit.engine = Engine::Kustomize { folder };
         } else {
             self.manifests(&mut unit);
         }
         overlays.iter().for_each(|overlay| self.overlay(overlay, &mut unit));
+        let added = added.map(|engine| Unit { engine, blockers: unit.blockers.clone(), ..plain });
+        let (mut units, mut objects) = (Vec::new(), Vec::new());
+        for mut unit in [unit].into_iter().chain(added) {
+            if self.finish(layers, &mut unit, forced_namespace.as_deref(), &mut objects) {
+                self.take_over(layers, &mut unit);
+                units.push(unit);
+            }
+        }
+        (units, objects)
+    }
+
+    /// Fleet installs every bundle as a Helm release, also one of plain manifests.
+    fn take_over(&self, layers: &[Field<'_>], unit: &mut Unit) {
+        let (release, field) = last(layers, "helm.releaseName");
+        if self.context.options.takes_over_releases {
+            unit.settings.helm_release = release.or(self.release.clone());
+            unit.settings.namespace.get_or_insert_with(|| "default".into());
+            if unit.settings.helm_release.is_none() {
+                let advice = "the release's name is not known here; copy it from `helm list` to `takeOverHelmRelease`";
+                self.context.note(&field, Level::Untranslated, advice);
+            }
+        }
+    }
+
+    /// Moves Fleet's objects to `own`, and forces the namespace. Returns whether the unit has anything to deploy.
+    fn finish(
+        &self,
+        layers: &[Field<'_>],
+        unit: &mut Unit,
+        forced_namespace: Option<&str>,
+        own: &mut Vec<Object>,
+    ) -> bool {
+        let (context, is_plain) = (self.context, matches!(unit.engine, Engine::Manifests { .. }));
+        let has_own = inspect::files(context, unit).iter().any(|file| context.repository.text(file).contains(GROUP));
+        let needs_objects = is_plain || has_own || forced_namespace.is_some();
         // A rendering that fails here is reported with the defects of the finished bundle.
-        let objects = unit.engine.folder().and_then(|_| inspect::objects(context, &unit).ok());
+        let objects = match unit.engine.folder() {
+            Some(_) if needs_objects => inspect::objects(context, unit).ok(),
+            folder => folder.map(|_| Vec::new()),
+        };
         let Some(objects) = objects else {
             if forced_namespace.is_some() {
                 let text = "it is now only a default; check that `drover render` shows no other namespace";
                 context.note(&last(layers, "namespace").1, Level::Note, text);
             }
-            return Some(unit);
+            return true;
         };
-        let has_content = inspect::strip(context, &mut unit, &objects, &OWN);
+        for object in objects.iter().filter(|object| (OWN.matches)(object) && object.json["metadata"].is_object()) {
+            let (mut json, written) = (object.json.clone(), Some(object.namespace()).filter(|name| !name.is_empty()));
+            json["metadata"]["namespace"] = json!(forced_namespace.or(written).or(unit.settings.namespace.as_deref()));
+            own.push(object.with(json));
+        }
+        let has_content = inspect::strip(context, unit, &objects, &OWN);
         if let Some(forced) = forced_namespace {
             let others: BTreeSet<&str> = objects.iter().map(Object::namespace).collect();
             let patch = yaml_text::write(&json!([{"op": "replace", "path": "/metadata/namespace", "value": forced}]));
@@ -69,7 +114,7 @@ impl Reader<'_> {
                 unit.patches.push(json!({"target": {"namespace": other}, "patch": patch}));
             }
         }
-        (has_content || !matches!(unit.engine, Engine::Manifests { .. })).then_some(unit)
+        has_content || !is_plain && objects.is_empty()
     }
 
     /// Returns the namespace that replaces those in the manifests.
@@ -101,7 +146,10 @@ impl Reader<'_> {
 
     fn manifests(&self, unit: &mut Unit) {
         let files = self.context.repository.below(self.folder);
-        let mut exclude: Vec<String> = self.nested.iter().map(|name| format!("{}/**", globset::escape(name))).collect();
+        // Fleet leaves out the subfolders that are bundles or charts.
+        let nested = files.iter().filter(|(_, name)| is_config(name) || base_name(name) == "Chart.yaml");
+        let nested: BTreeSet<&str> = nested.map(|(_, name)| parent(name)).filter(|name| !name.is_empty()).collect();
+        let mut exclude: Vec<String> = nested.iter().map(|name| format!("{}/**", globset::escape(name))).collect();
         let has_overlays = files.iter().any(|(_, name)| name.starts_with("overlays/"));
         exclude.extend(has_overlays.then(|| "overlays/**".to_owned()));
         let has_hidden =
@@ -118,7 +166,8 @@ impl Reader<'_> {
     /// Each file of an overlay adds, replaces or patches the file of the same name.
     fn overlay(&self, field: &Field<'_>, unit: &mut Unit) {
         let (repository, name) = (&self.context.repository, field.text().unwrap_or_default());
-        let folder = join(self.folder, &format!("overlays/{name}")).unwrap_or_default();
+        let folder =
+            join(self.folder, &format!("overlays/{name}")).map(|path| repository.real(&path)).unwrap_or_default();
         if !matches!(unit.engine, Engine::Manifests { .. }) {
             return unit.block(field, "overlays are translated only for plain manifests; write this one as `patches`");
         }
@@ -170,35 +219,5 @@ impl Reader<'_> {
         unit.engine = Engine::Manifests { folder: self.folder.to_owned(), include, exclude: Vec::new() };
         let text = "this file adds or replaces manifests, so its bundle's `include` lists today's files; add new ones";
         self.context.report([Finding::at(Level::Note, path, 0, text)]);
-    }
-
-    /// Fleet runs a kustomization on the output of a chart. Its patches become the bundle's.
-    fn post_render(&self, file: &str, unit: &mut Unit) {
-        let Some(document) = self.context.repository.documents(file).first() else {
-            return unit.blockers.push(Finding::at(Level::Disabled, file, 0, "it is empty or invalid; correct it"));
-        };
-        let mut kustomization = Object::of(document);
-        kustomization.subject.clear();
-        let files = kustomization.get("patchesStrategicMerge").texts().into_iter();
-        let files = files.map(|text| if text.contains('\n') { json!({"patch": text}) } else { json!({"path": text}) });
-        for mut patch in
-            files.chain(["patches", "patchesJson6902"].iter().flat_map(|key| kustomization.get(key).list()))
-        {
-            if let Some(Json::String(path)) = patch.get_mut("path") {
-                *path = join(crate::paths::parent(file), path).unwrap_or_default();
-            }
-            // Fleet patches before it sets namespaces, so a patch without a target names an object without one.
-            let first = self.context.repository.json(patch["path"].as_str().unwrap_or_default());
-            let is_single = self.context.repository.documents(patch["path"].as_str().unwrap_or_default()).len() == 1;
-            if is_single && patch.get("target").is_none() && first["kind"].is_string() {
-                patch["target"] = json!({"kind": first["kind"], "name": first["metadata"]["name"]});
-            }
-            unit.patches.push(patch);
-        }
-        for key in kustomization.json.as_object().into_iter().flatten().map(|(key, _)| key.as_str()) {
-            if !(key.starts_with("patches") || matches!(key, "apiVersion" | "kind" | "metadata")) {
-                unit.block(&kustomization.root().key(key), "only patches can follow a chart; write it as `patches`");
-            }
-        }
     }
 }

@@ -1,9 +1,10 @@
 //! Translates the chart and values of a Fleet bundle, and the templates in those values.
 
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
+use super::clusters::WORKSPACE_LABEL;
 use super::content::{Reader, last};
-use crate::finding::Level;
+use crate::finding::{Cause, Finding, Level};
 use crate::object::Field;
 use crate::paths::{base_name, child, join, label, public_url};
 use crate::unit::{Chart, Engine, Unit};
@@ -20,8 +21,7 @@ pub(super) fn read(reader: &Reader<'_>, layers: &[Field<'_>], unit: &mut Unit) -
         }
         return false;
     };
-    // Fleet shortens longer names with a hash.
-    let release = release.or(reader.full_name.clone().filter(|name| name.len() <= 53)).unwrap_or_else(|| {
+    let release = release.or(reader.release.clone()).unwrap_or_else(|| {
         let advice = "the release name comes from the GitRepo and is not known here; copy it from `helm list` to \
                       `render.helm.releaseName`";
         unit.block(&release_field, advice);
@@ -32,13 +32,13 @@ pub(super) fn read(reader: &Reader<'_>, layers: &[Field<'_>], unit: &mut Unit) -
     let is_literal = layers.iter().filter(|layer| layer.get("helm.disablePreProcess").is_true()).count() > 0;
     for layer in layers {
         let inline = layer.get("helm.values");
-        add_values(unit, &inline, inline.map(), is_literal);
+        add_values(reader, unit, &inline, inline.map(), is_literal);
         // Unlike in Drover, files win over inline values.
         for field in layer.get("helm.valuesFiles").items() {
             let file = join(reader.folder, &field.text().unwrap_or_default()).filter(|file| repository.has_file(file));
             let text = file.as_ref().map(|file| repository.text(file)).unwrap_or_default();
             match (file, values::parse(&text)) {
-                (Some(_), Some(parsed)) if has_templates(&text) => add_values(unit, &field, parsed, is_literal),
+                (Some(_), Some(parsed)) if has_templates(&text) => add_values(reader, unit, &field, parsed, is_literal),
                 (Some(file), Some(parsed)) => {
                     values::remove(&mut unit.values, &parsed);
                     unit.values_files.push(file);
@@ -54,11 +54,8 @@ pub(super) fn read(reader: &Reader<'_>, layers: &[Field<'_>], unit: &mut Unit) -
     if let Some((file, _)) = files.iter().find(|(path, _)| is_reader(path)) {
         let advice =
             format!("{file} reads global.fleet, which Fleet adds; set it in the values, with ${{cluster.labels.KEY}}");
-        unit.blockers.push(crate::finding::Finding {
-            level: Level::Disabled,
-            place: layers[0].place(),
-            message: advice,
-        });
+        let place = layers[0].place();
+        unit.blockers.push(Finding { level: Level::Disabled, place, message: advice, cause: Cause::Values });
     }
     true
 }
@@ -77,12 +74,41 @@ fn chart(reader: &Reader<'_>, layers: &[Field<'_>], unit: &mut Unit) -> Option<C
     }
     let folder = join(reader.folder, name.as_deref().unwrap_or_default());
     if let Some(folder) = folder.filter(|folder| context.repository.has_chart(folder)) {
-        return Some(Chart::Folder(folder));
+        return Some(Chart::Folder(context.repository.real(&folder)));
     }
-    let (name, folder) = (public_url(&name?), child(reader.folder, "chart"));
+    let name = name?;
+    if let Some(chart) = download(&name) {
+        let text = "`drover lock` pins it, and only `drover lock --update` fetches it again";
+        context.report([name_field.finding(Level::Note, text).because(Cause::Source)]);
+        return Some(chart);
+    }
+    let (name, folder) = (public_url(&name), child(reader.folder, "chart"));
     let advice = format!("{name} is neither a chart's folder here nor in a chart repository; unpack it into {folder}");
-    unit.block(&name_field, &advice);
+    unit.blockers.push(name_field.finding(Level::Disabled, &advice).because(Cause::Source));
     Some(Chart::Folder(folder))
+}
+
+/// A chart at a URL of go-getter: an archive, or a folder in Git. `None` for other forms, and if it has credentials.
+fn download(text: &str) -> Option<Chart> {
+    let is_archive = [".tgz", ".tar.gz"].iter().any(|end| text.ends_with(end));
+    if is_archive && text.starts_with("http") {
+        return (public_url(text) == text).then(|| Chart::Exact(json!({"url": text})));
+    }
+    let (url, revision) = match text.split_once('?') {
+        Some((url, query)) => (url, Some(query.strip_prefix("ref=").filter(|rest| !rest.contains('&'))?)),
+        None => (text, None),
+    };
+    let (git, path) = if let Some(rest) = url.strip_prefix("github.com/") {
+        let mut parts = rest.splitn(3, '/');
+        (format!("https://github.com/{}/{}", parts.next()?, parts.next()?), parts.next())
+    } else {
+        let url = url.strip_prefix("git::").or(Some(url).filter(|url| url.starts_with("git@")))?;
+        let split = url.rsplit_once("//").filter(|(before, _)| !before.ends_with(':'));
+        (split.map_or(url, |(git, _)| git).to_owned(), split.map(|(_, path)| path))
+    };
+    let has_credentials = git.trim_start_matches("ssh://").trim_start_matches("git@").contains('@');
+    let path = path.map(|path| path.trim_matches('/')).filter(|path| !path.is_empty());
+    (!has_credentials).then(|| Chart::Remote(json!({"git": git, "ref": revision, "path": path})))
 }
 
 const LABEL_VALUE: &str = "global.fleet.clusterLabels.";
@@ -91,14 +117,14 @@ fn has_templates(text: &str) -> bool {
     text.contains("${") || text.contains(LABEL_VALUE)
 }
 
-fn add_values(unit: &mut Unit, field: &Field<'_>, values: Values, is_literal: bool) {
+fn add_values(reader: &Reader<'_>, unit: &mut Unit, field: &Field<'_>, values: Values, is_literal: bool) {
     let (mut values, mut unsupported) = (Json::from(values), Vec::new());
     visit_strings(&mut values, "", &mut |pointer, value| {
         let text = value.as_str().unwrap_or_default();
         match text.strip_prefix(LABEL_VALUE) {
             Some(key) => *value = format!("${{cluster.labels.{key}}}").into(),
             None if is_literal => {}
-            None => match template(text) {
+            None => match template(text, reader.cluster_name.as_deref()) {
                 Some(text) => *value = text.into(),
                 None => unsupported.push(pointer.to_owned()),
             },
@@ -106,24 +132,67 @@ fn add_values(unit: &mut Unit, field: &Field<'_>, values: Values, is_literal: bo
     });
     if !unsupported.is_empty() {
         let advice = "only a cluster's name and labels are translated; use `variables` or `overrides` for";
-        unit.block(field, &format!("{advice} the template in {}", unsupported.join(", ")));
+        let finding = field.finding(Level::Disabled, &format!("{advice} the template in {}", unsupported.join(", ")));
+        unit.blockers.push(finding.because(Cause::Template));
     }
     values::merge(&mut unit.values, values.as_object().unwrap_or(&Values::new()));
 }
 
-/// Rewrites references to the cluster's name and labels. `None` if there is any other template.
-fn template(mut rest: &str) -> Option<String> {
+/// Rewrites string constants, and references to the cluster's name and labels. `None` if there is any other template.
+fn template(mut rest: &str, cluster_name: Option<&str>) -> Option<String> {
     let mut text = String::new();
     while let Some((before, after)) = rest.split_once("${") {
+        text += before;
+        let after = after.trim_start();
+        if let Some(quote) = after.chars().next().filter(|quote| matches!(quote, '`' | '"')) {
+            let (constant, after) = after[1..].split_once(quote)?;
+            // Drover would bind the first, and the second may be an escape.
+            if constant.contains("${cluster.") || constant.contains('\\') {
+                return None;
+            }
+            text += constant;
+            rest = after.trim_start().strip_prefix('}')?;
+            continue;
+        }
         let (expression, after) = after.split_once('}')?;
-        let name = match expression.split_whitespace().collect::<Vec<_>>()[..] {
-            [".ClusterName"] => "name".to_owned(),
-            [word] => format!("labels.{}", word.strip_prefix(".ClusterLabels.")?),
-            ["index" | "get", ".ClusterLabels", key] => format!("labels.{}", key.trim_matches(['"', '`'])),
+        let reference = |key: &str| format!("${{cluster.labels.{key}}}");
+        text += &match expression.split_whitespace().collect::<Vec<_>>()[..] {
+            [".ClusterName"] => cluster_name.unwrap_or("${cluster.name}").to_owned(),
+            [".ClusterNamespace"] => reference(WORKSPACE_LABEL),
+            [word] if !word.contains('|') => reference(word.strip_prefix(".ClusterLabels.")?),
+            ["index" | "get", ".ClusterLabels", key] => {
+                reference(key.strip_prefix(['"', '`'])?.strip_suffix(['"', '`'])?)
+            }
             _ => return None,
         };
-        text += &format!("{before}${{cluster.{name}}}");
         rest = after;
     }
     Some(text + rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_chart_urls_without_credentials() {
+        for (url, git) in [
+            ("github.com/a/b/charts/web?ref=v1", "https://github.com/a/b"),
+            ("git::https://example.com/b.git//charts/web?ref=v1", "https://example.com/b.git"),
+            ("git@example.com:a/b//charts/web?ref=v1", "git@example.com:a/b"),
+        ] {
+            assert_eq!(download(url), Some(Chart::Remote(json!({"git": git, "ref": "v1", "path": "charts/web"}))));
+        }
+        for url in ["https://me:pw@h/a.tgz", "git::https://me:pw@h/a", "git@h:a?ref=v1&sshkey=k", "./chart"] {
+            assert_eq!(download(url), None, "{url}");
+        }
+    }
+
+    #[test]
+    fn translates_constants_and_names() {
+        assert_eq!(template("${`${KEY}`}-${ .ClusterName }", Some("local")).as_deref(), Some("${KEY}-local"));
+        for text in ["${ `a` | upper }", "${.ClusterLabels.a|upper}", "${`${cluster.name}`}"] {
+            assert_eq!(template(text, None), None, "{text}");
+        }
+    }
 }

@@ -1,23 +1,27 @@
-//! Finds Rancher Fleet's bundles: the paths of each GitRepo, and each folder with a `fleet.yaml`.
+//! Follows Rancher Fleet's GitRepos to their bundles, and to the GitRepos that those deploy.
 
+mod bundle;
+mod clusters;
 mod content;
 mod helm;
+mod post_render;
+mod roots;
 mod targets;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
 
-use hub_core::source::selector::Selector;
-use serde_json::json;
+use hub_core::limits;
 
 use crate::context::Context;
-use crate::finding::Finding;
-use crate::finding::Level::{Disabled, Note, Untranslated};
-use crate::inspect;
-use crate::object::{Field, Object, Rule};
-use crate::paths::{base_name, child, glob, label, parent, within};
-use crate::selectors::{self, labelled};
-use crate::unit::{Dependency, Unit};
-use targets::{Groups, WORKSPACE_LABEL};
+use crate::finding::Level::{Disabled, Note, Skipped, Untranslated};
+use crate::finding::{Cause, Finding, Place};
+use crate::object::{Object, Rule};
+use crate::paths::{base_name, parent};
+use crate::unit::Unit;
+use bundle::Bundle;
+use clusters::{Clusters, WORKSPACE_LABEL};
+use targets::Groups;
 
 const GROUP: &str = "fleet.cattle.io";
 const DEFAULT_WORKSPACE: &str = "fleet-default";
@@ -73,197 +77,156 @@ const RULES: &[Rule] = &[
     Rule(&["spec.bundles"], Disabled, "only `paths` is translated; list the folders there and import again"),
 ];
 
-/// A folder that Fleet deploys.
-struct Bundle<'a> {
-    folder: String,
-    /// Fleet's name, which is the default name of its Helm release. `None` without a GitRepo.
-    full_name: Option<String>,
-    /// Has the targets and settings of the GitRepo.
-    base: Unit,
-    repo: Option<&'a Object>,
+/// One installation of Fleet.
+struct Manager<'a> {
+    context: &'a Context<'a>,
+    name: &'a str,
+    groups: Groups<'a>,
+    bundles: Vec<Bundle>,
+    /// The places of the GitRepos that were read.
+    repos: BTreeSet<Place>,
 }
 
 pub(crate) fn read(context: &Context<'_>) {
     let repository = &context.repository;
     context.report(repository.unreadable(|path, text| is_config(path) || text.contains(GROUP)));
-    let own: Vec<Object> = repository.all_documents().filter(|one| one.group() == GROUP).map(Object::of).collect();
-    let groups = Groups::read(context, &own);
-    let mut bundles = Vec::new();
-    for object in &own {
-        match object.kind() {
-            "GitRepo" => match read_repo(context, &groups, object) {
-                Ok(found) => bundles.extend(found),
-                Err(finding) => context.report([finding]),
-            },
-            "Cluster" | "ClusterGroup" => {}
-            _ => context.report([object
-                .root()
-                .skip("only a GitRepo or fleet.yaml becomes a bundle; write one if it is in use")]),
-        }
+    let names: BTreeSet<&str> = context.options.roots.iter().map(|root| root.cluster.as_str()).collect();
+    let names: Vec<Option<&str>> = if names.is_empty() { vec![None] } else { names.into_iter().map(Some).collect() };
+    let mut managers: Vec<Manager<'_>> = names.into_iter().map(|name| Manager::start(context, name)).collect();
+    let repos: Vec<Object> =
+        roots::all_objects(context).into_iter().filter(|object| object.kind() == "GitRepo").collect();
+    for repo in repos.iter().filter(|repo| managers.iter().all(|one| !one.repos.contains(&repo.root().place()))) {
+        let advice = "not applied, because no root leads to it; if it is in use, pass --cluster NAME=PATH";
+        context.report([repo.root().skip(advice).because(Cause::Unreached)]);
     }
+    // A GitRepo in a template or in an invalid file shows too that not every folder is meant for every cluster.
+    let has_repo = |file: &String| repository.text(file).lines().any(|line| line.trim() == "kind: GitRepo");
+    let has_roots =
+        !(repos.is_empty() && context.options.roots.is_empty()) || repository.snapshot.files.keys().any(has_repo);
+    let mut reached: BTreeSet<String> =
+        managers.iter().flat_map(|manager| &manager.bundles).map(|bundle| bundle.folder.clone()).collect();
     for file in repository.snapshot.files.keys().filter(|file| is_config(file)) {
-        if bundles.iter().all(|bundle| bundle.folder != parent(file)) {
-            let text = format!(
-                "no imported GitRepo deploys it, so it targets the clusters labelled {WORKSPACE_LABEL}: \
-                 {DEFAULT_WORKSPACE}; narrow `targets`, or save the GitRepo here and import again"
-            );
-            context.report([Finding::at(Note, file, 0, text)]);
-            let base = Unit { selectors: vec![labelled(WORKSPACE_LABEL, DEFAULT_WORKSPACE)], ..Unit::default() };
-            bundles.push(Bundle { folder: parent(file).to_owned(), full_name: None, base, repo: None });
+        if reached.insert(parent(file).to_owned()) {
+            managers[0].add_unreached(file, has_roots);
         }
     }
-    for bundle in &bundles {
-        context.report(read_bundle(context, &groups, bundle, &bundles).err());
-    }
+    managers.iter().for_each(Manager::finish);
 }
 
 fn is_config(path: &str) -> bool {
     matches!(base_name(path), "fleet.yaml" | "fleet.yml")
 }
 
-fn config_file(context: &Context<'_>, folder: &str) -> Option<String> {
-    ["fleet.yaml", "fleet.yml"].iter().map(|name| child(folder, name)).find(|file| context.repository.has_file(file))
-}
-
-fn read_repo<'a>(context: &Context<'_>, groups: &Groups, repo: &'a Object) -> Result<Vec<Bundle<'a>>, Finding> {
-    let (spec, repository) = (repo.get("spec"), &context.repository);
-    context.check_repository(&spec.get("repo"), &spec.get("repo").text().unwrap_or_default())?;
-    let mut base = Unit { origin: repo.root().place(), ..Unit::default() };
-    base.blockers.extend(["branch", "revision"].iter().filter_map(|key| context.check_revision(&spec.get(key))));
-    base.selectors = groups.of_repo(context, repo, &spec.get("targets"))?;
-    base.settings.needs_approval = spec.get("paused").is_true();
-    let mut folders = Vec::new();
-    for field in spec.get("paths").items() {
-        let path = field.text().unwrap_or_default();
-        match context.path(&path).filter(|_| path.contains(['*', '?', '['])).and_then(|pattern| glob(&pattern)) {
-            Some(glob) => {
-                folders.extend(repository.folders.iter().filter(|one| glob.is_match(one)).map(|one| (*one).to_owned()))
-            }
-            None => match context.folder(&field, &path) {
-                Ok(folder) => folders.push(folder),
+impl<'a> Manager<'a> {
+    /// Finds the bundles. `name` is that of `--cluster`.
+    fn start(context: &'a Context<'a>, name: Option<&'a str>) -> Self {
+        let groups = Groups::new(Clusters::new(context, name));
+        let mut manager =
+            Self { context, name: name.unwrap_or_default(), groups, bundles: Vec::new(), repos: BTreeSet::new() };
+        let mut objects = if name.is_none() { roots::found(context) } else { Vec::new() };
+        if name.is_some() && !manager.groups.clusters.is_one_of_several() {
+            roots::all_objects(context).iter().for_each(|object| manager.groups.add(context, object));
+        }
+        for root in context.options.roots.iter().filter(|root| Some(root.cluster.as_str()) == name) {
+            match roots::given(context, root) {
+                Ok(found) if found.is_empty() => manager.add_folder(&root.path),
+                Ok(found) => objects.extend(found),
                 Err(finding) => context.report([finding]),
-            },
+            }
+        }
+        let mut batches = VecDeque::from([objects]);
+        while let Some(objects) = batches.pop_front() {
+            objects.iter().for_each(|object| manager.groups.add(context, object));
+            for object in objects {
+                let known = manager.bundles.len();
+                manager.add_object(object);
+                batches
+                    .extend(manager.bundles[known..].iter().map(|bundle| bundle.own_objects(context, &manager.groups)));
+            }
+        }
+        manager
+    }
+
+    /// A root without objects of Fleet is a folder that Fleet deploys to that cluster.
+    fn add_folder(&mut self, path: &str) {
+        if self.context.repository.has_file(path) {
+            let advice = "it has no GitRepo; give --cluster a file with GitRepos, or a folder";
+            return self.context.report([Finding::at(Skipped, path, 0, advice).because(Cause::Cluster)]);
+        }
+        let selector = self.groups.clusters.by_name(DEFAULT_WORKSPACE, self.name);
+        let selectors = self.groups.clusters.select(DEFAULT_WORKSPACE, &selector);
+        let base = Unit { selectors, origin: Place { file: path.to_owned(), line: 0 }, ..Unit::default() };
+        let paths = roots::with_nested(self.context, path);
+        self.bundles.extend(paths.iter().map(|path| Bundle::new(self.context, path, base.clone(), None)));
+    }
+
+    fn add_object(&mut self, object: Object) {
+        let (context, name) = (self.context, object.name().to_owned());
+        let advice = match object.kind() {
+            "Cluster" | "ClusterGroup" => return,
+            "GitRepo" if self.bundles.len() > limits::TREE_PATHS_MAX => "there are too many bundles; check for a loop",
+            "GitRepo" => {
+                self.repos.insert(object.root().place());
+                if context.define(self.name, &object)
+                    && let Err(finding) = self.add_repo(&Rc::new(object))
+                {
+                    context.skip_application(&name, &[], finding);
+                }
+                return;
+            }
+            _ => "only a GitRepo or fleet.yaml becomes a bundle; write one if it is in use",
+        };
+        match object.kind() {
+            "GitRepo" | "HelmOp" | "Bundle" => context.skip_application(&name, &[], object.root().skip(advice)),
+            _ => context.report([object.root().skip(advice)]),
         }
     }
-    if spec.get("paths").items().is_empty() {
-        folders.push(context.folder(&spec.get("paths"), "")?);
-    }
-    let nested = folders.iter().flat_map(|folder| repository.below(folder)).filter(|(path, _)| is_config(path));
-    let nested: Vec<String> = nested.map(|(path, _)| parent(path).to_owned()).collect();
-    folders.extend(nested);
-    folders.sort();
-    folders.dedup();
-    let bundle = |folder: String| {
-        let full_name = Some(label(&format!("{}-{}", repo.name(), child(&context.options.folder, &folder))));
-        Bundle { folder, full_name, base: base.clone(), repo: Some(repo) }
-    };
-    Ok(folders.into_iter().map(bundle).collect())
-}
 
-fn read_bundle(context: &Context<'_>, groups: &Groups, bundle: &Bundle<'_>, all: &[Bundle<'_>]) -> Result<(), Finding> {
-    let (repository, mut base) = (&context.repository, bundle.base.clone());
-    let file = config_file(context, &bundle.folder);
-    let config = match file.as_ref().map(|file| (file, repository.documents(file))) {
-        // The file has been reported.
-        Some((file, _)) if !repository.is_parsed(file) => return Ok(()),
-        Some((_, [document])) => Object::of(document),
-        Some((file, [_, second, ..])) => {
-            let advice = "fleet.yaml has more than one document; remove the others and import again";
-            return Err(Finding::at(crate::finding::Level::Skipped, file, second.node.line, advice));
+    fn add_repo(&mut self, repo: &Rc<Object>) -> Result<(), Finding> {
+        let (context, spec) = (self.context, repo.get("spec"));
+        context.check_repository(&spec.get("repo"), &spec.get("repo").text().unwrap_or_default())?;
+        let mut base = Unit { origin: repo.root().place(), ..Unit::default() };
+        base.blockers.extend(["branch", "revision"].iter().filter_map(|key| context.check_revision(&spec.get(key))));
+        let selectors = self.groups.of_repo(context, repo, &spec.get("targets"));
+        base.selectors = selectors.map_err(|finding| finding.because(Cause::Cluster))?;
+        base.settings.needs_approval = spec.get("paused").is_true();
+        if base.selectors.is_empty() {
+            let finding = spec.get("targets").finding(Note, "they match no cluster, so nothing is deployed");
+            context.report([finding.because(Cause::Cluster)]);
         }
-        Some((file, [])) => Object::new(json!({}), vec![inspect::position(file, 0)]),
-        None => Object::new(json!({}), vec![inspect::position(&base.origin.file, base.origin.line)]),
-    };
-    let root = config.root();
-    base.origin = root.place();
-    let full_name = root.get("name").text().or(bundle.full_name.clone());
-    base.name = root
-        .get("name")
-        .text()
-        .or(Some(bundle.folder.clone()).filter(|folder| !folder.is_empty()))
-        .or(full_name.clone())
-        .unwrap_or_default();
-    base.provides.push(format!("the bundle in {}", bundle.folder));
-    base.settings.needs_approval |= root.get("paused").is_true();
-    root.get("labels").map();
-    for dependency in root.get("dependsOn").items() {
-        base.needs.extend(dependencies(context, &dependency, bundle, all)?);
+        let (paths, missing) = roots::paths(context, repo);
+        missing.into_iter().for_each(|(path, finding)| context.skip_application(&path, &base.selectors, finding));
+        self.bundles.extend(paths.iter().map(|path| Bundle::new(context, path, base.clone(), Some(Rc::clone(repo)))));
+        Ok(())
     }
-    if let (Some(repo), true) = (bundle.repo, root.get("overrideTargets").exists()) {
-        base.selectors = groups.of_repo(context, repo, &root.get("overrideTargets"))?;
-    } else if root.get("overrideTargets").exists() {
-        base.selectors = groups.union(context, DEFAULT_WORKSPACE, &root.get("overrideTargets").items())?;
-    }
-    let nested: Vec<&str> = all.iter().filter_map(|other| within(&bundle.folder, &other.folder)).collect();
-    let nested = nested.into_iter().filter(|name| !name.is_empty()).collect();
-    let reader = content::Reader { context, folder: &bundle.folder, full_name, nested, repo: bundle.repo };
-    let mut units = Vec::new();
-    for (customization, selectors) in customizations(context, groups, &root, bundle.repo, &base.selectors)? {
-        let variant =
-            customization.as_ref().and_then(|field| field.get("name").text()).unwrap_or_else(|| "default".into());
-        let layers: Vec<Field<'_>> = [root.clone()].into_iter().chain(customization).collect();
-        units.extend(reader.read(&layers, Unit { selectors, variant, ..base.clone() }));
-    }
-    let repo_blockers = bundle.repo.map(|repo| context.unread(repo, RULES)).unwrap_or_default();
-    context.add(units, &[context.unread(&config, RULES), repo_blockers].concat());
-    Ok(())
-}
 
-/// A customization, or none, with the clusters for which it is the first to match.
-type Customized<'a> = (Option<Field<'a>>, Vec<Selector>);
-
-fn customizations<'a>(
-    context: &Context<'_>,
-    groups: &Groups,
-    root: &Field<'a>,
-    repo: Option<&Object>,
-    targets: &[Selector],
-) -> Result<Vec<Customized<'a>>, Finding> {
-    let (mut rest, mut found) = (targets.to_vec(), Vec::new());
-    let workspace = repo.map_or(DEFAULT_WORKSPACE, targets::workspace);
-    // `targets` is the old name.
-    for field in ["targetCustomizations", "targets"].iter().flat_map(|key| root.get(key).items()) {
-        let mut matched = Vec::new();
-        for selector in groups.of_target(context, workspace, &field)? {
-            matched.extend(rest.iter().filter_map(|part| selectors::intersect(part, &selector)));
-            rest = selectors::subtract(&rest, &selector);
-            targets::check_count(&field, &rest)?;
-        }
-        if matched.is_empty() {
-            context.note(&field, Note, "it matches none of the targets, or an earlier one always matches first");
-        } else if field.get("doNotDeploy").is_true() {
-            field.take();
+    fn add_unreached(&mut self, file: &str, has_roots: bool) {
+        let mut base = Unit { selectors: vec![self.groups.clusters.all_in(DEFAULT_WORKSPACE)], ..Unit::default() };
+        if has_roots {
+            let text = "not applied, because no imported GitRepo lists it; if it is in use, save its GitRepo here";
+            base.blockers.push(Finding::at(Disabled, file, 0, text).because(Cause::Unreached));
         } else {
-            found.push((Some(field), matched));
+            let text = format!(
+                "there is no GitRepo, so it targets all clusters labelled {WORKSPACE_LABEL}: {DEFAULT_WORKSPACE}; save                  the GitRepos here, or pass --cluster NAME=FOLDER"
+            );
+            self.context.report([Finding::at(Untranslated, file, 0, text).because(Cause::Cluster)]);
         }
+        self.bundles.push(Bundle::new(self.context, parent(file), base, None));
     }
-    found.extend(Some((None, rest)).filter(|(_, rest)| !rest.is_empty()));
-    Ok(found)
-}
 
-/// The bundles that an entry of `dependsOn` selects by name or by label.
-fn dependencies(
-    context: &Context<'_>,
-    field: &Field<'_>,
-    own: &Bundle<'_>,
-    all: &[Bundle<'_>],
-) -> Result<Vec<Dependency>, Finding> {
-    let (name, selector_field) = (field.get("name").text(), field.get("selector"));
-    let selector = selectors::parse(&selector_field, selector_field.take())?;
-    let is_selected = |bundle: &&Bundle<'_>| {
-        let config = context.repository.json(&config_file(context, &bundle.folder).unwrap_or_default());
-        let mut labels: BTreeMap<String, String> = serde_json::from_value(config["labels"].clone()).unwrap_or_default();
-        labels.extend(bundle.repo.map(|repo| ("fleet.cattle.io/repo-name".to_owned(), repo.name().to_owned())));
-        match (&name, config["name"].as_str().or(bundle.full_name.as_deref())) {
-            (None, _) => selector_field.exists() && selector.matches(&labels),
-            (Some(name), Some(full_name)) => name == full_name,
-            (Some(name), None) => name.ends_with(&format!("-{}", label(&bundle.folder))),
+    fn finish(&self) {
+        let mut units = Vec::new();
+        for bundle in &self.bundles {
+            match bundle.units(self.context, &self.groups, &self.bundles) {
+                Ok(found) if bundle.is_reached() => units.extend(found),
+                Ok(found) => self.context.add(found, &[]),
+                Err(finding) => {
+                    let finding = if bundle.is_reached() { finding } else { finding.because(Cause::Unreached) };
+                    self.context.skip_application(&bundle.folder, &bundle.base.selectors, finding);
+                }
+            }
         }
-    };
-    let selected = all.iter().filter(|bundle| bundle.folder != own.folder).filter(is_selected);
-    let mut names: Vec<String> = selected.map(|bundle| format!("the bundle in {}", bundle.folder)).collect();
-    if names.is_empty() {
-        names.push(name.clone().unwrap_or_else(|| "the selector".into()));
+        self.groups.clusters.report_unknown_labels(&units);
+        self.context.add(units, &[]);
     }
-    Ok(names.into_iter().map(|name| Dependency::new(name, field)).collect())
 }

@@ -3,17 +3,15 @@
 use hub_core::limits;
 use hub_core::source::selector::Selector;
 
+use super::clusters::{Clusters, LOCAL_WORKSPACE};
 use crate::context::{Context, Labels};
-use crate::finding::{Finding, Level};
+use crate::finding::{Cause, Finding, Level};
 use crate::object::{Field, Object};
 use crate::paths::label;
 use crate::selectors::{self, intersect, labelled};
 
-/// A GitRepo reaches only the clusters in its namespace, so that becomes a label.
-pub(super) const WORKSPACE_LABEL: &str = "fleet-workspace";
 /// Stands for a ClusterGroup that is not in Git.
 const GROUP_LABEL: &str = "cluster-group";
-const LOCAL_WORKSPACE: &str = "fleet-local";
 
 struct Group {
     workspace: String,
@@ -22,14 +20,13 @@ struct Group {
     selector: Selector,
 }
 
-pub(super) struct Groups(Vec<Group>);
+pub(super) struct Groups<'a> {
+    groups: Vec<Group>,
+    pub(super) clusters: Clusters<'a>,
+}
 
 pub(super) fn workspace(object: &Object) -> &str {
     Some(object.namespace()).filter(|namespace| !namespace.is_empty()).unwrap_or(super::DEFAULT_WORKSPACE)
-}
-
-fn in_workspace(workspace: &str) -> Labels {
-    [(WORKSPACE_LABEL.to_owned(), workspace.to_owned())].into()
 }
 
 /// Subtracting selectors can multiply them.
@@ -41,31 +38,28 @@ pub(super) fn check_count(field: &Field<'_>, selectors: &[Selector]) -> Result<(
     Err(field.skip(&format!("its overlaps with earlier selectors need more than {max} targets; select by one label")))
 }
 
-impl Groups {
-    /// Also declares the Clusters among `objects`.
-    pub(super) fn read(context: &Context<'_>, objects: &[Object]) -> Self {
-        let mut groups = Vec::new();
-        for object in objects {
-            let mut labels: Labels =
-                serde_json::from_value(object.json["metadata"]["labels"].clone()).unwrap_or_default();
-            let (workspace, name, field) =
-                (workspace(object).to_owned(), object.name().to_owned(), object.get("spec.selector"));
-            if object.kind() == "Cluster" {
-                labels.extend(in_workspace(&workspace));
-                context.cluster(&name, labels);
-                if object.json["spec"].as_object().is_some_and(|spec| !spec.is_empty()) {
-                    let advice =
-                        "only the name and labels are read; write template values as the Cluster's `variables`";
-                    context.note(&object.get("spec"), Level::Untranslated, advice);
-                }
-            } else if object.kind() == "ClusterGroup" && field.exists() {
-                match selectors::parse(&field, field.take()) {
-                    Ok(selector) => groups.push(Group { workspace, name, labels, selector }),
-                    Err(finding) => context.report([finding]),
-                }
+impl<'a> Groups<'a> {
+    pub(super) fn new(clusters: Clusters<'a>) -> Self {
+        Self { groups: Vec::new(), clusters }
+    }
+
+    /// Reads a Cluster or a ClusterGroup, and passes over other objects.
+    pub(super) fn add(&mut self, context: &Context<'_>, object: &Object) {
+        let labels: Labels = serde_json::from_value(object.json["metadata"]["labels"].clone()).unwrap_or_default();
+        let (workspace, name, field) =
+            (workspace(object).to_owned(), object.name().to_owned(), object.get("spec.selector"));
+        if object.kind() == "Cluster" {
+            self.clusters.describe(&workspace, object, labels);
+            if object.json["spec"].as_object().is_some_and(|spec| !spec.is_empty()) {
+                let advice = "only the name and labels are read; write template values as the Cluster's `variables`";
+                context.note(&object.get("spec"), Level::Untranslated, advice);
+            }
+        } else if object.kind() == "ClusterGroup" && field.exists() {
+            match selectors::parse(&field, field.take()) {
+                Ok(selector) => self.groups.push(Group { workspace, name, labels, selector }),
+                Err(finding) => context.report([finding]),
             }
         }
-        Self(groups)
     }
 
     pub(super) fn of_repo(
@@ -75,14 +69,11 @@ impl Groups {
         targets: &Field<'_>,
     ) -> Result<Vec<Selector>, Finding> {
         let workspace = workspace(repo);
-        if workspace == LOCAL_WORKSPACE {
-            context.cluster("local", in_workspace(workspace));
-        }
         if !targets.items().is_empty() {
             return self.union(context, workspace, &targets.items());
         }
         let default = self.named(context, workspace, "default", targets);
-        Ok(intersect(&labelled(WORKSPACE_LABEL, workspace), &default).into_iter().collect())
+        Ok(self.clusters.select(workspace, &default))
     }
 
     /// Disjoint selectors for the clusters of a workspace that match any of the targets.
@@ -96,10 +87,9 @@ impl Groups {
         for target in targets {
             target.get("name").text();
             for selector in self.of_target(context, workspace, target)? {
-                let mut parts: Vec<Selector> =
-                    intersect(&labelled(WORKSPACE_LABEL, workspace), &selector).into_iter().collect();
+                let mut parts = self.clusters.select(workspace, &selector);
                 for known in &all {
-                    parts = selectors::subtract(&parts, known);
+                    parts = self.split(&parts, known).1;
                     check_count(target, &parts)?;
                 }
                 all.extend(parts);
@@ -107,6 +97,21 @@ impl Groups {
             }
         }
         Ok(all)
+    }
+
+    /// Divides disjoint selectors into those for the clusters that match `selector`, and those for the others.
+    pub(super) fn split(&self, parts: &[Selector], selector: &Selector) -> (Vec<Selector>, Vec<Selector>) {
+        let (mut matched, mut rest) = (Vec::new(), Vec::new());
+        for part in parts {
+            match self.clusters.undecided(part, selector) {
+                Some(open) => {
+                    matched.extend(intersect(part, &open));
+                    rest.extend(selectors::subtract(std::slice::from_ref(part), &open));
+                }
+                None => rest.push(part.clone()),
+            }
+        }
+        (matched, rest)
     }
 
     /// Alternatives, which can overlap. A target without criteria matches nothing.
@@ -118,7 +123,7 @@ impl Groups {
     ) -> Result<Vec<Selector>, Finding> {
         let mut criteria: Vec<Vec<Selector>> = Vec::new();
         if let Some(name) = target.get("clusterName").text() {
-            criteria.push(vec![context.cluster(&name, in_workspace(workspace))]);
+            criteria.push(vec![self.clusters.by_name(workspace, &name)]);
         }
         if let Some(name) = target.get("clusterGroup").text() {
             criteria.push(vec![self.named(context, workspace, &name, &target.get("clusterGroup"))]);
@@ -130,7 +135,7 @@ impl Groups {
         if groups.exists() {
             let selector = selectors::parse(&groups, groups.take())?;
             let matching =
-                self.0.iter().filter(|group| group.workspace == workspace && selector.matches(&group.labels));
+                self.groups.iter().filter(|group| group.workspace == workspace && selector.matches(&group.labels));
             let matching: Vec<Selector> = matching.map(|group| group.selector.clone()).collect();
             if matching.is_empty() {
                 return Err(groups.skip("no ClusterGroup in Git matches it; save the groups here and import again"));
@@ -144,7 +149,7 @@ impl Groups {
     }
 
     fn named(&self, context: &Context<'_>, workspace: &str, name: &str, at: &Field<'_>) -> Selector {
-        if let Some(group) = self.0.iter().find(|group| group.workspace == workspace && group.name == name) {
+        if let Some(group) = self.groups.iter().find(|group| group.workspace == workspace && group.name == name) {
             return group.selector.clone();
         }
         // Fleet creates this group, with the one cluster of the workspace.
@@ -153,7 +158,7 @@ impl Groups {
         }
         let value = label(name);
         let advice = format!("ClusterGroup {name} is not in Git; label its clusters {GROUP_LABEL}: {value}");
-        context.note(at, Level::Untranslated, &advice);
+        context.report([at.finding(Level::Untranslated, &advice).because(Cause::Cluster)]);
         labelled(GROUP_LABEL, &value)
     }
 }
