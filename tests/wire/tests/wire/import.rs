@@ -17,13 +17,13 @@ use tests_tools::tools::{Program, path_with};
 
 const SECRET: &str = "hunter2";
 
-struct Checkout {
-    repo: Repo,
+pub(crate) struct Checkout {
+    pub(crate) repo: Repo,
     dir: TempDir,
 }
 
 impl Checkout {
-    fn new(case: &str, encode: impl Fn(&str) -> String) -> Result<Self> {
+    pub(crate) fn new(case: &str, encode: impl Fn(&str) -> String) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let repo = Repo::new(dir.path().join("repo"))?;
         repo.git(&["remote", "add", "origin", "https://git.example.com/acme/fleet.git"])?;
@@ -42,7 +42,7 @@ impl Checkout {
     }
 
     /// The exit code, and stdout followed by stderr.
-    fn drover(&self, arguments: &str) -> Result<(Option<i32>, String)> {
+    pub(crate) fn drover(&self, arguments: &str) -> Result<(Option<i32>, String)> {
         let mut command = Command::new(program("drover")?);
         command.env("PATH", path_with(&[Program::Helm, Program::Kustomize])?).env("XDG_CACHE_HOME", self.dir.path());
         command.current_dir(self.repo.dir()).args(arguments.split(' '));
@@ -50,14 +50,38 @@ impl Checkout {
         Ok((output.status.code(), String::from_utf8([output.stdout, output.stderr].concat())?))
     }
 
-    fn json(&self, arguments: &str) -> Result<Json> {
+    pub(crate) fn json(&self, arguments: &str) -> Result<Json> {
         let (_, text) = self.drover(&format!("{arguments} -o json"))?;
         let first = serde_json::Deserializer::from_str(&text).into_iter().next();
         first.context("no output")?.with_context(|| text.clone())
     }
 
+    /// The output of a command that must exit with `code`.
+    pub(crate) fn exits(&self, code: i32, arguments: &str) -> Result<String> {
+        let (actual, text) = self.drover(arguments)?;
+        ensure!(actual == Some(code), "drover {arguments} exited with {actual:?}: {text}");
+        Ok(text)
+    }
+
+    pub(crate) fn read(&self, path: &str) -> Result<String> {
+        fs::read_to_string(self.repo.dir().join(path)).with_context(|| path.to_owned())
+    }
+
+    pub(crate) fn edit(&self, path: &str, from: &str, to: &str) -> Result<()> {
+        let text = self.read(path)?;
+        ensure!(text.contains(from), "{path} lacks {from}: {text}");
+        self.repo.write(path, &text.replacen(from, to, 1))
+    }
+
+    /// The `data` of each object that a cluster gets from a bundle, by name.
+    pub(crate) fn data(&self, bundle: &str, cluster: &str) -> Result<Json> {
+        let list = self.json(&format!("render {bundle} --cluster {cluster}"))?;
+        let maps = list["items"].as_array().context("no items")?.iter().filter(|object| object["kind"] == "ConfigMap");
+        Ok(maps.map(|map| (map["metadata"]["name"].as_str().unwrap_or_default(), map["data"].clone())).collect())
+    }
+
     /// The new files. Fails if a committed file has changed.
-    fn new_files(&self) -> Result<BTreeMap<String, String>> {
+    pub(crate) fn new_files(&self) -> Result<BTreeMap<String, String>> {
         let read = |line: &str| {
             let path = line.strip_prefix("?? ").with_context(|| format!("a file was changed: {line}"))?;
             Ok((path.to_owned(), fs::read_to_string(self.repo.dir().join(path))?))
@@ -75,7 +99,11 @@ fn matches_golden_file(tool: &str) -> Result<()> {
     let from = tool.split('-').next().unwrap_or_default();
     let (code, mut actual) = checkout.drover(&format!("import --from {from} --offline"))?;
     ensure!(code == Some(0), "{actual}");
-    let files = checkout.new_files()?;
+    let mut files = checkout.new_files()?;
+    let record = files.remove(&format!("drover/{from}.imported")).context("no record")?;
+    ensure!(!record.contains(SECRET), "{record}");
+    let (code, check) = checkout.drover(&format!("import --from {from} --offline --check"))?;
+    ensure!(code == Some(0), "a second import differs: {check}");
     let names = |folder: &'static str| {
         files.keys().filter_map(move |path| path.strip_prefix(folder)?.strip_suffix(".drover.yaml"))
     };

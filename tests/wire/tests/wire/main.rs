@@ -28,6 +28,8 @@ mod holds;
 mod image_commits;
 mod images;
 mod import;
+mod import_fleet;
+mod import_update;
 mod incident_actions;
 mod join_tokens;
 mod kubectl_habits;
