@@ -1,15 +1,20 @@
 //! Translates an Application's destination, sync policy and ignored differences.
 
 use hub_core::source::selector::Selector;
+use serde_json::json;
 
 use super::clusters::Clusters;
 use super::source;
 use crate::context::Context;
-use crate::finding::Finding;
 use crate::finding::Level::{self, Disabled, Note, Untranslated};
+use crate::finding::{Cause, Finding};
 use crate::object::{Field, Object, Rule};
 use crate::paths::base_name;
+use crate::selectors::NAME_LABEL;
 use crate::unit::Unit;
+
+/// Assumed for a root that names none.
+pub(super) const NAMESPACE: &str = "argocd";
 
 const RULES: &[Rule] = &[
     Rule(
@@ -48,6 +53,14 @@ const ANNOTATIONS: [(&str, &str); 4] = [
     ("argocd-image-updater.argoproj.io/", "image updates are not translated; commit new tags from CI"),
 ];
 
+/// Returns whether this Argo CD does not have the Application or ApplicationSet yet.
+pub(super) fn define(context: &Context<'_>, clusters: &Clusters, object: &Object, kind: &str, namespace: &str) -> bool {
+    let metadata =
+        json!({"name": object.name(), "namespace": if namespace.is_empty() { NAMESPACE } else { namespace }});
+    context
+        .define(&clusters.local, &object.with(json!({"kind": kind, "metadata": metadata, "spec": object.json["spec"]})))
+}
+
 /// `selector` replaces the destination's cluster, for the Application of a cluster generator.
 pub(super) fn read(
     context: &Context<'_>,
@@ -67,14 +80,20 @@ pub(super) fn read(
     base.settings.namespace = destination.get("namespace").text();
     sync_policy(context, application, &mut base);
     for rule in spec.get("ignoreDifferences").items() {
-        base.ignore(&rule, rule.get("group").text(), rule.get("jsonPointers").texts());
+        let (mut fields, expressions) = (rule.get("jsonPointers").texts(), rule.get("jqPathExpressions"));
+        let pointers: Option<Vec<_>> = expressions.items().iter().map(|item| pointer(item.peek().as_str()?)).collect();
+        if let Some(pointers) = pointers {
+            expressions.list();
+            fields.extend(pointers);
+        }
+        base.ignore(&rule, rule.get("group").text(), fields);
     }
     let mut units = sources(context, &spec, &base)?;
     let (variant, selector) = match selector {
         Some(selector) => {
             destination.get("server").take();
             destination.get("name").take();
-            (String::new(), selector.clone())
+            (selector.match_labels.get(NAME_LABEL).cloned().unwrap_or_default(), selector.clone())
         }
         None => clusters.destination(context, &destination)?,
     };
@@ -93,6 +112,31 @@ pub(super) fn read(
         unit.blockers.extend_from_slice(&blockers);
     }
     Ok(units)
+}
+
+/// The JSON pointer for a jq expression that only names fields and list items, such as `.webhooks[]?.caBundle`.
+fn pointer(expression: &str) -> Option<String> {
+    let (mut pointer, mut rest) = (String::new(), expression.trim());
+    while !rest.is_empty() {
+        let (step, after) = if let Some(inner) = rest.strip_prefix(".[").or(rest.strip_prefix('[')) {
+            match inner.split_once(']')? {
+                ("", after) => ("*", after),
+                (index, after) if index.parse::<usize>().is_ok() => (index, after),
+                (key, after) => (key.strip_prefix('"')?.strip_suffix('"')?, after),
+            }
+        } else if let Some(inner) = rest.strip_prefix(".\"") {
+            inner.split_once('"')?
+        } else {
+            let inner = rest.strip_prefix('.')?;
+            inner.split_at(inner.find(|letter: char| !letter.is_alphanumeric() && letter != '_').unwrap_or(inner.len()))
+        };
+        if step.is_empty() || step.contains(['"', '\\']) {
+            return None;
+        }
+        pointer += &format!("/{}", step.replace('~', "~0").replace('/', "~1"));
+        rest = after.trim_start_matches('?');
+    }
+    Some(pointer)
 }
 
 /// One unit for each source that has objects.
@@ -136,7 +180,8 @@ fn sync_policy(context: &Context<'_>, application: &Object, unit: &mut Unit) {
     settings.orphans = !finalizers.iter().any(|name| name.starts_with("resources-finalizer.argocd.argoproj.io"));
     let paused = application.get("metadata.annotations").key("argocd.argoproj.io/skip-reconcile");
     if paused.peek() == "true" {
-        unit.block(&paused, "the Application is not reconciled; enable the bundle when it should be deployed");
+        let advice = "the Application is not reconciled; enable the bundle when it should be deployed";
+        unit.blockers.push(paused.finding(Disabled, advice).because(Cause::Suspended));
     }
     for option in application.get("spec.syncPolicy.syncOptions").items() {
         let text = option.text().unwrap_or_default();
@@ -159,5 +204,18 @@ fn sync_policy(context: &Context<'_>, application: &Object, unit: &mut Unit) {
             }
         };
         context.note(&option, level, &format!("{text}: {advice}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_plain_jq_paths_become_pointers() {
+        assert_eq!(pointer(r#".webhooks[]?.a[0]."b.io/c"["d"]"#).as_deref(), Some("/webhooks/*/a/0/b.io~1c/d"));
+        for expression in [".a[] | select(.b)", "..", ".a, .b", ".a[1:]", r#".a["b","c"]"#] {
+            assert_eq!(pointer(expression), None, "{expression}");
+        }
     }
 }

@@ -1,33 +1,35 @@
 //! Evaluates an ApplicationSet's generators into sets of parameters.
 
 use hub_core::limits;
-use hub_core::source::selector::{Operator, Selector};
+use hub_core::source::yaml;
 use serde_json::{Value as Json, json};
 
-use super::clusters::{BY_NAME, Clusters, LOCAL, SECRET_LABEL};
-use super::template::{ANY_LABEL, PER_CLUSTER, Template, flat_lookup, normalize};
+use super::clusters::{BY_NAME, Cluster, Clusters, INSTALLATION_LABEL, SECRET_LABEL};
+use super::git::Git;
+use super::merge::Merge;
+use super::row::{ANY_LABEL, ANY_NAME, Row, flatten, has_references, normalize};
+use super::template::{Failure, Template};
 use crate::context::{Context, Labels};
-use crate::finding::Finding;
+use crate::finding::{Cause, Finding, Level};
 use crate::object::Field;
-use crate::paths::{base_name, child, glob, parent};
 use crate::selectors::{self, NAME_LABEL};
 use crate::values::{self, Values};
 
-/// The input for one Application.
-#[derive(Clone, Default)]
-pub(super) struct Row {
-    pub(super) parameters: Values,
-    /// Set if the row stands for all clusters that match.
-    pub(super) selector: Option<Selector>,
-}
+pub(super) const KINDS: [&str; 5] = ["list", "clusters", "git", "matrix", "merge"];
 
 #[derive(Clone, Copy)]
 pub(super) struct Generators<'a> {
     pub(super) context: &'a Context<'a>,
     pub(super) clusters: &'a Clusters,
-    pub(super) is_go: bool,
+    pub(super) template: Template<'a>,
     /// Whether a cluster generator gives a row for each known cluster, instead of one with a selector.
     pub(super) lists_clusters: bool,
+    /// Whether a Git generator gives a row for each folder, instead of one with placeholders.
+    pub(super) lists_folders: bool,
+}
+
+fn refuse(field: &Field<'_>, text: &str) -> Finding {
+    field.skip(text).because(Cause::Generator)
 }
 
 impl Generators<'_> {
@@ -36,155 +38,167 @@ impl Generators<'_> {
         let mut keys = generator.peek().as_object().into_iter().flatten().map(|(key, _)| key.as_str());
         let kind = keys.find(|key| *key != "selector").unwrap_or_default();
         let options = generator.key(kind);
-        options.get("requeueAfterSeconds").take();
-        let mut rows = match kind {
-            "list" => self.list(&options, outer)?,
-            "clusters" => self.clusters(&options, outer)?,
-            "git" => self.git(&options, outer)?,
-            "matrix" => self.matrix(&options)?,
+        let rows = match kind {
+            "matrix" => self.matrix(&options, outer)?,
+            "merge" => self.merge(&options, outer)?,
+            "list" | "clusters" | "git" => self.leaf(kind, &options, outer)?,
             _ => {
-                let advice = "only list, cluster, Git and matrix generators are translated; import the generated \
-                              Applications from `kubectl get applications -o yaml` instead";
-                return Err(options.skip(advice));
+                let advice = "only list, cluster, Git, matrix and merge generators are translated; import the \
+                              generated Applications from `kubectl get applications -o yaml` instead";
+                return Err(refuse(&options, advice));
             }
         };
-        let extra = Json::from(options.get("values").map());
-        for row in rows.iter_mut().filter(|_| extra != json!({})) {
-            let mut known = outer.clone();
-            values::merge(&mut known, &row.parameters);
-            row.parameters.insert("values".into(), self.fill(&extra, &known));
-        }
-        self.filter(&generator.get("selector"), rows)
+        self.filter(&generator.get("selector"), outer, rows)
     }
 
-    fn fill(self, value: &Json, parameters: &Values) -> Json {
-        Template { is_go: self.is_go, parameters: &parameters.clone().into() }.fill(value).0
+    fn leaf(self, kind: &str, written: &Field<'_>, outer: &Values) -> Result<Vec<Row>, Finding> {
+        let mut fields = written.map();
+        fields.retain(|key, _| !matches!(&**key, "values" | "template" | "requeueAfterSeconds"));
+        let filled = written.generate(self.fill(written, fields.into(), outer)?);
+        let options = filled.root();
+        let mut rows = match kind {
+            "list" => list(&options)?,
+            "clusters" => self.clusters(&options)?,
+            _ => match Git::new(self.context, &options, self.template.is_go)? {
+                git if !git.is_for_folders() => git.files()?,
+                git if self.lists_folders => git.folders(),
+                git => vec![git.any_folder().ok_or_else(|| refuse(&options, "its folders must be listed"))?],
+            },
+        };
+        options.get("pathParamPrefix").take();
+        let is_one_row = options.get("flatList").is_true();
+        if let Some(unknown) = filled.unread(&[]).into_iter().next() {
+            return Err(Finding { level: Level::Skipped, ..unknown }.because(Cause::Generator));
+        }
+        let shape = |parameters: &Values| if self.template.is_go { parameters.clone() } else { flatten(parameters) };
+        let extra = written.get("values");
+        for row in &mut rows {
+            row.parameters = shape(&row.parameters);
+            if !extra.map().is_empty() {
+                let mut known = row.parameters.clone();
+                values::merge(&mut known, outer);
+                let filled = self.fill(&extra, extra.take().clone(), &known)?;
+                row.parameters.extend(shape(&Values::from_iter([("values".to_owned(), filled)])));
+            }
+        }
+        if is_one_row {
+            return Ok(vec![Row::new(json!({"clusters": rows.iter().map(|row| &row.parameters).collect::<Vec<_>>()}))]);
+        }
+        Ok(rows)
+    }
+
+    fn fill(self, field: &Field<'_>, value: Json, parameters: &Values) -> Result<Json, Finding> {
+        if parameters.is_empty() {
+            return Ok(value);
+        }
+        let Some((filled, failures)) = self.template.fill(&value, &[parameters]).pop() else { return Ok(value) };
+        failures.iter().find(|failure| !failure.is_kept).map_or(Ok(filled), |failure: &Failure| Err(failure.at(field)))
     }
 
     /// Applies a selector on the parameters.
-    fn filter(self, field: &Field<'_>, mut rows: Vec<Row>) -> Result<Vec<Row>, Finding> {
-        let selector = selectors::parse(field, field.take())?;
-        if field.exists() && rows.iter().any(|row| row.selector.is_some()) {
-            return Err(field.skip("it filters by each cluster's parameters"));
+    fn filter(self, field: &Field<'_>, outer: &Values, rows: Vec<Row>) -> Result<Vec<Row>, Finding> {
+        if !field.exists() {
+            return Ok(rows);
         }
-        let keys = || selector.match_labels.keys().chain(selector.match_expressions.iter().map(|rule| &rule.key));
-        rows.retain(|row| {
-            let parameters = Json::from(row.parameters.clone());
-            let text = |value: Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            selector
-                .matches(&keys().filter_map(|key| Some((key.clone(), text(flat_lookup(&parameters, key)?)))).collect())
-        });
-        Ok(rows)
-    }
-
-    fn list(self, options: &Field<'_>, outer: &Values) -> Result<Vec<Row>, Finding> {
-        if options.get("elementsYaml").exists() {
-            return Err(options.get("elementsYaml").skip("it is not translated; write the entries as `elements`"));
-        }
-        let row = |element: &Field<'_>| {
-            let parameters = self.fill(&element.map().into(), outer).as_object().cloned().unwrap_or_default();
-            Row { parameters, selector: None }
-        };
-        Ok(options.get("elements").items().iter().map(row).collect())
-    }
-
-    fn clusters(self, options: &Field<'_>, outer: &Values) -> Result<Vec<Row>, Finding> {
-        let field = options.get("selector");
-        let mut selector = selectors::parse(&field, &self.fill(field.take(), outer))?;
-        // Only clusters with a Secret have this label, and Argo CD's own cluster usually has none.
-        let needs_secret = selector.match_labels.remove(SECRET_LABEL).is_some();
-        let can_match_local = selector != Selector::default() && selector.matches(&Labels::new());
-        let has_local_secret = self.clusters.labels.get(LOCAL).is_some_and(|labels| !labels.contains_key(NAME_LABEL));
-        if (needs_secret && selector == Selector::default() || can_match_local) && !has_local_secret {
-            selector = selectors::with(&selector, NAME_LABEL, Operator::NotIn, &[LOCAL.to_owned()]);
-        }
-        let row = |name: &str, normalized: &str, labels: Json, selector| {
-            let server = self.clusters.server(name).map_or_else(|| format!("{BY_NAME}{name}"), str::to_owned);
-            let parameters =
-                json!({"name": name, "nameNormalized": normalized, "server": server, "metadata": {"labels": labels}});
-            Row { parameters: parameters.as_object().cloned().unwrap_or_default(), selector }
-        };
-        if !self.lists_clusters {
-            let name = format!("{PER_CLUSTER}name}}");
-            return Ok(vec![row(&name, &name, json!({ANY_LABEL: true}), Some(selector))]);
-        }
-        let matching = self.clusters.labels.iter().filter(|(_, labels)| selector.matches(labels));
-        Ok(matching.map(|(name, labels)| row(name, &normalize(name), json!(labels), None)).collect())
-    }
-
-    fn git(self, options: &Field<'_>, outer: &Values) -> Result<Vec<Row>, Finding> {
-        let (context, url) = (self.context, options.get("repoURL"));
-        context.check_repository(&url, &url.text().unwrap_or_default())?;
-        if let Some(finding) = context.check_revision(&options.get("revision")) {
-            return Err(Finding { level: crate::finding::Level::Skipped, ..finding });
-        }
-        let (repository, is_files) = (&context.repository, options.get("files").exists());
-        let (mut included, mut excluded) = (Vec::new(), Vec::new());
-        for entry in options.get(if is_files { "files" } else { "directories" }).items() {
-            let pattern = self.fill(entry.get("path").take(), outer);
-            let pattern = pattern.as_str().filter(|text| !text.contains(PER_CLUSTER) && !text.contains("{{"));
-            let matcher = pattern.and_then(glob).ok_or_else(|| entry.skip("the path is not a fixed, valid glob"))?;
-            if entry.get("exclude").is_true() { &mut excluded } else { &mut included }.push(matcher);
-        }
-        let paths: Vec<&str> = if is_files {
-            repository.snapshot.files.keys().map(String::as_str).collect()
-        } else {
-            let is_hidden = |folder: &str| folder.is_empty() || folder.split('/').any(|name| name.starts_with('.'));
-            repository.folders.iter().copied().filter(|folder| !is_hidden(folder)).collect()
-        };
-        let (prefix, mut rows) = (options.get("pathParamPrefix").text(), Vec::new());
-        for path in paths {
-            let full = child(&context.options.folder, path);
-            if !included.iter().any(|glob| glob.is_match(&full)) || excluded.iter().any(|glob| glob.is_match(&full)) {
-                continue;
-            }
-            let entries = match if is_files { repository.json(path) } else { json!({}) } {
-                Json::Array(entries) => entries,
-                entry => vec![entry],
-            };
-            for entry in entries {
-                let unreadable = || options.skip(&format!("{path} is not a JSON or YAML map; correct it"));
-                let mut parameters = entry.as_object().cloned().ok_or_else(unreadable)?;
-                let location = path_parameters(&full, is_files);
-                match &prefix {
-                    Some(prefix) => parameters.insert(prefix.clone(), json!({"path": location})),
-                    None => parameters.insert("path".into(), location),
-                };
-                rows.push(Row { parameters, selector: None });
-            }
-        }
-        Ok(rows)
-    }
-
-    fn matrix(self, options: &Field<'_>) -> Result<Vec<Row>, Finding> {
-        let [first, second] = &options.get("generators").items()[..] else {
-            return Err(options.skip("a matrix needs exactly two generators; correct it and import again"));
-        };
-        let mut rows = Vec::new();
-        for outer in self.rows(first, &Values::new())? {
-            for mut row in self.rows(second, &outer.parameters)? {
-                if outer.selector.is_some() && row.selector.is_some() {
-                    return Err(options.skip("it combines two cluster generators"));
+        let filled = self.fill(field, field.take().clone(), outer)?;
+        // Unlike a label's, these values can be any text.
+        let selector = serde_json::from_value(filled.clone()).or_else(|_| selectors::parse(field, &filled))?;
+        let mut kept = Vec::new();
+        for row in rows {
+            let (flat, mut labels) = (flatten(&row.parameters), Labels::new());
+            for key in selector.match_labels.keys().chain(selector.match_expressions.iter().map(|rule| &rule.key)) {
+                let value = flat.get(key).unwrap_or(&Json::Null);
+                let is_unknown = value.as_str().is_some_and(|text| text.contains(BY_NAME));
+                if is_unknown
+                    || has_references(value)
+                    || has_references(&filled)
+                    || row.selector.is_some() && value.is_null()
+                {
+                    return Err(refuse(field, "it filters by each cluster's parameters"));
                 }
-                values::merge(&mut row.parameters, &outer.parameters);
-                rows.push(Row { selector: row.selector.or(outer.selector.clone()), ..row });
+                labels.extend(value.as_str().map(|text| (key.clone(), text.to_owned())));
+            }
+            kept.extend(selector.matches(&labels).then_some(row));
+        }
+        Ok(kept)
+    }
+
+    fn clusters(self, options: &Field<'_>) -> Result<Vec<Row>, Finding> {
+        let (field, clusters) = (options.get("selector"), self.clusters);
+        let selector = clusters.selector(selectors::parse(&field, field.take())?);
+        let matching = clusters.matching(&selector);
+        if self.lists_clusters {
+            return Ok(matching.iter().map(|(_, cluster)| cluster_row(cluster)).collect());
+        }
+        if clusters.is_shared || options.get("flatList").is_true() {
+            return Err(refuse(options, "it needs the list of clusters"));
+        }
+        if matching.iter().any(|(name, _)| **name == clusters.local) {
+            self.context.cluster(&clusters.local, Labels::new());
+        } else if matching.is_empty() {
+            let scope = clusters.installation.as_ref().map(|name| format!(" and {INSTALLATION_LABEL}: {name}"));
+            let text = format!(
+                "no known cluster matches; declare each Cluster with the labels of its Secret, its name as {NAME_LABEL}{}",
+                scope.unwrap_or_default()
+            );
+            self.context.report([field.finding(Level::Note, &text).because(Cause::Cluster)]);
+        }
+        let parameters = json!({"name": ANY_NAME, "nameNormalized": ANY_NAME, "server": format!("{BY_NAME}{ANY_NAME}"),
+            "metadata": {"labels": {ANY_LABEL: ANY_NAME}}});
+        Ok(vec![Row { selector: Some(selector), ..Row::new(parameters) }])
+    }
+
+    fn merge(self, options: &Field<'_>, outer: &Values) -> Result<Vec<Row>, Finding> {
+        let generators = options.get("generators").items();
+        let all: Vec<Vec<Row>> = generators.iter().map(|one| self.rows(one, outer)).collect::<Result<_, _>>()?;
+        let merge = Merge { context: self.context, clusters: self.clusters, keys: options.get("mergeKeys").texts() };
+        merge.rows(&all).map_err(|text| refuse(options, text))
+    }
+
+    fn matrix(self, options: &Field<'_>, outer: &Values) -> Result<Vec<Row>, Finding> {
+        let [first, second] = &options.get("generators").items()[..] else {
+            return Err(refuse(options, "a matrix needs exactly two generators; correct it and import again"));
+        };
+        let (firsts, mut rows) = (self.rows(first, outer)?, Vec::new());
+        if firsts.is_empty() {
+            second.take();
+        }
+        for left in firsts {
+            let mut known = left.parameters.clone();
+            values::merge(&mut known, outer);
+            for mut row in self.rows(second, &known)? {
+                if left.selector.is_some() && row.selector.is_some() {
+                    return Err(refuse(options, "it combines two cluster generators"));
+                }
+                values::merge(&mut row.parameters, &left.parameters);
+                row.matches.extend_from_slice(&left.matches);
+                rows.push(Row { selector: row.selector.or(left.selector.clone()), ..row });
             }
             if rows.len() > limits::BUNDLES_PER_SOURCE_MAX {
                 let max = limits::BUNDLES_PER_SOURCE_MAX;
-                return Err(options.skip(&format!("it generates more than {max} Applications; split it")));
+                return Err(refuse(options, &format!("it generates more than {max} Applications; split it")));
             }
         }
         Ok(rows)
     }
 }
 
-fn path_parameters(path: &str, is_file: bool) -> Json {
-    let folder = if is_file { parent(path) } else { path };
-    let mut parameters = json!({"path": folder, "basename": base_name(folder),
-        "basenameNormalized": normalize(base_name(folder)), "segments": folder.split('/').collect::<Vec<_>>()});
-    if is_file {
-        parameters["filename"] = base_name(path).into();
-        parameters["filenameNormalized"] = normalize(base_name(path)).into();
+fn cluster_row(cluster: &Cluster) -> Row {
+    let mut metadata = json!({"labels": cluster.labels});
+    if let Some(annotations) = &cluster.annotations {
+        (metadata["annotations"], metadata["labels"][SECRET_LABEL]) = (json!(annotations), "cluster".into());
     }
-    parameters
+    let Cluster { name, server, .. } = cluster;
+    Row::new(json!({"name": name, "nameNormalized": normalize(name), "server": server, "metadata": metadata}))
+}
+
+fn list(options: &Field<'_>) -> Result<Vec<Row>, Finding> {
+    let (mut elements, field) = (options.get("elements").list(), options.get("elementsYaml"));
+    let documents = yaml::read(field.text().unwrap_or_default().as_bytes());
+    match documents.map(|all| all.first().map(|document| document.root.to_json())) {
+        Ok(Some(Json::Array(more))) => elements.extend(more),
+        Ok(None | Some(Json::Null)) => {}
+        _ => return Err(refuse(&field, "it is not a YAML list; correct it and import again")),
+    }
+    Ok(elements.into_iter().map(Row::new).collect())
 }

@@ -3,9 +3,10 @@
 use globset::Glob;
 use serde_json::{Value as Json, json};
 
+use super::{plugin, remote};
 use crate::bundles::compact;
 use crate::context::Context;
-use crate::finding::{Finding, Level};
+use crate::finding::{Cause, Finding, Level};
 use crate::object::Field;
 use crate::paths::{child, join};
 use crate::repository::is_manifest_name;
@@ -23,9 +24,7 @@ pub(super) fn read(
     let url = url_field.text().ok_or_else(|| source.skip("it has no repoURL; add one and import again"))?;
     source.get("ref").text();
     if source.get("plugin").exists() {
-        return Err(source
-            .get("plugin")
-            .skip("plugins are not supported; commit their output, and deploy that folder"));
+        return with_plugin(context, source, &url, unit);
     }
     if let Some(name) = source.get("chart").text() {
         if name == "argocd-apps" {
@@ -38,12 +37,10 @@ pub(super) fn read(
         helm(context, &source.get("helm"), all, chart, unit);
         return Ok(());
     }
-    if url.starts_with("oci://") {
-        return Err(
-            url_field.skip("OCI sources are not translated; for a chart, write a bundle with `render.helm.oci`")
-        );
+    if url.starts_with("oci://") || context.check_repository(&url_field, &url).is_err() {
+        elsewhere(context, source, all, &url, unit);
+        return Ok(());
     }
-    context.check_repository(&url_field, &url)?;
     unit.blockers.extend(context.check_revision(&revision));
     let (path, repository) = (source.get("path"), &context.repository);
     let folder = context.folder(&path, &path.text().unwrap_or_default())?;
@@ -59,11 +56,63 @@ pub(super) fn read(
     {
         directory(context, source, &folder, unit)?;
     } else if is_set("helm") || !(is_set("kustomize") || has_kustomization) {
+        let chart = repository.json(&child(&folder, "Chart.yaml"));
+        if chart["dependencies"].as_array().into_iter().flatten().any(|one| one["name"] == "argocd-apps") {
+            unit.block(
+                &path,
+                "its chart argocd-apps creates Applications; save its output here, and give it as a root",
+            );
+        }
         helm(context, &source.get("helm"), all, Chart::Folder(folder), unit);
     } else {
+        unit.engine = Engine::Kustomize { folder: folder.clone() };
         kustomize(context, &source.get("kustomize"), &folder, unit);
     }
     Ok(())
+}
+
+fn with_plugin(context: &Context<'_>, source: &Field<'_>, url: &str, unit: &mut Unit) -> Result<(), Finding> {
+    let (field, path) = (source.get("plugin"), source.get("path"));
+    let is_here = context.check_repository(&source.get("repoURL"), url).is_ok() && !source.get("chart").exists();
+    let folder = context.folder(&path, &path.text().unwrap_or_default()).ok();
+    let Some(folder) = folder.filter(|folder| is_here && context.repository.kustomization(folder).is_some()) else {
+        let advice = "plugins are not supported; commit their output or publish it as an OCI artifact, and deploy that";
+        return Err(field.skip(advice).because(Cause::Plugin));
+    };
+    unit.engine = Engine::Kustomize { folder };
+    unit.blockers.extend(context.check_revision(&source.get("targetRevision")));
+    if field.get("name").text().is_some_and(|name| plugin::only_runs_kustomize(context, &name)) {
+        context.report([field.finding(Level::Note, "not needed, as it only runs Kustomize").because(Cause::Plugin)]);
+    } else {
+        let advice = "enable the bundle if the plugin only runs `kustomize build`, with or without --enable-helm; or \
+                      save its ConfigManagementPlugin here, and import again";
+        unit.blockers.push(field.finding(Level::Disabled, advice).because(Cause::Plugin));
+    }
+    Ok(())
+}
+
+fn elsewhere(context: &Context<'_>, source: &Field<'_>, all: &[Field<'_>], url: &str, unit: &mut Unit) {
+    let (options, revision) = (source.get("helm"), source.get("targetRevision"));
+    if let Some((registry, name)) = url.rsplit_once('/').filter(|_| url.starts_with("oci://") && options.exists()) {
+        source.get("path").text();
+        let version = revision.text().unwrap_or_default();
+        let chart = Chart::Published { url: registry.into(), name: name.into(), version, credentials: None };
+        let chart = context.published(unit, &revision, chart);
+        return helm(context, &options, all, chart, unit);
+    }
+    let from = remote::from(context, source, url, unit);
+    if options.exists() {
+        return helm(context, &options, all, Chart::Remote(from), unit);
+    }
+    remote::detected(context, source, from, unit);
+    let options = source.get("kustomize");
+    let has_patch_files = options.get("patches").items().iter().any(|patch| patch.get("path").exists());
+    if has_patch_files || ["components", "namePrefix", "nameSuffix"].iter().any(|key| options.get(key).exists()) {
+        let advice = "these settings depend on the other repository's files; write a kustomization with a remote base";
+        unit.blockers.push(options.finding(Level::Disabled, advice).because(Cause::Source));
+    } else if options.exists() {
+        kustomize(context, &options, "", unit);
+    }
 }
 
 fn directory(context: &Context<'_>, source: &Field<'_>, folder: &str, unit: &mut Unit) -> Result<(), Finding> {
@@ -126,9 +175,11 @@ fn helm(context: &Context<'_>, options: &Field<'_>, all: &[Field<'_>], chart: Ch
     let may_be_missing = options.get("ignoreMissingValueFiles").is_true();
     for field in options.get("valueFiles").items() {
         match values_file(context, &field, all, unit) {
-            Ok(Some(file)) if context.repository.has_file(&file) => unit.values_files.push(file),
+            Ok(Some(file)) if context.repository.has_file(&file) || file.starts_with("$from/") => {
+                unit.values_files.push(file)
+            }
             Ok(None) => {}
-            Ok(Some(file)) if may_be_missing => {
+            Ok(Some(file)) if may_be_missing || field.peek().as_str().is_some_and(|text| text.contains("://?")) => {
                 context.note(
                     &field,
                     Level::Note,
@@ -136,9 +187,10 @@ fn helm(context: &Context<'_>, options: &Field<'_>, all: &[Field<'_>], chart: Ch
                 );
             }
             Ok(Some(file)) => {
-                unit.block(&field, &format!("{file} does not exist; add it, and list it in `valuesFiles`"))
+                let advice = format!("{file} does not exist; add it, and list it in `valuesFiles`");
+                unit.blockers.push(field.finding(Level::Disabled, &advice).because(Cause::File));
             }
-            Err(finding) => unit.blockers.push(Finding { level: Level::Disabled, ..finding }),
+            Err(finding) => unit.blockers.push(Finding { level: Level::Disabled, ..finding }.because(Cause::Values)),
         }
     }
     let (text, object) = (options.get("values"), options.get("valuesObject"));
@@ -167,24 +219,37 @@ fn values_file(
     all: &[Field<'_>],
     unit: &mut Unit,
 ) -> Result<Option<String>, Finding> {
-    let text = field.text().unwrap_or_default();
+    let mut text = field.text().unwrap_or_default();
+    if let Some(path) = helm_secrets_path(&text) {
+        let note = "if this file is encrypted, the hub decrypts it; give it the age key with --decryption-key";
+        context.report([field.finding(Level::Note, note).because(Cause::Encryption)]);
+        text = path.to_owned();
+    }
+    let from = match &unit.engine {
+        Engine::Helm { chart: Chart::Remote(from), .. } => from.clone(),
+        _ => Json::Null,
+    };
     let path = if let Some((name, path)) = text.strip_prefix('$').and_then(|rest| rest.split_once('/')) {
         let source = all.iter().find(|source| source.get("ref").peek() == name);
         let source = source
             .ok_or_else(|| field.skip(&format!("no source has `ref: {name}`; list the file in `valuesFiles`")))?;
-        context.check_repository(&source.get("repoURL"), &source.get("repoURL").text().unwrap_or_default())?;
-        unit.blockers.extend(context.check_revision(&source.get("targetRevision")));
-        context.path(path)
+        if !from.is_null() && remote::is_same(&from, source) {
+            remote::values_file(&from, path)
+        } else {
+            context.check_repository(&source.get("repoURL"), &source.get("repoURL").text().unwrap_or_default())?;
+            unit.blockers.extend(context.check_revision(&source.get("targetRevision")));
+            context.path(path)
+        }
     } else {
         match unit.engine.folder() {
             _ if text.contains("://") => {
-                return Err(
-                    field.skip("values cannot be downloaded or decrypted; commit them, and list them in `valuesFiles`")
-                );
+                return Err(field.skip("values cannot be downloaded; commit them, and list them in `valuesFiles`"));
             }
             Some(_) if text.starts_with('/') => context.path(&text),
             Some(folder) => join(folder, &text),
             None if text == "values.yaml" && unit.values_files.is_empty() => return Ok(None),
+            None if !from.is_null() && text.starts_with('/') => remote::values_file(&from, &text),
+            None if !from.is_null() => Some(format!("$from/{text}")),
             None => return Err(field.skip("the file is inside the chart; copy it here, and list it in `valuesFiles`")),
         }
     };
@@ -192,8 +257,16 @@ fn values_file(
         .ok_or_else(|| field.skip("the file is outside the imported folder; import the root of the repository"))
 }
 
+/// The file in `secrets://FILE` or `secrets+age-import://KEY?FILE`. A leading `?` allows it to be missing.
+fn helm_secrets_path(text: &str) -> Option<&str> {
+    match text.split_once("://")? {
+        ("secrets", path) => Some(path.trim_start_matches('?')),
+        ("secrets+age-import" | "secrets+age-import-kubernetes", rest) => Some(rest.rsplit_once('?')?.1),
+        _ => None,
+    }
+}
+
 fn kustomize(context: &Context<'_>, options: &Field<'_>, folder: &str, unit: &mut Unit) {
-    unit.engine = Engine::Kustomize { folder: folder.to_owned() };
     capabilities(options, unit);
     let mut fields = json!({});
     for key in ["namePrefix", "nameSuffix", "namespace"] {
