@@ -2,6 +2,7 @@
 //! remote and unpinned, or would run a program are reported as defects with their line.
 
 mod helm_charts;
+mod ksops;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -18,6 +19,7 @@ use crate::limits;
 use crate::source::catalog::Defect;
 use crate::source::tree::Snapshot;
 use crate::source::yaml::{self, Data, Node};
+pub use ksops::is_ksops;
 
 /// The file names that Kustomize accepts.
 pub const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
@@ -293,7 +295,7 @@ impl Walk<'_> {
         for document in yaml::read(bytes).unwrap_or_default() {
             let annotations = document.root.at(["metadata", "annotations"]);
             for name in ["config.kubernetes.io/function", "config.k8s.io/function"] {
-                if annotations.is_some_and(|all| all.get(name).is_some()) {
+                if annotations.is_some_and(|all| all.get(name).is_some()) && !is_ksops(&document.root) {
                     let message = "the plugin would run a program or container, which Drover does not allow";
                     self.reader.defect(location.file, location.line.max(document.line), message);
                 }

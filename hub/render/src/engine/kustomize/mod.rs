@@ -4,6 +4,7 @@ mod diagnostics;
 mod empty_documents;
 mod generators;
 mod graph;
+mod ksops;
 mod localize;
 
 use hub_core::desired::RenderInput;
@@ -35,9 +36,10 @@ pub(crate) fn objects(
         return Err(vec![at_file(root, message)].into());
     };
     runner.programs.require(Tool::Kustomize, &file)?;
+    localize::verify_bases(input, &files)?;
+    ksops::replace(&mut files, root)?;
     let all = graph::kustomizations(&files, root);
     graph::reject_fully_encrypted(&all, &files)?;
-    localize::verify_bases(input, &files)?;
     generators::reject_ciphertext(&all, &files)?;
     empty_documents::clear(&mut files);
     if !input.early.0.is_empty() && !is_flux(&input.settings.binds) {
