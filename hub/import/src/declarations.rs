@@ -11,6 +11,7 @@ use crate::applications::{self, Application};
 use crate::bundles::{self, Bundle, compact, declaration};
 use crate::context::{Context, Linted, put};
 use crate::finding::{Cause, Finding, Level};
+use crate::folders::{self, Collapsed};
 use crate::image_policies::{self, ImagePolicy};
 use crate::names;
 use crate::ownership::Owners;
@@ -71,7 +72,7 @@ pub(crate) fn write(context: &Context<'_>) -> Import {
         blockers.extend(own.map(|(_, finding)| finding.clone()));
     }
     writer.report();
-    let (files, applications) = (writer.files(), applications::count(context, &writer.bundles, &writer.blockers));
+    let (files, applications) = (with_globs(&writer), applications::count(context, &writer.bundles, &writer.blockers));
     let has_clusters = !context.catalog.clusters.is_empty() || files.iter().any(|file| file.kind == "Cluster");
     let findings = context.findings.take().into_iter().collect();
     Import { files, findings, applications, needs_lock: linted.defects.iter().any(is_unpinned), has_clusters }
@@ -94,6 +95,19 @@ fn checked<'a>(context: &'a Context<'a>, units: &'a [Unit]) -> (Writer<'a>, Lint
             return (writer, linted);
         }
     }
+}
+
+/// The files, with one declaration for the bundles of each Git generator.
+fn with_globs(writer: &Writer<'_>) -> Vec<NewFile> {
+    let mut files: BTreeMap<_, _> = writer.files().into_iter().map(|file| (file.path.clone(), file)).collect();
+    let text = |name: &str| files.get(&path("bundles", name)).map(|file| file.text.clone()).unwrap_or_default();
+    let collapsed = folders::collapse(writer.context, &writer.bundles, text);
+    for Collapsed { name, text, members } in collapsed {
+        members.iter().for_each(|member| drop(files.remove(&path("bundles", member))));
+        let (path, applications) = (path("bundles", &name), BTreeSet::new());
+        files.insert(path.clone(), NewFile { path, kind: "Bundle", is_disabled: false, text, applications });
+    }
+    files.into_values().collect()
 }
 
 fn is_unpinned(defect: &Defect) -> bool {

@@ -103,7 +103,7 @@ fn generalize(glob: &FolderGlob, folder: &str, bundle: &Bundle<'_>, text: &str) 
 fn fill(template: &str, folder: &str) -> String {
     let name = base_name(folder);
     let slug = name.to_ascii_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-    let named = template.replace("${folder.name}", name).replace("${folder.slug}", &slug);
+    let named = template.replace("${folder.name}", name).replace("${folder.slug}", slug.trim_matches('-'));
     folder
         .split('/')
         .enumerate()

@@ -15,6 +15,7 @@ mod declarations;
 mod finding;
 mod fleet;
 mod flux;
+mod folders;
 mod ignore_file;
 mod image_policies;
 mod inspect;

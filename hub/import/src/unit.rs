@@ -1,6 +1,7 @@
 //! The result of reading one application for one set of clusters, independent of the tool that it came from.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use hub_core::source::selector::Selector;
 use serde_json::{Value as Json, json};
@@ -33,8 +34,26 @@ pub(crate) struct Unit {
     /// The names under which other units can depend on this one.
     pub(crate) provides: Vec<String>,
     pub(crate) needs: Vec<Dependency>,
+    /// The Git generator that gave it, and the folder that matched.
+    pub(crate) glob: Option<(Rc<FolderGlob>, String)>,
     /// The reasons why its bundle must not be deployed as it is.
     pub(crate) blockers: Vec<Finding>,
+}
+
+/// How the bundles of a Git generator depend on their folders. The names have the placeholders of `folders`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FolderGlob {
+    pub(crate) declaration: String,
+    pub(crate) include: Vec<String>,
+    pub(crate) exclude: Vec<String>,
+    /// All that match today.
+    pub(crate) folders: BTreeSet<String>,
+    pub(crate) units_per_folder: usize,
+    pub(crate) name: String,
+    pub(crate) namespace: Option<String>,
+    pub(crate) release: Option<String>,
+    /// Whether a folder's files decide its engine.
+    pub(crate) is_detected: bool,
 }
 
 /// An application that did not become a unit.

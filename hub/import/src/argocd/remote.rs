@@ -4,10 +4,11 @@ use serde_json::{Value as Json, json};
 
 use crate::context::Context;
 use crate::finding::{Cause, Level};
-use crate::inspect;
 use crate::object::Field;
 use crate::paths::{join, public_url, relative, repository_id};
 use crate::unit::{Engine, Unit};
+use crate::values::Values;
+use crate::{inspect, overlay};
 
 /// The namespaces in which Argo CD usually looks for Applications.
 const ARGO_NAMESPACES: [&str; 3] = ["argocd", "argo-cd", "openshift-gitops"];
@@ -63,6 +64,19 @@ pub(super) fn detected(context: &Context<'_>, source: &Field<'_>, from: Json, un
         context.report([source.get("path").finding(Level::Note, &text).because(Cause::Source)]);
     }
     unit.engine = Engine::Remote { from, include, exclude };
+}
+
+/// Writes a kustomization with these fields on top of the source.
+pub(super) fn overlay(context: &Context<'_>, options: &Field<'_>, from: &Json, mut fields: Values, unit: &mut Unit) {
+    let part = |key: &str, start: &str| from[key].as_str().map(|text| format!("{start}{text}")).unwrap_or_default();
+    let url = part("git", "") + &part("oci", "");
+    let base = format!("{}{}{}", url.trim_end_matches('/'), part("path", "//"), part("ref", "?ref="));
+    if fields.contains_key("images") {
+        let text = "if the remote kustomization renames one of these images, use its new name in the new kustomization";
+        context.report([options.get("images").finding(Level::Note, text).because(Cause::Source)]);
+    }
+    fields.insert("resources".into(), json!([base]));
+    overlay::store(context, unit, fields, None);
 }
 
 /// The entry of `valuesFiles` for a path from the root of the chart's repository.

@@ -298,7 +298,12 @@ fn kustomize(context: &Context<'_>, options: &Field<'_>, folder: &str, unit: &mu
     if fields.to_string().contains("ARGOCD_") {
         unit.block(options, "Argo CD's build variables do not exist; write their values into the new kustomization");
     }
-    overlay::apply(context, unit, options, compact(fields));
+    let fields = compact(fields);
+    match &unit.engine {
+        Engine::Remote { .. } if fields.is_empty() => {}
+        Engine::Remote { from, .. } => remote::overlay(context, options, &from.clone(), fields, unit),
+        _ => overlay::apply(context, unit, options, fields),
+    }
 }
 
 /// Parses `[OLD=]NAME[:TAG][@DIGEST]`, as `kustomize edit set image` does.
