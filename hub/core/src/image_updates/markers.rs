@@ -11,7 +11,7 @@ use super::line::{self, Line};
 use super::{Image, MarkedValue, Problem, split};
 use crate::desired::sops;
 use crate::limits;
-use crate::source::tree::{Mode, Snapshot};
+use crate::source::tree::{Mode, Snapshot, is_vendored};
 
 const TOKEN: &str = "$imagepolicy";
 const MALFORMED: &str = "the marker is malformed: write # {\"$imagepolicy\": \"NAME\"}, where NAME can end in :tag, \
@@ -107,11 +107,11 @@ pub struct Scan {
     pub unusable: Vec<Unusable>,
 }
 
-/// Whether a file with this path is searched for markers.
+/// Whether a file with this path is searched for markers. Editing a pinned copy would hold its bundle.
 #[must_use]
 pub fn is_candidate(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
-    name.ends_with(".yaml") || name.ends_with(".yml") || name == "kustomization"
+    (name.ends_with(".yaml") || name.ends_with(".yml") || name == "kustomization") && !is_vendored(path)
 }
 
 #[must_use]

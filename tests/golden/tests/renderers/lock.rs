@@ -227,7 +227,11 @@ pub(crate) fn stores_a_chart_of_another_repository() -> Result<()> {
 pub(crate) fn stores_folders_of_another_repository() -> Result<()> {
     let fixture = Fixture::new()?;
     let Fixture { source, served, url, .. } = &fixture;
-    write(served, "repo/common/b.yaml", &config_map("excluded", "b"))?;
+    write(
+        served,
+        "repo/common/b.yaml",
+        &(config_map("excluded", "b") + r#"  image: web:1 # {"$imagepolicy": "theirs"}"#),
+    )?;
     write(served, "repo/common/drover.yaml", &bundle("theirs"))?;
     write(served, "repo/prod/kustomization.yaml", "resources: [../common/a.yaml]\nnamePrefix: prod-")?;
     write(served, "repo/docs/README.md", "")?;
