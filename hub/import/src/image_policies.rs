@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use hub_core::image_updates::{is_candidate, markers};
 use serde_json::Value as Json;
 
-use crate::finding::{Finding, Level, Place};
-use crate::paths::{label, within};
+use crate::finding::{Cause, Finding, Level, Place};
+use crate::paths::{OUTPUT_FOLDER, label, within};
 use crate::repository::Repository;
 
 /// A policy with the settings of one automation that commits it.
@@ -25,7 +25,12 @@ pub(crate) struct ImagePolicy {
 impl ImagePolicy {
     pub(crate) fn block(&mut self, text: &str) {
         let message = format!("ImagePolicy {}: {text}", self.name);
-        self.blockers.insert(Finding { level: Level::Disabled, place: self.origin.clone(), message });
+        self.blockers.insert(Finding {
+            level: Level::Disabled,
+            place: self.origin.clone(),
+            message,
+            cause: Cause::ImageUpdates,
+        });
     }
 }
 
@@ -59,7 +64,9 @@ pub(crate) fn merge(repository: &Repository<'_>, found: Vec<ImagePolicy>) -> BTr
 /// Drover edits every marker in a source, so one that the old tool left alone disables the policy.
 fn check_markers(repository: &Repository<'_>, policies: &mut BTreeMap<String, ImagePolicy>) {
     let names: BTreeSet<String> = policies.keys().cloned().collect();
-    for path in repository.snapshot.files.keys().filter(|path| is_candidate(path)) {
+    for path in
+        repository.snapshot.files.keys().filter(|path| is_candidate(path) && within(OUTPUT_FOLDER, path).is_none())
+    {
         for mark in repository.snapshot.read(path).map(|bytes| markers::scan(bytes).marks).unwrap_or_default() {
             let Some(policy) = mark.policy.resolve(&names).and_then(|name| policies.get_mut(name)) else { continue };
             let is_edited = mark.policy.namespace.as_ref() == Some(&policy.namespace)
@@ -70,7 +77,9 @@ fn check_markers(repository: &Repository<'_>, policies: &mut BTreeMap<String, Im
                      would update it; remove the marker unless you want that",
                     policy.name
                 );
-                policy.blockers.insert(Finding::at(Level::Disabled, path, mark.line, message));
+                policy
+                    .blockers
+                    .insert(Finding::at(Level::Disabled, path, mark.line, message).because(Cause::ImageUpdates));
             }
         }
     }

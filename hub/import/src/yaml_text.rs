@@ -11,6 +11,33 @@ const ORDER: &str = "apiVersion kind metadata spec name op path include exclude 
 /// These keys come last.
 const LAST: [&str; 2] = ["targets", "overrides"];
 
+/// Starts a string that stands for a scalar with comments. A manifest has no use for the character.
+const COMMENTED: &str = "\0commented";
+
+/// The comments of a scalar, without their `#`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Comment {
+    pub(crate) above: Option<String>,
+    pub(crate) after: Option<String>,
+}
+
+impl Comment {
+    /// A string that [`write`] turns into the value with these comments.
+    pub(crate) fn attach(&self, value: &Json) -> String {
+        format!("{COMMENTED}{}", serde_json::json!([value, self.above, self.after]))
+    }
+}
+
+/// The lines of a scalar that has comments. `prefix` is its key or dash.
+fn commented(prefix: &str, value: &Json) -> Option<Vec<String>> {
+    let (value, above, after): (Json, Option<String>, Option<String>) =
+        serde_json::from_str(value.as_str()?.strip_prefix(COMMENTED)?).ok()?;
+    let written = value.as_str().map_or_else(|| value.to_string(), scalar);
+    let after = after.map(|text| format!(" #{}", printable::line(&text))).unwrap_or_default();
+    let above = above.map(|text| format!("#{}", printable::line(&text)));
+    Some(above.into_iter().chain([format!("{prefix}{written}{after}")]).collect())
+}
+
 pub(crate) fn write(value: &Json) -> String {
     lines(value).iter().map(|line| format!("{line}\n")).collect()
 }
@@ -18,7 +45,9 @@ pub(crate) fn write(value: &Json) -> String {
 fn lines(value: &Json) -> Vec<String> {
     match value {
         Json::Object(map) if !map.is_empty() => entries(map).flat_map(|(key, value)| entry(key, value)).collect(),
-        Json::Array(items) if !items.is_empty() => items.iter().flat_map(|item| hang("- ", lines(item))).collect(),
+        Json::Array(items) if !items.is_empty() => {
+            items.iter().flat_map(|item| commented("- ", item).unwrap_or_else(|| hang("- ", lines(item)))).collect()
+        }
         Json::String(text) => block(text).unwrap_or_else(|| vec![scalar(text)]),
         _ => vec![value.to_string()],
     }
@@ -38,7 +67,7 @@ fn entry(key: &str, value: &Json) -> Vec<String> {
     match value {
         Json::Object(map) if !map.is_empty() => hang("", [format!("{key}:")].into_iter().chain(below).collect()),
         Json::Array(items) if !items.is_empty() => [format!("{key}:")].into_iter().chain(below).collect(),
-        _ => hang(&format!("{key}: "), below),
+        _ => commented(&format!("{key}: "), value).unwrap_or_else(|| hang(&format!("{key}: "), below)),
     }
 }
 
