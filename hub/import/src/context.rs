@@ -89,6 +89,8 @@ pub(crate) struct Context<'a> {
     pub(crate) clusters: RefCell<BTreeMap<String, Labels>>,
     /// The text of new kustomizations, by folder.
     pub(crate) overlays: RefCell<BTreeMap<String, String>>,
+    /// The text of `objects.yaml` in those folders that have one.
+    pub(crate) generated: RefCell<BTreeMap<String, String>>,
     pub(crate) findings: RefCell<BTreeSet<Finding>>,
     /// The files that the old tool reads.
     pub(crate) reached: RefCell<BTreeSet<String>>,
@@ -109,6 +111,7 @@ impl<'a> Context<'a> {
             image_policies: RefCell::default(),
             clusters: RefCell::default(),
             overlays: RefCell::default(),
+            generated: RefCell::default(),
             findings: RefCell::default(),
             reached: RefCell::default(),
             missed: RefCell::default(),
@@ -247,6 +250,9 @@ impl<'a> Context<'a> {
         let mut snapshot = self.repository.snapshot.clone();
         for (folder, text) in self.overlays.borrow().iter() {
             put(&mut snapshot, &format!("{folder}/kustomization.yaml"), text);
+        }
+        for (folder, text) in self.generated.borrow().iter() {
+            put(&mut snapshot, &format!("{folder}/objects.yaml"), text);
         }
         snapshot
     }

@@ -265,7 +265,15 @@ impl Writer<'_> {
                 if let Some(text) = context.overlays.borrow().get(folder) {
                     add(format!("{folder}/kustomization.yaml"), "Kustomization", false, text.clone());
                 }
+                if let Some(text) = context.generated.borrow().get(folder) {
+                    add(format!("{folder}/objects.yaml"), "Kustomization", false, text.clone());
+                }
             }
+        }
+        for (name, text) in
+            crate::variable_sets::declarations(self.bundles.iter().flat_map(|bundle| bundle.units.clone()))
+        {
+            add(path("variables", name), "VariableSet", false, text);
         }
         for (name, labels) in context.clusters.borrow().iter().filter(|_| !self.bundles.is_empty()) {
             if elsewhere(&context.catalog.clusters, "clusters", name).is_none() {

@@ -7,16 +7,16 @@ use hub_core::desired::base_files;
 use hub_core::desired::remote::RemoteBase;
 use hub_core::source::selector::Selector;
 use hub_core::source::tree::{Snapshot, is_declaration};
-use hub_core::source::yaml::{Data, Node};
+use hub_core::source::yaml::{self, Data, Node};
 use serde_json::{Value as Json, json};
 
 use crate::context::{Context, put};
-use crate::finding::{Finding, Level};
+use crate::finding::{Cause, Finding, Level};
 use crate::object::{Document, Object};
 use crate::paths::{OUTPUT_FOLDER, glob, parent, within};
 use crate::repository::{is_kustomization, is_manifest_name};
 use crate::unit::{Engine, Unit};
-use crate::{bundles, yaml_text};
+use crate::{bundles, values, yaml_text};
 
 const PROBE: &str = "import";
 
@@ -32,7 +32,7 @@ pub(crate) fn files(context: &Context<'_>, unit: &Unit) -> Vec<String> {
     let below = context.repository.below(unit.engine.folder().unwrap_or("\0"));
     match &unit.engine {
         Engine::Kustomize { folder } => base_files(folder, &context.snapshot()).into_iter().collect(),
-        Engine::Helm { .. } => below.into_iter().map(|(path, _)| path.to_owned()).collect(),
+        Engine::Helm { .. } | Engine::Remote { .. } => below.into_iter().map(|(path, _)| path.to_owned()).collect(),
         Engine::Manifests { include, exclude, .. } => {
             let [include, exclude] =
                 [include, exclude].map(|globs| globs.iter().filter_map(|text| glob(text)).collect::<Vec<_>>());
@@ -73,14 +73,18 @@ pub(crate) fn exclude_other_yaml(context: &Context<'_>, unit: &mut Unit) {
     }
 }
 
-/// Renders a unit, without its encrypted files and remote bases.
+/// Renders a unit, without its remote bases and encrypted files. An encrypted Secret has only its name and its keys.
 pub(crate) fn objects(context: &Context<'_>, unit: &Unit) -> Result<Vec<Object>, String> {
     let (repository, files) = (&context.repository, files(context, unit));
     context.reached.borrow_mut().extend(files.iter().cloned());
-    let readable = files.iter().filter(|file| !repository.is_encrypted(file));
-    let documents: Vec<&Rc<Document>> = readable.flat_map(|file| repository.documents(file)).collect();
+    context.reached.borrow_mut().extend(files.iter().map(|file| repository.real(file)));
+    let documents = files.iter().flat_map(|file| repository.documents(file));
     if matches!(unit.engine, Engine::Manifests { .. }) && unit.patches.is_empty() {
-        return Ok(documents.into_iter().map(Object::of).collect());
+        let encrypted: Vec<&String> = files.iter().filter(|file| repository.is_encrypted(file)).collect();
+        let is_readable = |one: &Document| encrypted.iter().all(|file| repository.real(file) != one.file);
+        return Ok(documents
+            .filter_map(|one| if is_readable(one) { Some(Object::of(one)) } else { outline(one) })
+            .collect());
     }
     let rendered = context.programs.render(probe(context, unit, &files), PROBE, PROBE)?;
     let mut by_kind: BTreeMap<&str, Vec<&Rc<Document>>> = BTreeMap::new();
@@ -97,21 +101,30 @@ pub(crate) fn objects(context: &Context<'_>, unit: &Unit) -> Result<Vec<Object>,
         let same_kind = || by_kind.get(kind).into_iter().flatten();
         let best = same_kind().map(|document| fit(document)).max().filter(|length| *length > 0);
         let mut origins: Vec<_> = same_kind().filter(|one| Some(fit(one)) == best).map(|one| Rc::clone(one)).collect();
+        let namespace = &json["metadata"]["namespace"];
+        if origins.iter().any(|one| namespace == one.text("metadata.namespace")) {
+            origins
+                .retain(|one| one.text("metadata.namespace").is_empty() || namespace == one.text("metadata.namespace"));
+        }
         if origins.is_empty() {
-            origins.push(template_of(context, unit, &files, kind));
+            origins.push(template_of(context, unit, &files, [kind, name]));
         }
         Object::new(json, origins)
     };
     Ok(rendered.into_iter().map(locate).collect())
 }
 
-/// The line of a template that names the kind, or else the unit's origin.
-fn template_of(context: &Context<'_>, unit: &Unit, files: &[String], kind: &str) -> Rc<Document> {
+/// The line of a template that names the kind, or else the unit's origin. Prefers a template that has the name too.
+fn template_of(context: &Context<'_>, unit: &Unit, files: &[String], [kind, name]: [&str; 2]) -> Rc<Document> {
     let wanted = format!("kind: {kind}");
-    let found = files.iter().find_map(|file| {
+    let found = files.iter().filter_map(|file| {
         let text = context.repository.text(file);
-        Some((file.clone(), (1..).zip(text.lines()).find(|(_, line)| line.trim_end() == wanted)?.0))
+        let line = (1..).zip(text.lines()).find(|(_, line)| line.trim_end() == wanted)?.0;
+        let mut names = text.lines().filter_map(|line| line.trim().strip_prefix("name: "));
+        let is_named = names.any(|written| written.trim_matches(['"', '\'']) == name);
+        Some((!is_named, !file.contains(name), file.clone(), line))
     });
+    let found = found.min().map(|(_, _, file, line)| (file, line));
     let (file, line) = found.unwrap_or_else(|| (unit.origin.file.clone(), unit.origin.line));
     position(&file, line)
 }
@@ -125,16 +138,22 @@ pub(crate) fn position(file: &str, line: u32) -> Rc<Document> {
 fn probe(context: &Context<'_>, unit: &Unit, files: &[String]) -> Snapshot {
     let mut snapshot = context.snapshot();
     snapshot.files.retain(|path, _| !is_declaration(path));
+    let is_incomplete = has_remote_bases(context, files);
     for file in files {
         if context.repository.is_encrypted(file) {
-            put(&mut snapshot, file, "# encrypted\n");
-        } else if is_kustomization(file)
-            && let Some(local) = without_remote_bases(context, file)
-        {
-            put(&mut snapshot, file, &yaml_text::write(&local));
+            let secrets = context.repository.documents(file).iter().filter_map(outline);
+            let secrets: Vec<String> = secrets.map(|secret| yaml_text::write(&secret.json)).collect();
+            put(&mut snapshot, file, &format!("# encrypted\n{}", secrets.join("---\n")));
+        } else if is_incomplete && is_kustomization(file) {
+            let mut local = without_remote_bases(context, file).unwrap_or_else(|| kustomization(context, file));
+            tolerate_missing_objects(context, parent(file), &mut local);
+            put(&mut snapshot, file, &yaml_text::write(&local.into()));
         }
     }
-    let unit = Unit { selectors: vec![Selector::default()], variables: BTreeMap::new(), ..unit.clone() };
+    let mut unit = Unit { selectors: vec![Selector::default()], variables: BTreeMap::new(), ..unit.clone() };
+    if is_incomplete {
+        unit.patches = unit.patches.iter().flat_map(|patch| with_targets(context, "", patch)).collect();
+    }
     let mut spec = bundles::content(&[&unit], "");
     spec.remove("variables");
     let documents =
@@ -143,10 +162,62 @@ fn probe(context: &Context<'_>, unit: &Unit, files: &[String]) -> Snapshot {
     snapshot
 }
 
+/// An encrypted Secret without its values and labels.
+fn outline(document: &Rc<Document>) -> Option<Object> {
+    let secret = Some(Object::of(document)).filter(|object| object.kind() == "Secret")?;
+    let keys = ["data", "stringData"].into_iter().flat_map(|field| secret.get(field).map());
+    let data: values::Values = keys.map(|(key, _)| (key, "".into())).collect();
+    let metadata = bundles::compact(json!({"name": secret.name(), "namespace": secret.json["metadata"]["namespace"]}));
+    Some(secret.with(json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data})))
+}
+
+/// The fields of a kustomization, which can be a new one.
+fn kustomization(context: &Context<'_>, file: &str) -> values::Values {
+    let new = context.overlays.borrow().get(parent(file)).and_then(|text| values::parse(text));
+    new.or_else(|| context.repository.json(file).as_object().cloned()).unwrap_or_default()
+}
+
+/// Kustomize fails if the object of a patch is missing, unless a target selects it.
+fn tolerate_missing_objects(context: &Context<'_>, folder: &str, fields: &mut values::Values) {
+    let mut take = |key: &str| fields.remove(key).and_then(|list| list.as_array().cloned()).unwrap_or_default();
+    take("replicas");
+    let older = take("patchesStrategicMerge").into_iter().map(|entry| {
+        if entry.as_str().is_some_and(|text| text.contains(':')) {
+            json!({"patch": entry})
+        } else {
+            json!({"path": entry})
+        }
+    });
+    let patches: Json = older.chain(take("patches")).flat_map(|patch| with_targets(context, folder, &patch)).collect();
+    fields.insert("patches".into(), patches);
+}
+
+fn with_targets(context: &Context<'_>, folder: &str, patch: &Json) -> Vec<Json> {
+    let file = patch["path"].as_str().and_then(|path| crate::paths::join(folder, path));
+    let file = file.filter(|file| !context.repository.is_encrypted(file));
+    let text = file
+        .map_or_else(|| patch["patch"].as_str().unwrap_or_default().to_owned(), |file| context.repository.text(&file));
+    let documents = yaml::read(text.as_bytes()).unwrap_or_default();
+    if documents.is_empty() || !patch["target"].is_null() {
+        return vec![patch.clone()];
+    }
+    let targeted = |json: Json| {
+        let [name, namespace] = ["name", "namespace"].map(|key| json["metadata"][key].as_str().map(literal));
+        let target = bundles::compact(json!({"kind": json["kind"], "name": name, "namespace": namespace}));
+        json!({"target": target, "patch": yaml_text::write(&json)})
+    };
+    documents.iter().map(|document| document.root.to_json()).filter(Json::is_object).map(targeted).collect()
+}
+
+/// A name with variable references, as the regular expression of a patch's target.
+pub(crate) fn literal(name: &str) -> String {
+    name.replace('$', "[$]").replace('{', "[{]").replace('}', "[}]")
+}
+
 /// `None` if the kustomization has no remote base.
-fn without_remote_bases(context: &Context<'_>, file: &str) -> Option<Json> {
+fn without_remote_bases(context: &Context<'_>, file: &str) -> Option<values::Values> {
     let repository = &context.repository;
-    let original = repository.json(file);
+    let original = kustomization(context, file);
     let mut local = original.clone();
     let is_remote = |entry: &str| {
         let path = crate::paths::join(parent(file), entry).unwrap_or_default();
@@ -161,7 +232,7 @@ fn without_remote_bases(context: &Context<'_>, file: &str) -> Option<Json> {
 }
 
 /// Whether a unit has a remote base, whose objects [`objects`] cannot list.
-fn has_remote_bases(context: &Context<'_>, files: &[String]) -> bool {
+pub(crate) fn has_remote_bases(context: &Context<'_>, files: &[String]) -> bool {
     files.iter().any(|file| is_kustomization(file) && without_remote_bases(context, file).is_some())
 }
 
@@ -192,14 +263,14 @@ pub(crate) fn strip(context: &Context<'_>, unit: &mut Unit, objects: &[Object], 
         }
     }
     unit.patches.extend(kinds.iter().map(|(group, kind)| deletion(&json!({"group": group, "kind": kind}))));
-    let is_incomplete = has_remote_bases(context, &files);
+    let is_incomplete = has_remote_bases(context, &files) || matches!(unit.engine, Engine::Remote { .. });
     if is_incomplete {
         unit.patches.push(deletion(&json!({"group": own.group, "kind": own.kind})));
         let text = format!(
-            "{}: remote bases were not read; if they have objects of the old tool, write their bundles",
+            "{}: remote content was not read; if it has objects of the old tool, write their bundles",
             unit.name
         );
-        context.report([Finding::at(Level::Note, &unit.origin.file, unit.origin.line, text)]);
+        context.report([Finding::at(Level::Note, &unit.origin.file, unit.origin.line, text).because(Cause::Source)]);
     }
     // An unreadable file keeps the unit, so that its defect is reported.
     let is_unreadable = |file: &String| is_plain && !repository.is_parsed(file);
@@ -210,7 +281,7 @@ pub(crate) fn strip(context: &Context<'_>, unit: &mut Unit, objects: &[Object], 
 fn keep_encrypted(context: &Context<'_>, unit: &mut Unit, file: &str) -> bool {
     let documents = context.repository.documents(file);
     let line = documents.first().map_or(0, |document| document.node.line_at(["sops"]));
-    let report = |level, text: &str| context.report([Finding::at(level, file, line, text)]);
+    let report = |level, text: &str| context.report([Finding::at(level, file, line, text).because(Cause::Encryption)]);
     let objects: Vec<_> = documents.iter().filter(|document| !document.text("kind").is_empty()).collect();
     if objects.is_empty() {
         report(Level::Note, "the hub decrypts this file; give it the age key with --decryption-key");

@@ -10,6 +10,7 @@
 mod applications;
 mod argocd;
 mod bundles;
+mod comments;
 mod context;
 mod declarations;
 mod finding;
@@ -28,6 +29,7 @@ mod repository;
 mod selectors;
 mod unit;
 mod values;
+mod variable_sets;
 mod yaml_text;
 
 use hub_core::source::tree::Snapshot;
@@ -59,5 +61,7 @@ pub fn translate(tool: Tool, snapshot: &Snapshot, options: &Options, programs: &
     if tool == Tool::Flux && options.takes_over_releases {
         context.units.borrow_mut().iter_mut().for_each(unit::Unit::take_over_release);
     }
+    variable_sets::prepare(&context);
+    comments::move_all(&context);
     declarations::write(&context)
 }

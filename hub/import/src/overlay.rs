@@ -9,7 +9,7 @@ use crate::object::Field;
 use crate::paths::{OUTPUT_FOLDER, free_name, join, label, relative};
 use crate::unit::{Engine, Unit};
 use crate::values::Values;
-use crate::{inspect, yaml_text};
+use crate::{comments, inspect, yaml_text};
 
 /// Applies `fields` of a kustomization, whose `components` are paths from the root. Patches alone need no new file.
 pub(crate) fn apply(context: &Context<'_>, unit: &mut Unit, at: &Field<'_>, mut fields: Values) {
@@ -35,6 +35,9 @@ pub(crate) fn apply(context: &Context<'_>, unit: &mut Unit, at: &Field<'_>, mut 
             unit.block(&at.get(key), "it replaces that of the kustomization; remove it there");
         }
     }
+    if let Some(images) = fields.get_mut("images") {
+        comments::move_to_images(context, unit, images);
+    }
     for image in fields.get_mut("images").and_then(Json::as_array_mut).into_iter().flatten() {
         follow_rename(image, &own);
     }
@@ -48,9 +51,7 @@ pub(crate) fn apply(context: &Context<'_>, unit: &mut Unit, at: &Field<'_>, mut 
         *component = from_overlay(component.as_str().unwrap_or_default());
     }
     fields.insert("resources".into(), resources.iter().map(|path| from_overlay(path)).collect());
-    fields.insert("apiVersion".into(), "kustomize.config.k8s.io/v1beta1".into());
-    fields.insert("kind".into(), "Kustomization".into());
-    unit.engine = Engine::Kustomize { folder: store(context, unit, yaml_text::write(&fields.into())) };
+    store(context, unit, fields, None);
 }
 
 /// The old tool replaces the kustomization's entry for an image. An overlay instead sees the result of that entry.
@@ -64,15 +65,24 @@ fn follow_rename(image: &mut Json, own: &Json) {
     }
 }
 
-fn store(context: &Context<'_>, unit: &Unit, text: String) -> String {
-    let mut overlays = context.overlays.borrow_mut();
+/// Makes a new kustomization the unit's content. `objects` is the text of `objects.yaml` beside it.
+pub(crate) fn store(context: &Context<'_>, unit: &mut Unit, mut fields: Values, objects: Option<String>) {
+    fields.insert("apiVersion".into(), "kustomize.config.k8s.io/v1beta1".into());
+    fields.insert("kind".into(), "Kustomization".into());
+    let text = yaml_text::write(&fields.into());
+    let (mut overlays, mut generated) = (context.overlays.borrow_mut(), context.generated.borrow_mut());
     let folder = |name: &str| format!("{OUTPUT_FOLDER}/kustomize/{name}");
-    let is_free = |name: &str| overlays.get(&folder(name)).is_none_or(|known| *known == text);
+    let is_free = |name: &str| {
+        overlays
+            .get(&folder(name))
+            .is_none_or(|known| *known == text && generated.get(&folder(name)) == objects.as_ref())
+    };
     let name = Some(label(&unit.name)).filter(|name| is_free(name));
     let folder =
         folder(&name.unwrap_or_else(|| free_name(&label(&format!("{}-{}", unit.name, unit.variant)), is_free)));
     overlays.insert(folder.clone(), text);
-    folder
+    generated.extend(objects.map(|text| (folder.clone(), text)));
+    unit.engine = Engine::Kustomize { folder };
 }
 
 /// Converts the paths of components, which are relative to the unit's folder, to paths from the root.

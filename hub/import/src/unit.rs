@@ -7,7 +7,7 @@ use hub_core::source::selector::Selector;
 use serde_json::{Value as Json, json};
 
 use crate::finding::{Cause, Finding, Level, Place};
-use crate::object::Field;
+use crate::object::{Document, Field};
 use crate::values::Values;
 
 /// All paths are from the root of the tree.
@@ -27,7 +27,11 @@ pub(crate) struct Unit {
     pub(crate) values: Values,
     pub(crate) patches: Vec<Json>,
     pub(crate) variables: BTreeMap<String, String>,
-    /// The variables whose values the user must add.
+    /// The documents that its values were copied from, for their comments. Later ones override earlier ones.
+    pub(crate) documents: Vec<Rc<Document>>,
+    /// The variables that the cluster supplies.
+    pub(crate) supplied: BTreeMap<String, Supply>,
+    /// The variables that have no value in Git.
     pub(crate) unknown_variables: Vec<String>,
     /// The variables that appear in names or namespaces.
     pub(crate) identity_variables: Vec<String>,
@@ -54,6 +58,27 @@ pub(crate) struct FolderGlob {
     pub(crate) release: Option<String>,
     /// Whether a folder's files decide its engine.
     pub(crate) is_detected: bool,
+}
+
+/// The objects of a cluster that can have a variable's value, each as `NAMESPACE/NAME`. Later ones take precedence.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Supply {
+    pub(crate) config_maps: Vec<String>,
+    pub(crate) secrets: Vec<String>,
+    /// Equal for objects that have the same content, such as one manifest in several namespaces.
+    pub(crate) origins: Vec<String>,
+}
+
+impl Supply {
+    pub(crate) fn extend(&mut self, other: &Self) {
+        let add = |own: &mut Vec<String>, more: &[String]| {
+            let new: Vec<String> = more.iter().filter(|name| !own.contains(name)).cloned().collect();
+            own.extend(new);
+        };
+        add(&mut self.config_maps, &other.config_maps);
+        add(&mut self.secrets, &other.secrets);
+        add(&mut self.origins, &other.origins);
+    }
 }
 
 /// An application that did not become a unit.

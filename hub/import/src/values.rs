@@ -51,6 +51,11 @@ pub(crate) fn parse(text: &str) -> Option<Values> {
     Some(values)
 }
 
+/// Adds a key to a JSON pointer.
+pub(crate) fn step(pointer: &str, key: &str) -> String {
+    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
+}
+
 /// Calls `change` with the JSON pointer of every string, and the string.
 pub(crate) fn visit_strings(value: &mut Json, pointer: &str, change: &mut impl FnMut(&str, &mut Json)) {
     match value {
@@ -62,7 +67,7 @@ pub(crate) fn visit_strings(value: &mut Json, pointer: &str, change: &mut impl F
         }
         Json::Object(map) => {
             for (key, item) in map {
-                visit_strings(item, &format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1")), change);
+                visit_strings(item, &step(pointer, key), change);
             }
         }
         _ => {}

@@ -36,7 +36,7 @@ data: {text: "{{ include $job.template $job.parameters | b64enc }}"}
 const UNSTABLE: [&str; 9] = ["rand", "now", "ago", "uuid", "gen", "shuffle", "bcrypt", "htpasswd", "encryptAES"];
 
 /// The text of each template with its parameters. One that fails, fails all.
-pub(super) fn evaluate(programs: &dyn Programs, jobs: &[(&str, &Values)]) -> Result<Vec<String>, String> {
+pub(crate) fn evaluate(programs: &dyn Programs, jobs: &[(&str, &Values)]) -> Result<Vec<String>, String> {
     let texts = Vec::from_iter(jobs.iter().map(|(text, _)| *text).collect::<BTreeSet<_>>());
     let mut snapshot = Snapshot::default();
     for (index, text) in texts.iter().enumerate() {

@@ -8,7 +8,7 @@ mod clusters;
 mod generators;
 mod git;
 mod glob;
-mod go_template;
+pub(crate) mod go_template;
 mod merge;
 mod plugin;
 mod remote;

@@ -4,11 +4,11 @@ use hub_core::source::image::is_tag;
 use hub_core::source::selector::Selector;
 use serde_json::{Value as Json, json};
 
-use super::sources::{Pool, key_at, key_of};
+use super::sources::{Location, Pool, key_at, key_of};
 use crate::bundles::compact;
 use crate::context::{Context, Labels};
-use crate::finding::Finding;
 use crate::finding::Level::{Disabled, Note, Untranslated};
+use crate::finding::{Cause, Finding};
 use crate::image_policies::ImagePolicy;
 use crate::object::{Field, Object, Rule};
 use crate::paths::label;
@@ -145,7 +145,11 @@ fn credentials(context: &Context<'_>, secret: &Field<'_>, content: &str) -> Opti
 fn automation<'a>(context: &Context<'_>, pool: &Pool, applied: &'a Applied) -> Result<Automation<'a>, Finding> {
     let ((object, inherited), mut unit) = (applied, Unit::default());
     let (spec, commit) = (object.get("spec"), object.get("spec.git.commit"));
-    let folder = pool.folder(context, object, [&spec.get("sourceRef"), &spec.get("update.path")], &mut unit)?;
+    let location = pool.locate(context, object, [&spec.get("sourceRef"), &spec.get("update.path")], &mut unit)?;
+    let Location::Folder(folder) = location else {
+        let advice = "it commits to another repository; import that one, and declare it as a Source";
+        return Err(spec.get("sourceRef").skip(advice).because(Cause::ImageUpdates));
+    };
     let selector = serde_json::from_value(spec.get("policySelector").map().into());
     let selector =
         selector.map_err(|_| spec.get("policySelector").skip("it is invalid; correct it and import again"))?;

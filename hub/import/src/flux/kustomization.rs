@@ -2,18 +2,20 @@
 
 use serde_json::{Value as Json, json};
 
-use super::sources::{Pool, key_at, key_of};
+use super::remote::Remote;
+use super::sources::{Location, Pool, key_at, key_of};
 use super::substitute::Substitution;
-use super::{OWN, SYSTEM, is_own};
+use super::supplied::Unresolved;
+use super::{Applied, OWN, SYSTEM, is_data, is_own, layers};
 use crate::bundles::compact;
 use crate::context::Context;
-use crate::finding::Finding;
 use crate::finding::Level::{Disabled, Note, Skipped, Untranslated};
+use crate::finding::{Cause, Finding};
 use crate::object::{Object, Rule};
-use crate::paths::{base_name, child, parent, within};
+use crate::paths::{child, join, parent, within};
 use crate::repository::is_kustomization;
 use crate::unit::{Dependency, Engine, Unit};
-use crate::{ignore_file, inspect, overlay};
+use crate::{comments, ignore_file, inspect, overlay};
 
 const RULES: &[Rule] = &[
     Rule(&["spec.interval", "spec.retryInterval", "spec.validation"], Note, "not needed"),
@@ -26,20 +28,21 @@ const RULES: &[Rule] = &[
     Rule(&["spec.patchesStrategicMerge", "spec.patchesJson6902"], Disabled, "write them as `patches`"),
 ];
 
-/// Flux objects, each with the unit that it inherits from.
-pub(super) type Applied = Vec<(Object, Unit)>;
-
 /// The settings that a Kustomization and a HelmRelease have in common, added to those of its parent.
-pub(super) fn common(object: &Object, parent: &Unit) -> Unit {
+pub(super) fn common(applied: &Applied) -> Unit {
+    let Applied { object, parent, documents, unresolved } = applied;
     let mut unit = Unit { name: object.name().to_owned(), origin: object.root().place(), ..parent.clone() };
     let spec = object.get("spec");
+    unit.documents.clone_from(documents);
+    unit.blockers.extend(unresolved.check(object));
     unit.provides.push(key_of(object));
     for reference in spec.get("dependsOn").items() {
         let name = key_at(&reference, object.kind(), object);
         unit.needs.push(Dependency::new(name, &reference.get("name")));
     }
     if spec.get("suspend").is_true() {
-        unit.block(&spec.get("suspend"), "it is suspended; enable the bundle when it should be deployed");
+        let advice = "it is suspended; enable the bundle when it should be deployed";
+        unit.blockers.push(spec.get("suspend").finding(Disabled, advice).because(Cause::Suspended));
     }
     let account = spec.get("serviceAccountName").text();
     // The controllers' own accounts have all permissions, and go away with Flux.
@@ -48,12 +51,14 @@ pub(super) fn common(object: &Object, parent: &Unit) -> Unit {
     unit
 }
 
-pub(super) fn read(context: &Context<'_>, pool: &Pool, object: &Object, parent: &Unit) -> Result<Applied, Finding> {
-    let (spec, mut base) = (object.get("spec"), common(object, parent));
+/// Returns the objects that it applies and that Flux reads.
+pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Result<Vec<Applied>, Finding> {
+    let Applied { object, parent, .. } = applied;
+    let (spec, mut base) = (object.get("spec"), common(applied));
     if object.name() == SYSTEM {
         base.name = format!("cluster-{}", base.variant);
     }
-    let folder = pool.folder(context, object, [&spec.get("sourceRef"), &spec.get("path")], &mut base)?;
+    let location = pool.locate(context, object, [&spec.get("sourceRef"), &spec.get("path")], &mut base)?;
     let prunes = spec.get("prune").is_true();
     base.settings.never_prunes = !prunes;
     base.settings.orphans |= match spec.get("deletionPolicy").text().as_deref() {
@@ -62,49 +67,86 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, object: &Object, parent: 
         _ => !prunes,
     };
     let waits = spec.get("wait").is_true() || spec.get("healthChecks").exists();
-    let substitution = Substitution::read(context, pool, object);
-    let mut units = parts(context, &base, &folder);
-    units.iter_mut().for_each(|unit| customize(context, object, &folder, unit));
+    let substitution = Substitution::read(context, pool, applied);
+    let config_maps = substitution.as_ref().map(|values| values.documents.clone()).unwrap_or_default();
+    base.documents.splice(0..0, config_maps.clone());
+    let (mut units, folder) = match location {
+        Location::Folder(folder) => (parts(context, &base, &folder), Some(folder)),
+        Location::Remote(Remote { from, include }) => {
+            (vec![Unit { engine: Engine::Remote { from, include, exclude: Vec::new() }, ..base.clone() }], None)
+        }
+    };
+    let built: Vec<Vec<String>> = units.iter().map(|unit| built_folders(object, unit)).collect();
+    units.iter_mut().for_each(|unit| customize(context, object, folder.as_deref(), unit));
     report_decryption(context, object);
-    let blockers = context.unread(object, RULES);
+    // Without a unit, nothing has read the fields that shape the objects.
+    let blockers = if units.is_empty() { Vec::new() } else { context.unread(object, RULES) };
     // Its children take over its dependencies and its reasons to be disabled.
     let mut inherited =
         Unit { needs: base.needs.clone(), blockers: [&base.blockers[..], &blockers].concat(), ..parent.clone() };
     inherited.settings.orphans |= !prunes;
     inherited.provides.extend(waits.then(|| key_of(object)));
-    let mut applied = Vec::new();
-    for mut unit in units {
-        let objects = match inspect::objects(context, &unit) {
-            Ok(objects) => objects,
-            Err(error) => {
-                context.report([object.finding(Skipped, &format!("cannot list the objects that it applies: {error}"))]);
-                continue;
+    let mut children = Vec::new();
+    for (mut unit, folders) in units.into_iter().zip(built) {
+        unit.blockers.extend_from_slice(&blockers);
+        let namespace = unit.settings.namespace.clone();
+        for one in add(context, object, substitution.as_ref(), unit).iter().filter(|one| is_own(one) || is_data(one)) {
+            let mut documents = config_maps.clone();
+            if !one.group().starts_with("image.") {
+                documents.extend(layers::of(context, one, &folders, &applied.documents));
             }
-        };
-        let is_installation = |one: &Object| one.text("/metadata/labels/app.kubernetes.io~1part-of") == "flux";
-        let has_content = inspect::strip(context, &mut unit, &objects, &OWN);
-        if objects.iter().any(is_installation) {
-            unit.patches.push(inspect::deletion(&json!({"labelSelector": "app.kubernetes.io/part-of=flux"})));
-        }
-        let kept: Vec<&Object> = objects.iter().filter(|one| !is_own(one) && !is_installation(one)).collect();
-        if let Some(substitution) = &substitution {
-            substitution.bind(object, &kept, &mut unit);
-        }
-        if has_content && !(kept.is_empty() && objects.iter().any(is_installation)) {
-            context.add([unit.clone()], &blockers);
-        }
-        for one in objects.iter().filter(|one| is_own(one) || one.kind() == "ConfigMap") {
-            let (mut json, mut inherited) = (one.json.clone(), inherited.clone());
-            if let (Some(namespace), Some(metadata)) = (&unit.settings.namespace, json["metadata"].as_object_mut()) {
+            let mut json = one.json.clone();
+            if let (Some(namespace), Some(metadata)) = (&namespace, json["metadata"].as_object_mut()) {
                 metadata.insert("namespace".into(), namespace.as_str().into());
             }
             let one = one.with(json);
-            let substituted = substitution.as_ref().map(|values| values.apply(object, &one, &mut inherited));
-            applied.push((substituted.unwrap_or(one), inherited));
+            let substituted = substitution.as_ref().map(|values| values.apply(object, &one));
+            let (object, unresolved) = substituted.unwrap_or((one, Unresolved::default()));
+            children.push(Applied { object, parent: inherited.clone(), documents, unresolved });
         }
     }
     context.report(inherited.blockers);
-    Ok(applied)
+    Ok(children)
+}
+
+/// The kustomization and the components that Flux builds for a unit.
+fn built_folders(object: &Object, unit: &Unit) -> Vec<String> {
+    let Engine::Kustomize { folder } = &unit.engine else { return Vec::new() };
+    let components = object.get("spec.components").texts().into_iter().filter_map(|path| join(folder, &path));
+    [folder.clone()].into_iter().chain(components).collect()
+}
+
+/// Adds a unit, unless it has only Flux and its objects. Returns all of its objects that are in this repository.
+fn add(context: &Context<'_>, object: &Object, substitution: Option<&Substitution>, mut unit: Unit) -> Vec<Object> {
+    let is_remote = matches!(unit.engine, Engine::Remote { .. });
+    let listed = if is_remote { Ok(Vec::new()) } else { inspect::objects(context, &unit) };
+    let objects = match listed {
+        Ok(objects) => objects,
+        Err(error) => {
+            let finding = object.finding(Skipped, &format!("cannot list the objects that it applies: {error}"));
+            context.skip_application(&unit.name, &unit.selectors, finding.because(Cause::Defect));
+            return Vec::new();
+        }
+    };
+    let is_incomplete = is_remote || inspect::has_remote_bases(context, &inspect::files(context, &unit));
+    let is_labelled = |one: &Object| one.text("/metadata/labels/app.kubernetes.io~1part-of") == "flux";
+    // Users also give this label to their dashboards and monitors for Flux.
+    let installs_flux = objects.iter().any(|one| is_labelled(one) && matches!(one.kind(), "Namespace" | "Deployment"));
+    let has_content = inspect::strip(context, &mut unit, &objects, &OWN);
+    if installs_flux || is_incomplete && !objects.iter().any(is_labelled) {
+        unit.patches.push(inspect::deletion(&json!({"labelSelector": "app.kubernetes.io/part-of=flux"})));
+    }
+    let kept: Vec<&Object> = objects.iter().filter(|one| !(is_own(one) || installs_flux && is_labelled(one))).collect();
+    if let Some(substitution) = substitution {
+        substitution.bind(context, object, &kept, &mut unit);
+        if is_incomplete {
+            substitution.bind_all(context, object, &mut unit);
+        }
+    }
+    if is_incomplete || has_content && !(kept.is_empty() && installs_flux) {
+        context.add([unit], &[]);
+    }
+    objects
 }
 
 fn report_decryption(context: &Context<'_>, object: &Object) {
@@ -115,7 +157,7 @@ fn report_decryption(context: &Context<'_>, object: &Object) {
     let Some(secret) = decryption.get("secretRef.name").text() else {
         let advice = "Drover decrypts only with age keys; add the recipients that `drover secret recipients` lists to \
                       .sops.yaml, and run `sops updatekeys`";
-        return context.note(&decryption, Untranslated, advice);
+        return context.report([decryption.finding(Untranslated, advice).because(Cause::Encryption)]);
     };
     let advice = format!(
         "start the spoke with --age-key-secret {}/{secret} to decrypt Secrets; encrypted generator inputs and Helm \
@@ -124,11 +166,11 @@ fn report_decryption(context: &Context<'_>, object: &Object) {
          `sops --ignore-mac --rotate -i FILE`",
         object.namespace()
     );
-    context.note(&decryption, Note, &advice);
+    context.report([decryption.finding(Note, &advice).because(Cause::Encryption)]);
 }
 
 /// Without a kustomization, Flux applies all manifests below the folder, and builds the subfolders that have one.
-fn parts(context: &Context<'_>, base: &Unit, folder: &str) -> Vec<Unit> {
+pub(super) fn parts(context: &Context<'_>, base: &Unit, folder: &str) -> Vec<Unit> {
     let repository = &context.repository;
     if repository.kustomization(folder).is_some() {
         return vec![Unit { engine: Engine::Kustomize { folder: folder.to_owned() }, ..base.clone() }];
@@ -136,7 +178,6 @@ fn parts(context: &Context<'_>, base: &Unit, folder: &str) -> Vec<Unit> {
     let files = repository.below(folder);
     let mut nested: Vec<&str> =
         files.iter().filter(|(_, name)| is_kustomization(name)).map(|(_, name)| parent(name)).collect();
-    nested.extend(repository.folders.contains(&*child(folder, SYSTEM)).then_some(SYSTEM));
     nested.sort_unstable();
     nested.dedup();
     let is_outermost = |inner: &&str| nested.iter().all(|outer| outer == inner || within(outer, inner).is_none());
@@ -146,7 +187,7 @@ fn parts(context: &Context<'_>, base: &Unit, folder: &str) -> Vec<Unit> {
     let mut plain = Unit { engine: Engine::Manifests { folder: folder.to_owned(), include, exclude }, ..base.clone() };
     ignore_file::apply(context, &mut plain, ".sourceignore");
     inspect::exclude_other_yaml(context, &mut plain);
-    let built = nested.iter().filter(|name| base_name(name) != SYSTEM).map(|name| Unit {
+    let built = nested.iter().map(|name| Unit {
         name: format!("{}-{name}", base.name),
         engine: Engine::Kustomize { folder: child(folder, name) },
         ..base.clone()
@@ -155,7 +196,7 @@ fn parts(context: &Context<'_>, base: &Unit, folder: &str) -> Vec<Unit> {
 }
 
 /// Adds the settings that Flux writes into the kustomization.
-fn customize(context: &Context<'_>, object: &Object, folder: &str, unit: &mut Unit) {
+fn customize(context: &Context<'_>, object: &Object, folder: Option<&str>, unit: &mut Unit) {
     let spec = object.get("spec");
     let namespace = spec.get("targetNamespace").text();
     let labels = spec.get("commonMetadata.labels").map();
@@ -167,7 +208,9 @@ fn customize(context: &Context<'_>, object: &Object, folder: &str, unit: &mut Un
         patches.push(json!({"target": {"name": ".*"}, "patch": patch}));
     }
     let may_be_missing = spec.get("ignoreMissingComponents").is_true();
-    if spec.get("components").exists() && unit.engine.folder() != Some(folder) {
+    if spec.get("components").exists() && folder.is_none() {
+        unit.block(&spec.get("components"), "they are remote; list them in an override's `components`, after $from/");
+    } else if spec.get("components").exists() && unit.engine.folder() != folder {
         unit.block(&spec.get("components"), "its folder became several bundles; add a kustomization.yaml to it");
     }
     let fields = json!({
@@ -175,11 +218,31 @@ fn customize(context: &Context<'_>, object: &Object, folder: &str, unit: &mut Un
         "namePrefix": spec.get("namePrefix").text(),
         "nameSuffix": spec.get("nameSuffix").text(),
         "images": spec.get("images").list(),
-        "components": overlay::components(context, unit, &spec.get("components"), may_be_missing),
+        "components": folder.map(|_| overlay::components(context, unit, &spec.get("components"), may_be_missing)),
         "patches": Json::from(patches),
     });
     unit.settings.namespace = namespace;
-    overlay::apply(context, unit, &spec, compact(fields));
+    let mut fields = compact(fields);
+    match unit.engine.clone() {
+        Engine::Remote { from, include, .. } if fields.keys().any(|key| key != "patches") => {
+            let text = |key: &str| from[key].as_str().unwrap_or_default();
+            let path = from["path"].as_str().map(|path| format!("//{path}")).unwrap_or_default();
+            let base = format!("{}{}{path}?ref={}", text("git"), text("oci"), text("ref"));
+            if !(include.is_empty() && from["credentials"].is_null()) {
+                unit.block(
+                    &spec.get("sourceRef"),
+                    "a remote base lacks its `ignore` and credentials; use `from` with `patches`",
+                );
+            }
+            let advice = "its settings make this a remote base, which needs a kustomization; if `drover lock` finds none, \
+                          use `from` with `patches`";
+            context.note(&spec.get("path"), Note, advice);
+            fields.insert("resources".into(), json!([base]));
+            fields.get_mut("images").into_iter().for_each(|images| comments::move_to_images(context, unit, images));
+            overlay::store(context, unit, fields, None);
+        }
+        _ => overlay::apply(context, unit, &spec, fields),
+    }
 }
 
 /// Whether a default namespace has the same effect as Kustomize's `namespace`, which also replaces other ones.

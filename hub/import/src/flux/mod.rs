@@ -1,23 +1,33 @@
-//! Follows Flux's Kustomizations from each cluster's folder, as its controllers would.
+//! Follows Flux's Kustomizations from each cluster's root, as its controllers would.
 
+mod bootstrap;
+mod envsubst;
 mod images;
 mod kustomization;
+mod layers;
 mod release;
+mod release_values;
+mod remote;
+mod resource_set;
+mod roots;
 mod sources;
 mod substitute;
+mod supplied;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use proto_model::limits;
-use serde_json::json;
 
 use crate::context::{Context, Labels};
-use crate::finding::{Finding, Level};
-use crate::inspect::{self, OwnObjects};
-use crate::object::Object;
-use crate::paths::{base_name, child, label, parent, within};
-use crate::unit::{Engine, Unit};
-use sources::Pool;
+use crate::finding::{Cause, Finding, Level};
+use crate::inspect::OwnObjects;
+use crate::object::{Document, Object};
+use crate::unit::Unit;
+use bootstrap::Bootstrap;
+use sources::{Pool, key_at, key_of};
+use substitute::Substitution;
+use supplied::Unresolved;
 
 /// The namespace, folder, GitRepository and Kustomization that `flux bootstrap` creates.
 const SYSTEM: &str = "flux-system";
@@ -32,19 +42,47 @@ fn is_own(object: &Object) -> bool {
     is_own_group(object.group())
 }
 
-/// A Kustomization or HelmRelease, with what it inherits from the Kustomization that applies it.
-struct Pending {
+/// Whether Flux can take variables or values from it.
+fn is_data(object: &Object) -> bool {
+    matches!(object.kind(), "ConfigMap" | "Secret") && object.group().is_empty()
+}
+
+/// An object as it is in the cluster.
+struct Applied {
     object: Object,
+    /// The settings that it inherits from the Kustomization that applies it.
     parent: Unit,
+    /// See [`Unit::documents`].
+    documents: Vec<Rc<Document>>,
+    unresolved: Unresolved,
+}
+
+impl Applied {
+    fn at_root(context: &Context<'_>, object: Object, cluster: &Unit) -> Self {
+        let documents = crate::comments::document_at(context, &object.root().place()).into_iter().collect();
+        Self { object, parent: cluster.clone(), documents, unresolved: Unresolved::default() }
+    }
+
+    fn skip(&self, context: &Context<'_>, finding: Finding) {
+        // A variable without a value can be the reason why a path or a source is missing.
+        let cause = self.unresolved.check(&self.object).into_iter().next();
+        let cause = cause.map(|cause| Finding { level: Level::Skipped, ..cause });
+        context.report([finding.clone()]);
+        context.skip_application(self.object.name(), &self.parent.selectors, cause.unwrap_or(finding));
+    }
 }
 
 /// The state of one cluster.
 struct Reader<'a> {
     context: &'a Context<'a>,
+    /// The cluster's first objects inherit from it.
+    cluster: Unit,
     pool: Pool,
-    kustomizations: Vec<Pending>,
-    releases: Vec<Pending>,
+    /// Kustomizations and ResourceSets.
+    parents: Vec<Applied>,
+    releases: Vec<Applied>,
     images: Vec<images::Applied>,
+    /// The keys of the first Kustomizations and of the image objects.
     seen: BTreeSet<String>,
 }
 
@@ -55,124 +93,115 @@ pub(crate) fn read(context: &Context<'_>) {
         .all_documents()
         .filter(|one| is_own_group(one.group()) && one.node.get("metadata").is_some())
         .collect();
-    if own.is_empty() {
+    if own.is_empty() && context.options.roots.is_empty() {
         return;
     }
-    let folders = cluster_folders(context);
-    for (name, folder) in &folders {
-        let (mut reader, cluster) = Reader::new(context, name);
-        reader.bootstrap(folder, &cluster);
-        reader.run();
-    }
-    if folders.is_empty() {
-        let text = "there is no clusters/NAME or flux-system folder, so everything is imported for the cluster default";
-        context.report([Finding::at(Level::Note, ".", 0, text)]);
-        let (mut reader, cluster) = Reader::new(context, "default");
-        // A Kustomization can patch the releases that it applies, so those are read through it.
-        let has_kustomizations = own.iter().any(|document| document.text("kind") == "Kustomization");
-        for document in repository.all_documents() {
-            if !(has_kustomizations && document.text("kind") == "HelmRelease") {
-                context.reached.borrow_mut().insert(document.file.clone());
-                reader.add(Object::of(document), &cluster);
-            }
-        }
+    for (name, paths) in roots::find(context, &own) {
+        let mut reader = Reader::new(context, &name);
+        paths.iter().for_each(|path| reader.start(&own, path));
         reader.run();
     }
     for document in own.into_iter().filter(|document| !context.reached.borrow().contains(&document.file)) {
-        let advice = "no imported Kustomization applies it; if it is in use, apply it from a cluster's folder";
-        context.report([Object::of(document).root().skip(advice)]);
+        let object = Object::of(document);
+        if roots::is_application(object.kind()) {
+            context.unreached(&object);
+        } else if object.kind() != "FluxInstance" {
+            let advice =
+                "not applied, because no cluster's root leads to it; if it is in use, pass --cluster NAME=PATH";
+            context.report([object.root().skip(advice).because(Cause::Unreached)]);
+        }
     }
-}
-
-/// By cluster name: the folders that were bootstrapped, and the other ones directly in `clusters`.
-fn cluster_folders(context: &Context<'_>) -> BTreeMap<String, String> {
-    let repository = &context.repository;
-    let is_bootstrap =
-        |folder: &&&str| base_name(folder) == SYSTEM && repository.has_file(&child(folder, "gotk-sync.yaml"));
-    let mut folders: Vec<&str> = repository.folders.iter().filter(is_bootstrap).map(|folder| parent(folder)).collect();
-    let is_new = |folder: &&str| folders.iter().all(|known| within(folder, known).or(within(known, folder)).is_none());
-    let is_cluster = |folder: &&str| parent(folder) == "clusters" && !matches!(base_name(folder), "base" | "common");
-    let others: Vec<&str> = repository.folders.iter().copied().filter(is_cluster).filter(is_new).collect();
-    folders.extend(others);
-    let name = |folder: &str| label(folder.rsplit_once("clusters/").map_or(folder, |(_, name)| name));
-    let mut by_name = BTreeMap::new();
-    for folder in folders {
-        let name = if folder.is_empty() { "default".to_owned() } else { name(folder) };
-        by_name.insert(crate::paths::free_name(&name, |name| !by_name.contains_key(name)), folder.to_owned());
-    }
-    by_name
 }
 
 impl<'a> Reader<'a> {
-    /// Also returns the unit that the cluster's first objects inherit from.
-    fn new(context: &'a Context<'a>, cluster: &str) -> (Self, Unit) {
-        let selectors = vec![context.cluster(cluster, Labels::new())];
-        let (kustomizations, releases, images) = (Vec::new(), Vec::new(), Vec::new());
-        let reader = Self { context, pool: Pool::default(), kustomizations, releases, images, seen: BTreeSet::new() };
-        (reader, Unit { variant: cluster.to_owned(), selectors, ..Unit::default() })
+    fn new(context: &'a Context<'a>, name: &str) -> Self {
+        let selectors = vec![context.cluster(name, Labels::new())];
+        let cluster = Unit { variant: name.to_owned(), selectors, ..Unit::default() };
+        let (parents, releases, images) = (Vec::new(), Vec::new(), Vec::new());
+        Self { context, cluster, pool: Pool::default(), parents, releases, images, seen: BTreeSet::new() }
     }
 
-    /// Queues the Kustomization for the cluster's folder. Flux's own installation is never imported.
-    fn bootstrap(&mut self, folder: &str, cluster: &Unit) {
-        let (context, system) = (self.context, child(folder, SYSTEM));
-        let unit = |engine| Unit { engine, ..cluster.clone() };
-        let built = context
-            .repository
-            .kustomization(&system)
-            .and_then(|_| inspect::objects(context, &unit(Engine::Kustomize { folder: system.clone() })).ok());
-        let written = inspect::objects(context, &unit(Engine::manifests(&system))).unwrap_or_default();
-        built.unwrap_or(written).into_iter().filter(is_own).for_each(|object| self.add(object, cluster));
-        if self.kustomizations.iter().all(|pending| pending.object.name() != SYSTEM) {
-            let spec = json!({"path": child(&context.options.folder, folder), "prune": true,
-                "sourceRef": {"kind": "GitRepository", "name": SYSTEM}});
-            let json = json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization",
-                "metadata": {"name": SYSTEM, "namespace": SYSTEM}, "spec": spec});
-            self.add(Object::new(json, vec![inspect::position(folder, 0)]), cluster);
+    /// Queues the objects of a root.
+    fn start(&mut self, own: &[&Rc<Document>], path: &str) {
+        let (context, cluster) = (self.context, self.cluster.clone());
+        let (repository, at_root) = (&context.repository, |object| Applied::at_root(context, object, &cluster));
+        let path = repository.real(path);
+        if repository.has_chart(&path) {
+            let advice = "Flux does not start at a chart; give --cluster a folder or file with Kustomizations";
+            return context.report([Finding::at(Level::Skipped, &path, 0, advice).because(Cause::Cluster)]);
         }
-    }
-
-    fn add(&mut self, object: Object, parent: &Unit) {
-        let is_data = matches!(object.kind(), "ConfigMap") && object.group().is_empty();
-        if !(is_own(&object) || is_data) || !self.seen.insert(sources::key_of(&object)) {
+        if !repository.folders.contains(&*path) {
+            context.reached.borrow_mut().insert(path.clone());
+            for object in repository.documents(&path).iter().map(Object::of) {
+                let synced = roots::sync_of(&object).and_then(|sync| sync.get("path").text());
+                match synced.and_then(|path| sources::local_folder(context, &path)) {
+                    Some(folder) => self.start(own, &folder),
+                    None => self.add(at_root(object)),
+                }
+            }
             return;
         }
+        let Bootstrap { kustomization, applies_itself, others } = bootstrap::read(context, own, &path, &cluster);
+        self.pool.root_sources.insert(key_at(&kustomization.get("spec.sourceRef"), "GitRepository", &kustomization));
+        self.seen.insert(key_of(&kustomization));
+        others.into_iter().for_each(|object| self.add(at_root(object)));
+        let mut first = at_root(kustomization);
+        if applies_itself && let Some(substitution) = Substitution::read(context, &self.pool, &first) {
+            (first.object, first.unresolved) = substitution.apply(&first.object, &first.object);
+        }
+        self.parents.push(first);
+    }
+
+    fn add(&mut self, applied: Applied) {
+        let (context, object) = (self.context, &applied.object);
+        if !(is_own(object) || is_data(object)) || self.seen.contains(&key_of(object)) {
+            return;
+        }
+        let is_application = roots::is_application(object.kind());
         let advice = match (object.group().split('.').next().unwrap_or_default(), object.kind()) {
-            (_, "Kustomization" | "HelmRelease") if object.name().is_empty() => {
-                "it has no name; add one and import again"
-            }
-            (_, "Kustomization") => return self.kustomizations.push(Pending { object, parent: parent.clone() }),
-            (_, "HelmRelease") => return self.releases.push(Pending { object, parent: parent.clone() }),
-            ("source" | "", _) => return self.pool.add(object),
+            _ if is_application && object.name().is_empty() => "it has no name; add one and import again",
+            _ if is_application && !context.define(&self.cluster.variant, object) => return,
+            (_, "Kustomization" | "ResourceSet") => return self.parents.push(applied),
+            (_, "HelmRelease") => return self.releases.push(applied),
+            ("source" | "", _) | (_, "ResourceSetInputProvider") => return self.pool.add(applied),
             ("image", "ImagePolicy" | "ImageRepository" | "ImageUpdateAutomation") => {
-                return self.images.push((object, parent.blockers.clone()));
+                self.seen.insert(key_of(object));
+                let blockers = [applied.unresolved.check(object), applied.parent.blockers].concat();
+                return self.images.push((applied.object, blockers));
             }
+            (_, "FluxInstance") => return context.report([object.finding(Level::Note, "Flux itself is left out")]),
             ("notification", "Receiver") => "give the hub a webhook with --hooks",
             ("notification", _) => "declare a Receiver and a Notification",
             _ => "it has no equivalent; write bundles for anything that it deploys",
         };
-        self.context.report([object.root().skip(advice)]);
+        context.report([object.root().skip(advice)]);
     }
 
     fn run(mut self) {
-        let mut count = 0;
-        while !self.kustomizations.is_empty() {
+        let (context, mut count) = (self.context, 0);
+        while !self.parents.is_empty() {
             // Another Kustomization may provide a source or ConfigMap that this one needs.
-            let ready = self.kustomizations.iter().position(|pending| self.pool.has_inputs(&pending.object));
-            let Pending { object, parent } = self.kustomizations.remove(ready.unwrap_or_default());
+            let missing = self.parents.iter().map(|parent| self.pool.missing_inputs(&parent.object));
+            let next = missing.enumerate().min_by_key(|(_, missing)| *missing).map(|(index, _)| index);
+            let parent = self.parents.remove(next.unwrap_or_default());
             count += 1;
-            if count > limits::BUNDLES_PER_CLUSTER_MAX {
-                let advice = format!("the cluster has more than {} Kustomizations; merge some", count - 1);
-                return self.context.report([object.root().skip(&advice)]);
-            }
-            match kustomization::read(self.context, &self.pool, &object, &parent) {
-                Ok(applied) => applied.into_iter().for_each(|(object, inherited)| self.add(object, &inherited)),
-                Err(finding) => self.context.report([finding]),
+            let children = if count > limits::BUNDLES_PER_CLUSTER_MAX {
+                let most = limits::BUNDLES_PER_CLUSTER_MAX;
+                Err(parent.object.root().skip(&format!("the cluster has more than {most} Kustomizations; merge some")))
+            } else if parent.object.kind() == "ResourceSet" {
+                resource_set::read(context, &self.pool, &parent)
+            } else {
+                kustomization::read(context, &self.pool, &parent)
+            };
+            match children {
+                Ok(children) => children.into_iter().for_each(|child| self.add(child)),
+                Err(finding) => parent.skip(context, finding),
             }
         }
-        for Pending { object, parent } in &self.releases {
-            self.context.report(release::read(self.context, &self.pool, object, parent).err());
+        for applied in &self.releases {
+            release::read(context, &self.pool, applied).unwrap_or_else(|finding| applied.skip(context, finding));
         }
-        images::read(self.context, &self.pool, &self.images);
-        self.pool.report_unused(self.context);
+        images::read(context, &self.pool, &self.images);
+        self.pool.report_unused(context);
     }
 }

@@ -1,14 +1,17 @@
 //! Translates a HelmRelease, after the overlays of its cluster have patched it.
 
+use serde_json::json;
+
 use super::kustomization::common;
-use super::sources::{self, Pool, key_at};
+use super::remote::credentials;
+use super::sources::{self, Location, Pool};
+use super::{Applied, release_values, roots};
 use crate::context::Context;
 use crate::finding::Finding;
 use crate::finding::Level::{Disabled, Note, Untranslated};
 use crate::object::{Field, Object, Rule};
-use crate::paths::label;
+use crate::paths::{child, join, public_url, relative};
 use crate::unit::{Chart, Engine, Unit};
-use crate::values;
 
 const RULES: &[Rule] = &[
     Rule(&["interval", "maxHistory", "storageNamespace", "reconcileStrategy", "persistentClient"], Note, "not needed"),
@@ -45,8 +48,11 @@ const RULES: &[Rule] = &[
     Rule(&["spec.kubeConfig"], Disabled, "it deploys to another cluster; join that cluster, and correct `targets`"),
 ];
 
-pub(super) fn read(context: &Context<'_>, pool: &Pool, object: &Object, parent: &Unit) -> Result<(), Finding> {
-    let (spec, mut unit) = (object.get("spec"), common(object, parent));
+const WITHOUT_DEFAULTS: &str = "Flux leaves out the chart's values.yaml here and Drover does not; compare the output";
+
+pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Result<(), Finding> {
+    let object = &applied.object;
+    let (spec, mut unit) = (object.get("spec"), common(applied));
     let target = spec.get("targetNamespace").text();
     let default_name = target.as_ref().map_or(object.name().to_owned(), |target| format!("{target}-{}", object.name()));
     let release = spec.get("releaseName").text().unwrap_or(default_name);
@@ -58,10 +64,14 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, object: &Object, parent: 
     if let Some(file) = crate::inspect::files(context, &unit).into_iter().find(has_flux_objects) {
         unit.block(&spec.get("chart"), &format!("{file} has objects of Flux; remove them, and write their bundles"));
     }
-    read_values(context, pool, object, &mut unit);
+    if roots::sync_of(object).is_some() {
+        unit.blockers
+            .push(object.finding(Disabled, "it installs Flux; enable the bundle only if Flux is to keep running"));
+    }
     for renderer in spec.get("postRenderers").items() {
         unit.patches.extend(renderer.get("kustomize.patches").list());
     }
+    release_values::read(context, pool, applied, &mut unit);
     unit.settings.only_reports_drift = spec.get("driftDetection.mode").text().as_deref() != Some("enabled");
     for rule in spec.get("driftDetection.ignore").items() {
         let target = rule.get("target");
@@ -84,7 +94,7 @@ fn chart(context: &Context<'_>, pool: &Pool, release: &Object, unit: &mut Unit) 
         release.get("spec.chart.metadata").take();
         return chart_from_template(context, pool, release, &release.get("spec.chart.spec"), unit);
     }
-    let source = pool.source(&reference, release)?;
+    let source = pool.source(&reference, release, unit)?;
     let chart = match source.kind() {
         "HelmChart" => chart_from_template(context, pool, source, &source.get("spec"), unit)?,
         "OCIRepository" => {
@@ -96,7 +106,12 @@ fn chart(context: &Context<'_>, pool: &Pool, release: &Object, unit: &mut Unit) 
             let version = range.text().or(tag_version).unwrap_or_default();
             let (url, name, credentials) = (url.to_owned(), name.to_owned(), credentials(context, source));
             let at = if range.exists() { &range } else { &tag };
-            context.published(unit, at, Chart::Published { url, name, version, credentials })
+            match source.get("spec.ref.digest").text() {
+                Some(digest) => Chart::Exact(
+                    json!({"oci": public_url(&url), "chart": name, "digest": digest, "credentials": credentials}),
+                ),
+                None => context.published(unit, at, Chart::Published { url, name, version, credentials }),
+            }
         }
         _ => return Err(reference.skip("only an OCIRepository or a HelmChart is translated; write the bundle")),
     };
@@ -114,9 +129,13 @@ fn chart_from_template(
     let (reference, version) = (spec.get("sourceRef"), spec.get("version"));
     let name = spec.get("chart").text().ok_or_else(|| spec.skip("it names no chart; add one and import again"))?;
     if reference.get("kind").peek() != "HelmRepository" {
-        let folder = pool.folder(context, owner, [&reference, &spec.get("chart")], unit)?;
+        let location = pool.locate(context, owner, [&reference, &spec.get("chart")], unit)?;
         // Flux ignores the version of a chart in Git.
         version.text();
+        let folder = match location {
+            Location::Folder(folder) => folder,
+            Location::Remote(remote) => return Ok(remote_chart(spec, remote.from, unit)),
+        };
         let may_be_missing = spec.get("ignoreMissingValuesFiles").is_true();
         for field in spec.get("valuesFiles").items() {
             let file = field.peek().as_str().and_then(|path| context.path(path));
@@ -127,17 +146,16 @@ fn chart_from_template(
             }
         }
         spec.get("valuesFiles").list();
-        let defaults = crate::paths::child(&folder, "values.yaml");
+        let defaults = child(&folder, "values.yaml");
         if !unit.values_files.is_empty()
             && !unit.values_files.contains(&defaults)
             && context.repository.has_file(&defaults)
         {
-            let advice = "Flux leaves out the chart's values.yaml here and Drover does not; compare the output";
-            unit.block(&spec.get("valuesFiles"), advice);
+            unit.block(&spec.get("valuesFiles"), WITHOUT_DEFAULTS);
         }
         return Ok(Chart::Folder(folder));
     }
-    let source = pool.source(&reference, owner)?;
+    let source = pool.source(&reference, owner, unit)?;
     source.get("spec.type").text();
     let url = source.get("spec.url").text().unwrap_or_default();
     let credentials = credentials(context, source);
@@ -146,48 +164,15 @@ fn chart_from_template(
     Ok(context.published(unit, &version, chart))
 }
 
-fn credentials(context: &Context<'_>, source: &Object) -> Option<String> {
-    let field = source.get("spec.secretRef");
-    let name = label(&field.get("name").text()?);
-    context.note(&field, Untranslated, &format!("put this Secret's files into the folder {name} of --credentials-dir"));
-    Some(name)
-}
-
-/// In Flux's order: references, then `values`, then references with a `targetPath`.
-fn read_values(context: &Context<'_>, pool: &Pool, release: &Object, unit: &mut Unit) {
-    let mut single_values = Vec::new();
-    for reference in release.get("spec.valuesFrom").items() {
-        let (key, is_optional) = (key_at(&reference, "", release), reference.get("optional").is_true());
-        let entry = reference.get("valuesKey").text().unwrap_or_else(|| "values.yaml".into());
-        let path = reference.get("targetPath").text();
-        let Some(text) = pool.get(&key).and_then(|config_map| config_map.json["data"][&entry].as_str()) else {
-            let advice = if key.starts_with("Secret ") {
-                "Secrets are not read; make the chart refer to the Secret in the cluster, as with existingSecret, \
-                 or list a SOPS-encrypted file in `valuesFiles` and give the hub its key"
-            } else if is_optional {
-                "it is not in Git; if the cluster has it, add its values to `render.helm.values`"
-            } else {
-                "it is not in Git; add its values to `render.helm.values`"
-            };
-            unit.block(&reference, &format!("{key}: {advice}"));
-            continue;
-        };
-        context.note(
-            &reference,
-            Note,
-            &format!("the values of {key} were copied; change them in the bundle from now on"),
-        );
-        match (path, values::parse(text)) {
-            (Some(path), _) => single_values.push((reference, path, text)),
-            (None, Some(parsed)) => values::merge(&mut unit.values, &parsed),
-            (None, None) => unit.block(&reference, "its values are not a YAML map; add them to `render.helm.values`"),
-        }
+/// Flux's values files are paths from the root of the chart's repository.
+fn remote_chart(spec: &Field<'_>, from: serde_json::Value, unit: &mut Unit) -> Chart {
+    let (folder, files) = (from["path"].as_str().unwrap_or_default(), spec.get("valuesFiles"));
+    let paths = files.texts().into_iter().filter_map(|file| join("", &file));
+    unit.values_files.extend(paths.map(|file| format!("$from/{}", relative(folder, &file))));
+    if !unit.values_files.is_empty() && unit.values_files.iter().all(|file| file != "$from/values.yaml") {
+        unit.block(&files, WITHOUT_DEFAULTS);
     }
-    values::merge(&mut unit.values, &release.get("spec.values").map());
-    for (reference, path, text) in single_values {
-        let unquoted = ['"', '\''].iter().find_map(|quote| text.strip_prefix(*quote)?.strip_suffix(*quote));
-        if values::set(&mut unit.values, &path, values::typed(unquoted.unwrap_or(text), unquoted.is_some())).is_none() {
-            unit.block(&reference, "targetPath is not a valid path; set the value in `render.helm.values`");
-        }
-    }
+    // `drover lock` reports a file that is missing.
+    spec.get("ignoreMissingValuesFiles").flag();
+    Chart::Remote(from)
 }

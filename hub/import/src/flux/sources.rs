@@ -1,12 +1,13 @@
-//! The sources and ConfigMaps of one cluster, and the references to them.
+//! The sources, ConfigMaps and Secrets of one cluster, and the references to them.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::SYSTEM;
+use super::remote::{self, Remote};
+use super::{Applied, SYSTEM};
 use crate::context::Context;
-use crate::finding::Finding;
 use crate::finding::Level::{Disabled, Note, Skipped, Untranslated};
+use crate::finding::{Cause, Finding};
 use crate::object::{Field, Object, Rule};
 use crate::paths::{join, repository_id, within};
 use crate::unit::Unit;
@@ -21,7 +22,6 @@ const RULES: &[Rule] = &[
     Rule(&["spec.ignore", "sparseCheckout"], Untranslated, "if it hides manifests of a bundle, add them to `exclude`"),
     Rule(&["include", "recurseSubmodules"], Untranslated, "other repositories are not read; copy their files here"),
     Rule(&["insecure"], Disabled, "registries need HTTPS; serve the chart with it"),
-    Rule(&["ref.digest"], Disabled, "set `version` to the version with this digest"),
     Rule(&["ref.semverFilter"], Disabled, "the filter was not applied; set the installed `version`"),
 ];
 
@@ -40,68 +40,104 @@ pub(super) fn key_at(reference: &Field<'_>, default_kind: &str, owner: &Object) 
     key(kind.as_deref().unwrap_or(default_kind), namespace, &name.unwrap_or_default())
 }
 
+pub(super) enum Location {
+    Folder(String),
+    Remote(Remote),
+}
+
 #[derive(Default)]
 pub(super) struct Pool {
-    objects: BTreeMap<String, Object>,
+    objects: BTreeMap<String, Applied>,
     used: RefCell<BTreeSet<String>>,
+    /// The keys of the sources from which the cluster gets its roots, and which therefore are this repository.
+    pub(super) root_sources: BTreeSet<String>,
 }
 
 impl Pool {
-    pub(super) fn add(&mut self, object: Object) {
-        self.objects.insert(key_of(&object), object);
+    pub(super) fn add(&mut self, applied: Applied) {
+        self.objects.insert(key_of(&applied.object), applied);
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<&Object> {
+    pub(super) fn get(&self, key: &str) -> Option<&Applied> {
         self.used.borrow_mut().insert(key.to_owned());
         self.objects.get(key)
     }
 
-    pub(super) fn source(&self, reference: &Field<'_>, owner: &Object) -> Result<&Object, Finding> {
-        let key = key_at(reference, "", owner);
-        self.get(&key).ok_or_else(|| reference.skip(&format!("{key} is not in Git; add its manifest and import again")))
+    pub(super) fn of_kind(&self, kind: &'static str) -> impl Iterator<Item = &Applied> {
+        self.objects.values().filter(move |applied| applied.object.kind() == kind)
     }
 
-    /// Whether the source and ConfigMaps of a Kustomization are known yet.
-    pub(super) fn has_inputs(&self, kustomization: &Object) -> bool {
-        let mut references = kustomization.get("spec.postBuild.substituteFrom").items();
-        references.push(kustomization.get("spec.sourceRef"));
-        references.iter().map(|reference| key_at(reference, "", kustomization)).all(|key| {
-            self.objects.contains_key(&key)
-                || key.starts_with("Secret ")
-                || key == root_key()
-                || self.artifact(&key).is_some()
-        })
+    pub(super) fn source(&self, reference: &Field<'_>, owner: &Object, unit: &mut Unit) -> Result<&Object, Finding> {
+        let key = key_at(reference, "GitRepository", owner);
+        let advice = format!("no root leads to {key}; pass the file with its manifest as another --cluster NAME=PATH");
+        let source = self.get(&key).ok_or_else(|| reference.skip(&advice).because(Cause::Source))?;
+        unit.blockers.extend(source.unresolved.check(&source.object));
+        unit.documents.extend(source.documents.iter().cloned());
+        Ok(&source.object)
+    }
+
+    /// Whether an object's source is still unknown, and how many of its ConfigMaps, Secrets and providers are.
+    pub(super) fn missing_inputs(&self, object: &Object) -> (bool, usize) {
+        let is_missing = |reference: &Field<'_>| {
+            let key = key_at(reference, "ResourceSetInputProvider", object);
+            reference.exists()
+                && !(self.objects.contains_key(&key) || self.is_root(&key) || self.artifact(&key).is_some())
+        };
+        let lists = ["spec.postBuild.substituteFrom", "spec.inputsFrom"].map(|list| object.get(list).items());
+        (is_missing(&object.get("spec.sourceRef")), lists.iter().flatten().filter(|one| is_missing(one)).count())
+    }
+
+    fn is_root(&self, key: &str) -> bool {
+        self.root_sources.contains(key) || key == root_key() && !self.objects.contains_key(key)
     }
 
     /// The folder that `path` in a source stands for.
-    pub(super) fn folder(
+    pub(super) fn locate(
         &self,
         context: &Context<'_>,
         owner: &Object,
         at: [&Field<'_>; 2],
         unit: &mut Unit,
-    ) -> Result<String, Finding> {
-        let [reference, path_field] = at;
-        let (key, mut path) = (key_at(reference, "GitRepository", owner), path_field.text().unwrap_or_default());
-        if let Some((generator, artifact)) = self.artifact(&key) {
-            let unknown = || path_field.skip("it is not a folder that the ArtifactGenerator copies; write its bundle");
+    ) -> Result<Location, Finding> {
+        let (mut reference, mut owner, path_field) = (at[0].clone(), owner, at[1]);
+        let mut path = confined(&path_field.text().unwrap_or_default());
+        if let Some((generator, artifact)) = self.artifact(&key_at(&reference, "", owner)) {
+            let advice = "it is not a folder that the ArtifactGenerator copies; write its bundle";
+            let unknown = || path_field.skip(advice).because(Cause::Source);
             let (alias, original) = copied_from(&artifact, &path).ok_or_else(unknown)?;
-            let sources = generator.get("spec.sources").items();
-            let source = sources.iter().find(|source| source.get("alias").peek() == &*alias).ok_or_else(unknown)?;
+            let mut sources = generator.get("spec.sources").items().into_iter();
+            reference = sources.find(|source| source.get("alias").peek() == &*alias).ok_or_else(unknown)?;
             self.get(&key_of(generator));
-            self.check_git(context, source, generator, unit)?;
-            path = original;
-        } else {
-            self.check_git(context, reference, owner, unit)?;
+            (owner, path) = (generator, original);
+        }
+        let key = key_at(&reference, "GitRepository", owner);
+        if !(key.starts_with("GitRepository ") || key.starts_with("OCIRepository ")) {
+            let advice = format!("{key} is not in Git or a registry; commit its manifests, and write a bundle");
+            return Err(reference.skip(&advice).because(Cause::Source));
+        }
+        if self.objects.contains_key(&key) || !self.is_root(&key) {
+            let source = self.source(&reference, owner, unit)?;
+            if !self.is_this_repository(context, source) {
+                let remote = remote::read(context, source, &path, unit);
+                finish(context, source, unit);
+                return Ok(Location::Remote(remote));
+            }
+            for kind in ["branch", "tag", "semver", "name", "commit", "digest"] {
+                let field = source.get("spec.ref").key(kind);
+                if !(source.kind() == "OCIRepository" && field.text().is_some_and(|tag| tag == "latest")) {
+                    unit.blockers.extend(context.check_revision(&field));
+                }
+            }
+            finish(context, source, unit);
         }
         // Another branch can be the reason why the folder is missing.
         let causes = unit.blockers.iter().map(|finding| Finding { level: Skipped, ..finding.clone() });
-        context.folder(path_field, &path).inspect_err(|_| context.report(causes))
+        context.folder(path_field, &path).map(Location::Folder).inspect_err(|_| context.report(causes))
     }
 
     /// The ArtifactGenerator that produces an ExternalArtifact, and its entry for it.
     fn artifact(&self, wanted: &str) -> Option<(&Object, Field<'_>)> {
-        self.objects.values().filter(|object| object.kind() == "ArtifactGenerator").find_map(|generator| {
+        self.of_kind("ArtifactGenerator").map(|applied| &applied.object).find_map(|generator| {
             let is_wanted = |artifact: &Field<'_>| {
                 key("ExternalArtifact", generator.namespace(), &artifact.get("name").text().unwrap_or_default())
                     == wanted
@@ -110,47 +146,34 @@ impl Pool {
         })
     }
 
-    /// Fails unless the reference is to the imported repository.
-    fn check_git(
-        &self,
-        context: &Context<'_>,
-        reference: &Field<'_>,
-        owner: &Object,
-        unit: &mut Unit,
-    ) -> Result<(), Finding> {
-        let (key, root) = (key_at(reference, "GitRepository", owner), self.objects.get(&root_key()));
-        if !key.starts_with("GitRepository ") {
-            return Err(
-                reference.skip(&format!("{key} is not in a Git repository; commit its manifests, and write a bundle"))
-            );
-        }
-        if key == root_key() && root.is_none() {
-            return Ok(());
-        }
-        let source = self.source(reference, owner)?;
-        let url = source.get("spec.url").text().unwrap_or_default();
-        let root_url = root.map(|root| repository_id(root.text("/spec/url")));
-        if root_url.as_ref() != Some(&repository_id(&url)) {
-            if root.is_some() && context.options.urls.is_empty() {
-                return Err(reference
-                    .skip(&format!("{key} is another repository; import it there, and declare it as a Source")));
-            }
-            context.check_repository(reference, &url)?;
-        }
-        for kind in ["branch", "tag", "semver", "name", "commit"] {
-            unit.blockers.extend(context.check_revision(&source.get("spec.ref").key(kind)));
-        }
-        finish(context, source, unit);
-        Ok(())
+    fn is_this_repository(&self, context: &Context<'_>, source: &Object) -> bool {
+        let field = source.get("spec.url");
+        let url = field.text().unwrap_or_default();
+        let roots = self.root_sources.iter().filter_map(|key| self.objects.get(key));
+        let roots: Vec<String> = roots.map(|root| repository_id(root.object.text("/spec/url"))).collect();
+        let may_assume = roots.is_empty() && source.kind() == "GitRepository";
+        roots.contains(&repository_id(&url))
+            || (may_assume || !context.options.urls.is_empty()) && context.check_repository(&field, &url).is_ok()
     }
 
     pub(super) fn report_unused(&self, context: &Context<'_>) {
-        for (key, object) in &self.objects {
-            if object.kind() != "ConfigMap" && !self.used.borrow().contains(key) {
+        for (key, Applied { object, .. }) in &self.objects {
+            if !super::is_data(object) && !self.used.borrow().contains(key) {
                 context.report([object.finding(Note, "no imported bundle uses it")]);
             }
         }
     }
+}
+
+/// Flux resolves a path within its source, where `..` of the root is the root.
+fn confined(path: &str) -> String {
+    path.split('/').fold(String::new(), |folder, part| join(&folder, part).unwrap_or_default())
+}
+
+/// The folder that a path in this repository names, if it exists.
+pub(super) fn local_folder(context: &Context<'_>, path: &str) -> Option<String> {
+    let folder = context.repository.real(&context.path(&confined(path))?);
+    context.repository.folders.contains(&*folder).then_some(folder)
 }
 
 fn root_key() -> String {

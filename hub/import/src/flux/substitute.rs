@@ -1,198 +1,257 @@
-//! Translates `postBuild`. Flux substitutes in YAML text and Drover in parsed strings, so a reference that Flux would
-//! turn into a number or boolean gets a patch that gives it that type.
+//! Translates `postBuild`. Flux substitutes in YAML text and Drover in parsed strings, so a patch makes up for each
+//! difference: a value of another type, a reference in a key or a CRD, or a form that Drover lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-use hub_core::source::yaml;
 use serde_json::{Value as Json, json};
 
+use super::Applied;
+use super::envsubst::{self, References, Value};
 use super::sources::{Pool, key_at};
+use super::supplied::{self, Unresolved};
 use crate::context::Context;
-use crate::finding::{Finding, Level};
-use crate::object::Object;
-use crate::unit::Unit;
-use crate::values::visit_strings;
+use crate::finding::{Cause, Finding, Level};
+use crate::object::{Document, Object};
+use crate::unit::{Supply, Unit};
+use crate::values::{Values, step};
 
+#[derive(Default)]
 pub(super) struct Substitution {
-    values: BTreeMap<String, String>,
-    /// The Secrets and ConfigMaps whose values are not known.
-    unknown_sources: Vec<String>,
+    values: BTreeMap<String, Value>,
+    /// The Secrets and ConfigMaps that are not in Git, which can have any other name.
+    unknown: Supply,
+    /// The ConfigMaps whose values were copied.
+    pub(super) documents: Vec<Rc<Document>>,
 }
 
-/// The references in some objects.
-#[derive(Default)]
-struct References {
-    names: BTreeSet<String>,
-    /// Those that have no value, and no default if every source is known.
-    unset: BTreeSet<String>,
-    /// Those with a string operation, such as `${name/a/b}`.
-    unsupported: BTreeSet<String>,
+/// One string or key that substitution concerns. Its pointer has the original keys.
+struct Site {
+    pointer: String,
+    original: String,
+    text: String,
+    value: Json,
+    is_key: bool,
+    found: References,
 }
 
 impl Substitution {
     /// `None` if the Kustomization substitutes nothing.
-    pub(super) fn read(context: &Context<'_>, pool: &Pool, kustomization: &Object) -> Option<Self> {
-        let (options, mut unknown_sources) = (kustomization.get("spec.postBuild"), Vec::new());
-        let mut values = serde_json::Map::new();
+    pub(super) fn read(context: &Context<'_>, pool: &Pool, kustomization: &Applied) -> Option<Self> {
+        let (options, mut this) = (kustomization.object.get("spec.postBuild"), Self::default());
+        let mut copied = Supply::default();
         for reference in options.get("substituteFrom").items() {
             reference.get("optional").flag();
-            let key = key_at(&reference, "", kustomization);
+            let key = key_at(&reference, "", &kustomization.object);
+            let note = |level, text: String| context.report([reference.finding(level, &text).because(Cause::Values)]);
+            let supply = supplied::from(&key, pool.get(&key));
             match pool.get(&key) {
+                Some(secret) if secret.object.kind() == "Secret" => {
+                    let names = ["data", "stringData"].into_iter().flat_map(|field| secret.object.get(field).map());
+                    this.values.extend(names.map(|(name, _)| (name, Value::Supplied(supply.clone()))));
+                }
                 Some(config_map) => {
-                    values.extend(config_map.get("data").map());
-                    let text = format!("the values of {key} were copied to `variables`; change them there from now on");
-                    context.note(&reference, Level::Note, &text);
+                    this.extend(config_map.object.get("data").map(), &config_map.unresolved);
+                    this.documents.extend(config_map.documents.iter().cloned());
+                    copied.extend(&supply);
+                    let text = "were copied to `variables`; change them there from now on";
+                    note(Level::Note, format!("the values of {key} {text}"));
                 }
-                None => unknown_sources.push(key),
+                None => {
+                    this.unknown.extend(&supply);
+                    if supply.secrets.is_empty() {
+                        // It can replace each value so far, so the spoke has to read all of these ConfigMaps.
+                        copied.extend(&supply);
+                        let known = this.values.values_mut().filter(|value| matches!(value, Value::Text(_)));
+                        known.for_each(|value| *value = Value::Supplied(copied.clone()));
+                    } else if !this.values.is_empty() {
+                        let text =
+                            "is taken not to replace a value of an earlier entry; if it does, correct `variables`";
+                        note(Level::Untranslated, format!("{key} {text}"));
+                    }
+                }
             }
         }
-        values.extend(options.get("substitute").map());
-        let text = |value: &Json| value.as_str().map_or_else(|| value.to_string(), |text| text.replace('\n', ""));
-        let values: BTreeMap<_, _> = values.iter().map(|(name, value)| (name.clone(), text(value))).collect();
-        (!(values.is_empty() && unknown_sources.is_empty())).then_some(Self { values, unknown_sources })
+        this.extend(options.get("substitute").map(), &kustomization.unresolved);
+        let is_forced = options.get("substituteStrategy").text().is_some_and(|strategy| strategy == "Always");
+        (is_forced || !this.values.is_empty() || this.unknown != Supply::default()).then_some(this)
     }
 
-    fn text(&self, mut rest: &str, found: &mut References) -> String {
-        let mut text = String::new();
-        while let Some((before, after)) = rest.split_once("${")
-            && let Some((reference, after)) = after.split_once('}')
-        {
-            rest = after;
-            text += before;
-            if before.ends_with('$') {
-                text += &format!("{{{reference}}}");
-                continue;
-            }
-            let end = reference.find(|letter: char| !(letter.is_ascii_alphanumeric() || letter == '_'));
-            let (name, operation) = reference.split_at(end.unwrap_or(reference.len()));
-            let default = [":=", ":-", "="].iter().find_map(|operator| operation.strip_prefix(operator));
-            let value = self.values.get(name).map(String::as_str);
-            if name.is_empty() || operation.contains("${") || default.is_none() && !operation.is_empty() {
-                found.unsupported.insert(name.to_owned());
-                text += &format!("${{{reference}}}");
-                continue;
-            }
-            if value.is_some() {
-                found.names.insert(name.to_owned());
-            } else if default.is_none() || !self.unknown_sources.is_empty() {
-                found.unset.insert(name.to_owned());
-            }
-            match value.filter(|value| !value.is_empty()).or(default) {
-                // The reference is kept for the user to give it a value.
-                _ if value.is_none() && !self.unknown_sources.is_empty() => text += &format!("${{{reference}}}"),
-                value => text += value.unwrap_or_default(),
-            }
-        }
-        text + rest
-    }
-
-    /// The object as Flux would apply it, and the pointers of the strings that became another type.
-    fn object(&self, object: &Object, found: &mut References) -> (Json, Vec<String>) {
-        let (mut json, mut typed) = (object.json.clone(), Vec::new());
-        let is_disabled = |key| json["metadata"][key]["kustomize.toolkit.fluxcd.io/substitute"] == "disabled";
-        if is_disabled("labels") || is_disabled("annotations") {
-            return (json, typed);
-        }
-        visit_strings(&mut json, "", &mut |pointer, value| {
-            let original = value.as_str().unwrap_or_default().to_owned();
-            if !original.contains("${") {
-                return;
-            }
-            let text = self.text(&original, found);
-            let parsed = yaml::read(text.as_bytes()).ok().and_then(|all| Some(all.first()?.root.to_json()));
-            let must_be_text = ["/metadata/", "/env/", "/postBuild/"].iter().any(|part| pointer.contains(part))
-                || matches!(object.kind(), "ConfigMap" | "Secret");
-            *value = match parsed.filter(|_| !original.contains([' ', '\n'])) {
-                Some(parsed @ (Json::Number(_) | Json::Bool(_))) if !must_be_text => {
-                    typed.push(pointer.to_owned());
-                    parsed
-                }
-                // Users quote a value to keep it a string.
-                Some(Json::String(unquoted)) if text.starts_with(['"', '\'']) => {
-                    typed.push(pointer.to_owned());
-                    unquoted.into()
-                }
-                _ => text.into(),
+    fn extend(&mut self, values: Values, unresolved: &Unresolved) {
+        for (name, value) in values.into_iter().filter(|(_, value)| !value.is_null()) {
+            let text = value.as_str().map_or_else(|| value.to_string(), |text| text.replace('\n', ""));
+            let value = match unresolved.supplied.get(&name) {
+                Some(supply) if text == format!("${{{name}}}") => Value::Supplied(supply.clone()),
+                _ if !unresolved.names_in(&text).is_empty() => Value::Derived,
+                _ if !unresolved.blockers.is_empty() && text.contains("${") => Value::Derived,
+                _ => Value::Text(text),
             };
-        });
-        (json, typed)
+            self.values.insert(name, value);
+        }
+    }
+
+    fn site(&self, pointer: &str, original: &str, is_key: bool) -> Site {
+        let other =
+            if self.unknown == Supply::default() { Value::Unset } else { Value::Supplied(self.unknown.clone()) };
+        let mut found = References::default();
+        let text = envsubst::expand(original, &|name| self.values.get(name).unwrap_or(&other).clone(), &mut found);
+        let value = envsubst::reparse(original, &text);
+        Site { pointer: pointer.to_owned(), original: original.to_owned(), text, value, is_key, found }
+    }
+
+    /// Substitutes in `json`. The site of a key follows those below it.
+    fn visit(&self, object: &Object, json: &mut Json, pointer: &str, sites: &mut Vec<Site>) {
+        let has_reference = |text: &str| text.contains("${") || text.contains("$$");
+        match json {
+            Json::String(original) if has_reference(original) => {
+                let mut site = self.site(pointer, original, false);
+                if must_be_text(object, pointer) && !site.value.is_string() {
+                    site.value = site.text.as_str().into();
+                }
+                *json = site.value.clone();
+                sites.push(site);
+            }
+            Json::Array(items) => {
+                for (index, item) in items.iter_mut().enumerate() {
+                    self.visit(object, item, &format!("{pointer}/{index}"), sites);
+                }
+            }
+            Json::Object(map) => {
+                for (mut key, mut item) in std::mem::take(map) {
+                    self.visit(object, &mut item, &step(pointer, &key), sites);
+                    if has_reference(&key) {
+                        let site = self.site(pointer, &key, true);
+                        key = site.value.as_str().unwrap_or(&site.text).to_owned();
+                        sites.push(Site { text: key.clone(), ..site });
+                    }
+                    map.insert(key, item);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The object as Flux would apply it.
+    fn object(&self, object: &Object) -> (Json, Vec<Site>) {
+        let (mut json, mut sites) = (object.json.clone(), Vec::new());
+        let is_disabled = |key| object.json["metadata"][key]["kustomize.toolkit.fluxcd.io/substitute"] == "disabled";
+        if !(is_disabled("labels") || is_disabled("annotations")) {
+            self.visit(object, &mut json, "", &mut sites);
+        }
+        (json, sites)
     }
 
     /// Gives a unit the variables that its objects use.
-    pub(super) fn bind(&self, kustomization: &Object, objects: &[&Object], unit: &mut Unit) {
-        let mut found = References::default();
+    pub(super) fn bind(&self, context: &Context<'_>, kustomization: &Object, objects: &[&Object], unit: &mut Unit) {
         for object in objects {
-            let (json, typed) = self.object(object, &mut found);
-            let operations: Vec<Json> = typed.iter().map(|pointer| self.typed(object, &json, pointer)).collect();
-            if !operations.is_empty() {
-                let name = object.name().replace('$', "[$]").replace('{', "[{]").replace('}', "[}]");
-                let patch = crate::yaml_text::write(&operations.into());
-                let mut target = json!({"kind": object.kind(), "name": name});
-                if objects.iter().filter(|other| other.subject == object.subject).count() > 1 {
-                    target["namespace"] = object.namespace().into();
+            let (sites, mut operations) = (self.object(object).1, Vec::new());
+            unit.blockers.extend(unsupported(kustomization, &sites));
+            for site in sites {
+                match site.operation(context, object) {
+                    Ok(operation) => operations.extend(operation),
+                    Err(text) => unit.blockers.push(object.finding(Level::Disabled, &text).because(Cause::Values)),
                 }
-                unit.patches.push(json!({"target": target, "patch": patch}));
+                let References { mut known, defaulted, supplied, .. } = site.found;
+                if matches!(&*site.pointer, "/metadata/name" | "/metadata/namespace") {
+                    known.extend(defaulted.into_iter().map(|name| (name, String::new())));
+                    unit.identity_variables.extend(known.keys().cloned());
+                }
+                if !site.is_key {
+                    unit.variables.extend(known);
+                }
+                unit.supplied.extend(supplied);
             }
-            let mut in_name = References::default();
-            self.text(&format!("{} {}", object.name(), object.namespace()), &mut in_name);
-            unit.identity_variables.extend(in_name.names);
-        }
-        for name in found.names.iter().chain(&found.unset) {
-            unit.variables.insert(name.clone(), self.values.get(name).cloned().unwrap_or_default());
-        }
-        if !self.unknown_sources.is_empty() {
-            unit.unknown_variables.extend(found.unset.iter().cloned());
+            if !operations.is_empty() {
+                let mut target = json!({"kind": object.kind(), "name": crate::inspect::literal(object.name())});
+                if objects.iter().filter(|other| other.subject == object.subject).count() > 1 {
+                    target["namespace"] = crate::inspect::literal(object.namespace()).into();
+                }
+                unit.patches.push(json!({"target": target, "patch": crate::yaml_text::write(&operations.into())}));
+            }
         }
         unit.settings.has_flux_syntax = true;
-        self.check(kustomization, &found, unit);
     }
 
-    /// The operation that gives a reference its type.
-    fn typed(&self, object: &Object, substituted: &Json, pointer: &str) -> Json {
-        let value = substituted.pointer(pointer).cloned().unwrap_or_default();
-        let inner = object.text(pointer).strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
-        let name = inner
-            .and_then(|inner| inner.split([':', '=']).next())
-            .filter(|_| inner.is_some_and(|inner| !inner.contains('}')));
-        let is_plain = |name: &&str| self.values.get(*name) == Some(&value.to_string());
-        let value = match name.filter(is_plain) {
-            Some(name) if value.is_boolean() => format!("${{{name}|bool}}").into(),
-            Some(name) if value.is_i64() => format!("${{{name}|int}}").into(),
-            Some(name) => format!("${{{name}|json}}").into(),
-            None => value,
-        };
-        json!({"op": "replace", "path": pointer, "value": value})
-    }
-
-    /// Substitutes in one of Flux's own objects. `unit` is what it inherits.
-    pub(super) fn apply(&self, kustomization: &Object, object: &Object, unit: &mut Unit) -> Object {
-        let mut found = References::default();
-        let (json, _) = self.object(object, &mut found);
-        self.check(kustomization, &found, unit);
-        object.with(json)
-    }
-
-    fn check(&self, kustomization: &Object, found: &References, unit: &mut Unit) {
-        let list = |names: &BTreeSet<String>| names.iter().cloned().collect::<Vec<_>>().join(", ");
-        let field = kustomization.get("spec.postBuild");
-        let mut block = |text: String| {
-            unit.blockers.push(Finding {
-                place: field.place(),
-                ..kustomization.finding(Level::Disabled, &format!("spec.postBuild: {text}"))
-            })
-        };
-        if !found.unsupported.is_empty() {
-            block(format!(
-                "string operations are not supported; use separate variables for {}",
-                list(&found.unsupported)
-            ));
+    /// Gives a unit every variable, because some of its objects are remote and were not read.
+    pub(super) fn bind_all(&self, context: &Context<'_>, kustomization: &Object, unit: &mut Unit) {
+        for (name, value) in self.values.iter().filter(|(name, _)| *name != "cluster") {
+            match value {
+                Value::Text(text) => {
+                    unit.variables.insert(name.clone(), text.clone());
+                    unit.identity_variables.push(name.clone());
+                }
+                Value::Supplied(supply) => drop(unit.supplied.insert(name.clone(), supply.clone())),
+                Value::Unset | Value::Derived => {}
+            }
         }
-        if !found.unset.is_empty() && !self.unknown_sources.is_empty() {
-            block(format!(
-                "{} can come from {}, which was not read; list each in `variables` with its value, unless it is secret",
-                list(&found.unset),
-                self.unknown_sources.join(" or ")
-            ));
-        }
+        unit.settings.has_flux_syntax = true;
+        let advice = "remote objects get only the listed variables, as text; after `drover lock`, look for ${ in the \
+                      output of `drover render`";
+        context.report([finding(kustomization, Level::Untranslated, advice)]);
     }
+
+    /// Substitutes in an object that Flux reads.
+    pub(super) fn apply(&self, kustomization: &Object, object: &Object) -> (Object, Unresolved) {
+        let (json, sites) = self.object(object);
+        let blockers = unsupported(kustomization, &sites).into_iter().collect();
+        let supplied = sites.into_iter().flat_map(|site| site.found.supplied).collect();
+        (object.with(json), Unresolved { supplied, blockers })
+    }
+}
+
+impl Site {
+    /// The operation of a JSON patch with which Drover gets the result of Flux, if it needs one.
+    fn operation(&self, context: &Context<'_>, object: &Object) -> Result<Option<Json>, String> {
+        let Self { pointer, original, text, value, found, .. } = self;
+        let is_bound = object.kind() != "CustomResourceDefinition" && !matches!(&**pointer, "/kind" | "/apiVersion");
+        let is_same = is_bound && !self.is_key && !found.needs_patch && value == text;
+        let replace = |value: Json| json!({"op": "replace", "path": pointer, "value": value});
+        if let Some(name) = found.supplied.keys().next() {
+            if !is_same || matches!(&**pointer, "/metadata/name" | "/metadata/namespace") {
+                return Err(format!("{pointer}: {}", supplied::misplaced(name)));
+            }
+            let typed =
+                if must_be_text(object, pointer) { None } else { supplied::typed(context, object, pointer, text)? };
+            return Ok(typed.map(|reference| replace(reference.into())));
+        }
+        if self.is_key {
+            return Ok(Some(json!({"op": "move", "from": step(pointer, original), "path": step(pointer, text)})));
+        }
+        if is_same {
+            return Ok(None);
+        }
+        if object.kind() == "Secret" && !pointer.starts_with("/metadata/") {
+            return Err(format!("{pointer}: Flux changes `$$`, quotes or a nested reference here; write the result"));
+        }
+        let written = value.to_string();
+        let whole = found.known.iter().find(|(_, known)| is_bound && *known == text && **known == written);
+        Ok(Some(replace(match (whole, value) {
+            (Some((name, _)), Json::Bool(_)) => format!("${{{name}|bool}}").into(),
+            (Some((name, _)), _) if value.is_i64() => format!("${{{name}|int}}").into(),
+            (Some((name, _)), Json::Number(_)) => format!("${{{name}|json}}").into(),
+            (_, Json::String(text)) if is_bound => text.replace("${", "$${").into(),
+            _ => value.clone(),
+        })))
+    }
+}
+
+/// Whether the API server accepts only a string there.
+fn must_be_text(object: &Object, pointer: &str) -> bool {
+    let is_text = ["/metadata/", "/env/", "/postBuild/"].iter().any(|part| pointer.contains(part));
+    super::is_data(object) || is_text && !pointer.starts_with("/spec/values/")
+}
+
+fn unsupported(kustomization: &Object, sites: &[Site]) -> Option<Finding> {
+    let names: BTreeSet<&str> = sites.iter().flat_map(|site| &site.found.unsupported).map(String::as_str).collect();
+    let text = format!(
+        "string operations, and values that are built from the cluster's, are not supported; use separate variables for {}",
+        Vec::from_iter(names.iter().copied()).join(", ")
+    );
+    (!names.is_empty()).then(|| finding(kustomization, Level::Disabled, &text))
+}
+
+/// Unlike a field's finding, it leaves the unread fields of `postBuild` to be reported.
+fn finding(kustomization: &Object, level: Level, text: &str) -> Finding {
+    let place = kustomization.get("spec.postBuild").place();
+    Finding { place, ..kustomization.finding(level, &format!("spec.postBuild: {text}")).because(Cause::Values) }
 }
