@@ -29,6 +29,7 @@ mod image_commits;
 mod images;
 mod import;
 mod import_fleet;
+mod import_flux;
 mod import_update;
 mod incident_actions;
 mod join_tokens;
