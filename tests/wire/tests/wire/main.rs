@@ -28,6 +28,7 @@ mod holds;
 mod image_commits;
 mod images;
 mod import;
+mod import_argocd;
 mod import_fleet;
 mod import_flux;
 mod import_update;
