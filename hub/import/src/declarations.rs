@@ -104,7 +104,8 @@ fn with_globs(writer: &Writer<'_>) -> Vec<NewFile> {
     let collapsed = folders::collapse(writer.context, &writer.bundles, text);
     for Collapsed { name, text, members } in collapsed {
         members.iter().for_each(|member| drop(files.remove(&path("bundles", member))));
-        let (path, applications) = (path("bundles", &name), BTreeSet::new());
+        // The id keeps an update from removing the file when its generator can no longer be read.
+        let (path, applications) = (path("bundles", &name), BTreeSet::from([format!("{name}/folders")]));
         files.insert(path.clone(), NewFile { path, kind: "Bundle", is_disabled: false, text, applications });
     }
     files.into_values().collect()
