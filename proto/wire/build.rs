@@ -5,7 +5,7 @@ use std::{env, error, fs};
 
 use prost::Message as _;
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "drover/access/v1/access.proto",
     "drover/sync/v1/sync.proto",
     "drover/sync/v1/logs.proto",
@@ -16,6 +16,7 @@ const FILES: [&str; 16] = [
     "drover/control/v1/control.proto",
     "drover/control/v1/incident.proto",
     "drover/peer/v1/peer.proto",
+    "drover/status/v1/comparison.proto",
     "drover/status/v1/details.proto",
     "drover/status/v1/objects.proto",
     "drover/status/v1/preview.proto",

@@ -24,6 +24,9 @@ tokenSecret: drover-join
 # each bundle's Pods, for which the bundle's service account needs `get` on pods/log.
 ask: ""
 
+# Only read and dry-run, for `drover compare`. Set it to false again to take the cluster over.
+observe: false
+
 # A Secret with age keys for SOPS that several clusters share, as NAME in drover-system or as NAMESPACE/NAME. The spoke
 # has a key of its own either way.
 ageKeySecret: ""

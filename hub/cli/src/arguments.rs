@@ -122,6 +122,11 @@ enum Command {
     /// `+` are desired values, and Secret values are masked. Exits 1 if anything differs or could not be checked, and 8
     /// if the spoke does not answer.
     Diff(fleet::diff::Arguments),
+    /// Show what a takeover from Flux, Argo CD, Fleet or Helm would change in a cluster
+    ///
+    /// The cluster's spoke, which usually runs with --observe, compares all bundles with the live objects and with the
+    /// old tool's inventory. Exits 0 only if every object is equal and nothing is missing or unreadable, and otherwise 1.
+    Compare(fleet::compare::Arguments),
     /// Print the log of a bundle's worst Pod in one cluster, or the output of its last playbook run
     ///
     /// Needs the role operator and a spoke with `--ask logs`. Each read is audited. Exits 5 if the Pod, container or run
@@ -242,6 +247,7 @@ impl Arguments {
                 block_on(rollout::run(client()?, rollout::Action::List(arguments)))
             }
             Command::Diff(arguments) => block_on(fleet::diff::run(client()?, arguments)),
+            Command::Compare(arguments) => block_on(fleet::compare::run(client()?, arguments)),
             Command::Logs(arguments) => block_on(fleet::logs::run(client()?, arguments)),
             Command::Inventory(arguments) => block_on(fleet::inventory::run(client()?, arguments)),
             Command::Describe(Describe::Rollout(arguments)) => block_on(rollout::show::describe(client()?, arguments)),

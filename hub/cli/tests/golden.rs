@@ -475,6 +475,7 @@ fn schemas_are_up_to_date() {
         ("assignments", schemars::schema_for!(output::history::Assignments)),
         ("explain", schemars::schema_for!(document::Explain)),
         ("diff", schemars::schema_for!(detail::Diff)),
+        ("compare", schemars::schema_for!(output::comparison::Comparison)),
         ("objects", schemars::schema_for!(output::objects::Objects)),
         ("cluster-objects", schemars::schema_for!(output::objects::ClusterObjects)),
         ("object", schemars::schema_for!(output::objects::LiveObject)),

@@ -117,6 +117,7 @@ features! {
         fields: ["Bundle.from", "Bundle.render.helm.url", "Bundle.render.helm.digest"]
     }
     FolderBundles { level: 9, text: "`folders`", fields: ["Bundle.folders"] }
+    Observers { level: 9, text: "rollouts that leave out spokes with `--observe`" }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
 }
 

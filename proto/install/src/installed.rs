@@ -36,7 +36,9 @@ pub fn report(config_map: &Json) -> Option<JoinReport> {
 }
 
 impl Installed {
-    fn container(&self) -> Option<&Json> {
+    /// The spoke's container.
+    #[must_use]
+    pub fn container(&self) -> Option<&Json> {
         let containers = self.deployment["spec"]["template"]["spec"]["containers"].as_array()?;
         containers.iter().find(|container| container["name"] == "spoke").or(containers.first())
     }

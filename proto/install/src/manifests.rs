@@ -99,6 +99,7 @@ fn deployment(options: &Options, cluster: &str, token: &str) -> Result<Json, Inv
     if let Some(arguments) = container["args"].as_array_mut() {
         arguments.extend(options.age_key_sources.iter().map(|entry| json!(format!("--age-key-sources={entry}"))));
         arguments.extend(options.ask.iter().map(|mode| json!(format!("--ask={mode}"))));
+        arguments.extend(options.observe.then(|| json!(crate::options::OBSERVE_FLAG)));
     }
     if let (Some(arguments), Some(cluster_api)) = (container["args"].as_array_mut(), &options.cluster_api) {
         arguments.extend(cluster_api.arguments().into_iter().map(Json::from));

@@ -1,5 +1,7 @@
 //! The settings of a spoke that is to be installed.
 
+pub const OBSERVE_FLAG: &str = "--observe";
+
 /// The values of the spoke's `--ask`.
 pub const ASK_MODES: [&str; 3] = ["none", "diff", "logs"];
 
@@ -18,6 +20,7 @@ pub struct Options {
     pub age_key_sources: Vec<String>,
     /// The value of `--ask`; `None` for the spoke's default.
     pub ask: Option<String>,
+    pub observe: bool,
     pub priority_class: Option<String>,
     /// Keys of taints.
     pub tolerations: Vec<String>,

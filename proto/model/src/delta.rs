@@ -45,6 +45,8 @@ pub struct Hello {
     pub suspended: bool,
     /// Its age public keys; empty from a spoke that cannot decrypt.
     pub age_recipients: crate::encrypted::AgeRecipients,
+    /// Whether the spoke runs with `--observe`.
+    pub is_observing: bool,
     /// The supported [`RECOUNT_VERSION`], or 0 if the spoke cannot send recounts.
     pub recount_version: u32,
     /// The newest [`APPLY_RULES`](crate::variant::APPLY_RULES) that it supports; 0 from a spoke that predates this field.

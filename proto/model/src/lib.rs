@@ -9,6 +9,7 @@ pub mod apply_order;
 pub mod assign;
 pub mod backoff;
 pub mod bind;
+pub mod comparison;
 pub mod decrypted;
 pub mod delta;
 pub mod difference;

@@ -1,5 +1,6 @@
 //! The questions that a hub asks a spoke on demand, over the sync stream, and their answers.
 
+use crate::comparison::ComparisonPage;
 use crate::live_diff::BundleDiff;
 use crate::logs::LogQuery;
 use crate::object_list::{ObjectPage, ObjectQuery};
@@ -7,7 +8,7 @@ use crate::object_tree::{ObjectTree, TreeQuery};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
-    /// Full name of the bundle.
+    /// Full name of the bundle; empty for a comparison, which covers the cluster.
     pub bundle: String,
     pub question: Question,
 }
@@ -18,6 +19,10 @@ pub enum Question {
     Objects(ObjectQuery),
     Tree(TreeQuery),
     Log(LogQuery),
+    /// The cursor is empty for the first page.
+    Compare {
+        cursor: String,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +32,7 @@ pub enum Answer {
     Tree(ObjectTree),
     /// The log follows on a stream of its own.
     LogAccepted,
+    Comparison(ComparisonPage),
 }
 
 /// The answer, or the spoke's reason for refusing, written for the operator.
@@ -38,6 +44,7 @@ pub enum QueryKind {
     Objects,
     Tree,
     Log,
+    Compare,
 }
 
 /// The queries that a spoke announces in its Hello.
@@ -56,12 +63,13 @@ impl Query {
             Question::Objects(_) => QueryKind::Objects,
             Question::Tree(_) => QueryKind::Tree,
             Question::Log(_) => QueryKind::Log,
+            Question::Compare { .. } => QueryKind::Compare,
         }
     }
 }
 
 impl QueryKind {
-    pub const ALL: [Self; 4] = [Self::Diff, Self::Objects, Self::Tree, Self::Log];
+    pub const ALL: [Self; 5] = [Self::Diff, Self::Objects, Self::Tree, Self::Log, Self::Compare];
 
     /// The name of this kind in error messages.
     #[must_use]
@@ -71,6 +79,7 @@ impl QueryKind {
             Self::Objects => "object list",
             Self::Tree => "object tree",
             Self::Log => "log",
+            Self::Compare => "comparison",
         }
     }
 }

@@ -172,6 +172,7 @@ fn hello() -> impl Strategy<Value = Hello> {
             queries: features.0,
             suspend_version: features.1,
             suspended: features.2,
+            is_observing: !features.2,
             age_recipients: proto_model::encrypted::AgeRecipients {
                 own: features.2.then(|| format!("age1{}", "q".repeat(58))),
                 shared: vec![format!("age1{}", "p".repeat(58)); features.1 as usize % 17],

@@ -26,6 +26,9 @@ pub const PROVISION_REQUEST_SECS_MAX: u64 = 30;
 
 /// How long a spoke reads from its cluster for one tree of objects. The hub waits 15 seconds.
 pub const TREE_READ_SECS_MAX: u64 = 10;
+/// A page of a comparison takes no further object after this time.
+pub const COMPARISON_PAGE_SECS: u64 = 5;
+pub const COMPARISON_PAGE_SECS_MAX: u64 = 14;
 
 /// Largest file of age keys.
 pub const AGE_KEY_FILE_BYTES_MAX: u64 = 1024 * 1024;

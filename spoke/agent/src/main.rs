@@ -122,7 +122,7 @@ async fn open_managed(
         if let Some(minor) = &args.memory_kube_version {
             memory = memory.with_kube_version(minor);
         }
-        return Ok((Managed::Cluster(Arc::new(memory)), None, None));
+        return Ok((Managed::kubernetes(Arc::new(memory), args.observe), None, None));
     }
     let access = match &args.kubeconfig {
         Some(path) => Access::Kubeconfig { path: path.clone(), context: args.context.clone() },
@@ -134,7 +134,7 @@ async fn open_managed(
     let secret = (args.identity == IdentityStore::Secret).then(|| IdentitySecret::of(&cluster));
     let provisioning =
         args.cluster_api().map(|settings| Provisioning { cluster: ManagementCluster::of(&cluster), settings });
-    Ok((Managed::Cluster(Arc::new(cluster)), secret, provisioning))
+    Ok((Managed::kubernetes(Arc::new(cluster), args.observe), secret, provisioning))
 }
 
 fn playbook_runner(args: &RunArgs) -> anyhow::Result<Runner> {

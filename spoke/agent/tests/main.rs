@@ -6,4 +6,5 @@ mod admin;
 mod environment;
 mod health;
 mod hub;
+mod read_only;
 mod stream;

@@ -7,9 +7,10 @@
 //! | `LedgerStore` | the ledger and its writes |
 //! | `SuspensionManager` | suspension deadlines and unconfirmed requests |
 //! | `Reconciler` or `HostReconciler` | the Kubernetes objects or the playbook runs of all bundles |
+//! | or `Observer` | nothing: it stands in for `Reconciler` under `--observe` |
 //! | `EventRecorder`, `StatusPublisher` | Kubernetes Events and the status ConfigMap |
 //!
-//! Only this module knows the two backends. [`Event`] and [`Effect`] define the contract with the runtime.
+//! Only this module knows the backends. [`Event`] and [`Effect`] define the contract with the runtime.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,7 @@ use crate::ledger::suspension::{CLUSTER, SuspensionRequest};
 use crate::ledger_store::{LedgerStore, WriteKind, WriteResult};
 use crate::lifecycle::Lifecycle;
 use crate::limits;
+use crate::observer::Observer;
 use crate::port::event::EventSubject;
 use crate::port::{Failure, Write};
 use crate::reconcile::Reconciler;
@@ -79,6 +81,12 @@ impl Agent {
     #[must_use]
     pub fn for_hosts(version: impl Into<String>) -> Self {
         Self { reconciler: Box::new(HostReconciler::default()), ..Self::new(version) }
+    }
+
+    /// Like [`Agent::new`], for a spoke that stores its assignments and answers comparisons, but applies nothing.
+    #[must_use]
+    pub fn for_observing(version: impl Into<String>) -> Self {
+        Self { reconciler: Box::new(Observer::default()), ..Self::new(version) }
     }
 
     /// Sets the cluster name shown in status output.
@@ -200,7 +208,7 @@ impl Agent {
             Event::PlaybookEnded(output) => self.with_backend(|backend, env| backend.on_playbook_ended(env, &output)),
             Event::SuspensionRequest { id, request } => self.on_suspension_request(id, request),
             Event::Published(result) => self.publisher.on_published(result, self.cx.now()),
-            Event::TreeRead { token, result } => self.cx.answer_deferred(token, result),
+            Event::Answered { token, result } => self.cx.answer_deferred(token, result),
             Event::Recovered(result) => {
                 if self.with_backend(|backend, env| backend.on_scan_result(env, result)) {
                     self.store.mark_inventories_complete();

@@ -1,4 +1,4 @@
-//! The boundary between the agent and its backend: `reconcile` for a Kubernetes cluster, or `hosts` for Ansible.
+//! The boundary between the agent and its backend: `reconcile` or `observer` for Kubernetes, or `hosts` for Ansible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +7,10 @@ use proto_model::live_fields::{FieldRequest, Reading};
 use proto_model::logs::LogQuery;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::object_tree::{ObjectTree, TreeNode, TreeQuery};
-use proto_model::query::{Answer, Query, Question};
+use proto_model::query::{Answer, Query, QueryKind, Question};
 use proto_model::{Identity, Report, ansible};
 
+use crate::compare::Comparison;
 use crate::context::Context;
 use crate::effect::{Effect, Now};
 use crate::ledger::inventory::Inventory;
@@ -45,11 +46,14 @@ pub(crate) struct Loaded<'a> {
     pub(crate) now: Now,
 }
 
-/// Brings a cluster or hosts to the state that the ledger assigns. A method with a default serves only one of the two.
+/// Brings a cluster or hosts to the state that the ledger assigns. A method with a default serves only some backends.
 ///
 /// "Inventories" are the backend's own ledger records, which it hands to the agent to write.
 pub(crate) trait Backend: Send + Sync {
     fn kind(&self) -> ansible::Backend;
+    fn is_observing(&self) -> bool {
+        false
+    }
 
     // Changes of the desired state.
     fn on_ledger_loaded(&mut self, loaded: Loaded<'_>) -> Result<(), UnreadableRecord>;
@@ -155,10 +159,24 @@ pub(crate) fn start_query(backend: &mut dyn Backend, env: &mut Env<'_>, id: u64,
             Ok(origin) => env.cx.emit(Effect::SendLog { id, job: Box::new(LogJob { query, origin }) }),
             Err(reason) => env.cx.answer(id, Err(reason)),
         },
+        Question::Compare { cursor } => start_comparison(backend, env, id, cursor),
         Question::Objects(page) => {
             env.cx.answer(id, backend.list_objects(env.store.ledger(), &bundle, &page).map(Answer::Objects));
         }
     }
+}
+
+fn start_comparison(backend: &dyn Backend, env: &mut Env<'_>, id: u64, cursor: String) {
+    if backend.kind() != ansible::Backend::Kubernetes {
+        return env.cx.answer(id, Err("this spoke manages hosts; use `drover diff`".into()));
+    }
+    if backend.diff_policy() == DiffPolicy::None {
+        return env.cx.answer(id, Err("live queries are disabled on this spoke; start it without `--ask none`".into()));
+    }
+    let owned = |name: &str| backend.prune_policies(name).into_keys().collect();
+    let comparison = Box::new(Comparison::new(env.store, env.cx.age_keys(), owned, cursor));
+    let token = env.cx.defer_answer(QueryKind::Compare, id);
+    env.cx.emit(Effect::Compare { token, comparison });
 }
 
 fn start_tree(backend: &dyn Backend, env: &mut Env<'_>, id: u64, bundle: &str, query: TreeQuery) -> Result<(), String> {
@@ -178,7 +196,7 @@ fn start_tree(backend: &dyn Backend, env: &mut Env<'_>, id: u64, bundle: &str, q
         }
         subject => {
             let (scope, now_unix_millis) = (backend.scope(env.store, bundle)?, env.cx.time().unix_millis);
-            let token = env.cx.defer_answer(id);
+            let token = env.cx.defer_answer(QueryKind::Tree, id);
             env.cx.emit(Effect::ReadTree { token, read: TreeRead { scope, subject, now_unix_millis } });
         }
     }

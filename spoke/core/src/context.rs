@@ -1,7 +1,9 @@
 //! The current time, the age keys, the effect buffer and the id counter that all components share.
 
+use std::collections::BTreeMap;
+
 use proto_model::delta::ToHub;
-use proto_model::query::QueryResult;
+use proto_model::query::{QueryKind, QueryResult};
 
 use crate::age_keys::AgeKeys;
 use crate::effect::{Effect, Now};
@@ -12,8 +14,8 @@ pub(crate) struct Context {
     age_keys: AgeKeys,
     effects: Vec<Effect>,
     last_id: u64,
-    /// The token of the query that the runtime is working on, and the hub's id, which the next stream reuses.
-    deferred: Option<(u64, u64)>,
+    /// The token of each query that the runtime is working on, and the hub's id, which the next stream reuses.
+    deferred: BTreeMap<QueryKind, (u64, u64)>,
 }
 
 impl Context {
@@ -53,21 +55,22 @@ impl Context {
         self.emit(Effect::Send(ToHub::Answer { id, result }));
     }
 
-    /// Returns the token for [`Self::answer_deferred`]. An earlier query is dropped, because the hub has given up on it.
-    pub(crate) fn defer_answer(&mut self, id: u64) -> u64 {
+    /// Returns the token for [`Self::answer_deferred`]. The hub has given up on an earlier query of that kind.
+    pub(crate) fn defer_answer(&mut self, kind: QueryKind, id: u64) -> u64 {
         let token = self.next_id();
-        self.deferred = Some((token, id));
+        self.deferred.insert(kind, (token, id));
         token
     }
 
     pub(crate) fn answer_deferred(&mut self, token: u64, result: QueryResult) {
-        if let Some((_, id)) = self.deferred.take_if(|(expected, _)| *expected == token) {
+        let kind = self.deferred.iter().find(|(_, (expected, _))| *expected == token).map(|(kind, _)| *kind);
+        if let Some((_, id)) = kind.and_then(|kind| self.deferred.remove(&kind)) {
             self.answer(id, result);
         }
     }
 
     pub(crate) fn cancel_deferred(&mut self) {
-        self.deferred = None;
+        self.deferred.clear();
     }
 
     pub(crate) fn take_effects(&mut self) -> Vec<Effect> {

@@ -15,6 +15,7 @@ use proto_model::delta::{ToHub, ToSpoke};
 use proto_model::query::QueryResult;
 
 use crate::age_keys::AgeKeys;
+use crate::compare::Comparison;
 use crate::ledger::suspension::{Suspended, SuspensionRequest};
 use crate::logs::LogJob;
 pub use crate::now::Now;
@@ -53,8 +54,8 @@ pub enum Event {
     },
     /// Response to [`Effect::RunPlaybook`], once no process of the run is left.
     PlaybookEnded(PlaybookOutput),
-    /// Response to [`Effect::ReadTree`].
-    TreeRead {
+    /// Response to [`Effect::ReadTree`] or [`Effect::Compare`].
+    Answered {
         token: u64,
         result: QueryResult,
     },
@@ -101,6 +102,8 @@ pub enum Effect {
     Recover { only: BTreeSet<Kind> },
     /// Run [`TreeRead::run`]. The hub asks for one tree at a time.
     ReadTree { token: u64, read: TreeRead },
+    /// Run [`Comparison::run`]. The hub asks for one page at a time.
+    Compare { token: u64, comparison: Box<Comparison> },
     /// Replace the set of watched kinds.
     Watch(BTreeMap<Kind, Depth>),
     /// The ledger is unreadable. The agent does nothing more until the process restarts.

@@ -5,6 +5,7 @@
 mod age_keys;
 pub mod agent;
 mod backend;
+pub mod compare;
 mod context;
 mod effect;
 pub mod facts;
@@ -16,6 +17,7 @@ pub mod limits;
 pub mod logs;
 mod now;
 pub mod object;
+mod observer;
 pub mod port;
 pub mod provision;
 mod reconcile;

@@ -4,6 +4,12 @@ pub use proto_model::limits::*;
 
 /// Estimated size of the differences in one live diff response.
 pub const LIVE_DIFF_BYTES_MAX: usize = 192 * 1024;
+/// A Helm release record after decompression.
+pub const HELM_RELEASE_BYTES_MAX: u64 = 32 * 1024 * 1024;
+/// Page size of a comparison's search for other tools' marks.
+pub const MARKS_PAGE_OBJECTS: usize = 100;
+/// Page size of its search for inventories, each of which takes a further request.
+pub const INVENTORY_PAGE_OBJECTS: usize = 25;
 
 /// Descendants that are examined for one question.
 pub const TREE_DESCENDANTS_MAX: usize = 5_000;

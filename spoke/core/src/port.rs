@@ -7,6 +7,7 @@
 pub mod event;
 pub mod log;
 pub mod playbook;
+pub mod read_only;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -122,6 +123,15 @@ pub struct PageQuery {
     pub page: Option<String>,
 }
 
+/// It has no `Debug`, because the patch may have a Secret's values.
+pub struct DryRunPatch {
+    /// The account to impersonate; `None` for the spoke's own.
+    pub account: Option<ServiceAccount>,
+    pub identity: Identity,
+    pub version: String,
+    pub patch: Json,
+}
+
 /// The result of an [`Op`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
@@ -221,6 +231,17 @@ pub trait Cluster: LedgerStorage {
 
     /// The metadata of all objects of a kind that have [`OWNER_LABEL`].
     fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>>;
+
+    /// Like [`Op::ListPage`] in all namespaces, but the items may have only metadata. The limit is a hint.
+    fn list_metadata(&self, kind: Kind, _limit: usize, page: Option<String>) -> ClusterFuture<'_, Outcome> {
+        let (labels, fields) = Default::default();
+        self.execute(Op::ListPage(PageQuery { kind, namespace: String::new(), labels, fields, page }))
+    }
+
+    /// The object as it would be after a JSON merge patch, with defaults and admission.
+    fn dry_run_patch(&self, _request: DryRunPatch) -> ClusterFuture<'_, Result<Json, Failure>> {
+        Box::pin(async { Err(Failure::new(Reason::Server, "this cluster cannot dry-run a patch".to_owned())) })
+    }
 
     /// The API server's `gitVersion`.
     fn version(&self) -> ClusterFuture<'_, Result<String, Failure>>;

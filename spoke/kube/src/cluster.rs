@@ -12,8 +12,8 @@ use proto_dial::Proxy;
 use serde_json::{Value as Json, json};
 use spoke_core::port::log::{LogReader, LogRequest};
 use spoke_core::port::{
-    Cluster, ClusterFuture, Depth, Failure, Kind, KubeEvent, LedgerStorage, Live, Nodes, Op, Outcome, Reason, Sink,
-    Write,
+    Cluster, ClusterFuture, Depth, DryRunPatch, Failure, Kind, KubeEvent, LedgerStorage, Live, Nodes, Op, Outcome,
+    Reason, Sink, Write,
 };
 
 use crate::api::{Api, Call, JSON};
@@ -233,6 +233,14 @@ impl Cluster for KubeCluster {
 
     fn owned(&self, kind: Kind) -> ClusterFuture<'_, Result<Vec<Live>, Failure>> {
         Box::pin(async move { self.inner.owned(&kind).await })
+    }
+
+    fn list_metadata(&self, kind: Kind, limit: usize, page: Option<String>) -> ClusterFuture<'_, Outcome> {
+        Box::pin(async move { self.inner.list_metadata(&kind, limit, page).await.unwrap_or_else(Outcome::Failed) })
+    }
+
+    fn dry_run_patch(&self, request: DryRunPatch) -> ClusterFuture<'_, Result<Json, Failure>> {
+        Box::pin(self.inner.dry_run_patch(request))
     }
 
     fn open_log(&self, request: LogRequest) -> ClusterFuture<'_, Result<Box<dyn LogReader>, Failure>> {

@@ -8,7 +8,7 @@ use http::Method;
 use proto_model::{GroupKind, Identity, object};
 use serde_json::{Value as Json, json};
 use spoke_core::object::order::is_crd;
-use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, PageQuery, PodPage, Reason};
+use spoke_core::port::{DryRunPatch, Failure, Kind, Live, OWNER_LABEL, Op, Outcome, PageQuery, PodPage, Reason};
 
 use crate::api::{Api, Call, JSON, MERGE, METADATA_LIST, escaped, list, next_page};
 use crate::apply::MANAGER;
@@ -165,6 +165,30 @@ impl Inner {
         Ok(Outcome::Patched(full_object(&resource, patched)))
     }
 
+    pub(crate) async fn dry_run_patch(&self, request: DryRunPatch) -> Result<Json, Failure> {
+        let DryRunPatch { account, identity, version, patch } = request;
+        let impersonated = account.map(|account| self.api.impersonating(&account)).transpose()?;
+        let resource = self.discovery.find(&self.api, &kind_of(&identity, &version)).await?;
+        let subject = subject("patch", &resource, &identity)?;
+        let path = format!("{}?fieldManager={MANAGER}&dryRun=All", resource.path(&subject.namespace, &subject.name));
+        let patched = impersonated.as_ref().unwrap_or(&self.api).call(Call::with(Method::PATCH, path, MERGE, &patch));
+        patched.await.map_err(|error| self.failed(error, &subject, &resource))
+    }
+
+    pub(crate) async fn list_metadata(
+        &self,
+        kind: &Kind,
+        limit: usize,
+        page: Option<String>,
+    ) -> Result<Outcome, Failure> {
+        let resource = self.discovery.find(&self.api, kind).await?;
+        let page = page.map(|token| format!("&continue={}", escaped(&token))).unwrap_or_default();
+        let path = format!("{}?limit={limit}{page}", resource.path("", ""));
+        let listed = self.api.call(Call { accept: METADATA_LIST, ..Call::get(path) }).await;
+        let listed = listed.map_err(|error| self.failed(error, &resource.collection("list", ""), &resource))?;
+        Ok(into_page(&resource, listed))
+    }
+
     async fn list(
         &self,
         api: &Api,
@@ -199,10 +223,8 @@ impl Inner {
         let (labels, fields) = (selector("labelSelector", labels), selector("fieldSelector", fields));
         let path = format!("{}?limit={}{labels}{fields}{page}", resource.path(namespace, ""), limits::POD_PAGE_OBJECTS);
         let listed = api.call(Call::get(path)).await;
-        let mut listed =
-            listed.map_err(|error| self.failed(error, &resource.collection("list", namespace), &resource))?;
-        let next = listed["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
-        Ok(Outcome::Page { items: take_items(&resource, &mut listed), next })
+        let listed = listed.map_err(|error| self.failed(error, &resource.collection("list", namespace), &resource))?;
+        Ok(into_page(&resource, listed))
     }
 
     async fn list_pods(
@@ -290,6 +312,11 @@ impl Inner {
         }
         failure
     }
+}
+
+fn into_page(resource: &Resource, mut listed: Json) -> Outcome {
+    let next = listed["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
+    Outcome::Page { items: take_items(resource, &mut listed), next }
 }
 
 /// The items of a list, with the apiVersion and kind that the server leaves out.

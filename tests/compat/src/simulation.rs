@@ -234,6 +234,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
             apply_rules: 2,
         },
         profile(&cluster, session),
+        observing(&cluster, session),
         Command::AgeRecipients {
             cluster: cluster.clone(),
             incarnation: session.incarnation,
@@ -350,6 +351,15 @@ impl Collected {
 fn log_read(cluster: &str) -> OperatorAction {
     let [cluster, bundle, pod, container] = [cluster, "main/web", "shop/web-0", "app"].map(str::to_owned);
     OperatorAction::ReadLog { cluster, bundle, pod, container }
+}
+
+fn observing(cluster: &str, session: SessionId) -> Command {
+    Command::Observing {
+        cluster: cluster.into(),
+        incarnation: session.incarnation,
+        session: session.number,
+        observing: true,
+    }
 }
 
 fn profile(cluster: &str, session: SessionId) -> Command {

@@ -45,6 +45,7 @@ const PURE_USES: &[&str] = &[
     "cel",
     "ciborium",
     "croner",
+    "flate2",
     "globset",
     "granit-parser",
     "hex",

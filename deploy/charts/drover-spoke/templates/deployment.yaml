@@ -81,6 +81,10 @@ spec:
         {{- with .Values.ask }}
         - {{ print "--ask=" . | quote }}
         {{- end }}
+        {{- if .Values.observe }}
+        {{- if (.Values.clusterApi).enabled }}{{ fail "observe excludes clusterApi.enabled, which installs spokes" }}{{ end }}
+        - --observe
+        {{- end }}
         {{- if (.Values.clusterApi).enabled }}
         - --cluster-api
         - {{ print "--cluster-api-image=" (.Values.clusterApi.image | default (include "drover-spoke.image" .)) | quote }}

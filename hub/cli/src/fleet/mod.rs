@@ -1,5 +1,6 @@
 //! Commands that inspect or suspend the clusters and bundles of a running fleet.
 
+pub mod compare;
 pub mod diff;
 pub mod events;
 pub mod explain;

@@ -4,6 +4,7 @@
 //! it includes text from clusters and repositories. JSON and YAML keep the original values.
 
 pub mod access;
+pub mod comparison;
 pub mod detail;
 pub mod document;
 pub(crate) mod field_diff;

@@ -263,7 +263,7 @@ impl ProposalQueue {
             Some(Command::MetricGate(result)) => {
                 self.dirty.insert(result.bundle.clone());
             }
-            Some(Command::SpokeRules { .. }) => self.all_dirty = true,
+            Some(Command::SpokeRules { .. } | Command::Observing { .. }) => self.all_dirty = true,
             // Removing a cluster also removes its deletions from the guard's counts.
             Some(Command::Declare { .. } | Command::Left { .. } | Command::Recount(_)) => self.all_dirty = true,
             _ => {}

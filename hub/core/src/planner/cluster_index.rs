@@ -18,6 +18,7 @@ pub(super) struct ClusterIndex {
     /// Clusters that have not resynchronized since a hub recovery.
     pub(super) unsynced: RoaringBitmap,
     pub(super) leaving: RoaringBitmap,
+    pub(super) observing: RoaringBitmap,
     /// Clusters with a host spoke.
     hosts: RoaringBitmap,
     /// Clusters by the newest apply rules that their spokes support.
@@ -70,6 +71,7 @@ impl ClusterIndex {
         set_membership(&mut self.undeclared, number, cluster.is_some_and(Cluster::is_undeclared));
         set_membership(&mut self.unsynced, number, cluster.is_some_and(|one| !fleet.is_resynced(one)));
         set_membership(&mut self.leaving, number, cluster.is_some_and(|one| one.leaving.is_some()));
+        set_membership(&mut self.observing, number, cluster.is_some_and(|one| one.observing));
     }
 }
 

@@ -12,6 +12,7 @@ use crate::planner::guard::Facts;
 use crate::planner::rollout::{self, Candidate, Evaluation, GroupMembers, RolloutInputs};
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::Pair;
+use crate::state::rollout::State;
 use crate::state::{Bundle, Fleet};
 
 /// Evaluates the bundle's rollout, and also returns the clusters whose window is open. `None` if there is no rollout.
@@ -24,17 +25,19 @@ pub(super) fn evaluate_plan(
     let groups = members.groups();
     // A completed removal counts as healthy.
     let removed = (&(&rollout.moved.0 - &members.deployed) - &members.targeted) - &bundle.removing.0;
-    let excluded = &members.off_goal - &plan.eligible;
+    // Whatever an observing cluster is assigned, its wave treats it like one that has not joined.
+    let observing = &clusters.observing & (&members.targeted | &members.deployed);
+    let excluded = (&members.off_goal - &plan.eligible) | &observing;
     let Windowed { open, closed: window_closed } = inputs.windowed(&rollout.policy, members.waves());
     let rollout_inputs = RolloutInputs {
         groups,
-        off_goal: &members.off_goal,
+        off_goal: &(&members.off_goal | &observing),
         held: &(&plan.held | &plan.awaiting_transfer),
         excluded: &excluded,
         suspended: &(&excluded & &members.targeted),
         disconnected: &inputs.connectivity.disconnected,
         offline: &inputs.connectivity.offline,
-        unenrolled: &inputs.connectivity.unenrolled,
+        unenrolled: &(&inputs.connectivity.unenrolled | &observing),
         healthy: &((bundle.settled() - &clusters.unsynced) | removed),
         apply_failed: &bundle.apply_failed(),
         // An offline cluster's dependency may have been met long ago, so its deadline runs.
@@ -46,6 +49,10 @@ pub(super) fn evaluate_plan(
     let mut evaluation = rollout::evaluate(rollout, &rollout_inputs);
     // An operator requested the cluster's removal, so it does not wait for a wave.
     evaluation.start |= &clusters.leaving & (&members.targeted | &members.deployed);
+    // It applies nothing, and is compared with what the old tool has already deployed from the same commit.
+    if matches!(rollout.state, State::Running | State::Done) {
+        evaluation.start |= (observing & &plan.eligible) - &inputs.connectivity.disconnected;
+    }
     Some((evaluation, open))
 }
 

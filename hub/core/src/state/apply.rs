@@ -134,6 +134,9 @@ impl Fleet {
             Command::Profile { cluster, incarnation, session, profile } => {
                 self.set_profile(cluster, SessionId { incarnation: *incarnation, number: *session }, profile)?;
             }
+            Command::Observing { cluster, incarnation, session, observing } => {
+                self.set_observing(cluster, SessionId { incarnation: *incarnation, number: *session }, *observing)?;
+            }
             Command::Level(level) => self.raise_level(*level)?,
             Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
                 self.set_spoke_rules(cluster, SessionId { incarnation: *incarnation, number: *session }, *apply_rules)?;
@@ -411,7 +414,7 @@ impl Fleet {
                             bundle.confirmed.insert(item.cluster, at);
                         }
                         bundle.record_status(item.cluster, status);
-                        if self.supports(Feature::AppliedVersions) {
+                        if self.supports(Feature::AppliedVersions) && !self.is_observing(item.cluster) {
                             bundle.record_applied(item.cluster);
                         }
                         bundle.update_rollout_health(item.cluster, self.clock_millis);

@@ -238,6 +238,13 @@ pub enum Command {
         session: u64,
         profile: proto_model::profile::Profile,
     },
+    /// Records that a spoke has entered or left observe mode. From level 9.
+    Observing {
+        cluster: String,
+        incarnation: u64,
+        session: u64,
+        observing: bool,
+    },
 }
 
 impl Command {

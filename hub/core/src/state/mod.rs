@@ -33,6 +33,7 @@ mod level;
 mod metric_gate;
 mod moves;
 pub mod notifications;
+mod observers;
 mod operator;
 mod profile;
 mod provision;
@@ -250,6 +251,9 @@ pub struct Cluster {
     /// The age public keys that its spoke last reported. From level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_recipients: Option<Arc<proto_model::encrypted::AgeRecipients>>,
+    /// Whether its spoke last connected with `--observe`. From level 9.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub observing: bool,
     /// The epoch in which its spoke last resynchronized. This happens once after each hub recovery.
     #[serde(default)]
     #[serde(rename = "counted_in")]

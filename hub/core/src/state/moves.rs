@@ -35,7 +35,8 @@ impl Fleet {
                     rollout.failed_messages.insert(*cluster, message.clone());
                 }
             }
-            rollout.record_assigned(&moves.clusters.0, now);
+            let applying = moves.clusters.0.iter().filter(|number| !self.is_observing(*number));
+            rollout.record_assigned(&applying.collect(), now);
             for number in &moves.clusters.0 {
                 let assigned = bundle.assigned.get(&number).copied();
                 let previous = rollout.previous_pairs.get_or_insert(number, assigned);

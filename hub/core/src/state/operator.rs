@@ -252,6 +252,7 @@ impl Fleet {
         cluster.key = None;
         cluster.token = None;
         cluster.age_recipients = None;
+        cluster.observing = false;
         cluster.profile = None;
         cluster.uid = None;
         cluster.apply_rules = None;

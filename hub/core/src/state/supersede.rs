@@ -184,7 +184,8 @@ impl Fleet {
         };
         let variant = |pair: &u32| self.pairs.pair(*pair).map(|pair| pair.variant);
         let has_goal = |(cluster, pair): &(&u32, &u32)| bundle.assigned.get(cluster) == Some(*pair);
-        let is_healthy = |(cluster, _): &(&u32, &u32)| !last.unhealthy.contains_key(cluster);
+        let is_healthy =
+            |(cluster, _): &(&u32, &u32)| !last.unhealthy.contains_key(cluster) && !self.is_observing(**cluster);
         let tried = bundle.proven.iter().filter(has_goal).filter(is_healthy);
         let tried: BTreeSet<Digest> = tried.filter_map(|(_, pair)| variant(pair)).collect();
         let proven = bundle.proven.iter().filter(|(_, pair)| variant(pair).is_some_and(|one| tried.contains(&one)));

@@ -86,6 +86,8 @@ pub enum HoldKind {
     WrongBackend,
     /// A value that the cluster must supply is missing or invalid.
     ClusterValue,
+    /// The spoke runs with `--observe`.
+    Observing,
 }
 
 impl HoldKind {
@@ -118,6 +120,7 @@ impl HoldKind {
             Self::Pinned => "pinned",
             Self::WrongBackend => "wrongBackend",
             Self::ClusterValue => "clusterValue",
+            Self::Observing => "observing",
         }
     }
 }
@@ -316,6 +319,11 @@ pub(super) fn of_state(target: &ClusterBundle<'_>, view: &BundleView) -> Option<
     if let Some(Nack { message, is_spoke_too_old }) = target.connection.and_then(|one| one.nack.as_ref()) {
         let kind = if *is_spoke_too_old { HoldKind::SpokeTooOld } else { HoldKind::Refused };
         return Some(hold(kind, None, format!("the spoke rejected the update: {message}")));
+    }
+    if target.record.observing {
+        // Off the goal, the rollout has the cause.
+        let is_current = view.is_at_goal || view.sync == Sync::Removing;
+        return is_current.then(|| hold(HoldKind::Observing, None, proto_model::comparison::OBSERVING));
     }
     of_report(view)
 }

@@ -13,7 +13,7 @@ use crate::state::{Bundle, Fleet};
 /// The clusters whose reports say nothing about the present, or that Git no longer covers.
 #[derive(Clone)]
 pub(super) struct Availability {
-    /// Offline or not joined.
+    /// Offline, observing or not joined.
     pub(super) disconnected: RoaringBitmap,
     /// Not resynchronized since a hub recovery.
     unsynced: RoaringBitmap,
@@ -25,7 +25,7 @@ impl Availability {
     pub(super) fn new(fleet: &Fleet, mut disconnected: RoaringBitmap) -> Self {
         let (mut unsynced, mut undeclared) = (RoaringBitmap::new(), RoaringBitmap::new());
         for cluster in fleet.clusters.values() {
-            if cluster.key.is_none() {
+            if cluster.key.is_none() || cluster.observing {
                 disconnected.insert(cluster.number);
             } else if !fleet.is_resynced(cluster) {
                 unsynced.insert(cluster.number);
@@ -157,7 +157,8 @@ pub(super) fn awaited_clusters(bundle: &Bundle, offline: &RoaringBitmap) -> Roar
     if rollout.current.as_ref().is_none_or(|group| is_tried(rollout, group)) {
         open -= &rollout.deferred.0;
     }
-    let behind = open.iter().filter(|cluster| !bundle.has_goal(*cluster));
+    // An observing cluster is deferred although it has the goal.
+    let behind = open.iter().filter(|cluster| !bundle.has_goal(*cluster) || rollout.deferred.contains(*cluster));
     let if_absent = |cluster| (offline.contains(cluster) || rollout.deferred.contains(cluster)).then_some(cluster);
     behind.map(if_absent).collect::<Option<_>>().unwrap_or_default()
 }
@@ -168,6 +169,7 @@ pub(super) fn describe_awaited(fleet: &Fleet, name: &str, bundle: &Bundle, offli
     let (cluster, record) = fleet.by_number(awaited.min()?)?;
     let (state, remedy) = match record.key {
         None => ("has not joined", "join"),
+        Some(_) if record.observing => ("only observes", "remove --observe from"),
         Some(_) if offline.contains(record.number) => ("is offline", "reconnect"),
         Some(_) => ("is suspended", "resume"),
     };

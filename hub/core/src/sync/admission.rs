@@ -211,6 +211,7 @@ mod tests {
             since_unix_millis: 0,
             leaving: None,
             age_recipients: None,
+            observing: false,
             resynced_in: 0,
             apply_rules: None,
             spoke_backend: Backend::Kubernetes,
@@ -234,6 +235,7 @@ mod tests {
             suspend_version: 0,
             suspended: false,
             age_recipients: Default::default(),
+            is_observing: false,
             recount_version: 0,
             apply_rules: 0,
         }

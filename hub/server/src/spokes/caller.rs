@@ -75,6 +75,11 @@ impl SpokeCaller {
     /// Asks a cluster's spoke about a bundle, through the replica that the spoke is connected to.
     pub(crate) async fn ask(&self, cluster: &str, bundle: &str, question: Question) -> Result<Arc<Answer>, QueryError> {
         let query = Query { bundle: deployed_bundle(self.replicas.log().state().fleet(), cluster, bundle)?, question };
+        self.send(cluster, query).await
+    }
+
+    /// Like [`Self::ask`], without resolving the bundle's name.
+    pub(crate) async fn send(&self, cluster: &str, query: Query) -> Result<Arc<Answer>, QueryError> {
         let what = query.kind().noun();
         let outcome = match self.remote_replica(cluster) {
             Some(replica) => self.forward(replica, cluster, &query).await?,

@@ -180,6 +180,7 @@ struct SpokeStream<'a> {
     /// The generation in the spoke's Hello.
     hello_generation: u64,
     age_recipients: proto_model::encrypted::AgeRecipients,
+    is_observing: bool,
     profile: ProfileWriter,
     resync: Resync,
     fields: FieldRequests,
@@ -267,6 +268,7 @@ impl<'a> SpokeStream<'a> {
             // Without a hub id, the generation is not covered by a MAC.
             hello_generation: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
             age_recipients: hello.age_recipients.clone(),
+            is_observing: hello.is_observing,
             profile: ProfileWriter::default(),
             resync: Resync::default(),
             fields,
@@ -357,6 +359,7 @@ impl<'a> SpokeStream<'a> {
 
     /// Proposes the changes to Fleet that this stream is responsible for.
     async fn update_fleet(&mut self) {
+        self.store_mode().await;
         self.store_spoke_rules().await;
         self.store_ca().await;
         self.store_age_recipients().await;
@@ -382,6 +385,16 @@ impl<'a> SpokeStream<'a> {
             && let Err(error) = self.server.leader.command(command).await
         {
             debug!(cluster = self.cluster, %error, "cannot store the spoke's CA; will retry");
+            self.must_update_fleet = true;
+        }
+    }
+
+    async fn store_mode(&mut self) {
+        let command = self.server.log.state().fleet().mode_of_spoke(self.cluster, self.id, self.is_observing);
+        if let Some(command) = command
+            && let Err(error) = self.server.leader.command(command).await
+        {
+            debug!(cluster = self.cluster, %error, "cannot store whether the spoke observes; will retry");
             self.must_update_fleet = true;
         }
     }

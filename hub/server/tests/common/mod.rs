@@ -271,6 +271,7 @@ impl Spoke {
             backend: proto_model::ansible::Backend::Kubernetes,
             suspend_version: 0,
             age_recipients: Default::default(),
+            is_observing: false,
             recount_version: 0,
             apply_rules: 0,
             suspended: false,

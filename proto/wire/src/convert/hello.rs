@@ -32,6 +32,7 @@ impl From<&Hello> for msg::Hello {
             asks: kinds.contains(&QueryKind::Diff).into(),
             suspends: hello.suspend_version,
             suspended: hello.suspended,
+            observing: hello.is_observing,
             age_recipients: (!hello.age_recipients.is_empty()).then(|| msg::AgeRecipients {
                 own: hello.age_recipients.own.clone().unwrap_or_default(),
                 shared: hello.age_recipients.shared.clone(),
@@ -71,6 +72,7 @@ impl TryFrom<msg::Hello> for Hello {
             queries,
             suspend_version: hello.suspends,
             suspended: hello.suspended,
+            is_observing: hello.observing,
             age_recipients: read_age_recipients(hello.age_recipients.unwrap_or_default()),
             recount_version: hello.recounts,
             apply_rules: hello.apply_rules,

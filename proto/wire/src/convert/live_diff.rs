@@ -16,11 +16,7 @@ pub(super) fn write_diff(diff: &BundleDiff) -> msg::BundleDiff {
             Change::Unwanted => Kind::Unwanted(msg::Unwanted {}),
             Change::Unknown(reason) => Kind::Unknown(reason.clone()),
             Change::Fields { fields, more } => {
-                let fields = fields.iter().map(|field| msg::FieldDiff {
-                    pointer: field.pointer.clone(),
-                    live: field.live.clone(),
-                    bound: field.bound.clone(),
-                });
+                let fields = fields.iter().map(write_field);
                 Kind::Fields(msg::Fields { fields: fields.collect(), more: *more })
             }
         }),
@@ -58,7 +54,11 @@ fn read_object(object: msg::ObjectDiff) -> Result<ObjectDiff, WireError> {
     Ok(ObjectDiff { object: read_identity(required("object.object", object.object)?)?, change })
 }
 
-fn read_field(field: msg::FieldDiff) -> Result<FieldDiff, WireError> {
+pub(super) fn write_field(field: &FieldDiff) -> msg::FieldDiff {
+    msg::FieldDiff { pointer: field.pointer.clone(), live: field.live.clone(), bound: field.bound.clone() }
+}
+
+pub(super) fn read_field(field: msg::FieldDiff) -> Result<FieldDiff, WireError> {
     at_most("field.pointer", field.pointer.len(), limits::LIVE_DIFF_POINTER_BYTES_MAX)?;
     for value in [&field.live, &field.bound].into_iter().flatten() {
         at_most("field.value", value.len(), limits::LIVE_DIFF_VALUE_BYTES_MAX)?;

@@ -4,6 +4,7 @@
 //! blob is an error that names the field. `Hello` is not a blob, so its unknown fields are skipped; that is how a newer
 //! spoke announces its features.
 
+mod comparison;
 mod delta;
 mod enums;
 mod hello;

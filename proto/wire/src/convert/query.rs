@@ -4,7 +4,7 @@ use proto_model::limits;
 use proto_model::name::check_full_bundle;
 use proto_model::query::{Answer, Query, QueryKind, QueryResult, Question};
 
-use super::{WireError, live_diff, logs, object_list, object_tree, required, required_text};
+use super::{WireError, comparison, live_diff, logs, object_list, object_tree, required, required_text};
 use crate::sync as msg;
 use crate::sync::answer::Outcome;
 use crate::sync::query::Question as Kind;
@@ -16,6 +16,7 @@ pub(super) fn capability(kind: QueryKind) -> &'static str {
         QueryKind::Objects => "objects",
         QueryKind::Tree => "tree",
         QueryKind::Log => "log",
+        QueryKind::Compare => "compare",
     }
 }
 
@@ -26,6 +27,7 @@ pub fn write_query(id: u64, query: &Query) -> msg::Query {
         Question::Objects(page) => Kind::Objects(object_list::write_question(page)),
         Question::Tree(query) => Kind::Tree(object_tree::write_question(query)),
         Question::Log(query) => Kind::Log(logs::write_question(query)),
+        Question::Compare { cursor } => Kind::Compare(msg::CompareQuestion { cursor: cursor.clone() }),
     };
     msg::Query { id, bundle: query.bundle.clone(), question: Some(question) }
 }
@@ -36,6 +38,9 @@ pub fn read_query(query: msg::Query) -> Result<Query, WireError> {
         Kind::Objects(page) => Question::Objects(object_list::read_question(page)?),
         Kind::Tree(query) => Question::Tree(object_tree::read_question(query)?),
         Kind::Log(query) => Question::Log(logs::read_question(query)),
+        Kind::Compare(msg::CompareQuestion { cursor }) => {
+            return Ok(Query { bundle: String::new(), question: Question::Compare { cursor } });
+        }
     };
     check_full_bundle(&query.bundle)?;
     Ok(Query { bundle: query.bundle, question })
@@ -48,6 +53,7 @@ pub fn write_answer(id: u64, result: Result<&Answer, &String>) -> msg::Answer {
         Ok(Answer::Objects(page)) => Outcome::Objects(object_list::write_page(page)),
         Ok(Answer::Tree(tree)) => Outcome::Tree(object_tree::write_tree(tree)),
         Ok(Answer::LogAccepted) => Outcome::Log(msg::LogAccepted {}),
+        Ok(Answer::Comparison(page)) => Outcome::Comparison(comparison::write_page(page)),
         Err(reason) => Outcome::Refused(reason.clone()),
     };
     msg::Answer { id, outcome: Some(outcome) }
@@ -59,6 +65,7 @@ pub fn read_answer(answer: msg::Answer) -> Result<QueryResult, WireError> {
         Outcome::Objects(page) => Ok(Answer::Objects(object_list::read_page(page)?)),
         Outcome::Tree(tree) => Ok(Answer::Tree(object_tree::read_tree(tree)?)),
         Outcome::Log(_) => Ok(Answer::LogAccepted),
+        Outcome::Comparison(page) => Ok(Answer::Comparison(comparison::read_page(page)?)),
         Outcome::Refused(reason) => Err(required_text("answer.refused", reason, limits::FAILURE_BYTES_MAX)?),
     })
 }

@@ -190,6 +190,9 @@ pub(crate) struct RunArgs {
     /// `drover logs` needs `logs`
     #[arg(long, value_enum, default_value_t = AskMode::Diff)]
     pub(crate) ask: AskMode,
+    /// Only read and dry-run, for `drover compare`: run no hook, and change nothing outside the namespace drover-system
+    #[arg(long, conflicts_with_all = ["ansible", "cluster_api"])]
+    pub(crate) observe: bool,
     /// Serve /metrics, /healthz and /readyz over plain HTTP on IP:PORT, or on :PORT for all interfaces. Default:
     /// disabled
     #[arg(long, value_name = "ADDRESS", value_parser = parse_listen_address)]

@@ -285,6 +285,9 @@ impl EventLoop {
                     Event::Done { id, outcome }.into()
                 });
             }
+            Effect::Compare { token, comparison } => {
+                executor.spawn_in_cluster(|cluster| super::comparison::run(cluster, token, comparison))
+            }
             Effect::ReadTree { token, read } => {
                 executor.spawn_in_cluster(|cluster| tree_read::run(cluster, token, read))
             }

@@ -2,6 +2,7 @@
 
 pub(crate) mod age_keys;
 mod clock;
+mod comparison;
 pub(crate) mod event_loop;
 mod executor;
 mod lease;
@@ -22,6 +23,7 @@ use proto_model::token::JoinToken;
 use spoke_ansible::{Runner, StateFolder};
 use spoke_core::agent::{Agent, DiffPolicy};
 use spoke_core::port::Cluster;
+use spoke_core::port::read_only::ReadOnly;
 use spoke_kube::IdentitySecret;
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
@@ -72,13 +74,35 @@ pub struct Config {
 /// What a spoke reconciles.
 pub enum Managed {
     Cluster(Arc<dyn Cluster>),
+    /// A cluster that is only compared.
+    Observed(Arc<ReadOnly>),
     /// The ledger is kept in the state directory.
     Hosts(Runner),
 }
 
 impl Managed {
+    #[must_use]
+    pub fn kubernetes(cluster: Arc<dyn Cluster>, is_observing: bool) -> Self {
+        if is_observing { Self::Observed(Arc::new(ReadOnly(cluster))) } else { Self::Cluster(cluster) }
+    }
+
+    fn into_parts(self, dir: &Path) -> (Agent, Executor, Option<Runner>) {
+        let (version, cluster) = (env!("CARGO_PKG_VERSION"), self.cluster());
+        match self {
+            Self::Cluster(ledger) => (Agent::new(version), Executor::new(ledger, cluster), None),
+            Self::Observed(ledger) => (Agent::for_observing(version), Executor::new(ledger, cluster), None),
+            Self::Hosts(runner) => {
+                (Agent::for_hosts(version), Executor::new(Arc::new(StateFolder::new(dir)), None), Some(runner))
+            }
+        }
+    }
+
     fn cluster(&self) -> Option<Arc<dyn Cluster>> {
-        if let Self::Cluster(cluster) = self { Some(Arc::clone(cluster)) } else { None }
+        match self {
+            Self::Cluster(cluster) => Some(Arc::clone(cluster)),
+            Self::Observed(cluster) => Some(cluster.clone()),
+            Self::Hosts(_) => None,
+        }
     }
 }
 
@@ -149,13 +173,7 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
     let logs = Logs::new(reconnector.channel());
     let hub_task = tokio::spawn(Box::pin(reconnector.run()));
 
-    let version = env!("CARGO_PKG_VERSION");
-    let (mut agent, executor, runner) = match managed {
-        Managed::Cluster(cluster) => (Agent::new(version), Executor::new(cluster.clone(), Some(cluster)), None),
-        Managed::Hosts(runner) => {
-            (Agent::for_hosts(version), Executor::new(Arc::new(StateFolder::new(&config.dir)), None), Some(runner))
-        }
-    };
+    let (mut agent, executor, runner) = managed.into_parts(&config.dir);
     agent.set_diff_policy(config.ask);
     agent.set_cluster_name(config.cluster);
     let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));

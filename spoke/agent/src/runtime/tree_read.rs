@@ -17,5 +17,5 @@ pub(super) async fn run(cluster: Arc<dyn Cluster>, token: u64, read: TreeRead) -
     let result = timeout(Duration::from_secs(secs), read.run(&*cluster)).await.unwrap_or_else(|_| {
         Err(format!("reading from the API server took longer than {secs} s; try again, or ask for one object"))
     });
-    Event::TreeRead { token, result: result.map(Answer::Tree) }.into()
+    Event::Answered { token, result: result.map(Answer::Tree) }.into()
 }

@@ -34,6 +34,13 @@ impl ForeignOwner {
     }
 }
 
+/// Whether an object belongs to a Helm release. Helm does not annotate hooks and CRDs with the release.
+pub(crate) fn belongs_to_release(kind: &GroupKind, live: &Json, namespace: &str, release: &str) -> bool {
+    foreign_owners(live).iter().any(|owner| owner.is_of_helm_release(namespace, release))
+        || object::annotation(live, proto_model::hook::HELM_HOOK).is_some()
+        || super::order::is_crd(kind)
+}
+
 fn qualified(namespace: &str, name: &str) -> String {
     if namespace.is_empty() { name.to_owned() } else { format!("{namespace}/{name}") }
 }
@@ -96,7 +103,7 @@ pub(crate) fn foreign_owners(live: &Json) -> Vec<ForeignOwner> {
 }
 
 /// Whether an Argo CD component manages any of the object's fields.
-fn is_managed_by_argo(live: &Json) -> bool {
+pub(crate) fn is_managed_by_argo(live: &Json) -> bool {
     super::managed_fields::entries(live).any(|entry| entry.manager().starts_with("argocd-"))
 }
 

@@ -123,7 +123,7 @@ pub(crate) fn content(manifests: &[Json], digests: &[Digest]) -> Option<String> 
     ))
 }
 
-fn runs_to_completion(kind: &GroupKind) -> bool {
+pub(crate) fn runs_to_completion(kind: &GroupKind) -> bool {
     kind.is("batch", "Job") || kind.is("", "Pod")
 }
 

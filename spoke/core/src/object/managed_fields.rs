@@ -122,7 +122,7 @@ fn overlap(first: &Json, other: &Json) -> bool {
     })
 }
 
-fn is_leaf(fields: &Json) -> bool {
+pub(crate) fn is_leaf(fields: &Json) -> bool {
     fields.as_object().is_none_or(Map::is_empty)
 }
 
@@ -206,7 +206,7 @@ fn leave_lifecycle_fields(taken: &mut Json, left: &mut Json) {
 }
 
 /// Prefixes of the labels and annotations that tools use for their own bookkeeping. They are obsolete after a takeover.
-const BOOKKEEPING_PREFIXES: [&str; 8] = [
+pub(crate) const BOOKKEEPING_PREFIXES: [&str; 8] = [
     "app.kubernetes.io/managed-by",
     "kubectl.kubernetes.io/",
     "meta.helm.sh/",

@@ -12,6 +12,7 @@ pub(crate) mod injected_ca;
 pub(crate) mod kept_values;
 pub(crate) mod leftover_fields;
 pub mod live;
+pub(crate) mod live_values;
 pub(crate) mod lost_fields;
 pub(crate) mod managed_fields;
 pub(crate) mod manual_fields;

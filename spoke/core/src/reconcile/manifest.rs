@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use super::bundle_state::{Bundles, Plan};
 use super::ownership::Owners;
 use crate::backend::Env;
-use crate::object::ignore::{self, REPLICAS};
+use crate::object::live_values::{self, Replicas};
 use crate::object::target::{self, Scopes};
 use crate::object::{injected_ca, owner};
 use crate::port::Live;
@@ -47,29 +47,12 @@ pub(super) fn for_update(
     identity: &Identity,
     live: &Live,
 ) -> Option<Json> {
-    let mut manifest = desired(bundles, env, scopes, name, identity)?;
+    let manifest = desired(bundles, env, scopes, name, identity)?;
     let (Some(body), Some(settings)) = (&live.object, env.store.settings(name)) else { return Some(manifest) };
-    // Unlike an ignored field, a generated key is created when the live Secret lacks it.
-    let generated: Vec<String> =
-        ignore::kept_data(&manifest).filter(|pointer| body.pointer(pointer).is_some()).collect();
-    let manager = names::field_manager(name);
-    injected_ca::keep(&identity.kind, &mut manifest, body, &manager);
-    let mut pointers = ignore::pointers(&settings.ignore, identity, &manifest);
-    pointers.extend(generated.iter().map(String::as_str));
     let object = bundles.object(name, identity)?;
-    if object.preflight.is_autoscaled == Some(true) || bundles.has_autoscaler_for(identity) {
-        pointers.insert(REPLICAS);
-        // Giving the field up before the autoscaler has written it would reset it to one.
-        if let (Some(count), Some(Json::Object(spec))) = (body.pointer(REPLICAS), manifest.get_mut("spec"))
-            && (live.owns_replicas || object.tracked.previous_owner.is_some())
-        {
-            spec.insert("replicas".into(), count.clone());
-        }
-    }
-    if pointers.is_empty() {
-        return Some(manifest);
-    }
-    Some(ignore::for_update(&manifest, body, &manager, &pointers))
+    let is_autoscaled = object.preflight.is_autoscaled == Some(true) || bundles.has_autoscaler_for(identity);
+    let replicas = Replicas { is_autoscaled, is_owned: live.owns_replicas || object.tracked.previous_owner.is_some() };
+    Some(live_values::keep(manifest, identity, body, &names::field_manager(name), &settings.ignore, replicas))
 }
 
 /// Renames a manifest so that a dry-run treats it as a creation. A Service's IPs and node ports are removed, because the existing

@@ -144,6 +144,7 @@ impl HubSession {
             recount_version: delta::RECOUNT_VERSION,
             apply_rules: APPLY_RULES,
             backend: backend.kind(),
+            is_observing: backend.is_observing(),
             interrupted: Interrupted { has_parts: !kept_summary.is_empty(), partial: None },
         };
         let sent_reports =

@@ -283,7 +283,7 @@ impl Driver {
             }
             Effect::SendLog { .. } => panic!("this spoke has logs turned off"),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
-            Effect::ReadTree { .. } => unreachable!("this hub asks for no tree"),
+            Effect::ReadTree { .. } | Effect::Compare { .. } => unreachable!("this hub asks for neither"),
             Effect::Recover { only } => {
                 tokio::spawn(async move { drop(sender.send(Event::Recovered(marked(&*cluster, only).await))) });
             }

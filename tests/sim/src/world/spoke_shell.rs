@@ -167,7 +167,7 @@ impl World {
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => {
                 self.record_violation("backend", format!("{cluster} is a Kubernetes cluster, but ran a playbook"));
             }
-            Effect::ReadTree { .. } => unreachable!("this hub asks for no tree"),
+            Effect::ReadTree { .. } | Effect::Compare { .. } => unreachable!("this hub asks for neither"),
             Effect::Recover { only } => {
                 self.schedule(1, 60, SimEvent::OwnedObjectsListed { cluster: name, boot, only });
             }

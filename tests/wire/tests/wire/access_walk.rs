@@ -53,7 +53,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.status.v1.StatusService", "ListVersions CompareVersions", Viewer),
     ("drover.status.v1.StatusService", "GetRollout ListRolloutDetails ListSources ListBundleDetails", Viewer),
     ("drover.status.v1.StatusService", "GetCluster GetFleetStatus GetLiveDiff ListReplicas", Viewer),
-    ("drover.status.v1.StatusService", "ListJoinTokens GetAuditLog", FleetViewer),
+    ("drover.status.v1.StatusService", "ListJoinTokens GetAuditLog CompareCluster", FleetViewer),
     ("drover.sync.v1.Sync", "Connect", Cluster),
     ("drover.sync.v1.LogUploadService", "UploadLog", Cluster),
     ("drover.status.v1.StatusService", "StreamLogs", Operator),

@@ -42,6 +42,12 @@ impl Api {
         self.send(Method::DELETE, path, JSON, None).await.map(drop)
     }
 
+    /// Sends a strategic merge patch.
+    pub(super) async fn patch(&self, path: &str, patch: &Json) -> Result<(), Failure> {
+        let query = format!("{path}?fieldManager={FIELD_MANAGER}");
+        self.send(Method::PATCH, &query, "application/strategic-merge-patch+json", Some(patch)).await.map(drop)
+    }
+
     /// In a dry-run, a missing namespace or role is no error, because its creation was a dry-run too.
     pub(super) async fn apply(&self, object: &Json, is_dry_run: bool) -> Result<(), Failure> {
         let (path, dry_run) = (path_of(object), if is_dry_run { "&dryRun=All" } else { "" });

@@ -6,6 +6,7 @@
 mod api;
 mod credential_plugin;
 mod kubeconfig;
+mod observe;
 mod options;
 mod preflight;
 mod progress;
@@ -74,7 +75,7 @@ fn parse_cluster(text: &str) -> Result<String> {
     Ok(text.to_owned())
 }
 
-pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
+pub async fn run(mut client: Client, mut arguments: Arguments) -> Result<ExitCode> {
     arguments.spoke.check_proxy()?;
     let name = &arguments.name;
     let hub = progress::membership(&mut client, name).await?;
@@ -84,12 +85,18 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let api = Api::new(arguments.kubeconfig.as_deref(), arguments.kube_context.as_deref())?;
     let found = progress::installed(&api).await?;
     let decision = preflight::decide(name, &client.context().hub_id, hub, &found)?;
+    let is_observing = *arguments.spoke.observe.get_or_insert(observe::is_observing(&found));
+    let switch = observe::patch(&found, is_observing)?;
     let config_map = variables::merged(&api, &arguments.variables).await?;
     if let Some(config_map) = config_map.as_ref().filter(|_| !matches!(decision, Decision::Install)) {
         api.apply(config_map, false).await?;
     }
     let attempt = match decision {
         Decision::AlreadyJoined => {
+            if let Some(patch) = switch {
+                api.patch(&manifests::path_of(&found.deployment), &patch).await?;
+                return show(&arguments, hub, observe::restart_message(name, is_observing));
+            }
             let result = if config_map.is_some() { "only its variables were set" } else { "nothing was changed" };
             return show(&arguments, hub, format!("cluster {name} is already connected; {result}"));
         }

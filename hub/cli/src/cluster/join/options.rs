@@ -36,6 +36,10 @@ pub(super) struct SpokeOptions {
     /// Which live queries the spoke answers; `drover logs` needs `logs`, which includes `diff`. Default: diff
     #[arg(long, value_name = "MODE", value_parser = ASK_MODES)]
     ask: Option<String>,
+    /// Let the spoke only read and dry-run, for `drover compare`. In a cluster that has joined, --observe=false ends
+    /// that, and without the flag the spoke keeps its mode
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", conflicts_with = "cluster_api")]
+    pub(super) observe: Option<bool>,
     /// Priority class of the spoke's Pod, such as system-cluster-critical
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     priority_class: Option<String>,
@@ -88,6 +92,7 @@ impl SpokeOptions {
             age_key_secret: self.age_key_secret.as_ref().map(ToString::to_string),
             age_key_sources: self.age_key_sources.iter().map(ToString::to_string).collect(),
             ask: self.ask.clone(),
+            observe: self.observe == Some(true),
             priority_class: self.priority_class.clone(),
             tolerations: self.tolerations.clone(),
             host_network: None,

@@ -59,8 +59,13 @@ pub(super) fn decide(name: &str, hub_id: &str, hub: Membership, found: &Installe
              name, or run `drover cluster replace {name}` to give it to this cluster"
         ));
     }
+    Ok(by_installer(found))
+}
+
+/// The decision that leaves the Deployment to the tool that installed it.
+pub(super) fn by_installer(found: &Installed) -> Decision {
     let metadata = &found.deployment["metadata"];
-    Ok(if uses_directory || has_deployment && !found.reads_token_secret() {
+    if !found.deployment.is_null() && (found.argument("--identity") != Some("secret") || !found.reads_token_secret()) {
         Decision::Wait
     } else if !metadata["labels"]["drover.dev/owner"].is_null() {
         Decision::Restart("a bundle")
@@ -68,7 +73,7 @@ pub(super) fn decide(name: &str, hub_id: &str, hub: Membership, found: &Installe
         Decision::Restart("Helm")
     } else {
         Decision::Install
-    })
+    }
 }
 
 #[cfg(test)]

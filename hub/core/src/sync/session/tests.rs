@@ -53,6 +53,7 @@ fn hello(fence: Fence, root: Digest) -> Hello {
         suspend_version: 0,
         suspended: false,
         age_recipients: Default::default(),
+        is_observing: false,
         recount_version: 1,
         apply_rules: 0,
     }

@@ -39,7 +39,8 @@ convert_enum!(sync, sync_from, Sync, SyncState: Pending Applying Applied Waiting
 convert_enum!(connection, connection_from, ConnectionState, Connection: Connected Offline NotJoined);
 convert_enum!(hold_kind, hold_kind_from, HoldKind, HoldKind:
     Guard Dependency Offline DeclarationRemoved DuplicateIdentity SpokeTooOld Refused Revoked Owner Suspended Leaving
-    Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Impaired Pinned WrongBackend ClusterValue);
+    Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Impaired Pinned WrongBackend ClusterValue
+    Observing);
 
 pub(super) fn kind(kind: Kind) -> wire::ResourceKind {
     match kind {

@@ -3,6 +3,7 @@
 mod age_recipients;
 mod changes;
 mod cluster_map;
+mod comparison;
 pub(super) mod details;
 mod fleet;
 mod fleet_wire;
@@ -195,6 +196,15 @@ impl wire::status_service_server::StatusService for StatusService {
         self.details
             .read(self.reader(&request).await?, move |views, caller| views.cluster(caller, request.get_ref()))
             .await
+    }
+
+    async fn compare_cluster(
+        &self,
+        request: Request<wire::CompareClusterRequest>,
+    ) -> Reply<wire::CompareClusterResponse> {
+        // Other tools' objects belong to no source, so no scope covers them.
+        let caller = self.auth.require(&request, Action::ReadFleet).await?;
+        comparison::page(&self.objects.spokes, &self.details, caller, request.into_inner()).await
     }
 
     async fn get_live_diff(&self, request: Request<wire::GetLiveDiffRequest>) -> Reply<wire::GetLiveDiffResponse> {

@@ -26,6 +26,7 @@ impl World {
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => "playbook".into(),
             Effect::Recover { .. } => "recover".into(),
             Effect::ReadTree { token, .. } => format!("read tree {token}"),
+            Effect::Compare { token, .. } => format!("compare {token}"),
             Effect::Watch(kinds) => {
                 let kinds: Vec<String> = kinds.keys().map(|kind| kind.kind.to_string()).collect();
                 format!("watch {}", kinds.join(" "))

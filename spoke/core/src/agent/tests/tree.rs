@@ -21,9 +21,9 @@ fn a_late_tree_does_not_answer_the_next_sessions_query() {
     let first = ask(&mut world);
     world.step(Event::Disconnected);
     world.connect();
-    world.step(Event::TreeRead { token: first, result: Err("first".into()) });
+    world.step(Event::Answered { token: first, result: Err("first".into()) });
     let second = ask(&mut world);
-    world.step(Event::TreeRead { token: second, result: Err("second".into()) });
+    world.step(Event::Answered { token: second, result: Err("second".into()) });
     let answers: Vec<_> = world.sent.iter().filter(|message| matches!(message, ToHub::Answer { .. })).collect();
     assert_eq!(answers, [&ToHub::Answer { id: 1, result: Err("second".into()) }]);
 }

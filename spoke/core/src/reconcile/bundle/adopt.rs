@@ -7,14 +7,13 @@ use std::collections::BTreeSet;
 use proto_model::live_diff::{Change, compare};
 use proto_model::protocol_text::NOT_OWNED;
 use proto_model::variant::Adopt;
-use proto_model::{Identity, ProblemReason, hook};
+use proto_model::{Identity, ProblemReason};
 use serde_json::Value as Json;
 
 use super::BundleReconciler;
 use crate::ledger::inventory::PreviousOwner;
 use crate::object::diff::LiveState;
 use crate::object::foreign_owner::{self, ForeignOwner};
-use crate::object::order;
 use crate::object::owner::{self, Ownership};
 use crate::port::{Live, Op, Outcome, Reason};
 use crate::reconcile::drift::list_pointers;
@@ -52,12 +51,10 @@ impl BundleReconciler<'_> {
         Some((settings.namespace.as_deref().unwrap_or("default"), settings.helm_release.as_deref()?))
     }
 
-    /// Whether an object belongs to the Helm release that the bundle takes over. Helm does not annotate hooks and CRDs with the release.
+    /// Whether an object belongs to the Helm release that the bundle takes over.
     pub(super) fn is_of_helm_release(&self, live: &Live) -> bool {
         self.helm_release().zip(live.object.as_deref()).is_some_and(|((namespace, release), body)| {
-            foreign_owner::foreign_owners(body).iter().any(|owner| owner.is_of_helm_release(namespace, release))
-                || proto_model::object::annotation(body, hook::HELM_HOOK).is_some()
-                || order::is_crd(&live.identity.kind)
+            foreign_owner::belongs_to_release(&live.identity.kind, body, namespace, release)
         })
     }
 

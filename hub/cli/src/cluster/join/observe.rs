@@ -1,0 +1,43 @@
+//! `--observe` in a cluster that already has a spoke: changes that one flag, and keeps the identity and all other options.
+
+use anyhow::{Result, ensure};
+use proto_install::installed::Installed;
+use proto_install::manifests::NAME;
+use proto_install::options::OBSERVE_FLAG;
+use proto_model::join::NAMESPACE;
+use serde_json::{Value as Json, json};
+
+use super::preflight::{Decision, by_installer};
+
+fn arguments(found: &Installed) -> impl Iterator<Item = &str> {
+    found.container().and_then(|spoke| spoke["args"].as_array()).into_iter().flatten().filter_map(Json::as_str)
+}
+
+pub(super) fn is_observing(found: &Installed) -> bool {
+    arguments(found).any(|argument| argument == OBSERVE_FLAG)
+}
+
+/// The patch for the Deployment; `None` if there is none, or if it has this mode.
+pub(super) fn patch(found: &Installed, observe: bool) -> Result<Option<Json>> {
+    let Some(container) = found.container().filter(|_| is_observing(found) != observe) else { return Ok(None) };
+    ensure!(
+        by_installer(found) == Decision::Install,
+        "this command did not install the spoke, so it cannot change its mode; set the chart's value observe={observe}, \
+         or edit {OBSERVE_FLAG} in the spoke's manifest"
+    );
+    ensure!(
+        !observe || arguments(found).all(|argument| argument != "--cluster-api"),
+        "the spoke runs with --cluster-api and installs other spokes, so it cannot only observe"
+    );
+    let others = arguments(found).filter(|argument| *argument != OBSERVE_FLAG);
+    let container =
+        json!({"name": container["name"], "args": others.chain(observe.then_some(OBSERVE_FLAG)).collect::<Vec<_>>()});
+    Ok(Some(json!({"spec": {"template": {"spec": {"containers": [container]}}}})))
+}
+
+pub(super) fn restart_message(cluster: &str, observe: bool) -> String {
+    let mode = if observe { "only observes" } else { "applies its bundles" };
+    format!(
+        "the spoke of {cluster} restarts, and then {mode}; follow it with `kubectl rollout status -n {NAMESPACE} deployment/{NAME}`"
+    )
+}
