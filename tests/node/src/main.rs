@@ -8,6 +8,7 @@
 mod bundle;
 mod cluster;
 mod manifests;
+mod migration;
 mod packaged;
 mod processes;
 mod scenarios;
@@ -18,7 +19,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use libtest_mimic::{Arguments, Trial};
 
 use bundle::Bundle;
@@ -33,14 +34,23 @@ fn main() -> Result<ExitCode> {
     scenarios.retain(|scenario| dist.is_some() || matches!(scenario.needs, Needs::Nothing | Needs::OwnNode));
     if arguments.list {
         let names = scenarios.iter().map(|scenario| Trial::test(&scenario.name, || Ok(())));
-        return Ok(libtest_mimic::run(&arguments, names.collect()).exit_code());
+        return Ok(libtest_mimic::run(&arguments, names.chain([Trial::test(migration::NAME, || Ok(()))]).collect())
+            .exit_code());
     }
     // Scenarios mostly wait.
     arguments.test_threads.get_or_insert(scenarios.len());
 
-    let site = Arc::new(Site::start(Cluster::from_environment()?, dist.as_deref())?);
+    let cluster = Arc::new(Cluster::from_environment()?);
+    let own = Arc::clone(&cluster);
+    let migration =
+        Trial::test(migration::NAME, move || migration::run(&own).map_err(|error| format!("{error:#}").into()));
+    // It runs the debug programs, and needs the cluster before the shared spoke is there.
+    let alone = libtest_mimic::run(&arguments, vec![migration.with_ignored_flag(dist.is_some())]);
+    let cluster = Arc::into_inner(cluster).context("the migration still holds the cluster")?;
+
+    let site = Arc::new(Site::start(cluster, dist.as_deref())?);
     let (last, first): (Vec<_>, Vec<_>) = scenarios.into_iter().partition(|one| one.needs == Needs::HubRestart);
-    let (mut passed, mut failed) = (0, 0);
+    let (mut passed, mut failed) = (alone.num_passed, alone.num_failed);
     for group in [first, last].into_iter().filter(|group| !group.is_empty()) {
         let trials = group.into_iter().map(|scenario| trial(&site, scenario));
         let conclusion = libtest_mimic::run(&arguments, trials.collect());

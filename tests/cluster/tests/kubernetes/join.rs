@@ -191,6 +191,24 @@ fn join_names_the_failed_step_and_can_be_repeated() -> Result<()> {
     expect_failure(&fleet, &admin, "core", "preflight", "has the spoke of \"edge\"")?;
     expect_failure(&start_hub()?, &admin, "edge", "preflight", "belongs to another hub")?;
     ensure!(state()? == before, "a repeat changed the Deployment or created a token");
+    check_observe_switch(&fleet, &cluster)
+}
+
+fn check_observe_switch(fleet: &Fleet, cluster: &Cluster) -> Result<()> {
+    let arguments = || get(cluster, "deployment/drover-spoke", "{.spec.template.spec.containers[0].args[*]}");
+    let (admin, before) = (cluster.kubeconfig(), (arguments()?, key(cluster)?, token_count(fleet)?));
+    fleet.repo.write(
+        "web/drover.yaml",
+        "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {name: web}\nspec: {targets: [{selector: {}}]}\n",
+    )?;
+    fleet.repo.write("web/map.yaml", &tests_cluster::site::config_map("map", "1"))?;
+    fleet.repo.commit("Add a bundle")?;
+    expect_success(fleet, &admin, "edge --observe", "only observes")?;
+    ensure!(arguments()? == format!("{} --observe", before.0));
+    fleet.wait("the spoke observes", |status| status.to_string().contains("\"observing\""))?;
+    expect_success(fleet, &admin, "edge", "nothing was changed")?;
+    expect_success(fleet, &admin, "edge --observe=false", "applies its bundles")?;
+    ensure!((arguments()?, key(cluster)?, token_count(fleet)?) == before, "switching changed more than the flag");
     Ok(())
 }
 
@@ -214,7 +232,9 @@ fn printed_manifests_equal_the_chart() -> Result<()> {
                             --cluster-api-tolerate edge --cluster-api-host-network";
     let management_values = ",rbac.mode=restricted,rbac.impersonate={a},clusterApi.enabled=true,\
                              clusterApi.imagePullSecrets={pull},clusterApi.tolerate={edge},clusterApi.hostNetwork=true";
-    for (flags, values) in [("", ""), (flags, values), (management_flags, management_values)] {
+    for (flags, values) in
+        [("", ""), ("--observe", ",observe=true"), (flags, values), (management_flags, management_values)]
+    {
         let line = format!("cluster join edge --print --image {IMAGE} {flags}");
         let printed = objects(&fleet.drover(&line.split_whitespace().collect::<Vec<_>>())?)?;
         let token = printed[r#""Secret"/"drover-join""#]["data"]["token"].as_str().context("no token")?;
