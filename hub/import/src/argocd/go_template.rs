@@ -63,6 +63,7 @@ pub(crate) fn evaluate(programs: &dyn Programs, jobs: &[(&str, &Values)]) -> Res
 /// Helm's message without the places in the chart, which exists only in memory.
 fn cause(error: &str) -> String {
     let last = error.rfind(" at <").map(|start| &error[start + 1..]);
+    let last = last.or_else(|| Some(error.split_once("error at (")?.1.split_once("): ")?.1));
     let last = last.or_else(|| Some(error.strip_prefix("chart")?.split_once(": ")?.1));
     format!("the template fails: {}", last.unwrap_or(error))
 }
