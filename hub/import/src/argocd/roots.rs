@@ -12,6 +12,8 @@ use crate::repository::{is_kustomization, is_manifest_name};
 
 /// The subfolders of these usually go to different clusters.
 const SITE_FOLDERS: [&str; 5] = ["clusters", "env", "envs", "environments", "overlays"];
+/// So do these folders themselves.
+const STAGES: [&str; 8] = ["dev", "development", "lab", "prod", "production", "qa", "stage", "staging"];
 
 struct Candidate {
     root: Root,
@@ -37,7 +39,8 @@ impl Candidate {
 }
 
 fn site(folder: &str) -> Option<(&str, &str)> {
-    folder.split('/').zip(folder.split('/').skip(1)).find(|(outer, _)| SITE_FOLDERS.contains(outer))
+    let nested = folder.split('/').zip(folder.split('/').skip(1)).find(|(outer, _)| SITE_FOLDERS.contains(outer));
+    nested.or_else(|| Some(("", folder.split('/').find(|name| STAGES.contains(name))?)))
 }
 
 pub(super) fn find(context: &Context<'_>, scratch: &Context<'_>, index: &Index) -> Vec<Root> {

@@ -93,6 +93,11 @@ fn each_argocd_is_a_cluster() -> Result<()> {
         assert_eq!(checkout.data("web", "prod")?, json!({"web": {"database": "prod-db"}}));
         assert_eq!(checkout.data("web", "staging")?, json!({"web": {"database": "staging-db"}}));
     }
+    let staged = ["prod", "staging"].map(|name| {
+        app(&format!("{name}.yaml"), &format!("root-{name}"), json!({"path": format!("apps/{name}")}))
+            + &app(&format!("apps/{name}/app.yaml"), name, json!({"path": "chart"}))
+    });
+    ensure!(checkout(&[CHART, &staged.concat()])?.exits(1, IMPORT)?.contains("prod, staging each deploy"));
     let distinct = ["a", "b"].map(|name| app(&format!("envs/{name}/app.yaml"), name, json!({"path": "chart"})));
     ensure!(
         checkout(&[CHART, &distinct.concat()])?.exits(1, IMPORT)?.contains("a, b each deploy to Argo CD's own cluster")
@@ -231,6 +236,19 @@ fn a_new_folder_of_a_git_generator_is_deployed() -> Result<()> {
     ensure!(checkout.drover("render older --cluster in-cluster")?.0 != Some(0));
     checkout.exits(0, "lint")?;
     checkout.exits(0, &format!("{IMPORT} --check")).map(drop)
+}
+
+#[test]
+fn a_matrix_of_folders_and_clusters_is_one_declaration() -> Result<()> {
+    let checkout = checkout(&[include_str!("import/argocd.in")])?;
+    checkout.exits(0, IMPORT)?;
+    checkout.repo.write("addons/ntp/map.yaml", &config_map("ntp", "new"))?;
+    for cluster in ["eu", "us"] {
+        assert_eq!(checkout.data("dns", cluster)?, json!({"dns": null}));
+        assert_eq!(checkout.data("ntp", cluster)?, json!({"ntp": {"size": "new"}}));
+    }
+    ensure!(checkout.drover("render ntp --cluster in-cluster")?.0 != Some(0));
+    Ok(())
 }
 
 #[test]
