@@ -51,7 +51,7 @@ fn parse(release: &Release) -> Option<Vec<(Identity, String)>> {
     for text in release.manifest.split("\n---\n") {
         let options = serde_saphyr::options! {
             duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
-            reject_non_finite_typeless_float: false,
+            non_finite_float_policy: serde_saphyr::NonFiniteFloatPolicy::AsString,
         };
         let parsed: Vec<Option<Document>> = serde_saphyr::from_multiple_with_options(text, options).ok()?;
         documents.extend(parsed.into_iter().flatten());
