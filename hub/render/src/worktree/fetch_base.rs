@@ -79,7 +79,8 @@ impl Checkout {
             self.load(selection.needed_files)?;
             selection = select(base, &self.snapshot);
         }
-        if let Some(error) = selection.errors.first() {
+        // A broken link is listed after the missing files that it explains.
+        if let Some(error) = selection.errors.last() {
             return Err(one_line(error));
         }
         let (mut files, mut total) = (Files::new(), 0);
