@@ -9,6 +9,7 @@ use crate::context::Context;
 use crate::finding::{Cause, Finding, Place};
 use crate::object::Object;
 use crate::paths::{join, within};
+use crate::selectors::named_cluster;
 use crate::unit::Missed;
 
 /// An Application's source, a Kustomization, a HelmRelease or a Fleet bundle, on one cluster.
@@ -29,7 +30,9 @@ pub(crate) fn count(context: &Context<'_>, bundles: &[Bundle<'_>], blockers: &[B
     let mut add = |application: Application, selectors: &[Selector], instance: String| {
         let matching = clusters.iter().filter(|(_, labels)| selectors.iter().any(|selector| selector.matches(labels)));
         let mut found: Vec<_> = matching.map(|(name, _)| (Some(name.clone()), instance.clone())).collect();
-        if found.is_empty() || application.cause == Some(Cause::Unreached) {
+        let is_known = |selector| named_cluster(selector).is_some_and(|name| clusters.contains_key(name));
+        let may_have_others = selectors.is_empty() || !selectors.iter().all(is_known);
+        if found.is_empty() && may_have_others || application.cause == Some(Cause::Unreached) {
             found = vec![(None, String::new())];
         }
         for (cluster, instance) in found {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hub_core::source::kind_scope::{self, Scope};
 use proto_model::GroupKind;
 use serde_json::{Value as Json, json};
 
@@ -32,7 +33,7 @@ impl<'a> Owners<'a> {
             for unit in &bundle.units {
                 for (cluster, _) in clusters.iter().filter(|(_, labels)| unit.targets(labels)) {
                     let owned: BTreeSet<Owned> = match (linted.objects)(&bundle.name, cluster) {
-                        Some(objects) => objects.iter().filter_map(object).collect(),
+                        Some(objects) => objects.iter().filter_map(|json| object(json, unit)).collect(),
                         None => release(unit).into_iter().collect(),
                     };
                     for owned in owned {
@@ -99,10 +100,12 @@ impl<'a> Owners<'a> {
 }
 
 /// `None` for the kinds that bundles can share.
-fn object(json: &Json) -> Option<Owned> {
+fn object(json: &Json, unit: &Unit) -> Option<Owned> {
     let kind = GroupKind::of(json["apiVersion"].as_str()?, json["kind"].as_str()?);
     let name = json["metadata"]["name"].as_str()?.to_owned();
-    let namespace = json["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
+    // Only the cluster knows the scope of a custom resource. Taking it for namespaced never removes a distinct object.
+    let default = unit.settings.namespace.as_deref().filter(|_| kind_scope::scope(&kind) != Some(Scope::Cluster));
+    let namespace = json["metadata"]["namespace"].as_str().or(default).unwrap_or_default().to_owned();
     (!kind.is_shared()).then_some(Owned { kind: Some(kind), name, namespace })
 }
 

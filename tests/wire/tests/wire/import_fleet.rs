@@ -108,6 +108,16 @@ fn an_object_in_two_bundles_needs_an_owner() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn custom_resources_in_two_namespaces_do_not_conflict() -> Result<()> {
+    let policy = "{apiVersion: example.com/v1, kind: Policy, metadata: {name: deny}}";
+    let folder = |name| format!("-- {name}/fleet.yaml --\ndefaultNamespace: {name}\n-- {name}/a.yaml --\n{policy}\n");
+    let checkout = Checkout::new(&["api", "web"].map(folder).concat(), str::to_owned)?;
+    let result = checkout.json(&format!("{IMPORT} --cluster prod=."))?;
+    assert_eq!(applications(&result), ["api prod imported", "web prod imported"]);
+    Ok(())
+}
+
 const CHARTS: &str = r#"-- apps/cache/fleet.yaml --
 helm: {chart: "https://charts.example.com/cache-1.0.0.tgz"}
 -- apps/web/fleet.yaml --
