@@ -24,6 +24,7 @@ const RULES: &[Rule] = &[
     ),
     Rule(&["kustomize.version"], Note, "the hub uses one version of Kustomize; compare the output"),
     Rule(&["helm.skipTests", "helm.passCredentials"], Note, "not needed"),
+    Rule(&["syncPolicy.preserveResourcesOnDeletion"], Note, "ignored, as in Argo CD, where only a set has this field"),
     Rule(&["automated.allowEmpty"], Note, "a release that empties a bundle waits for approval"),
     Rule(&["managedNamespaceMetadata"], Untranslated, "add a Namespace with this metadata to the bundle's manifests"),
     Rule(&["jqPathExpressions"], Disabled, "write these fields as JSON pointers in `ignore`; * matches all list items"),
