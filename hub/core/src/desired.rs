@@ -63,7 +63,7 @@ pub use input::{
     Additions, AnsibleFile, Base, BrokenLink, Chart, Engine, Helm, Inflation, InputFile, Instance, Patch, PinnedCopy,
     Provider, RENDERER_VERSION, RenderInput, Subchart, Tools, Values,
 };
-pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_ksops};
+pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_generator, is_ksops};
 pub use meta::{ObjectMeta, VariantMeta, playbook_identity};
 pub use paths::join as resolve;
 pub use recipe::{Recipe, RecipeOptions};

@@ -2,7 +2,7 @@
 //! remote and unpinned, or would run a program are reported as defects with their line.
 
 mod helm_charts;
-mod ksops;
+mod plugins;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -19,7 +19,7 @@ use crate::limits;
 use crate::source::catalog::Defect;
 use crate::source::tree::Snapshot;
 use crate::source::yaml::{self, Data, Node};
-pub use ksops::is_ksops;
+pub use plugins::{is_chart_generator, is_ksops};
 
 /// The file names that Kustomize accepts.
 pub const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
@@ -218,6 +218,7 @@ impl Walk<'_> {
         }
         self.generators(locate(0), root);
         self.helm_charts(locate(0), root);
+        self.chart_generators(locate(0), root);
     }
 
     /// Follows a URL to the copy that `drover lock` stored.

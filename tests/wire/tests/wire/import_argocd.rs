@@ -318,6 +318,27 @@ fn a_plugin_is_enabled_only_if_it_is_a_plain_kustomize_build() -> Result<()> {
 }
 
 #[test]
+fn a_chart_generator_is_rendered_like_helm_charts() -> Result<()> {
+    let generator = json!({"apiVersion": "builtin", "kind": "HelmChartInflationGenerator", "metadata": {"name": "any"},
+        "name": "chart", "chartHome": "vendor", "releaseName": "web", "valuesFile": "values.yaml",
+        "valuesInline": {"zone": "eu"}});
+    let chart = CHART.replace("-- chart", "-- web/vendor/chart");
+    let checkout = checkout(&[
+        &chart.replace(".Values", r#"(set .Values "in" .Release.Namespace)"#),
+        &app("app.yaml", "web", json!({"path": "web"})),
+        &file("web/kustomization.yaml", "{namePrefix: my-, namespace: shop, generators: [plugins/chart.yaml]}"),
+        &file("web/plugins/chart.yaml", &generator.to_string()),
+        &file("web/values.yaml", "size: large"),
+    ])?;
+    import(&checkout, "", &["web@in-cluster"])?;
+    assert_eq!(
+        checkout.data("web", "in-cluster")?,
+        json!({"my-web": {"in": "default", "size": "large", "zone": "eu"}})
+    );
+    Ok(())
+}
+
+#[test]
 fn sources_in_other_repositories_become_remote_content() -> Result<()> {
     let other = |name: &str, mut source: Json| {
         (source["repoURL"], source["targetRevision"]) = ("git@git.example.com:team/apps.git".into(), "v2".into());

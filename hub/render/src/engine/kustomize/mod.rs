@@ -4,8 +4,8 @@ mod diagnostics;
 mod empty_documents;
 mod generators;
 mod graph;
-mod ksops;
 mod localize;
+mod plugins;
 
 use hub_core::desired::RenderInput;
 use hub_core::source::catalog::Defect;
@@ -37,7 +37,7 @@ pub(crate) fn objects(
     };
     runner.programs.require(Tool::Kustomize, &file)?;
     localize::verify_bases(input, &files)?;
-    ksops::replace(&mut files, root)?;
+    plugins::replace(&mut files, root)?;
     let all = graph::kustomizations(&files, root);
     graph::reject_fully_encrypted(&all, &files)?;
     generators::reject_ciphertext(&all, &files)?;

@@ -1,6 +1,7 @@
-//! Turns the files of KSOPS generators into resources. They stay encrypted, and the spoke decrypts their Secrets.
+//! Removes the generator plugins that Drover replaces. The files of KSOPS become resources, whose Secrets the spoke
+//! decrypts, and charts are rendered like `helmCharts`.
 
-use hub_core::desired::is_ksops;
+use hub_core::desired::{is_chart_generator, is_ksops};
 use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{self, Node};
 use serde_json::Value as Json;
@@ -21,11 +22,11 @@ pub(super) fn replace(files: &mut Files, root: &str) -> Result<(), Vec<Defect>> 
         for entry in listed {
             let text = entry.text().unwrap_or_default();
             let generators = documents(content(&kustomization, text, files).unwrap_or(text.as_bytes()));
-            if generators.is_empty() || !generators.iter().all(is_ksops) {
+            if generators.is_empty() || !generators.iter().all(|one| is_ksops(one) || is_chart_generator(one)) {
                 others.push(entry.to_json());
                 continue;
             }
-            for generator in &generators {
+            for generator in generators.iter().filter(|one| is_ksops(one)) {
                 check(&kustomization, generator, files)
                     .map_err(|message| vec![Defect::new(&kustomization.path, entry.line, message)])?;
                 resources.extend(generator.list("files").iter().map(Node::to_json));
