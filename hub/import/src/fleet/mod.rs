@@ -207,7 +207,8 @@ impl<'a> Manager<'a> {
             base.blockers.push(Finding::at(Disabled, file, 0, text).because(Cause::Unreached));
         } else {
             let text = format!(
-                "there is no GitRepo, so it targets all clusters labelled {WORKSPACE_LABEL}: {DEFAULT_WORKSPACE}; save                  the GitRepos here, or pass --cluster NAME=FOLDER"
+                "there is no GitRepo, so it targets all clusters labelled {WORKSPACE_LABEL}: {DEFAULT_WORKSPACE}; save \
+                 the GitRepos here, or pass --cluster NAME=FOLDER"
             );
             self.context.report([Finding::at(Untranslated, file, 0, text).because(Cause::Cluster)]);
         }
