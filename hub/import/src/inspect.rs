@@ -283,11 +283,21 @@ fn keep_encrypted(context: &Context<'_>, unit: &mut Unit, file: &str) -> bool {
     let line = documents.first().map_or(0, |document| document.node.line_at(["sops"]));
     let report = |level, text: &str| context.report([Finding::at(level, file, line, text).because(Cause::Encryption)]);
     let objects: Vec<_> = documents.iter().filter(|document| !document.text("kind").is_empty()).collect();
+    let has_key =
+        |kind: &str| documents.iter().filter_map(|one| one.node.get("sops")).any(|sops| !sops.list(kind).is_empty());
+    let is_kept = objects.iter().all(|document| document.text("kind") == "Secret");
+    // Lint would disable the bundle for all of its clusters, and sees nothing until its remote bases are pinned.
+    if is_kept && !has_key("age") && ["pgp", "kms", "gcp_kms", "azure_kv", "hc_vault"].into_iter().any(has_key) {
+        let advice =
+            "Drover decrypts only with age keys; add an age recipient to .sops.yaml, and run `sops updatekeys`";
+        unit.blockers.push(Finding::at(Level::Disabled, file, line, advice).because(Cause::Encryption));
+        return true;
+    }
     if objects.is_empty() {
         report(Level::Note, "the hub decrypts this file; give it the age key with --decryption-key");
         return true;
     }
-    if objects.iter().all(|document| document.text("kind") == "Secret") {
+    if is_kept {
         report(Level::Note, "the spoke decrypts this file; give it the age key with --age-key-secret");
         return true;
     }

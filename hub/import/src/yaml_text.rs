@@ -97,7 +97,9 @@ fn block(text: &str) -> Option<Vec<String>> {
 
 fn scalar(text: &str) -> String {
     let is_simple = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@+=".contains(letter);
-    if text.chars().all(is_simple) && !text.starts_with(['-', '=']) && reads_as(text, text) {
+    // Kustomize would read it as a timestamp.
+    let is_date = text.split_once('-').is_some_and(|(year, _)| year.len() == 4 && year.parse::<u16>().is_ok());
+    if text.chars().all(is_simple) && !is_date && !text.starts_with(['-', '=']) && reads_as(text, text) {
         return text.to_owned();
     }
     let escape = |letter: char| {
@@ -114,6 +116,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn dates_are_quoted() {
+        assert_eq!(write(&json!(["2025-05-25", "1.20-a"])), "- \"2025-05-25\"\n- 1.20-a\n");
+    }
 
     #[test]
     fn the_hub_reads_back_what_was_written() {

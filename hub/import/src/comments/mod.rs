@@ -48,6 +48,7 @@ fn documents(context: &Context<'_>, unit: &Unit) -> Vec<Rc<Document>> {
     let Some(origin) = document_at(context, &unit.origin) else { return Vec::new() };
     let is_patch = |other: &&Rc<Document>| {
         ["kind", "metadata.name"].iter().all(|key| !origin.text(key).is_empty() && other.text(key) == origin.text(key))
+            && other.node.at(["spec", "destination"]).is_none()
             && context.reached.borrow().contains(&other.file)
     };
     let mut found: Vec<_> = repository.all_documents().filter(is_patch).cloned().collect();

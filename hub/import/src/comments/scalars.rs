@@ -47,6 +47,8 @@ pub(super) fn of(context: &Context<'_>, documents: &[Rc<Document>], variant: &st
     let mut found = Vec::new();
     if texts.iter().any(|text| is_for_bot(text)) {
         for (index, (document, text)) in documents.iter().zip(&texts).enumerate() {
+            // The order of an Application's patches is not traced, so they have to agree.
+            let index = if document.group() == "argoproj.io" { 0 } else { index };
             let walk = Walk { file: &document.file, lines: text.lines().collect(), index, variant };
             walk.node(&document.node, &[], 0, &mut found);
         }

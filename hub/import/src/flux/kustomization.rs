@@ -73,6 +73,9 @@ pub(super) fn read(context: &Context<'_>, pool: &Pool, applied: &Applied) -> Res
     let (mut units, folder) = match location {
         Location::Folder(folder) => (parts(context, &base, &folder), Some(folder)),
         Location::Remote(Remote { from, include }) => {
+            let advice =
+                "its Kustomizations and HelmReleases are left out; if it has any, import it and declare a Source";
+            context.report([spec.get("sourceRef").finding(Untranslated, advice).because(Cause::Source)]);
             (vec![Unit { engine: Engine::Remote { from, include, exclude: Vec::new() }, ..base.clone() }], None)
         }
     };

@@ -158,6 +158,10 @@ fn chart_from_template(
     let source = pool.source(&reference, owner, unit)?;
     source.get("spec.type").text();
     let url = source.get("spec.url").text().unwrap_or_default();
+    let (url, name) = match name.rsplit_once('/').filter(|_| url.starts_with("oci://")) {
+        Some((path, last)) => (child(url.trim_end_matches('/'), path), last.to_owned()),
+        None => (url, name),
+    };
     let credentials = credentials(context, source);
     sources::finish(context, source, unit);
     let chart = Chart::Published { url, name, version: version.text().unwrap_or_default(), credentials };

@@ -20,7 +20,7 @@ fn object(kind: &str, name: &str, spec: &str) -> String {
     let group = match kind {
         "Kustomization" => "kustomize.toolkit.fluxcd.io",
         "HelmRelease" => "helm.toolkit.fluxcd.io",
-        "GitRepository" | "OCIRepository" => "source.toolkit.fluxcd.io",
+        "GitRepository" | "OCIRepository" | "HelmRepository" => "source.toolkit.fluxcd.io",
         _ if kind.starts_with("Image") => "image.toolkit.fluxcd.io",
         _ => "fluxcd.controlplane.io",
     };
@@ -224,17 +224,27 @@ fn other_repositories_and_artifacts_wait_for_the_lock() -> Result<()> {
             &format!("url: oci://registry.example.com/charts/db\nref: {{digest: '{digest}'}}"),
         ),
         object("HelmRelease", "db", "chartRef: {kind: OCIRepository, name: db}"),
+        object("HelmRepository", "all", "url: oci://registry.example.com"),
+        object(
+            "HelmRelease",
+            "dns",
+            "chart: {spec: {chart: a/dns, version: 1.0.0, sourceRef: {kind: HelmRepository, name: all}}}",
+        ),
         object("OCIRepository", "fleet", "url: oci://registry.example.com/acme/fleet\nref: {tag: main}"),
         object("Kustomization", "apps", "path: ./apps\nsourceRef: {kind: OCIRepository, name: fleet}"),
     ];
     let checkout = checkout(&[("clusters/prod/a.yaml", &objects.concat()), ("apps/a.yaml", &map("site", "a: b"))])?;
-    assert_eq!(import(&checkout, "")?, ["apps", "crds", "db", "web"].map(|name| format!("{name} prod imported")));
+    assert_eq!(
+        import(&checkout, "")?,
+        ["apps", "crds", "db", "dns", "web"].map(|name| format!("{name} prod imported"))
+    );
     has(
         &checkout,
         "bundles/web",
         &["git: https://git.example.com/acme/charts.git", "path: stable/web", "ref: main", "replicas: 3"],
     )?;
     has(&checkout, "bundles/crds", &["git: ssh://git@git.example.com/acme/crds", "ref: v1", "crds/**/*.{yaml,yml}"])?;
+    has(&checkout, "bundles/dns", &["oci: oci://registry.example.com/a\n", "chart: dns"])?;
     has(&checkout, "bundles/db", &[&format!("digest: {digest}")])?;
     has(&checkout, "bundles/apps", &["oci: oci://registry.example.com/acme/fleet", "path: apps"])?;
     import(&checkout, "--update --repo oci://registry.example.com/acme/fleet")?;
@@ -281,6 +291,23 @@ fn a_resource_set_is_expanded_with_its_static_inputs() -> Result<()> {
     );
     assert_eq!(values(&checkout, "red", "prod")?, json!({"size": 2, "text": "2", "tpl": "{{ .a }}"}));
     assert_eq!(checkout.data("teams", "prod")?, json!({"quota": {"team": "BLUE"}}));
+    Ok(())
+}
+
+#[test]
+fn a_secret_without_an_age_key_disables_only_its_cluster() -> Result<()> {
+    let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: key}\n\
+                  data: {key: 'ENC[AES256_GCM,data:aGk=,iv:aGk=,tag:aGk=,type:str]'}\n\
+                  sops: {version: 3.9.0, azure_kv: [{name: key}]}";
+    let checkout = checkout(&[
+        ("clusters/lab/a.yaml", &kustomization("apps", "lab", "")),
+        ("clusters/prod/a.yaml", &kustomization("apps", "prod", "")),
+        ("lab/kustomization.yaml", "resources: [a.yaml]"),
+        ("lab/a.yaml", &map("site", "a: b")),
+        ("prod/kustomization.yaml", "resources: [../lab, secret.yaml]"),
+        ("prod/secret.yaml", secret),
+    ])?;
+    assert_eq!(import(&checkout, "")?, ["apps lab imported", "apps prod disabled"]);
     Ok(())
 }
 
