@@ -168,9 +168,9 @@ fn the_cluster_supplies_the_values_that_are_not_in_git() -> Result<()> {
         ["apps prod imported", "db prod disabled", "jobs prod imported", "web prod imported"]
     );
     checkout.exits(0, "lint")?;
-    assert_eq!(checkout.data("apps", "prod")?["site"]["host"], "www.from-cluster-DOMAIN");
+    assert_eq!(checkout.data("apps", "prod")?["site"]["host"], "www.from-cluster-domain");
     assert_eq!(checkout.data("jobs", "prod")?["job"]["token"], "***");
-    let expected = json!({"host": "web.from-cluster-DOMAIN", "replicas": 1, "aws": {"role": "from-cluster-role"}});
+    let expected = json!({"host": "web.from-cluster-domain", "replicas": 1, "aws": {"role": "from-cluster-role"}});
     assert_eq!(values(&checkout, "web", "prod")?, expected);
     has(
         &checkout,
@@ -380,7 +380,7 @@ fn renovate_comments_move_for_each_tool() -> Result<()> {
          targetRevision: 1.0.0 {chart}\n    helm:\n      values: |\n        {image}\n        tag: 7"
     );
     let fleet = format!(
-        "helm:\n  repo: https://example.com\n  chart: web\n  version: 1.0.0 {chart}\n  values:\n    {image}\n    tag: 7"
+        "helm:\n  releaseName: web\n  repo: https://example.com\n  chart: web\n  version: 1.0.0 {chart}\n  values:\n    {image}\n    tag: 7"
     );
     for (tool, file, text) in
         [("flux", "web.yaml", flux), ("argocd", "web.yaml", argocd), ("fleet", "web/fleet.yaml", fleet)]
