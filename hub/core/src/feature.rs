@@ -112,6 +112,12 @@ features! {
     CommitHistory { level: 9, text: "authors and subjects of commits in `drover get events`" }
     ApprovedTransfers { level: 9, text: "guarding transferred objects whose deletion was approved" }
     ReasonCodes { level: 9, text: "reasons of defects, and the result `RolloutSuperseded`" }
+    RemoteContent {
+        level: 9, text: "`from`, and charts by `url` or `digest`",
+        fields: ["Bundle.from", "Bundle.render.helm.url", "Bundle.render.helm.digest"]
+    }
+    FolderBundles { level: 9, text: "`folders`", fields: ["Bundle.folders"] }
+    Observers { level: 9, text: "rollouts that leave out spokes with `--observe`" }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
 }
 

@@ -56,6 +56,10 @@ pub const INPUT_FILES_PER_SOURCE_MAX: usize = 2_000_000;
 /// Paths scanned to find the input files of one source's bundles, counting a path once per bundle.
 pub const SCANNED_PATHS_PER_SOURCE_MAX: usize = 50_000_000;
 pub const BUNDLES_PER_SOURCE_MAX: usize = 10_000;
+/// Patterns in the `folders` of one declaration.
+pub const FOLDER_GLOBS_MAX: usize = 100;
+/// Folders that the patterns of one source are compared with, counted once per pattern.
+pub const FOLDER_COMPARISONS_MAX: usize = 5_000_000;
 /// Protected kinds that one rollout policy names.
 pub const PROTECTED_KINDS_MAX: usize = 64;
 pub const CLUSTERS_MAX: usize = 20_000;
@@ -236,6 +240,8 @@ pub const RENDER_SECS_MAX: u64 = 60;
 pub const CHART_FILES_MAX: usize = 10_000;
 /// Nesting depth of subcharts, whether unpacked or archived.
 pub const CHART_DEPTH_MAX: usize = 10;
+/// Symbolic links on the way to one file, as in Linux.
+pub const LINK_HOPS_MAX: usize = 40;
 /// Paths scanned to find the files of a chart and its dependencies, counting a folder once per chart.
 pub const CHART_SCANNED_PATHS_MAX: usize = 10 * CHART_FILES_MAX;
 /// Direct and indirect `dependsOn` bundles whose CRDs a chart sees.

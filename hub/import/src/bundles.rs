@@ -7,7 +7,7 @@ use hub_core::source::catalog::API_VERSION;
 use serde_json::{Value as Json, json};
 
 use crate::finding::Finding;
-use crate::paths::{common_folder, free_name, label, relative};
+use crate::paths::{common_folder, label, relative};
 use crate::selectors::overlap;
 use crate::unit::{Chart, Engine, Unit};
 use crate::values::{self, Values};
@@ -24,7 +24,7 @@ pub(crate) fn declaration(kind: &str, name: &str, spec: Json) -> Json {
     json!({"apiVersion": API_VERSION, "kind": kind, "metadata": {"name": name}, "spec": spec})
 }
 
-/// Also returns the dependencies that no unit provides.
+/// The names are not unique yet. Also returns the dependencies that no unit provides.
 pub(crate) fn group(units: &[Unit]) -> (Vec<Bundle<'_>>, Vec<Finding>) {
     let mut providers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, unit) in units.iter().enumerate() {
@@ -61,7 +61,6 @@ pub(crate) fn group(units: &[Unit]) -> (Vec<Bundle<'_>>, Vec<Finding>) {
             }
         }
     }
-    name(&mut bundles);
     (bundles, missing)
 }
 
@@ -109,24 +108,6 @@ fn split_by_dependencies(mut group_of: Vec<usize>, needs: &[Vec<(usize, &Finding
     }
 }
 
-/// Makes the names unique, with the cluster's name where that tells the bundles apart.
-fn name(bundles: &mut [Bundle<'_>]) {
-    let mut variants: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
-    for bundle in bundles.iter() {
-        variants.entry(bundle.name.clone()).or_default().insert(&bundle.units[0].variant);
-    }
-    let mut taken = BTreeSet::new();
-    for bundle in bundles {
-        if let [only] = bundle.units[..]
-            && variants.get(&bundle.name).is_some_and(|variants| variants.len() > 1)
-        {
-            bundle.name = label(&format!("{}-{}", bundle.name, only.variant));
-        }
-        bundle.name = free_name(&bundle.name, |name| !taken.contains(name));
-        taken.insert(bundle.name.clone());
-    }
-}
-
 /// The bundle's `path`, from the root.
 pub(crate) fn folder<'a>(units: &[&'a Unit]) -> Option<&'a str> {
     units.iter().filter_map(|unit| unit.engine.folder()).reduce(common_folder)
@@ -148,7 +129,7 @@ fn shared_length<T: PartialEq>(units: &[&Unit], list: impl Fn(&Unit) -> &[T]) ->
 /// The fields of a Bundle that decide its objects, for a declaration in the folder `home`.
 pub(crate) fn content(units: &[&Unit], home: &str) -> Values {
     let (first, folder) = (units[0], folder(units).unwrap_or(home));
-    let files = |files: &[String]| files.iter().map(|file| relative(folder, file)).collect::<Vec<_>>();
+    let files = |files: &[String]| files.iter().map(|file| values_file(folder, file)).collect::<Vec<_>>();
     let patches = |patches: &[Json]| patches.iter().map(|patch| rebase(patch, folder)).collect::<Vec<_>>();
     let file_count = shared_length(units, |unit| &unit.values_files);
     let patch_count = shared_length(units, |unit| &unit.patches);
@@ -191,7 +172,14 @@ pub(crate) fn content(units: &[&Unit], home: &str) -> Values {
         }
         Engine::Kustomize { .. } if has_one_engine => drop(render.insert("kustomize".into(), json!({}))),
         Engine::Kustomize { .. } => {}
+        Engine::Remote { from, include, exclude } => {
+            (spec["from"], spec["include"], spec["exclude"]) =
+                (compact(from.clone()).into(), json!(include), json!(exclude));
+        }
         Engine::Helm { chart, release } => {
+            if let Chart::Remote(from) = chart {
+                spec["from"] = compact(from.clone()).into();
+            }
             let mut helm = chart_fields(chart);
             (helm["releaseName"], helm["values"]) = (json!(release), shared_values.into());
             helm["valuesFiles"] = files(&first.values_files[..file_count]).into();
@@ -202,7 +190,14 @@ pub(crate) fn content(units: &[&Unit], home: &str) -> Values {
     compact(spec)
 }
 
+fn values_file(folder: &str, file: &str) -> String {
+    if file.starts_with("$from/") { file.to_owned() } else { relative(folder, file) }
+}
+
 fn chart_fields(chart: &Chart) -> Json {
+    if let Chart::Exact(fields) = chart {
+        return fields.clone();
+    }
     let Chart::Published { url, name, version, credentials } = chart else { return json!({}) };
     let key = if url.starts_with("oci://") { "oci" } else { "repo" };
     json!({key: url, "chart": name, "version": version, "credentials": credentials})

@@ -7,31 +7,38 @@
 //! **Invariant:** a field is either read through `object::Field` or reported. A bundle that would differ from what the
 //! old tool deploys is written as a comment.
 
+mod applications;
 mod argocd;
 mod bundles;
+mod comments;
 mod context;
 mod declarations;
 mod finding;
 mod fleet;
 mod flux;
+mod folders;
 mod ignore_file;
 mod image_policies;
 mod inspect;
+mod names;
 mod object;
 mod overlay;
+mod ownership;
 mod paths;
 mod repository;
 mod selectors;
 mod unit;
 mod values;
+mod variable_sets;
 mod yaml_text;
 
 use hub_core::source::tree::Snapshot;
 
-pub use context::{Options, Programs};
+pub use applications::Application;
+pub use context::{Generated, Linted, Options, Programs, Root};
 pub use declarations::{Import, NewFile};
-pub use finding::{Finding, Level, Place};
-pub use paths::OUTPUT_FOLDER;
+pub use finding::{Cause, Finding, Level, Place};
+pub use paths::{OUTPUT_FOLDER, public_url};
 pub use repository::is_input;
 
 /// The tool to import from.
@@ -42,7 +49,7 @@ pub enum Tool {
     Fleet,
 }
 
-/// Translates a tree. `snapshot` must have the content of the files that [`is_input`] accepts.
+/// Translates a tree. `snapshot` must have the content of the links, and of the files that [`is_input`] accepts.
 #[must_use]
 pub fn translate(tool: Tool, snapshot: &Snapshot, options: &Options, programs: &dyn Programs) -> Import {
     let context = context::Context::new(snapshot, options, programs);
@@ -51,5 +58,10 @@ pub fn translate(tool: Tool, snapshot: &Snapshot, options: &Options, programs: &
         Tool::Flux => flux::read(&context),
         Tool::Fleet => fleet::read(&context),
     }
+    if tool == Tool::Flux && options.takes_over_releases {
+        context.units.borrow_mut().iter_mut().for_each(unit::Unit::take_over_release);
+    }
+    variable_sets::prepare(&context);
+    comments::move_all(&context);
     declarations::write(&context)
 }

@@ -1,12 +1,13 @@
 //! The result of reading one application for one set of clusters, independent of the tool that it came from.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use hub_core::source::selector::Selector;
 use serde_json::{Value as Json, json};
 
-use crate::finding::{Finding, Level, Place};
-use crate::object::Field;
+use crate::finding::{Cause, Finding, Level, Place};
+use crate::object::{Document, Field};
 use crate::values::Values;
 
 /// All paths are from the root of the tree.
@@ -26,15 +27,67 @@ pub(crate) struct Unit {
     pub(crate) values: Values,
     pub(crate) patches: Vec<Json>,
     pub(crate) variables: BTreeMap<String, String>,
-    /// The variables whose values the user must add.
+    /// The documents that its values were copied from, for their comments. Later ones override earlier ones.
+    pub(crate) documents: Vec<Rc<Document>>,
+    /// The variables that the cluster supplies.
+    pub(crate) supplied: BTreeMap<String, Supply>,
+    /// The variables that have no value in Git.
     pub(crate) unknown_variables: Vec<String>,
     /// The variables that appear in names or namespaces.
     pub(crate) identity_variables: Vec<String>,
     /// The names under which other units can depend on this one.
     pub(crate) provides: Vec<String>,
     pub(crate) needs: Vec<Dependency>,
+    /// The Git generator that gave it, and the folder that matched.
+    pub(crate) glob: Option<(Rc<FolderGlob>, String)>,
     /// The reasons why its bundle must not be deployed as it is.
     pub(crate) blockers: Vec<Finding>,
+}
+
+/// How the bundles of a Git generator depend on their folders. The names have the placeholders of `folders`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FolderGlob {
+    pub(crate) declaration: String,
+    pub(crate) include: Vec<String>,
+    pub(crate) exclude: Vec<String>,
+    /// All that match today.
+    pub(crate) folders: BTreeSet<String>,
+    pub(crate) units_per_folder: usize,
+    pub(crate) name: String,
+    pub(crate) namespace: Option<String>,
+    pub(crate) release: Option<String>,
+    /// Whether a folder's files decide its engine.
+    pub(crate) is_detected: bool,
+}
+
+/// The objects of a cluster that can have a variable's value, each as `NAMESPACE/NAME`. Later ones take precedence.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Supply {
+    pub(crate) config_maps: Vec<String>,
+    pub(crate) secrets: Vec<String>,
+    /// Equal for objects that have the same content, such as one manifest in several namespaces.
+    pub(crate) origins: Vec<String>,
+}
+
+impl Supply {
+    pub(crate) fn extend(&mut self, other: &Self) {
+        let add = |own: &mut Vec<String>, more: &[String]| {
+            let new: Vec<String> = more.iter().filter(|name| !own.contains(name)).cloned().collect();
+            own.extend(new);
+        };
+        add(&mut self.config_maps, &other.config_maps);
+        add(&mut self.secrets, &other.secrets);
+        add(&mut self.origins, &other.origins);
+    }
+}
+
+/// An application that did not become a unit.
+#[derive(Clone, Debug)]
+pub(crate) struct Missed {
+    pub(crate) name: String,
+    /// Empty if its clusters are unknown.
+    pub(crate) selectors: Vec<Selector>,
+    pub(crate) finding: Finding,
 }
 
 #[derive(Clone, Debug)]
@@ -47,7 +100,7 @@ pub(crate) struct Dependency {
 impl Dependency {
     pub(crate) fn new(name: String, field: &Field<'_>) -> Self {
         let advice = format!("{name} has no enabled bundle for the same clusters; add `dependsOn` once it has one");
-        Self { name, if_missing: field.finding(Level::Untranslated, &advice) }
+        Self { name, if_missing: field.finding(Level::Untranslated, &advice).because(Cause::Dependency) }
     }
 }
 
@@ -66,6 +119,12 @@ pub(crate) enum Engine {
         chart: Chart,
         release: String,
     },
+    /// Manifests or a kustomization elsewhere. `from` is the bundle's field.
+    Remote {
+        from: Json,
+        include: Vec<String>,
+        exclude: Vec<String>,
+    },
 }
 
 impl Default for Engine {
@@ -79,13 +138,13 @@ impl Engine {
         Self::Manifests { folder: folder.to_owned(), include: Vec::new(), exclude: Vec::new() }
     }
 
-    /// `None` for a published chart.
+    /// `None` for content that is not in this repository.
     pub(crate) fn folder(&self) -> Option<&str> {
         match self {
             Self::Manifests { folder, .. }
             | Self::Kustomize { folder }
             | Self::Helm { chart: Chart::Folder(folder), .. } => Some(folder),
-            Self::Helm { .. } => None,
+            Self::Helm { .. } | Self::Remote { .. } => None,
         }
     }
 }
@@ -93,7 +152,16 @@ impl Engine {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Chart {
     Folder(String),
-    Published { url: String, name: String, version: String, credentials: Option<String> },
+    Published {
+        url: String,
+        name: String,
+        version: String,
+        credentials: Option<String>,
+    },
+    /// In another Git repository; the bundle's `from`.
+    Remote(Json),
+    /// The fields of `render.helm` that name an archive's URL or an OCI digest.
+    Exact(Json),
 }
 
 /// The settings that are the same for all clusters of a bundle.
@@ -101,6 +169,8 @@ pub(crate) enum Chart {
 pub(crate) struct Settings {
     pub(crate) namespace: Option<String>,
     pub(crate) service_account: Option<String>,
+    /// The Helm release to take over.
+    pub(crate) helm_release: Option<String>,
     pub(crate) kube_version: Option<String>,
     pub(crate) api_versions: Vec<String>,
     pub(crate) ignore: Vec<Json>,
@@ -113,6 +183,26 @@ pub(crate) struct Settings {
 }
 
 impl Unit {
+    /// Recognises the unit in a later import. It is stored, so its form must not change.
+    pub(crate) fn id(&self) -> String {
+        let kind = if self.is_chart() { "chart" } else { "manifests" };
+        format!("{}/{}/{}/{kind}", self.variant, self.settings.namespace.as_deref().unwrap_or_default(), self.name)
+    }
+
+    pub(crate) fn is_chart(&self) -> bool {
+        matches!(self.engine, Engine::Helm { .. })
+    }
+
+    pub(crate) fn targets(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.selectors.iter().any(|selector| selector.matches(labels))
+    }
+
+    pub(crate) fn take_over_release(&mut self) {
+        if let Engine::Helm { release, .. } = &self.engine {
+            self.settings.helm_release = Some(release.clone());
+        }
+    }
+
     pub(crate) fn block(&mut self, field: &Field<'_>, text: &str) {
         self.blockers.push(field.finding(Level::Disabled, text));
     }

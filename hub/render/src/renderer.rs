@@ -1,5 +1,6 @@
 //! The entry point for rendering: fetches an input's remote charts and runs the engine.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::desired::lock::LOCK_FILE;
@@ -8,8 +9,8 @@ use hub_core::desired::{RenderInput, Tools};
 use crate::chart_cache::ChartCache;
 use crate::decryption::{Decryption, DecryptionKeys};
 use crate::engine::encrypted;
-use crate::engine::input::{Files, Read, archive_path};
-use crate::error::{RenderError, at_file, too_many_bytes};
+use crate::engine::input::{Files, Read, archive_path, verify_copy};
+use crate::error::{RenderError, at_file, hold_bundle, too_many_bytes};
 use crate::exec::{Programs, Runner};
 use crate::limits;
 use crate::rendered::Rendered;
@@ -80,11 +81,18 @@ impl Renderer {
         decryption: Decryption<'_>,
     ) -> Result<Rendered, RenderError> {
         let archives = self.archives(input)?;
+        let inputs = [input].into_iter().chain(input.baseline.as_deref());
+        let links: BTreeMap<&str, &str> = inputs
+            .flat_map(RenderInput::all_files)
+            .filter_map(|file| Some((&*file.path, file.target.as_deref()?)))
+            .collect();
         let read = |path: &str| {
+            let path = links.get(path).copied().unwrap_or(path);
             archives.get(path).cloned().or_else(|| read(path)).or_else(|| self.provider_archive(input, path))
         };
         let render =
             |input: &RenderInput| encrypted::render(Runner::new(&self.programs, is_wanted, decryption), input, &read);
+        verify_copy(input, &read).map_err(|defects| hold_bundle(input, defects))?;
         let rendered = render(input)?;
         crate::baseline::check(input, &rendered, render)?;
         crate::supplied::check(input, &rendered, render)?;

@@ -4,12 +4,14 @@
 //! it includes text from clusters and repositories. JSON and YAML keep the original values.
 
 pub mod access;
+pub mod comparison;
 pub mod detail;
 pub mod document;
 pub(crate) mod field_diff;
 pub mod fields;
 pub mod history;
 pub mod images;
+pub mod import_causes;
 pub mod list;
 pub mod objects;
 pub mod plan;

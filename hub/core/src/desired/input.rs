@@ -52,7 +52,7 @@ impl RenderInput {
     /// Its own files and those of its providers.
     pub fn all_files(&self) -> impl Iterator<Item = &InputFile> {
         let providers = self.providers.iter().filter_map(|provider| provider.input.as_deref());
-        self.files.iter().chain(providers.flat_map(|input| &input.files))
+        self.files.iter().chain(self.additions.other_files()).chain(providers.flat_map(|input| &input.files))
     }
 
     /// The charts to fetch: origin, name of the credentials, and digest.
@@ -91,9 +91,39 @@ pub struct Additions {
     pub bases: BTreeMap<String, Base>,
     /// Folders of the components that overrides add.
     pub components: Vec<String>,
+    /// The folders that kustomizations reach through symbolic links, by the path that they name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub linked_folders: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub broken_links: Vec<BrokenLink>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy: Option<PinnedCopy>,
+}
+
+/// The stored copy of a bundle's `from`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct PinnedCopy {
+    pub url: String,
+    pub base: Base,
+    /// The files that the engine does not read. They are needed to verify the digest.
+    pub other_files: Vec<InputFile>,
+}
+
+/// A link in a chart that cannot be followed. Only the renderer sees all templates, and so whether it matters.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct BrokenLink {
+    /// The chart's folder.
+    pub chart: String,
+    /// Relative to `chart`.
+    pub path: String,
+    pub message: String,
 }
 
 impl Additions {
+    pub(super) fn other_files(&self) -> impl Iterator<Item = &InputFile> {
+        self.copy.iter().flat_map(|copy| &copy.other_files)
+    }
+
     pub(super) fn extend(&mut self, other: &Self) {
         fn add<T: Clone + PartialEq>(to: &mut Vec<T>, items: &[T]) {
             for item in items {
@@ -105,6 +135,8 @@ impl Additions {
         add(&mut self.subcharts, &other.subcharts);
         add(&mut self.inflations, &other.inflations);
         add(&mut self.components, &other.components);
+        add(&mut self.broken_links, &other.broken_links);
+        self.linked_folders.extend(other.linked_folders.clone());
         self.bases.extend(other.bases.clone());
     }
 }
@@ -138,12 +170,26 @@ pub struct Base {
     pub digest: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct InputFile {
     /// Relative to the source's path.
     pub path: String,
     /// The Git blob id.
     pub id: String,
+    /// The file's own path, if `path` reaches it through a symbolic link.
+    pub target: Option<String>,
+}
+
+impl InputFile {
+    pub(super) fn new(path: &str, stored: &str, id: &str) -> Self {
+        Self { path: path.to_owned(), id: id.to_owned(), target: (stored != path).then(|| stored.to_owned()) }
+    }
+
+    /// The path under which a snapshot has the content.
+    #[must_use]
+    pub fn stored_path(&self) -> &String {
+        self.target.as_ref().unwrap_or(&self.path)
+    }
 }
 
 /// The engine that turns files into objects.

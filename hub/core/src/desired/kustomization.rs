@@ -2,6 +2,7 @@
 //! remote and unpinned, or would run a program are reported as defects with their line.
 
 mod helm_charts;
+mod plugins;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -18,6 +19,7 @@ use crate::limits;
 use crate::source::catalog::Defect;
 use crate::source::tree::Snapshot;
 use crate::source::yaml::{self, Data, Node};
+pub use plugins::{is_chart_generator, is_ksops};
 
 /// The file names that Kustomize accepts.
 pub const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
@@ -34,6 +36,7 @@ pub(super) struct Closure {
     pub(super) additions: Additions,
     pub(super) remotes: Remotes,
     pub(super) scanned_paths: usize,
+    pub(super) has_links: bool,
 }
 
 pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &ListedVariables) -> Closure {
@@ -57,6 +60,7 @@ pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &ListedVariables)
         additions: take(&mut reader.additions),
         remotes: take(&mut reader.remotes),
         scanned_paths: reader.scanned_paths,
+        has_links: reader.has_links,
         files: reader.files(),
     }
 }
@@ -64,7 +68,7 @@ pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &ListedVariables)
 /// The files that the kustomization in a folder reads. The list can grow until the snapshot has the content of them all.
 #[must_use]
 pub fn base_files(root: &str, snapshot: &Snapshot) -> BTreeSet<String> {
-    closure(root, snapshot, &ListedVariables::new()).files.into_iter().map(|file| file.path).collect()
+    closure(root, snapshot, &ListedVariables::new()).files.into_iter().map(|file| file.stored_path().clone()).collect()
 }
 
 struct Walk<'a> {
@@ -214,15 +218,17 @@ impl Walk<'_> {
         }
         self.generators(locate(0), root);
         self.helm_charts(locate(0), root);
+        self.chart_generators(locate(0), root);
     }
 
     /// Follows a URL to the copy that `drover lock` stored.
     fn remote(&mut self, location: Location<'_>, url: &str, accepts: Accepts) {
-        let RemoteBase { folder, path, .. } = match RemoteBase::parse(url) {
+        let base = match RemoteBase::parse(url) {
             Ok(base) => base,
             Err(message) => return self.reject(location, message),
         };
-        self.reader.remotes.bases.insert(url.to_owned());
+        let (folder, path) = (base.folder.clone(), base.path.clone());
+        self.reader.remotes.bases.insert(url.to_owned(), base);
         let digest = self.reader.lock().bases.get(url).map(|locked| locked.digest.clone());
         let target = join(&folder, &path).filter(|target| self.reader.kind_at(target) != PathKind::Missing);
         let (Some(digest), Some(target)) = (digest, target) else {
@@ -240,15 +246,23 @@ impl Walk<'_> {
     /// Follows one path in a kustomization.
     fn entry(&mut self, location: Location<'_>, path: &str, accepts: Accepts) {
         let target = join(location.folder, path);
+        let stored = match self.reader.try_resolve(target.as_deref().unwrap_or_default()) {
+            Ok(stored) => stored,
+            Err(error) => return self.reject(location, &error.to_string()),
+        };
         let found = target.as_deref().map_or(PathKind::Missing, |target| self.reader.kind_at(target));
         let problem = match (target, found) {
             (Some(target), PathKind::File) if accepts != Accepts::Folder => return self.reader.add_file(&target),
             (Some(target), PathKind::Folder) if accepts != Accepts::File => {
-                return self.folder(&target, Some(location));
+                // As in Kustomize, the paths of a linked kustomization start at its real folder.
+                if stored != target {
+                    self.reader.additions.linked_folders.insert(target, stored.clone());
+                }
+                return self.folder(&stored, Some(location));
             }
             (_, PathKind::File) => "is a file, but this field needs a folder",
             (_, PathKind::Folder) => "is a folder, but this field needs a file",
-            (_, PathKind::Link) => "goes through a symbolic link, which Drover does not follow",
+            (_, PathKind::Link) => return,
             (_, PathKind::Submodule) => "is in a Git submodule, which Drover does not read; copy the files instead",
             (_, PathKind::Missing) if is_remote(path) => return self.remote(location, path, accepts),
             (None, PathKind::Missing) => "is outside the source",
@@ -282,7 +296,7 @@ impl Walk<'_> {
         for document in yaml::read(bytes).unwrap_or_default() {
             let annotations = document.root.at(["metadata", "annotations"]);
             for name in ["config.kubernetes.io/function", "config.k8s.io/function"] {
-                if annotations.is_some_and(|all| all.get(name).is_some()) {
+                if annotations.is_some_and(|all| all.get(name).is_some()) && !is_ksops(&document.root) {
                     let message = "the plugin would run a program or container, which Drover does not allow";
                     self.reader.defect(location.file, location.line.max(document.line), message);
                 }

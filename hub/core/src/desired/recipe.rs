@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use proto_model::Settings;
 
+use super::collector::InputCollector;
 use super::early_binding::NeededVariable;
-use super::input::{Additions, Engine, InputFile, Patch, Values};
+use super::input::{Additions, Engine, InputFile, Patch, PinnedCopy, Values};
 use super::remote::Remotes;
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Declared, Defect};
@@ -37,6 +38,8 @@ pub struct Recipe {
     pub decryption_key: Option<String>,
     /// The name and version of its Helm chart, for display.
     pub chart: Option<String>,
+    /// Whether a symbolic link was met while collecting its files.
+    pub(super) follows_links: bool,
 }
 
 /// An engine and the files that it reads.
@@ -68,7 +71,7 @@ impl OverrideInput {
 
 impl Recipe {
     pub fn files(&self) -> impl Iterator<Item = &InputFile> {
-        let own = self.engine_inputs.iter().flat_map(|input| &input.files);
+        let own = self.engine_inputs.iter().flat_map(|input| input.files.iter().chain(input.additions.other_files()));
         own.chain(self.overrides.iter().flat_map(|extra| &extra.files))
     }
 
@@ -123,6 +126,18 @@ pub(super) struct RecipeBuild {
     pub(super) scanned_paths: usize,
     pub(super) remotes: Remotes,
     pub(super) values_bytes: usize,
+    /// Set for a bundle with `from`.
+    pub(super) copy: Option<PinnedCopy>,
+}
+
+impl RecipeBuild {
+    /// Takes over a collector's defects, requests and counts.
+    pub(super) fn absorb(&mut self, reader: &mut InputCollector<'_>) {
+        self.needed_files.append(&mut reader.needed_files);
+        self.defects.append(&mut reader.defects);
+        self.scanned_paths += reader.scanned_paths;
+        self.recipe.follows_links |= reader.has_links;
+    }
 }
 
 #[derive(Clone, Copy)]

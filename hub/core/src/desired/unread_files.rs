@@ -14,7 +14,7 @@ use crate::source::tree::{Snapshot, is_vendored};
 #[must_use]
 pub fn unread_files(catalog: &Catalog, wanted: &SourceRecipes, snapshot: &Snapshot) -> BTreeMap<String, &'static str> {
     let mut used: BTreeSet<String> =
-        wanted.recipes.values().flat_map(Recipe::files).map(|file| file.path.clone()).collect();
+        wanted.recipes.values().flat_map(Recipe::files).map(|file| file.stored_path().clone()).collect();
     let mut boundaries = catalog.boundaries.clone();
     for item in catalog.bundles.values() {
         let Some(folder) = directory(&item.file, &item.spec.path) else { continue };
@@ -26,7 +26,10 @@ pub fn unread_files(catalog: &Catalog, wanted: &SourceRecipes, snapshot: &Snapsh
     let mut found = BTreeMap::new();
     for (name, recipe) in &wanted.recipes {
         let Some(Ok(exclude)) = catalog.bundles.get(name).map(|item| globset(&item.spec.exclude)) else { continue };
-        let is_plain = recipe.engine_inputs.iter().any(|engine_input| engine_input.engine == Engine::Manifests);
+        let is_plain = recipe
+            .engine_inputs
+            .iter()
+            .any(|input| input.engine == Engine::Manifests && input.additions.copy.is_none());
         for (path, file) in below(snapshot, &recipe.path) {
             if !file.mode.is_file()
                 || used.contains(path)

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use hub_core::desired::RenderInput;
-use hub_core::source::catalog::{Defect, DefectReason};
+use hub_core::source::catalog::Defect;
 use serde_json::{Map, Value as Json};
 
 use super::graph;
 use crate::engine::helm;
-use crate::engine::input::{Files, Read, folder_digest, join, resolve};
+use crate::engine::input::{Files, Read, join, resolve, verify_base};
 use crate::error::{RenderError, at_file, too_many_bytes};
 use crate::exec::Runner;
 use crate::limits;
@@ -45,14 +45,7 @@ const PATH_FIELDS: [&str; 19] = [
 
 /// Checks the stored copies of remote bases against `drover.lock`.
 pub(super) fn verify_bases(input: &RenderInput, files: &Files) -> Result<(), Vec<Defect>> {
-    for (url, base) in &input.additions.bases {
-        if folder_digest(files, &base.folder) != base.digest {
-            let message =
-                format!("this copy of {url} does not match drover.lock; run `drover lock` and commit all its files");
-            return Err(vec![at_file(&base.folder, message).with_reason(DefectReason::NotPinned)]);
-        }
-    }
-    Ok(())
+    input.additions.bases.iter().try_for_each(|(url, base)| verify_base(url, base, files))
 }
 
 /// The output of `helmCharts`, by the file of the kustomization.
@@ -124,7 +117,7 @@ pub(super) fn rewrite(
         if entry.folder == root {
             let listed = |folder: &String| {
                 let mut paths = entry.root.list("components").iter().filter_map(|node| resolve(root, node.text()?));
-                paths.any(|path| path == *folder)
+                paths.any(|path| input.additions.linked_folders.get(&path).unwrap_or(&path) == folder)
             };
             for component in input.additions.components.iter().filter(|folder| !listed(folder)) {
                 append(fields, "components", relative(root, component));
@@ -149,6 +142,9 @@ pub(super) fn original_paths(error: &str) -> String {
 fn local_path(input: &RenderInput, folder: &str, written: &str, files: &mut Files) -> Option<String> {
     let base = input.additions.bases.get(written);
     let target = base.map(|base| base.target.clone()).or_else(|| resolve(folder, written))?;
+    if let Some(stored) = input.additions.linked_folders.get(&target) {
+        return Some(relative(folder, stored));
+    }
     let is_inside = folder.is_empty() || target.starts_with(&format!("{folder}/"));
     let Some(bytes) = files.get(&target).filter(|_| !is_inside).cloned() else {
         return base.map(|_| relative(folder, &target));
