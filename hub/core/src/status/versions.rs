@@ -168,49 +168,61 @@ impl Matrix<'_> {
         confirmed: &RoaringBitmap,
         pattern: Option<&ImagePattern>,
     ) -> Cell<'a> {
-        let (mut members, mut unreported) = (Vec::with_capacity(selected.len() as usize), 0);
-        for cluster in selected {
-            let before = members.len();
-            if let Some(version) = table.applied.get(&cluster) {
-                members.push(Member { is_partial: false, version, cluster });
-            }
-            if let Some(versions) = table.partial.get(&cluster) {
-                members.extend(versions.iter().map(|version| Member { is_partial: true, version, cluster }));
-            }
-            unreported += u64::from(members.len() == before);
-        }
-        members.sort_by_key(Member::key);
-        let mut shared: Vec<&[Member<'a>]> = members.chunk_by(|one, next| one.key() == next.key()).collect();
+        let matches =
+            |version: &Version| pattern.is_none_or(|one| version.images.iter().any(|image| one.matches(image)));
+        let common = table.common.iter().filter(|(version, _)| matches(version));
+        let mut listed: Vec<_> = common.map(|(version, clusters)| (false, &**version, selected & clusters)).collect();
+        listed.retain(|(.., clusters)| !clusters.is_empty());
+
+        let (members, mut unreported) = rare_members(table, selected);
+        let rare = members.chunk_by(|one, next| one.key() == next.key());
+        let mut rare: Vec<&[Member<'a>]> = rare.filter(|same| matches(same[0].version)).collect();
         let mut clusters = selected.len();
-        if let Some(pattern) = pattern {
-            shared.retain(|same| same[0].version.images.iter().any(|image| pattern.matches(image)));
-            let mut matching: Vec<u32> = shared.iter().copied().flatten().map(|member| member.cluster).collect();
+        if pattern.is_some() {
+            let mut matching: Vec<u32> = rare.iter().copied().flatten().map(|member| member.cluster).collect();
             matching.sort_unstable();
-            matching.dedup();
-            (clusters, unreported) = (matching.len() as u64, 0);
+            let matching = listed.iter().fold(RoaringBitmap::from_iter(matching), |all, (.., clusters)| all | clusters);
+            (clusters, unreported) = (matching.len(), 0);
         }
-        let rank = |same: &&[Member<'a>]| (same[0].is_partial, Reverse(same.len()), same[0].cluster, same[0].version);
-        let versions_omitted = shared.len().saturating_sub(limits::CELL_VERSIONS_MAX) as u64;
-        if versions_omitted > 0 {
-            shared.select_nth_unstable_by_key(limits::CELL_VERSIONS_MAX, rank);
-            shared.truncate(limits::CELL_VERSIONS_MAX);
+        let versions_omitted = (listed.len() + rare.len()).saturating_sub(limits::CELL_VERSIONS_MAX) as u64;
+        if rare.len() > limits::CELL_VERSIONS_MAX {
+            let rank =
+                |same: &&[Member<'a>]| (same[0].is_partial, Reverse(same.len()), same[0].cluster, same[0].version);
+            rare.select_nth_unstable_by_key(limits::CELL_VERSIONS_MAX, rank);
+            rare.truncate(limits::CELL_VERSIONS_MAX);
         }
-        shared.sort_unstable_by_key(rank);
-        let versions = shared.into_iter().map(|same| {
-            let names = same.iter().filter_map(|member| self.axes.fleet.names.get(&member.cluster));
+        for same in rare {
+            listed.push((same[0].is_partial, same[0].version, same.iter().map(|member| member.cluster).collect()));
+        }
+        listed.sort_by_key(|(is_partial, version, same)| (*is_partial, Reverse(same.len()), same.min(), *version));
+        let versions = listed.into_iter().take(limits::CELL_VERSIONS_MAX).map(|(is_partial, version, same)| {
+            let names = same.iter().filter_map(|cluster| self.axes.fleet.names.get(&cluster));
             VersionCount {
-                version: same[0].version,
-                is_partial: same[0].is_partial,
-                clusters: same.len() as u64,
+                version,
+                is_partial,
+                clusters: same.len(),
                 example_clusters: names.take(limits::VERSION_EXAMPLE_CLUSTERS_MAX).map(String::as_str).collect(),
-                offline: count_in(same, &self.axes.offline),
-                unconfirmed: same.len() as u64 - count_in(same, confirmed),
+                offline: same.intersection_len(&self.axes.offline),
+                unconfirmed: same.difference_len(confirmed),
             }
         });
         Cell { bundle, group, versions: versions.collect(), versions_omitted, clusters, unreported }
     }
 }
 
-fn count_in(members: &[Member<'_>], clusters: &RoaringBitmap) -> u64 {
-    members.iter().filter(|member| clusters.contains(member.cluster)).count() as u64
+/// The versions that `table.common` lacks, sorted by key and cluster, and the number of clusters without any version.
+fn rare_members<'a>(table: &'a VersionTable, selected: &RoaringBitmap) -> (Vec<Member<'a>>, u64) {
+    let (mut members, mut unreported) = (Vec::new(), 0);
+    for cluster in selected - &table.only_common {
+        let before = members.len();
+        if let Some(version) = table.applied.get(&cluster).filter(|version| !table.is_common(version)) {
+            members.push(Member { is_partial: false, version, cluster });
+        }
+        if let Some(versions) = table.partial.get(&cluster) {
+            members.extend(versions.iter().map(|version| Member { is_partial: true, version, cluster }));
+        }
+        unreported += u64::from(members.len() == before);
+    }
+    members.sort_by_key(Member::key);
+    (members, unreported)
 }

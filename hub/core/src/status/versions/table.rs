@@ -11,9 +11,16 @@ use super::{Bodies, Version};
 use crate::state::command::Pair;
 use crate::state::{Bundle, Column, Deployed, Fleet};
 
+/// A version is common if at least one in this many clusters has it.
+const COMMON_SHARE: usize = 32;
+
 #[derive(Default)]
 pub(super) struct VersionTable {
     pub(super) applied: Column<Arc<Version>>,
+    /// All clusters that have applied each common version, so that a query need not visit them.
+    pub(super) common: Vec<(Arc<Version>, RoaringBitmap)>,
+    /// Clusters that have a common version and no partial one.
+    pub(super) only_common: RoaringBitmap,
     /// No list is empty or repeats the applied version.
     pub(super) partial: Column<Vec<Arc<Version>>>,
     /// Clusters that have applied their assignment and have not drifted.
@@ -58,8 +65,28 @@ impl VersionTable {
         let mut update = Update { fleet, bundle, bodies, known: BTreeMap::new() };
         stale.iter().for_each(|cluster| self.derive(&mut update, cluster));
         drop(update);
+        self.common.clear();
         self.distinct.retain(|version| Arc::strong_count(version) > 1);
         self.templates.trim();
+        self.collect_common();
+    }
+
+    fn collect_common(&mut self) {
+        let least = (self.applied.len() / COMMON_SHARE).max(2);
+        // `distinct` holds one reference, and each cluster another.
+        let common = self.distinct.iter().filter(|version| Arc::strong_count(version) > least);
+        self.common = common.map(|version| (Arc::clone(version), RoaringBitmap::new())).collect();
+        for (cluster, version) in &self.applied {
+            if let Some((_, clusters)) = self.common.iter_mut().find(|(common, _)| Arc::ptr_eq(common, version)) {
+                clusters.insert(*cluster);
+            }
+        }
+        let all = self.common.iter().fold(RoaringBitmap::new(), |all, (_, clusters)| all | clusters);
+        self.only_common = all - self.partial.keys().collect::<RoaringBitmap>();
+    }
+
+    pub(super) fn is_common(&self, version: &Arc<Version>) -> bool {
+        self.common.iter().any(|(common, _)| Arc::ptr_eq(common, version))
     }
 
     fn derive(&mut self, update: &mut Update<'_>, cluster: u32) {
