@@ -228,6 +228,10 @@ pub const NOTIFICATION_RETRY_AFTER_SECS_MAX: u64 = 3_600;
 pub const SUPERSEDED_PENDING_SECS_MAX: u64 = 3_600;
 /// Commits besides the head whose status may be pending, per source and Notification.
 pub const SUPERSEDED_PENDING_COMMITS_MAX: usize = 5;
+/// Replaces [`SUPERSEDED_PENDING_SECS_MAX`] where the status covers a stage of a promotion.
+pub const STAGED_PENDING_SECS_MAX: u64 = 14 * 86_400;
+/// Replaces [`SUPERSEDED_PENDING_COMMITS_MAX`] there. It is below the number of heads that a source remembers.
+pub const STAGED_PENDING_COMMITS_MAX: usize = 40;
 
 /// Entries in a Cluster's `mayEnroll`, and in each list of one entry.
 pub const ENROLL_GRANT_ENTRIES_MAX: usize = 100;

@@ -6,7 +6,7 @@ use super::subscriptions::Subscription;
 use super::{Scan, queue, rollouts};
 use crate::limits;
 use crate::state::notifications::{Change, Phase, ReportedStatuses, StatusState, Subject};
-use crate::state::{Fleet, Source};
+use crate::state::{Bundle, Fleet, Source};
 use crate::status::{CommitQuery, CommitState, StatusSource, commit_status};
 
 const PENDING: &str = "deployment in progress";
@@ -49,6 +49,7 @@ fn advance<S: StatusSource>(
     let mut statuses = Statuses { key: &key, receiver, changes: Vec::new() };
     let outcome = |commit: &str| outcome(scan, (name, source), subscription, commit);
     let mut superseded = last.map(|last| last.superseded.clone()).unwrap_or_default();
+    let (commits_max, secs_max) = pending_limits(scan.fleet, name, subscription);
     let mut unreported = Vec::new();
     if let Some(last) = last.filter(|last| last.head != *head) {
         superseded.extend((last.state == StatusState::Pending).then(|| (last.head.clone(), scan.now_unix_millis)));
@@ -58,9 +59,9 @@ fn advance<S: StatusSource>(
         superseded.extend(unreported.iter().rev().map(|commit| ((*commit).clone(), scan.now_unix_millis)));
     }
     superseded.retain(|(commit, _)| commit != head);
-    let mut excess = superseded.len().saturating_sub(limits::SUPERSEDED_PENDING_COMMITS_MAX);
+    let mut excess = superseded.len().saturating_sub(commits_max);
     superseded.retain(|(commit, since)| {
-        let is_overdue = excess > 0 || scan.now_unix_millis >= since + limits::SUPERSEDED_PENDING_SECS_MAX * 1_000;
+        let is_overdue = excess > 0 || scan.now_unix_millis >= since + secs_max * 1_000;
         excess = excess.saturating_sub(1);
         let canceled = || is_overdue.then(|| (StatusState::Canceled, format!("superseded by commit {head:.8}")));
         let ended = outcome(commit).or_else(canceled);
@@ -107,11 +108,22 @@ fn outcome<S: StatusSource>(
     }
 }
 
-fn has_stopped_rollout(fleet: &Fleet, source: &str, subscription: &Subscription) -> bool {
+fn selected<'a>(fleet: &'a Fleet, source: &str, subscription: &Subscription) -> impl Iterator<Item = &'a Bundle> {
     let prefix = format!("{source}/");
-    let own = fleet.bundles.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
-    let selected = own.filter(|(name, _)| subscription.spec.selects_bundle(name));
-    let mut rollouts = selected.filter_map(|(_, bundle)| rollouts::current(bundle));
+    let own = fleet.bundles.range(prefix.clone()..).take_while(move |(name, _)| name.starts_with(&prefix));
+    own.filter(move |(name, _)| subscription.spec.selects_bundle(name)).map(|(_, bundle)| &**bundle)
+}
+
+/// How many commits before the head can stay pending, and for how long. A stage deploys such commits as a rule.
+fn pending_limits(fleet: &Fleet, source: &str, subscription: &Subscription) -> (usize, u64) {
+    match selected(fleet, source, subscription).any(|bundle| bundle.stage.is_some()) {
+        true => (limits::STAGED_PENDING_COMMITS_MAX, limits::STAGED_PENDING_SECS_MAX),
+        false => (limits::SUPERSEDED_PENDING_COMMITS_MAX, limits::SUPERSEDED_PENDING_SECS_MAX),
+    }
+}
+
+fn has_stopped_rollout(fleet: &Fleet, source: &str, subscription: &Subscription) -> bool {
+    let mut rollouts = selected(fleet, source, subscription).filter_map(rollouts::current);
     rollouts.any(|rollout| rollout.is_rollback || matches!(rollout.phase, Phase::Failed | Phase::Aborted))
 }
 
