@@ -5,7 +5,7 @@ use std::{env, error, fs};
 
 use prost::Message as _;
 
-const FILES: [&str; 17] = [
+const FILES: &[&str] = &[
     "drover/access/v1/access.proto",
     "drover/sync/v1/sync.proto",
     "drover/sync/v1/logs.proto",
@@ -15,11 +15,13 @@ const FILES: [&str; 17] = [
     "drover/enroll/v1/enroll.proto",
     "drover/control/v1/control.proto",
     "drover/control/v1/incident.proto",
+    "drover/control/v1/promotion.proto",
     "drover/peer/v1/peer.proto",
     "drover/status/v1/comparison.proto",
     "drover/status/v1/details.proto",
     "drover/status/v1/objects.proto",
     "drover/status/v1/preview.proto",
+    "drover/status/v1/stages.proto",
     "drover/status/v1/status.proto",
     "drover/status/v1/types.proto",
     "drover/status/v1/versions.proto",

@@ -494,6 +494,7 @@ fn schemas_are_up_to_date() {
         ("rollouts", schemars::schema_for!(rollout::Rollouts)),
         ("rollout", schemars::schema_for!(rollout::Rollout)),
         ("rollout-diff", schemars::schema_for!(output::preview::Preview)),
+        ("stages", schemars::schema_for!(output::stages::Stages)),
         ("wait", schemars::schema_for!(rollout::CommitStatus)),
         ("history", schemars::schema_for!(rollout::History)),
         ("simulation", schemars::schema_for!(rollout::Simulation)),

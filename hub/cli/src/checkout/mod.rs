@@ -5,6 +5,7 @@ pub mod lint;
 pub mod lock;
 pub mod plan;
 pub mod plan_text;
+mod promotions;
 pub mod render;
 pub mod simulate;
 

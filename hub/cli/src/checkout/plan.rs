@@ -66,7 +66,7 @@ pub async fn run(arguments: Arguments) -> Result<ExitCode> {
         }
         None => (None, Worktree::load_after(&arguments.source, &role, Some(before.catalog()), &renderer)?),
     };
-    let plan = document(plan::plan(&before, &after), against, commit);
+    let plan = super::promotions::add(document(plan::plan(&before, &after), against, commit), &after);
     match arguments.format {
         OutputFormat::Text => output::write(&text(&plan, DisplayOptions::for_stdout()))?,
         OutputFormat::Markdown => {
@@ -142,6 +142,7 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
         commit,
         changes: plan.changes.into_iter().map(change).collect(),
         encrypted_values: plan.encrypted.into_iter().map(encrypted_value).collect(),
+        promotions: Vec::new(),
         holds: plan.holds.into_iter().map(hold).collect(),
         held: plan.held.into_iter().map(|(bundle, why)| document::Held { bundle, reason: why }).collect(),
         defects: plan.defects.iter().map(defect).collect(),

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 
 use proto_model::printable;
 
+use super::promotions;
 use crate::output::plan::{Change, GuardHold, Object, Plan};
 use crate::output::table::{DisplayOptions, Tone};
 use crate::output::{count, defect_line};
@@ -53,6 +54,9 @@ pub fn text(plan: &Plan, display: DisplayOptions) -> String {
     }
     for line in describe_encrypted(plan) {
         let _ = writeln!(out, "{} {}", paint(Tone::Busy, "encrypted:"), printable::line(&line));
+    }
+    for promotion in &plan.promotions {
+        let _ = writeln!(out, "{} {}", paint(Tone::Busy, "promotion:"), promotions::describe(promotion));
     }
     for hold in &plan.holds {
         let _ = writeln!(out, "{} {}", paint(Tone::Bad, "guard:"), describe_hold(hold));

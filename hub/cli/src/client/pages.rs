@@ -81,5 +81,6 @@ lists! {
     sources, sources_where: list_sources(ListSourcesRequest) -> ListSourcesResponse;
     bundles, bundles_where: list_bundle_details(ListBundleDetailsRequest) -> ListBundleDetailsResponse;
     rollouts, rollouts_where: list_rollout_details(ListRolloutDetailsRequest) -> ListRolloutDetailsResponse;
+    stages, stages_where: list_stages(ListStagesRequest) -> ListStagesResponse;
     tokens, tokens_where: list_join_tokens(ListJoinTokensRequest) -> ListJoinTokensResponse;
 }

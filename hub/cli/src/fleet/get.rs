@@ -14,7 +14,7 @@ use proto_wire::status::{
 };
 
 use super::selection::Selection;
-use super::{events, fields, images, objects, records, short, tone, versions};
+use super::{events, fields, images, objects, records, short, stages, tone, versions};
 use crate::client::Client;
 use crate::fleet::shown_commit;
 use crate::output::list::ListOutput;
@@ -34,6 +34,11 @@ pub enum Resource {
     /// hold in `drover status`. With -l, only the matching clusters are counted.
     #[command(alias = "bundle")]
     Bundles(BundleArguments),
+    /// List the stages of promotions, and the commits that are waiting for each
+    ///
+    /// COMMIT is the one that the stage runs or is rolling out, and NEXT the newest that the previous stage has proven.
+    #[command(alias = "stage")]
+    Stages(stages::Arguments),
     /// List a bundle's objects in one cluster with their health, worst first
     ///
     /// The cluster's spoke is asked each time, and masks secrets. Exits 8 if the spoke does not answer.
@@ -115,6 +120,7 @@ impl BundleArguments {
 pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
     match resource {
         Resource::Objects(arguments) => return objects::run(client, arguments).await,
+        Resource::Stages(arguments) => return stages::run(client, arguments).await,
         Resource::Versions(arguments) => return versions::run(client, arguments).await,
         Resource::Fields(arguments) => return Box::pin(fields::run(client, arguments)).await,
         Resource::Images { output } => return images::run(client, output).await,

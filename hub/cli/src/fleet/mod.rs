@@ -12,6 +12,7 @@ pub mod logs;
 pub mod objects;
 pub mod records;
 pub mod selection;
+pub mod stages;
 pub mod status;
 pub mod summary;
 pub mod suspend;

@@ -21,6 +21,7 @@ pub mod record;
 pub mod rollout;
 pub mod scaffold;
 pub mod screen;
+pub mod stages;
 pub mod summary;
 pub mod table;
 pub mod time;

@@ -18,6 +18,9 @@ pub struct Plan {
     /// Changes to encrypted Helm values and generator inputs. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub encrypted_values: Vec<EncryptedValue>,
+    /// The changed bundles that have `promotedFrom`. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub promotions: Vec<Promotion>,
     /// Deletions that the deletion guard would block.
     pub holds: Vec<GuardHold>,
     /// Bundles that would not be updated because of a defect.
@@ -35,6 +38,17 @@ impl Plan {
     pub fn has_changes(&self) -> bool {
         !self.changes.is_empty() || !self.encrypted_values.is_empty()
     }
+}
+
+/// A bundle whose new content waits for promotion. Its removal from a cluster does not wait.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Promotion {
+    /// Full bundle name, source/bundle.
+    pub bundle: String,
+    /// The previous stage.
+    pub promoted_from: String,
+    /// Whether the plan also changes an earlier stage.
+    pub changes_earlier_stage: bool,
 }
 
 /// Changes to one bundle that are identical in a set of clusters.

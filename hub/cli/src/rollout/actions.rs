@@ -84,7 +84,7 @@ pub async fn rollback(mut client: Client, Rollback { common, to, unpin, dry_run 
     let order = if unpin { Order::Unpin } else { Order::RollBack };
     let (bundle, release) = (qualify_bundle(&common.bundle), to.unwrap_or_default());
     if dry_run {
-        let request = GetRolloutChangesRequest { bundle, rollback_to: Some(release), queued: false };
+        let request = GetRolloutChangesRequest { bundle, rollback_to: Some(release), ..<_>::default() };
         return diff::show(client, request, common.output).await;
     }
     let request = SteerRollout { bundle: bundle.clone(), order: order.into(), release, ..SteerRollout::default() };

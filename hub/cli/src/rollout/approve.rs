@@ -7,10 +7,10 @@ use std::process::ExitCode;
 use anyhow::Result;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
-use proto_wire::control::{ApproveDeletions, SteerRollout};
+use proto_wire::control::{ApproveDeletions, PromoteCommit, SteerRollout};
 use proto_wire::status::{FleetStatus, GetFleetStatusRequest, HoldKind};
 
-use super::{actions, show};
+use super::{actions, promote, show};
 use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::{qualify_bundle, short};
@@ -33,7 +33,7 @@ pub struct Arguments {
     #[arg(long, value_name = "N", conflicts_with = "deletions")]
     wave: Option<u32>,
     /// Approve only if the rollout is deploying this commit (full id or prefix), so that you never approve a newer one
-    /// by accident
+    /// by accident. For a bundle with `promotedFrom`, start and approve this eligible commit
     #[arg(long, value_name = "COMMIT", conflicts_with = "deletions")]
     commit: Option<String>,
     /// Reason to record in the audit log
@@ -43,7 +43,18 @@ pub struct Arguments {
     output: Output,
 }
 
-pub async fn run(client: Client, arguments: Arguments) -> Result<ExitCode> {
+pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
+    let bundle = qualify_bundle(&arguments.bundle);
+    if let Some(commit) = arguments.commit.clone()
+        && promote::is_later_stage(&mut client, &bundle).await?
+    {
+        let wave = match arguments.wave {
+            Some(0) => return Err(Error::Refused("--wave: waves are numbered from 1".into()).into()),
+            number => number.map(|number| number - 1),
+        };
+        let request = PromoteCommit { bundle, commit, wave, ..<_>::default() };
+        return promote::send(client, request, &arguments.reason, arguments.output).await;
+    }
     if arguments.deletions { deletions(client, arguments).await } else { wave(client, arguments).await }
 }
 

@@ -21,12 +21,16 @@ pub struct Arguments {
     /// Show the release that is queued behind the current rollout or a pin
     #[arg(long)]
     queued: bool,
+    /// Show what promoting this commit would change; `drover get stages` lists the candidates
+    #[arg(long, value_name = "COMMIT", conflicts_with = "queued", value_parser = super::poll::parse_commit)]
+    commit: Option<String>,
     #[command(flatten)]
     output: Output,
 }
 
-pub async fn run(client: Client, Arguments { bundle, queued, output }: Arguments) -> Result<ExitCode> {
-    show(client, GetRolloutChangesRequest { bundle: qualify_bundle(&bundle), rollback_to: None, queued }, output).await
+pub async fn run(client: Client, Arguments { bundle, queued, commit, output }: Arguments) -> Result<ExitCode> {
+    let (bundle, candidate_commit) = (qualify_bundle(&bundle), commit.unwrap_or_default());
+    show(client, GetRolloutChangesRequest { bundle, rollback_to: None, queued, candidate_commit }, output).await
 }
 
 pub(super) async fn show(mut client: Client, request: GetRolloutChangesRequest, output: Output) -> Result<ExitCode> {

@@ -5,6 +5,7 @@ pub mod approve;
 pub mod diff;
 pub mod history;
 pub(crate) mod poll;
+pub mod promote;
 pub mod show;
 pub mod watch;
 
@@ -42,8 +43,13 @@ pub enum Action {
     /// release is deployed to more clusters. Also continues when the hub is holding rollouts because many clusters
     /// stopped reporting at once.
     Resume(actions::Arguments),
-    /// Approve a wave, or deletions that the deletion guard is blocking
+    /// Approve a wave, the promotion of a commit, or deletions that the deletion guard is blocking
     Approve(approve::Arguments),
+    /// Deploy a commit to a later stage although the earlier stages have not proven it
+    ///
+    /// This includes every commit before it; see `drover rollout diff --commit`. The stage's own waves, approvals,
+    /// windows and freezes still apply.
+    Hotfix(promote::HotfixArguments),
     /// Give failed clusters a new deadline, or restart an aborted rollout
     Retry(actions::RetryArguments),
     /// Exclude a cluster from a rollout
@@ -73,6 +79,7 @@ pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
         Action::Pause(arguments) => actions::order(client, arguments, Order::Pause).await,
         Action::Resume(arguments) => actions::order(client, arguments, Order::Resume).await,
         Action::Approve(arguments) => approve::run(client, arguments).await,
+        Action::Hotfix(arguments) => promote::hotfix(client, arguments).await,
         Action::Retry(arguments) => actions::retry(client, arguments).await,
         Action::Skip(arguments) => actions::skip(client, arguments).await,
         Action::Abort(arguments) => actions::order(client, arguments, Order::Abort).await,

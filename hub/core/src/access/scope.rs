@@ -206,9 +206,12 @@ fn includes<'a>(mut areas: impl Iterator<Item = &'a Area>, fleet: &Fleet, cluste
     areas.any(|area| !area.has_selector || number.is_some_and(|number| area.clusters.contains(number)))
 }
 
-/// The clusters that have the bundle, are removing it, or will get it from the current or the queued goal.
+/// The clusters that have the bundle, are removing it, or will get it from the current or the queued goal or by promotion.
 fn affected_clusters(bundle: &Bundle) -> RoaringBitmap {
     let queued = bundle.queued.iter().map(|queued| &queued.goal);
-    let sets = [&bundle.goal, &bundle.assigned].into_iter().chain(queued);
+    let sets = [&bundle.goal, &bundle.assigned]
+        .into_iter()
+        .chain(queued)
+        .chain(bundle.promoted_from().map(|_| bundle.latest_goal()));
     sets.fold(bundle.removing.0.clone(), |all, set| all | set.keys().copied().collect::<RoaringBitmap>())
 }

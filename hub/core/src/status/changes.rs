@@ -15,7 +15,7 @@ use serde_json::Value as Json;
 use self::content::{Content, Form, concerns_pods};
 use crate::limits;
 use crate::state::command::Pair;
-use crate::state::{Bundle, Fleet, RollbackTarget};
+use crate::state::{Bundle, Column, Fleet, RollbackTarget};
 
 /// Unchanged bytes that are kept before the first difference of a long value.
 const CONTEXT_BYTES: usize = 200;
@@ -125,10 +125,9 @@ pub fn rollback_transitions(fleet: &Fleet, bundle: &Bundle, target: &RollbackTar
     target.pairs.iter().map(transition).filter(|one| one.before.is_some() || has_joined(one.cluster)).collect()
 }
 
-/// The transitions from the clusters' assignments to the goal from Git.
+/// The transitions from the clusters' assignments to a goal that has not started.
 #[must_use]
-pub fn queued_transitions(fleet: &Fleet, bundle: &Bundle) -> Vec<Transition> {
-    let wanted = bundle.wanted().0;
+pub fn transitions_to(fleet: &Fleet, bundle: &Bundle, wanted: &Column<u32>) -> Vec<Transition> {
     let clusters: BTreeSet<u32> = wanted.keys().chain(bundle.assigned.keys()).copied().collect();
     let transition = |cluster: u32| Transition {
         cluster,

@@ -8,13 +8,18 @@ use super::StatusSource;
 use super::changes::{self, Transition};
 use super::rollback_progress::{RollbackCheck, Unrestored};
 use crate::state::rollout::State;
-use crate::state::{Bundle, Fleet, RollbackTarget};
+use crate::state::{Bundle, Column, Fleet, RollbackTarget};
 
 #[derive(Clone, Copy, Debug)]
 pub enum Subject<'a> {
     CurrentRollout,
     /// The goal from Git, while it waits behind the current rollout or a pin.
     Queued,
+    /// A commit that waits for promotion. It has no release yet.
+    Candidate {
+        commit: &'a str,
+        goal: &'a Column<u32>,
+    },
     Rollback(&'a RollbackTarget),
 }
 
@@ -43,7 +48,10 @@ pub fn preview<'a, S: StatusSource>(check: &RollbackCheck<'a, S>, subject: Subje
         }
         Subject::Queued => {
             let queued = bundle.queued.as_ref().map(|queued| (bundle.release, queued.commit.as_str()));
-            (queued.unwrap_or(newest), changes::queued_transitions(fleet, bundle))
+            (queued.unwrap_or(newest), changes::transitions_to(fleet, bundle, bundle.wanted().0))
+        }
+        Subject::Candidate { commit, goal } => {
+            ((Digest::default(), commit), changes::transitions_to(fleet, bundle, goal))
         }
         Subject::Rollback(target) => {
             ((target.release, target.commit.as_str()), changes::rollback_transitions(fleet, bundle, target))
@@ -66,7 +74,7 @@ pub fn preview<'a, S: StatusSource>(check: &RollbackCheck<'a, S>, subject: Subje
         Subject::CurrentRollout => {
             (Vec::from_iter(last_release(bundle)), false, check.unreached(&transitions, rollout))
         }
-        Subject::Queued => {
+        Subject::Queued | Subject::Candidate { .. } => {
             let settled = rollout.filter(|rollout| rollout.is_rollback || rollout.state == State::Done);
             let base = settled.map(|rollout| rollout.commit.as_str()).or_else(|| last_release(bundle));
             (Vec::from_iter(base), false, check.unreached(&transitions, None))

@@ -50,7 +50,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.status.v1.StatusService", "ListRollouts GetCommitStatus ListEvents ListLabels ListAssignments", Viewer),
     ("drover.status.v1.StatusService", "ListImagePolicies ListObjects ListObjectTree GetObject Watch", Viewer),
     ("drover.status.v1.StatusService", "GetClusterMap GetRolloutChanges GetCommits", Viewer),
-    ("drover.status.v1.StatusService", "ListVersions CompareVersions", Viewer),
+    ("drover.status.v1.StatusService", "ListVersions CompareVersions ListStages", Viewer),
     ("drover.status.v1.StatusService", "GetRollout ListRolloutDetails ListSources ListBundleDetails", Viewer),
     ("drover.status.v1.StatusService", "GetCluster GetFleetStatus GetLiveDiff ListReplicas", Viewer),
     ("drover.status.v1.StatusService", "ListJoinTokens GetAuditLog CompareCluster", FleetViewer),
@@ -106,6 +106,10 @@ fn commands(target: &str) -> Vec<(&'static str, Command, Needs)> {
         let suspend = wire::Suspend { cluster: cluster(), bundle: bundle.clone(), span_secs: 60 };
         all.push(("suspend", Command::Suspend(suspend), Operator));
         all.push(("resume", Command::Resume(wire::Resume { cluster: cluster(), bundle }), Operator));
+    }
+    for hotfix in [false, true] {
+        let promote = wire::PromoteCommit { bundle: bundle(), commit: "0".repeat(7), hotfix, ..Default::default() };
+        all.push(("promote_commit", Command::PromoteCommit(promote), Operator));
     }
     for order in (0..).map_while(|number| Order::try_from(number).ok()) {
         let steer = wire::SteerRollout { bundle: bundle(), order: order.into(), ..Default::default() };

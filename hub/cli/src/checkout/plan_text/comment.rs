@@ -4,6 +4,7 @@ use proto_model::printable;
 
 use super::blocks::{self, Block, Entry};
 use super::{clusters, describe_encrypted, describe_hold, sign, summary};
+use crate::checkout::promotions;
 use crate::output::plan::Plan;
 use crate::output::{count, defect_line};
 
@@ -54,6 +55,8 @@ fn head(plan: &Plan) -> String {
     out += &list(held, "more held bundle");
     let encrypted = describe_encrypted(plan).into_iter().map(|text| format!("\n> **Encrypted:** {}\n", code(&text)));
     out += &list(encrypted, "more encrypted change");
+    let stages = plan.promotions.iter().map(promotions::describe);
+    out += &list(stages.map(|text| format!("\n> **Promotion:** {text}\n")), "more stage");
     out + &list(
         plan.holds.iter().map(|hold| format!("\n> **Deletion guard:** {}\n", describe_hold(hold))),
         "more guard hold",

@@ -15,6 +15,7 @@ pub(super) fn of(request: &ExecuteRequest) -> Action<'_> {
             _ => Action::Steer { bundle: &args.bundle },
         },
         Some(Command::ApproveDeletions(args)) => Action::Steer { bundle: &args.bundle },
+        Some(Command::PromoteCommit(args)) => Action::Steer { bundle: &args.bundle },
         Some(Command::Suspend(Suspend { cluster, bundle, .. }) | Command::Resume(Resume { cluster, bundle })) => {
             Action::Suspend { cluster, bundle: Some(bundle.as_str()).filter(|name| !name.is_empty()) }
         }

@@ -5,6 +5,7 @@ mod deprecated;
 mod diff;
 mod execute;
 mod names;
+mod promotion;
 mod rollout_actions;
 mod suspensions;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use hub_core::access::Coverage;
 use hub_core::source::commit_link::commit_url;
-use hub_core::state::Fleet;
+use hub_core::state::{Bundle, Column, Fleet};
 use hub_core::status::changes::{self, ChangeKind, ChangeSet, FieldChange, ObjectChange};
 use hub_core::status::preview::{Preview, Subject, preview};
 use hub_core::status::{RollbackCheck, UnrestoredCluster};
@@ -135,15 +135,17 @@ fn rollout_changes(
     let to = request.rollback_to.as_ref().map(|text| fleet.find_rollback_target(bundle, text));
     let to = to.transpose().map_err(refused)?;
     let target = to.map(|to| fleet.rollback_target(bundle, &to));
-    let subject = match (&target, request.queued) {
-        (Some(_), true) => return Err(Status::invalid_argument("set only one of rollback_to and queued")),
-        (Some(Some(target)), false) => Subject::Rollback(target),
-        (Some(None), false) => return Err(refused("that release is no longer in the history".into())),
-        (None, true) if bundle.queued.is_some() => Subject::Queued,
-        (None, true) => {
+    let candidate = candidate(fleet, (&name, bundle), &request.candidate_commit).map_err(refused)?;
+    let subject = match (&target, request.queued, &candidate) {
+        (Some(Some(target)), false, None) => Subject::Rollback(target),
+        (Some(None), false, None) => return Err(refused("that release is no longer in the history".into())),
+        (None, true, None) if bundle.queued.is_some() => Subject::Queued,
+        (None, true, None) => {
             return Err(refused(format!("no release is queued; `drover rollout diff {name}` shows the current one")));
         }
-        (None, false) => Subject::CurrentRollout,
+        (None, false, Some((commit, goal))) => Subject::Candidate { commit, goal },
+        (None, false, None) => Subject::CurrentRollout,
+        _ => return Err(Status::invalid_argument("set only one of rollback_to, queued and candidate_commit")),
     };
     let check = RollbackCheck { fleet, replica: status, name: &name, bundle, covered: covered.as_ref() };
     let (preview, log) = (preview(&check, subject), CommitLog::of(fleet, bodies, source_of(&name)));
@@ -170,13 +172,29 @@ fn rollout_changes(
         unreached_clusters: unreached.clusters.into_iter().map(cluster).collect(),
         unreached_clusters_omitted: count(unreached.more),
         goal: bundle.rollout.as_ref().map(|rollout| rollout.goal.0.to_vec().into()).unwrap_or_default(),
-        release: release.to_string(),
+        release: if candidate.is_some() { String::new() } else { release.to_string() },
         commit: commit.to_owned(),
         change_sets: found.sets.into_iter().map(|set| change_set(fleet, set)).collect(),
         clusters_omitted: count(found.clusters_omitted as u64),
         variables: variables.collect(),
         variables_omitted: count(found.variables_omitted as u64),
     })
+}
+
+/// The full id and the goal of a commit that can be promoted; `None` if `text` is empty.
+fn candidate(
+    fleet: &Fleet,
+    (name, bundle): (&str, &Bundle),
+    text: &str,
+) -> Result<Option<(String, Column<u32>)>, String> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let goal = fleet.candidate_goal(bundle, text).ok_or_else(|| {
+        format!("commit {text:.12} is not waiting for promotion; `drover get stages {name}` lists those that are")
+    })?;
+    let mut heads = fleet.sources.get(source_of(name)).into_iter().flat_map(|source| &source.heads);
+    Ok(Some((heads.find(|head| head.starts_with(text)).map_or(text, String::as_str).to_owned(), goal)))
 }
 
 fn examples(fleet: &Fleet, clusters: &[u32]) -> Vec<String> {

@@ -18,6 +18,7 @@ mod object_tree;
 mod objects;
 mod paging;
 mod rollouts;
+mod stages;
 mod versions;
 mod watch;
 
@@ -102,6 +103,11 @@ impl wire::status_service_server::StatusService for StatusService {
 
     async fn list_rollouts(&self, request: Request<wire::ListRolloutsRequest>) -> Reply<wire::ListRolloutsResponse> {
         self.rollouts.list_rollouts(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn list_stages(&self, request: Request<wire::ListStagesRequest>) -> Reply<wire::ListStagesResponse> {
+        let store = std::sync::Arc::clone(&self.rollouts.status);
+        read(self.reader(&request).await?, move |caller| stages::list(caller, &store, request.get_ref())).await
     }
 
     async fn get_commit_status(

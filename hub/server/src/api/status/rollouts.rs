@@ -20,7 +20,7 @@ use crate::status::StatusStore;
 use crate::storage::BodyCache;
 
 pub(crate) struct RolloutQueries {
-    status: Arc<StatusStore>,
+    pub(super) status: Arc<StatusStore>,
     bodies: Arc<BodyCache>,
 }
 

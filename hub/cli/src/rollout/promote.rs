@@ -1,0 +1,56 @@
+//! `drover rollout hotfix`, and `drover rollout approve --commit` for a bundle with `promotedFrom`.
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use proto_wire::control::PromoteCommit;
+use proto_wire::control::execute_request::Command;
+use proto_wire::status::ListStagesRequest;
+
+use super::{poll, show};
+use crate::client::Client;
+use crate::error::Error;
+use crate::fleet::qualify_bundle;
+use crate::output::{self, Output};
+
+#[derive(clap::Args)]
+pub struct HotfixArguments {
+    /// Bundle, as SOURCE/NAME, or NAME for the source "main"
+    bundle: String,
+    /// Commit to deploy: its full id, or at least 7 digits
+    #[arg(long, value_name = "COMMIT", value_parser = poll::parse_commit)]
+    commit: String,
+    /// Reason to record in the audit log
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    reason: String,
+    #[command(flatten)]
+    output: Output,
+}
+
+pub async fn hotfix(client: Client, arguments: HotfixArguments) -> Result<ExitCode> {
+    let HotfixArguments { bundle, commit, reason, output } = arguments;
+    let request = PromoteCommit { bundle: qualify_bundle(&bundle), commit, hotfix: true, ..<_>::default() };
+    send(client, request, &reason, output).await
+}
+
+pub(super) async fn is_later_stage(client: &mut Client, bundle: &str) -> Result<bool, Error> {
+    match client.stages_where(ListStagesRequest { bundles: vec![bundle.to_owned()], ..<_>::default() }).await {
+        Ok(found) => Ok(found.stages.iter().any(|stage| stage.bundle == bundle && !stage.promoted_from.is_empty())),
+        // Promotion starts only when every replica supports it.
+        Err(Error::Unsupported) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+pub(super) async fn send(mut client: Client, request: PromoteCommit, reason: &str, output: Output) -> Result<ExitCode> {
+    let bundle = request.bundle.clone();
+    let code = output.show_result(client.execute(Command::PromoteCommit(request), reason).await?)?;
+    // The command has taken effect, whether or not this read succeeds.
+    if let Ok(rollout) = show::rollout(&mut client, &bundle).await
+        && matches!(rollout.status_or_state(), "awaiting_approval" | "paused" | "blocked")
+        && let Some(message) = &rollout.message
+    {
+        output::write_stderr(&proto_model::printable::line(&format!("note: {message}")));
+    }
+    Ok(code)
+}
