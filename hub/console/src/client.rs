@@ -90,6 +90,7 @@ impl Client {
         list_versions(ListVersionsRequest) -> ListVersionsResponse;
         compare_versions(CompareVersionsRequest) -> CompareVersionsResponse;
         list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse;
+        list_stages(ListStagesRequest) -> ListStagesResponse;
         list_events(ListEventsRequest) -> ListEventsResponse;
         list_labels(ListLabelsRequest) -> ListLabelsResponse;
         list_assignments(ListAssignmentsRequest) -> ListAssignmentsResponse;
@@ -143,8 +144,13 @@ impl Client {
 
     /// Whether the user may act on the bundle's rollout. This only disables buttons; the hub checks each action.
     pub(crate) async fn may_operate(&self, bundle: &str) -> Result<bool> {
-        let roles = self.get_caller(vec![bundle.to_owned()]).await?.bundle_roles;
-        Ok(roles.get(bundle).is_some_and(|role| *role >= access::Role::Operator.into()))
+        Ok(self.operable(vec![bundle.to_owned()]).await?.contains(bundle))
+    }
+
+    /// The bundles for which [`Self::may_operate`] holds.
+    pub(crate) async fn operable(&self, bundles: Vec<String>) -> Result<BTreeSet<String>> {
+        let roles = self.get_caller(bundles).await?.bundle_roles.into_iter();
+        Ok(roles.filter(|(_, role)| *role >= i32::from(access::Role::Operator)).map(|(bundle, _)| bundle).collect())
     }
 
     /// The bundle's current rollout, with its history.

@@ -9,9 +9,10 @@ use crate::view::{self, icon};
 use crate::{CSRF_FIELD, Session, assets};
 
 /// The first path segment and the name of each section.
-const SECTIONS: [(&str, &str); 9] = [
+const SECTIONS: [(&str, &str); 10] = [
     ("", "Fleet"),
     ("rollouts", "Rollouts"),
+    ("stages", "Stages"),
     ("clusters", "Clusters"),
     ("bundles", "Bundles"),
     ("versions", "Versions"),

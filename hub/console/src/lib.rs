@@ -40,6 +40,7 @@ pub const ROUTES: &[(&str, &str)] = &[
     ("GET", "/clusters/{cluster}/object"),
     ("GET", "/rollouts"),
     ("GET", "/rollouts/{source}/{bundle}"),
+    ("GET", "/stages"),
     ("GET", "/bundles"),
     ("GET", "/bundles/{source}/{bundle}"),
     ("GET", "/versions"),

@@ -85,6 +85,8 @@ async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
         ["clusters", cluster, "object"] => pages::object::fill(page, client, at, cluster).await,
         ["rollouts"] => pages::rollouts::fill(page, client, at).await,
         ["rollouts", source, name] => pages::rollout::fill(page, client, at, &format!("{source}/{name}")).await,
+        ["stages"] => pages::stages::fill(page, client, at).await,
+        ["actions", "promote" | "hotfix"] => actions::promotion::confirm(page, client, at).await,
         ["bundles"] => pages::bundles::fill(page, client, at).await,
         ["bundles", source, name] => pages::bundle::fill(page, client, at, &format!("{source}/{name}")).await,
         ["versions"] => pages::versions::fill(page, client, at).await,

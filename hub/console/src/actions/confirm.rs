@@ -83,7 +83,7 @@ async fn review_rollout(
     let rollback_to = (action == Action::RollBack).then(|| at.get("release").to_owned());
     let shows_changes = queued || matches!(action, Action::Approve | Action::Expedite | Action::RollBack);
     // A preview is not cached, because it names the clusters that are offline or suspended now.
-    let request = GetRolloutChangesRequest { bundle: rollout.bundle.clone(), rollback_to, queued };
+    let request = GetRolloutChangesRequest { bundle: rollout.bundle.clone(), rollback_to, queued, ..<_>::default() };
     let found = if shows_changes {
         Arc::new(client.get_rollout_changes(request).await?)
     } else {

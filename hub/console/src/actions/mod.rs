@@ -7,6 +7,7 @@ mod confirm;
 pub(crate) mod deletions;
 pub(crate) mod fetch;
 mod form;
+pub(crate) mod promotion;
 pub(crate) mod suspension;
 
 use std::sync::Arc;
@@ -158,13 +159,14 @@ pub(crate) fn wave_name(groups: &[Wave]) -> &str {
 /// The changes of a rollout.
 pub(crate) async fn changes(client: &Client, rollout: &RolloutDetails) -> Result<Arc<GetRolloutChangesResponse>> {
     let key = format!("{:?}", (rollout.number, &rollout.goal, &rollout.release, rollout.clusters));
-    let request = GetRolloutChangesRequest { bundle: rollout.bundle.clone(), rollback_to: None, queued: false };
+    let request = GetRolloutChangesRequest { bundle: rollout.bundle.clone(), ..<_>::default() };
     client.cached("changes", key, client.get_rollout_changes(request)).await
 }
 
 /// Sends the command of a submitted form, and returns the page to show next.
 pub(crate) async fn execute(client: &Client, form: &Location) -> Result<Location> {
     match form.segments()[..] {
+        [_, "promote" | "hotfix"] => return promotion::execute(client, form).await,
         [_, "fetch"] => return fetch::execute(client, form).await,
         [_, "suspend" | "unsuspend"] => return suspension::execute(client, form).await,
         _ => {}

@@ -20,6 +20,7 @@ pub(crate) mod rollout;
 pub(crate) mod rollouts;
 pub(crate) mod search;
 pub(crate) mod sources;
+pub(crate) mod stages;
 pub(crate) mod versions;
 
 use proto_wire::status::{Filter, GetClusterMapRequest, LabelKey};

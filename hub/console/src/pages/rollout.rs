@@ -72,6 +72,11 @@ fn notices(overview: &Overview) -> Markup {
                 } }
             }))
         }
+        @if overview.held_by(HoldKind::Promotion) > 0 {
+            (view::notice(Tone::Off, "Git has changes that are not promoted to this stage", html! {
+                a href=(Location::of("stages", "").with("bundle", &rollout.bundle)) { "See the stages" }
+            }))
+        }
         @if rollout.impaired {
             (view::notice(Tone::Wait, "No new updates are starting", html! {
                 "Many clusters stopped reporting at once, and the hub may be the cause. If it is healthy, resume."

@@ -22,6 +22,7 @@ const TABLE: &[(&str, &str, [u16; 5])] = &[
     ("GET /clusters/{cluster}/logs", "/clusters/a/logs?bundle=main/web", [LOGIN, 403, 403, 200, 200]),
     ("GET /rollouts", "/rollouts", READ),
     ("GET /rollouts/{source}/{bundle}", "/rollouts/main/web", READ),
+    ("GET /stages", "/stages", READ),
     ("GET /bundles", "/bundles", READ),
     ("GET /bundles/{source}/{bundle}", "/bundles/main/web", READ),
     ("GET /versions", "/versions", READ),

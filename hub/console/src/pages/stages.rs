@@ -1,0 +1,132 @@
+//! The Stages page: the stages of each pipeline side by side, with the commits that wait for them.
+//!
+//! It has no watch and is polled, because a new candidate need not change a rollout or a deployment.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+use proto_wire::status::{Candidate, Eligibility, ListStagesRequest, RolloutState, Stage};
+
+use crate::actions::promotion;
+use crate::client::{Client, Commits, ROWS, Result, names};
+use crate::location::Location;
+use crate::page::{Page, Slot};
+use crate::view::state::{self, Badge, badge};
+use crate::view::{self, Tone};
+
+struct Stages {
+    commits: Commits,
+    /// The bundles that the user may act on.
+    operable: BTreeSet<String>,
+}
+
+pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Result<()> {
+    page.title = "Stages".into();
+    let filters = view::filters(at, &[], view::text_field(at, "bundle", "Bundle", "main/web-prod"));
+    let subtitle = "The commit of each stage, and the commits that wait for it";
+    page.add(Slot::Top, "header", view::header("Stages", subtitle, filters));
+    if let Some(result) = promotion::result(at.get("done")) {
+        page.add(Slot::Top, "done", view::notice(Tone::Good, result, html! {}));
+    }
+    let request =
+        ListStagesRequest { bundles: names(at.get("bundle")), page_size: ROWS, page_token: at.get("page").into() };
+    let found = client.list_stages(request).await?;
+    let mut ids = Vec::new();
+    for stage in &found.stages {
+        ids.push((&*stage.bundle, &*stage.commit));
+        ids.extend(stage.candidates.iter().map(|candidate| (&*stage.bundle, &*candidate.commit)));
+    }
+    let bundles = found.stages.iter().map(|stage| stage.bundle.clone()).collect();
+    let (commits, operable) = tokio::try_join!(client.commits(ids), client.operable(bundles))?;
+    let stages = Stages { commits, operable };
+    let hint = "With `promotedFrom`, a bundle deploys only the commits that another bundle has proven.";
+    let content = html! {
+        div.promotions {
+            @for pipeline in found.stages.chunk_by(|one, other| one.pipeline == other.pipeline) { (stages.pipeline(pipeline)) }
+            @if found.stages.is_empty() { div.card { (view::empty("No stages", hint)) } }
+            (view::pager(at, &found.next_page_token))
+        }
+    };
+    page.add(Slot::Main, "stages", content);
+    Ok(())
+}
+
+impl Stages {
+    /// Stages at the same depth share a column.
+    fn pipeline(&self, stages: &[Stage]) -> Markup {
+        let content = html! {
+            ol.pipeline {
+                @for column in stages.chunk_by(|one, other| one.depth == other.depth) {
+                    li.stage { @for stage in column { (self.stage(stage)) } }
+                }
+            }
+        };
+        let title = format!("Starting at {}", stages.first().map_or("", |stage| &stage.pipeline));
+        view::card(&title, "", content)
+    }
+
+    fn stage(&self, stage: &Stage) -> Markup {
+        let rollout = stage.rollout.as_ref().filter(|_| !stage.commit.is_empty());
+        html! {
+            div.environment data-key=(stage.bundle) {
+                div.spread {
+                    h3 { (view::bundle_link("rollouts", &stage.bundle)) }
+                    @if let Some(rollout) = rollout { (state::rollout(rollout.state())) }
+                }
+                p.muted { @if stage.promoted_from.is_empty() { "Follows Git" } @else { "From " (stage.promoted_from) } }
+                @if let Some(rollout) = rollout {
+                    div.spread {
+                        (view::commit_of(&stage.bundle, &stage.commit, &self.commits))
+                        @if stage.proven { (badge(Tone::Good, "healthy", "Proven")) }
+                    }
+                    (view::progress(rollout.clusters, rollout.healthy_clusters, rollout.failed_clusters))
+                    @if let Some(by) = &stage.hotfix { p { strong { "Hotfix " } (view::attribution(by)) } }
+                    @if rollout.state() == RolloutState::AwaitingApproval {
+                        p { a.button.primary href=(Location::of("rollouts", &stage.bundle)) { "Review the rollout" } }
+                    } @else if rollout.state() != RolloutState::Succeeded { p { (view::message(&rollout.message)) } }
+                } @else { p { "No release yet" } }
+                @if !stage.candidates.is_empty() {
+                    ul.candidates aria-label={ "Candidates of " (stage.bundle) } {
+                        @for candidate in &stage.candidates { (self.candidate(stage, candidate)) }
+                    }
+                }
+            }
+        }
+    }
+
+    fn candidate(&self, stage: &Stage, candidate: &Candidate) -> Markup {
+        let is_eligible = candidate.eligibility() == Eligibility::Eligible;
+        let label = match (self.operable.contains(&stage.bundle), is_eligible) {
+            (false, _) => "Changes",
+            (true, true) => "Promote",
+            (true, false) => "Hotfix",
+        };
+        let link = Location::of("actions", if is_eligible { "promote" } else { "hotfix" });
+        html! {
+            li data-key=(candidate.commit) {
+                (view::commit_of(&stage.bundle, &candidate.commit, &self.commits))
+                div.spread {
+                    @if candidate.commit == stage.next_commit { (badge(Tone::Good, "healthy", "Next")) }
+                    @else { (eligibility(candidate.eligibility())) }
+                    a.button href=(link.with("bundle", &stage.bundle).with("commit", &candidate.commit)) {
+                        (label) span.visually-hidden { " " (view::short(&candidate.commit)) " in " (stage.bundle) }
+                    }
+                }
+                p.muted {
+                    (view::message(&candidate.message))
+                    @if let Some(clusters) = candidate.changed_clusters { " · changes " (view::count(clusters, "cluster")) }
+                }
+            }
+        }
+    }
+}
+
+fn eligibility(eligibility: Eligibility) -> Badge {
+    match eligibility {
+        Eligibility::Eligible => badge(Tone::Good, "healthy", "Eligible"),
+        Eligibility::Waiting | Eligibility::Unspecified => badge(Tone::Off, "clock", "Waiting"),
+        Eligibility::Failed => badge(Tone::Bad, "failing", "Failed"),
+        Eligibility::RolledBack => badge(Tone::Bad, "undo", "Rolled back"),
+        Eligibility::Skipped => badge(Tone::Off, "absent", "Skipped"),
+    }
+}
