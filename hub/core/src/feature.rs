@@ -116,6 +116,7 @@ features! {
         level: 9, text: "`from`, and charts by `url` or `digest`",
         fields: ["Bundle.from", "Bundle.render.helm.url", "Bundle.render.helm.digest"]
     }
+    ChartUpdates { level: 9, text: "image policies that watch a chart", fields: ["ImagePolicy.chart"] }
     FolderBundles { level: 9, text: "`folders`", fields: ["Bundle.folders"] }
     Observers { level: 9, text: "rollouts that leave out spokes with `--observe`" }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }

@@ -16,6 +16,7 @@ use crate::image_updates::{Image, PolicyReport};
 use crate::limits;
 use crate::source::catalog::spec::ImagePolicySpec;
 use crate::source::image::Repository;
+use crate::source::image::chart::Location;
 
 pub use status::{PolicyState, PolicyStatus};
 pub use writes::Write;
@@ -27,6 +28,8 @@ pub struct Watch {
     /// Part of the key, so that no policy sees tags through credentials that it does not name.
     pub credentials: Option<String>,
     pub is_plain_http: bool,
+    /// Whether it is a chart repository. All of its charts share one download of the index.
+    pub has_index: bool,
 }
 
 /// One poll of a repository.
@@ -111,8 +114,8 @@ impl Watch {
 
 impl Policy {
     fn new(spec: ImagePolicySpec) -> Option<Self> {
-        let (repository, credentials) = (spec.repository.parse().ok()?, spec.credentials.clone());
-        let watch = Watch { repository, credentials, is_plain_http: spec.plain_http };
+        let Location { repository, has_index, is_plain_http } = spec.location().ok()?;
+        let watch = Watch { repository, credentials: spec.credentials.clone(), is_plain_http, has_index };
         Some(Self { spec: Arc::new(spec), watch, found: None, newest: None, polled_unix_millis: 0, report: None })
     }
 

@@ -1,11 +1,14 @@
-//! Decides how a new image is written to Git: the lines to change, the commit message and the pull request.
+//! Decides how a new image or chart is written to Git: the lines and pins to change, the commit message and the pull request.
 //!
 //! **Invariant:** nothing here is stored. Git history and pull requests are the only record, so every leader reaches
 //! the same decision.
 
+pub mod charts;
 mod line;
+mod lint;
 pub mod markers;
 pub mod message;
+pub mod pins;
 pub mod pull_requests;
 pub mod reverts;
 
@@ -14,14 +17,16 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
+use crate::source::image::chart;
 
-pub use markers::{check, is_candidate};
+pub use lint::check;
+pub use markers::is_candidate;
 pub use pull_requests::Forge;
 
-/// An image that is pinned by its digest.
+/// An image that is pinned by its digest, or a chart with its version and the digest of its archive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Image {
-    /// The repository, as it is written in manifests.
+    /// The repository, as it is written in manifests, or a chart's `URL/CHART`.
     pub name: String,
     pub tag: String,
     /// With its algorithm, as in `sha256:…`.
@@ -36,6 +41,17 @@ impl Image {
         Some(Self { name: name.to_owned(), tag: tag.to_owned(), digest: digest.to_owned() }).filter(Self::is_valid)
     }
 
+    #[must_use]
+    pub fn is_chart(&self) -> bool {
+        self.name.contains("://")
+    }
+
+    /// Whether rejecting one also rejects the other. An overwritten tag is a new image, but not a new chart.
+    #[must_use]
+    pub fn is_same_release(&self, other: &Self) -> bool {
+        self == other || (self.is_chart() && self.name == other.name && self.tag == other.tag)
+    }
+
     /// Whether every part is safe in YAML and in a commit message. A registry chooses the tag and the digest.
     #[must_use]
     pub fn is_valid(&self) -> bool {
@@ -44,8 +60,11 @@ impl Image {
                 && !text.ends_with(':')
                 && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c) || extra.contains(c))
         };
-        is_word(&self.name, "/:")
-            && is_word(&self.tag, "")
+        let is_named = match self.is_chart() {
+            true => chart::locate(&self.name).is_ok() && chart::is_version(&self.tag),
+            false => is_word(&self.name, "/:") && is_word(&self.tag, ""),
+        };
+        is_named
             && self.digest.split_once(':').is_some_and(|(algorithm, hex)| is_word(algorithm, "") && is_word(hex, ""))
             && self.to_string().len() <= limits::IMAGE_VALUE_BYTES_MAX
     }

@@ -1,4 +1,4 @@
-//! Commits new images to a source, and opens pull requests.
+//! Commits new images and charts to a source, and opens pull requests.
 //!
 //! Each attempt is one sandboxed child that fetches, edits and pushes. The parent repeats it, and talks to the pull
 //! request API. **Invariant:** a push names the commit that it replaces, and its new commit descends from that one. A
@@ -9,6 +9,7 @@ mod branch;
 mod commit;
 mod forge;
 pub(crate) mod history;
+mod lock;
 mod marked;
 mod objects;
 mod protocol;
@@ -49,6 +50,8 @@ pub struct ImageUpdate {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PolicyUpdate {
     pub name: String,
+    /// `URL/CHART`, if the policy watches a chart.
+    pub chart: Option<String>,
     /// Without one, the marked lines are only reported.
     pub image: Option<Image>,
     /// Orders tags, so that the image never replaces a newer one.
@@ -178,9 +181,11 @@ impl Group<'_> {
                 },
             )
         };
+        let chart = |policy: &PolicyUpdate| Some((policy.name.clone(), policy.chart.clone()?));
         let job = Job {
             path: self.update.path.clone(),
             policies: self.update.policies.iter().map(|policy| policy.name.clone()).collect(),
+            charts: self.update.policies.iter().filter_map(chart).collect(),
             wanted: self.policies.iter().map(wanted).collect(),
             branch: self.write.branch.clone(),
             author_name: self.write.author_name.clone(),

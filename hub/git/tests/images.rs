@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod charts;
 mod forges;
 mod signing;
 
@@ -28,7 +29,13 @@ fn manifest(name: &str, tag: &str) -> String {
 }
 
 fn policy(name: &str, tag: &str, write: &WriteOptions) -> PolicyUpdate {
-    PolicyUpdate { name: name.to_owned(), image: Some(image(name, tag)), selection: None, write: write.clone() }
+    PolicyUpdate {
+        name: name.to_owned(),
+        chart: None,
+        image: Some(image(name, tag)),
+        selection: None,
+        write: write.clone(),
+    }
 }
 
 async fn update_all(source: &Source, policies: Vec<PolicyUpdate>) -> UpdateReport {

@@ -25,7 +25,7 @@ pub struct Session {
 /// A connection to one repository.
 pub struct Client<'a> {
     pub(crate) repository: Repository,
-    /// `/v2/PATH/` on the registry.
+    /// `/v2/PATH/` on the registry, or a chart repository's `/PATH/`.
     base: Url,
     access: Access,
     session: &'a mut Session,
@@ -43,10 +43,32 @@ impl<'a> Client<'a> {
         access: Access,
         session: &'a mut Session,
     ) -> Result<Self, Error> {
-        let scheme = if is_plain_http { "http" } else { "https" };
-        let base = Url::parse(&format!("{scheme}://{}/v2/{}/", repository.api_host(), repository.path()));
-        let base = base.map_err(|error| Error::Setup(format!("{repository} is not a valid address: {error}")))?;
+        let path = format!("v2/{}", repository.path());
         let access = access.for_repository(&repository.to_string()).map_err(Error::Setup)?;
+        Self::at(repository, &path, is_plain_http, access, session)
+    }
+
+    /// A client for a chart repository, which serves only [`Self::index`].
+    pub fn for_index(
+        repository: Repository,
+        is_plain_http: bool,
+        access: Access,
+        session: &'a mut Session,
+    ) -> Result<Self, Error> {
+        Self::at(repository.clone(), repository.path(), is_plain_http, access, session)
+    }
+
+    fn at(
+        repository: Repository,
+        path: &str,
+        is_plain_http: bool,
+        access: Access,
+        session: &'a mut Session,
+    ) -> Result<Self, Error> {
+        let scheme = if is_plain_http { "http" } else { "https" };
+        let slash = if path.is_empty() { "" } else { "/" };
+        let base = Url::parse(&format!("{scheme}://{}/{path}{slash}", repository.api_host()));
+        let base = base.map_err(|error| Error::Setup(format!("{repository} is not a valid address: {error}")))?;
         let tls = hub_credentials::tls(&access).map_err(|error| Error::Setup(error.to_string()))?;
         let http = builder(&base, tls).build().map_err(tls_error)?;
         Ok(Self { repository, base, access, session, http, foreign: None, requests: 0 })
@@ -70,6 +92,13 @@ impl<'a> Client<'a> {
     /// A successful response, or `None` for status 404.
     pub(crate) async fn get(&mut self, url: &Url, accept: &str) -> Result<Option<Response>, Error> {
         let answer = self.request(Method::GET, url, accept).await?;
+        self.found(answer).await
+    }
+
+    /// Like [`Self::get`], but sends the login unasked, as Helm does: a private chart repository may answer 404 without.
+    pub(crate) async fn get_with_login(&mut self, url: &Url) -> Result<Option<Response>, Error> {
+        let login = self.access.login.as_ref().map(Authorization::of_login).transpose()?;
+        let answer = self.follow(&Method::GET, url, "*/*", login.as_ref()).await?;
         self.found(answer).await
     }
 

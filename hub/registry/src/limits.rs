@@ -21,3 +21,5 @@ pub const REGISTRY_RETRY_AFTER_SECS_DEFAULT: u64 = 60;
 pub const REGISTRY_RETRY_AFTER_SECS_MAX: u64 = 6 * 3_600;
 /// The layer of an artifact, as it is downloaded.
 pub const ARTIFACT_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The `index.yaml` of a chart repository. Helm, which saves it, may write no larger file.
+pub const CHART_INDEX_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::desired::lock::LOCK_FILE;
+use hub_core::desired::lock::{LOCK_FILE, Origin};
 use hub_core::desired::{RenderInput, Tools};
+use proto_model::Digest;
 
 use crate::chart_cache::ChartCache;
 use crate::decryption::{Decryption, DecryptionKeys};
 use crate::engine::encrypted;
+use crate::engine::helm::version_of;
 use crate::engine::input::{Files, Read, archive_path, verify_copy};
 use crate::error::{RenderError, at_file, hold_bundle, too_many_bytes};
 use crate::exec::{Programs, Runner};
@@ -54,6 +56,21 @@ impl Renderer {
     /// Fetches the remote charts of an input that are not cached, and verifies their digests. Blocks.
     pub fn fetch(&self, input: &RenderInput) -> Result<(), RenderError> {
         self.archives(input).map(drop)
+    }
+
+    /// Downloads one version of a chart, and returns the digest to pin. Blocks.
+    pub fn chart_digest(&self, origin: &Origin, credentials: Option<&str>) -> Result<Digest, String> {
+        let archive = self.charts.fetch(&self.programs, origin, credentials)?;
+        // Helm saves whatever the server sends, such as a sign-in page.
+        match version_of(&archive) {
+            Some(version) if version.trim_start_matches('v') == origin.version.trim_start_matches('v') => {
+                Ok(Digest::of(&archive))
+            }
+            _ => Err(format!(
+                "{} is not a chart archive of that version; check the repository's index",
+                origin.describe()
+            )),
+        }
     }
 
     /// Renders one input. `read` returns the content of a file. Blocks while programs run, and kills them when

@@ -39,3 +39,8 @@ spec:
   credentials: registry
   plainHttp: true
   git: {branch: images, pullRequest: true, forge: gitea, credentials: git, signingKey: signer, author: {name: Bot, email: bot@example.com}}
+---
+apiVersion: drover.dev/v1alpha1
+kind: ImagePolicy
+metadata: {name: chart}
+spec: {repository: "https://charts.example.com", chart: web, semver: 1.x, credentials: registry}

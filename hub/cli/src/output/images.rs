@@ -20,7 +20,7 @@ pub struct Images {
 pub struct ImagePolicy {
     /// Full name of the policy: `source/name`.
     pub policy: String,
-    /// The image repository, as it is declared.
+    /// The image repository, as it is declared; for a chart, `URL/CHART`.
     pub repository: String,
     /// One of: upToDate, pending, branchPushed, pullRequestOpen, unused, ahead, declined, reverted, unsigned, error.
     pub state: String,
@@ -30,7 +30,7 @@ pub struct ImagePolicy {
     pub current_tags: Vec<String>,
     /// The newest tag that the policy allows. After a failed poll, the last one found; null if there was none.
     pub newest_tag: Option<String>,
-    /// The digest of that tag.
+    /// The digest of that tag, or of a chart's archive.
     pub newest_digest: Option<String>,
     /// When the registry last confirmed that image.
     pub polled: Option<String>,

@@ -53,7 +53,7 @@ impl PolicyState {
 pub struct PolicyStatus<'a> {
     pub source: &'a str,
     pub name: &'a str,
-    pub repository: &'a str,
+    pub repository: String,
     pub state: PolicyState,
     /// The cause and the next step; empty if the policy is up to date.
     pub message: String,
@@ -83,7 +83,7 @@ impl Scheduler {
                 PolicyStatus {
                     source,
                     name,
-                    repository: &policy.spec.repository,
+                    repository: policy.spec.full_name(),
                     state,
                     message,
                     newest: policy.newest.as_ref(),
@@ -107,7 +107,7 @@ impl Policy {
             }
             Some(Found::Image(image)) => image,
         };
-        let tag = &image.tag;
+        let (tag, noun) = (&image.tag, if image.is_chart() { "version" } else { "image" });
         let Some((_, report)) = self.report.as_ref().filter(|(written, _)| written.as_ref() == Some(image)) else {
             return (PolicyState::Pending, format!("writing {tag} to Git"));
         };
@@ -125,10 +125,10 @@ impl Policy {
             }
             (Outcome::Reverted { commit }, _) => {
                 let commit = commit.get(..7).unwrap_or(commit);
-                (PolicyState::Reverted, format!("commit {commit} reverted {tag}; waiting for a newer image"))
+                (PolicyState::Reverted, format!("commit {commit} reverted {tag}; waiting for a newer {noun}"))
             }
             (Outcome::Declined { pull_request }, _) => {
-                (PolicyState::Declined, format!("{pull_request} was closed; waiting for a newer image"))
+                (PolicyState::Declined, format!("{pull_request} was closed; waiting for a newer {noun}"))
             }
             (Outcome::Ahead { path, line, tag: current }, _) => {
                 (PolicyState::Ahead, format!("{path}:{line} has {current}, newer than {tag}; edit it to downgrade"))

@@ -9,9 +9,11 @@ use proto_model::printable;
 
 use super::line::{self, Line};
 use super::{Image, MarkedValue, Problem, split};
+use crate::desired::lock::Origin;
 use crate::desired::sops;
 use crate::limits;
-use crate::source::tree::{Mode, Snapshot, is_vendored};
+use crate::source::image::chart::is_same_version;
+use crate::source::tree::is_vendored;
 
 const TOKEN: &str = "$imagepolicy";
 const MALFORMED: &str = "the marker is malformed: write # {\"$imagepolicy\": \"NAME\"}, where NAME can end in :tag, \
@@ -66,6 +68,8 @@ pub struct Mark {
     pub tag: Option<String>,
     /// The digest on this line or on a marked line beside it.
     pub digest: Option<String>,
+    /// For the policy of a chart, the pins that the value needs.
+    pub origins: Vec<Origin>,
     /// The position of the value in the file.
     span: Range<usize>,
     /// Neither quoted nor part of a longer string.
@@ -74,6 +78,11 @@ pub struct Mark {
 }
 
 impl Mark {
+    #[must_use]
+    pub fn is_outdated(&self, image: &Image) -> bool {
+        if image.is_chart() { !is_same_version(&self.value, &image.tag) } else { self.value != self.value_for(image) }
+    }
+
     #[must_use]
     pub fn value_for(&self, image: &Image) -> String {
         match self.part {
@@ -110,8 +119,13 @@ pub struct Scan {
 /// Whether a file with this path is searched for markers. Editing a pinned copy would hold its bundle.
 #[must_use]
 pub fn is_candidate(path: &str) -> bool {
+    is_yaml(path) && !is_vendored(path)
+}
+
+#[must_use]
+pub fn is_yaml(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
-    (name.ends_with(".yaml") || name.ends_with(".yml") || name == "kustomization") && !is_vendored(path)
+    name.ends_with(".yaml") || name.ends_with(".yml") || name == "kustomization"
 }
 
 #[must_use]
@@ -226,6 +240,7 @@ fn read(
         value: value.to_owned(),
         tag,
         digest,
+        origins: Vec::new(),
         span: line.offset + scalar.span.start + prefix.len()..line.offset + scalar.span.end,
         is_bare: !scalar.is_quoted && prefix.is_empty(),
         mapping,
@@ -282,23 +297,6 @@ pub fn problems(path: &str, scan: &Scan, policies: &BTreeSet<String>, policy: Op
         problem(*line, format!("the source has no ImagePolicy for {policy}: declare it, or remove the marker"))
     });
     unusable.chain(unknown).collect()
-}
-
-/// The policies that have a usable marker, and all problems. Reads the files that have content.
-#[must_use]
-pub fn check(snapshot: &Snapshot, policies: &[&str]) -> (BTreeSet<String>, Vec<Problem>) {
-    let policies: BTreeSet<String> = policies.iter().map(|name| (*name).to_owned()).collect();
-    let (mut marked, mut found) = (BTreeSet::new(), Vec::new());
-    for (path, file) in snapshot.files.iter().filter(|(path, _)| is_candidate(path)) {
-        let Some(bytes) = file.bytes.as_ref().filter(|_| file.mode != Mode::Symlink) else { continue };
-        let scan = scan(bytes);
-        marked.extend(scan.marks.iter().filter_map(|mark| mark.policy.resolve(&policies)).map(str::to_owned));
-        for policy in policies.iter().map(|name| Some(name.as_str())).chain([None]) {
-            found.extend(problems(path, &scan, &policies, policy));
-        }
-    }
-    found.sort_by(|one, other| (&one.path, one.line).cmp(&(&other.path, other.line)));
-    (marked, found)
 }
 
 /// Writes each image to its mark. The marks must come from a scan of these bytes.

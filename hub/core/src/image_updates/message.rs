@@ -17,7 +17,15 @@ pub fn subject(images: &Images) -> String {
     if subject.len() <= SUBJECT_CHARS_MAX || images.len() == 1 {
         return subject;
     }
-    format!("Update {} images", images.len())
+    format!("Update {} {}", images.len(), noun(images))
+}
+
+fn noun(images: &Images) -> &'static str {
+    match images.values().filter(|image| image.is_chart()).count() {
+        0 => "images",
+        charts if charts == images.len() => "charts",
+        _ => "images and charts",
+    }
 }
 
 #[must_use]
@@ -27,8 +35,9 @@ pub fn commit(subject: &str, images: &Images) -> String {
 
 #[must_use]
 pub fn pull_request(images: &Images) -> String {
+    let noun = noun(images);
     format!(
-        "Drover found new images. Merge to deploy them, or close to skip them; newer images are still proposed.\n\n\
+        "Drover found new {noun}. Merge to deploy them, or close to skip them; newer {noun} are still proposed.\n\n\
          ```\n{}```\n",
         trailers(images)
     )

@@ -1,5 +1,7 @@
-//! The values of an image policy: repository names, the choice of a tag, and cosign public keys.
+//! The values of an image policy: repository names, the choice of a tag, charts, and cosign public keys.
 
+pub mod chart;
+pub mod index;
 mod key;
 mod range;
 mod repository;

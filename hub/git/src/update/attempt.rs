@@ -8,11 +8,13 @@ use gix::ObjectId;
 use gix::bstr::ByteSlice as _;
 use gix::objs::Kind;
 use gix::remote::fetch::Shallow;
+use hub_core::desired::lock::Lock;
 use hub_core::image_updates::markers::{self, Mark};
 use hub_core::image_updates::message::{self, Images};
-use hub_core::image_updates::{Image, MarkedValue, Outcome, PolicyReport};
+use hub_core::image_updates::{Image, MarkedValue, Outcome, PolicyReport, Problem, pins};
 
 use super::branch::{self, Branch};
+use super::lock::{LockEdit, Tracked};
 use super::marked::{File, Scanner};
 use super::objects::{self, Edits, Entry, Pack};
 use super::protocol::{Job, Response, Step};
@@ -69,12 +71,13 @@ pub(crate) fn run(request: &Request, job: &Job) -> Result<Response, FetchError> 
             // A signed commit on top of an unsigned one would vouch for it.
             verify::verify_head(&repository, heads.tracked.id, &heads.tracked.spec, keys, now)?;
         }
-        let scanner = Scanner::new(&repository, &job.path, &job.policies);
+        let scanner = Scanner::new(&repository, &job.path, &job.policies, &job.charts);
         let failed = |reason| FetchError::Failed { url: request.source.url.clone(), reason };
         let head = repository.find_object(heads.tracked.id).and_then(gix::Object::peel_to_commit);
         let head = head.map_err(objects::unreadable).map_err(failed)?.id;
         let files = scanner.files(head).map_err(failed)?;
-        let attempt = Attempt { job, fetch, scanner, heads, head, files, key, now };
+        let lock = (!job.charts.is_empty()).then(|| Tracked::read(&scanner, head).map(|tracked| tracked.lock));
+        let attempt = Attempt { job, fetch, scanner, heads, head, files, lock, key, now };
         let mut response = attempt.report();
         response.step = match attempt.update(&mut response) {
             Ok(step) => step,
@@ -144,6 +147,8 @@ struct Attempt<'a> {
     /// The commit of the tracked branch, and its marked files.
     head: ObjectId,
     files: Vec<File>,
+    /// The lock of that commit, if a policy watches a chart.
+    lock: Option<Result<Lock, String>>,
     key: Option<SigningKey>,
     /// In Unix seconds.
     now: i64,
@@ -156,7 +161,7 @@ impl Attempt<'_> {
     }
 
     fn outdated<'f>(&self, file: &'f File, policy: &str, image: &Image) -> Vec<&'f Mark> {
-        self.scanner.marks(file, policy).into_iter().filter(|mark| mark.value != mark.value_for(image)).collect()
+        self.scanner.marks(file, policy).into_iter().filter(|mark| mark.is_outdated(image)).collect()
     }
 
     /// The outcome for an image that would be a downgrade.
@@ -165,6 +170,18 @@ impl Attempt<'_> {
         self.values(&self.files, policy).into_iter().find_map(|MarkedValue { path, line, tag, .. }| {
             Some(Outcome::Ahead { path, line, tag: tag.filter(|tag| rule.is_ahead(tag, &image.tag))? })
         })
+    }
+
+    /// The outcome for a chart that cannot be pinned.
+    fn unpinnable(&self, policy: &str, image: &Image) -> Option<Outcome> {
+        let marks = self.files.iter().flat_map(|file| {
+            self.scanner.marks(file, policy).into_iter().map(move |mark| (file.path.to_string(), mark))
+        });
+        let message = match self.lock.as_ref().filter(|_| image.is_chart())? {
+            Ok(lock) => pins::refusal(lock, image, marks)?,
+            Err(reason) => reason.clone(),
+        };
+        Some(Outcome::Failed { message })
     }
 
     fn is_outdated(&self, policy: &str, image: &Image) -> bool {
@@ -184,7 +201,7 @@ impl Attempt<'_> {
                         format!("{:?} is not a valid image: check the repository and its tags", image.to_string());
                     Outcome::Failed { message }
                 }
-                Some(image) => self.ahead(name, image).unwrap_or_else(|| {
+                Some(image) => self.ahead(name, image).or_else(|| self.unpinnable(name, image)).unwrap_or_else(|| {
                     pending.extend(self.is_outdated(name, image).then(|| name.clone()));
                     Outcome::Current
                 }),
@@ -232,13 +249,17 @@ impl Attempt<'_> {
             self.job.wanted.get(name).is_some_and(|wanted| wanted.image.is_none())
                 && self.is_outdated(name, image)
                 && self.ahead(name, image).is_none()
+                && self.job.charts.get(name) == image.is_chart().then_some(&image.name)
+                && self.unpinnable(name, image).is_none()
         });
         images.extend(
             response.pending.iter().filter_map(|name| Some((name.clone(), self.job.wanted[name].image.clone()?))),
         );
         let mut rejected = BTreeMap::new();
         for (name, image) in &images {
-            if let Some((_, url)) = self.job.wanted[name].declined.iter().find(|(declined, _)| declined == image) {
+            if let Some((_, url)) =
+                self.job.wanted[name].declined.iter().find(|(declined, _)| declined.is_same_release(image))
+            {
                 rejected.insert(name.clone(), Outcome::Declined { pull_request: url.clone() });
             }
         }
@@ -271,7 +292,7 @@ impl Attempt<'_> {
             if !changes.is_empty() {
                 let bytes = objects::content(self.scanner.repository, file.entry)?.unwrap_or_default();
                 let bytes = markers::rewrite(&bytes, changes);
-                file.scan = markers::scan(&bytes).into();
+                file.scan = self.scanner.scan(&bytes);
                 file.entry = Entry { id: pack.add(Kind::Blob, bytes)?, ..file.entry };
                 edits.insert([folder, path.as_slice()].concat().into(), Some(file.entry));
             }
@@ -280,15 +301,21 @@ impl Attempt<'_> {
         Ok(files)
     }
 
-    fn write(&self, images: Images, branch: Option<&Branch>, response: &mut Response) -> Result<Step, Stop> {
+    fn write(&self, mut images: Images, branch: Option<&Branch>, response: &mut Response) -> Result<Step, Stop> {
         let repository = self.scanner.repository;
         let tracked = response.tracked.clone().unwrap_or_default();
         let (name, old) = self.heads.proposal.clone().unwrap_or_else(|| (tracked.clone(), Some(self.head)));
         let (root, mut pack) = (objects::root(repository, self.head)?, Pack::default());
         let changes = branch.map(|branch| branch.changes(repository, &name)).transpose()?.unwrap_or_default();
-        let mut edits = branch::carried(repository, root, &changes, &name)?;
-        let has_carried = !edits.is_empty();
+        let lock = LockEdit::start(&self.scanner, self.head, &images, branch, &changes, &name)?;
+        let others = changes.iter().filter(|change| lock.as_ref().is_none_or(|lock| lock.tracked.path != change.path));
+        let mut edits = branch::carried(repository, root, others, &name)?;
+        let mut has_carried = !edits.is_empty();
         let files = self.edit(&images, &mut edits, &mut pack)?;
+        if let Some(lock) = lock {
+            has_carried |= lock.finish(&images, &files, &mut edits, &mut pack)?;
+            keep_proposed_digests(&lock.merged, &name, &mut images, response);
+        }
         let commit = match branch {
             Some(branch) if branch.is_current(repository, root, &changes, &edits)? => branch.tip,
             _ => {
@@ -356,5 +383,19 @@ impl Attempt<'_> {
             _ => "if the branch is protected, let Drover push to it, or set `git.branch` and `git.pullRequest`",
         };
         Err(format!("{} rejected the push to {name} ({reason}): {advice}", self.fetch.source.url).into())
+    }
+}
+
+/// A version that is overwritten while it is proposed keeps the content that people may have reviewed.
+fn keep_proposed_digests(lock: &Lock, branch: &str, images: &mut Images, response: &mut Response) {
+    for (policy, chart) in images {
+        let Some(digest) = pins::overwritten(lock, chart) else { continue };
+        chart.digest = digest;
+        if let Some(report) = response.policies.get_mut(policy)
+            && let Some(MarkedValue { path, line, .. }) = report.current.first().cloned()
+        {
+            let message = format!("{} on branch {branch}", pins::overwritten_message(chart));
+            report.problems.push(Problem { path, line, message });
+        }
     }
 }

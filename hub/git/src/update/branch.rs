@@ -77,10 +77,10 @@ impl Branch {
 }
 
 /// The changes of people that the tracked tree does not have yet.
-pub(super) fn carried(
+pub(super) fn carried<'a>(
     repository: &gix::Repository,
     tracked: ObjectId,
-    changes: &[Change],
+    changes: impl Iterator<Item = &'a Change>,
     name: &str,
 ) -> Result<Edits, String> {
     let mut edits = Edits::new();
@@ -90,15 +90,19 @@ pub(super) fn carried(
             continue;
         }
         if current != *old {
-            return Err(format!(
-                "{} was changed both on branch {name} and on the tracked branch: merge the tracked branch into {name}, \
-                 or delete {name}",
-                printable::line(&path.to_str_lossy())
-            ));
+            return Err(conflict(path, name));
         }
         edits.insert(path.clone(), *new);
     }
     Ok(edits)
+}
+
+pub(super) fn conflict(path: &[u8], name: &str) -> String {
+    format!(
+        "{} was changed both on branch {name} and on the tracked branch: merge the tracked branch into {name}, \
+         or delete {name}",
+        printable::line(&path.to_str_lossy())
+    )
 }
 
 /// Whether two files are equal apart from their marked values.

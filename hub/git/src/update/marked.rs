@@ -7,6 +7,7 @@ use std::rc::Rc;
 use gix::ObjectId;
 use gix::bstr::{BString, ByteSlice as _};
 use hub_core::image_updates::Problem;
+use hub_core::image_updates::charts::{self, Charts};
 use hub_core::image_updates::markers::{self, Mark, Scan};
 
 use super::objects::{self, Entry};
@@ -25,13 +26,23 @@ pub(super) struct Scanner<'a> {
     /// The source's folder: empty, or with a final slash.
     pub(super) folder: String,
     policies: &'a BTreeSet<String>,
+    charts: &'a Charts,
     scans: RefCell<HashMap<ObjectId, Rc<Scan>>>,
 }
 
 impl<'a> Scanner<'a> {
-    pub(super) fn new(repository: &'a gix::Repository, path: &str, policies: &'a BTreeSet<String>) -> Self {
+    pub(super) fn new(
+        repository: &'a gix::Repository,
+        path: &str,
+        policies: &'a BTreeSet<String>,
+        charts: &'a Charts,
+    ) -> Self {
         let folder = path.split('/').filter(|name| !matches!(*name, "" | ".")).flat_map(|name| [name, "/"]).collect();
-        Self { repository, folder, policies, scans: RefCell::default() }
+        Self { repository, folder, policies, charts, scans: RefCell::default() }
+    }
+
+    pub(super) fn scan(&self, bytes: &[u8]) -> Rc<Scan> {
+        Rc::new(charts::scan(bytes, self.policies, self.charts))
     }
 
     /// `None` for a symlink, a submodule, and a file without markers.
@@ -43,7 +54,7 @@ impl<'a> Scanner<'a> {
         let mut scans = self.scans.borrow_mut();
         let scan = match scans.get(&entry.id) {
             Some(scan) => Rc::clone(scan),
-            None => Rc::new(markers::scan(&objects::content(self.repository, entry)?.unwrap_or_default())),
+            None => self.scan(&objects::content(self.repository, entry)?.unwrap_or_default()),
         };
         scans.insert(entry.id, Rc::clone(&scan));
         Ok((*scan != Scan::default()).then(|| File { path: path.into(), entry, scan }))

@@ -113,6 +113,10 @@ pub(super) fn diff(
 pub(super) struct Pack(BTreeMap<ObjectId, (Kind, Vec<u8>)>);
 
 impl Pack {
+    pub(super) fn get(&self, id: ObjectId) -> Option<&[u8]> {
+        self.0.get(&id).map(|(_, data)| data.as_slice())
+    }
+
     pub(super) fn add(&mut self, kind: Kind, data: Vec<u8>) -> Result<ObjectId, String> {
         let id = gix::objs::compute_hash(Sha1, kind, &data).map_err(unreadable)?;
         self.0.insert(id, (kind, data));

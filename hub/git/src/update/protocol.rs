@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use hub_core::image_updates::charts::Charts;
 use hub_core::image_updates::message::Images;
 use hub_core::image_updates::{Image, PolicyReport, Problem};
 use hub_core::source::image::TagSelection;
@@ -13,6 +14,8 @@ pub(crate) struct Job {
     pub(super) path: String,
     /// All policies of the source.
     pub(super) policies: BTreeSet<String>,
+    #[serde(default)]
+    pub(super) charts: Charts,
     /// The policies to update.
     pub(super) wanted: BTreeMap<String, Wanted>,
     pub(super) branch: Option<String>,

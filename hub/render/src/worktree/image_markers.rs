@@ -11,19 +11,19 @@ use crate::limits;
 
 /// They are notes because the hub deploys such a commit, and a team may leave some markers to Flux while it migrates.
 pub(super) fn notes(root: &Path, catalog: &Catalog, mut snapshot: Snapshot) -> Result<Vec<Defect>, TreeError> {
-    let names: Vec<&str> = catalog.image_policies.keys().map(String::as_str).collect();
     // So far, only the declarations and the files of bundles have been read.
-    let (deployed, _) = check(&snapshot, &names);
+    let (deployed, _) = check(&snapshot, catalog);
     let unread = snapshot.files.keys().filter(|path| is_candidate(path) && !snapshot.requested.contains(*path));
     let unread = unread.cloned().collect();
     tree::read(root, &mut snapshot, unread)?;
-    let (marked, problems) = check(&snapshot, &names);
+    let (marked, problems) = check(&snapshot, catalog);
     let unused = catalog.image_policies.values().filter(|policy| !deployed.contains(&policy.name)).map(|policy| {
         let name = &policy.name;
         let message = if marked.contains(name) {
             format!("ImagePolicy {name} has markers only in files that no bundle reads; mark the line that is deployed")
         } else {
-            format!("ImagePolicy {name} updates nothing; end an image's line with # {{\"$imagepolicy\": \"{name}\"}}")
+            let line = if policy.spec.chart.is_some() { "the chart's `version` line" } else { "an image's line" };
+            format!("ImagePolicy {name} updates nothing; end {line} with # {{\"$imagepolicy\": \"{name}\"}}")
         };
         Defect::new(&policy.file, policy.line, message)
     });

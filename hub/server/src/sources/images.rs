@@ -109,7 +109,8 @@ impl Runner {
         let (polls, writes) = due.unwrap_or_default();
         for job in polls {
             let cache = self.caches.remove(&job.watch).unwrap_or_default();
-            self.polls.spawn(poll::run(job, cache, self.credentials_dir.clone()));
+            let renderer = self.service.rendering.renderer().clone();
+            self.polls.spawn(poll::run(job, cache, self.credentials_dir.clone(), renderer));
         }
         for job in writes {
             self.writes.spawn(write::run(job, Arc::clone(&self.service), self.fetcher.clone()));

@@ -61,8 +61,13 @@ fn fetcher() -> Fetcher {
 }
 
 async fn update(source: &Source, tag: &str, write: &WriteOptions) -> Outcome {
-    let policy =
-        PolicyUpdate { name: "web".into(), image: Some(image("web", tag)), selection: None, write: write.clone() };
+    let policy = PolicyUpdate {
+        name: "web".into(),
+        chart: None,
+        image: Some(image("web", tag)),
+        selection: None,
+        write: write.clone(),
+    };
     let update = ImageUpdate { source: source.clone(), path: "apps".to_owned(), policies: vec![policy] };
     fetcher().update_images(&update).await.policies["web"].outcome.clone()
 }

@@ -12,17 +12,20 @@ use super::spec::{AllowedRepository, ImagePolicySpec, MayImages, SourceSpec};
 use super::validate::Finding;
 use super::{Catalog, Declared, Defect};
 use crate::limits;
-use crate::source::image::{PublicKey, Repository};
+use crate::source::image::{PublicKey, Repository, chart, is_tag};
 
 pub(super) fn validate(item: &Declared<ImagePolicySpec>, out: &mut Vec<Finding>) {
     let (spec, git) = (&item.spec, &item.spec.git);
     let mut defect = |field: &str, message: &str| {
         out.push(Finding::defect(item.line_of(&format!("spec.{field}")), message));
     };
-    if let Err(message) = spec.repository.parse::<Repository>() {
-        defect("repository", &message);
+    if let Err(message) = spec.location() {
+        let may_be_chart = spec.chart.is_none() && spec.repository.contains("://");
+        defect("repository", &(message + if may_be_chart { ", or set `chart` to watch a Helm chart" } else { "" }));
     }
-    if let Err(error) = spec.selection().compile() {
+    if let Some((field, message)) = chart_defect(spec) {
+        defect(field, message);
+    } else if let Err(error) = spec.selection().compile() {
         defect(error.field, &error.message);
     }
     let (min, max) = (limits::POLL_SECS_MIN, limits::POLL_SECS_MAX);
@@ -59,6 +62,20 @@ pub(super) fn validate(item: &Declared<ImagePolicySpec>, out: &mut Vec<Finding>)
     };
     if !git.author.iter().flat_map(|author| author.name.iter().chain(&author.email)).all(is_plain) {
         defect("git.author", "the author's name and email must each be one line of 1 to 200 bytes without < and >");
+    }
+}
+
+fn chart_defect(spec: &ImagePolicySpec) -> Option<(&'static str, &'static str)> {
+    if !is_tag(spec.chart.as_ref()?) {
+        Some(("chart", "chart must be a name, such as web; put its path in `repository`"))
+    } else if spec.semver.is_none() || spec.extract.is_some() {
+        Some(("chart", "a chart's versions are chosen by `semver`; set it, and remove order, tag and extract"))
+    } else if spec.plain_http {
+        Some(("plainHttp", "charts are fetched with TLS; remove plainHttp, and put a private CA in the credentials"))
+    } else if spec.cosign_key.is_some() && !spec.repository.starts_with("oci://") {
+        Some(("cosignKey", "cosign signs only OCI charts; remove cosignKey, or watch an oci:// repository"))
+    } else {
+        None
     }
 }
 
@@ -113,6 +130,11 @@ impl AllowedRepository {
     fn pattern(&self) -> Result<String, String> {
         // Two components, because a single one would get Docker Hub's `library/`.
         const ANY: &str = "any/any";
+        if self.name.contains("://") {
+            let prefix = self.name.strip_suffix("/*").map(|url| format!("{url}/"));
+            chart::locate(&prefix.as_ref().map_or_else(|| self.name.clone(), |prefix| format!("{prefix}{ANY}")))?;
+            return Ok(prefix.unwrap_or_else(|| self.name.clone()));
+        }
         let Some(prefix) = self.name.strip_suffix("/*") else {
             return Ok(self.name.parse::<Repository>()?.to_string());
         };
@@ -139,7 +161,8 @@ pub(super) fn check_permissions(catalog: &mut Catalog, defects: &mut BTreeSet<De
 
 /// The field, the action that is denied, and the list that would allow it.
 fn denial(may: &MayImages, spec: &ImagePolicySpec) -> Option<(&'static str, String, &'static str)> {
-    let repository = spec.repository.parse::<Repository>().map(|name| name.to_string()).unwrap_or_default();
+    let image = || spec.repository.parse::<Repository>().map(|name| name.to_string()).unwrap_or_default();
+    let repository = spec.chart_name().unwrap_or_else(image);
     let mut entries: Vec<_> = may.repositories.iter().filter(|allowed| allowed.covers(&repository)).collect();
     if entries.is_empty() {
         return Some(("repository", format!("watch {repository}"), "repositories"));

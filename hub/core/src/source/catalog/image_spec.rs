@@ -8,15 +8,20 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::amount::DurationSpec;
+use crate::source::image::chart::{self, Location};
 use crate::source::image::{Order, TagSelection};
 
-/// Watches an image repository, and commits its newest image to the marked lines of this source. Set exactly one of
-/// `semver`, `order` and `tag`.
+/// Watches an image repository or a Helm chart, and commits its newest image or version to the marked lines of this
+/// source. Set exactly one of `semver`, `order` and `tag`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ImagePolicySpec {
-    /// The image's name without a tag, such as `ghcr.io/acme/web`. Without a registry, it is on Docker Hub.
+    /// The image's name without a tag, such as `ghcr.io/acme/web`. Without a registry, it is on Docker Hub. With `chart`,
+    /// the URL in the bundle's `repo` or `oci`.
     pub repository: String,
+    /// Watches this Helm chart, and commits each new version with its pin in `drover.lock`. Needs `semver`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chart: Option<String>,
     /// Chooses the highest version in this range, such as `>=1.2.0 <2.0.0` or `1.x`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub semver: Option<String>,
@@ -119,7 +124,8 @@ pub struct MayImages {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AllowedRepository {
-    /// One repository, or all below a prefix that ends in `/*`, such as `ghcr.io/acme/*`.
+    /// One repository, or all below a prefix that ends in `/*`, such as `ghcr.io/acme/*`. A chart is `URL/CHART`,
+    /// such as `https://charts.example.com/web` or `oci://ghcr.io/acme/charts/*`.
     pub name: String,
     /// The credentials that a policy may use for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -130,6 +136,27 @@ pub struct AllowedRepository {
 }
 
 impl ImagePolicySpec {
+    /// The image's repository as it is written, or `URL/CHART`.
+    #[must_use]
+    pub fn full_name(&self) -> String {
+        self.chart_name().unwrap_or_else(|| self.repository.clone())
+    }
+
+    /// `URL/CHART`, if the policy watches a chart.
+    #[must_use]
+    pub fn chart_name(&self) -> Option<String> {
+        self.chart.as_ref().map(|name| chart::full_name(&self.repository, name))
+    }
+
+    pub fn location(&self) -> Result<Location, String> {
+        match self.chart_name() {
+            Some(name) => chart::locate(&name),
+            None => {
+                Ok(Location { repository: self.repository.parse()?, has_index: false, is_plain_http: self.plain_http })
+            }
+        }
+    }
+
     #[must_use]
     pub fn selection(&self) -> TagSelection {
         let Self { semver, order, reverse, tag, pattern, extract, .. } = self.clone();

@@ -37,7 +37,7 @@ struct Comparison {
 /// Parses a tag of the form `1.2.3` or `v1.2.3`, with an optional prerelease. `1.2` is not a version: such tags move.
 pub(super) fn version(tag: &str) -> Option<Version> {
     let text = tag.strip_prefix('v').unwrap_or(tag);
-    let numbers: Vec<&str> = text.split('-').next()?.split('.').collect();
+    let numbers: Vec<&str> = text.split(['-', '+']).next()?.split('.').collect();
     (numbers.len() == 3 && numbers.into_iter().all(is_number)).then(|| Version::parse(text).ok())?
 }
 

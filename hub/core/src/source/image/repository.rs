@@ -18,6 +18,11 @@ pub struct Repository {
 }
 
 impl Repository {
+    /// A chart repository, whose path can be empty and is case-sensitive.
+    pub(super) fn of_index(host: &str, path: &str) -> Self {
+        Self { host: host.to_ascii_lowercase(), path: path.to_owned() }
+    }
+
     /// The host and port of the registry's API.
     #[must_use]
     pub fn api_host(&self) -> &str {
@@ -30,9 +35,12 @@ impl Repository {
     }
 
     /// Whether a webhook's `name`, with or without a host, can mean this repository. The host is not compared, because
-    /// a registry often knows itself by another name than its clients use.
+    /// a registry often knows itself by another name than its clients use. A URL must match in full.
     #[must_use]
     pub fn is_named(&self, name: &str) -> bool {
+        if let Some((_, url)) = name.split_once("://") {
+            return url.trim_end_matches('/').eq_ignore_ascii_case(self.to_string().trim_end_matches('/'));
+        }
         let name = name.to_ascii_lowercase();
         name == self.path || name.parse::<Self>().is_ok_and(|named| named.path == self.path)
     }
@@ -82,7 +90,7 @@ pub fn is_docker_hub(host: &str) -> bool {
     [DOCKER_HUB, "index.docker.io", DOCKER_HUB_API].iter().any(|name| name.eq_ignore_ascii_case(host))
 }
 
-fn is_host(text: &str) -> bool {
+pub(super) fn is_host(text: &str) -> bool {
     let name = match text.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) && port.parse::<u16>().is_ok() => name,
         _ => text,

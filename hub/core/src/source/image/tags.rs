@@ -7,6 +7,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::chart::is_version;
 use super::range::{self, SemverRange, is_number};
 use super::repository::is_tag;
 use crate::limits;
@@ -150,12 +151,21 @@ impl TagRule {
     /// The result does not depend on the order of `tags`.
     #[must_use]
     pub fn newest<'a>(&'a self, tags: &'a [String]) -> Option<&'a str> {
+        self.highest(tags.iter().filter(|tag| is_tag(tag) && !is_attachment(tag)))
+    }
+
+    /// Like [`Self::newest`], for the versions of a chart.
+    #[must_use]
+    pub fn newest_version<'a>(&'a self, versions: &'a [String]) -> Option<&'a str> {
+        self.highest(versions.iter().filter(|version| is_version(version)))
+    }
+
+    fn highest<'a>(&'a self, tags: impl Iterator<Item = &'a String>) -> Option<&'a str> {
         let is_allowed = |rank: &Rank| match (&self.choice, rank) {
             (Choice::Semver(range), Rank::Version(version)) => range.contains(version),
             _ => true,
         };
-        let images = tags.iter().filter(|tag| is_tag(tag) && !is_attachment(tag));
-        let ranked = images.filter_map(|tag| Some((self.rank(tag).filter(is_allowed)?, tag.as_str())));
+        let ranked = tags.filter_map(|tag| Some((self.rank(tag).filter(is_allowed)?, tag.as_str())));
         let best = ranked.max_by(|(a, a_tag), (b, b_tag)| self.compare(a, b).then_with(|| a_tag.cmp(b_tag)));
         self.fixed_tag().or(best.map(|(_, tag)| tag))
     }

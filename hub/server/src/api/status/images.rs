@@ -85,7 +85,7 @@ fn to_wire(policy: &PolicyStatus<'_>) -> wire::ImagePolicy {
     wire::ImagePolicy {
         source: policy.source.into(),
         name: policy.name.into(),
-        repository: policy.repository.into(),
+        repository: policy.repository.clone(),
         state: state(policy.state).into(),
         message: text(&policy.message),
         newest_tag: policy.newest.map(|image| image.tag.clone()).unwrap_or_default(),

@@ -1,5 +1,7 @@
 //! Polls one image repository for all policies that watch it: one list of tags, and one digest per chosen tag.
 
+mod charts;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
@@ -12,6 +14,7 @@ use hub_core::image_updates::Image;
 use hub_core::source::catalog::spec::ImagePolicySpec;
 use hub_core::source::image::PublicKey;
 use hub_registry::{Client, Error, ImageDigest, Session};
+use hub_render::Renderer;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -26,6 +29,7 @@ pub(super) struct Cache {
     session: Session,
     /// The signatures that the last poll relied on.
     verified: BTreeSet<Signature>,
+    archives: charts::Archives,
 }
 
 pub(super) struct Finished {
@@ -42,11 +46,17 @@ struct Reader<'a> {
     digests: BTreeMap<String, Result<ImageDigest, Error>>,
     signatures: BTreeMap<Signature, bool>,
     verified_before: BTreeSet<Signature>,
+    charts: charts::Charts,
 }
 
-pub(super) async fn run(poll: Poll, mut cache: Cache, credentials_dir: Option<PathBuf>) -> Finished {
+pub(super) async fn run(
+    poll: Poll,
+    mut cache: Cache,
+    credentials_dir: Option<PathBuf>,
+    renderer: Renderer,
+) -> Finished {
     let (mut polled, limit) = (Polled::default(), Duration::from_secs(limits::REGISTRY_POLL_SECS_MAX));
-    let reading = Box::pin(read(&poll, &mut cache, credentials_dir, &mut polled));
+    let reading = Box::pin(read(&poll, &mut cache, credentials_dir, renderer, &mut polled));
     // The scheduler starts no other poll of this repository until it has a result.
     let result = match timeout(limit, AssertUnwindSafe(reading).catch_unwind()).await {
         Ok(Ok(result)) => result,
@@ -61,20 +71,33 @@ pub(super) async fn run(poll: Poll, mut cache: Cache, credentials_dir: Option<Pa
 }
 
 /// Returns the number of requests.
-async fn read(poll: &Poll, cache: &mut Cache, dir: Option<PathBuf>, polled: &mut Polled) -> Result<u64, String> {
+async fn read(
+    poll: &Poll,
+    cache: &mut Cache,
+    dir: Option<PathBuf>,
+    renderer: Renderer,
+    polled: &mut Polled,
+) -> Result<u64, String> {
     let name = poll.watch.credentials.clone();
     let access = spawn_blocking(move || hub_credentials::optional_access(dir.as_deref(), name.as_deref())).await;
     let access = access.map_err(|_| panicked("loading credentials"))?.map_err(|error| error.to_string())?;
-    let client = Client::new(poll.watch.repository.clone(), poll.watch.is_plain_http, access, &mut cache.session);
+    let connect = if poll.watch.has_index { Client::for_index } else { Client::new };
+    let client = connect(poll.watch.repository.clone(), poll.watch.is_plain_http, access, &mut cache.session);
     let mut reader = Reader {
         client: client.map_err(|error| error.to_string())?,
         tags: None,
         digests: BTreeMap::new(),
         signatures: BTreeMap::new(),
         verified_before: std::mem::take(&mut cache.verified),
+        charts: charts::Charts::new(poll, renderer, std::mem::take(&mut cache.archives)),
     };
     for query in &poll.queries {
-        match reader.find(&query.spec).await {
+        let found = match &query.spec.chart {
+            Some(chart) if poll.watch.has_index => Box::pin(reader.find_in_index(&query.spec, chart)).await,
+            Some(_) => Box::pin(reader.find_oci_chart(&query.spec)).await,
+            None => Box::pin(reader.find(&query.spec)).await,
+        };
+        match found {
             Ok(found) => polled.found.push(found),
             // No further request can succeed, so the remaining policies get the same answer.
             Err(error @ (Error::Throttled { .. } | Error::Unreachable { .. })) => {
@@ -88,6 +111,7 @@ async fn read(poll: &Poll, cache: &mut Cache, dir: Option<PathBuf>, polled: &mut
         }
     }
     cache.verified = reader.signatures.into_iter().filter_map(|(one, is_valid)| is_valid.then_some(one)).collect();
+    cache.archives = reader.charts.archives;
     Ok(reader.client.requests())
 }
 
@@ -105,6 +129,11 @@ impl Reader<'_> {
         };
         let digest = self.digest(&tag).await?;
         let image = Image { name: spec.repository.clone(), tag, digest: digest.to_string() };
+        self.verify(spec, image, digest).await
+    }
+
+    /// Checks the signature of the manifest with this digest, if the policy requires one.
+    async fn verify(&mut self, spec: &ImagePolicySpec, image: Image, digest: ImageDigest) -> Result<Found, Error> {
         let Some(pem) = &spec.cosign_key else { return Ok(Found::Image(image)) };
         let key = pem.parse::<PublicKey>().map_err(|message| Error::Setup(message.into()))?;
         Ok(if self.is_signed((digest, key)).await? { Found::Image(image) } else { Found::Unsigned(image) })

@@ -53,7 +53,9 @@ async fn update(write: &Write, service: &SourceService, fetcher: &Fetcher) -> Re
     let (config, state) = (&trigger.config, service.log.state());
     let (mut policies, mut refused) = (Vec::new(), Vec::new());
     for (query, image) in &write.policies {
-        let (name, selection) = (query.name.clone(), Some(query.spec.selection()));
+        let (name, chart, mut selection) = (query.name.clone(), query.spec.chart_name(), query.spec.selection());
+        // All versions of a chart have an order, so one outside the pattern is not downgraded either.
+        selection.pattern.take_if(|_| chart.is_some());
         let (image, write): (Option<Image>, _) = match options(query, config, state.fleet()) {
             Ok(options) => (image.clone(), options),
             // It is still passed on, so that its markers are read and are not taken for another policy's.
@@ -62,7 +64,7 @@ async fn update(write: &Write, service: &SourceService, fetcher: &Fetcher) -> Re
                 (None, WriteOptions::default())
             }
         };
-        policies.push(PolicyUpdate { name, image, write, selection });
+        policies.push(PolicyUpdate { name, chart, image, write, selection: Some(selection) });
     }
     let head = state.fleet().sources.get(&config.name).and_then(|source| source.head.as_ref());
     let source = config.git_source(head.map(|head| head.commit.clone())).map_err(|error| error.to_string())?;
