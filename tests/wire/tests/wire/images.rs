@@ -53,7 +53,7 @@ fn start(fleet: &mut Fleet, args: &[String]) -> Result<()> {
     fleet.start_hub()
 }
 
-fn wait_policy(fleet: &Fleet, name: &str, state: &str, text: &str) -> Result<Json> {
+pub(crate) fn wait_policy(fleet: &Fleet, name: &str, state: &str, text: &str) -> Result<Json> {
     let read = || {
         let all = fleet.drover(&["get", "images", "-o", "json"]).unwrap_or_default();
         let all: Json = serde_json::from_str(&all).unwrap_or_default();

@@ -10,6 +10,7 @@ mod api_questions;
 mod bootstrap;
 mod ca_rotation;
 mod certificates;
+mod chart_updates;
 mod checkout;
 mod cli_reference;
 mod cluster_facts;
