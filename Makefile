@@ -130,6 +130,7 @@ lint: build-tests
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(TESTKUBE) lint-scripts
 	$(DROVER) lint examples/retail
+	$(DROVER) lint examples/promotion
 	$(TESTKUBE) lint-dependencies
 
 advisories: build-tests

@@ -72,6 +72,7 @@ mod sops_files;
 mod sops_user;
 mod sources;
 mod spoke_monitoring;
+mod stages;
 mod status_api;
 mod status_details;
 mod status_index;
