@@ -11,6 +11,8 @@ const FILES: &[&str] = &[
     "drover/sync/v1/logs.proto",
     "drover/sync/v1/profile.proto",
     "drover/sync/v1/fields.proto",
+    "drover/sync/v1/dry_run.proto",
+    "drover/status/v1/live_plan.proto",
     "drover/status/v1/logs.proto",
     "drover/enroll/v1/enroll.proto",
     "drover/control/v1/control.proto",

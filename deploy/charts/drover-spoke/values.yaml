@@ -20,7 +20,8 @@ token: ""
 # The Secret with the key `token`. It may be missing once the spoke has joined.
 tokenSecret: drover-join
 
-# Which live queries the spoke answers: none, diff or logs. Empty means diff. `logs` also lets operators read the logs of
+# Which live queries the spoke answers: none, diff, logs, plan or "logs,plan". Empty means diff.
+# `plan` also lets operators dry-run unmerged objects. `logs` also lets operators read the logs of
 # each bundle's Pods, for which the bundle's service account needs `get` on pods/log.
 ask: ""
 

@@ -3,7 +3,7 @@
 pub const OBSERVE_FLAG: &str = "--observe";
 
 /// The values of the spoke's `--ask`.
-pub const ASK_MODES: [&str; 3] = ["none", "diff", "logs"];
+pub const ASK_MODES: [&str; 5] = ["none", "diff", "logs", "plan", "logs,plan"];
 
 /// It has no `Debug`, because the proxy's URL may have credentials.
 #[derive(Clone, Default)]

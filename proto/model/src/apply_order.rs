@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 
 use crate::annotations::HOOK_ORDER_OFFSET;
-use crate::{GroupKind, object};
+use crate::{GroupKind, Identity, object};
 
 /// Annotation that sets an object's stage within its bundle: an integer, 0 by default.
 pub const ORDER_ANNOTATION: &str = "drover.dev/order";
@@ -78,5 +78,38 @@ fn rank(kind: &GroupKind) -> u8 {
         ("batch", _) => 3,
         ("networking.k8s.io", _) | ("apiregistration.k8s.io", _) => 4,
         _ => 5,
+    }
+}
+
+/// Whether the API server may reject `object` only because `other`, which comes earlier in the order, has not been
+/// applied yet.
+#[must_use]
+pub fn may_depend_on(object: &Identity, other: &Identity) -> bool {
+    if other.kind.is("apiextensions.k8s.io", "CustomResourceDefinition") {
+        let group = other.name.split_once('.').map_or("", |(_, group)| group);
+        return object.kind.group == group;
+    }
+    if other.kind.is("", "Namespace") {
+        return object.namespace == other.name;
+    }
+    let is_any_of = |kind: &GroupKind, all: &[(&str, &str)]| all.iter().any(|(group, name)| kind.is(group, name));
+    match (object.kind.group.as_str(), object.kind.kind.as_str()) {
+        ("rbac.authorization.k8s.io", _) => is_any_of(
+            &other.kind,
+            &[("rbac.authorization.k8s.io", "Role"), ("rbac.authorization.k8s.io", "ClusterRole")],
+        ),
+        ("", "Pod") => is_any_of(
+            &other.kind,
+            &[
+                ("", "ServiceAccount"),
+                ("", "LimitRange"),
+                ("scheduling.k8s.io", "PriorityClass"),
+                ("node.k8s.io", "RuntimeClass"),
+            ],
+        ),
+        ("", "PersistentVolumeClaim") => {
+            is_any_of(&other.kind, &[("", "LimitRange"), ("storage.k8s.io", "StorageClass")])
+        }
+        _ => false,
     }
 }

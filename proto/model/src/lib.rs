@@ -14,6 +14,7 @@ pub mod decrypted;
 pub mod delta;
 pub mod difference;
 pub mod digest;
+pub mod dry_run;
 pub mod encrypted;
 pub mod generated;
 pub mod health_check;

@@ -1,6 +1,7 @@
 //! The questions that a hub asks a spoke on demand, over the sync stream, and their answers.
 
 use crate::comparison::ComparisonPage;
+use crate::dry_run::{DryRunQuery, Finding};
 use crate::live_diff::BundleDiff;
 use crate::logs::LogQuery;
 use crate::object_list::{ObjectPage, ObjectQuery};
@@ -19,6 +20,7 @@ pub enum Question {
     Objects(ObjectQuery),
     Tree(TreeQuery),
     Log(LogQuery),
+    DryRun(DryRunQuery),
     /// The cursor is empty for the first page.
     Compare {
         cursor: String,
@@ -33,6 +35,7 @@ pub enum Answer {
     /// The log follows on a stream of its own.
     LogAccepted,
     Comparison(ComparisonPage),
+    DryRun(Finding),
 }
 
 /// The answer, or the spoke's reason for refusing, written for the operator.
@@ -45,6 +48,7 @@ pub enum QueryKind {
     Tree,
     Log,
     Compare,
+    DryRun,
 }
 
 /// The queries that a spoke announces in its Hello.
@@ -64,12 +68,13 @@ impl Query {
             Question::Tree(_) => QueryKind::Tree,
             Question::Log(_) => QueryKind::Log,
             Question::Compare { .. } => QueryKind::Compare,
+            Question::DryRun(_) => QueryKind::DryRun,
         }
     }
 }
 
 impl QueryKind {
-    pub const ALL: [Self; 5] = [Self::Diff, Self::Objects, Self::Tree, Self::Log, Self::Compare];
+    pub const ALL: [Self; 6] = [Self::Diff, Self::Objects, Self::Tree, Self::Log, Self::Compare, Self::DryRun];
 
     /// The name of this kind in error messages.
     #[must_use]
@@ -80,6 +85,7 @@ impl QueryKind {
             Self::Tree => "object tree",
             Self::Log => "log",
             Self::Compare => "comparison",
+            Self::DryRun => "dry-run",
         }
     }
 }

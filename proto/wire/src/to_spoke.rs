@@ -50,6 +50,10 @@ pub fn encode(payload: &ToSpoke) -> Result<Vec<msg::HubMessage>, WireError> {
 /// Encodes a query in the form that the spoke knows.
 pub fn encode_query(id: u64, query: &Query, spoke: &Capabilities) -> Result<Encoded<msg::HubMessage>, WireError> {
     let query = write_query(id, query);
+    if matches!(query.question, Some(msg::query::Question::DryRun(_))) {
+        at_most("query", query.encoded_len(), Blob::Query.bytes_max())?;
+        return Ok(Encoded::blob(Blob::Query.wrap(), query.encode_to_vec().into()));
+    }
     let kind = if spoke.is_legacy { legacy_query::to_request(query) } else { Some(Kind::Query(query)) };
     let kind = kind.ok_or(WireError::UnknownField("query"))?;
     at_most("query", kind.encoded_len(), limits::SYNC_MESSAGE_BYTES_MAX)?;
@@ -111,6 +115,7 @@ impl Reader {
             Kind::Delta(chunk) => (Blob::Delta, chunk),
             Kind::Variant(chunk) => (Blob::Variant, chunk),
             Kind::Body(chunk) => (Blob::Body, chunk),
+            Kind::LargeQuery(chunk) => (Blob::Query, chunk),
             Kind::FieldRequest(chunk) => (Blob::FieldRequest, chunk),
             Kind::Certificate(chunk) => (Blob::Certificate, chunk),
             Kind::Suspensions(chunk) => (Blob::Suspensions, chunk),
@@ -130,6 +135,7 @@ enum Blob {
     Delta,
     Variant,
     Body,
+    Query,
     FieldRequest,
     Certificate,
     Suspensions,
@@ -141,6 +147,7 @@ impl Blob {
             Self::Delta => "delta",
             Self::Variant => "variant",
             Self::Body => "body",
+            Self::Query => "query",
             Self::FieldRequest => "field_request",
             Self::Certificate => "certificate",
             Self::Suspensions => "suspensions",
@@ -152,6 +159,7 @@ impl Blob {
             Self::Delta => |chunk| msg::HubMessage { kind: Some(Kind::Delta(chunk)) },
             Self::Variant => |chunk| msg::HubMessage { kind: Some(Kind::Variant(chunk)) },
             Self::Body => |chunk| msg::HubMessage { kind: Some(Kind::Body(chunk)) },
+            Self::Query => |chunk| msg::HubMessage { kind: Some(Kind::LargeQuery(chunk)) },
             Self::FieldRequest => |chunk| msg::HubMessage { kind: Some(Kind::FieldRequest(chunk)) },
             Self::Certificate => |chunk| msg::HubMessage { kind: Some(Kind::Certificate(chunk)) },
             Self::Suspensions => |chunk| msg::HubMessage { kind: Some(Kind::Suspensions(chunk)) },
@@ -196,6 +204,9 @@ fn read_blob(blob: Blob, bytes: Bytes) -> Result<ToSpoke, WireError> {
         Blob::Delta => ToSpoke::Delta(Delta::try_from(decode_strict::<msg::Delta>(name, bytes)?)?),
         Blob::Variant => ToSpoke::Variant(VariantPart::try_from(decode_strict::<msg::VariantPart>(name, bytes)?)?),
         Blob::Body => ToSpoke::Body(BodyPart::try_from(decode_strict::<msg::BodyPart>(name, bytes)?)?),
+        Blob::Query => {
+            query_or_unknown(msg::Query::decode(bytes).map_err(|source| WireError::Malformed { name, source })?)
+        }
         Blob::FieldRequest => ToSpoke::FieldRequest(read_request(bytes)?),
         Blob::Certificate if bytes.is_empty() => return Err(WireError::Missing(name)),
         Blob::Certificate => ToSpoke::Certificate(bytes.into()),

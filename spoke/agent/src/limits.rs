@@ -29,6 +29,8 @@ pub const TREE_READ_SECS_MAX: u64 = 10;
 /// A page of a comparison takes no further object after this time.
 pub const COMPARISON_PAGE_SECS: u64 = 5;
 pub const COMPARISON_PAGE_SECS_MAX: u64 = 14;
+/// For all requests about one object of `drover plan --live`.
+pub const PLAN_OBJECT_SECS_MAX: u64 = 14;
 
 /// Largest file of age keys.
 pub const AGE_KEY_FILE_BYTES_MAX: u64 = 1024 * 1024;

@@ -98,6 +98,7 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
     let config = Config {
         variables,
         ask: args.ask.into(),
+        answers_plans: args.ask.includes_plans(),
         metrics: args.metrics.unwrap_or_default().0,
         lease_secs: args.lease_secs,
         identity_secret,

@@ -94,6 +94,11 @@ impl Agent {
         self.cluster_name = cluster.into();
     }
 
+    /// Allows dry-runs of unmerged objects. A host spoke has none.
+    pub fn set_answers_plans(&mut self, answers_plans: bool) {
+        self.cx.set_answers_plans(answers_plans && self.reconciler.kind() == proto_model::ansible::Backend::Kubernetes);
+    }
+
     pub fn set_diff_policy(&mut self, policy: DiffPolicy) {
         self.reconciler.set_diff_policy(policy);
     }

@@ -12,6 +12,7 @@ use proto_model::{Identity, Report, ansible};
 
 use crate::compare::Comparison;
 use crate::context::Context;
+use crate::dry_run::DryRun;
 use crate::effect::{Effect, Now};
 use crate::ledger::inventory::Inventory;
 use crate::ledger::{Ledger, UnreadableRecord};
@@ -160,6 +161,18 @@ pub(crate) fn start_query(backend: &mut dyn Backend, env: &mut Env<'_>, id: u64,
             Err(reason) => env.cx.answer(id, Err(reason)),
         },
         Question::Compare { cursor } => start_comparison(backend, env, id, cursor),
+        Question::DryRun(_) if !env.cx.capabilities().kinds.contains(&QueryKind::DryRun) => {
+            env.cx.answer(id, Err("dry-runs are disabled on this spoke; start it with `--ask plan`".into()));
+        }
+        Question::DryRun(query) => {
+            match DryRun::new(&env.store.ledger().fence, env.store.settings(&bundle), &bundle, query) {
+                Ok(dry_run) => {
+                    let token = env.cx.defer_answer(QueryKind::DryRun, id);
+                    env.cx.emit(Effect::DryRun { token, dry_run: Box::new(dry_run) });
+                }
+                Err(reason) => env.cx.answer(id, Err(reason)),
+            }
+        }
         Question::Objects(page) => {
             env.cx.answer(id, backend.list_objects(env.store.ledger(), &bundle, &page).map(Answer::Objects));
         }

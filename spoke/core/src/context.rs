@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto_model::delta::ToHub;
-use proto_model::query::{QueryKind, QueryResult};
+use proto_model::query::{Capabilities, QueryKind, QueryResult};
 
 use crate::age_keys::AgeKeys;
 use crate::effect::{Effect, Now};
@@ -12,6 +12,8 @@ use crate::effect::{Effect, Now};
 pub(crate) struct Context {
     now: Now,
     age_keys: AgeKeys,
+    /// Whether the spoke runs with `--ask plan`.
+    answers_plans: bool,
     effects: Vec<Effect>,
     last_id: u64,
     /// The token of each query that the runtime is working on, and the hub's id, which the next stream reuses.
@@ -30,6 +32,16 @@ impl Context {
     /// Milliseconds on the monotonic clock, which all deadlines in this crate use.
     pub(crate) fn now(&self) -> u64 {
         self.now.mono_millis
+    }
+
+    pub(crate) fn set_answers_plans(&mut self, answers_plans: bool) {
+        self.answers_plans = answers_plans;
+    }
+
+    /// Dry-runs are announced only if they are allowed, so that no other spoke is sent unmerged content.
+    pub(crate) fn capabilities(&self) -> Capabilities {
+        let kinds = QueryKind::ALL.into_iter().filter(|kind| self.answers_plans || *kind != QueryKind::DryRun);
+        Capabilities { kinds: kinds.collect(), is_legacy: false }
     }
 
     pub(crate) fn set_age_keys(&mut self, keys: AgeKeys) {

@@ -16,6 +16,7 @@ use proto_model::query::QueryResult;
 
 use crate::age_keys::AgeKeys;
 use crate::compare::Comparison;
+use crate::dry_run::DryRun;
 use crate::ledger::suspension::{Suspended, SuspensionRequest};
 use crate::logs::LogJob;
 pub use crate::now::Now;
@@ -54,7 +55,7 @@ pub enum Event {
     },
     /// Response to [`Effect::RunPlaybook`], once no process of the run is left.
     PlaybookEnded(PlaybookOutput),
-    /// Response to [`Effect::ReadTree`] or [`Effect::Compare`].
+    /// Response to [`Effect::ReadTree`], [`Effect::Compare`] or [`Effect::DryRun`].
     Answered {
         token: u64,
         result: QueryResult,
@@ -104,6 +105,8 @@ pub enum Effect {
     ReadTree { token: u64, read: TreeRead },
     /// Run [`Comparison::run`]. The hub asks for one page at a time.
     Compare { token: u64, comparison: Box<Comparison> },
+    /// Run [`DryRun::run`]. The hub asks for one object at a time.
+    DryRun { token: u64, dry_run: Box<DryRun> },
     /// Replace the set of watched kinds.
     Watch(BTreeMap<Kind, Depth>),
     /// The ledger is unreadable. The agent does nothing more until the process restarts.

@@ -7,6 +7,7 @@ pub mod agent;
 mod backend;
 pub mod compare;
 mod context;
+pub mod dry_run;
 mod effect;
 pub mod facts;
 mod hosts;

@@ -6,6 +6,7 @@
 
 mod comparison;
 mod delta;
+mod dry_run;
 mod enums;
 mod hello;
 mod live_diff;

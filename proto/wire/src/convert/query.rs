@@ -4,7 +4,7 @@ use proto_model::limits;
 use proto_model::name::check_full_bundle;
 use proto_model::query::{Answer, Query, QueryKind, QueryResult, Question};
 
-use super::{WireError, comparison, live_diff, logs, object_list, object_tree, required, required_text};
+use super::{WireError, comparison, dry_run, live_diff, logs, object_list, object_tree, required, required_text};
 use crate::sync as msg;
 use crate::sync::answer::Outcome;
 use crate::sync::query::Question as Kind;
@@ -17,6 +17,7 @@ pub(super) fn capability(kind: QueryKind) -> &'static str {
         QueryKind::Tree => "tree",
         QueryKind::Log => "log",
         QueryKind::Compare => "compare",
+        QueryKind::DryRun => "dry_run",
     }
 }
 
@@ -27,6 +28,7 @@ pub fn write_query(id: u64, query: &Query) -> msg::Query {
         Question::Objects(page) => Kind::Objects(object_list::write_question(page)),
         Question::Tree(query) => Kind::Tree(object_tree::write_question(query)),
         Question::Log(query) => Kind::Log(logs::write_question(query)),
+        Question::DryRun(query) => Kind::DryRun(dry_run::write_question(query)),
         Question::Compare { cursor } => Kind::Compare(msg::CompareQuestion { cursor: cursor.clone() }),
     };
     msg::Query { id, bundle: query.bundle.clone(), question: Some(question) }
@@ -38,6 +40,7 @@ pub fn read_query(query: msg::Query) -> Result<Query, WireError> {
         Kind::Objects(page) => Question::Objects(object_list::read_question(page)?),
         Kind::Tree(query) => Question::Tree(object_tree::read_question(query)?),
         Kind::Log(query) => Question::Log(logs::read_question(query)),
+        Kind::DryRun(query) => Question::DryRun(dry_run::read_question(query)),
         Kind::Compare(msg::CompareQuestion { cursor }) => {
             return Ok(Query { bundle: String::new(), question: Question::Compare { cursor } });
         }
@@ -53,6 +56,7 @@ pub fn write_answer(id: u64, result: Result<&Answer, &String>) -> msg::Answer {
         Ok(Answer::Objects(page)) => Outcome::Objects(object_list::write_page(page)),
         Ok(Answer::Tree(tree)) => Outcome::Tree(object_tree::write_tree(tree)),
         Ok(Answer::LogAccepted) => Outcome::Log(msg::LogAccepted {}),
+        Ok(Answer::DryRun(finding)) => Outcome::DryRun(dry_run::write_finding(finding)),
         Ok(Answer::Comparison(page)) => Outcome::Comparison(comparison::write_page(page)),
         Err(reason) => Outcome::Refused(reason.clone()),
     };
@@ -65,6 +69,7 @@ pub fn read_answer(answer: msg::Answer) -> Result<QueryResult, WireError> {
         Outcome::Objects(page) => Ok(Answer::Objects(object_list::read_page(page)?)),
         Outcome::Tree(tree) => Ok(Answer::Tree(object_tree::read_tree(tree)?)),
         Outcome::Log(_) => Ok(Answer::LogAccepted),
+        Outcome::DryRun(finding) => Ok(Answer::DryRun(dry_run::read_finding(finding))),
         Outcome::Comparison(page) => Ok(Answer::Comparison(comparison::read_page(page)?)),
         Outcome::Refused(reason) => Err(required_text("answer.refused", reason, limits::FAILURE_BYTES_MAX)?),
     })

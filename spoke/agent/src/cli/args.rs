@@ -186,8 +186,8 @@ pub(crate) struct RunArgs {
     /// Kubeconfig context. Default: the current context
     #[arg(long, requires = "kubeconfig")]
     pub(crate) context: Option<String>,
-    /// Which live queries from the hub to answer; `drover diff` and `drover get objects` need `diff`, and
-    /// `drover logs` needs `logs`
+    /// Which live queries from the hub to answer; `drover diff` and `drover get objects` need `diff`,
+    /// `drover logs` needs `logs`, and `drover plan --live` needs `plan`
     #[arg(long, value_enum, default_value_t = AskMode::Diff)]
     pub(crate) ask: AskMode,
     /// Only read and dry-run, for `drover compare`: run no hook, and change nothing outside the namespace drover-system
@@ -258,14 +258,25 @@ pub(crate) enum AskMode {
     Diff,
     /// Also send container logs and playbook output to operators; these can hold secrets
     Logs,
+    /// Like diff, and also dry-run unmerged objects for operators; admission webhooks see them
+    Plan,
+    /// Both logs and plan
+    #[value(name = "logs,plan", alias = "plan,logs")]
+    LogsAndPlan,
+}
+
+impl AskMode {
+    pub(crate) fn includes_plans(self) -> bool {
+        matches!(self, Self::Plan | Self::LogsAndPlan)
+    }
 }
 
 impl From<AskMode> for DiffPolicy {
     fn from(ask: AskMode) -> Self {
         match ask {
             AskMode::None => Self::None,
-            AskMode::Diff => Self::Diff,
-            AskMode::Logs => Self::Logs,
+            AskMode::Diff | AskMode::Plan => Self::Diff,
+            AskMode::Logs | AskMode::LogsAndPlan => Self::Logs,
         }
     }
 }

@@ -288,6 +288,9 @@ impl EventLoop {
             Effect::Compare { token, comparison } => {
                 executor.spawn_in_cluster(|cluster| super::comparison::run(cluster, token, comparison))
             }
+            Effect::DryRun { token, dry_run } => {
+                executor.spawn_in_cluster(|cluster| super::dry_run::run(cluster, token, dry_run))
+            }
             Effect::ReadTree { token, read } => {
                 executor.spawn_in_cluster(|cluster| tree_read::run(cluster, token, read))
             }

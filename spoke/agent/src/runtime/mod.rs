@@ -3,6 +3,7 @@
 pub(crate) mod age_keys;
 mod clock;
 mod comparison;
+mod dry_run;
 pub(crate) mod event_loop;
 mod executor;
 mod lease;
@@ -65,6 +66,8 @@ pub struct Config {
     pub lease_secs: u32,
     /// Which live queries from the hub are answered.
     pub ask: DiffPolicy,
+    /// Whether unmerged objects are dry-run.
+    pub answers_plans: bool,
     /// Metrics and probes are served on the first of these addresses that can be bound. Empty disables them.
     pub metrics: Vec<SocketAddr>,
     /// Enrolls the Cluster API clusters of this management cluster.
@@ -119,6 +122,7 @@ impl Config {
             token,
             lease_secs: limits::LEASE_SECS,
             ask: DiffPolicy::default(),
+            answers_plans: false,
             metrics: Vec::new(),
             provisioning: None,
         }
@@ -175,6 +179,7 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
 
     let (mut agent, executor, runner) = managed.into_parts(&config.dir);
     agent.set_diff_policy(config.ask);
+    agent.set_answers_plans(config.answers_plans);
     agent.set_cluster_name(config.cluster);
     let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));
     let event_loop = EventLoop::new(agent, Clock::new(), executor, lease, hub, admin, Monitor::new(probes));

@@ -21,6 +21,7 @@ pub mod order;
 pub mod owner;
 pub mod pod;
 pub mod prune;
+pub(crate) mod recreation;
 pub(crate) mod scaler;
 pub(crate) mod secret;
 pub(crate) mod secret_variables;

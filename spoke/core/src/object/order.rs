@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use proto_model::annotations::WAIT_FOR_ENDPOINTS;
 use proto_model::apply_order::{Class, Position, position};
-pub use proto_model::apply_order::{ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION};
-use proto_model::{GroupKind, Identity, object};
+pub use proto_model::apply_order::{ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION, may_depend_on};
+use proto_model::{GroupKind, object};
 use serde_json::Value as Json;
 
 use crate::limits;
@@ -116,45 +116,13 @@ pub fn is_api_service(kind: &GroupKind) -> bool {
     kind.is("apiregistration.k8s.io", "APIService")
 }
 
-/// Whether the API server may reject `object` only because `other`, which comes earlier in the order, has not been
-/// applied yet.
-#[must_use]
-pub fn may_depend_on(object: &Identity, other: &Identity) -> bool {
-    if is_crd(&other.kind) {
-        let group = other.name.split_once('.').map_or("", |(_, group)| group);
-        return object.kind.group == group;
-    }
-    if other.kind.is("", "Namespace") {
-        return object.namespace == other.name;
-    }
-    let is_any_of = |kind: &GroupKind, all: &[(&str, &str)]| all.iter().any(|(group, name)| kind.is(group, name));
-    match (object.kind.group.as_str(), object.kind.kind.as_str()) {
-        ("rbac.authorization.k8s.io", _) => is_any_of(
-            &other.kind,
-            &[("rbac.authorization.k8s.io", "Role"), ("rbac.authorization.k8s.io", "ClusterRole")],
-        ),
-        ("", "Pod") => is_any_of(
-            &other.kind,
-            &[
-                ("", "ServiceAccount"),
-                ("", "LimitRange"),
-                ("scheduling.k8s.io", "PriorityClass"),
-                ("node.k8s.io", "RuntimeClass"),
-            ],
-        ),
-        ("", "PersistentVolumeClaim") => {
-            is_any_of(&other.kind, &[("", "LimitRange"), ("storage.k8s.io", "StorageClass")])
-        }
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
     use proto_model::annotations::HOOK_ORDER_OFFSET;
 
     use super::*;
+    use proto_model::Identity;
     use serde_json::json;
 
     fn stage(api_version: &str, kind: &str, order: i32) -> Stage {

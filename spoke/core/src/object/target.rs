@@ -337,7 +337,7 @@ fn scope(kind: &Kind, scopes: &Scopes, defined: &BTreeMap<GroupKind, bool>) -> O
 
 /// Sets the default namespace on a namespaced object that has none, and removes the namespace from a cluster-scoped
 /// object.
-fn set_namespace(manifest: &mut Json, namespaced: bool, namespace: Option<&str>) {
+pub(crate) fn set_namespace(manifest: &mut Json, namespaced: bool, namespace: Option<&str>) {
     let Some(metadata) = manifest.get_mut("metadata").and_then(Json::as_object_mut) else {
         return;
     };

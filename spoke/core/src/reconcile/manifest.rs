@@ -1,7 +1,7 @@
 //! Builds the manifest that is sent to the API server for one object.
 
 use proto_model::assign::Entry;
-use proto_model::{Digest, Identity, name as names};
+use proto_model::{Identity, name as names};
 use serde_json::Value as Json;
 
 use super::bundle_state::{Bundles, Plan};
@@ -53,26 +53,4 @@ pub(super) fn for_update(
     let is_autoscaled = object.preflight.is_autoscaled == Some(true) || bundles.has_autoscaler_for(identity);
     let replicas = Replicas { is_autoscaled, is_owned: live.owns_replicas || object.tracked.previous_owner.is_some() };
     Some(live_values::keep(manifest, identity, body, &names::field_manager(name), &settings.ignore, replicas))
-}
-
-/// Renames a manifest so that a dry-run treats it as a creation. A Service's IPs and node ports are removed, because the existing
-/// Service still holds them.
-pub(super) fn as_new_object(bundle: &str, identity: &Identity, mut manifest: Json) -> Json {
-    let digest = Digest::of_parts([bundle.as_bytes(), identity.name.as_bytes()]);
-    manifest["metadata"]["name"] = format!("drover-{}", digest.short()).into();
-    if identity.kind.is("", "Service")
-        && let Some(spec) = manifest.get_mut("spec").and_then(Json::as_object_mut)
-    {
-        // A headless Service must stay headless.
-        if spec.get("clusterIP").is_some_and(|address| address != "None") {
-            spec.remove("clusterIP");
-            spec.remove("clusterIPs");
-        }
-        spec.remove("healthCheckNodePort");
-        let ports = spec.get_mut("ports").and_then(Json::as_array_mut).into_iter().flatten();
-        for port in ports.filter_map(Json::as_object_mut) {
-            port.remove("nodePort");
-        }
-    }
-    manifest
 }

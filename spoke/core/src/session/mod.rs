@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use proto_model::annotations::Prune;
 use proto_model::assign::{Entry, RULES};
 use proto_model::delta::{self, Delta, Hello, Recount, ToHub, ToSpoke};
-use proto_model::query::{Capabilities, Query};
+use proto_model::query::Query;
 use proto_model::resume::{Interrupted, ReceivedVariants};
 use proto_model::variant::{APPLY_RULES, OnRemoval};
 use proto_model::{Digest, Fence, Identity, Report, report, suspend};
@@ -137,7 +137,7 @@ impl HubSession {
             cluster_uid: lifecycle.cluster_uid().to_owned(),
             rules: RULES,
             version: version.to_owned(),
-            queries: Capabilities::all(),
+            queries: cx.capabilities(),
             suspend_version: suspend::VERSION,
             suspended: !ledger.hub_suspensions.is_empty(),
             age_recipients: cx.age_keys().recipients().clone(),

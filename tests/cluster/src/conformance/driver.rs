@@ -283,7 +283,9 @@ impl Driver {
             }
             Effect::SendLog { .. } => panic!("this spoke has logs turned off"),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
-            Effect::ReadTree { .. } | Effect::Compare { .. } => unreachable!("this hub asks for neither"),
+            Effect::ReadTree { .. } | Effect::Compare { .. } | Effect::DryRun { .. } => {
+                unreachable!("this hub asks for none of these")
+            }
             Effect::Recover { only } => {
                 tokio::spawn(async move { drop(sender.send(Event::Recovered(marked(&*cluster, only).await))) });
             }

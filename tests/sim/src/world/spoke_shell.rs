@@ -167,7 +167,9 @@ impl World {
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => {
                 self.record_violation("backend", format!("{cluster} is a Kubernetes cluster, but ran a playbook"));
             }
-            Effect::ReadTree { .. } | Effect::Compare { .. } => unreachable!("this hub asks for neither"),
+            Effect::ReadTree { .. } | Effect::Compare { .. } | Effect::DryRun { .. } => {
+                unreachable!("no query")
+            }
             Effect::Recover { only } => {
                 self.schedule(1, 60, SimEvent::OwnedObjectsListed { cluster: name, boot, only });
             }

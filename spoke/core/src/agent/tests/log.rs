@@ -27,6 +27,7 @@ impl World {
             Effect::Recover { .. } => "recover".into(),
             Effect::ReadTree { token, .. } => format!("read tree {token}"),
             Effect::Compare { token, .. } => format!("compare {token}"),
+            Effect::DryRun { token, .. } => format!("dry-run {token}"),
             Effect::Watch(kinds) => {
                 let kinds: Vec<String> = kinds.keys().map(|kind| kind.kind.to_string()).collect();
                 format!("watch {}", kinds.join(" "))

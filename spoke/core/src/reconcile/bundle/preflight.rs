@@ -16,10 +16,9 @@ use super::BundleReconciler;
 use super::steps::StepInputs;
 use crate::limits;
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
-use crate::object::order;
+use crate::object::{order, recreation};
 use crate::port::{Failure, Op, Outcome, Reason};
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Step, Timer};
-use crate::reconcile::manifest;
 use crate::reconcile::object_state::ObjectState;
 use crate::reconcile::request::{Action, DryRunPurpose, UpdateMode, into_failure};
 use crate::retry_state::Operation;
@@ -146,7 +145,7 @@ impl BundleReconciler<'_> {
     /// Returns whether the request was sent.
     pub(super) fn dry_run_recreate(&mut self, identity: &Identity, purpose: DryRunPurpose) -> bool {
         let Some(manifest) = self.may_act().then(|| self.manifest(identity)).flatten() else { return false };
-        self.dry_run(identity, manifest::as_new_object(self.name, identity, manifest), purpose);
+        self.dry_run(identity, recreation::as_new_object(self.name, identity, manifest), purpose);
         true
     }
 

@@ -12,11 +12,11 @@ use crate::ledger::inventory::PreviousOwner;
 use crate::object::diff::ApplyReason;
 use crate::object::managed_fields::{self, Entry, TakeoverScope};
 use crate::object::owner::Ownership;
-use crate::object::{kept_values, leftover_fields, lost_fields};
+use crate::object::{kept_values, leftover_fields, lost_fields, recreation};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
+use crate::reconcile::drift;
 use crate::reconcile::object_state::ObjectState;
 use crate::reconcile::request::{Action, AfterAutoscalerCheck, DryRunPurpose, UpdateMode, into_failure};
-use crate::reconcile::{drift, manifest};
 use crate::retry_state::Operation;
 
 impl BundleReconciler<'_> {
@@ -92,7 +92,7 @@ impl BundleReconciler<'_> {
             return self.patch_managed_fields(identity, mode, &live, Some(&scope));
         }
         // Live values that a newly created object would also have are server defaults, not someone's choice.
-        let as_new = manifest::as_new_object(self.name, identity, manifest.clone());
+        let as_new = recreation::as_new_object(self.name, identity, manifest.clone());
         let op = Op::Apply { manifest: as_new, manager: self.field_manager(), dry_run: true };
         self.send(identity, Action::DryRunDefaults { mode, live: Box::new(live), manifest }, op);
     }

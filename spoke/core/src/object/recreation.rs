@@ -1,0 +1,26 @@
+//! Lets a dry-run test the creation of an object that already exists.
+
+use proto_model::{Digest, Identity};
+use serde_json::Value as Json;
+
+/// Renames a manifest so that a dry-run treats it as a creation. A Service's IPs and node ports are removed, because the existing
+/// Service still holds them.
+pub(crate) fn as_new_object(bundle: &str, identity: &Identity, mut manifest: Json) -> Json {
+    let digest = Digest::of_parts([bundle.as_bytes(), identity.name.as_bytes()]);
+    manifest["metadata"]["name"] = format!("drover-{}", digest.short()).into();
+    if identity.kind.is("", "Service")
+        && let Some(spec) = manifest.get_mut("spec").and_then(Json::as_object_mut)
+    {
+        // A headless Service must stay headless.
+        if spec.get("clusterIP").is_some_and(|address| address != "None") {
+            spec.remove("clusterIP");
+            spec.remove("clusterIPs");
+        }
+        spec.remove("healthCheckNodePort");
+        let ports = spec.get_mut("ports").and_then(Json::as_array_mut).into_iter().flatten();
+        for port in ports.filter_map(Json::as_object_mut) {
+            port.remove("nodePort");
+        }
+    }
+    manifest
+}
