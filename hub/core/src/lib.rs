@@ -12,6 +12,7 @@
 //! - [`history`] derives the long-term record of each log entry.
 //! - [`image_polling`] decides when to poll registries and to commit their new images.
 //! - [`image_updates`] edits marked lines, and recognizes reverted images.
+//! - [`live_plan`] decides which unmerged objects may be dry-run.
 //! - [`notifications`] decides what to send to webhooks, chat and Git servers.
 //!
 //! The crate uses no async runtime, clock, file, network or randomness. Callers pass in the time.
@@ -24,6 +25,7 @@ pub mod image_polling;
 pub mod image_updates;
 pub mod leader;
 pub mod limits;
+pub mod live_plan;
 pub mod notifications;
 pub mod planner;
 pub mod provision;

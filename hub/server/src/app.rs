@@ -423,6 +423,7 @@ impl Hub {
             details,
             diffs,
             objects: ObjectQueries::new(spokes.clone()),
+            plans: api::status::LivePlans { spokes: spokes.clone(), bodies: self.bodies.clone() },
             logs: api::status::LogQueries::new(spokes.clone(), self.leader.clone(), self.stop.clone()),
             images: api::status::ImageQueries { triggers: sources.triggers(), replicas: self.replicas.clone() },
         };

@@ -22,6 +22,8 @@ pub enum Action<'a> {
         cluster: &'a str,
         bundle: &'a str,
     },
+    /// Dry-run unmerged objects. The call must be limited to where the caller is an operator.
+    Plan,
     /// Control a bundle's rollout, or approve its deletions.
     Steer {
         bundle: &'a str,
@@ -105,7 +107,7 @@ impl Action<'_> {
         match self {
             Self::Identify => None,
             Self::Read | Self::ReadFleet => Some(Role::Viewer),
-            Self::ReadAnyLog | Self::ReadLog { .. } => Some(Role::Operator),
+            Self::ReadAnyLog | Self::ReadLog { .. } | Self::Plan => Some(Role::Operator),
             Self::Steer { .. } | Self::ResumeRollout { .. } | Self::RollBack { .. } | Self::Suspend { .. } => {
                 Some(Role::Operator)
             }
@@ -134,6 +136,7 @@ impl Action<'_> {
             | Self::ReadFleet
             | Self::ManageHub
             | Self::ReadAnyLog
+            | Self::Plan
             | Self::SuspendSelected => Ok(()),
             Self::Steer { bundle } | Self::ResumeRollout { bundle } | Self::RollBack { bundle, .. } => {
                 check(visible.has_bundle(fleet, bundle), "bundle", bundle)
@@ -161,7 +164,7 @@ impl Action<'_> {
             rollout.is_some_and(|rollout| rollout.state == State::Running)
         };
         match self {
-            Self::Identify | Self::Read | Self::ReadAnyLog | Self::SuspendSelected => None,
+            Self::Identify | Self::Read | Self::ReadAnyLog | Self::Plan | Self::SuspendSelected => None,
             Self::RefreshSource { source } => unless(granted.has_source(source), format!("source {source}")),
             Self::ReadFleet | Self::ManageHub => Some("the whole fleet".into()),
             // That overrides the "hub impaired" check for the rollouts of all bundles.

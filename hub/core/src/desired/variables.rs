@@ -83,7 +83,7 @@ impl<'a> SharedDeclarations<'a> {
         common
     }
 
-    /// For `lint`, `render` and `plan`, which cannot know what clusters supply: assumes examples or placeholders.
+    /// For `lint`, `render` and `plan`, which assume examples or placeholders for what a cluster has not reported.
     #[must_use]
     pub fn with_examples(self) -> Self {
         Self { uses_examples: true, ..self }
@@ -226,6 +226,14 @@ impl Layers<'_> {
         declared.into_iter().chain(layers).chain(self.supplied(name, cluster)).collect()
     }
 
+    /// Whether the value must come from the cluster's ConfigMap, and the cluster has not reported one.
+    #[must_use]
+    pub fn is_assumed(&self, name: &str, cluster: &ClusterFacts) -> bool {
+        self.value(name, cluster).is_none()
+            && self.admitted(name, cluster).is_some_and(|sets| sets.config_map.is_some())
+            && cluster.variables.as_ref().is_none_or(|reported| !reported.contains_key(name))
+    }
+
     pub(super) fn uses_examples(&self) -> bool {
         self.common.uses_examples
     }
@@ -241,13 +249,11 @@ impl Layers<'_> {
     pub(super) fn supplied(&self, name: &str, cluster: &ClusterFacts) -> Option<Resolved> {
         let Admitted { config_map, secret } = self.admitted(name, cluster)?;
         let reported = |key: &str| cluster.variables.as_ref()?.get(key);
-        let is_secret = || match self.uses_examples() {
-            true => config_map.is_none(),
-            false => reported(&format!("{SECRET_PREFIX}{name}")).is_some(),
-        };
+        let is_secret =
+            || self.uses_examples() && config_map.is_none() || reported(&format!("{SECRET_PREFIX}{name}")).is_some();
         let (set, field, origin, value) = match secret.filter(|_| is_secret()) {
             Some(set) => (set, "spec.fromSecret", "the cluster's Secret", Value::Secret),
-            None if self.uses_examples() => {
+            None if self.uses_examples() && reported(name).is_none() => {
                 let example = config_map?.spec.examples.get(name)?.0.text();
                 (config_map?, "spec.examples", "an example", Value::Text(example.into()))
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hub_core::state::Fleet;
 use prost::Message as _;
-use proto_model::query::{Answer, Query, Question};
+use proto_model::query::{Answer, Query, QueryKind, Question};
 use proto_wire::convert::query::{read_answer, read_query, write_answer, write_query};
 use proto_wire::{peer, sync};
 use tokio::time::timeout;
@@ -70,6 +70,14 @@ impl SpokeCaller {
         let connected = |replica, one: &ClusterSnapshot| one.connection.connected.then_some(replica);
         let remote = self.status.remote().with_cluster(cluster, connected).flatten();
         remote.filter(|_| self.may_forward && self.registry.stream(cluster).is_none())
+    }
+
+    /// Only the replica that a spoke is connected to knows which queries it answers.
+    pub(crate) fn may_answer(&self, cluster: &str, kind: QueryKind) -> bool {
+        match self.registry.stream(cluster) {
+            Some(stream) => stream.capabilities.kinds.contains(&kind),
+            None => self.remote_replica(cluster).is_some(),
+        }
     }
 
     /// Asks a cluster's spoke about a bundle, through the replica that the spoke is connected to.
@@ -147,6 +155,10 @@ pub(crate) fn deployed_bundle(fleet: &Fleet, cluster: &str, name: &str) -> Resul
 async fn call(cluster: &str, stream: &StreamHandle, query: Query) -> Result<Outcome, Status> {
     let what = query.kind().noun();
     if !stream.capabilities.kinds.contains(&query.kind()) {
+        if query.kind() == QueryKind::DryRun {
+            let message = format!("the spoke of {cluster} answers no dry-runs; run a current one with `--ask plan`");
+            return Err(Status::failed_precondition(message));
+        }
         return Err(Status::failed_precondition(format!(
             "the spoke of {cluster} is too old to support {what} requests; upgrade it (`drover get clusters -o wide` \
              shows its version)"

@@ -2,6 +2,7 @@
 //!
 //! **Invariant:** permissions are enforced only in this crate: when the catalog is parsed and when goals are computed.
 //! Before a merge, when no cluster is known, `desired::forbidden_objects` checks the renderings instead.
+//! `live_plan` checks each unmerged object that is sent to a cluster.
 
 use globset::{Glob, GlobMatcher};
 use proto_model::Identity;
@@ -38,7 +39,7 @@ impl May {
     }
 
     /// Checks a bundle's declaration.
-    pub(super) fn check(&self, item: &Declared<BundleSpec>) -> Vec<Defect> {
+    pub(crate) fn check(&self, item: &Declared<BundleSpec>) -> Vec<Defect> {
         let mut defects = Vec::new();
         if let Some(namespace) = item.spec.namespace.as_deref().filter(|entry| !self.allows_namespace(entry)) {
             defects.push(item.defect("spec.namespace", self.namespace_error(namespace)));
@@ -132,7 +133,7 @@ impl May {
         (!self.allows_namespace(namespace)).then(|| format!("{identity}: {}", self.namespace_error(namespace)))
     }
 
-    fn allows_namespace(&self, namespace: &str) -> bool {
+    pub(crate) fn allows_namespace(&self, namespace: &str) -> bool {
         // Validation of the Source rejects invalid globs. Here they match nothing.
         let matches = |glob: &String| matcher(glob).is_some_and(|glob| glob.is_match(namespace));
         self.namespaces.as_ref().is_none_or(|globs| globs.iter().any(matches))

@@ -12,6 +12,7 @@ mod images;
 mod labels;
 pub(super) mod live_diff;
 mod live_fields;
+mod live_plan;
 mod logs;
 pub(super) mod names;
 mod object_tree;
@@ -33,6 +34,7 @@ pub(crate) use details::DetailQueries;
 pub(crate) use fleet::FleetQueries;
 pub(crate) use history::HistoryQueries;
 pub(crate) use images::{ImageQueries, list_on_leader as list_images_on_leader};
+pub(crate) use live_plan::LivePlans;
 pub(crate) use logs::LogQueries;
 pub(crate) use objects::ObjectQueries;
 pub(crate) use rollouts::RolloutQueries;
@@ -52,6 +54,7 @@ pub(crate) struct StatusService {
     pub(crate) objects: ObjectQueries,
     pub(crate) images: ImageQueries,
     pub(crate) logs: LogQueries,
+    pub(crate) plans: LivePlans,
     pub(crate) versions: VersionQueries,
 }
 
@@ -211,6 +214,18 @@ impl wire::status_service_server::StatusService for StatusService {
         // Other tools' objects belong to no source, so no scope covers them.
         let caller = self.auth.require(&request, Action::ReadFleet).await?;
         comparison::page(&self.objects.spokes, &self.details, caller, request.into_inner()).await
+    }
+
+    async fn list_plan_clusters(
+        &self,
+        request: Request<wire::ListPlanClustersRequest>,
+    ) -> Reply<wire::ListPlanClustersResponse> {
+        let (caller, plans) = (self.auth.require(&request, Action::Plan).await?, self.plans.clone());
+        read(caller, move |caller| plans.clusters(caller, request.get_ref())).await
+    }
+
+    async fn dry_run_object(&self, request: Request<wire::DryRunObjectRequest>) -> Reply<wire::DryRunObjectResponse> {
+        self.plans.dry_run(self.auth.require(&request, Action::Plan).await?, request.into_inner()).await
     }
 
     async fn get_live_diff(&self, request: Request<wire::GetLiveDiffRequest>) -> Reply<wire::GetLiveDiffResponse> {
