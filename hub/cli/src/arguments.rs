@@ -25,7 +25,7 @@ Exit codes:
   5  The cluster, bundle or source was not found
   6  `plan --exit-code`: there are changes
   7  `plan --exit-code`: the deletion guard would block a change
-  8  `diff`, `get objects`: the spoke is disconnected, declined the request or timed out
+  8  `diff`, `get objects`: the spoke is disconnected, declined the request or timed out; `plan --live`: nothing was checked
   9  `wait`, `rollout watch`, `cluster join`: --timeout passed before there was a result
 
 Environment:
@@ -94,8 +94,8 @@ enum Command {
     Lock(checkout::lock::Arguments),
     /// Preview what a Git change would add, change and delete across the fleet
     ///
-    /// Needs no hub, so it covers only the clusters that are declared in Git. Secret values are masked. Exits 1 if the
-    /// change introduces a defect.
+    /// Without --live it needs no hub, and covers only the clusters that are declared in Git. Secret values are masked.
+    /// Exits 1 if the change introduces a defect.
     Plan(checkout::plan::Arguments),
     /// Simulate how a change would roll out across the fleet
     ///
@@ -239,7 +239,7 @@ impl Arguments {
             Command::Lint(arguments) => checkout::lint::run(&arguments),
             Command::Render(arguments) => checkout::render::run(&arguments),
             Command::Lock(arguments) => checkout::lock::run(&arguments),
-            Command::Plan(arguments) => block_on(checkout::plan::run(arguments)),
+            Command::Plan(arguments) => block_on(checkout::plan::run(arguments, settings)),
             Command::Simulate(arguments) => checkout::simulate::run(&arguments),
             Command::Status(arguments) => block_on(fleet::status::run(client()?, arguments)),
             Command::Get(Get::Fleet(resource)) => block_on(fleet::get::run(client()?, resource)),

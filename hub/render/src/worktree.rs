@@ -37,7 +37,7 @@ use crate::decryption::Decryption;
 use crate::parallel::parallel_map;
 use crate::rendered::{EncryptedValues, Rendered};
 use crate::renderer::Renderer;
-pub use source_role::{RoleError, SOURCE, SourceRole};
+pub use source_role::{FleetCluster, RoleError, SOURCE, SourceRole};
 pub use tree::TreeError;
 
 /// A working tree is local, so it may use charts on this machine.
@@ -172,12 +172,10 @@ impl Worktree {
         let facts = facts::assumed(role, renderer);
         let clusters: Vec<ClusterFacts> = (0..)
             .zip(role.clusters(&parsed.catalog))
-            .map(|(number, (name, labels))| ClusterFacts {
-                number,
-                name,
-                labels,
-                facts: facts.clone(),
-                ..ClusterFacts::default()
+            .map(|(number, (name, labels))| {
+                let (known, mut facts) = (role.fleet.get(&name), facts.clone());
+                facts.extend(known.into_iter().flat_map(|known| known.facts.clone()));
+                ClusterFacts { number, name, labels, facts, variables: known.map(|known| known.variables.clone()) }
             })
             .collect();
         let mut worktree = Self {

@@ -1,7 +1,8 @@
-//! Commands that run the hub's own code on a local checkout and need no hub.
+//! Commands that run the hub's own code on a local checkout. Only `plan --live` needs a hub.
 
 pub mod commit;
 pub mod lint;
+mod live_plan;
 pub mod lock;
 pub mod plan;
 pub mod plan_text;

@@ -9,9 +9,12 @@ use hub_render::worktree::Worktree;
 use hub_render::worktree::plan::{self, ChangeKind};
 
 use super::lint::defect;
+use super::live_plan::Checker;
 use super::plan_text::{markdown, summary, text};
 use super::{RenderOptions, SourceOptions, commit, describe_role};
+use crate::client::Settings;
 use crate::output;
+use crate::output::live_plan::LiveResult;
 use crate::output::plan as document;
 use crate::output::table::DisplayOptions;
 
@@ -19,6 +22,8 @@ use crate::output::table::DisplayOptions;
 const CHANGES: u8 = 6;
 /// With `--exit-code`: the deletion guard would block some of the changes.
 const GUARDED: u8 = 7;
+/// With `--live`: nothing could be checked.
+const UNCHECKED: u8 = 8;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -37,6 +42,10 @@ pub struct Arguments {
     /// Exit 6 if anything would change, or 7 if the deletion guard would block a change
     #[arg(long)]
     exit_code: bool,
+    /// Plan for the hub's clusters, and dry-run the changed objects on one cluster per rendering. Needs the role
+    /// operator and spokes with `--ask plan`. Exits 1 if an object is rejected, and 8 if nothing could be checked
+    #[arg(long)]
+    live: bool,
     #[command(flatten)]
     source_options: SourceOptions,
     #[command(flatten)]
@@ -55,9 +64,11 @@ enum OutputFormat {
     Yaml,
 }
 
-pub async fn run(arguments: Arguments) -> Result<ExitCode> {
-    let (role, renderer) = (arguments.source_options.role()?, arguments.render_options.renderer());
+pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> {
+    let (mut role, renderer) = (arguments.source_options.role()?, arguments.render_options.renderer());
     let repo = commit::locate(&arguments.source)?;
+    let checker =
+        if arguments.live { Some(Box::pin(Checker::connect(settings.client()?, &mut role)).await?) } else { None };
     let (against, before) = commit::load(&repo, &arguments.against, &role, None, &renderer).await?;
     let (commit, after) = match &arguments.commit {
         Some(reference) => {
@@ -66,7 +77,12 @@ pub async fn run(arguments: Arguments) -> Result<ExitCode> {
         }
         None => (None, Worktree::load_after(&arguments.source, &role, Some(before.catalog()), &renderer)?),
     };
-    let plan = super::promotions::add(document(plan::plan(&before, &after), against, commit), &after);
+    let plan = plan::plan(&before, &after);
+    let live = match checker {
+        Some(checker) => Some(Box::pin(checker.run(&before, &after, &plan)).await?),
+        None => None,
+    };
+    let plan = super::promotions::add(document::Plan { live, ..document(plan, against, commit) }, &after);
     match arguments.format {
         OutputFormat::Text => output::write(&text(&plan, DisplayOptions::for_stdout()))?,
         OutputFormat::Markdown => {
@@ -85,8 +101,10 @@ pub async fn run(arguments: Arguments) -> Result<ExitCode> {
 }
 
 fn exit_code(plan: &document::Plan, is_detailed: bool) -> ExitCode {
+    let live = plan.live.as_ref().map(|live| live.result);
     match plan {
-        plan if !plan.defects.is_empty() => ExitCode::FAILURE,
+        plan if !plan.defects.is_empty() || live == Some(LiveResult::Failed) => ExitCode::FAILURE,
+        _ if live == Some(LiveResult::Unchecked) => ExitCode::from(UNCHECKED),
         plan if is_detailed && !plan.holds.is_empty() => ExitCode::from(GUARDED),
         plan if is_detailed && plan.has_changes() => ExitCode::from(CHANGES),
         _ => ExitCode::SUCCESS,
@@ -148,5 +166,6 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
         defects: plan.defects.iter().map(defect).collect(),
         clusters_added: plan.clusters_added,
         clusters_removed: plan.clusters_removed,
+        live: None,
     }
 }

@@ -9,6 +9,7 @@ use std::fmt::Write as _;
 use proto_model::printable;
 
 use super::promotions;
+use crate::output::live_plan::{LivePlan, LiveResult};
 use crate::output::plan::{Change, GuardHold, Object, Plan};
 use crate::output::table::{DisplayOptions, Tone};
 use crate::output::{count, defect_line};
@@ -72,7 +73,17 @@ pub fn text(plan: &Plan, display: DisplayOptions) -> String {
             let _ = writeln!(out, "{}: {label}", clusters(names));
         }
     }
-    out
+    out + &plan.live.as_ref().map(|live| live_text(live, display)).unwrap_or_default()
+}
+
+fn live_text(live: &LivePlan, display: DisplayOptions) -> String {
+    let tone = match live.result {
+        LiveResult::Failed | LiveResult::Unchecked => Tone::Bad,
+        LiveResult::Partial | LiveResult::Empty => Tone::Busy,
+        LiveResult::Passed => Tone::Good,
+    };
+    let title = format!("{} {}\n", tone.paint("live check:", display.has_colour), live.summary());
+    live.lines().iter().fold(title, |text, line| text + "  " + &printable::line(line) + "\n")
 }
 
 /// Summarizes the plan in one line.

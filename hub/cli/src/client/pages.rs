@@ -28,6 +28,7 @@ pages!(
     GetSummaryResponse,
     ListAgeRecipientsResponse,
     ListClustersResponse,
+    ListPlanClustersResponse,
     ListBundlesResponse,
     ListBundleDeploymentsResponse,
     ListEventsResponse,

@@ -13,6 +13,7 @@ pub mod history;
 pub mod images;
 pub mod import_causes;
 pub mod list;
+pub mod live_plan;
 pub mod objects;
 pub mod plan;
 pub mod preview;

@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::Value as Json;
 
 use super::document::SourceDefect;
+use super::live_plan::LivePlan;
 
 /// Output of `drover plan`.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -31,6 +32,9 @@ pub struct Plan {
     pub clusters_added: Vec<String>,
     /// Clusters that are no longer declared. Their workloads keep running.
     pub clusters_removed: Vec<String>,
+    /// The results of the dry-runs. Omitted without `--live`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub live: Option<LivePlan>,
 }
 
 impl Plan {

@@ -48,7 +48,8 @@ pub struct Arguments {
     /// order, and only those clusters and any host spokes run. Rollouts skip the others
     #[arg(long = "kubeconfig", value_name = "FILE[:CONTEXT]", value_parser = Kubeconfig::parse)]
     kubeconfigs: Vec<Kubeconfig>,
-    /// Which live queries the spokes answer; `drover logs` needs `logs`, which includes `diff`. Default: diff
+    /// Which live queries the spokes answer; `drover logs` needs `logs`, and `drover plan --live` needs `plan`.
+    /// Both include `diff`. Default: diff
     #[arg(long, value_name = "MODE", value_parser = proto_install::options::ASK_MODES)]
     ask: Option<String>,
     /// Keep all state in this directory and reuse it on the next run [default: a temporary directory]

@@ -25,7 +25,11 @@ impl Worktree {
             used.extend(self.recipe(name).filter(|recipe| recipe.uses_cluster_version()).map(|_| KUBERNETES));
         }
         let describe = |key: &str| {
-            let cluster = self.clusters.iter().find(|cluster| !cluster.labels.contains_key(key))?;
+            let is_reported = |name: &str| self.role.fleet.get(name).is_some_and(|known| known.facts.contains_key(key));
+            let cluster = self
+                .clusters
+                .iter()
+                .find(|cluster| !cluster.labels.contains_key(key) && !is_reported(&cluster.name))?;
             let name = key.strip_prefix(FACT_PREFIX)?;
             Some(match cluster.facts.get(key) {
                 Some(value) => format!("Assumed {key}={value}; for other clusters, pass --fact {name}=VALUE."),

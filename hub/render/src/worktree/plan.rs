@@ -2,6 +2,7 @@
 
 mod encrypted;
 mod fold;
+pub mod live;
 mod owners;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -24,6 +24,17 @@ pub struct SourceRole {
     pub(super) joined: BTreeMap<String, BTreeMap<String, String>>,
     /// The facts to assume for every cluster.
     pub(super) facts: BTreeMap<String, String>,
+    pub(super) fleet: BTreeMap<String, FleetCluster>,
+}
+
+/// What a hub knows about one of its clusters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FleetCluster {
+    pub is_declared: bool,
+    pub labels: BTreeMap<String, String>,
+    pub token_labels: BTreeMap<String, String>,
+    pub facts: BTreeMap<String, String>,
+    pub variables: BTreeMap<String, String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +49,14 @@ pub enum RoleError {
 impl Default for SourceRole {
     /// The root source.
     fn default() -> Self {
-        Self { source: SOURCE.into(), root: None, may: None, joined: BTreeMap::new(), facts: BTreeMap::new() }
+        Self {
+            source: SOURCE.into(),
+            root: None,
+            may: None,
+            joined: BTreeMap::new(),
+            facts: BTreeMap::new(),
+            fleet: BTreeMap::new(),
+        }
     }
 }
 
@@ -74,6 +92,15 @@ impl SourceRole {
         Self { facts, ..self }
     }
 
+    pub fn add_fleet_cluster(&mut self, name: String, cluster: FleetCluster) {
+        self.fleet.insert(name, cluster);
+    }
+
+    #[must_use]
+    pub fn source(&self) -> &str {
+        &self.source
+    }
+
     /// Whether the root source declares this source without a decryption key. The root's own key is not in Git.
     pub(super) fn lacks_key(&self) -> bool {
         let declared = self.root.as_ref().and_then(|root| root.sources.get(&self.source));
@@ -89,6 +116,14 @@ impl SourceRole {
     /// The labels of all clusters, by name.
     pub(super) fn clusters(&self, own: &Catalog) -> BTreeMap<String, BTreeMap<String, String>> {
         let mut all = self.joined.clone();
+        for (name, cluster) in &self.fleet {
+            // Only a change to the root source can edit or remove a declaration.
+            if self.root.is_some() {
+                all.insert(name.clone(), cluster.labels.clone());
+            } else if !cluster.is_declared || own.clusters.contains_key(name) {
+                all.insert(name.clone(), cluster.token_labels.clone());
+            }
+        }
         for (name, item) in &self.root_catalog(own).clusters {
             let labels = item.labels.iter().map(|(label, value)| (label.clone(), value.clone()));
             all.entry(name.clone()).or_default().extend(labels);

@@ -43,6 +43,10 @@ pub fn markdown(plan: &Plan) -> String {
 fn head(plan: &Plan) -> String {
     let code = |text: &str| format!("`{}`", line(text).replace('`', "'"));
     let mut out = format!("### Drover plan\n\n{}\n", summary(plan));
+    if let Some(live) = &plan.live {
+        out += &format!("\n**Live check:** {}\n\n", live.summary());
+        out += &list(live.lines().iter().map(|text| format!("- {}\n", code(text))), "more result");
+    }
     if !plan.defects.is_empty() {
         out += "\n**Defects**\n\n";
     }

@@ -33,7 +33,8 @@ pub(super) struct SpokeOptions {
     /// With this flag, a key that is not named serves no source (repeatable)
     #[arg(long, value_name = "KEY=SOURCE,...")]
     age_key_sources: Vec<proto_sops::KeySources>,
-    /// Which live queries the spoke answers; `drover logs` needs `logs`, which includes `diff`. Default: diff
+    /// Which live queries the spoke answers; `drover logs` needs `logs`, and `drover plan --live` needs `plan`.
+    /// Both include `diff`. Default: diff
     #[arg(long, value_name = "MODE", value_parser = ASK_MODES)]
     ask: Option<String>,
     /// Let the spoke only read and dry-run, for `drover compare`. In a cluster that has joined, --observe=false ends
