@@ -350,7 +350,12 @@ impl Fleet {
 
     /// Creates a join token for a cluster and starts its spoke.
     pub fn join(&mut self, cluster: &str, backend: Backend) -> Result<()> {
-        let token = self.drover(&["cluster", "join-token", "--cluster", cluster])?;
+        self.join_with(cluster, backend, &[])
+    }
+
+    /// Like [`Fleet::join`], with further flags for the token.
+    pub fn join_with(&mut self, cluster: &str, backend: Backend, flags: &[&str]) -> Result<()> {
+        let token = self.drover(&[&["cluster", "join-token", "--cluster", cluster], flags].concat())?;
         self.backends.insert(cluster.to_owned(), backend);
         self.start_spoke_with(cluster, Some(token.trim()))
     }

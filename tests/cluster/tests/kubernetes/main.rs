@@ -36,6 +36,7 @@ mod join;
 mod large;
 mod ledger_volume;
 mod live_fields;
+mod live_plan;
 mod observe;
 mod offline;
 mod order;

@@ -56,7 +56,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("drover.status.v1.StatusService", "ListJoinTokens GetAuditLog CompareCluster", FleetViewer),
     ("drover.sync.v1.Sync", "Connect", Cluster),
     ("drover.sync.v1.LogUploadService", "UploadLog", Cluster),
-    ("drover.status.v1.StatusService", "StreamLogs", Operator),
+    ("drover.status.v1.StatusService", "StreamLogs ListPlanClusters DryRunObject", Operator),
     ("drover.peer.v1.Peer", "RelayLogs", Replica),
     ("drover.enroll.v1.Enroll", "Join Renew", Secret),
     ("drover.enroll.v1.ProvisionService", "RequestJoinToken", Cluster),

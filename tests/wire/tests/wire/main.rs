@@ -38,6 +38,7 @@ mod join_tokens;
 mod kubectl_habits;
 mod large_fleet;
 mod live_fields;
+mod live_plan;
 mod logs;
 mod messages;
 mod metric_gates;
