@@ -1,0 +1,13 @@
+# Add to .gitlab-ci.yml; docs/guides/live-plans.md has the set-up.
+# Make DROVER_API_TOKEN a masked variable. A protected one does not reach ordinary merge requests.
+drover-plan:
+  # A runner that reaches the hub, and has drover and the hub's versions of Helm and Kustomize.
+  tags: [drover]
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "merge_request_event"
+  variables:
+    GIT_DEPTH: "0"
+    DROVER_CONTEXT: ci.json
+  script:
+    # The first variable is set only in merged results pipelines.
+    - drover plan --live --against "${CI_MERGE_REQUEST_TARGET_BRANCH_SHA:-$CI_MERGE_REQUEST_DIFF_BASE_SHA}"
