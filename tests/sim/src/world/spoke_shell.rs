@@ -154,8 +154,7 @@ impl World {
             Effect::Store { token, write } => self.begin_store(cluster, boot, token, write),
             Effect::Execute { id, op } => {
                 self.check_invariants(&Occurrence::RequestSent { cluster, op: &op });
-                let op = Box::new(op);
-                self.schedule(1, 15, SimEvent::ApiRequest { cluster: name, boot, id, op });
+                self.schedule(1, 15, SimEvent::ApiRequest { cluster: name, boot, id, op: Box::new(op) });
             }
             Effect::Watch(kinds) => {
                 if let Some(site) = self.sites.get_mut(cluster) {
@@ -168,7 +167,7 @@ impl World {
                 self.record_violation("backend", format!("{cluster} is a Kubernetes cluster, but ran a playbook"));
             }
             Effect::ReadTree { .. } | Effect::Compare { .. } | Effect::DryRun { .. } => {
-                unreachable!("no query")
+                unreachable!("this hub asks for none of these")
             }
             Effect::Recover { only } => {
                 self.schedule(1, 60, SimEvent::OwnedObjectsListed { cluster: name, boot, only });

@@ -13,7 +13,7 @@ const COMMENT_BYTES_MAX: usize = 60_000;
 /// Reserved for the last code fence and the notice that the plan was shortened.
 const FOOTER_BYTES: usize = 200;
 /// Limits each list above the changes, so that none can push out the others.
-const LIST_BYTES_MAX: usize = 10_000;
+const LIST_BYTES_MAX: usize = 9_500;
 const LINE_CHARS_MAX: usize = 2_000;
 /// Field lines per object, tried in turn until the plan fits.
 const DETAIL_LINES: [usize; 4] = [usize::MAX, 40, 5, 0];
