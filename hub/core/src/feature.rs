@@ -119,6 +119,7 @@ features! {
     ChartUpdates { level: 9, text: "image policies that watch a chart", fields: ["ImagePolicy.chart"] }
     FolderBundles { level: 9, text: "`folders`", fields: ["Bundle.folders"] }
     Observers { level: 9, text: "rollouts that leave out spokes with `--observe`" }
+    Promotion { level: 9, text: "`promotedFrom`", fields: ["Bundle.promotedFrom"] }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
 }
 

@@ -142,6 +142,8 @@ fn affected_bundles<'a>(before: &'a Fleet, entry: &'a Entry, after: &'a Fleet) -
             _ => return before.bundles.keys().chain(after.bundles.keys()).map(String::as_str).collect(),
         }
     }
+    let later = after.stages_after(|name| names.contains(name));
+    names.extend(later);
     names
 }
 

@@ -103,6 +103,10 @@ pub const MOVES_TOGETHER_MAX: usize = 64;
 pub const OBSERVATIONS_PER_ENTRY_MAX: usize = 4_096;
 /// Releases of a bundle that are kept.
 pub const RELEASES_KEPT: usize = 20;
+/// Commits whose content a later stage keeps for promotion. Those that a stage runs or would start next always stay.
+pub const CANDIDATES_KEPT: usize = 20;
+/// Stages in a row in one pipeline.
+pub const STAGES_MAX: usize = 10;
 /// Heads remembered per source, so that a bundle's status can name the commit that it runs.
 pub const HEADS_KEPT: usize = 50;
 /// Commits remembered per source that were never its head, because a later one arrived before the next fetch.

@@ -17,7 +17,9 @@ use crate::planner::rollout::WaveState;
 use crate::planner::{Connectivity, Maintenance, PlannerInputs};
 use crate::source::catalog::spec::{RolloutPolicySpec, Window};
 use crate::source::catalog::{Allowance, Guard};
-use crate::state::command::{Command, OperatorAction, OperatorRequest, Pair, RolloutAction, SiteDependency, Token};
+use crate::state::command::{
+    Command, OperatorAction, OperatorRequest, Pair, RolloutAction, SiteDependency, StageRole, Token,
+};
 use crate::state::rollout::{State, title};
 use crate::state::{Bundle, Fleet, Refused};
 use crate::status;
@@ -50,6 +52,8 @@ pub struct Change {
     /// Each pair with the names of its clusters.
     pub goal: Vec<(Pair, Vec<String>)>,
     pub site_dependencies: Vec<SiteDependency>,
+    /// An upstream that is not in the scenario counts as proven.
+    pub stage: Option<StageRole>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -96,7 +100,7 @@ pub fn simulate(scenario: Scenario) -> Result<Outcome, Refused> {
             continue;
         }
         if !simulation.is_in_progress() {
-            break simulation.rollback_reason();
+            break simulation.rollback_reason().or_else(|| simulation.unpromoted_reason());
         }
         if !simulation.advance_time() {
             break Some(simulation.stuck_reason());
@@ -159,7 +163,12 @@ impl Simulation {
         let wanted: BTreeMap<String, Change> = simulation.scenario.bundles.clone();
         let first = |change: &Change| {
             let targets = change.goal.iter().flat_map(|(_, clusters)| clusters).cloned().collect();
-            Change { goal: vec![(before, targets)], policy: Arc::clone(&change.policy), site_dependencies: Vec::new() }
+            Change {
+                goal: vec![(before, targets)],
+                policy: Arc::clone(&change.policy),
+                site_dependencies: Vec::new(),
+                stage: None,
+            }
         };
         simulation.publish("before", wanted.iter().map(|(name, one)| (name.clone(), first(one))), false)?;
         simulation.due.clear();
@@ -217,7 +226,10 @@ impl Simulation {
             let goal = change.goal.iter().map(|(pair, all)| (*pair, all.iter().filter_map(number).collect()));
             let policy = Some(change.policy).filter(|_| with_policy);
             let (guard, site_dependencies) = (unlimited_guard(), change.site_dependencies);
-            (name, DesiredBundle { policy, goal: goal.collect(), guard, site_dependencies, path: String::new() })
+            let is_absent =
+                |role: &StageRole| role.upstream().is_some_and(|from| !self.scenario.bundles.contains_key(from));
+            let stage = change.stage.map(|role| if is_absent(&role) { StageRole::First } else { role });
+            (name, DesiredBundle { policy, stage, goal: goal.collect(), guard, site_dependencies, path: String::new() })
         });
         let commit = commit.to_owned();
         let head = Head { source: SOURCE.into(), commit, bundles: wanted.collect(), ..Head::default() };
@@ -303,6 +315,13 @@ impl Simulation {
 
     /// Records events for the changes since the last call.
     fn record_progress(&mut self) {
+        for stage in status::stages(&self.fleet) {
+            match (stage.promoted_from, stage.candidates.is_empty()) {
+                (Some(from), true) => self.record_event(&stage.bundle, format!("promoted from {from}")),
+                (Some(from), false) => self.record_event(&stage.bundle, format!("waits for promotion from {from}")),
+                (None, _) => {}
+            }
+        }
         for view in status::rollouts(&self.fleet, &self.status_source, &[]) {
             if let Some(last) = view.history.last().filter(|_| view.rollout.is_rollback) {
                 last.failed.iter().for_each(|one| self.record_event(&view.bundle, format!("{} failed", one.0)));
@@ -413,6 +432,12 @@ impl Simulation {
         Some(format!("the failed release of {name} was rolled back and is not retried without `drover rollout retry`"))
     }
 
+    fn unpromoted_reason(&self) -> Option<String> {
+        let mut stages = status::stages(&self.fleet).into_iter();
+        stages
+            .find_map(|stage| Some(format!("not promoted to {}: {}", stage.bundle, stage.candidates.first()?.message)))
+    }
+
     /// The reason why the rollout cannot progress.
     fn stuck_reason(&self) -> String {
         for wave in status::rollouts(&self.fleet, &self.status_source, &[]).iter().flat_map(|view| &view.waves) {
@@ -425,14 +450,15 @@ impl Simulation {
         let clusters = status::clusters(&self.fleet, &self.status_source, &[], &[]);
         let bundles = clusters.iter().flat_map(|cluster| cluster.bundles.iter().map(move |bundle| (cluster, bundle)));
         let holds = bundles.filter_map(|(cluster, bundle)| Some((&cluster.cluster, bundle.hold.as_ref()?)));
+        let holds = holds.filter(|(_, hold)| hold.kind != status::HoldKind::Promotion);
         let mut message = holds.map(|(cluster, hold)| format!("{cluster}: {}", hold.message));
-        message.next().unwrap_or_else(|| "the rollout makes no progress".into())
+        message.next().or_else(|| self.unpromoted_reason()).unwrap_or_else(|| "the rollout makes no progress".into())
     }
 
     fn end(self, stopped: Option<String>) -> Outcome {
         let (mut wanted, mut reached) = (0, 0);
         for bundle in self.fleet.bundles.values() {
-            let goal = bundle.wanted().0;
+            let goal = bundle.latest_goal();
             wanted += goal.len() as u64;
             reached += goal.iter().filter(|(cluster, pair)| bundle.assigned.get(cluster) == Some(*pair)).count() as u64;
         }

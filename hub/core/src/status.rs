@@ -21,6 +21,7 @@ mod rollout_progress;
 mod rollout_stop;
 mod rollout_summary;
 pub mod scoped;
+mod stages;
 mod summary;
 mod suspension;
 pub mod versions;
@@ -40,6 +41,7 @@ pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredClust
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
 pub use rollout_summary::{RolloutState, RolloutSummary, STILL_RENDERING, rollout_summaries, rollout_summaries_where};
+pub use stages::{CandidateView, StageView, stage, stages};
 pub use summary::{BundleSummary, bundles};
 pub use suspension::SuspensionView;
 
@@ -276,8 +278,8 @@ impl ClusterBundle<'_> {
         let Self { cluster, record: known, name, bundle, connection, defect } = *self;
         let number = known.number;
         let assigned = fleet.assigned(bundle, number);
-        // The goal from Git, even if it is still queued.
-        let goal = fleet.pair_of(bundle.wanted().0.get(&number).copied());
+        // The goal from Git, even if it is still queued or awaits promotion.
+        let goal = fleet.pair_of(bundle.latest_goal().get(&number).copied());
         let removing = bundle.removing.contains(number);
         if assigned.is_none() && goal.is_none() && !removing {
             return None;
@@ -334,11 +336,11 @@ fn commit(
     is_defective: bool,
 ) -> Option<String> {
     let source = fleet.sources.get(name.split('/').next()?)?;
-    if bundle.wanted().0.get(&number) == bundle.assigned.get(&number) && !is_defective {
+    if bundle.latest_goal().get(&number) == bundle.assigned.get(&number) && !is_defective {
         return source.head.as_ref().map(|head| head.commit.clone());
     }
-    // Releases do not tell which commits had the same variables.
-    if pair.has_variables() && !bundle.commits.is_empty() {
+    // Releases do not tell which commits had the same variables, nor which ones a later stage left out.
+    if bundle.promoted_from().is_some() || pair.has_variables() && !bundle.commits.is_empty() {
         return fleet.assigned_commit(bundle, number).map(str::to_owned);
     }
     let at = bundle.releases.iter().rposition(|release| release.variants.contains(&pair.variant))?;

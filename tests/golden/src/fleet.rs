@@ -212,7 +212,14 @@ impl SimulatedFleet {
             let policy = Some(&goal.policy).filter(|policy| self.has_rollouts || !policy.has_built_in_waves()).cloned();
             let (path, guard) = (goal.path.clone(), goal.guard.clone());
             let site_dependencies = goal.site_dependencies.clone();
-            let mut desired = publish::DesiredBundle { path, guard, policy, goal: Vec::new(), site_dependencies };
+            let mut desired = publish::DesiredBundle {
+                path,
+                guard,
+                policy,
+                goal: Vec::new(),
+                site_dependencies,
+                stage: goal.stage.clone(),
+            };
             for (content, numbers) in &goal.pairs {
                 let rendered = tree.rendered(name, &content.variant);
                 let meta = rendered.with_context(|| format!("{name} is not rendered"))?.meta.clone();
@@ -247,6 +254,7 @@ impl SimulatedFleet {
             defects,
             bundles,
             held: names,
+            unchanged: Default::default(),
             gap: tree.goals().gap(tree.catalog(), &clusters),
         })
     }

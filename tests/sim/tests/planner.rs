@@ -86,6 +86,7 @@ fn head(rng: &mut Rng, world: &mut World, fleet: &Fleet, commit: u64) -> publish
                 policy: policy.clone(),
                 goal: goal.into_iter().collect(),
                 site_dependencies: Vec::new(),
+                stage: None,
             },
         );
     }

@@ -21,7 +21,7 @@ use super::{ansible, facts, health, site_dependencies, sops};
 use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
 use crate::source::catalog::{Catalog, Declared, Defect, DefectReason, Guard, full_name};
 use crate::source::selector::Index;
-use crate::state::command::{SiteDependency, UnrenderedGap};
+use crate::state::command::{SiteDependency, StageRole, UnrenderedGap};
 use crate::state::withheld;
 
 /// The clusters that have each table of variables.
@@ -98,6 +98,7 @@ pub struct BundleGoals {
     /// The bundle's folder, relative to the source's path.
     pub path: String,
     pub site_dependencies: Vec<SiteDependency>,
+    pub stage: Option<StageRole>,
     /// Variants with health checks or without preflight, by digest. They must be stored before a log entry refers to
     /// them.
     pub checked: BTreeMap<Digest, VariantWithChecks>,
@@ -161,6 +162,7 @@ pub fn goals_after<B>(
     let clusters = Clusters { index: &index, by_number: &by_number };
     let mut goals = Goals { held: inputs.catalog.held.clone(), ..Goals::default() };
     goals.held.extend(inputs.source_recipes.held.clone());
+    let stages = inputs.catalog.stages();
     for (bundle_name, recipe) in &inputs.source_recipes.recipes {
         let Some(item) = inputs.catalog.bundles.get(bundle_name) else {
             continue;
@@ -181,7 +183,8 @@ pub fn goals_after<B>(
             });
         match result {
             Ok(Some(bundle)) => {
-                goals.bundles.insert(bundle_name.clone(), reduce(bundle_name, bundle));
+                let stage = stages.get(bundle_name).map(|from| from.clone().map_or(StageRole::First, StageRole::After));
+                goals.bundles.insert(bundle_name.clone(), reduce(bundle_name, BundleGoals { stage, ..bundle }));
             }
             Ok(None) => {}
             Err(defects) => {
@@ -276,6 +279,7 @@ impl Inputs<'_> {
             && self.tools == other.tools
             && self.catalog.policies == other.catalog.policies
             && self.catalog.may == other.catalog.may
+            && self.catalog.stages() == other.catalog.stages()
     }
 }
 
@@ -424,6 +428,7 @@ impl BundleGoalsBuilder<'_> {
             policy: Arc::new(policy),
             path: self.recipe.path.clone(),
             site_dependencies: site_dependencies::of(self.inputs.catalog, self.item),
+            stage: None,
             checked,
         })
     }

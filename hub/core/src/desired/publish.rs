@@ -9,9 +9,11 @@ use roaring::RoaringBitmap;
 use super::goals::Goals;
 use crate::feature::Feature;
 use crate::source::catalog::Guard;
-use crate::source::catalog::spec::RolloutPolicySpec;
+use crate::source::catalog::spec::{RolloutPolicySpec, Wave};
 use crate::state::Fleet;
-use crate::state::command::{BundleHead, Command, GoalPart, HeadsPart, Pair, Publish, SiteDependency, UnrenderedGap};
+use crate::state::command::{
+    BundleHead, Command, GoalPart, HeadsPart, Pair, Publish, SiteDependency, StageRole, UnrenderedGap,
+};
 
 /// A source's goal for one bundle.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -23,6 +25,7 @@ pub struct DesiredBundle {
     /// Each pair with the numbers of the clusters that should run it.
     pub goal: Vec<(Pair, RoaringBitmap)>,
     pub site_dependencies: Vec<SiteDependency>,
+    pub stage: Option<StageRole>,
 }
 
 /// A [`DesiredBundle`] that has been compared with the Fleet. If it is unchanged, it takes almost no memory.
@@ -46,6 +49,8 @@ pub struct Head<B = DesiredBundle> {
     pub bundles: BTreeMap<String, B>,
     /// Bundles that keep their goal, because they have a defect or did not change.
     pub held: BTreeSet<String>,
+    /// Those of `held` that did not change.
+    pub unchanged: BTreeSet<String>,
     /// The clusters for which the goals may be incomplete.
     pub gap: Option<UnrenderedGap>,
 }
@@ -72,6 +77,8 @@ impl BundleUpdate {
                 policy: policy(fleet, name, desired),
                 site_dependencies: desired.site_dependencies.clone(),
                 chart: String::new(),
+                stage: desired.stage.clone(),
+                is_held: false,
             };
             (head, goal_parts(name, desired))
         });
@@ -129,9 +136,9 @@ pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap
 /// durable before the first is proposed.
 #[must_use]
 pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
-    let Head { source, commit, catalog, defects, bundles, held, gap } = head.clone();
+    let Head { source, commit, catalog, defects, bundles, held, unchanged, gap } = head.clone();
     let bundles = bundles.iter().map(|(name, one)| (name.clone(), BundleUpdate::new(fleet, name, one))).collect();
-    publish_updates(fleet, Head { source, commit, catalog, defects, bundles, held, gap })
+    publish_updates(fleet, Head { source, commit, catalog, defects, bundles, held, unchanged, gap })
 }
 
 /// Like [`publish`], for bundles that were compared with the same `fleet`.
@@ -144,6 +151,12 @@ pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Comma
     for (bundle, goal) in updates.filter_map(|(_, update)| update.change.take()) {
         bundles.push(bundle);
         parts.extend(goal.into_iter().map(|part| Command::Goal(GoalPart { publish: id, ..part })));
+    }
+    // The goal that such a stage keeps must not pass for that of this commit.
+    for name in head.held.difference(&head.unchanged) {
+        if fleet.bundles.get(name).and_then(|bundle| bundle.stage.as_ref()).is_some_and(|stage| !stage.is_held) {
+            bundles.push(BundleHead { bundle: name.clone(), is_held: true, ..BundleHead::default() });
+        }
     }
     let prefix = format!("{}/", head.source);
     let removed: Vec<String> = fleet
@@ -206,7 +219,8 @@ fn split_heads(
     for head in bundles {
         let kinds: usize = head.guard.protected_kinds.iter().map(|kind| kind.len() + 4).sum();
         let sites: usize = head.site_dependencies.iter().map(|on| on.bundle.len() + on.label.len() + 48).sum();
-        reserve(&mut part, head.bundle.len() + head.path.len() + head.chart.len() + kinds + sites + 256);
+        let stage = head.stage.as_ref().and_then(StageRole::upstream).map_or(0, str::len);
+        reserve(&mut part, head.bundle.len() + stage + head.path.len() + head.chart.len() + kinds + sites + 256);
         part.bundles.push(head);
     }
     for name in removed {
@@ -266,8 +280,14 @@ fn publish_id(fleet: &Fleet, head: &Head<BundleUpdate>) -> Digest {
 /// The rollout policy to publish; `None` until every replica supports rollouts. A bundle's first deployment cannot
 /// break anything, so it skips the soak times of the built-in waves.
 fn policy(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> Option<Arc<RolloutPolicySpec>> {
-    let policy =
-        desired.policy.clone().filter(|policy| fleet.supports(Feature::Rollouts) && !policy.is_all_at_once())?;
+    let single_wave = || Arc::new(RolloutPolicySpec { waves: vec![Wave::default()], ..RolloutPolicySpec::built_in() });
+    // A stage always has a rollout, because only that can prove a commit or be stopped.
+    let policy = match (&desired.stage, desired.policy.clone()) {
+        // Its first deployment is known only at the promotion.
+        (Some(StageRole::After(_)), policy) => return Some(policy.unwrap_or_else(single_wave)),
+        (Some(StageRole::First), policy) => policy.unwrap_or_else(single_wave),
+        (None, policy) => policy.filter(|policy| fleet.supports(Feature::Rollouts) && !policy.is_all_at_once())?,
+    };
     let is_deployed = fleet.bundles.get(name).is_some_and(|bundle| !bundle.assigned.is_empty());
     if is_deployed || !policy.has_built_in_waves() {
         return Some(policy);
@@ -279,18 +299,26 @@ fn is_unchanged(fleet: &Fleet, name: &str, desired: &DesiredBundle) -> bool {
     let Some(bundle) = fleet.bundles.get(name) else {
         return false;
     };
+    let stage = bundle.stage.as_deref();
+    let (goal, guard, known_policy) = match stage.filter(|stage| stage.from.is_some()) {
+        Some(stage) => {
+            let Some(latest) = stage.latest() else { return false };
+            (&latest.goal, &latest.guard, stage.policy.as_ref())
+        }
+        None if bundle.stale || bundle.release != desired.release() => return false,
+        None => bundle.wanted(),
+    };
     if !bundle.declared
-        || bundle.stale
+        || stage.is_some_and(|stage| stage.is_held)
+        || stage.map(|stage| stage.from.as_deref()) != desired.stage.as_ref().map(StageRole::upstream)
         || bundle.path != desired.path
         || bundle.site_dependencies != desired.site_dependencies
-        || bundle.wanted().1 != &desired.guard
-        || bundle.wanted().2 != policy(fleet, name, desired).as_ref()
-        || bundle.release != desired.release()
+        || guard != &desired.guard
+        || known_policy != policy(fleet, name, desired).as_ref()
     {
         return false;
     }
     let count: u64 = desired.goal.iter().map(|(_, clusters)| clusters.len()).sum();
-    let (goal, ..) = bundle.wanted();
     let is_there = |cluster: u32, pair: &Pair| fleet.pair_of(goal.get(&cluster).copied()) == Some(*pair);
     count == goal.len() as u64
         && desired.goal.iter().all(|(pair, clusters)| clusters.iter().all(|cluster| is_there(cluster, pair)))

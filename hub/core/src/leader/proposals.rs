@@ -371,6 +371,8 @@ impl ProposalQueue {
         let held = fleet.bundles.iter().filter(|(_, bundle)| !bundle.held.is_empty());
         dirty.extend(held.map(|(name, _)| name.clone()));
         dirty.extend(dependents(&self.index, fleet, facts));
+        let later = fleet.stages_after(|name| dirty.contains(name));
+        dirty.extend(later.into_iter().map(str::to_owned));
         let moves = match all {
             true => planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, fleet.bundles.keys()),
             false => planner::plan(&mut self.index, fleet, facts, hub, &self.inputs, &dirty),

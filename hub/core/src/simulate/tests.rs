@@ -19,8 +19,12 @@ fn run(policy: &str, change: impl Fn(usize, &mut SimulatedCluster)) -> Outcome {
     };
     let clusters: BTreeMap<String, SimulatedCluster> = (0..6).map(site).collect();
     let goal = vec![(pair, clusters.keys().cloned().collect())];
-    let change =
-        Change { policy: Arc::new(serde_json::from_str(policy).unwrap()), goal, site_dependencies: Vec::new() };
+    let change = Change {
+        policy: Arc::new(serde_json::from_str(policy).unwrap()),
+        goal,
+        site_dependencies: Vec::new(),
+        stage: None,
+    };
     let bundles = BTreeMap::from([("main/web".to_owned(), change)]);
     simulate(Scenario { clusters, bundles, facts, seed: 1, start_unix_millis: 1_700_000_000_000 }).unwrap()
 }

@@ -33,6 +33,7 @@ mod scalar;
 mod schema;
 mod source_spec;
 pub mod spec;
+mod stages;
 mod validate;
 
 use std::collections::{BTreeMap, BTreeSet};

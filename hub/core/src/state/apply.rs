@@ -10,7 +10,7 @@ use proto_model::ansible::Backend;
 use proto_model::{Digest, name};
 use roaring::RoaringBitmap;
 
-use super::{Bundle, Cluster, Fleet, Head, SessionId, Staged};
+use super::{Bundle, Cluster, Column, Fleet, Head, SessionId, Staged};
 use crate::feature::Feature;
 use crate::limits;
 use crate::state::command::{
@@ -64,6 +64,7 @@ impl Fleet {
         for command in &entry.commands {
             answers.push(next.apply_command(command, &mut moved)?);
         }
+        next.advance_stages();
         for number in moved {
             next.raise_generation(number);
         }
@@ -172,6 +173,8 @@ impl Fleet {
         }
         let source =
             self.sources.get_mut(&publish.source).ok_or_else(|| Refused::unknown("source", &publish.source))?;
+        let is_rewritten =
+            source.head.is_none() || source.rewind.as_ref().is_some_and(|rewind| rewind.commit == publish.commit);
         if source.head.as_ref().is_none_or(|head| head.commit != publish.commit) {
             source.heads.push_back(publish.commit.clone());
             while source.heads.len() > limits::HEADS_KEPT {
@@ -188,7 +191,15 @@ impl Fleet {
             gap: publish.gap.clone(),
             at_unix_millis: at,
         });
-        let heads = || staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles);
+        self.publish_goals(publish, &staged, is_rewritten)
+    }
+
+    fn publish_goals(&mut self, publish: &Publish, staged: &Staged, is_rewritten: bool) -> Result<(), Refused> {
+        let at = self.at_unix_millis;
+        let all = || staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles);
+        let heads = || all().filter(|head| head.sets_goal());
+        let mut stages: BTreeMap<&String, (&BundleHead, Column<u32>)> =
+            all().filter(|head| !head.sets_goal()).map(|head| (&head.bundle, (head, Column::new()))).collect();
         let gone = || staged.heads.iter().flat_map(|part| &part.gone).chain(&publish.gone);
         let names = || heads().map(|head| &head.bundle).chain(gone());
         let before: Vec<_> = names().map(|name| self.bundles.get(name).map(Arc::clone)).collect();
@@ -196,6 +207,7 @@ impl Fleet {
         for name in gone() {
             let mut bundle = self.bundle_or_new(name);
             bundle.declared = false;
+            bundle.stage = None;
             bundle.stale = false;
             bundle.goal.clear();
             bundle.record_release(Digest::default(), &publish.commit, at);
@@ -205,13 +217,17 @@ impl Fleet {
         let staying =
             self.clusters.values().filter(|known| known.leaving.is_none()).map(|known| known.number).collect();
         for part in &staged.parts {
-            self.add_goals(part, &staying)?;
+            match stages.get_mut(&part.bundle) {
+                Some((_, goal)) => self.read_part(part, &staying, goal)?,
+                None => self.add_goals(part, &staying)?,
+            }
         }
         heads().filter(|head| !head.chart.is_empty()).for_each(|head| self.record_chart(&head.bundle, &head.chart));
         for (name, before) in names().zip(&before) {
             self.handle_new_goal(name, before.as_deref(), &publish.commit);
             self.tidy_bundle(name);
         }
+        self.publish_stages(publish, &Vec::from_iter(stages.into_values()), is_rewritten);
         self.forget_lost();
         self.sweep();
         Ok(())
@@ -222,6 +238,7 @@ impl Fleet {
         let mut bundle = self.bundle_or_new(&head.bundle);
         bundle.goal.clear();
         bundle.declared = true;
+        bundle.set_role(head);
         bundle.stale = false;
         bundle.path.clone_from(&head.path);
         bundle.goal_guard = head.guard.clone();
@@ -256,22 +273,27 @@ impl Fleet {
         Ok(())
     }
 
-    fn add_goals(&mut self, part: &GoalPart, staying: &RoaringBitmap) -> Result<(), Refused> {
+    fn read_part(&mut self, part: &GoalPart, staying: &RoaringBitmap, goal: &mut Column<u32>) -> Result<(), Refused> {
         let pairs: Vec<u32> = part.pairs.iter().map(|pair| self.pairs.intern(*pair)).collect();
         // The bodies of a pair are stored before it is published, so it is no longer lost.
         for pair in &part.pairs {
             self.lost.remove(pair);
         }
-        let mut bundle = self.bundle_or_new(&part.bundle);
         for (cluster, index) in &part.clusters {
             let pair = usize::try_from(*index).ok().and_then(|index| pairs.get(index));
             let pair = pair.ok_or_else(|| {
                 Refused::Invalid(format!("the goal of bundle {} refers to unknown pair {index}", part.bundle))
             })?;
             if staying.contains(*cluster) {
-                bundle.goal.insert(*cluster, *pair);
+                goal.insert(*cluster, *pair);
             }
         }
+        Ok(())
+    }
+
+    fn add_goals(&mut self, part: &GoalPart, staying: &RoaringBitmap) -> Result<(), Refused> {
+        let mut bundle = self.bundle_or_new(&part.bundle);
+        self.read_part(part, staying, &mut bundle.goal)?;
         if let Some(release) = bundle.releases.back_mut() {
             release.variants.extend(part.pairs.iter().map(|pair| pair.variant));
             for (cluster, index) in &part.clusters {
@@ -323,6 +345,7 @@ impl Fleet {
                     .chain(bundle.assigned.values())
                     .chain(bundle.proven.values())
                     .chain(bundle.applied.pairs())
+                    .chain(bundle.stage.iter().flat_map(|stage| stage.pairs()))
                     .chain(bundle.rejected_in.iter().map(|(_, pair)| pair))
                     .chain(bundle.queued.iter().flat_map(|next| next.goal.values()))
                     .chain(bundle.rollout.iter().flat_map(|rollout| rollout.previous_pairs.values().flatten()))

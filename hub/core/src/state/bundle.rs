@@ -9,7 +9,7 @@ use proto_model::{Digest, Health, Permit, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{AppliedContent, Column, Grouped, QueuedGoal, Release, Revisions, RolloutRecord};
+use super::{AppliedContent, Column, Grouped, QueuedGoal, Release, Revisions, RolloutRecord, Stage};
 use crate::limits;
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
@@ -135,6 +135,9 @@ pub struct Bundle {
     /// The name and version of the chart that each variant was rendered from.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub charts: OrdMap<Digest, String>,
+    /// Set if the bundle is part of a pipeline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<Arc<Stage>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -247,7 +250,7 @@ impl Bundle {
             // Cleared above.
             goal: _, queued: _, assigned: _, removing: _, unconfirmed: _, confirmed: _, permits: _, transferring: _,
             discovered: _, sync: _, health: _, drifted: _, suspended: _, crashing: _, installed: _, missed: _,
-            unproven: _, unrestored: _, deleting: _, commits: _, held: _, approved: _, applied: _,
+            unproven: _, unrestored: _, deleting: _, commits: _, held: _, approved: _, applied: _, stage: _,
             // Records of rollouts, which keep naming the cluster.
             rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _,
             // Not per cluster.
@@ -258,9 +261,10 @@ impl Bundle {
         emptied.remove(&cluster);
     }
 
-    /// Removes a cluster from both the current and the queued goal.
+    /// Removes a cluster from the current goal, the queued goal and the candidates.
     pub(super) fn remove_from_goals(&mut self, cluster: u32) {
         self.goal.remove(&cluster);
+        self.stage.iter_mut().for_each(|stage| Arc::make_mut(stage).remove_cluster(cluster));
         if let Some(next) = self.queued.as_mut().filter(|next| next.goal.contains_key(&cluster)) {
             Arc::make_mut(next).goal.remove(&cluster);
         }

@@ -327,7 +327,7 @@ pub struct UnrenderedGap {
 }
 
 /// A bundle's metadata in a publish.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BundleHead {
     pub bundle: String,
@@ -345,6 +345,30 @@ pub struct BundleHead {
     /// The name and version of its Helm chart. From level 9.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub chart: String,
+    /// From level 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<StageRole>,
+    /// Marks a stage whose content at this commit is unknown. Only `bundle` counts then. From level 9.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_held: bool,
+}
+
+/// A bundle's place in a pipeline.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StageRole {
+    First,
+    /// With the upstream's full name.
+    After(String),
+}
+
+impl StageRole {
+    #[must_use]
+    pub fn upstream(&self) -> Option<&str> {
+        match self {
+            Self::First => None,
+            Self::After(name) => Some(name),
+        }
+    }
 }
 
 /// A bundle that must be current and healthy on the spokes that share a label value with a cluster.

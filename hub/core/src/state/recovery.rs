@@ -42,7 +42,11 @@ impl Fleet {
         self.staged = None;
         // The queued messages were probably delivered after this state was saved.
         self.notifications = super::notifications::Notifications::default();
-        let stale = |name: &str, bundle: &Bundle| Bundle { stale: self.source_of(name).is_some(), ..bundle.clone() };
+        let stale = |name: &str, bundle: &Bundle| Bundle {
+            stale: self.source_of(name).is_some(),
+            stage: bundle.stage.as_deref().map(super::Stage::recovered),
+            ..bundle.clone()
+        };
         self.bundles =
             self.bundles.iter().map(|(name, bundle)| (name.clone(), Arc::new(stale(name, bundle)))).collect();
         self.recovery = Some(Recovery { at_unix_millis: now_unix_millis, state_unix_millis });

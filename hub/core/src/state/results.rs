@@ -107,6 +107,8 @@ results! {
         => "{bundle}: set a new deadline for {count:cluster}";
     ClusterSkipped: cluster_skipped(bundle, cluster) "{bundle}: leaves {cluster} out of this rollout"
         => "{bundle}: skipped {cluster} in this rollout";
+    Promoted: promoted(bundle, commit) "{bundle}: promoted commit {commit}";
+    HotfixStarted: hotfix_started(bundle, commit) "{bundle}: started commit {commit} as a hotfix";
     WaveApproved: wave_approved(bundle, position) "{bundle}: approved wave {position}";
 
     RollingBack: rolling_back(bundle, release)

@@ -103,6 +103,7 @@ impl Fleet {
         stranded: &RoaringBitmap,
     ) {
         let Some(last) = bundle.rollout.clone() else { return };
+        bundle.record_undone(revision);
         let wanted = QueuedGoal {
             goal: std::mem::replace(&mut bundle.goal, goal),
             guard: bundle.goal_guard.clone(),

@@ -34,6 +34,12 @@ impl Fleet {
         action: &RolloutAction,
         by: Attribution,
     ) -> Result<String, Refused> {
+        let is_reviewed = self.bundles.get(name).is_some_and(|bundle| {
+            bundle.stage.is_some() && (*action == RolloutAction::Unpin || goal == self.action_digest(bundle, action))
+        });
+        if is_reviewed && let Some(result) = self.prepare_stage_action(name, action)? {
+            return Ok(result);
+        }
         let known = self.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
         let mut bundle = (**known).clone();
         match action {
@@ -41,6 +47,8 @@ impl Fleet {
                 return Err(rollout_changed(name));
             }
             RolloutAction::RollBack { to } => return self.roll_back(name, bundle, *to, by),
+            RolloutAction::Promote { commit, wave } => return self.promote_commit(name, commit, *wave, by),
+            RolloutAction::Hotfix { commit } => return self.hotfix(name, commit, by),
             RolloutAction::Unpin => return self.unpin(name, bundle),
             _ => {}
         }
@@ -268,9 +276,7 @@ impl Rollout {
                 self.state = State::Aborted(by);
                 results::aborted(name)
             }
-            RolloutAction::Abort | RolloutAction::Supersede | RolloutAction::RollBack { .. } | RolloutAction::Unpin => {
-                return Err("the rollout has already ended".into());
-            }
+            _ => return Err("the rollout has already ended".into()),
         })
     }
 }

@@ -21,6 +21,8 @@ pub(crate) const HUB: &str = "drover-hub";
 /// The author of the request that supersedes a deadlocked rollout. It differs from [`HUB`], whose aborts mean that a
 /// rollout never started, and is not a valid name of an operator.
 pub(crate) const DEADLOCK_DETECTION: &str = "drover-hub (deadlock detection)";
+/// The author of an abort that follows a rollback in an earlier stage.
+pub(super) const PROMOTION: &str = "drover-hub (promotion)";
 pub(super) const BACKUP_STARTED: &str = "the backup follows";
 pub(crate) const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
 /// The failure message of a cluster that was disconnected when it failed.
@@ -41,6 +43,9 @@ pub fn wave_title(policy: &RolloutPolicySpec, group: &WaveGroup) -> String {
 pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
     let text = describe_action(action);
     let OperatorAction::Rollout { bundle, action: kind, .. } = action else { return text };
+    if matches!(kind, RolloutAction::Promote { .. } | RolloutAction::Hotfix { .. }) {
+        return text;
+    }
     if let RolloutAction::RollBack { to } = kind
         && let Some(known) = fleet.bundles.get(bundle).filter(|known| !known.revisions.is_empty())
         && let Some((release, commit)) = known.release_and_commit(to)
@@ -159,8 +164,14 @@ fn rollout_action(action: &RolloutAction, bundle: &str) -> String {
         RolloutAction::Supersede => format!("superseded {rollout}"),
         RolloutAction::Expedite => format!("expedited {rollout}"),
         RolloutAction::RollBack { to } => format!("rolled {bundle} back to release {}", to.short()),
+        RolloutAction::Promote { commit, .. } => format!("approved commit {commit} for {bundle}"),
+        RolloutAction::Hotfix { commit } => format!("started commit {commit} in {bundle} as a hotfix"),
         RolloutAction::Unpin => format!("let {bundle} follow Git again"),
     }
+}
+
+pub(super) fn rolled_back_in(stage: &str) -> String {
+    format!("the commit was rolled back in {stage}")
 }
 
 fn access_action(action: &AccessAction) -> String {

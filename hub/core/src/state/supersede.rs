@@ -41,9 +41,11 @@ impl Fleet {
         let mut bundle = (**known).clone();
         self.record_revision(&mut bundle, before, commit);
         let current = before.and_then(|before| Some((before, before.rollout.as_deref()?)));
+        let must_finish = bundle.stage.is_some() && before.is_some_and(Bundle::must_finish_rollout);
         let can_continue = |before: &Bundle, rollout: &Rollout| {
             let is_same = |cluster: u32| before.goal.get(&cluster) == bundle.goal.get(&cluster);
             let is_compatible = before.pinned.is_none() && !rollout.is_rollback && rollout.moved.0.iter().all(is_same);
+            let is_compatible = is_compatible && (!must_finish || changed(self, before, &bundle).next().is_none());
             is_compatible && self.skips_no_wave(before, rollout, &bundle) && !self.is_rejected(&bundle, &bundle.goal)
         };
         match current.filter(|(before, rollout)| rollout.is_in_progress() || before.pinned.is_some()) {
@@ -66,7 +68,8 @@ impl Fleet {
                 bundle.queued = None;
             }
             Some((before, rollout))
-                if before.pinned.is_some() || !(rollout.can_be_superseded() || before.is_blocked_by_guard()) =>
+                if before.pinned.is_some()
+                    || !(rollout.can_be_superseded() && !must_finish || before.is_blocked_by_guard()) =>
             {
                 let goal = std::mem::replace(&mut bundle.goal, before.goal.clone());
                 let guard = std::mem::replace(&mut bundle.goal_guard, before.goal_guard.clone());
@@ -195,16 +198,26 @@ impl Fleet {
     /// Starts an automatic rollback or the queued goal, if either is due. Call it after the entry's moves, which were
     /// planned for the previous goal.
     pub(super) fn start_next_rollout(&self, bundle: &mut Bundle) {
+        if let Some(stage) = self.stage_with_progress(bundle) {
+            bundle.stage = Some(stage);
+        }
         let failed = bundle.rollout.as_ref().filter(|rollout| matches!(rollout.state, State::Failed(_)));
         if failed.is_some_and(|rollout| rollout.policy.on_failure == OnFailure::Rollback && !rollout.is_rollback) {
             self.roll_back_failed(bundle);
         }
         let allows_next = |rollout: &Arc<Rollout>| {
-            (rollout.allows_queued_goal() || bundle.is_blocked_by_guard())
+            (rollout.allows_queued_goal() && !bundle.must_finish_rollout() || bundle.is_blocked_by_guard())
                 && !self.rollback_awaits_offline_clusters(bundle, rollout)
         };
         let is_over = bundle.rollout.as_ref().is_none_or(allows_next) && bundle.pinned.is_none();
-        if let Some(next) = bundle.queued.take_if(|_| is_over) {
+        if is_over {
+            self.start_queued(bundle);
+        }
+    }
+
+    /// Replaces the current rollout with one of the queued goal, if there is one.
+    pub(super) fn start_queued(&self, bundle: &mut Bundle) {
+        if let Some(next) = bundle.queued.take() {
             let failed = bundle.rollout.clone().filter(|rollout| matches!(rollout.state, State::Failed(_)));
             if let Some(rollout) = failed {
                 let failed_goal = bundle.goal.clone();
@@ -359,7 +372,7 @@ impl Bundle {
     }
 
     /// Whether the rollout cannot progress until an operator approves deletions.
-    fn is_blocked_by_guard(&self) -> bool {
+    pub(super) fn is_blocked_by_guard(&self) -> bool {
         let Some(rollout) = self.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return false };
         let left = ((&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0) - &rollout.failed.0;
         let mut open = left.iter().filter(|cluster| !self.has_goal(*cluster)).peekable();
@@ -402,7 +415,7 @@ impl Bundle {
         self.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback)
     }
 
-    /// The goal, guard and policy from Git, whether active or queued.
+    /// The goal, guard and policy from Git, whether active or queued. In a later stage, those that were promoted last.
     #[must_use]
     pub fn wanted(&self) -> (&Column<u32>, &Guard, Option<&Arc<RolloutPolicySpec>>) {
         match &self.queued {

@@ -146,6 +146,7 @@ impl Hub {
                         policy,
                         goal,
                         site_dependencies: Vec::new(),
+                        stage: None,
                     };
                     (format!("main/{name}"), wanted)
                 })

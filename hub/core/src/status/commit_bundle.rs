@@ -10,6 +10,7 @@ use super::rollout_stop::{
     active_rollout, describe_failure, recorded_stop, records, stop_with_clusters, wants_rejected_content,
 };
 use super::rollout_summary::operator_wait;
+use super::stages::unpromoted;
 use crate::state::rollout::State;
 use crate::state::{Bundle, FailedCluster, Fleet, RolloutRecord, Source};
 
@@ -79,6 +80,8 @@ pub(super) struct BundleOutcome<'a> {
     pending: RoaringBitmap,
     /// Set while selected clusters soak, because the rollout can still fail them.
     soak: Option<String>,
+    /// Set while the commit awaits promotion to this bundle.
+    promotion: Option<String>,
     pub(super) failure: Option<String>,
     /// Whether the bundle has clusters that the caller must not learn of.
     is_partial: bool,
@@ -101,6 +104,25 @@ impl<'a, S: StatusSource> Scope<'a, S> {
     }
 
     pub(super) fn outcome(&self, position: &Position<'_>, name: &'a str, bundle: &'a Bundle) -> BundleOutcome<'a> {
+        let outcome = self.outcome_of_goal(position, name, bundle);
+        let head = position.source.heads.get(position.at).map_or(position.commit, String::as_str);
+        let waiting = unpromoted(self.fleet, (name, bundle), head, |other| position.is_included_in(other));
+        let Some(waiting) = waiting.filter(|waiting| !waiting.clusters.is_disjoint(&self.selected)) else {
+            return outcome;
+        };
+        let (progress, pending) = (Progress::of(bundle, &self.availability), waiting.clusters & &self.selected);
+        BundleOutcome {
+            deployments: (progress.all | &pending).intersection_len(&self.selected),
+            ready: (progress.ready - &pending).intersection_len(&self.selected),
+            pending,
+            soak: None,
+            failure: waiting.has_failed.then(|| format!("{name}: {}", waiting.message)),
+            promotion: Some(waiting.message),
+            ..outcome
+        }
+    }
+
+    fn outcome_of_goal(&self, position: &Position<'_>, name: &'a str, bundle: &'a Bundle) -> BundleOutcome<'a> {
         let Progress { all, settled, mut ready, failed } = Progress::of(bundle, &self.availability);
         let is_replaced = position.is_replaced_in(bundle);
         if is_replaced {
@@ -142,6 +164,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             offline,
             pending,
             soak,
+            promotion: None,
             failure,
             is_partial: false,
         }
@@ -187,7 +210,14 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         // A commit that left the bundle unchanged shares the outcome of the commit before it.
         let release = bundle.releases.iter().rfind(|release| !position.is_before(&release.commit));
         let is_shared = is_replaced && release.is_some_and(|release| release.release == last.release);
-        if !position.is_included_in(&last.commit) && !is_shared {
+        // A later stage has no release for the commits that it left out.
+        let is_left_out = bundle.stage.as_ref().filter(|stage| stage.from.is_some()).is_some_and(|stage| {
+            !stage
+                .candidates
+                .iter()
+                .any(|candidate| candidate.has_commit(position.commit) && !candidate.revisions.is_empty())
+        });
+        if !position.is_included_in(&last.commit) && (!is_shared || is_left_out) {
             return None;
         }
         if let Some(stop) = recorded_stop(self.fleet, name, &records, at) {
@@ -208,10 +238,11 @@ impl<'a, S: StatusSource> Scope<'a, S> {
     /// What the bundles wait for, preferring one that needs an operator; `None` if all are finished.
     pub(super) fn describe_wait(&self, bundles: &[BundleOutcome<'_>]) -> Option<String> {
         let waiting: Vec<_> = bundles.iter().filter(|one| !one.pending.is_empty() || one.soak.is_some()).collect();
-        let first = waiting.first()?;
-        let mut pending = waiting.iter().filter(|one| !one.pending.is_empty());
+        let first = waiting.iter().find(|one| one.promotion.is_none()).or(waiting.first())?;
+        let mut pending = waiting.iter().filter(|one| !one.pending.is_empty() && one.promotion.is_none());
         let operator = pending.find_map(|one| Some((one.name, operator_wait(one.name, one.bundle)?.1)));
-        let (name, reason) = operator.unwrap_or_else(|| (first.name, self.describe_pending(first)));
+        let (name, reason) = operator
+            .unwrap_or_else(|| (first.name, first.promotion.clone().unwrap_or_else(|| self.describe_pending(first))));
         let is_partial = waiting.iter().any(|one| one.name == name && one.is_partial);
         let reason = if is_partial { "the rollout has not finished in your clusters".into() } else { reason };
         Some(match waiting.len() - 1 {

@@ -88,6 +88,8 @@ pub enum HoldKind {
     ClusterValue,
     /// The spoke runs with `--observe`.
     Observing,
+    /// The newest commit has not been promoted to this stage.
+    Promotion,
 }
 
 impl HoldKind {
@@ -121,6 +123,7 @@ impl HoldKind {
             Self::WrongBackend => "wrongBackend",
             Self::ClusterValue => "clusterValue",
             Self::Observing => "observing",
+            Self::Promotion => "promotion",
         }
     }
 }
@@ -226,6 +229,9 @@ pub(super) fn of_bundle(
     {
         return Some(hold);
     }
+    if let Some(hold) = super::stages::promotion_hold(target) {
+        return of_state(target, view).or_else(|| of_defect(target)).or(Some(hold));
+    }
     let rollout_hold = holds.hold(target, view);
     // A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is the
     // real cause.
@@ -238,16 +244,18 @@ pub(super) fn of_bundle(
     // A problem with the cluster itself is more useful than its position in the rollout.
     let specific = of_state(target, view).or(rollout_hold).or_else(|| host_holds::of_site(holds, target));
     let specific = specific.or_else(|| of_incoming_transfer(fleet, replica, holds, target, view));
-    specific.or_else(|| {
-        let Defect { message, reason, since_unix_millis } = target.defect?;
-        let message = format!("{message} (the cluster keeps its current release until this is fixed)");
-        Some(Hold { defect: *reason, ..hold(HoldKind::Defect, *since_unix_millis, message) })
-    })
+    specific.or_else(|| of_defect(target))
+}
+
+fn of_defect(target: &ClusterBundle<'_>) -> Option<Hold> {
+    let Defect { message, reason, since_unix_millis } = target.defect?;
+    let message = format!("{message} (the cluster keeps its current release until this is fixed)");
+    Some(Hold { defect: *reason, ..hold(HoldKind::Defect, *since_unix_millis, message) })
 }
 
 fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
     let (bundle, number) = (target.bundle, target.record.number);
-    let wanted = fleet.pair_of(bundle.wanted().0.get(&number).copied()).filter(Pair::is_withheld);
+    let wanted = fleet.pair_of(bundle.latest_goal().get(&number).copied()).filter(Pair::is_withheld);
     if wanted.is_none() && !fleet.is_withheld(bundle.goal.get(&number)) {
         return None;
     }
@@ -289,7 +297,11 @@ fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>, view: &BundleView) -> 
         );
         return Some(hold(HoldKind::Recovery, Some(recovery.at_unix_millis), message));
     }
-    let message = if target.bundle.stale {
+    let message = if let Some(from) = target.bundle.promoted_from().filter(|_| target.bundle.stale) {
+        format!(
+            "the hub was recovered and has promoted nothing from {from} since; the cluster keeps its current release"
+        )
+    } else if target.bundle.stale {
         let source = target.name.split('/').next().unwrap_or_default();
         format!("the hub was recovered and has not read source {source} since; the cluster keeps its current release")
     } else if target.record.key.is_some() && !fleet.is_resynced(target.record) {
@@ -475,6 +487,11 @@ fn describe_possible_transfer(target: &ClusterBundle<'_>, transfer: PossibleTran
             "bundle {other} lacks a value from this cluster and may now declare {them}; see `drover explain {} {other}`",
             target.cluster
         ),
+        PossibleTransfer::Unpromoted(object, other) => {
+            format!(
+                "{object} moves to bundle {other} once the newest commit is promoted there, or deployed as a hotfix"
+            )
+        }
         PossibleTransfer::WantedAgain(object) => {
             format!(
                 "a newer commit declares {object} again; run `drover rollout supersede {name}` to roll that \

@@ -57,7 +57,7 @@ pub(super) fn active_rollout(bundle: &Bundle) -> Option<&Rollout> {
     let rollout = bundle.rollout.as_deref()?;
     let is_outdated = match rollout.state {
         _ if rollout.is_rollback => true,
-        State::Aborted(_) => !wants_rejected_content(bundle),
+        State::Aborted(_) => !wants_rejected_content(bundle) && !bundle.is_withdrawn(),
         State::Failed(_) | State::Paused(_) => rollout.release != bundle.release,
         State::Running | State::Done => false,
     };

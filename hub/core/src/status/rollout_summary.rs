@@ -176,6 +176,11 @@ impl<S: StatusSource> Summarizer<'_, S> {
         if let Some(message) = wave_activity(fleet, self.inputs, name, bundle) {
             return (RolloutState::Running, message);
         }
+        if let Some(from) =
+            bundle.promoted_from().filter(|_| self.progress.all.is_empty() && !bundle.latest_goal().is_empty())
+        {
+            return (RolloutState::Running, format!("waiting for the first promotion from {from}"));
+        }
         let remaining = &self.progress.all - &self.progress.ready;
         let offline = &remaining & &self.availability.disconnected;
         let skipped = rollout.map(|rollout| &(&remaining - &offline) & &rollout.skipped.0).unwrap_or_default();

@@ -72,7 +72,7 @@ fn summary(
 ) -> BundleSummary {
     let source = fleet.sources.get(name.split('/').next().unwrap_or_default());
     let head = source.and_then(|source| source.head.as_ref());
-    let goal = bundle.wanted().0;
+    let goal = bundle.latest_goal();
     let current: RoaringBitmap =
         goal.iter().filter(|(at, pair)| bundle.assigned.get(at) == Some(*pair)).map(|(at, _)| *at).collect();
     let bits = |sets: &[Bits], at: Option<usize>| {

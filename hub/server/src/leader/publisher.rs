@@ -489,6 +489,7 @@ fn by_digest(goal: BundleGoals, new_bodies: &mut NewBodies) -> DesiredBundle {
         policy: Some(goal.policy),
         goal: pairs.collect(),
         site_dependencies: goal.site_dependencies,
+        stage: goal.stage,
     }
 }
 
@@ -515,7 +516,8 @@ fn store(
         defects: defects_digest,
         bundles: goals.bundles,
         // Unchanged bundles keep their goals, like held ones.
-        held: goals.held.into_keys().chain(goals.unchanged).chain(goals.awaited.into_keys()).collect(),
+        held: goals.held.into_keys().chain(goals.unchanged.clone()).chain(goals.awaited.into_keys()).collect(),
+        unchanged: goals.unchanged,
         gap,
     })
 }

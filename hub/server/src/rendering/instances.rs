@@ -26,7 +26,7 @@ impl LatestVariants {
         let number = fleet.clusters.get(&instance.cluster).map(|cluster| cluster.number);
         let bundles =
             [&input.bundle].into_iter().chain(&input.settings.replaces).filter_map(|name| fleet.bundles.get(name));
-        let columns = bundles.flat_map(|bundle| [bundle.wanted().0, &bundle.assigned]);
+        let columns = bundles.flat_map(|bundle| [bundle.latest_goal(), bundle.wanted().0, &bundle.assigned]);
         let pairs = columns.filter_map(|column| fleet.pair_of(column.get(&number?).copied()));
         let stored = pairs.filter(|pair| !fleet.lost.contains_key(pair)).map(|pair| pair.variant);
         let latest = self.0.get(&(input.bundle.clone(), instance.cluster.clone())).copied();

@@ -76,6 +76,7 @@ pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<Co
         commits.extend(bundle.revisions.iter().map(|revision| &revision.commit).chain(bundle.commits.values()));
         commits.extend(bundle.history.iter().map(|record| &record.commit));
         commits.extend(bundle.rollout.iter().map(|rollout| &rollout.commit));
+        commits.extend(bundle.stage.iter().flat_map(|stage| &stage.candidates).filter_map(|one| one.commits.first()));
         commits.extend(bundle.queued.iter().map(|queued| &queued.commit));
     }
     // The previous head is kept too, because a rollout that is still queued may come to refer to it.

@@ -134,6 +134,7 @@ impl Repo {
                 guard: Guard::default().tightened(&bundle.guard),
                 goal: goal.into_iter().collect(),
                 site_dependencies: Vec::new(),
+                stage: None,
             };
             wanted.insert(full_name(name), intended);
         }

@@ -29,6 +29,8 @@ pub(crate) enum PossibleTransfer<'a> {
     TakenOver(&'a Identity),
     /// The bundle is rolling back, and the queued goal of this other bundle declares the object.
     WantedBy(&'a Identity, &'a str),
+    /// This other bundle declares the object in a commit that awaits promotion.
+    Unpromoted(&'a Identity, &'a str),
 }
 
 /// Clusters whose move may delete a transferred object and has not been approved.
@@ -68,6 +70,14 @@ pub(crate) fn find_possible_transfer<'a>(
     if let Some(other) = withheld_sibling(fleet, name, cluster).filter(|_| !dropped.is_empty()) {
         return Some(PossibleTransfer::Withheld(other));
     }
+    for (other, stage) in fleet.bundles.iter().filter(|(other, one)| one.stage.is_some() && *other != name) {
+        let latest = stage.latest_goal().get(&cluster);
+        if latest != stage.wanted().0.get(&cluster)
+            && let Some(object) = removals.objects.iter().find(named_by(fleet.pair_of(latest.copied())))
+        {
+            return Some(PossibleTransfer::Unpromoted(object, other));
+        }
+    }
     if !bundle.is_rolling_back() {
         return wanted.into_iter().next().map(PossibleTransfer::WantedAgain);
     }
@@ -92,5 +102,5 @@ fn withheld_sibling<'a>(fleet: &'a Fleet, name: &str, cluster: u32) -> Option<&'
     fleet.by_number(cluster)?.1.key.as_ref()?;
     let is_sibling = |other: &str| other != name && other.split('/').next() == name.split('/').next();
     let mut siblings = fleet.bundles.iter().filter(|(other, _)| is_sibling(other));
-    siblings.find(|(_, bundle)| fleet.is_withheld(bundle.wanted().0.get(&cluster))).map(|(other, _)| other.as_str())
+    siblings.find(|(_, bundle)| fleet.is_withheld(bundle.latest_goal().get(&cluster))).map(|(other, _)| other.as_str())
 }

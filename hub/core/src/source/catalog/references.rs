@@ -29,6 +29,7 @@ pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects
         check_policy(catalog, item, &mut found);
         check_dependencies(item, source, &known, defects.len(), &mut found);
         check_dependency_spokes(catalog, item, &mut found);
+        found.extend(super::stages::check(catalog, item));
         check_replaces(item, &known, &successors, &mut found);
         if let Some(cycle) = cyclic.get(qualified_name) {
             found.push(item.defect("spec.dependsOn", format!("dependency cycle: {cycle}")));

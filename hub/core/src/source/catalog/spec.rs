@@ -148,6 +148,9 @@ pub struct BundleSpec {
     /// Declares one bundle for each matching folder. `path` is then relative to that folder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folders: Option<FoldersSpec>,
+    /// A bundle of the same source. This one then deploys only commits that the other has proven.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promoted_from: Option<String>,
 }
 
 /// Syntax of variable references.

@@ -130,4 +130,8 @@ pub enum RolloutAction {
     RollBack { to: Digest },
     /// Follows Git again after a rollback.
     Unpin,
+    /// Starts an eligible commit in a later stage, and approves a wave: by default the next that needs it. From level 9.
+    Promote { commit: String, wave: Option<u32> },
+    /// Starts a commit in a later stage although the earlier ones have not proven it. From level 9.
+    Hotfix { commit: String },
 }

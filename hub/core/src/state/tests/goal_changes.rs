@@ -20,6 +20,7 @@ impl RolloutFixture {
             policy: self.hub.policy.clone(),
             goal,
             site_dependencies: Vec::new(),
+            stage: None,
         };
         let bundles = [("main/web".to_owned(), wanted)].into();
         let head = publish::Head { source: "main".into(), commit: commit.into(), bundles, ..publish::Head::default() };

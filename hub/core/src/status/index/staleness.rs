@@ -161,6 +161,7 @@ impl BundleTracker {
             set_membership(&mut self.off_goal, number, !new.has_goal(number));
         }
         moved.extend(old.wanted().0.changed_keys(new.wanted().0));
+        moved.extend(old.latest_goal().changed_keys(new.latest_goal()));
         found.outdated_in |= &moved;
         self.stale |= moved | changed_status(old, new);
         if old.stale != new.stale || !old.releases.iter().map(release_key).eq(new.releases.iter().map(release_key)) {
@@ -289,7 +290,7 @@ fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
             (number, commit, policy, state, approved, is_rollback, rollout.skips_gates(), unapproved)
         });
         let history = (bundle.history.back().map(|one| one.number), Extent::of(bundle));
-        (rollout, bundle.declared, bundle.queued.is_some(), &bundle.pinned, history)
+        (rollout, bundle.declared, bundle.queued.is_some(), &bundle.pinned, history, bundle.promoted_from())
     }
     controls(old) == controls(new)
 }

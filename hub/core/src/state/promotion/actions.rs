@@ -1,0 +1,159 @@
+//! Operator actions on a later stage: the promotion of a named commit, and hotfixes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Candidate;
+use crate::limits;
+use crate::state::command::RolloutAction;
+use crate::state::rollout::{Attribution, Rollout, State, WaveGroup};
+use crate::state::{Bundle, Column, Fleet, Refused, results};
+
+impl Fleet {
+    /// Starts an eligible commit unless it is the current one, and approves a wave.
+    pub(in crate::state) fn promote_commit(
+        &mut self,
+        name: &str,
+        commit: &str,
+        wave: Option<u32>,
+        by: Attribution,
+    ) -> Result<String, Refused> {
+        let bundle = self.bundle_or_new(name);
+        let named = self.promotable(name, &bundle, commit)?;
+        let promoted = bundle.stage.as_ref().map(|stage| stage.promoted);
+        let is_current = !bundle.is_withdrawn() && named.iter().any(|candidate| Some(candidate.number) == promoted);
+        if !is_current {
+            let Some(candidate) = named.iter().rfind(|candidate| self.is_eligible(&bundle, candidate)) else {
+                let cause = named.last().map(|newest| self.describe_eligibility(&bundle, newest)).unwrap_or_default();
+                return Err(Refused::Invalid(format!(
+                    "commit {commit:.8} is not eligible for {name}: {cause}; name an eligible commit, or deploy this one \
+                     as a hotfix"
+                )));
+            };
+            self.choose(name, &bundle, candidate, None);
+        }
+        self.check_started(name, commit)?;
+        let rollout = self.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut());
+        if let Some(rollout) = rollout.filter(|rollout| rollout.is_in_progress())
+            && let Some(wave) = wave.or_else(|| wave_to_approve(rollout))
+        {
+            if wave as usize > rollout.policy.waves.len() {
+                return Err(Refused::Invalid(format!("the rollout policy has no wave {}", u64::from(wave) + 1)));
+            }
+            Arc::make_mut(rollout).approved.insert(wave, by);
+            if is_current {
+                return Ok(results::wave_approved(name, wave + 1));
+            }
+        }
+        Ok(results::promoted(name, format_args!("{commit:.8}")))
+    }
+
+    /// Starts a commit whatever the earlier stages have done with it.
+    pub(in crate::state) fn hotfix(&mut self, name: &str, commit: &str, by: Attribution) -> Result<String, Refused> {
+        if by.reason.trim().is_empty() {
+            return Err(Refused::Invalid("a hotfix needs a reason for the audit log; pass --reason".into()));
+        }
+        let bundle = self.bundle_or_new(name);
+        if let Some(candidate) = self.promotable(name, &bundle, commit)?.pop() {
+            self.choose(name, &bundle, candidate, Some(by));
+        }
+        self.check_started(name, commit)?;
+        Ok(results::hotfix_started(name, format_args!("{commit:.8}")))
+    }
+
+    /// Lets the other actions treat the next candidate as a queued goal. Returns a result if nothing is left to do.
+    pub(in crate::state) fn prepare_stage_action(
+        &mut self,
+        name: &str,
+        action: &RolloutAction,
+    ) -> Result<Option<String>, Refused> {
+        let Some(bundle) = self.bundles.get(name).cloned() else { return Ok(None) };
+        match (action, self.next_candidate(&bundle)) {
+            (RolloutAction::Retry { .. }, _) if !bundle.is_rolling_back() => {
+                if let Some(earlier) = self.withdrawn_by(&bundle) {
+                    return Err(Refused::Invalid(format!(
+                        "this commit was rolled back in {earlier}; push a fix, retry it there first, or deploy it as a \
+                         hotfix"
+                    )));
+                }
+            }
+            (RolloutAction::Unpin | RolloutAction::Supersede, Some(next)) => {
+                self.promote(name, &bundle, next);
+                let is_done = *action == RolloutAction::Supersede && !bundle.is_held_back();
+                return Ok(is_done.then(|| results::superseded(name)));
+            }
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    /// The goal that promoting a commit would give a later stage.
+    #[must_use]
+    pub fn candidate_goal(&self, bundle: &Bundle, commit: &str) -> Option<Column<u32>> {
+        let candidate = with_commit(bundle, commit).pop()?;
+        Some(self.for_current_targets(bundle, &candidate.content.as_ref()?.goal, Some(candidate)))
+    }
+
+    /// The candidates of a commit, of which there is at least one.
+    fn promotable<'a>(&self, name: &str, bundle: &'a Bundle, commit: &str) -> Result<Vec<&'a Candidate>, Refused> {
+        let named = with_commit(bundle, commit);
+        let ids = named.iter().flat_map(|candidate| &candidate.commits);
+        let ids: BTreeSet<&String> = ids.filter(|id| id.starts_with(&commit.to_ascii_lowercase())).collect();
+        Err(Refused::Invalid(if bundle.promoted_from().is_none() {
+            format!("bundle {name} has no promotedFrom, so it follows Git without a promotion")
+        } else if self.recovery.is_some() {
+            "the hub was recovered and does not deploy yet; see `drover hub status`".into()
+        } else if bundle.pinned.is_some() {
+            format!("bundle {name} is pinned to a release; run `drover rollback {name} --unpin` first")
+        } else if bundle.is_held_back() {
+            format!("bundle {name} is rolling back; wait for that, or run `drover rollout abort {name}`")
+        } else if commit.len() < 7 || ids.len() > 1 {
+            format!("{commit:?} does not identify one commit; give more digits, at least 7")
+        } else if named.is_empty() {
+            format!(
+                "commit {commit:.8} is not a candidate for {name}; name a commit that the hub has fetched as the head \
+                 and rendered. It keeps {} of them, and none older than the deployed one",
+                limits::CANDIDATES_KEPT
+            )
+        } else {
+            return Ok(named);
+        }))
+    }
+
+    fn choose(&mut self, name: &str, bundle: &Bundle, candidate: &Candidate, hotfix: Option<Attribution>) {
+        self.promote(name, bundle, candidate);
+        if let Some(chosen) = self.stage_mut(name).and_then(|stage| stage.get_mut(candidate.number)) {
+            (chosen.is_chosen, chosen.hotfix) = (true, hotfix);
+        }
+    }
+
+    /// A promotion does not lift the block on content that has failed in the stage itself.
+    fn check_started(&self, name: &str, commit: &str) -> Result<(), Refused> {
+        match self.bundles.get(name) {
+            Some(bundle) if self.is_rejected(bundle, bundle.wanted().0) => Err(Refused::Invalid(format!(
+                "the content of commit {commit:.8} failed, was aborted or was rolled back in {name}; push a fix, or run \
+                 `drover rollout retry {name}`"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Oldest first. A commit has several candidates if clusters changed while it was the head.
+fn with_commit<'a>(bundle: &'a Bundle, commit: &str) -> Vec<&'a Candidate> {
+    let (Some(stage), commit) = (&bundle.stage, commit.to_ascii_lowercase()) else { return Vec::new() };
+    let open =
+        stage.candidates.iter().filter(|candidate| candidate.content.is_some() && candidate.number >= stage.deployed);
+    open.filter(|candidate| candidate.has_commit(&commit)).collect()
+}
+
+/// The wave that awaits approval, or else the first that will. Repeating a request approves no further wave in advance.
+fn wave_to_approve(rollout: &Rollout) -> Option<u32> {
+    if rollout.is_awaiting_approval() {
+        return rollout.current.as_ref().map(|group| group.wave);
+    }
+    let first = rollout.current.as_ref().map_or(0, |group| group.wave);
+    let mut waves = first..u32::try_from(rollout.policy.waves.len()).ok()?;
+    let next = waves.find(|wave| rollout.needs_approval(&WaveGroup { wave: *wave, group: String::new() }));
+    next.filter(|_| rollout.approved.is_empty() && rollout.state == State::Running)
+}

@@ -1,0 +1,82 @@
+//! Records how a stage's candidates fare: deployed, proven or rolled back.
+//!
+//! **Invariant:** a proof needs a Healthy cluster. A rollout also ends if it has no clusters or all are offline, and
+//! with `onFailure: continue` even if all have failed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto_model::{Digest, Health};
+use roaring::RoaringBitmap;
+
+use super::{Outcome, Stage};
+use crate::state::rollout::{Rollout, State};
+use crate::state::{Bundle, Fleet};
+
+impl Fleet {
+    /// The bundle's stage with the progress of the goal in force; `None` if there is nothing new.
+    pub(in crate::state) fn stage_with_progress(&self, bundle: &Bundle) -> Option<Arc<Stage>> {
+        let (stage, current) = (bundle.stage.as_deref()?, bundle.current_candidate()?);
+        let is_undoing = bundle.is_rolling_back() && bundle.queued.is_some();
+        if current.outcome == Outcome::Proven || bundle.stale || is_undoing {
+            return None;
+        }
+        let revision = bundle.current_revision()?.id;
+        let rollout =
+            bundle.rollout.as_deref().filter(|rollout| rollout.revision == Some(revision) && !rollout.is_rollback);
+        let mut same = stage.candidates.iter().filter(|other| other.revisions.contains(&revision));
+        let is_proven = same.any(|other| other.outcome == Outcome::Proven) || self.has_proven_goal(bundle, rollout);
+        let has_started = stage.deployed < current.number && rollout.is_some_and(|rollout| !rollout.moved.is_empty());
+        if !is_proven && !has_started {
+            return None;
+        }
+        let mut stage = Stage { deployed: stage.deployed.max(current.number), ..stage.clone() };
+        for candidate in stage.candidates.iter_mut().filter(|other| is_proven && other.revisions.contains(&revision)) {
+            candidate.outcome = Outcome::Proven;
+        }
+        Some(Arc::new(stage))
+    }
+
+    /// `rollout` is `None` if the goal needed none, because all clusters had it already.
+    fn has_proven_goal(&self, bundle: &Bundle, rollout: Option<&Rollout>) -> bool {
+        let has_ended = rollout.map_or_else(|| bundle.is_at_goal(), |rollout| rollout.state == State::Done);
+        if !has_ended || self.is_rejected(bundle, &bundle.goal) {
+            return false;
+        }
+        let (mut healthy, mut failing) = (RoaringBitmap::new(), RoaringBitmap::new());
+        for (_, cluster) in bundle.goal.keys().filter_map(|number| self.by_number(*number)) {
+            if bundle.has_goal(cluster.number) && cluster.key.is_some() && !cluster.observing {
+                let clusters = if self.is_healthy(bundle, cluster) { &mut healthy } else { &mut failing };
+                clusters.insert(cluster.number);
+            }
+        }
+        if let Some(rollout) = rollout {
+            failing &= bundle.apply_failed() | &*bundle.with_health(Health::Degraded) | &rollout.failed.0;
+            failing -= &rollout.skipped.0;
+        }
+        let budget = bundle.policy.as_ref().map_or(0, |policy| policy.failure_budget.of(bundle.goal.len() as u64));
+        // Healthy clusters that the goal left unchanged say nothing about other content for the rest.
+        let tried: BTreeSet<&u32> = healthy.iter().filter_map(|cluster| bundle.goal.get(&cluster)).collect();
+        let is_tried = rollout.is_some_and(|rollout| !rollout.moved.0.is_disjoint(&healthy))
+            || bundle.goal.iter().all(|(cluster, pair)| tried.contains(pair) || !bundle.installed.contains(*cluster));
+        !healthy.is_empty() && is_tried && failing.len() <= budget
+    }
+}
+
+impl Bundle {
+    /// Marks the candidates that a rollback to a revision undoes. Call it before the goal changes.
+    pub(in crate::state) fn record_undone(&mut self, target: Option<Digest>) {
+        let current = self.current_revision().map(|revision| revision.id);
+        let Some(stage) = self.stage.as_mut().map(Arc::make_mut) else { return };
+        // A target without a candidate is older than the pipeline.
+        for candidate in stage.candidates.iter_mut().rev() {
+            let has = |revision: Option<Digest>| revision.is_some_and(|id| candidate.revisions.contains(&id));
+            if has(target) {
+                break;
+            }
+            if has(current) || candidate.outcome == Outcome::Proven {
+                candidate.outcome = Outcome::RolledBack;
+            }
+        }
+    }
+}
