@@ -46,7 +46,7 @@ pub struct Arguments {
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let bundle = qualify_bundle(&arguments.bundle);
     if let Some(commit) = arguments.commit.clone()
-        && promote::is_later_stage(&mut client, &bundle).await?
+        && promote::later_stage(&mut client, &bundle).await?.is_some()
     {
         let wave = match arguments.wave {
             Some(0) => return Err(Error::Refused("--wave: waves are numbered from 1".into()).into()),

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use proto_wire::control::PromoteCommit;
 use proto_wire::control::execute_request::Command;
-use proto_wire::status::ListStagesRequest;
+use proto_wire::status::{ListStagesRequest, Stage};
 
 use super::{poll, show};
 use crate::client::Client;
@@ -33,11 +33,14 @@ pub async fn hotfix(client: Client, arguments: HotfixArguments) -> Result<ExitCo
     send(client, request, &reason, output).await
 }
 
-pub(super) async fn is_later_stage(client: &mut Client, bundle: &str) -> Result<bool, Error> {
+/// `None` unless the bundle has `promotedFrom`.
+pub(super) async fn later_stage(client: &mut Client, bundle: &str) -> Result<Option<Stage>, Error> {
     match client.stages_where(ListStagesRequest { bundles: vec![bundle.to_owned()], ..<_>::default() }).await {
-        Ok(found) => Ok(found.stages.iter().any(|stage| stage.bundle == bundle && !stage.promoted_from.is_empty())),
+        Ok(found) => {
+            Ok(found.stages.into_iter().find(|stage| stage.bundle == bundle && !stage.promoted_from.is_empty()))
+        }
         // Promotion starts only when every replica supports it.
-        Err(Error::Unsupported) => Ok(false),
+        Err(Error::Unsupported) => Ok(None),
         Err(error) => Err(error),
     }
 }

@@ -9,7 +9,7 @@ use proto_wire::millis;
 use proto_wire::status::{GetCommitStatusRequest, SourceDetails};
 
 use super::poll::{self, Poller};
-use super::show;
+use super::{promote, show};
 use crate::client::Client;
 use crate::error::Error;
 use crate::fleet::qualify_bundle;
@@ -42,6 +42,8 @@ struct Observation {
     status: CommitStatus,
     /// `None` until the requested commit has added the bundle.
     rollout: Option<Rollout>,
+    /// Whether the rollout is that of an earlier commit, because the head has not been promoted.
+    awaits_promotion: bool,
 }
 
 /// Tracks whether the hub has fetched the source since the watch started. Until then, its head may predate a push.
@@ -128,12 +130,20 @@ async fn observe(client: &mut Client, bundle: &str, commit: Option<&str>) -> Res
     let bundles = vec![bundle.to_owned()];
     let request = GetCommitStatusRequest { commit, bundles, selector: String::new(), max_offline: u32::MAX };
     let status = poll::commit_status(client, &request).await?;
-    // Read second, so that the last output is not older than the result.
+    let stage = match source.is_some() && status.deployments_ready > 0 {
+        true => promote::later_stage(client, bundle).await,
+        false => Ok(None),
+    };
+    let awaits_promotion = match stage {
+        Err(Error::NotFound(_)) => false,
+        found => found?.is_some_and(|stage| !stage.candidates.is_empty()),
+    };
+    // Read last, so that the last output is not older than the result.
     let rollout = match show::rollout(client, bundle).await {
         Err(Error::NotFound(_)) => None,
         found => Some(found?),
     };
-    Ok(Observation { source, status, rollout })
+    Ok(Observation { source, status, rollout, awaits_promotion })
 }
 
 impl Observation {
@@ -153,7 +163,7 @@ impl Observation {
                 (!rollout.is_some_and(|rollout| rollout.is_rollback && rollout.state == "running")).then_some(false)
             }
             "succeeded" => (!rollout.filter(is_own).is_some_and(is_active)).then_some(true),
-            _ => rollout.is_some_and(has_ended_without_some).then_some(true),
+            _ => (!self.awaits_promotion && rollout.is_some_and(has_ended_without_some)).then_some(true),
         }
     }
 

@@ -94,9 +94,7 @@ fn dev_runs_v3_while_production_is_given_v2_by_a_new_leader() -> Result<()> {
     check_scope(&hub.fleet, &v3)?;
     let leader = hub.leader()?;
     hub.kill(leader);
-    hub.wait_for("a new leader", |replicas| {
-        replicas.iter().any(|replica| replica["role"] == "leader" && replica["replica"] != leader)
-    })?;
+    wait_for_value("a new leader", || hub.leader(), |new| *new != leader)?;
     ship(&hub.fleet, &v2)?;
     hub.start_replica(leader)?;
     hub.wait_on_each("all spokes to be connected", |status| {
@@ -174,7 +172,7 @@ fn waiting_commits_are_explained_and_keep_their_pending_status() -> Result<()> {
     expect(&fleet, "explain prod-eu web-prod", 0, "main/web-staging")?;
     expect(&fleet, "explain prod-eu web-prod -o json", 0, "\"promotion\"")?;
     expect(&fleet, "rollout describe web-prod", 0, "main/web-staging")?;
-    expect(&fleet, &format!("wait --commit {v1} --bundle web-prod --timeout 3s"), 9, "main/web-staging")?;
+    expect(&fleet, &format!("wait --commit {v1} --bundle web-prod --timeout 3s"), 9, "waiting for main/web-dev")?;
     fleet.join_all(&["dev"])?;
     wait_for_approval(&fleet, &v1)?;
     git.wait(&v1, |_| true)?;
@@ -220,8 +218,11 @@ fn plan_and_simulate_follow_the_stages() -> Result<()> {
     expect(&fleet, &format!("{plan} -o markdown"), 0, "main/web-prod gets this content after main/web-staging has")?;
 
     let events = expect(&fleet, &format!("simulate {source}"), 0, "4 of 4 clusters updated")?;
-    let mut order: Vec<_> =
-        events.lines().filter_map(|line| line.split(' ').find(|word| word.starts_with("main/"))).collect();
+    let mut order: Vec<_> = events
+        .lines()
+        .filter(|line| line.contains(" starts: "))
+        .filter_map(|line| line.split(' ').find(|word| word.starts_with("main/")))
+        .collect();
     order.dedup();
     assert_eq!(order, ["main/web-dev", "main/web-staging", "main/web-prod"]);
     expect(&fleet, &format!("simulate {source} --fail staging"), 1, "1 of 4 clusters updated")?;
