@@ -45,6 +45,11 @@ struct Collected {
 
 pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
     let collected = Rc::new(RefCell::new(Collected::default()));
+    for seed in 0..4 {
+        collected.borrow_mut().keeps_every_entry = true;
+        let observer = Box::new(Observer(Rc::clone(&collected)));
+        tests_sim::run_with_stages(Settings { seed, bug: None, is_traced: false }, Some(observer));
+    }
     for seed in 0..SEEDS {
         collected.borrow_mut().keeps_every_entry = seed < COMPLETE_SEEDS;
         let observer = Box::new(Observer(Rc::clone(&collected)));

@@ -25,5 +25,5 @@ pub use bug::Bug;
 pub use counts::{Counts, Event, Fault};
 pub use history::History;
 pub use rng::Rng;
-pub use run::{Outcome, Settings, observe, run};
+pub use run::{Outcome, Settings, observe, run, run_with_stages};
 pub use world::World;

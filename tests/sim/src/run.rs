@@ -44,6 +44,15 @@ pub fn run(settings: Settings) -> Outcome {
     Outcome { violation: world.violation().cloned(), counts: world.counts().clone(), trace: world.trace() }
 }
 
+/// Like [`run`], with all bundles in one pipeline. `observer` sees every step, in addition to the invariants.
+pub fn run_with_stages(settings: Settings, observer: Option<Box<dyn crate::invariants::Invariant>>) -> Outcome {
+    let mut world = World::new(settings.seed, settings.bug, settings.is_traced);
+    world.add_stages();
+    world.invariants.extend(observer);
+    drive(&mut world);
+    Outcome { violation: world.violation().cloned(), counts: world.counts().clone(), trace: world.trace() }
+}
+
 /// Whether the fleet settles before the deadline without a violation.
 fn settles(world: &mut World, deadline_millis: u64) -> bool {
     while world.violation().is_none() {

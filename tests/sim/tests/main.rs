@@ -3,4 +3,5 @@
 mod liveness;
 mod planner;
 mod planted;
+mod promotion;
 mod sim;

@@ -108,6 +108,9 @@ results! {
     ClusterSkipped: cluster_skipped(bundle, cluster) "{bundle}: leaves {cluster} out of this rollout"
         => "{bundle}: skipped {cluster} in this rollout";
     Promoted: promoted(bundle, commit) "{bundle}: promoted commit {commit}";
+    PromotedButBlocked: promoted_but_blocked(bundle, commit)
+        "commit {commit} does not start, because its content failed or was stopped in {bundle} before; push a fix or run \
+         `drover rollout retry {bundle}`";
     HotfixStarted: hotfix_started(bundle, commit) "{bundle}: started commit {commit} as a hotfix";
     WaveApproved: wave_approved(bundle, position) "{bundle}: approved wave {position}";
 

@@ -4,6 +4,7 @@
 mod deadline_tests;
 mod notification_tests;
 mod observer_tests;
+mod promotion_tests;
 mod rollback_tests;
 mod withheld_tests;
 

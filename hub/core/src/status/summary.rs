@@ -114,6 +114,8 @@ fn is_held(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_
     if target.defect.is_some() || target.bundle.held.contains_key(&target.record.number) {
         return true;
     }
-    let is_held = |view: &super::BundleView| !view.is_at_goal && target.bundle.rollout.is_some();
+    let is_held = |view: &super::BundleView| {
+        !view.is_at_goal && (target.bundle.rollout.is_some() || target.bundle.stage.is_some())
+    };
     target.without_hold(fleet, replica).is_some_and(|view| is_held(&view) || hold::of_state(target, &view).is_some())
 }

@@ -75,7 +75,7 @@ fn unsettled_hub(world: &World) -> Vec<String> {
         if let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| rollout.is_in_progress()) {
             out.push(format!("the rollout of {name} is {:?} at {:?}", rollout.state, rollout.current));
         }
-        if bundle.queued.is_some() || bundle.pinned.is_some() {
+        if bundle.queued.is_some() || bundle.pinned.is_some() || bundle.latest_goal() != bundle.wanted().0 {
             out.push(format!("{name} does not follow Git: pinned {:?}", bundle.pinned));
         }
         if !bundle.removing.0.is_empty() {

@@ -26,6 +26,7 @@
 //! | – | [`unproven`] | a rollout does not advance past a cluster that never became healthy |
 //! | – | [`waves`] | a wave gets the goal only in order, and after any required approval |
 //! | – | [`rollback`] | a rollback restores content and variables exactly, and counts as complete only when it is |
+//! | – | [`promotion`] | a later stage gets only commits that its upstream has proven, or hotfixes |
 //! | – | [`planner`] | incremental planning equals full planning |
 
 pub mod applied_reports;
@@ -46,6 +47,7 @@ pub mod one_content;
 pub mod one_owner;
 pub mod pacing;
 pub mod planner;
+pub mod promotion;
 pub mod recovery;
 pub mod replay;
 pub mod rollback;
@@ -206,6 +208,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<budget::Budget>::default(),
         Box::<windows::WindowsKept>::default(),
         Box::<no_auto_retry::NoAutoRetry>::default(),
+        Box::<promotion::Promotion>::default(),
         Box::<waves::Waves>::default(),
         Box::<rollback::Rollbacks>::default(),
     ]

@@ -50,7 +50,7 @@ impl Rollbacks {
         for command in &entry.commands {
             let Command::Publish(publish) = command else { continue };
             let goals = self.published.entry((name.to_owned(), publish.commit.clone())).or_default();
-            for (cluster, pair) in pairs(bundle.wanted().0) {
+            for (cluster, pair) in pairs(bundle.latest_goal()) {
                 goals.entry(cluster).or_default().insert(pair);
             }
         }

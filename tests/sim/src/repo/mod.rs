@@ -6,6 +6,7 @@
 mod commit;
 mod item;
 mod policy;
+mod stages;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,6 +70,7 @@ pub(crate) struct Repo {
     past: Vec<Content>,
     commits: u64,
     counter: u64,
+    pub(crate) has_stages: bool,
 }
 
 /// A cluster that can receive assignments.
@@ -81,7 +83,8 @@ pub(crate) struct Member {
 impl Repo {
     pub(crate) fn new(rng: &mut Rng, clusters: u64) -> Self {
         let content = Content::default();
-        let mut repo = Self { content, unrenderable: None, past: Vec::new(), commits: 0, counter: 0 };
+        let mut repo =
+            Self { content, unrenderable: None, past: Vec::new(), commits: 0, counter: 0, has_stages: false };
         for n in 0..clusters {
             let name = format!("c{n}");
             let tier = if n % 2 == 0 { "a" } else { "b" };
@@ -134,7 +137,7 @@ impl Repo {
                 guard: Guard::default().tightened(&bundle.guard),
                 goal: goal.into_iter().collect(),
                 site_dependencies: Vec::new(),
-                stage: None,
+                stage: self.role(name),
             };
             wanted.insert(full_name(name), intended);
         }

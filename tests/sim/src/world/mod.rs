@@ -18,6 +18,7 @@ mod request_counts;
 mod rollout_actions;
 pub(crate) mod rollout_monitor;
 mod spoke_shell;
+mod stages;
 mod streams;
 mod trace_format;
 

@@ -26,6 +26,8 @@ pub(super) struct Operators {
     pub(super) suspects: BTreeSet<String>,
     /// The number of join tokens created.
     tokens: u64,
+    /// Whether they promote commits by name and deploy hotfixes.
+    pub(super) promotes: bool,
 }
 
 /// The token that clusters join with.

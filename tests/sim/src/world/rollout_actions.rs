@@ -15,6 +15,7 @@ const SUPERSEDE_AFTER_MILLIS: u64 = 400_000;
 impl World {
     /// Acts on rollouts: randomly during fault injection, and afterwards so that they all complete.
     pub(super) fn act_on_rollouts(&mut self, fleet: &Fleet) {
+        self.act_on_stages(fleet);
         for (name, bundle) in &fleet.bundles {
             let Some(rollout) = bundle.rollout.as_deref() else { continue };
             let action = if self.is_injecting_faults {

@@ -166,3 +166,30 @@ fn preflight_needs_level_8_and_is_stored_only_if_set() {
         assert_eq!(Catalog::decode(&set.encode()).unwrap(), set);
     }
 }
+
+#[test]
+fn promotion_needs_a_known_upstream_no_cycle_and_level_9() {
+    let parsed = |links: &[(&str, &str)]| {
+        let header = "---\napiVersion: drover.dev/v1alpha1\nkind: Bundle\n";
+        let mut text = format!("{header}metadata: {{name: dev}}\nspec: {{}}\n");
+        for (name, from) in links {
+            text += &format!("{header}metadata: {{name: {name}}}\nspec: {{promotedFrom: {from}}}\n");
+        }
+        parse(&snapshot(&[("drover.yaml", "1", Some(&text))]), "main", None, &mut Cache::default())
+    };
+    let names = ["dev", "a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
+    let chain: Vec<(&str, &str)> = names.windows(2).map(|pair| (pair[1], pair[0])).collect();
+    let valid = parsed(&chain[..9]).catalog;
+    assert_eq!((valid.stages().len(), valid.held.len()), (10, 0));
+    assert_eq!(valid.features_above(8), [crate::feature::Feature::Promotion]);
+    for (links, message) in [
+        (vec![("j", "test")], "unknown bundle \"main/test\""),
+        (vec![("j", "team/dev")], "same source"),
+        (vec![("j", "j")], "cycle: main/j → main/j;"),
+        (vec![("j", "a"), ("a", "j")], "cycle: main/j → main/a → main/j;"),
+        (chain, "at most 10 stages"),
+    ] {
+        let held = parsed(&links).catalog.held;
+        assert!(held["main/j"].contains(message), "{held:?}");
+    }
+}

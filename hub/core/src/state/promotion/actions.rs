@@ -32,7 +32,9 @@ impl Fleet {
             };
             self.choose(name, &bundle, candidate, None);
         }
-        self.check_started(name, commit)?;
+        if self.is_blocked(name) {
+            return Ok(results::promoted_but_blocked(name, format_args!("{commit:.8}")));
+        }
         let rollout = self.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut());
         if let Some(rollout) = rollout.filter(|rollout| rollout.is_in_progress())
             && let Some(wave) = wave.or_else(|| wave_to_approve(rollout))
@@ -57,7 +59,9 @@ impl Fleet {
         if let Some(candidate) = self.promotable(name, &bundle, commit)?.pop() {
             self.choose(name, &bundle, candidate, Some(by));
         }
-        self.check_started(name, commit)?;
+        if self.is_blocked(name) {
+            return Ok(results::promoted_but_blocked(name, format_args!("{commit:.8}")));
+        }
         Ok(results::hotfix_started(name, format_args!("{commit:.8}")))
     }
 
@@ -127,15 +131,10 @@ impl Fleet {
         }
     }
 
-    /// A promotion does not lift the block on content that has failed in the stage itself.
-    fn check_started(&self, name: &str, commit: &str) -> Result<(), Refused> {
-        match self.bundles.get(name) {
-            Some(bundle) if self.is_rejected(bundle, bundle.wanted().0) => Err(Refused::Invalid(format!(
-                "the content of commit {commit:.8} failed, was aborted or was rolled back in {name}; push a fix, or run \
-                 `drover rollout retry {name}`"
-            ))),
-            _ => Ok(()),
-        }
+    /// A promotion does not lift the block on content that has failed in the stage itself. The commit still becomes the
+    /// goal, because only that can be retried.
+    fn is_blocked(&self, name: &str) -> bool {
+        self.bundles.get(name).is_some_and(|bundle| self.is_rejected(bundle, bundle.wanted().0))
     }
 }
 

@@ -1,0 +1,64 @@
+//! Runs pipelines under faults, and under a steady flow of commits.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use hub_core::state::command::{Command, Entry};
+use tests_sim::invariants::promotion::Promotion;
+use tests_sim::invariants::{Context, Invariant, Occurrence};
+use tests_sim::{Settings, World, run_with_stages};
+
+/// `DROVER_SIM_SEEDS` sets the number of seeds and `DROVER_SIM_FIRST` the first seed.
+#[test]
+fn pipelines_keep_all_invariants_under_faults() {
+    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
+    let first = number("DROVER_SIM_FIRST").unwrap_or(0);
+    let seeds = first..first + number("DROVER_SIM_SEEDS").unwrap_or(tests_tools::quick_or_full(20, 100));
+    let run = |seed, is_traced| run_with_stages(Settings { seed, bug: None, is_traced }, None);
+    let failed: Vec<(u64, String)> =
+        seeds.filter_map(|seed| Some((seed, run(seed, false).violation?.to_string()))).collect();
+    assert!(failed.is_empty(), "{}\n{failed:#?}", run(failed[0].0, true).trace);
+}
+
+/// Sees no operator requests, so that a hotfix looks like a promotion without proof.
+#[derive(Default)]
+struct Uninformed(Promotion);
+
+impl Invariant for Uninformed {
+    fn name(&self) -> &'static str {
+        "uninformed"
+    }
+
+    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
+        let Occurrence::Applied { entry, before, after } = *seen else { return self.0.see(seen, context) };
+        let mut entry = Entry::clone(entry);
+        entry.commands.retain(|command| !matches!(command, Command::Operator(_)));
+        self.0.see(&Occurrence::Applied { entry: &entry, before, after }, context)
+    }
+}
+
+#[test]
+fn invariant_detects_an_unproven_commit() {
+    let run =
+        |seed| run_with_stages(Settings { seed, bug: None, is_traced: false }, Some(Box::<Uninformed>::default()));
+    assert!((0..20).filter_map(|seed| run(seed).violation).any(|violation| violation.invariant == "uninformed"));
+}
+
+#[test]
+fn production_advances_with_a_commit_every_ten_minutes_and_a_one_hour_soak() {
+    // Six hours have room for five whole soaks in a row.
+    for (soaks, releases_min) in [([60, 0, 0], 5), ([0, 60, 0], 5), ([0, 0, 60], 5), ([60, 60, 60], 4)] {
+        let mut world = World::with_pipeline(1, &soaks);
+        let mut releases: Vec<String> = Vec::new();
+        for step in 1..=36 {
+            let head = world.release();
+            world.run_until(step * 600_000);
+            assert_eq!(world.violation(), None, "{soaks:?}");
+            let fleet = world.fleet().unwrap();
+            let commit = |name: &str| fleet.assigned_commit(&fleet.bundles[name], 0).map(str::to_owned);
+            assert!(soaks[0] > 0 || commit("main/b0") == Some(head), "{soaks:?}: dev missed commit {step}");
+            releases.extend(commit("main/b2"));
+            assert!(step > 6 || soaks[..2] == [0, 0] || releases.is_empty(), "{soaks:?}: promoted during the soak");
+        }
+        releases.dedup();
+        assert!(releases.len() >= releases_min && releases.is_sorted(), "{soaks:?}: {releases:?}");
+    }
+}
