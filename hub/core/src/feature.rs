@@ -99,6 +99,7 @@ features! {
         fields: ["Receiver.type=teams", "Receiver.type=googleChat"]
     }
     Logs { level: 9, text: "`drover logs`" }
+    Freezes { level: 9, text: "freezes", fields: ["Freeze"] }
     LiveFields { level: 9, text: "`report`", fields: ["Bundle.report"] }
     SuppliedVariables {
         level: 9, rules: proto_model::supplied::APPLY_RULES, text: "variables from a cluster's ConfigMap or Secret",

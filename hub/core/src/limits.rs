@@ -167,6 +167,12 @@ pub const BEARER_TOKEN_BYTES_MAX: usize = 3_500;
 pub const ROLE_BINDINGS_MAX: usize = 1_000;
 /// Largest spec of a role binding, as JSON.
 pub const ROLE_BINDING_BYTES_MAX: usize = 16 * 1024;
+/// Freezes in Git. Operators can start as many again.
+pub const FREEZES_MAX: usize = 50;
+/// Largest spec of a freeze, as JSON.
+pub const FREEZE_BYTES_MAX: usize = 4 * 1024;
+/// Longest freeze that an operator starts.
+pub const FREEZE_DAYS_MAX: u64 = 30;
 
 /// Entries of one bundle's `shared`.
 pub const ANSIBLE_SHARED_PATHS_MAX: usize = 256;

@@ -68,6 +68,7 @@ pub fn plan<'a>(
     }
     let (mut plans, mut waiting) = bundle_plans(index, fleet, facts, hub, dirty);
     for plan in &mut plans {
+        plan.hold_frozen();
         sites::hold(fleet, &inputs.connectivity.offline, plan);
     }
     handover::delay_until_owners_move(&mut plans);
@@ -109,7 +110,7 @@ fn bundle_plans<'a, 'b>(
         let members = index.members(name, bundle, &mut cache);
         let mut plan = BundlePlan::new(name, bundle, members);
         let eligible = &plan.members.off_goal
-            - frozen_clusters(index, fleet, name, bundle)
+            - barred_clusters(index, fleet, name, bundle)
             - plan.members.unsupported(&index.clusters);
         plan.removals = cache.for_clusters(name, bundle, &eligible & &plan.members.with_removals);
         let with_removals: RoaringBitmap = plan.removals.keys().copied().collect();
@@ -147,7 +148,7 @@ fn bundle_plans<'a, 'b>(
 
 /// Clusters that keep their assignment whatever the goal: undeclared, suspended, or not resynchronized since a
 /// recovery.
-fn frozen_clusters(index: &PlannerIndex, fleet: &Fleet, name: &str, bundle: &Bundle) -> RoaringBitmap {
+fn barred_clusters(index: &PlannerIndex, fleet: &Fleet, name: &str, bundle: &Bundle) -> RoaringBitmap {
     let clusters = &index.clusters;
     let mut barred = clusters.unsynced.clone();
     if bundle.declared {

@@ -11,12 +11,13 @@ use roaring::RoaringBitmap;
 
 use crate::desired::VariantMeta;
 use crate::desired::publish::{self, DesiredBundle, Head};
+use crate::leader::freezes;
 use crate::leader::proposals::ProposalQueue;
 use crate::planner::facts::InMemoryFacts;
 use crate::planner::rollout::WaveState;
 use crate::planner::{Connectivity, Maintenance, PlannerInputs};
-use crate::source::catalog::spec::{RolloutPolicySpec, Window};
-use crate::source::catalog::{Allowance, Guard};
+use crate::source::catalog::spec::{FreezeSpec, RolloutPolicySpec, Window};
+use crate::source::catalog::{Allowance, Declared, Guard};
 use crate::state::command::{
     Command, OperatorAction, OperatorRequest, Pair, RolloutAction, SiteDependency, StageRole, Token,
 };
@@ -63,6 +64,7 @@ pub struct Scenario {
     pub bundles: BTreeMap<String, Change>,
     /// Metadata of the variants and variables that the goals refer to.
     pub facts: InMemoryFacts,
+    pub freezes: Vec<Declared<FreezeSpec>>,
     /// Varies the order in which clusters become healthy.
     pub seed: u64,
     /// Determines when maintenance windows open.
@@ -96,10 +98,13 @@ pub fn simulate(scenario: Scenario) -> Result<Outcome, Refused> {
     let stopped = loop {
         simulation.settle()?;
         simulation.record_progress();
+        for (bundle, message) in simulation.freeze_waits() {
+            simulation.record_event(&bundle, message);
+        }
         if simulation.grant_approvals() {
             continue;
         }
-        if !simulation.is_in_progress() {
+        if !simulation.is_in_progress() && simulation.freeze_waits().is_empty() {
             break simulation.rollback_reason().or_else(|| simulation.unpromoted_reason());
         }
         if !simulation.advance_time() {
@@ -173,6 +178,9 @@ impl Simulation {
         simulation.publish("before", wanted.iter().map(|(name, one)| (name.clone(), first(one))), false)?;
         simulation.due.clear();
         simulation.report_all_healthy()?;
+        for command in freezes::additions(&simulation.fleet, &simulation.scenario.freezes) {
+            simulation.queue.push(command);
+        }
         simulation.publish("after", wanted.into_iter(), true)?;
         Ok(simulation)
     }
@@ -385,6 +393,12 @@ impl Simulation {
         !pending.is_empty()
     }
 
+    /// Each bundle that waits for a freeze, with the explanation.
+    fn freeze_waits(&self) -> Vec<(String, String)> {
+        let all = self.fleet.bundles.iter();
+        all.filter_map(|(name, bundle)| Some((name.clone(), status::freeze_wait(&self.fleet, name, bundle)?))).collect()
+    }
+
     fn is_in_progress(&self) -> bool {
         self.fleet.bundles.values().any(|one| one.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress()))
     }
@@ -393,7 +407,8 @@ impl Simulation {
     fn advance_time(&mut self) -> bool {
         let next_report = self.due.first().map(|(at, ..)| *at);
         let is_running = self.fleet.bundles.values().filter_map(|one| one.rollout.as_ref());
-        let is_running = is_running.into_iter().any(|rollout| rollout.state == State::Running);
+        let is_running =
+            is_running.into_iter().any(|rollout| rollout.state == State::Running) || !self.freeze_waits().is_empty();
         // Timers have no effect unless a rollout is running.
         let again =
             self.queue.poll_timers(&self.fleet, self.unix_millis(), self.now + 1).map(|left| self.now + left.max(1));
@@ -440,6 +455,9 @@ impl Simulation {
 
     /// The reason why the rollout cannot progress.
     fn stuck_reason(&self) -> String {
+        if let Some((_, message)) = self.freeze_waits().pop() {
+            return message;
+        }
         for wave in status::rollouts(&self.fleet, &self.status_source, &[]).iter().flat_map(|view| &view.waves) {
             let awaited: Vec<&str> =
                 wave.problems.iter().filter(|one| one.is_awaited).map(|one| one.cluster.as_str()).collect();

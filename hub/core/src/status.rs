@@ -6,6 +6,7 @@ mod commit_bundle;
 mod commit_scope;
 #[cfg(test)]
 mod commit_tests;
+mod freeze;
 mod hold;
 mod host_holds;
 pub mod index;
@@ -34,6 +35,7 @@ use proto_model::{Digest, Health, Report, Sync};
 
 pub use commit::{CommitQuery, CommitQueryError, CommitState, CommitStatus, HeadDefects, commit_status};
 pub use commit_scope::commit_status_within;
+pub use freeze::{FreezeView, freeze_wait, freezes};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use live_fields::{LiveField, ReceivedFields};
 pub use names::{NameError, resolve_bundle, unknown_cluster};

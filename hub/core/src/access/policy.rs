@@ -42,6 +42,8 @@ pub enum Action<'a> {
     },
     /// Start or end suspensions by label. [`super::SuspensionQuery`] limits them to the caller's scope.
     SuspendSelected,
+    /// Start or end a freeze. It delays the later waves of all sources, so no scope covers it.
+    Freeze,
     /// Fetch a source before its next poll.
     RefreshSource {
         source: &'a str,
@@ -111,7 +113,7 @@ impl Action<'_> {
             Self::Steer { .. } | Self::ResumeRollout { .. } | Self::RollBack { .. } | Self::Suspend { .. } => {
                 Some(Role::Operator)
             }
-            Self::SuspendSelected | Self::RefreshSource { .. } => Some(Role::Operator),
+            Self::Freeze | Self::SuspendSelected | Self::RefreshSource { .. } => Some(Role::Operator),
             Self::ManageCluster { .. } | Self::ManageSource { .. } | Self::ManageHub => Some(Role::Admin),
         }
     }
@@ -135,6 +137,7 @@ impl Action<'_> {
             | Self::Read
             | Self::ReadFleet
             | Self::ManageHub
+            | Self::Freeze
             | Self::ReadAnyLog
             | Self::Plan
             | Self::SuspendSelected => Ok(()),
@@ -166,7 +169,7 @@ impl Action<'_> {
         match self {
             Self::Identify | Self::Read | Self::ReadAnyLog | Self::Plan | Self::SuspendSelected => None,
             Self::RefreshSource { source } => unless(granted.has_source(source), format!("source {source}")),
-            Self::ReadFleet | Self::ManageHub => Some("the whole fleet".into()),
+            Self::Freeze | Self::ReadFleet | Self::ManageHub => Some("the whole fleet".into()),
             // That overrides the "hub impaired" check for the rollouts of all bundles.
             Self::ResumeRollout { bundle } if is_running(bundle) => {
                 Some("the whole fleet to resume a rollout that is already running".into())

@@ -132,6 +132,7 @@ fn subject(fleet: &Fleet, action: &OperatorAction) -> Event {
         OperatorAction::Rollout { bundle, .. } | OperatorAction::ApproveDeletions { bundle, .. } => {
             about("", Some(bundle))
         }
+        OperatorAction::Freeze(crate::state::command::FreezeAction::Expedite { bundle, .. }) => about("", Some(bundle)),
         OperatorAction::ReadLog { cluster, bundle, .. } => about(cluster, Some(bundle)),
         OperatorAction::ApproveRewind { source, commit } => {
             Event { source: source.clone(), commit: commit.clone(), ..Event::default() }
@@ -139,6 +140,7 @@ fn subject(fleet: &Fleet, action: &OperatorAction) -> Event {
         OperatorAction::CreateToken(_)
         | OperatorAction::CreateReplicaToken { .. }
         | OperatorAction::RemoveReplica(_)
+        | OperatorAction::Freeze(_)
         | OperatorAction::Backup
         | OperatorAction::BulkSuspension(_)
         | OperatorAction::Access(_)

@@ -1,6 +1,7 @@
 //! The leader's unreplicated state, which is discarded when leadership ends.
 
 mod deadlocks;
+pub mod freezes;
 pub mod join_pacing;
 pub mod liveness;
 pub mod metric_gates;

@@ -25,6 +25,7 @@ use crate::state::rollout::{State, Step};
 use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, SessionId, stored_text};
 
 use crate::leader::deadlocks::DeadlockBreaker;
+use crate::leader::freezes;
 use crate::leader::proposals::clock::Clock;
 use crate::leader::suspension_expiry::SuspensionTimers;
 
@@ -74,7 +75,7 @@ impl Planned {
                     && now.releases.back().map(|one| &one.took_over) == old.releases.back().map(|one| &one.took_over)
                     && now.guard == old.guard;
                 let same_rollout = now.rollout.as_ref().map(Arc::as_ptr) == old.rollout.as_ref().map(Arc::as_ptr);
-                same_moves && same_guard && same_rollout && now.declared == old.declared
+                same_moves && same_guard && same_rollout && now.declared == old.declared && now.frozen == old.frozen
             })
         })
     }
@@ -129,12 +130,14 @@ impl ProposalQueue {
         self.stopped = true;
     }
 
-    /// Updates the timers of suspensions and rollouts, and returns the milliseconds until the next one is due.
+    /// Updates the timers of suspensions, freezes and rollouts, and returns the milliseconds until the next is due.
     /// `now_mono_millis` must be monotonic and may have any origin.
     pub fn poll_timers(&mut self, fleet: &Fleet, now_unix_millis: u64, now_mono_millis: u64) -> Option<u64> {
         let expiry = self.suspension_timers.poll(fleet, now_unix_millis, now_mono_millis);
         let rollout = self.poll_rollout_timers(fleet, now_mono_millis);
-        expiry.into_iter().chain(rollout).min()
+        let freeze = freezes::due_in(fleet, now_unix_millis);
+        self.all_dirty |= freeze == Some(0);
+        expiry.into_iter().chain(freeze).chain(rollout).min()
     }
 
     #[must_use]
@@ -156,6 +159,12 @@ impl ProposalQueue {
         let fleet = &Fleet { at_unix_millis, ..fleet.clone() };
         let entry = |commands| Entry { parent: fleet.revision, at_unix_millis, commands };
         let mut invalid_moves = Vec::new();
+        // Before anything else, so that no move and no spoke's session gets ahead of a freeze that is due.
+        let transitions = freezes::transitions(fleet, now_unix_millis);
+        if !transitions.is_empty() {
+            self.all_dirty = true;
+            return Some(Proposal { entry: entry(self.with_elapsed_time(fleet, transitions)), invalid_moves });
+        }
         let moves_first = std::mem::take(&mut self.moves_next);
         if moves_first {
             let moves = self.take_moves(fleet, facts, hub, &mut invalid_moves);
@@ -237,6 +246,7 @@ impl ProposalQueue {
                 | OperatorAction::Leave { .. }
                 | OperatorAction::Suspend { .. }
                 | OperatorAction::BulkSuspension(_)
+                | OperatorAction::Freeze(_)
                 | OperatorAction::ResumeHub
                 | OperatorAction::Resume { .. } => self.all_dirty = true,
                 OperatorAction::CreateToken(_)
@@ -263,7 +273,7 @@ impl ProposalQueue {
             Some(Command::MetricGate(result)) => {
                 self.dirty.insert(result.bundle.clone());
             }
-            Some(Command::SpokeRules { .. } | Command::Observing { .. }) => self.all_dirty = true,
+            Some(Command::SpokeRules { .. } | Command::Observing { .. } | Command::Freeze(_)) => self.all_dirty = true,
             // Removing a cluster also removes its deletions from the guard's counts.
             Some(Command::Declare { .. } | Command::Left { .. } | Command::Recount(_)) => self.all_dirty = true,
             _ => {}

@@ -46,7 +46,7 @@ pub(super) struct BundlePlan<'a> {
     pub(super) blocked: RoaringBitmap,
     /// Clusters that the guard holds.
     pub(super) held: RoaringBitmap,
-    /// Clusters that wait for another bundle to take objects over, or to be ready at their site.
+    /// Clusters that wait for another bundle to take objects over, or to be ready at their site, or for a freeze.
     pub(super) awaiting_transfer: RoaringBitmap,
     /// Clusters that the rollout allows to move now; `None` means all.
     pub(super) start: Option<RoaringBitmap>,
@@ -78,6 +78,17 @@ impl<'a> BundlePlan<'a> {
             steps: Vec::new(),
             fallback: Fallback::default(),
             cancelled: empty(),
+        }
+    }
+
+    /// A wave waits for frozen clusters, so that they keep its soak and budget. A rollback goes on without those that it
+    /// may not change.
+    pub(super) fn hold_frozen(&mut self) {
+        let frozen = self.bundle.frozen_clusters() & &self.eligible;
+        if self.bundle.is_rolling_back() {
+            self.eligible -= frozen;
+        } else {
+            self.awaiting_transfer |= frozen;
         }
     }
 

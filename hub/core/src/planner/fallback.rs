@@ -46,6 +46,8 @@ pub(super) fn plan_fallback(
     let mut waiting = &plan.eligible - &plan.held;
     waiting -= &plan.awaiting_transfer;
     waiting -= start;
+    // An admin lets only the goal itself through a freeze.
+    waiting -= &bundle.frozen.clusters.0;
     waiting -= &inputs.connectivity.disconnected;
     let mut assignments: BTreeMap<Pair, RoaringBitmap> = BTreeMap::new();
     let mut permits = Vec::new();

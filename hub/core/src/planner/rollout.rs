@@ -43,9 +43,11 @@ pub struct RolloutInputs<'a> {
     pub healthy: &'a RoaringBitmap,
     /// Clusters that reported that their goal cannot be applied.
     pub apply_failed: &'a RoaringBitmap,
-    /// Clusters in which the bundle waits for a dependency.
+    /// Clusters in which the bundle waits for a dependency, or a freeze has parked the assignment.
     pub blocked: &'a RoaringBitmap,
     pub window_closed: &'a RoaringBitmap,
+    /// Clusters that a freeze holds. They do not fail for being offline.
+    pub frozen: &'a RoaringBitmap,
     /// Fleet time.
     pub now_millis: u64,
     /// Whether the hub itself may be the cause of disconnections. No cluster starts or fails while this is set.
@@ -159,7 +161,7 @@ impl<'a> Evaluator<'a> {
         failed |= (self.unhealthy() & inputs.apply_failed) - &rollout.retried.0;
         failed.extend(self.crash_deadlines().filter(|(_, at)| *at <= inputs.now_millis).map(|(cluster, _)| cluster));
         if self.offline_policy() == Offline::Fail && !rollout.is_awaiting_approval() {
-            let due = self.offline_in_current_group() - inputs.unenrolled;
+            let due = self.offline_in_current_group() - inputs.unenrolled - inputs.frozen;
             failed |= if rollout.skips_gates() { due } else { due - inputs.window_closed };
         }
         step_if_any((failed - &rollout.skipped.0) - &rollout.failed.0, Step::Fail)

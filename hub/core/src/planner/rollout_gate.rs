@@ -29,6 +29,7 @@ pub(super) fn evaluate_plan(
     let observing = &clusters.observing & (&members.targeted | &members.deployed);
     let excluded = (&members.off_goal - &plan.eligible) | &observing;
     let Windowed { open, closed: window_closed } = inputs.windowed(&rollout.policy, members.waves());
+    let parked = &bundle.frozen.parked.0 - &members.off_goal;
     let rollout_inputs = RolloutInputs {
         groups,
         off_goal: &(&members.off_goal | &observing),
@@ -41,7 +42,8 @@ pub(super) fn evaluate_plan(
         healthy: &((bundle.settled() - &clusters.unsynced) | removed),
         apply_failed: &bundle.apply_failed(),
         // An offline cluster's dependency may have been met long ago, so its deadline runs.
-        blocked: &(&plan.blocked - &inputs.connectivity.offline),
+        blocked: &((&plan.blocked - &inputs.connectivity.offline) | parked),
+        frozen: &bundle.frozen_clusters(),
         window_closed: &window_closed,
         now_millis: inputs.now_millis,
         is_impaired: inputs.connectivity.is_impaired,

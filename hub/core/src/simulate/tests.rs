@@ -26,7 +26,8 @@ fn run(policy: &str, change: impl Fn(usize, &mut SimulatedCluster)) -> Outcome {
         stage: None,
     };
     let bundles = BTreeMap::from([("main/web".to_owned(), change)]);
-    simulate(Scenario { clusters, bundles, facts, seed: 1, start_unix_millis: 1_700_000_000_000 }).unwrap()
+    simulate(Scenario { clusters, bundles, facts, freezes: Vec::new(), seed: 1, start_unix_millis: 1_700_000_000_000 })
+        .unwrap()
 }
 
 fn messages(outcome: &Outcome) -> Vec<&str> {

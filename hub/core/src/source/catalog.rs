@@ -16,6 +16,7 @@ mod enroll_grant;
 mod facts;
 mod features;
 mod folders;
+mod freeze;
 mod guard;
 mod image_policies;
 mod image_spec;
@@ -91,6 +92,9 @@ pub struct Catalog {
     /// By name, without the source. An invalid one has no last valid version.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub image_policies: BTreeMap<String, Declared<spec::ImagePolicySpec>>,
+    /// By name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub freezes: BTreeMap<String, Declared<spec::FreezeSpec>>,
     /// By name. They are stored in `Fleet`, not with the catalog, and an invalid one has no last valid version.
     #[serde(skip)]
     pub role_bindings: BTreeMap<String, Declared<spec::RoleBindingSpec>>,

@@ -37,19 +37,41 @@ pub fn gate(windows: &[Window], unix_millis: u64) -> Gate {
     .unwrap_or(Gate::Open)
 }
 
+/// The end of the windows that are open at the given time, and of those that follow without a gap.
+#[must_use]
+pub fn open_until(windows: &[Window], unix_millis: u64) -> Option<u64> {
+    /// Windows may cover all time.
+    const JOINED_MAX: usize = 400;
+    let end = |at: &u64| windows.iter().filter_map(|window| window_end(window, *at)).max();
+    std::iter::successors(end(&unix_millis), end).take(JOINED_MAX).last()
+}
+
 /// An invalid window stays closed: windows are restrictions, and validation has already reported it.
 fn window_gate(window: &Window, unix_millis: u64) -> Gate {
-    let Ok((schedule, zone)) = parse(window) else { return Gate::Closed(None) };
-    let Some(now) = i64::try_from(unix_millis).ok().and_then(|millis| Timestamp::from_millisecond(millis).ok()) else {
-        return Gate::Closed(None);
-    };
-    let now = now.to_zoned_datetime(zone);
-    let millis = |index: &ZonedDateTime| u64::try_from(index.timestamp().as_millisecond()).unwrap_or_default();
-    let began = schedule.find_previous_occurrence(&now, true);
-    if began.is_ok_and(|began| unix_millis.saturating_sub(millis(&began)) < window.duration.secs * 1_000) {
+    if window_end(window, unix_millis).is_some() {
         return Gate::Open;
     }
-    Gate::Closed(schedule.find_next_occurrence(&now, false).ok().map(|next| millis(&next)))
+    let next =
+        parse_at(window, unix_millis).and_then(|(schedule, now)| schedule.find_next_occurrence(&now, false).ok());
+    Gate::Closed(next.as_ref().map(millis))
+}
+
+/// `None` if the window is closed.
+fn window_end(window: &Window, unix_millis: u64) -> Option<u64> {
+    let (schedule, now) = parse_at(window, unix_millis)?;
+    let began = millis(&schedule.find_previous_occurrence(&now, true).ok()?);
+    let duration = window.duration.secs * 1_000;
+    (unix_millis.saturating_sub(began) < duration).then_some(began.saturating_add(duration))
+}
+
+fn millis(time: &ZonedDateTime) -> u64 {
+    u64::try_from(time.timestamp().as_millisecond()).unwrap_or_default()
+}
+
+fn parse_at(window: &Window, unix_millis: u64) -> Option<(croner::Cron, ZonedDateTime)> {
+    let (schedule, zone) = parse(window).ok()?;
+    let now = Timestamp::from_millisecond(i64::try_from(unix_millis).ok()?).ok()?;
+    Some((schedule, now.to_zoned_datetime(zone)))
 }
 
 fn parse(window: &Window) -> Result<(croner::Cron, TimeZone), String> {

@@ -65,6 +65,7 @@ impl Fleet {
             answers.push(next.apply_command(command, &mut moved)?);
         }
         next.advance_stages();
+        next.update_frozen(self, &mut moved);
         for number in moved {
             next.raise_generation(number);
         }
@@ -90,11 +91,10 @@ impl Fleet {
             Command::RoleBinding { name, spec } => self.set_role_binding(name, spec.as_ref())?,
             Command::LiveFields { bundle, fields } if fields.is_empty() => drop(self.live_fields.remove(bundle)),
             Command::LiveFields { bundle, fields } => drop(self.live_fields.insert(bundle.clone(), Arc::clone(fields))),
+            Command::Freeze(command) => self.apply_freeze_command(command)?,
             Command::Forget { source } => self.forget_source(source)?,
             Command::Rewind { source, commit } => self.hold_rewind(source, commit)?,
-            Command::Declare { source, declared, undeclared } => {
-                self.declare(source, declared, undeclared)?;
-            }
+            Command::Declare { source, declared, undeclared } => self.declare(source, declared, undeclared)?,
             Command::Rendered { renderings } => {
                 self.renderings.extend(renderings.iter().copied());
             }

@@ -123,6 +123,8 @@ pub struct Bundle {
     /// The clusters that the last rollback has not restored, each with the pair that it had then.
     #[serde(default, skip_serializing_if = "Column::is_empty")]
     pub unrestored: Column<Option<u32>>,
+    #[serde(default, skip_serializing_if = "super::Frozen::is_empty")]
+    pub frozen: Arc<super::Frozen>,
     /// Clusters that report that an update keeps crashing.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub crashing: Bits,
@@ -251,6 +253,8 @@ impl Bundle {
             goal: _, queued: _, assigned: _, removing: _, unconfirmed: _, confirmed: _, permits: _, transferring: _,
             discovered: _, sync: _, health: _, drifted: _, suspended: _, crashing: _, installed: _, missed: _,
             unproven: _, unrestored: _, deleting: _, commits: _, held: _, approved: _, applied: _, stage: _,
+            // Updated at the end of the entry.
+            frozen: _,
             // Records of rollouts, which keep naming the cluster.
             rollout: _, history: _, proven: _, rejected_in: _, releases: _, revisions: _,
             // Not per cluster.

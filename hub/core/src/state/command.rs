@@ -19,12 +19,14 @@ use crate::state::rollout::Step;
 
 mod access;
 mod ca;
+mod freeze;
 mod operator;
 mod provision;
 mod push;
 
 pub use access::{AccessAction, Subject, SubjectKind};
 pub use ca::{CaAction, CaEvent, CaKeys, CaStage, MovedOperator, PreviousCa, SealedCa};
+pub use freeze::{FreezeAction, FreezeCommand, FreezePhase};
 pub use operator::{BulkSuspension, OperatorAction, OperatorRequest, RolloutAction};
 pub use provision::{ProvisionToken, TokenOrigin};
 pub use push::{Push, PushedCommit};
@@ -226,6 +228,8 @@ pub enum Command {
     Ca(CaEvent),
     /// Stores a join token that a management cluster requested. From level 7.
     ProvisionToken(Box<ProvisionToken>),
+    /// From level 9.
+    Freeze(FreezeCommand),
     /// Replaces the definitions of a bundle's live fields. From level 9.
     LiveFields {
         bundle: String,
@@ -253,6 +257,7 @@ impl Command {
     pub fn is_leader_generated(&self) -> bool {
         match self {
             Self::Operator(request) => request.actor == super::stored_text::DEADLOCK_DETECTION,
+            Self::Freeze(FreezeCommand::Enter { .. }) => true,
             _ => matches!(self, Self::Observe(_) | Self::Move(_) | Self::Lapse(_) | Self::Pass(_)),
         }
     }

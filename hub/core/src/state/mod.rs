@@ -25,6 +25,8 @@ mod ca;
 mod cluster_removal;
 mod column;
 pub mod command;
+mod freeze;
+mod frozen;
 mod grouped;
 mod history;
 mod identities;
@@ -75,6 +77,8 @@ pub use bundle::Bundle;
 pub use ca::CaRotation;
 pub use cluster_removal::Leaving;
 pub use column::Column;
+pub use freeze::Freeze;
+pub use frozen::Frozen;
 pub use grouped::Grouped;
 pub use history::{FAILED_NAMED_MAX, FailedCluster, Release, RolloutRecord, WaveRecord};
 pub use identities::Identities;
@@ -163,6 +167,9 @@ pub struct Fleet {
     /// `None` while the hub has the CA from `init`. From level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<Arc<CaRotation>>,
+    /// An operator's freezes by name, and those from Git by name and version. From level 9.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub freezes: OrdMap<String, Arc<Freeze>>,
     /// The definitions of live fields, by bundle. Their values are never stored. From level 9.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub live_fields: OrdMap<String, proto_model::live_fields::FieldDefinitions>,
@@ -391,6 +398,7 @@ impl Fleet {
             replica_tokens: OrdMap::new(),
             recovery: None,
             lost: OrdMap::new(),
+            freezes: OrdMap::new(),
             live_fields: OrdMap::new(),
             notifications: notifications::Notifications::default(),
             access: Arc::default(),

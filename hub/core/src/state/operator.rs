@@ -186,6 +186,7 @@ impl Fleet {
             OperatorAction::BulkSuspension(bulk) => self.change_suspensions(bulk, (&request.actor, &request.reason)),
             OperatorAction::Access(action) => self.change_access(action, &request.actor),
             OperatorAction::Ca(action) => self.change_ca(action),
+            OperatorAction::Freeze(action) => self.apply_freeze_action(action, request),
             OperatorAction::Backup => Ok(stored_text::BACKUP_STARTED.into()),
             OperatorAction::ReadLog { .. } => self.require(Feature::Logs).map(|()| String::new()),
             OperatorAction::ResumeHub => self.resume_after_recovery(),

@@ -81,6 +81,9 @@ results! {
         => "suspended {scope} until {until}: no updates and no drift correction; `drover resume {arguments}` ends it early";
     Resumed: resumed(scope) "resumed {scope}";
     Resumed: resumed_in_part(scope, others) "resumed {scope}; still suspended: {others}";
+    Frozen: frozen(clusters, until, name) "froze {clusters} until {until}; `drover unfreeze {name}` ends it early";
+    Unfrozen: unfrozen(names) "ended freeze {names}";
+    ExpeditedThroughFreeze: expedited_through_freeze(bundle, clusters) "{bundle}: this release may now reach {clusters}";
 
     RolloutPaused: paused(bundle) "{bundle}: paused; nobody else is given the new content, and what is under way is ended"
         => "{bundle}: paused; clusters that are already updating will finish, and no others will start";

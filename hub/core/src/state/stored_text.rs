@@ -12,7 +12,8 @@ use proto_model::{Digest, time};
 use super::{Audit, Fleet, template};
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{
-    AccessAction, BulkSuspension, CaAction, OperatorAction, ProvisionToken, RolloutAction, Subject, SubjectKind,
+    AccessAction, BulkSuspension, CaAction, FreezeAction, OperatorAction, ProvisionToken, RolloutAction, Subject,
+    SubjectKind,
 };
 use crate::state::rollout::{Attribution, State, WaveGroup};
 
@@ -42,6 +43,9 @@ pub fn wave_title(policy: &RolloutPolicySpec, group: &WaveGroup) -> String {
 
 pub(super) fn audit_line(fleet: &Fleet, action: &OperatorAction) -> String {
     let text = describe_action(action);
+    if let OperatorAction::Freeze(FreezeAction::Start { .. }) = action {
+        return format!("{text}, as freeze {}", fleet.next_freeze_name());
+    }
     let OperatorAction::Rollout { bundle, action: kind, .. } = action else { return text };
     if matches!(kind, RolloutAction::Promote { .. } | RolloutAction::Hotfix { .. }) {
         return text;
@@ -134,6 +138,7 @@ pub(crate) fn describe_action(action: &OperatorAction) -> String {
         }
         OperatorAction::Access(action) => access_action(action),
         OperatorAction::Ca(action) => ca_action(action),
+        OperatorAction::Freeze(action) => freeze_action(action),
         OperatorAction::Backup => "took a backup of the hub".into(),
         OperatorAction::ReadLog { cluster, bundle, pod, container } => match pod.as_str() {
             "" => format!("opened the log of {bundle} in cluster {cluster}: last {container} run"),
@@ -172,6 +177,23 @@ fn rollout_action(action: &RolloutAction, bundle: &str) -> String {
 
 pub(super) fn rolled_back_in(stage: &str) -> String {
     format!("the commit was rolled back in {stage}")
+}
+
+fn freeze_action(action: &FreezeAction) -> String {
+    match action {
+        FreezeAction::Start { spec, duration_millis } => {
+            let (selector, duration) = (spec.selector.to_string(), time::format_duration(duration_millis / 1_000));
+            let matching = if selector.is_empty() { selector } else { format!(" matching {selector}") };
+            let except: String = spec.except_bundles.iter().flat_map(|name| [", except ", name.as_str()]).collect();
+            format!("froze all clusters{matching} for {duration}{except}")
+        }
+        FreezeAction::End { names } => format!("ended freeze {}", names.join(", ")),
+        FreezeAction::Expedite { bundle, .. } => format!("expedited {bundle} through a freeze"),
+    }
+}
+
+pub(super) fn freeze_changed(name: &str, is_active: bool) -> String {
+    format!("freeze {name} {}", if is_active { "started" } else { "ended" })
 }
 
 fn access_action(action: &AccessAction) -> String {

@@ -68,8 +68,7 @@ impl Fleet {
                 bundle.queued = None;
             }
             Some((before, rollout))
-                if before.pinned.is_some()
-                    || !(rollout.can_be_superseded() && !must_finish || before.is_blocked_by_guard()) =>
+                if before.pinned.is_some() || !(rollout.can_be_superseded() && !must_finish || before.is_held_up()) =>
             {
                 let goal = std::mem::replace(&mut bundle.goal, before.goal.clone());
                 let guard = std::mem::replace(&mut bundle.goal_guard, before.goal_guard.clone());
@@ -206,7 +205,7 @@ impl Fleet {
             self.roll_back_failed(bundle);
         }
         let allows_next = |rollout: &Arc<Rollout>| {
-            (rollout.allows_queued_goal() && !bundle.must_finish_rollout() || bundle.is_blocked_by_guard())
+            (rollout.allows_queued_goal() && !bundle.must_finish_rollout() || bundle.is_held_up())
                 && !self.rollback_awaits_offline_clusters(bundle, rollout)
         };
         let is_over = bundle.rollout.as_ref().is_none_or(allows_next) && bundle.pinned.is_none();
@@ -253,7 +252,8 @@ impl Fleet {
         }
     }
 
-    pub(super) fn goal_digest(&self, bundle: &Bundle) -> Digest {
+    #[must_use]
+    pub fn goal_digest(&self, bundle: &Bundle) -> Digest {
         digest_of(bundle.goal.iter().map(|(cluster, pair)| (*cluster, self.pairs.pair(*pair))))
     }
 }
@@ -371,13 +371,15 @@ impl Bundle {
         rollout.moved.0 |= has_goal;
     }
 
-    /// Whether the rollout cannot progress until an operator approves deletions.
-    pub(super) fn is_blocked_by_guard(&self) -> bool {
+    /// Whether the rollout cannot progress until an operator approves deletions or a freeze ends.
+    pub(super) fn is_held_up(&self) -> bool {
         let Some(rollout) = self.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return false };
         let left = ((&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0) - &rollout.failed.0;
         let mut open = left.iter().filter(|cluster| !self.has_goal(*cluster)).peekable();
         let is_idle = rollout.state == State::Running && rollout.in_flight() == 0 && open.peek().is_some();
-        is_idle && open.all(|cluster| self.held.contains_key(&cluster))
+        // A stage keeps its commit and approvals through a freeze.
+        let is_frozen = |cluster: u32| self.stage.is_none() && self.is_frozen(cluster);
+        is_idle && open.all(|cluster| self.held.contains_key(&cluster) || is_frozen(cluster))
     }
 
     /// Clusters that reported their current assignment as Applied and Healthy.

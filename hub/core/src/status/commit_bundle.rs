@@ -241,9 +241,17 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         let first = waiting.iter().find(|one| one.promotion.is_none()).or(waiting.first())?;
         let mut pending = waiting.iter().filter(|one| !one.pending.is_empty() && one.promotion.is_none());
         let operator = pending.find_map(|one| Some((one.name, operator_wait(one.name, one.bundle)?.1)));
+        let frozen = waiting.iter().filter(|_| operator.is_none()).find_map(|one| {
+            let own = super::freeze::describe(self.fleet, (one.name, one.bundle), &one.pending);
+            let earlier_wave = || super::freeze_wait(self.fleet, one.name, one.bundle);
+            let has_waves = active_rollout(one.bundle).is_some_and(|rollout| rollout.state == State::Running);
+            Some((one.name, own.or_else(|| (has_waves && !one.is_partial).then(earlier_wave).flatten())?))
+        });
+        let is_frozen = frozen.is_some();
         let (name, reason) = operator
+            .or(frozen)
             .unwrap_or_else(|| (first.name, first.promotion.clone().unwrap_or_else(|| self.describe_pending(first))));
-        let is_partial = waiting.iter().any(|one| one.name == name && one.is_partial);
+        let is_partial = !is_frozen && waiting.iter().any(|one| one.name == name && one.is_partial);
         let reason = if is_partial { "the rollout has not finished in your clusters".into() } else { reason };
         Some(match waiting.len() - 1 {
             0 => format!("{name}: {reason}"),

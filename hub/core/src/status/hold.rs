@@ -73,6 +73,7 @@ pub enum HoldKind {
     Slot,
     Approval,
     Window,
+    Frozen,
     /// An operator excluded the cluster from the rollout.
     Skipped,
     /// The rollout exceeded its failure budget.
@@ -114,6 +115,7 @@ impl HoldKind {
             Self::Slot => "slot",
             Self::Approval => "approval",
             Self::Window => "window",
+            Self::Frozen => "frozen",
             Self::Skipped => "skipped",
             Self::Failed => "failed",
             Self::Paused => "paused",
@@ -233,6 +235,15 @@ pub(super) fn of_bundle(
         return of_state(target, view).or_else(|| of_defect(target)).or(Some(hold));
     }
     let rollout_hold = holds.hold(target, view);
+    // The end of the freeze would not release these holds.
+    let needs_operator = rollout_hold.as_ref().is_some_and(|hold| {
+        matches!(hold.kind, HoldKind::Failed | HoldKind::Aborted | HoldKind::Paused | HoldKind::Skipped)
+    });
+    if !needs_operator
+        && let Some(hold) = super::freeze::hold_in(fleet, (target.name, target.bundle), target.record.number)
+    {
+        return of_cluster(target.record, target.connection).filter(|own| own.kind != HoldKind::Offline).or(Some(hold));
+    }
     // A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is the
     // real cause.
     let is_being_removed = view.goal_variant.is_none();

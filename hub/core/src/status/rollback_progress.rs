@@ -95,6 +95,7 @@ pub enum Obstacle {
     /// Its spoke cannot run the content.
     Unsupported,
     Guarded,
+    Frozen,
     Suspended,
     Offline,
     NotJoined,
@@ -113,6 +114,7 @@ impl Obstacle {
             Self::Unsupported => "unsupported",
             Self::NotJoined => "not_joined",
             Self::Guarded => "guard",
+            Self::Frozen => "frozen",
             Self::Suspended => "suspended",
             Self::Offline => "offline",
             Self::Updating => "updating",
@@ -185,6 +187,7 @@ impl<S: StatusSource> RollbackCheck<'_, S> {
                 _ if is_waiting && bundle.has_goal(cluster) => Obstacle::NothingToReturnTo,
                 _ if is_waiting && (is_paused || !can_restore) => Obstacle::Stopped,
                 Some(obstacle) => obstacle,
+                None if bundle.awaits_thaw(cluster) => Obstacle::Frozen,
                 None if !can_restore => Obstacle::Unhealthy,
                 None if bundle.held.contains_key(&cluster) => Obstacle::Guarded,
                 None => Obstacle::Updating,
@@ -199,9 +202,15 @@ impl<S: StatusSource> RollbackCheck<'_, S> {
         let disconnected = self.replica.planner_inputs().connectivity.disconnected;
         let differs =
             |(cluster, pair): &&(u32, _)| self.fleet.assigned(self.bundle, *cluster).is_some_and(|now| now != *pair);
+        let frozen = |cluster: u32| {
+            let is_update =
+                self.bundle.frozen.clusters.contains(cluster) && self.bundle.is_older_than(cluster, &target.commit);
+            is_update.then_some(Obstacle::Frozen)
+        };
         let changed = target.pairs.iter().filter(differs);
-        let unavailable =
-            changed.filter_map(|(cluster, _)| Some((self.unavailable(*cluster, &disconnected)?, *cluster)));
+        let unavailable = changed.filter_map(|(cluster, _)| {
+            Some((self.unavailable(*cluster, &disconnected).or_else(|| frozen(*cluster))?, *cluster))
+        });
         self.list(unavailable.chain(target.stranded.iter().map(|cluster| (Obstacle::NothingToReturnTo, cluster))))
     }
 
@@ -221,6 +230,7 @@ impl<S: StatusSource> RollbackCheck<'_, S> {
                 _ if is_assigned && is_done => return None,
                 _ if known.key.is_none() => Obstacle::NotJoined,
                 Some(obstacle) => obstacle,
+                None if bundle.awaits_thaw(cluster) || !is_assigned && bundle.is_frozen(cluster) => Obstacle::Frozen,
                 None if is_assigned => return None,
                 None if rollout.is_some_and(|rollout| rollout.skipped.contains(cluster)) => Obstacle::Skipped,
                 None if is_unsupported => Obstacle::Unsupported,

@@ -142,6 +142,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             healthy: &healthy,
             apply_failed: &none,
             blocked: &none,
+            frozen: &none,
             window_closed: &window_closed,
             now_millis: inputs.now_millis,
             is_impaired: inputs.connectivity.is_impaired,
@@ -226,6 +227,9 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         let suspension = self.fleet.suspension(name, self.name).filter(|_| inputs.off_goal.contains(cluster));
         if let Some((_, one)) = suspension {
             return format!("suspended until {}", time::utc(one.until_unix_millis));
+        }
+        if let Some(hold) = super::freeze::hold_in(self.fleet, (self.name, self.bundle), cluster) {
+            return hold.message;
         }
         if self.bundle.is_settled(cluster) {
             let stored = self.rollout.failed_messages.get(&cluster);

@@ -142,6 +142,7 @@ impl<'a> RolloutHolds<'a> {
             healthy: &none,
             apply_failed: &none,
             blocked: &none,
+            frozen: &none,
             window_closed: &self.window_closed(target.name, rollout, &groups),
             now_millis: self.inputs.now_millis,
             is_impaired: self.inputs.connectivity.is_impaired,

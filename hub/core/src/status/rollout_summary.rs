@@ -173,7 +173,9 @@ impl<S: StatusSource> Summarizer<'_, S> {
     /// The state of a rollout that needs no operator.
     fn activity(&self) -> (RolloutState, String) {
         let Self { fleet, replica, name, bundle, rollout, .. } = *self;
-        if let Some(message) = wave_activity(fleet, self.inputs, name, bundle) {
+        if let Some(message) =
+            super::freeze_wait(fleet, name, bundle).or_else(|| wave_activity(fleet, self.inputs, name, bundle))
+        {
             return (RolloutState::Running, message);
         }
         if let Some(from) =

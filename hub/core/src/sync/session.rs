@@ -369,8 +369,9 @@ impl Session {
         if self.in_flight.is_some() || self.fence == target.fence || self.refused == Some(generation) {
             return;
         }
-        let wanted = target.holding.clone();
-        let set = target.missing_from(held);
+        let (wanted, claimed) = target.deliverable(held);
+        let mut set = target.missing_from(held);
+        set.retain(|name, _| !target.parked.contains(name));
         let forget = held.iter().filter(|(name, _)| wanted.get(name).is_none()).map(|(name, _)| name.into()).collect();
         let bundles = set
             .iter()
@@ -400,7 +401,7 @@ impl Session {
             root,
             // A bundle that is being removed stays in the ledger until that is done, and serves as a base too.
             held: wanted,
-            claimed: target.claimed.clone(),
+            claimed,
             bundles,
             sent: BTreeSet::new(),
             needed: BTreeSet::new(),

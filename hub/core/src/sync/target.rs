@@ -77,6 +77,8 @@ pub struct Target {
     /// they may belong to another cluster.
     pub claimed: BTreeSet<Digest>,
     pub(super) holding: Holding,
+    /// Bundles whose entry a freeze keeps from the spoke.
+    pub(super) parked: BTreeSet<String>,
     /// In the order of `holding`.
     entries: Box<[SharedEntry]>,
 }
@@ -123,7 +125,13 @@ impl Target {
             holding.push(held);
             entries.push(entry);
         }
-        Some(Self { fence: fleet.fence(known), claimed, holding: Holding(holding.into()), entries: entries.into() })
+        Some(Self {
+            fence: fleet.fence(known),
+            claimed,
+            parked: parked(fleet, known.number),
+            holding: Holding(holding.into()),
+            entries: entries.into(),
+        })
     }
 
     #[must_use]
@@ -138,11 +146,39 @@ impl Target {
         changed.map(|((name, _), entry)| (name.to_owned(), entry.to_entry())).collect()
     }
 
+    /// The entries of a spoke after its next delta, and the variants among them that only the spoke vouches for.
+    pub(super) fn deliverable(&self, held: &Holding) -> (Holding, BTreeSet<Digest>) {
+        let mut claimed = self.claimed.clone();
+        if self.parked.is_empty() {
+            return (self.holding.clone(), claimed);
+        }
+        let is_foreign = |variant: &Digest| self.holding.iter().all(|(_, own)| own.variant != Some(*variant));
+        claimed.extend(self.parked.iter().filter_map(|name| held.get(name)?.variant).filter(is_foreign));
+        let entries = self.holding.0.iter().filter_map(|(name, entry)| {
+            let entry = if self.parked.contains(&**name) { held.get(name)? } else { entry };
+            Some((Arc::clone(name), *entry))
+        });
+        (Holding(entries.collect()), claimed)
+    }
+
     /// All entries, by full bundle name.
     #[must_use]
     pub fn entries(&self) -> BTreeMap<String, Entry> {
         self.missing_from(&Holding::default())
     }
+}
+
+/// The bundles with a parked assignment. If there are any, a bundle that gives objects away waits too, because one of them
+/// may be the new owner.
+fn parked(fleet: &Fleet, cluster: u32) -> BTreeSet<String> {
+    if fleet.freezes.is_empty() || !fleet.bundles.values().any(|bundle| bundle.frozen.parked.contains(cluster)) {
+        return BTreeSet::new();
+    }
+    let waiting = fleet.bundles.iter().filter(|(_, bundle)| {
+        let is_giving = bundle.transferring.contains(cluster) && bundle.unconfirmed.contains_key(&cluster);
+        bundle.frozen.parked.contains(cluster) || is_giving
+    });
+    waiting.map(|(name, _)| name.clone()).collect()
 }
 
 #[cfg(test)]
@@ -156,7 +192,7 @@ impl Target {
         };
         let entries: Box<[SharedEntry]> = variants.values().map(entry).collect();
         let holding: BTreeMap<_, _> = variants.into_keys().zip(entries.iter().map(SharedEntry::held)).collect();
-        Self { fence, claimed: BTreeSet::new(), holding: holding.into(), entries }
+        Self { fence, claimed: BTreeSet::new(), parked: BTreeSet::new(), holding: holding.into(), entries }
     }
 }
 

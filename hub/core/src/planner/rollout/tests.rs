@@ -67,6 +67,7 @@ impl Fixture {
         });
         let clusters: Vec<_> = clusters.collect();
         evaluation(&RolloutInputs {
+            frozen: &RoaringBitmap::new(),
             groups: &assign_groups(&self.rollout.policy, &clusters),
             off_goal: &self.off_goal,
             held: &self.held,

@@ -19,6 +19,7 @@ use crate::source::yaml::{Data, Document, Key, Node, from_node, unknown};
 pub(super) enum Kind {
     Cluster,
     RoleBinding,
+    Freeze,
     VariableSet,
     Bundle,
     RolloutPolicy,
@@ -29,7 +30,7 @@ pub(super) enum Kind {
     ImagePolicy,
 }
 
-const KINDS: [(&str, Kind); 10] = [
+const KINDS: [(&str, Kind); 11] = [
     ("Cluster", Kind::Cluster),
     ("VariableSet", Kind::VariableSet),
     ("Bundle", Kind::Bundle),
@@ -38,6 +39,7 @@ const KINDS: [(&str, Kind); 10] = [
     ("Source", Kind::Source),
     ("Receiver", Kind::Receiver),
     ("Notification", Kind::Notification),
+    ("Freeze", Kind::Freeze),
     ("RoleBinding", Kind::RoleBinding),
     ("ImagePolicy", Kind::ImagePolicy),
 ];
@@ -62,6 +64,7 @@ pub(super) struct ParsedDocument {
 #[derive(Clone, Debug)]
 pub(super) enum Item {
     Cluster(Arc<Declared<ClusterSpec>>),
+    Freeze(Arc<Declared<super::spec::FreezeSpec>>),
     RoleBinding(Arc<Declared<super::spec::RoleBindingSpec>>),
     VariableSet(Arc<Declared<VariableSetSpec>>),
     Bundle(Arc<Declared<BundleSpec>>),
@@ -157,6 +160,11 @@ fn item(root: &Node, kind: Kind, metadata: Metadata, parsed: &mut ParsedDocument
             validate::cluster(&item, &mut parsed.findings);
             Item::Cluster(item.into())
         }
+        Kind::Freeze => {
+            let item = declared(root, spec, metadata)?;
+            super::freeze::validate(&item, &mut parsed.findings);
+            Item::Freeze(item.into())
+        }
         Kind::RoleBinding => {
             let item = declared(root, spec, metadata)?;
             super::role_binding::validate(&item, &mut parsed.findings);
@@ -227,7 +235,7 @@ fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {
     let line_of = |path: [&str; 2]| root.line_at(path);
     let checked = match kind {
         Kind::Cluster => name::check_cluster(&metadata.name),
-        Kind::RoleBinding | Kind::ImagePolicy => name::check_label("declared", &metadata.name, 63),
+        Kind::Freeze | Kind::RoleBinding | Kind::ImagePolicy => name::check_label("declared", &metadata.name, 63),
         Kind::Bundle => name::check_bundle(&metadata.name),
         Kind::Source => name::check_source(&metadata.name),
         Kind::VariableSet | Kind::RolloutPolicy | Kind::HealthCheck | Kind::Receiver | Kind::Notification => {

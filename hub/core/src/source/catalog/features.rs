@@ -8,9 +8,10 @@ use super::Catalog;
 use crate::feature::Feature;
 
 /// Each kind, with the member of the stored catalog that holds its declarations. Role bindings are stored in `Fleet`.
-const KINDS: [(&str, &str); 9] = [
+const KINDS: [(&str, &str); 10] = [
     ("Bundle", "bundles"),
     ("Cluster", "clusters"),
+    ("Freeze", "freezes"),
     ("HealthCheck", "health_checks"),
     ("ImagePolicy", "image_policies"),
     ("Notification", "notifications"),

@@ -61,6 +61,7 @@ pub fn parse_within(
         catalog: Catalog { may: may.cloned(), ..Catalog::default() },
         defects: BTreeSet::new(),
         unreadable: BTreeMap::new(),
+        invalid_freeze: None,
     };
     let mut used = BTreeMap::new();
     for (path, file) in snapshot.files.iter().filter(|(path, _)| is_declaration(path)) {
@@ -93,10 +94,12 @@ pub fn parse_within(
         expansion.add(snapshot, path, read);
     }
     builder.resolve_all(documents.into_iter().chain(expansion.documents.iter().map(|(path, read)| (*path, read))));
+    builder.keep_freezes();
     builder.keep_unreadable();
     builder.keep_generated(&expansion);
     builder.drop_forbidden();
     builder.defects.extend(super::admission::drop_outside_root(&mut builder.catalog));
+    builder.defects.extend(super::freeze::notes(&builder.catalog));
     references::check(&mut builder.catalog, builder.last, source, &mut builder.defects);
     notifications::check_references(&mut builder.catalog, builder.last, &mut builder.defects);
     super::image_policies::check_permissions(&mut builder.catalog, &mut builder.defects);
@@ -108,6 +111,7 @@ pub fn parse_within(
 fn declared_in(catalog: &Catalog, file: &str) -> bool {
     catalog.bundles.values().any(|item| item.file == file)
         || catalog.clusters.values().any(|item| item.file == file)
+        || catalog.freezes.values().any(|item| item.file == file)
         || catalog.policies.values().any(|item| item.file == file)
         || catalog.sources.values().any(|item| item.file == file)
         || catalog.receivers.values().any(|item| item.file == file)
@@ -151,6 +155,8 @@ struct CatalogBuilder<'a> {
     defects: BTreeSet<Defect>,
     /// Files in which some document could not be identified, with the reason.
     unreadable: BTreeMap<&'a str, Defect>,
+    /// The file and line of a rejected Freeze.
+    invalid_freeze: Option<(String, u32)>,
 }
 
 impl<'a> CatalogBuilder<'a> {
@@ -245,12 +251,15 @@ impl<'a> CatalogBuilder<'a> {
                 first.file, first.read.line
             );
             self.defects.insert(Defect::new(loser.file, loser.read.line, message));
+            if kind == Kind::Freeze {
+                self.keep_last_valid(kind, name, loser, None);
+            }
             if kind == Kind::Bundle {
                 self.add_boundary(loser.file, loser.read.path.as_deref());
             }
         }
-        // Choosing either duplicate could choose the wider one.
-        if kind == Kind::RoleBinding && candidates.len() > 1 {
+        // Choosing either duplicate could widen a role or narrow a freeze.
+        if candidates.len() > 1 && (kind == Kind::RoleBinding || kind == Kind::Freeze && before.is_some()) {
             return;
         }
         if let Some(message) = self.forbidden(kind, name) {
@@ -293,6 +302,7 @@ impl<'a> CatalogBuilder<'a> {
     fn reached_limit(&self, kind: Kind) -> Option<usize> {
         let (found, max) = match kind {
             Kind::Cluster => (self.catalog.clusters.len(), limits::CLUSTERS_MAX),
+            Kind::Freeze => (self.catalog.freezes.len(), limits::FREEZES_MAX),
             Kind::RoleBinding => (self.catalog.role_bindings.len(), limits::ROLE_BINDINGS_MAX),
             Kind::Bundle => (self.catalog.bundles.len(), limits::BUNDLES_PER_SOURCE_MAX),
             Kind::VariableSet => (self.catalog.variable_sets.len(), limits::VARIABLE_SETS_PER_SOURCE_MAX),
@@ -310,6 +320,7 @@ impl<'a> CatalogBuilder<'a> {
         let qualified = self.qualify(name);
         match kind {
             Kind::Cluster => self.last.clusters.get(name).map(|item| &*item.file),
+            Kind::Freeze => self.last.freezes.get(name).map(|item| &*item.file),
             Kind::RoleBinding => None,
             Kind::ImagePolicy => self.last.image_policies.get(name).map(|item| &*item.file),
             Kind::VariableSet => self.last.variable_sets.iter().find(|item| item.name == name).map(|item| &*item.file),
@@ -326,6 +337,9 @@ impl<'a> CatalogBuilder<'a> {
         match item {
             Item::Cluster(item) => {
                 self.catalog.clusters.insert(item.name.clone(), self.with_location(candidate, item));
+            }
+            Item::Freeze(item) => {
+                self.catalog.freezes.insert(item.name.clone(), self.with_location(candidate, item));
             }
             Item::RoleBinding(item) => {
                 self.catalog.role_bindings.insert(item.name.clone(), self.with_location(candidate, item));
@@ -383,6 +397,7 @@ impl<'a> CatalogBuilder<'a> {
             Kind::Notification => {
                 notifications::keep(&mut self.catalog.notifications, &self.last.notifications, |item| item.name == name)
             }
+            Kind::Freeze => self.invalid_freeze = Some((candidate.file.to_owned(), candidate.read.line)),
             Kind::RolloutPolicy => self.keep_policy(&qualified),
             Kind::Bundle => {
                 let found = candidate.read.findings.iter().find(|finding| finding.is_defect());
@@ -401,6 +416,13 @@ impl<'a> CatalogBuilder<'a> {
                 let last = self.last.sources.get(name).cloned();
                 self.catalog.sources.extend(last.map(|item| (name.to_owned(), item)));
             }
+        }
+    }
+
+    fn keep_freezes(&mut self) {
+        let unreadable = self.unreadable.values().next().map(|defect| (defect.file.clone(), defect.line));
+        if let Some((file, line)) = self.invalid_freeze.take().or(unreadable) {
+            self.defects.extend(super::freeze::keep_missing(&mut self.catalog, self.last, &file, line));
         }
     }
 

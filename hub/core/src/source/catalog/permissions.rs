@@ -20,7 +20,7 @@ impl May {
     /// Why the source may not declare `kind`; `None` if it may.
     pub(super) fn forbids(&self, kind: Kind) -> Option<String> {
         let declarable = match kind {
-            Kind::Cluster | Kind::Source | Kind::Receiver | Kind::RoleBinding => {
+            Kind::Cluster | Kind::Source | Kind::Receiver | Kind::RoleBinding | Kind::Freeze => {
                 return Some(format!("a {kind:?} can only be declared in the root source; move the document there"));
             }
             // `receivers` decides which notifications are allowed, and `images` which image policies.

@@ -14,6 +14,7 @@ pub fn schemas() -> BTreeMap<&'static str, Json> {
     [
         ("Bundle", schema::<BundleSpec>("Bundle")),
         ("Cluster", schema::<ClusterSpec>("Cluster")),
+        ("Freeze", schema::<super::spec::FreezeSpec>("Freeze")),
         ("HealthCheck", schema::<HealthCheckSpec>("HealthCheck")),
         ("ImagePolicy", schema::<super::spec::ImagePolicySpec>("ImagePolicy")),
         ("Notification", schema::<super::spec::NotificationSpec>("Notification")),

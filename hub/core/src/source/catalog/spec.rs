@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 pub use super::ansible_spec::*;
 pub use super::content_spec::{FoldersSpec, FromSpec};
 pub use super::enroll_grant::EnrollGrant;
+pub use super::freeze::FreezeSpec;
 pub use super::image_spec::*;
 pub use super::metric_spec::*;
 pub use super::notification_spec::*;

@@ -80,6 +80,8 @@ pub enum OperatorAction {
     Access(AccessAction),
     /// From level 6.
     Ca(CaAction),
+    /// From level 9.
+    Freeze(super::FreezeAction),
     /// Records that a log was opened. From level 9.
     ReadLog {
         cluster: String,

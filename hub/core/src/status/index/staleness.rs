@@ -58,6 +58,7 @@ impl<'a> FleetChanges<'a> {
             ..Self::default()
         };
         found.compare_clusters(before, fleet);
+        found.compare_freezes(before, fleet);
         let number = |name: &String| fleet.clusters.get(name).map(|cluster| cluster.number);
         let names = replica.clusters.iter().chain(changed_keys(&before.suspensions, &fleet.suspensions));
         found.clusters.extend(names.filter_map(number));
@@ -94,6 +95,18 @@ impl<'a> FleetChanges<'a> {
                 }
                 DiffItem::Update { .. } => {}
             }
+        }
+    }
+
+    fn compare_freezes(&mut self, before: &Fleet, fleet: &Fleet) {
+        for change in before.freezes.diff(&fleet.freezes) {
+            self.clusters |= match change {
+                DiffItem::Add(_, freeze) | DiffItem::Remove(_, freeze) => freeze.clusters.0.clone(),
+                DiffItem::Update { old: (_, old), new: (_, new) } if old.phase == new.phase => {
+                    &old.clusters.0 ^ &new.clusters.0
+                }
+                DiffItem::Update { old: (_, old), new: (_, new) } => &old.clusters.0 | &new.clusters.0,
+            };
         }
     }
 
@@ -170,6 +183,7 @@ impl BundleTracker {
         let mut waiting = self.compare_waves(fleet, (old, new), inputs, has_new_members || found.has_new_labels, found);
         if !has_same_controls(old, new) {
             waiting |= &table.all;
+            self.stale |= &new.frozen.clusters.0 & &table.all;
             found.holds.insert(HoldKind::Owner);
         }
         self.stale |= waiting & table.facets.get(&Facet::Outdated);
@@ -274,6 +288,7 @@ fn changed_status(old: &Bundle, new: &Bundle) -> RoaringBitmap {
     let flags = [(&old.removing, &new.removing), (&old.drifted, &new.drifted), (&old.suspended, &new.suspended)];
     let sets = old.sync.iter().zip(&new.sync).chain(old.health.iter().zip(&new.health)).chain(flags);
     let mut changed = sets.fold(RoaringBitmap::new(), |all, (old, new)| all | (&old.0 ^ &new.0));
+    changed |= (&old.frozen.parked.0 ^ &new.frozen.parked.0) | (&old.frozen.expedited.0 ^ &new.frozen.expedited.0);
     changed.extend(old.unconfirmed.changed_keys(&new.unconfirmed));
     changed.extend(old.confirmed.changed_keys(&new.confirmed));
     changed.extend(changed_keys(&old.held, &new.held));
