@@ -145,6 +145,15 @@ enum Command {
     ///
     /// A suspension created with `drover-spoke suspend` can only be ended in the cluster, with `drover-spoke resume`.
     Resume(fleet::suspend::Resume),
+    /// Keep new releases from some clusters for a time
+    ///
+    /// Drift is still corrected, and rollbacks pass. Clusters that are already updating finish. For a planned or
+    /// recurring freeze, declare a Freeze in Git.
+    Freeze(fleet::freeze::Freeze),
+    /// End a freeze that `drover freeze` started
+    ///
+    /// Only an admin can end somebody else's freeze.
+    Unfreeze(fleet::freeze::Unfreeze),
     /// Add, list and remove clusters
     #[command(subcommand)]
     Cluster(cluster::Action),
@@ -257,6 +266,8 @@ impl Arguments {
             }
             Command::Suspend(arguments) => block_on(fleet::suspend::suspend(client()?, arguments)),
             Command::Resume(arguments) => block_on(fleet::suspend::resume(client()?, arguments)),
+            Command::Freeze(arguments) => block_on(fleet::freeze::freeze(client()?, arguments)),
+            Command::Unfreeze(arguments) => block_on(fleet::freeze::unfreeze(client()?, arguments)),
             Command::Cluster(command) => block_on(cluster::run(client()?, command)),
             Command::Source(command) => block_on(source::run(client()?, command)),
             Command::Secret(command) => block_on(crate::secret::run(command, settings)),

@@ -470,6 +470,7 @@ fn schemas_are_up_to_date() {
         ("events", schemars::schema_for!(output::history::Events)),
         ("versions", schemars::schema_for!(output::versions::Versions)),
         ("images", schemars::schema_for!(output::images::Images)),
+        ("freezes", schemars::schema_for!(output::freezes::Freezes)),
         ("fields", schemars::schema_for!(output::fields::Fields)),
         ("field-groups", schemars::schema_for!(output::fields::FieldGroups)),
         ("assignments", schemars::schema_for!(output::history::Assignments)),

@@ -417,6 +417,11 @@ impl Worktree {
     }
 
     #[must_use]
+    pub fn root_catalog(&self) -> &Catalog {
+        self.role.root_catalog(&self.catalog)
+    }
+
+    #[must_use]
     pub fn goals(&self) -> &Goals {
         &self.goals
     }

@@ -44,6 +44,9 @@ pub struct Arguments {
     /// Random seed that decides which clusters are offline and the order in which clusters become healthy
     #[arg(long, default_value_t = 0)]
     seed: u64,
+    /// Start at this date or time, such as 2026-11-27T09:00:00Z, to test windows and freezes [default: now]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| proto_model::time::parse_time_at(text, time::now_unix_millis()))]
+    at: Option<u64>,
     #[command(flatten)]
     source_options: SourceOptions,
     #[command(flatten)]
@@ -136,7 +139,9 @@ fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline
         }
         bundles.insert(full.clone(), change);
     }
-    Ok(Scenario { clusters, bundles, facts, seed: arguments.seed, start_unix_millis: time::now_unix_millis() })
+    let freezes = offline.root_catalog().freezes.values().cloned().collect();
+    let start_unix_millis = arguments.at.unwrap_or_else(time::now_unix_millis);
+    Ok(Scenario { clusters, bundles, facts, seed: arguments.seed, freezes, start_unix_millis })
 }
 
 /// The fields of `drover get clusters -o json` that the simulation uses.

@@ -67,6 +67,12 @@ pub enum Resource {
         #[command(flatten)]
         output: Output,
     },
+    /// List change freezes, active ones first
+    #[command(alias = "freeze")]
+    Freezes {
+        #[command(flatten)]
+        output: Output,
+    },
     /// List join tokens, without their secrets; `drover token list` has the API tokens
     #[command(visible_alias = "join-tokens")]
     Tokens {
@@ -123,6 +129,7 @@ pub async fn run(mut client: Client, resource: Resource) -> Result<ExitCode> {
         Resource::Stages(arguments) => return stages::run(client, arguments).await,
         Resource::Versions(arguments) => return versions::run(client, arguments).await,
         Resource::Fields(arguments) => return Box::pin(fields::run(client, arguments)).await,
+        Resource::Freezes { output } => return super::freeze::list(client, output).await,
         Resource::Images { output } => return images::run(client, output).await,
         Resource::Clusters(arguments) => return clusters(client, arguments).await,
         Resource::Events(arguments) => return events::events(client, arguments).await,

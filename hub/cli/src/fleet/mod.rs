@@ -5,6 +5,7 @@ pub mod diff;
 pub mod events;
 pub mod explain;
 pub mod fields;
+pub mod freeze;
 pub mod get;
 pub mod images;
 pub mod inventory;

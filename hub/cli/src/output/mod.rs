@@ -9,6 +9,7 @@ pub mod detail;
 pub mod document;
 pub(crate) mod field_diff;
 pub mod fields;
+pub mod freezes;
 pub mod history;
 pub mod images;
 pub mod import_causes;

@@ -123,7 +123,7 @@ pub struct VariableChange {
 pub struct Unreached {
     /// Cluster name.
     pub cluster: String,
-    /// One of: nothing_to_return_to, skipped, unsupported, guard, suspended, offline, not_joined.
+    /// One of: nothing_to_return_to, skipped, unsupported, guard, frozen, suspended, offline, not_joined.
     pub reason: String,
     /// The reason in words.
     pub message: String,

@@ -7,9 +7,9 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use proto_model::printable;
-use proto_wire::control::SteerRollout;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::steer_rollout::Order;
+use proto_wire::control::{ExpediteThroughFreeze, SteerRollout};
 use proto_wire::status::GetRolloutChangesRequest;
 
 use super::{diff, show};
@@ -35,6 +35,18 @@ pub struct SkipArguments {
     /// Cluster to exclude
     #[arg(long)]
     cluster: String,
+}
+
+#[derive(clap::Args)]
+pub struct ExpediteArguments {
+    #[command(flatten)]
+    common: Arguments,
+    /// Also deploy this release to frozen clusters; needs the role admin
+    #[arg(long)]
+    through_freeze: bool,
+    /// With --through-freeze, fail unless the rollout deploys this commit; a prefix is enough
+    #[arg(long, requires = "through_freeze", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    commit: Option<String>,
 }
 
 #[derive(clap::Args)]
@@ -66,6 +78,15 @@ pub struct Rollback {
 pub async fn order(mut client: Client, arguments: Arguments, order: Order) -> Result<ExitCode> {
     let goal = show::rollout(&mut client, &arguments.bundle).await?.goal;
     send(client, arguments, SteerRollout { goal: goal.into(), order: order.into(), ..SteerRollout::default() }).await
+}
+
+pub async fn expedite(mut client: Client, arguments: ExpediteArguments) -> Result<ExitCode> {
+    let ExpediteArguments { common, through_freeze, commit } = arguments;
+    if !through_freeze {
+        return order(client, common, Order::Expedite).await;
+    }
+    let request = ExpediteThroughFreeze { bundle: qualify_bundle(&common.bundle), commit: commit.unwrap_or_default() };
+    common.output.show_result(client.execute(Command::ExpediteThroughFreeze(request), &common.reason).await?)
 }
 
 pub async fn skip(mut client: Client, SkipArguments { common, cluster }: SkipArguments) -> Result<ExitCode> {

@@ -62,7 +62,7 @@ pub enum Action {
     /// Stop the current rollout and start the queued one
     Supersede(actions::Arguments),
     /// Continue a rollout without soak times, maintenance windows or budgets
-    Expedite(actions::Arguments),
+    Expedite(actions::ExpediteArguments),
     /// Roll a bundle back to an earlier release and pin it there, like `drover rollback`
     Undo(actions::Rollback),
     /// List a bundle's recent rollouts, like `drover history`
@@ -84,7 +84,7 @@ pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
         Action::Skip(arguments) => actions::skip(client, arguments).await,
         Action::Abort(arguments) => actions::order(client, arguments, Order::Abort).await,
         Action::Supersede(arguments) => actions::order(client, arguments, Order::Supersede).await,
-        Action::Expedite(arguments) => actions::order(client, arguments, Order::Expedite).await,
+        Action::Expedite(arguments) => actions::expedite(client, arguments).await,
         Action::Undo(arguments) => actions::rollback(client, arguments).await,
     }
 }

@@ -13,7 +13,8 @@ use hub_core::desired::{
     self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, Renderings, SharedDeclarations, Tools,
 };
 use hub_core::feature::Feature;
-use hub_core::source::catalog::{Catalog, Defect, Guard};
+use hub_core::leader::freezes;
+use hub_core::source::catalog::{Catalog, Defect, DefectReason, Guard};
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry, Pair};
 use hub_store::{Kind, StoreError};
@@ -83,6 +84,10 @@ pub(super) struct Publisher {
     awaiting_level: BTreeSet<String>,
     /// Whether the root source's role bindings may differ from the stored ones.
     has_stale_bindings: bool,
+    /// Whether it may declare freezes that are not stored.
+    has_new_freezes: bool,
+    /// Whether stored freezes may be gone from it.
+    has_old_freezes: bool,
     /// The source served last, for round-robin order.
     last_served: String,
     clusters: ClusterChanges,
@@ -114,6 +119,8 @@ impl Publisher {
             failed: BTreeSet::new(),
             awaiting_level: BTreeSet::new(),
             has_stale_bindings: false,
+            has_new_freezes: false,
+            has_old_freezes: false,
             last_served: String::new(),
             clusters: ClusterChanges::default(),
             in_flight: None,
@@ -126,6 +133,8 @@ impl Publisher {
     pub(super) fn prepared(&mut self, prepared: Arc<PreparedCommit>) {
         let source = prepared.source.clone();
         self.has_stale_bindings |= source == ROOT_SOURCE;
+        self.has_new_freezes |= source == ROOT_SOURCE;
+        self.has_old_freezes |= source == ROOT_SOURCE;
         if source != ROOT_SOURCE && !self.heads.contains_key(ROOT_SOURCE) {
             // If the poller has a more specific error, status shows that instead.
             let reason = format!("waiting for the root source {ROOT_SOURCE}, which declares the clusters, to be read");
@@ -165,7 +174,7 @@ impl Publisher {
         if self.in_flight.is_some() {
             return Ok(None);
         }
-        if let Some(commands) = self.binding_changes(state.fleet()) {
+        if let Some(commands) = self.binding_changes(state.fleet()).or_else(|| self.new_freezes(state.fleet())) {
             self.in_flight = Some((ROOT_SOURCE.into(), commands.len()));
             return Ok(Some(commands));
         }
@@ -184,7 +193,9 @@ impl Publisher {
                 return Ok(computed);
             }
         }
-        Ok(None)
+        let removals = self.removed_freezes(state.fleet());
+        self.in_flight = removals.as_ref().map(|commands| (ROOT_SOURCE.into(), commands.len()));
+        Ok(removals)
     }
 
     /// The time until [`Self::next`] has work even if nothing else happens.
@@ -200,6 +211,27 @@ impl Publisher {
             hub_core::access::binding_changes(fleet, &self.heads.get(ROOT_SOURCE).filter(|_| is_due)?.catalog)?;
         self.has_stale_bindings = !commands.is_empty();
         self.has_stale_bindings.then_some(commands)
+    }
+
+    /// Freezes go before the goals of any source, which the same commit can change through labels and variables.
+    fn new_freezes(&mut self, fleet: &Fleet) -> Option<Vec<Command>> {
+        let root = self.heads.get(ROOT_SOURCE).filter(|_| self.has_new_freezes && fleet.supports(Feature::Freezes))?;
+        let commands = freezes::additions(fleet, root.catalog.freezes.values());
+        self.has_new_freezes = !commands.is_empty();
+        self.has_new_freezes.then_some(commands)
+    }
+
+    /// Freezes are removed once the goals of the root's commit are complete, and the other sources have followed.
+    fn removed_freezes(&mut self, fleet: &Fleet) -> Option<Vec<Command>> {
+        let root = self.heads.get(ROOT_SOURCE).filter(|_| self.has_old_freezes)?;
+        let is_published = self.last.get(ROOT_SOURCE).is_some_and(|last| Arc::ptr_eq(&last.head, root));
+        let is_rendering = root.defects.iter().any(|defect| defect.reason == Some(DefectReason::Rendering));
+        if !is_published || is_rendering || self.missing.borrow().contains_key(ROOT_SOURCE) {
+            return None;
+        }
+        let commands = freezes::removals(fleet, &root.catalog);
+        self.has_old_freezes = !commands.is_empty();
+        self.has_old_freezes.then_some(commands)
     }
 
     /// The next dirty source. Others wait for the root, because without its cluster declarations they would get wrong
@@ -346,6 +378,7 @@ fn round_robin<'a>(sources: &'a BTreeSet<String>, last: &'a str) -> impl Iterato
 fn is_publish_command(command: &Command) -> bool {
     use Command::{Collect, Declare, Goal, Heads, Publish, Rendered};
     matches!(command, Declare { .. } | Rendered { .. } | Collect { .. } | Heads(_) | Goal(_) | Publish(_))
+        || matches!(command, Command::Freeze(_)) && !command.is_leader_generated()
         || matches!(command, Command::RoleBinding { .. } | Command::LiveFields { .. })
 }
 

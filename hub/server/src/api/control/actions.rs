@@ -19,6 +19,7 @@ pub(super) fn of(request: &ExecuteRequest) -> Action<'_> {
         Some(Command::Suspend(Suspend { cluster, bundle, .. }) | Command::Resume(Resume { cluster, bundle })) => {
             Action::Suspend { cluster, bundle: Some(bundle.as_str()).filter(|name| !name.is_empty()) }
         }
+        Some(Command::StartFreeze(_) | Command::EndFreeze(_)) => Action::Freeze,
         Some(Command::SuspendClusters(_) | Command::ResumeClusters(_)) => Action::SuspendSelected,
         Some(
             Command::RemoveCluster(RemoveCluster { cluster, .. })
@@ -32,6 +33,7 @@ pub(super) fn of(request: &ExecuteRequest) -> Action<'_> {
         Some(
             Command::ApproveRewind(_)
             | Command::CreateJoinToken(_)
+            | Command::ExpediteThroughFreeze(_)
             | Command::AddReplica(_)
             | Command::RemoveReplica(_)
             | Command::ResumeHub(_),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hub_core::access::Role;
 use hub_core::planner::guard;
-use hub_core::state::command::{OperatorAction, OperatorRequest, Token};
+use hub_core::state::command::{FreezeAction, OperatorAction, OperatorRequest, RolloutAction, Token};
 use hub_core::state::{CommandResult, Fleet};
 use hub_core::status::StatusSource as _;
 use proto_model::Digest;
@@ -129,6 +129,9 @@ impl Commands {
             }
             Command::SuspendClusters(args) => return self.propose_bulk(caller, request_id, reason, args.into()).await,
             Command::ResumeClusters(args) => return self.propose_bulk(caller, request_id, reason, args.into()).await,
+            freeze @ (Command::StartFreeze(_) | Command::EndFreeze(_) | Command::ExpediteThroughFreeze(_)) => {
+                (super::freezes::action(caller, &request_id, &reason, freeze)?, String::new())
+            }
             Command::ReplaceCluster(args) => (OperatorAction::ReplaceCluster(known(args.cluster)?), String::new()),
             Command::RevokeCluster(args) => (OperatorAction::RevokeCluster(known(args.cluster)?), String::new()),
             Command::SteerRollout(args) => {
@@ -179,6 +182,15 @@ impl Commands {
     fn status_hint(&self, action: &OperatorAction) -> String {
         let connected = |cluster: &str| self.status.connection(cluster).filter(|connection| connection.connected);
         match action {
+            OperatorAction::Freeze(FreezeAction::End { names }) => {
+                super::freezes::others_hint(self.log.state().fleet(), names)
+            }
+            OperatorAction::Rollout { bundle, action: RolloutAction::Expedite, .. } => {
+                let known = self.log.state().fleet().bundles.get(bundle).cloned();
+                let is_frozen = known.is_some_and(|one| one.frozen.clusters.0.iter().any(|at| one.awaits_thaw(at)));
+                if is_frozen { ". Frozen clusters still wait, unless an admin adds --through-freeze" } else { "" }
+                    .into()
+            }
             OperatorAction::RemoveCluster(_) => "; its objects keep their owner labels".into(),
             OperatorAction::Leave { cluster, .. } if !self.log.state().fleet().clusters.contains_key(cluster) => {
                 String::new()

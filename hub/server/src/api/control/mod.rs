@@ -4,6 +4,7 @@ mod actions;
 mod deprecated;
 mod diff;
 mod execute;
+mod freezes;
 mod names;
 mod promotion;
 mod rollout_actions;

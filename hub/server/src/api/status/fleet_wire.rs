@@ -41,7 +41,7 @@ convert_enum!(hold_kind, hold_kind_from, HoldKind, HoldKind:
     Guard Dependency Offline DeclarationRemoved DuplicateIdentity SpokeTooOld Refused Revoked Owner Suspended Leaving
     Defect Recovery Wave Slot Approval Window Skipped Failed Paused Aborted Impaired Pinned WrongBackend ClusterValue
     Promotion
-    Observing);
+    Frozen Observing);
 
 pub(super) fn kind(kind: Kind) -> wire::ResourceKind {
     match kind {

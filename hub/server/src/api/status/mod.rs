@@ -7,6 +7,7 @@ mod comparison;
 pub(super) mod details;
 mod fleet;
 mod fleet_wire;
+mod freezes;
 mod history;
 mod images;
 mod labels;
@@ -91,6 +92,10 @@ impl wire::status_service_server::StatusService for StatusService {
         request: Request<wire::ListBundleDeploymentsRequest>,
     ) -> Reply<wire::ListBundleDeploymentsResponse> {
         self.fleet.list_bundle_deployments(self.reader(&request).await?, request.into_inner()).await
+    }
+
+    async fn list_freezes(&self, request: Request<wire::ListFreezesRequest>) -> Reply<wire::ListFreezesResponse> {
+        read(self.reader(&request).await?, |caller| Ok(freezes::list(caller))).await
     }
 
     async fn list_versions(&self, request: Request<wire::ListVersionsRequest>) -> Reply<wire::ListVersionsResponse> {
