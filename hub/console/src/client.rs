@@ -93,6 +93,7 @@ impl Client {
         list_stages(ListStagesRequest) -> ListStagesResponse;
         list_events(ListEventsRequest) -> ListEventsResponse;
         list_labels(ListLabelsRequest) -> ListLabelsResponse;
+        list_freezes(ListFreezesRequest) -> ListFreezesResponse;
         list_assignments(ListAssignmentsRequest) -> ListAssignmentsResponse;
         list_image_policies(ListImagePoliciesRequest) -> ListImagePoliciesResponse;
         list_objects(ListObjectsRequest) -> ListObjectsResponse;

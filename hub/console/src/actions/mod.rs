@@ -7,6 +7,7 @@ mod confirm;
 pub(crate) mod deletions;
 pub(crate) mod fetch;
 mod form;
+pub(crate) mod freeze;
 pub(crate) mod promotion;
 pub(crate) mod suspension;
 
@@ -169,6 +170,7 @@ pub(crate) async fn execute(client: &Client, form: &Location) -> Result<Location
         [_, "promote" | "hotfix"] => return promotion::execute(client, form).await,
         [_, "fetch"] => return fetch::execute(client, form).await,
         [_, "suspend" | "unsuspend"] => return suspension::execute(client, form).await,
+        [_, "freeze" | "unfreeze" | "through-freeze"] => return freeze::execute(client, form).await,
         _ => {}
     }
     let action = Action::of(form)?;

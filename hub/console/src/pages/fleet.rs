@@ -41,6 +41,7 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
     let sizes = sizes.map(|(number, noun)| count(number, noun)).join(" · ");
     page.add(Slot::Top, "header", view::header("Fleet", sizes, filters(at, &bundles, grouping.field())));
     page.add(Slot::Top, "warnings", warnings(&summary));
+    page.add(Slot::Top, "frozen", super::freezes::notices(client).await?);
 
     let list = Location::of("clusters", "").keeping(at, &["selector", "bundle", "only"]);
     let map = Map::new(grouping.map.groups, &grouping.key, list.clone());

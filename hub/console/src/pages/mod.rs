@@ -9,6 +9,7 @@ mod cluster_history;
 mod cluster_objects;
 pub(crate) mod clusters;
 pub(crate) mod fleet;
+mod freezes;
 pub(crate) mod hub;
 pub(crate) mod images;
 mod live_fields;

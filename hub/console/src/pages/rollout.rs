@@ -30,6 +30,10 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location, bundle
     )?;
     let window = waiting.iter().map(|one| &one.example.1).find(|hold| hold.kind() == HoldKind::Window);
     page.add(Slot::Top, "notices", notices(&overview));
+    if let Some(frozen) = waiting.iter().find(|one| one.example.1.kind() == HoldKind::Frozen) {
+        let notice = super::freezes::of_rollout(client, &overview.rollout, frozen.clusters, &frozen.example.1).await?;
+        page.add(Slot::Top, "frozen", notice);
+    }
     page.add(Slot::Top, "waves", pipeline::waves(&overview, window.and_then(|hold| hold.end_time.as_ref())));
     page.add(Slot::Main, "not-rolled-back", not_rolled_back(&overview.rollout));
     page.add(Slot::Main, "issues", issues(&overview.rollout, overview.may_operate));

@@ -66,5 +66,8 @@ pub(crate) async fn fill(page: &mut Page, client: &Client, at: &Location) -> Res
         (view::pager(at, &found.next_page_token))
     };
     page.add(Slot::Main, "rollouts", view::card(&view::count(found.total_size, "rollout"), "", content));
+    page.add(Slot::Top, "result", crate::actions::freeze::result(at));
+    page.add(Slot::Top, "frozen", super::freezes::notices(client).await?);
+    page.add(Slot::Main, "freezes", super::freezes::card(client, at).await?);
     Ok(())
 }
