@@ -49,6 +49,7 @@ pub(super) fn plan_fallback(
     // An admin lets only the goal itself through a freeze.
     waiting -= &bundle.frozen.clusters.0;
     waiting -= &inputs.connectivity.disconnected;
+    waiting -= inputs.windowed(&rollout.policy, plan.members.waves()).closed;
     let mut assignments: BTreeMap<Pair, RoaringBitmap> = BTreeMap::new();
     let mut permits = Vec::new();
     let new = for_new_clusters(fleet, plan, &waiting).into_iter();
@@ -126,7 +127,6 @@ fn for_reconnected_clusters(
         return Vec::new();
     }
     let groups = plan.members.groups();
-    let reconnected = reconnected - inputs.window_closed(&rollout.policy, groups);
     let mut eligible = Vec::new();
     for (group, members) in groups {
         // These clusters are about to get the goal.

@@ -50,6 +50,7 @@ fn check_moves(
     let mut given = pacing::assigned_clusters(moves, before) - pacing::removed_by_transfer(entry, moves, bundle);
     // A cluster that moves jointly with another bundle may use that bundle's window.
     given -= pacing::moved_jointly(entry, moves) & with_windows(entry, moves, before);
+    moves.fallbacks.iter().for_each(|(_, clusters)| given |= &clusters.0);
     if given.is_empty() || pacing::skips_gates(&rollout) {
         return Ok(());
     }
