@@ -11,8 +11,8 @@ use hub_core::desired::publish;
 use hub_core::source::catalog::spec::EventType;
 use hub_core::state::SessionId;
 use hub_core::state::command::{
-    Bits, BulkSuspension, CaAction, CaEvent, CaKeys, Command, Entry, MovedOperator, OperatorAction, OperatorRequest,
-    Pair, PreviousCa, ProvisionToken, SealedCa, SiteDependency, Token, TokenOrigin,
+    Bits, BulkSuspension, CaAction, CaEvent, CaKeys, Command, Entry, FreezeAction, FreezeCommand, MovedOperator,
+    OperatorAction, OperatorRequest, Pair, PreviousCa, ProvisionToken, SealedCa, SiteDependency, Token, TokenOrigin,
 };
 use hub_core::state::notifications::{
     Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
@@ -256,6 +256,8 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         operator(OperatorAction::RemoveReplica(7)),
         operator(OperatorAction::Backup),
         operator(log_read(&cluster)),
+        Command::Freeze(FreezeCommand::Declare { id: "sale@1".into(), name: "sale".into(), spec: Box::default() }),
+        operator(OperatorAction::Freeze(FreezeAction::Start { spec: Box::default(), duration_millis: 60_000 })),
         operator(bulk_suspension(fleet.clusters[&cluster].number)),
         operator(OperatorAction::RevokeCluster(cluster.clone())),
         Command::Declare { source: name.clone(), declared: [].into(), undeclared: [cluster.clone()].into() },

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod deadline_tests;
+mod freeze_tests;
 mod notification_tests;
 mod observer_tests;
 mod promotion_tests;

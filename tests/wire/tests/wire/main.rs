@@ -22,6 +22,7 @@ mod encrypted_values;
 mod failure_budget;
 mod fences;
 mod fleet_status;
+mod freezes;
 mod git;
 mod github_app;
 mod history;

@@ -355,3 +355,13 @@ fn suspensions_are_sent_with_their_remaining_time() {
         "a clock that was set back"
     );
 }
+
+#[test]
+fn parked_bundle_keeps_the_entry_of_the_spoke_and_grants_no_content() {
+    let held = target(1, &[("main/web", "v1")]);
+    let mut next = target(2, &[("main/db", "v2"), ("main/new", "v2"), ("main/web", "v2")]);
+    next.parked = ["main/new".to_owned(), "main/web".to_owned()].into();
+    let (holding, claimed) = next.deliverable(&held.holding);
+    assert_eq!(holding.root(), target(2, &[("main/db", "v2"), ("main/web", "v1")]).root());
+    assert_eq!(claimed, [digest("v1")].into());
+}

@@ -10,7 +10,7 @@ use crate::leader::proposals::ProposalQueue;
 use crate::planner::guard::{Facts, Identities};
 use crate::planner::{Connectivity, PlannerInputs};
 use crate::source::catalog::Guard;
-use crate::state::command::{Command, OperatorAction, OperatorRequest, Pair, RolloutAction, Token};
+use crate::state::command::{Command, FreezeAction, OperatorAction, OperatorRequest, Pair, RolloutAction, Token};
 use crate::state::{Fleet, held, held_digest};
 use crate::status::index::ReplicaChanges;
 use crate::status::{Connection, Defect, StatusSource};
@@ -266,7 +266,12 @@ impl World {
         ]);
         let (scope, duration_millis) = (self.random.pick(&[None, Some(name.to_owned())]), 120_000);
         let goal = bundle.rollout.as_ref().map(|rollout| rollout.goal).unwrap_or_default();
-        let action = match self.random.below(12) {
+        let action = match self.random.below(14) {
+            12 => OperatorAction::Freeze(FreezeAction::Start { spec: Box::default(), duration_millis }),
+            13 => OperatorAction::Freeze(FreezeAction::Expedite {
+                bundle: name.into(),
+                goal: self.fleet.goal_digest(bundle),
+            }),
             0 => OperatorAction::Suspend { cluster, bundle: scope, duration_millis },
             1 => OperatorAction::RemoveCluster(cluster),
             2 => OperatorAction::ReplaceCluster(cluster),
