@@ -59,6 +59,10 @@ pub enum Bug {
     UnprovenForgotten,
     /// A cluster in a later wave also gets the goal.
     WavesIgnored,
+    /// The planner ignores freezes.
+    FreezeIgnored,
+    /// A spoke that connects during a freeze gets the assignments that it has missed.
+    ParkedSent,
     /// A rollout that is waiting for approval is marked as done.
     ApprovalSkipped,
     /// A spoke receives no watch events once the hub is gone.
@@ -99,6 +103,8 @@ impl Bug {
         Self::RetriedAutomatically,
         Self::UnprovenForgotten,
         Self::WavesIgnored,
+        Self::FreezeIgnored,
+        Self::ParkedSent,
         Self::ApprovalSkipped,
         Self::NoWatchWithoutHub,
         Self::RenderGapHidden,

@@ -27,3 +27,4 @@ pub use history::History;
 pub use rng::Rng;
 pub use run::{Outcome, Settings, observe, run, run_with_stages};
 pub use world::World;
+pub use world::freezes::FIRST_FREEZE_SEED;

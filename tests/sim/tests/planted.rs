@@ -30,6 +30,16 @@ fn older_health_counted() {
 }
 
 #[test]
+fn freeze_ignored() {
+    assert_detected(tests_sim::FIRST_FREEZE_SEED, Bug::FreezeIgnored, "frozen");
+}
+
+#[test]
+fn freeze_ignored_on_reconnect() {
+    assert_detected(tests_sim::FIRST_FREEZE_SEED, Bug::ParkedSent, "frozen");
+}
+
+#[test]
 fn fence_skipped() {
     assert_detected(53, Bug::FenceSkipped, "ledger_first");
 }

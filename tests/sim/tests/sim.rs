@@ -69,6 +69,15 @@ fn many_seeds() {
 }
 
 #[test]
+fn seeds_with_freezes() {
+    let count = env_number("DROVER_SIM_SEEDS").unwrap_or(tests_tools::quick_or_full(20, SEEDS));
+    let seeds = tests_sim::FIRST_FREEZE_SEED..tests_sim::FIRST_FREEZE_SEED + count;
+    let check = |seed| Some(format!("seed {seed}: {}", run(Settings { seed, bug: None, is_traced: false }).violation?));
+    let violations: Vec<String> = seeds.filter_map(check).collect();
+    assert!(violations.is_empty(), "{violations:#?}");
+}
+
+#[test]
 fn joining_cluster_does_not_get_the_variant_of_a_relabelled_peer() {
     let outcome = run(Settings { seed: 15_000_629, bug: None, is_traced: false });
     assert_eq!(outcome.violation.map(|violation| violation.to_string()), None);

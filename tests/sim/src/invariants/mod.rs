@@ -21,6 +21,7 @@
 //! | – | [`object_policy`] | object annotations and ignore rules are honored |
 //! | – | [`pacing`] | rollouts respect concurrency, soak times and pauses; every waiting cluster has a hold |
 //! | – | [`budget`] | too many failures stop a rollout |
+//! | – | [`frozen`] | nothing but a rollback or an admin's order changes a frozen cluster |
 //! | – | [`windows`] | nothing is assigned outside a window |
 //! | – | [`no_auto_retry`] | a failed release is not retried automatically |
 //! | – | [`unproven`] | a rollout does not advance past a cluster that never became healthy |
@@ -33,6 +34,7 @@ pub mod applied_reports;
 pub mod bounds;
 pub mod budget;
 pub mod deletes;
+pub mod frozen;
 pub mod guard;
 pub mod hello;
 pub mod hub_loss;
@@ -188,6 +190,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<replay::Replay>::default(),
         Box::<one_content::OneContent>::default(),
+        Box::<frozen::FrozenUnchanged>::default(),
         Box::<hello::Hello>::default(),
         Box::<stale_health::StaleHealth>::default(),
         Box::<applied_reports::AppliedReports>::default(),

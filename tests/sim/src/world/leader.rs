@@ -154,7 +154,8 @@ impl World {
         let Some(lead) = &mut node.leader_state else { return };
         let _ = lead.queue.poll_timers(&node.fleet, now, mono);
         let without_unproven = (bug == Some(Bug::UnprovenForgotten)).then(|| forget_unproven(&node.fleet));
-        let known = without_unproven.as_ref().unwrap_or(&node.fleet);
+        let thawed = (bug == Some(Bug::FreezeIgnored)).then(|| super::freezes::thawed(&node.fleet));
+        let known = without_unproven.as_ref().or(thawed.as_ref()).unwrap_or(&node.fleet);
         let Some(mut next) = lead.queue.next(known, &self.bodies.facts, &guard, now) else {
             let all = node.fleet.bundles.keys();
             let everything = planner::plan(

@@ -7,6 +7,7 @@ mod backup;
 mod bug_injection;
 mod chaos;
 mod external_edits;
+pub(crate) mod freezes;
 mod hub;
 mod leader;
 mod lease_handover;
@@ -278,6 +279,7 @@ pub struct World {
     violation: Option<Violation>,
     /// Whether faults and random commits are being injected.
     is_injecting_faults: bool,
+    has_freezes: bool,
     counts: Counts,
     trace: Trace,
 }
@@ -310,6 +312,7 @@ impl World {
             invariants: invariants::all(),
             violation: None,
             is_injecting_faults: true,
+            has_freezes: seed >= freezes::FIRST_FREEZE_SEED,
             counts: Counts::default(),
             trace: Trace::new(is_traced),
             repo,

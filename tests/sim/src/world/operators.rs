@@ -86,6 +86,7 @@ impl World {
             self.submit_operator_request(Event::HubResumed, OperatorAction::ResumeHub);
         }
         self.approve(&fleet);
+        self.act_on_freezes(&fleet);
         self.act_on_rollouts(&fleet);
         if !self.is_injecting_faults {
             self.clear_leftovers();

@@ -226,7 +226,9 @@ impl World {
             Ok(_) => return self.refuse(stream, &cluster, Refusal::Displaced),
             Err(refusal) => return self.refuse(stream, &cluster, refusal),
         };
-        let target = Target::of(&node.fleet, known, |digest| self.bodies.facts.variables(digest));
+        let thawed = (self.bug == Some(Bug::ParkedSent)).then(|| super::freezes::thawed(&node.fleet));
+        let target =
+            Target::of(thawed.as_ref().unwrap_or(&node.fleet), known, |digest| self.bodies.facts.variables(digest));
         let target = target.filter(|_| node.fleet.is_resynced(known));
         let reports = node.reports.entry(cluster.clone()).or_default();
         if reports_digest(reports.values()) != hello.reports_digest {

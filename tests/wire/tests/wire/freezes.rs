@@ -38,7 +38,7 @@ fn release(fleet: &Fleet, version: &str, freeze: &str) -> Result<String> {
 fn runs(fleet: &Fleet, cluster: &str, name: &str, version: &str) -> Result<()> {
     let object = format!("ConfigMap/{name}");
     wait_for(&format!("{name} to be {version} in {cluster}"), || {
-        let live = fleet.drover(&["get", "objects", cluster, name, &object, "-o", "json"]);
+        let live = fleet.drover(&["get", "objects", cluster, name, &object, "--manifest"]);
         Ok(live.inspect_err(|error| eprintln!("{error:#}")).is_ok_and(|text| text.contains(version)))
     })
 }
