@@ -117,6 +117,10 @@ features! {
         level: 9, text: "`from`, and charts by `url` or `digest`",
         fields: ["Bundle.from", "Bundle.render.helm.url", "Bundle.render.helm.digest"]
     }
+    Prepull {
+        level: 9, rules: proto_model::prepull::APPLY_RULES, text: "`prepull`, `extraImages`",
+        fields: ["RolloutPolicy.waves.prepull", "Bundle.extraImages"]
+    }
     ChartUpdates { level: 9, text: "image policies that watch a chart", fields: ["ImagePolicy.chart"] }
     FolderBundles { level: 9, text: "`folders`", fields: ["Bundle.folders"] }
     Observers { level: 9, text: "rollouts that leave out spokes with `--observe`" }

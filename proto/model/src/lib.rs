@@ -30,6 +30,7 @@ pub mod object;
 pub mod object_list;
 pub mod object_tree;
 pub mod plural;
+pub mod prepull;
 pub mod printable;
 pub mod profile;
 pub mod protocol_text;

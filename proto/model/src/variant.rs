@@ -93,6 +93,9 @@ pub struct Settings {
     /// [`Self::replace_stuck_pods`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub replaces_stuck_pods: bool,
+    /// Unbound. Only the hub reads them; they are here so that they are promoted and rolled back with the objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extra_images: Vec<String>,
 }
 
 impl Settings {

@@ -54,11 +54,12 @@ pub(super) fn settings(item: &Declared<BundleSpec>, may: Option<&spec::May>) -> 
 }
 
 /// Settings that need a newer spoke. A variant gets those for Pods only if it has objects that they apply to.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LateSettings {
     skips_preflight: bool,
     restarts_on_any_change: bool,
     replaces_stuck_pods: bool,
+    extra_images: Vec<String>,
 }
 
 impl LateSettings {
@@ -72,6 +73,7 @@ impl LateSettings {
                 && has("", &["ConfigMap", "Secret"])
                 && has("apps", &["Deployment", "StatefulSet", "DaemonSet"]),
             replaces_stuck_pods: spec.replace_stuck_pods && has("apps", &["StatefulSet"]),
+            extra_images: spec.extra_images.clone(),
         }
     }
 
@@ -84,6 +86,10 @@ impl LateSettings {
         }
         if self.replaces_stuck_pods {
             settings.replace_stuck_pods();
+        }
+        if !self.extra_images.is_empty() {
+            settings.extra_images = self.extra_images;
+            settings.apply_rules = settings.apply_rules.max(Feature::Prepull.apply_rules());
         }
     }
 }

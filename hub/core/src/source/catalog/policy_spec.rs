@@ -127,6 +127,9 @@ pub struct Wave {
     /// Prometheus queries that must stay within bounds during the soak. A query without data holds the wave.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub metrics: Vec<MetricGate>,
+    /// Whether each cluster pulls the release's new images before its update, starting when the first wave has passed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prepull: bool,
 }
 
 impl Default for Wave {
@@ -141,6 +144,7 @@ impl Default for Wave {
             group_by: None,
             windows: None,
             metrics: Vec::new(),
+            prepull: false,
         }
     }
 }

@@ -152,6 +152,9 @@ pub struct BundleSpec {
     /// A bundle of the same source. This one then deploys only commits that the other has proven.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_from: Option<String>,
+    /// Images that no Pod template of the bundle names, such as those that an operator starts. They may use variables.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extra_images: Vec<String>,
 }
 
 /// Syntax of variable references.

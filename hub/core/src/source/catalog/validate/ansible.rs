@@ -14,7 +14,7 @@ use crate::source::selector::check_label;
 const FIELD: &str = "spec.render.ansible";
 
 /// Fields that apply only to Kubernetes objects, with the alternative if there is one.
-const KUBERNETES_ONLY: [(&str, &str); 21] = [
+const KUBERNETES_ONLY: [(&str, &str); 22] = [
     ("namespace", ""),
     ("patches", ""),
     ("ignore", ""),
@@ -26,6 +26,7 @@ const KUBERNETES_ONLY: [(&str, &str); 21] = [
     ("preflight", ""),
     ("report", ""),
     ("from", ""),
+    ("extraImages", ""),
     ("replaceStuckPods", ""),
     ("replaces", "; to rename a bundle without changing its hosts, drop its removalPlaybook first"),
     ("health", " and use render.ansible.healthPlaybook"),
