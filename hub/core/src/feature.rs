@@ -124,6 +124,10 @@ features! {
     ChartUpdates { level: 9, text: "image policies that watch a chart", fields: ["ImagePolicy.chart"] }
     FolderBundles { level: 9, text: "`folders`", fields: ["Bundle.folders"] }
     Observers { level: 9, text: "rollouts that leave out spokes with `--observe`" }
+    CutOffReverts {
+        level: 9, rules: proto_model::revert::APPLY_RULES, text: "`revertIfCutOff`",
+        fields: ["RolloutPolicy.revertIfCutOff"]
+    }
     Promotion { level: 9, text: "`promotedFrom`", fields: ["Bundle.promotedFrom"] }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
 }

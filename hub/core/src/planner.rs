@@ -111,6 +111,7 @@ fn bundle_plans<'a, 'b>(
         let mut plan = BundlePlan::new(name, bundle, members);
         let eligible = &plan.members.off_goal
             - barred_clusters(index, fleet, name, bundle)
+            - (index.clusters.older_than(bundle.required_rules()) & &plan.members.targeted)
             - plan.members.unsupported(&index.clusters);
         plan.removals = cache.for_clusters(name, bundle, &eligible & &plan.members.with_removals);
         let with_removals: RoaringBitmap = plan.removals.keys().copied().collect();

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::revert::RevertPermit;
 use crate::stored::is_default;
 use crate::{Digest, GroupKind, Variables};
 
@@ -79,10 +80,13 @@ pub struct Permit {
     /// On bundle removal, leave the objects in the cluster without an owner.
     #[serde(default, skip_serializing_if = "is_default")]
     pub orphan: bool,
+    /// Lets the spoke undo the assignment by itself, and delete the objects that it created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revert: Option<Box<RevertPermit>>,
 }
 
 impl Permit {
-    /// Combines two permits, adding up their deletion counts.
+    /// Combines two permits, adding up their deletion counts. The terms of a revert stay those of `self`.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
         Self {
@@ -90,6 +94,7 @@ impl Permit {
             protected: self.protected.union(&other.protected).cloned().collect(),
             confirmed: self.confirmed || other.confirmed,
             orphan: self.orphan || other.orphan,
+            revert: self.revert.clone(),
         }
     }
 }
@@ -132,6 +137,12 @@ pub struct Assignment {
 }
 
 impl Assignment {
+    /// Whether both have the same variant and variables, whatever they permit.
+    #[must_use]
+    pub fn runs_same_as(&self, other: &Self) -> bool {
+        self.variant == other.variant && self.variables == other.variables
+    }
+
     /// Two assignments have the same content exactly when their digests are equal.
     #[must_use]
     pub fn digest(&self) -> Digest {
@@ -150,6 +161,12 @@ pub enum Entry {
 }
 
 impl Entry {
+    /// `None` for a removal.
+    #[must_use]
+    pub fn assignment(&self) -> Option<&Assignment> {
+        if let Self::Run(assignment) = self { Some(assignment) } else { None }
+    }
+
     #[must_use]
     pub fn digest(&self) -> Digest {
         match self {

@@ -39,6 +39,7 @@ pub mod replica_token;
 pub mod report;
 pub mod restart;
 pub mod resume;
+pub mod revert;
 pub mod stored;
 pub mod supplied;
 pub mod suspend;

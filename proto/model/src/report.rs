@@ -104,6 +104,10 @@ status_enum! {
         SuspendedLocally,
         /// The bundle was suspended with `drover suspend`.
         SuspendedAtHub,
+        /// The change is applied and Healthy, and waits for a new connection to the hub, because of `revertIfCutOff`.
+        Unconfirmed,
+        /// The spoke has given up the change, because it could not connect to the hub afterwards.
+        CutOff,
     }
 }
 
@@ -187,6 +191,11 @@ impl Report {
     #[must_use]
     pub fn has_crashing_update(&self) -> bool {
         self.problems.iter().any(|problem| problem.is_crashing_update)
+    }
+
+    #[must_use]
+    pub fn has_reason(&self, reason: ProblemReason) -> bool {
+        self.problems.iter().any(|problem| problem.reason == Some(reason))
     }
 
     /// Used to avoid sending the same report twice.

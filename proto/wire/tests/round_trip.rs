@@ -51,8 +51,14 @@ fn group_kind() -> impl Strategy<Value = GroupKind> {
 }
 
 fn permit() -> impl Strategy<Value = Permit> {
-    (any::<u64>(), btree_set(group_kind(), 0..3), any::<bool>(), any::<bool>())
-        .prop_map(|(deletions, protected, confirmed, orphan)| Permit { deletions, protected, confirmed, orphan })
+    let revert = (any::<u64>(), any::<u64>(), btree_set("[A-Z][a-z.]{1,12}", 0..3)).prop_map(
+        |(after_secs, attempt, protected_kinds)| {
+            Box::new(proto_model::revert::RevertPermit { after_secs, attempt, protected_kinds })
+        },
+    );
+    (any::<u64>(), btree_set(group_kind(), 0..3), any::<bool>(), any::<bool>(), proptest::option::of(revert)).prop_map(
+        |(deletions, protected, confirmed, orphan, revert)| Permit { deletions, protected, confirmed, orphan, revert },
+    )
 }
 
 fn value() -> impl Strategy<Value = Value> {

@@ -29,8 +29,12 @@ const BODY_FIRST: u8 = 4;
 
 pub(crate) fn header() -> Delta {
     let values = [("a", Value::Text("x".into())), ("n", Value::Number("1.10".into())), ("on", Value::Bool(true))];
-    let permit =
-        Permit { deletions: 5, protected: [GroupKind::of("v1", "Namespace")].into(), confirmed: true, orphan: false };
+    let permit = Permit {
+        deletions: 5,
+        protected: [GroupKind::of("v1", "Namespace")].into(),
+        confirmed: true,
+        ..Permit::default()
+    };
     let variables = values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     let run = Assignment { variant: Digest::of(b"variant"), variables, permit: permit.clone(), rules: RULES };
     Delta {

@@ -149,7 +149,9 @@ fn consequence(action: Action, rollout: &RolloutDetails) -> &'static str {
         {
             "The release that was rolled back is deployed again, from the first wave."
         }
-        (Action::Retry, _) => "The failed clusters get a new deadline to become healthy.",
+        (Action::Retry, _) => {
+            "The failed clusters get a new deadline to become healthy. Those that reverted the release apply it again."
+        }
         (Action::RollBack, _) => {
             "The clusters return to the earlier release without soak times, windows or approvals. The bundle then \
              ignores new commits until you unpin it."

@@ -128,6 +128,9 @@ pub struct Bundle {
     /// Clusters that report that an update keeps crashing.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub crashing: Bits,
+    /// Clusters that report that they have undone their assignment, because it cut them off.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub reverted: Bits,
     /// Clusters that have not carried out their approved deletions yet.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub deleting: Bits,
@@ -216,6 +219,7 @@ impl Bundle {
         self.drifted.0.remove(cluster);
         self.suspended.0.remove(cluster);
         self.crashing.0.remove(cluster);
+        self.reverted.0.remove(cluster);
     }
 
     /// Records that the bundle is gone from a cluster. The goal stays, because Git may have added the cluster again.
@@ -252,7 +256,7 @@ impl Bundle {
             // Cleared above.
             goal: _, queued: _, assigned: _, removing: _, unconfirmed: _, confirmed: _, permits: _, transferring: _,
             discovered: _, sync: _, health: _, drifted: _, suspended: _, crashing: _, installed: _, missed: _,
-            unproven: _, unrestored: _, deleting: _, commits: _, held: _, approved: _, applied: _, stage: _,
+            unproven: _, unrestored: _, deleting: _, commits: _, held: _, approved: _, applied: _, stage: _, reverted: _,
             // Updated at the end of the entry.
             frozen: _,
             // Records of rollouts, which keep naming the cluster.
@@ -306,8 +310,9 @@ impl Bundle {
             self.deleting.0.remove(cluster);
         }
         self.update_unrestored(cluster);
-        let sets = [&mut self.drifted, &mut self.suspended, &mut self.installed, &mut self.crashing];
-        for (flag, bits) in [1, 2, 4, 8].into_iter().zip(sets) {
+        let sets =
+            [&mut self.drifted, &mut self.suspended, &mut self.installed, &mut self.crashing, &mut self.reverted];
+        for (flag, bits) in [1, 2, 4, 8, 16].into_iter().zip(sets) {
             if flags & flag != 0 {
                 bits.0.insert(cluster);
             }
@@ -498,7 +503,7 @@ impl Bundle {
         let flag = |bits: &Bits, flag| if bits.contains(cluster) { flag } else { 0 };
         let flags =
             flag(&self.drifted, 1) | flag(&self.suspended, 2) | flag(&self.installed, 4) | flag(&self.crashing, 8);
-        Observed(self.sync(cluster), self.health(cluster), flags)
+        Observed(self.sync(cluster), self.health(cluster), flags | flag(&self.reverted, 16))
     }
 }
 

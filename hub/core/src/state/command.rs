@@ -470,7 +470,7 @@ pub struct Observation {
 pub struct Observed(
     pub Sync,
     pub Health,
-    /// Flags: 1 drifted, 2 suspended, 4 installed; from level 9, 8 an update keeps crashing.
+    /// Flags: 1 drifted, 2 suspended, 4 installed; from level 9, 8 an update keeps crashing, 16 reverted.
     pub u8,
 );
 

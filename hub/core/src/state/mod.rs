@@ -44,6 +44,7 @@ mod recovery;
 mod relapses;
 mod replica_tokens;
 mod results;
+mod reverts;
 mod revisions;
 mod rollback;
 mod rollback_target;

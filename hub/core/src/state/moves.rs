@@ -55,6 +55,7 @@ impl Fleet {
                 bundle.deleting.0.insert(number);
             }
             bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, at);
+            self.grant_revert(&mut bundle, number, cluster.generation + 1);
             if moves.transfers.contains(number) {
                 bundle.transferring.0.insert(number);
             }
@@ -102,6 +103,7 @@ impl Fleet {
                 } else {
                     continue;
                 }
+                self.grant_revert(bundle, number, generation);
                 assigned.insert(number);
             }
         }

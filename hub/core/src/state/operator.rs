@@ -11,7 +11,7 @@ use super::{Audit, CommandOutput, Fleet, Refused, Request, TokenState, held, hel
 use crate::feature::Feature;
 use crate::limits;
 use crate::source::selector::check_label;
-use crate::state::command::{OperatorAction, OperatorRequest, Token};
+use crate::state::command::{OperatorAction, OperatorRequest, RolloutAction, Token};
 use crate::state::rollout::Attribution;
 
 impl Fleet {
@@ -214,7 +214,12 @@ impl Fleet {
             }
             OperatorAction::Rollout { bundle, goal, action } => {
                 let by = Attribution { actor: request.actor.clone(), reason: request.reason.clone() };
-                let done = self.apply_rollout_action(bundle, *goal, action, by)?;
+                let done = match action {
+                    RolloutAction::Retry { cluster } => {
+                        self.retry_rollout((bundle, *goal), cluster.as_ref(), by, moved)?
+                    }
+                    _ => self.apply_rollout_action(bundle, *goal, action, by)?,
+                };
                 // The action may have brought the bundle to its goal, which activates the goal's guard.
                 self.tidy_bundle(bundle);
                 Ok(done)

@@ -6,6 +6,7 @@ mod freeze_tests;
 mod notification_tests;
 mod observer_tests;
 mod promotion_tests;
+mod revert_tests;
 mod rollback_tests;
 mod withheld_tests;
 

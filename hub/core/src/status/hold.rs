@@ -285,7 +285,8 @@ fn of_old_spoke(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBund
     let number = target.record.number;
     let is_connected = target.connection.is_some_and(|one| one.connected);
     let goal = fleet.goal(target.bundle, number).filter(|_| is_connected && !target.bundle.has_goal(number))?;
-    let required = guard::unsupported_rules(fleet, replica, number, &goal.variant)?;
+    let for_policy = Some(target.bundle.required_rules()).filter(|rules| *rules > target.record.supported_rules());
+    let required = guard::unsupported_rules(fleet, replica, number, &goal.variant).max(for_policy)?;
     let next_step = if !fleet.supports(Feature::SpokeRules) {
         "finish upgrading the hub replicas, then upgrade drover-spoke in this cluster".to_owned()
     } else {

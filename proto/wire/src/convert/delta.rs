@@ -7,6 +7,7 @@ use bytes::Bytes;
 use proto_model::assign::Entry;
 use proto_model::delta::{BodyPart, Delta, VariantPart};
 use proto_model::name::check_full_bundle;
+use proto_model::revert::RevertPermit;
 use proto_model::{Assignment, Digest, GroupKind, Permit, Value, Variables};
 
 use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
@@ -139,9 +140,12 @@ fn read_variables(variables: Vec<msg::Variable>) -> Result<Variables, WireError>
 
 impl From<&Permit> for msg::Permit {
     fn from(permit: &Permit) -> Self {
-        let Permit { deletions, protected, confirmed, orphan } = permit;
+        let Permit { deletions, protected, confirmed, orphan, revert } = permit;
+        let revert = revert.as_deref().cloned().map(|RevertPermit { after_secs, attempt, protected_kinds }| {
+            msg::RevertPermit { after_secs, attempt, protected_kinds: protected_kinds.into_iter().collect() }
+        });
         let protected = protected.iter().map(Into::into).collect();
-        Self { deletions: *deletions, protected, confirmed: *confirmed, orphan: *orphan }
+        Self { deletions: *deletions, protected, confirmed: *confirmed, orphan: *orphan, revert }
     }
 }
 
@@ -157,7 +161,10 @@ impl TryFrom<msg::Permit> for Permit {
                 return Err(WireError::Duplicate { field: "permit.protected", name });
             }
         }
-        Ok(Self { deletions: permit.deletions, protected, confirmed: permit.confirmed, orphan: permit.orphan })
+        let revert = permit.revert.map(|msg::RevertPermit { after_secs, attempt, protected_kinds }| {
+            Box::new(RevertPermit { after_secs, attempt, protected_kinds: protected_kinds.into_iter().collect() })
+        });
+        Ok(Self { deletions: permit.deletions, protected, confirmed: permit.confirmed, orphan: permit.orphan, revert })
     }
 }
 

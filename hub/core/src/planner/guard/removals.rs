@@ -94,6 +94,7 @@ impl Removals {
             // Safe to set, because the guard holds such a move until it is approved.
             confirmed: self.confirms > 0,
             orphan: self.orphans,
+            revert: None,
         }
     }
 

@@ -41,6 +41,10 @@ pub struct RolloutPolicySpec {
     /// first installation, and Pods that cannot start, have until the deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash_grace: Option<DurationSpec>,
+    /// Makes a site undo a change by itself if it cannot open a new connection to the hub for this long afterwards. Off by
+    /// default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revert_if_cut_off: Option<DurationSpec>,
 }
 
 impl Default for RolloutPolicySpec {
@@ -62,6 +66,7 @@ impl RolloutPolicySpec {
             guard: GuardSpec::default(),
             prometheus: None,
             crash_grace: None,
+            revert_if_cut_off: None,
         }
     }
 
@@ -78,7 +83,8 @@ impl RolloutPolicySpec {
     /// Whether the policy is a single wave with default settings, which updates all clusters at once, connected or not.
     #[must_use]
     pub fn is_all_at_once(&self) -> bool {
-        self.waves == [Wave::default()]
+        // A revert needs a rollout, which fails and can be retried.
+        self.waves == [Wave::default()] && self.revert_if_cut_off.is_none()
     }
 
     #[must_use]

@@ -7,6 +7,7 @@ mod from;
 mod metric_gates;
 mod overrides;
 mod report;
+mod revert;
 
 use std::collections::BTreeMap;
 
@@ -191,6 +192,9 @@ pub(super) fn policy(item: &Declared<RolloutPolicySpec>, out: &mut Vec<Finding>)
         }
     }
     metric_gates::check(spec, &mut findings);
+    if let Err(message) = revert::check(spec) {
+        findings.defect("spec.revertIfCutOff", message);
+    }
 }
 
 pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {

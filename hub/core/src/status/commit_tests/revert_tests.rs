@@ -1,0 +1,61 @@
+//! Tests rollouts with `revertIfCutOff`.
+
+use super::*;
+
+/// Commit 2 has reached the canary. The spoke of `c` is too old.
+fn rolling_out(on_failure: &str) -> Hub {
+    let mut hub = Hub::new();
+    for name in ["a", "b"] {
+        hub.fleet.clusters.get_mut(name).unwrap().apply_rules = Some(proto_model::revert::APPLY_RULES);
+    }
+    hub.waves("", "", &format!(r#", "revertIfCutOff": "10m", "onFailure": "{on_failure}""#)).commit(2, "two");
+    hub
+}
+
+fn revert(hub: &mut Hub) -> &mut Hub {
+    hub.report_with("a", WEB, (Sync::Failed, Health::Unknown), |report| {
+        report.problems[0].reason = Some(proto_model::ProblemReason::CutOff);
+    })
+}
+
+fn attempt(hub: &Hub) -> Option<u64> {
+    hub.fleet.bundles[WEB].permit(0).revert.map(|terms| terms.attempt)
+}
+
+#[track_caller]
+fn assert_assigned(hub: &Hub, contents: [&str; 3], failed: u64) {
+    let bundle = &hub.fleet.bundles[WEB];
+    assert_eq!([0, 1, 2].map(|cluster| hub.fleet.assigned(bundle, cluster).unwrap()), contents.map(pair));
+    assert_eq!(bundle.rollout.as_ref().unwrap().failed.0.len(), failed);
+}
+
+#[test]
+fn revert_stops_the_wave_until_a_retry_and_old_spokes_are_held() {
+    let mut hub = rolling_out("pause");
+    let first = attempt(&hub).unwrap();
+    for retries in 0..2 {
+        assert_assigned(revert(&mut hub), ["two", "one", "one"], 1);
+        assert_eq!(attempt(hub.advance(60).publish(3)), Some(first + retries));
+        assert_assigned(hub.act(RolloutAction::Retry { cluster: None }), ["two", "one", "one"], 0);
+        assert_eq!(attempt(&hub), Some(hub.fleet.clusters["a"].generation));
+    }
+    assert_assigned(hub.settle(), ["two", "two", "one"], 0);
+    let views = clusters(&hub.fleet, &hub.replica, &[], &[]).into_iter().flat_map(|cluster| cluster.bundles);
+    let holds: Vec<_> = views.map(|view| view.hold.map(|hold| hold.kind)).collect();
+    assert_eq!(holds, [None, None, Some(HoldKind::SpokeTooOld)]);
+}
+
+#[test]
+fn rollback_cannot_be_reverted() {
+    let mut hub = rolling_out("rollback");
+    assert_assigned(revert(&mut hub), ["one"; 3], 0);
+    assert_eq!(attempt(&hub), None);
+}
+
+#[test]
+fn retry_reaches_a_site_that_reverted_in_an_earlier_rollout() {
+    let mut hub = rolling_out("continue");
+    revert(&mut hub).healthy("b").overrides.insert("b", "three");
+    let first = attempt(hub.publish(3).healthy("b"));
+    assert!(attempt(hub.act(RolloutAction::Retry { cluster: Some("a".into()) })) > first);
+}
