@@ -5,6 +5,7 @@
 //! | `Lifecycle` | the Lease and load state, and with them the permission to write |
 //! | `HubSession` | the stream to the hub |
 //! | `LedgerStore` | the ledger and its writes |
+//! | `Confirmations` | the timers and probes of `revertIfCutOff` |
 //! | `SuspensionManager` | suspension deadlines and unconfirmed requests |
 //! | `Reconciler` or `HostReconciler` | the Kubernetes objects or the playbook runs of all bundles |
 //! | or `Observer` | nothing: it stands in for `Reconciler` under `--observe` |
@@ -20,11 +21,12 @@ use proto_model::suspend;
 use crate::age_keys::AgeKeys;
 pub use crate::backend::DiffPolicy;
 use crate::backend::{Backend, Env, Loaded, start_query};
+use crate::confirmation::Confirmations;
 use crate::context::Context;
 pub use crate::effect::{Effect, Event, Now};
 use crate::hosts::HostReconciler;
 use crate::ledger::suspension::{CLUSTER, SuspensionRequest};
-use crate::ledger_store::{LedgerStore, WriteKind, WriteResult};
+use crate::ledger_store::{Commit, LedgerStore, WriteKind, WriteResult};
 use crate::lifecycle::Lifecycle;
 use crate::limits;
 use crate::observer::Observer;
@@ -38,6 +40,7 @@ use crate::status::overview::{self, resolve_bundle_name};
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
 use crate::status::statistics::Statistics;
+use crate::status::trial;
 use crate::suspension::{self, SuspensionChange, SuspensionManager};
 
 #[derive(Default)]
@@ -50,6 +53,7 @@ pub struct Agent {
     lifecycle: Lifecycle,
     session: HubSession,
     store: LedgerStore,
+    confirmations: Confirmations,
     suspensions: SuspensionManager,
     reconciler: Box<dyn Backend>,
     recorder: EventRecorder,
@@ -207,6 +211,9 @@ impl Agent {
             Event::Disconnected => self.session.set_connected(false),
             Event::Hub(message) => self.on_hub_message(message),
             Event::Receiving => self.session.on_receiving(self.cx.now()),
+            Event::Probed { id, result } => {
+                self.confirmations.on_probed(id, result, self.session.is_established(), self.cx.now());
+            }
             Event::Stored { token, result } => self.on_stored(token, result),
             Event::Done { id, outcome } => self.with_backend(|backend, env| backend.on_response(env, id, outcome)),
             Event::Observed(event) => self.with_backend(|backend, env| backend.on_watch_event(env, event)),
@@ -233,6 +240,7 @@ impl Agent {
         self.on_suspensions_changed(expired);
         self.with_backend(|backend, env| backend.reconcile(env));
         self.session.request_missing_parts(&mut self.cx);
+        self.poll_confirmations();
         self.write_ledger();
         self.reconciler.update_watches(&mut self.cx);
 
@@ -264,6 +272,7 @@ impl Agent {
             self.reconciler.next_wake(ledger),
             self.store.next_wake(&self.lifecycle, self.reconciler.inventories_due_at()),
             self.session.next_wake(&self.store),
+            self.confirmations.next_wake().filter(|_| self.lifecycle.may_act()),
             self.suspensions.next_wake(ledger, self.cx.time()),
             self.recorder.next_wake(&self.lifecycle),
             self.publisher.next_wake(&self.lifecycle, ledger),
@@ -314,6 +323,7 @@ impl Agent {
             Ok(()) => {
                 self.lifecycle.finish_load(cluster_uid, &self.store.ledger().cluster_uid);
                 self.session.on_ledger_loaded();
+                self.confirmations = Confirmations::default();
                 self.suspensions = SuspensionManager::default();
             }
             Err(error) => {
@@ -364,6 +374,21 @@ impl Agent {
         self.session.resume(&mut self.cx, &mut self.store, |name| self.reconciler.prune_policies(name));
     }
 
+    fn poll_confirmations(&mut self) {
+        if self.lifecycle.may_act() && !self.reconciler.is_observing() {
+            let has_session = self.session.is_established();
+            self.confirmations.poll(&mut self.cx, &mut self.store, self.reconciler.as_ref(), has_session);
+        }
+    }
+
+    fn record_reverts(&mut self, commit: &Commit) {
+        for name in commit.changed.iter().filter(|_| commit.session.is_none()) {
+            if let Some(message) = self.store.ledger().trials.get(name).and_then(trial::failure) {
+                self.record_event(name, EventReason::CUT_OFF, &format!("{name}: {message}"));
+            }
+        }
+    }
+
     fn write_ledger(&mut self) {
         let now = self.cx.now();
         let Some(kind) = self.store.next_write(&self.lifecycle, now, || self.reconciler.allows_commit()) else {
@@ -386,6 +411,8 @@ impl Agent {
         match &result {
             WriteResult::Committed(commit) => {
                 self.reconciler.on_commit(self.store.ledger(), commit, now);
+                self.confirmations.on_commit(commit);
+                self.record_reverts(commit);
                 self.session.on_commit(&mut self.cx, &mut self.store, commit);
             }
             WriteResult::Rejected { session, generation, message } => {

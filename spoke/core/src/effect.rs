@@ -60,6 +60,11 @@ pub enum Event {
         token: u64,
         result: QueryResult,
     },
+    /// Response to [`Effect::Probe`], with the cause of a failure.
+    Probed {
+        id: u64,
+        result: Result<(), String>,
+    },
     /// A watch event.
     Observed(Observation),
     /// A local operator asks to suspend or resume reconciliation.
@@ -83,6 +88,8 @@ pub enum Effect {
     /// Send a message to the hub, or drop it if there is no stream. Reports for one bundle may be coalesced to the newest; all
     /// other messages keep their order.
     Send(ToHub),
+    /// Resolve the hub's name, open a new connection to it and close that again. The stream stays open.
+    Probe { id: u64 },
     /// Write durably to the ledger.
     Store { token: u64, write: Write },
     /// Send a request to the API server.

@@ -9,6 +9,7 @@ pub mod hosts;
 pub mod inventory;
 pub mod pack;
 pub mod suspension;
+pub mod trial;
 
 use std::collections::BTreeMap;
 
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ledger::pack::Content;
 use crate::ledger::suspension::{CLUSTER, Origin, Suspension, Suspensions};
+use crate::ledger::trial::Trial;
 
 pub const ROOT_KEY: &str = "ledger";
 
@@ -51,8 +53,9 @@ pub struct Ledger {
     pub session_token: Vec<u8>,
     /// The cluster in which the ledger was written; empty until the first session.
     pub cluster_uid: String,
-    /// Keyed by full bundle name.
+    /// What runs, by full bundle name. After a revert, that differs from [`Self::assigned`].
     pub entries: BTreeMap<String, Entry>,
+    pub trials: BTreeMap<String, Trial>,
     /// Entries whose pack is missing or corrupt. They are not reconciled, but stay in the stored root so that one fence never
     /// stands for two different sets of entries. The hub may resend them under the same fence.
     pub lost: BTreeMap<String, Entry>,
@@ -83,6 +86,8 @@ struct Root {
     hub_suspensions: Suspensions,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_whole: bool,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    trials: BTreeMap<String, Trial>,
 }
 
 #[derive(Deserialize)]
@@ -99,7 +104,8 @@ impl Ledger {
             fence_mac: self.fence_mac.clone(),
             session_token: self.session_token.clone(),
             cluster_uid: self.cluster_uid.clone(),
-            entries: self.all_entries(),
+            entries: self.with_lost(self.entries.clone()),
+            trials: self.trials.clone(),
             suspensions: self.suspensions.clone(),
             hub_suspensions: self.hub_suspensions.clone(),
             is_whole: self.has_complete_inventories,
@@ -120,6 +126,7 @@ impl Ledger {
             session_token: root.session_token,
             cluster_uid: root.cluster_uid,
             entries: root.entries,
+            trials: root.trials,
             lost: BTreeMap::new(),
             suspensions: root.suspensions,
             hub_suspensions: root.hub_suspensions,
@@ -136,10 +143,10 @@ impl Ledger {
         self.has_complete_inventories = from.has_complete_inventories;
     }
 
-    /// The digest of the entries, excluding lost ones.
+    /// The digest of the assigned entries, excluding lost ones.
     #[must_use]
     pub fn root(&self) -> Digest {
-        root(&self.entries)
+        root(&self.assigned())
     }
 
     /// Moves entries without content to `lost`, so that the hub resends them.
@@ -152,27 +159,31 @@ impl Ledger {
     /// The digest of the entries including lost ones; `None` if none is lost.
     #[must_use]
     pub fn root_with_lost(&self) -> Option<Digest> {
-        (!self.lost.is_empty()).then(|| root(&self.all_entries()))
+        (!self.lost.is_empty()).then(|| root(&self.with_lost(self.assigned())))
     }
 
-    fn all_entries(&self) -> BTreeMap<String, Entry> {
+    fn with_lost(&self, entries: BTreeMap<String, Entry>) -> BTreeMap<String, Entry> {
         let lost = self.lost.iter().map(|(name, entry)| (name.clone(), entry.clone()));
-        self.entries.clone().into_iter().chain(lost).collect()
+        entries.into_iter().chain(lost).collect()
     }
 
     /// The digest and variant of each entry, from which the hub computes a delta.
     #[must_use]
     pub fn holding(&self) -> BTreeMap<String, HeldEntry> {
         let held = |entry: &Entry| HeldEntry { digest: entry.digest(), variant: variant(entry) };
-        self.entries.iter().map(|(name, entry)| (name.clone(), held(entry))).collect()
+        self.assigned().into_iter().map(|(name, entry)| (name, held(&entry))).collect()
     }
 
     /// The keys of all packs that the root references, including lost ones.
     pub fn pack_keys(&self) -> impl Iterator<Item = String> + '_ {
-        self.entries
-            .iter()
-            .chain(&self.lost)
-            .filter_map(|(name, entry)| variant(entry).map(|digest| Content::key(name, &digest)))
+        self.packs().map(|(name, digest)| Content::key(name, &digest))
+    }
+
+    /// The bundle and variant of each of those packs.
+    pub(crate) fn packs(&self) -> impl Iterator<Item = (&String, Digest)> {
+        let running = self.entries.iter().chain(&self.lost).filter_map(|(name, entry)| Some((name, variant(entry)?)));
+        let spare = self.trials.iter().filter_map(|(name, trial)| Some((name, trial.spare_variant()?)));
+        running.chain(spare.filter(|(name, digest)| self.entries.get(*name).and_then(variant) != Some(*digest)))
     }
 
     /// Whether the bundle has an assignment, as opposed to a removal or no entry.
@@ -243,6 +254,7 @@ mod tests {
                 ("main/web".into(), Entry::Run(assignment)),
                 ("main/old".into(), Entry::Remove(Permit::default())),
             ]),
+            trials: BTreeMap::new(),
             lost: BTreeMap::new(),
             suspensions: Suspensions::new(),
             hub_suspensions: Suspensions::new(),

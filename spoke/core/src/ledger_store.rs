@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::delta::Delta;
 use proto_model::variant::Settings;
-use proto_model::{Fence, limits};
+use proto_model::{Digest, Fence, limits};
 
 use super::ledger::inventory::Inventory;
 use super::ledger::pack::Content;
@@ -64,8 +64,8 @@ pub(crate) enum WriteResult {
 
 /// Describes a change that has just become durable and replaced the previous ledger.
 pub(crate) struct Commit {
-    /// The session that delivered the change. Only that session acknowledges it.
-    pub(crate) session: u64,
+    /// The session that delivered the change. Only that session acknowledges it. `None` for a step of a trial.
+    pub(crate) session: Option<u64>,
     pub(crate) previous: Ledger,
     /// Bundles whose entry is new or different.
     pub(crate) changed: BTreeSet<String>,
@@ -76,13 +76,13 @@ pub(crate) struct Commit {
 }
 
 /// A completely received change that is not durable yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct PendingChange {
     ledger: Ledger,
     new_contents: ContentByBundle,
     changed: BTreeSet<String>,
     forgotten: Vec<String>,
-    session: u64,
+    session: Option<u64>,
     /// An earlier attempt failed in a way that may have written the root.
     may_be_durable: bool,
     /// Set if an earlier attempt ran out of space.
@@ -101,6 +101,8 @@ struct WriteInFlight {
 pub(crate) struct LedgerStore {
     ledger: Ledger,
     contents: ContentByBundle,
+    /// The content that trials keep, and that does not run.
+    spare: ContentByBundle,
     last_token: u64,
     in_flight: Option<WriteInFlight>,
     pending: Option<PendingChange>,
@@ -126,12 +128,15 @@ impl LedgerStore {
         records: &BTreeMap<String, Vec<u8>>,
     ) -> Result<BTreeMap<String, Inventory>, UnreadableRecord> {
         let mut ledger = records.get(ROOT_KEY).map(|bytes| Ledger::decode(bytes)).transpose()?.unwrap_or_default();
-        let read_pack = |(name, entry): (&String, _)| {
-            let variant = super::ledger::variant(entry)?;
+        let read_pack = |(name, variant): (&String, Digest)| {
             let content = Content::decode(records.get(&Content::key(name, &variant))?, name).ok()?;
             (content.digest() == variant).then(|| (name.clone(), content))
         };
-        let contents: ContentByBundle = ledger.entries.iter().filter_map(read_pack).collect();
+        let packs: Vec<(String, Content)> = ledger.packs().filter_map(read_pack).collect();
+        ledger.drop_lost_fallbacks(|bundle, variant| {
+            packs.iter().any(|(name, content)| name == bundle && content.digest() == *variant)
+        });
+        let (contents, spare) = select_contents(&ledger, packs);
         ledger.mark_lost(|name, _| contents.contains_key(name));
         let mut inventories = BTreeMap::new();
         for (key, bytes) in records {
@@ -147,6 +152,7 @@ impl LedgerStore {
             durable_session_token: ledger.session_token.clone(),
             ledger,
             contents,
+            spare,
             // Tokens keep counting so that late responses match nothing, and a reload does not reset the backoff.
             last_token: self.last_token,
             retry: self.retry.take(),
@@ -162,6 +168,10 @@ impl LedgerStore {
     /// The content of each assigned bundle.
     pub(crate) fn contents(&self) -> &ContentByBundle {
         &self.contents
+    }
+
+    pub(crate) fn spare_contents(&self) -> impl Iterator<Item = &Content> {
+        self.spare.values()
     }
 
     pub(crate) fn settings(&self, bundle: &str) -> Option<&Settings> {
@@ -242,9 +252,16 @@ impl LedgerStore {
         changed: BTreeSet<String>,
         forgotten: Vec<String>,
     ) {
-        let (may_be_durable, rejection) = (false, None);
+        let (session, may_be_durable, rejection) = (Some(session), false, None);
         self.pending =
             Some(PendingChange { ledger, new_contents, changed, forgotten, session, may_be_durable, rejection });
+    }
+
+    /// Queues a step of trials. A revert changes what runs, so it is written like a change from the hub.
+    pub(crate) fn stage_trials(&mut self, ledger: Ledger) {
+        let changed = ledger.entries.iter().filter(|(name, entry)| self.ledger.entries.get(*name) != Some(*entry));
+        let changed = changed.map(|(name, _)| name.clone()).collect();
+        self.pending = Some(PendingChange { ledger, changed, ..PendingChange::default() });
     }
 
     pub(crate) fn is_deferred(&self, delta: &Delta) -> bool {
@@ -259,7 +276,7 @@ impl LedgerStore {
         if let Some(rejection) = rejection.filter(|rejection| rejection.retry_at > now) {
             return Err(rejection.message.clone());
         }
-        self.pending = self.deferred.take().map(|change| PendingChange { session, ..change });
+        self.pending = self.deferred.take().map(|change| PendingChange { session: Some(session), ..change });
         Ok(())
     }
 
@@ -308,7 +325,8 @@ impl LedgerStore {
         let (mut write, mut garbage) = (inventories, Vec::new());
         match kind {
             WriteKind::Everything => {
-                write.puts = self.contents.iter().map(pack).chain(write.puts).chain([root(&self.ledger)]).collect();
+                let packs = self.contents.iter().chain(&self.spare).map(pack);
+                write.puts = packs.chain(write.puts).chain([root(&self.ledger)]).collect();
             }
             WriteKind::Garbage => {
                 garbage = std::mem::take(&mut self.garbage);
@@ -317,6 +335,9 @@ impl LedgerStore {
             WriteKind::Change => {
                 let Some(change) = &mut self.pending else { return };
                 change.ledger.copy_local_state(&self.ledger);
+                if change.session.is_some() {
+                    change.ledger.continue_trials(&self.ledger);
+                }
                 write.puts = change.new_contents.iter().map(pack).chain([root(&change.ledger)]).collect();
                 let kept: BTreeSet<String> = change.ledger.pack_keys().collect();
                 let empty = change.forgotten.iter().filter(|name| !owns_objects(name)).map(|name| Inventory::key(name));
@@ -368,8 +389,10 @@ impl LedgerStore {
         // Suspensions and the session token may have changed during the write.
         self.ledger.copy_local_state(&previous);
         self.contents.retain(|name, _| !forgotten.contains(name));
-        self.contents.extend(new_contents);
-        let removed_contents = self.contents.extract_if(.., |name, _| !self.ledger.is_assigned(name)).collect();
+        let is_removed = |name: &str| !self.ledger.is_assigned(name) && !self.ledger.trials.contains_key(name);
+        let removed_contents = self.contents.extract_if(.., |name, _| is_removed(name)).collect();
+        let all = [std::mem::take(&mut self.contents), std::mem::take(&mut self.spare), new_contents];
+        (self.contents, self.spare) = select_contents(&self.ledger, all.into_iter().flatten());
         Commit { session, previous, changed, forgotten, removed_contents }
     }
 
@@ -382,7 +405,7 @@ impl LedgerStore {
     ) -> WriteResult {
         let is_out_of_space = matches!(failure.reason, Reason::NoRoom | Reason::Quota);
         if let Some(mut change) = self.pending.take_if(|_| write.kind == WriteKind::Change) {
-            if is_out_of_space && !change.may_be_durable {
+            if let Some(session) = change.session.filter(|_| is_out_of_space && !change.may_be_durable) {
                 let mut rejection = RetryState::failed(
                     change.rejection.as_ref(),
                     Operation::Apply,
@@ -392,12 +415,11 @@ impl LedgerStore {
                 );
                 // The hub resends once immediately and then every `NACK_RETRY_SECS`. Half that interval skips only the first resend.
                 rejection.retry_at = now + limits::NACK_RETRY_SECS * 500;
-                let (session, generation, message) =
-                    (change.session, change.ledger.fence.generation, rejection.message.clone());
+                let (generation, message) = (change.ledger.fence.generation, rejection.message.clone());
                 self.deferred = Some(PendingChange { rejection: Some(rejection), ..change });
                 return WriteResult::Rejected { session, generation, message };
             }
-            if is_out_of_space {
+            if is_out_of_space && change.session.is_some() {
                 // Only a reload can show whether the earlier attempt wrote the root.
                 lifecycle.mark_stale();
             }
@@ -423,4 +445,20 @@ impl LedgerStore {
         let may_write = !self.is_writing() && lifecycle.owns_ledger();
         self.retry.as_ref().map(|retry| retry.retry_at).or(inventories_due).filter(|_| may_write)
     }
+}
+
+/// Splits packs into those that run and those that a trial keeps, and drops the others.
+fn select_contents(
+    ledger: &Ledger,
+    packs: impl IntoIterator<Item = (String, Content)>,
+) -> (ContentByBundle, ContentByBundle) {
+    let (mut running, mut spare) = (ContentByBundle::new(), ContentByBundle::new());
+    for (name, content) in packs {
+        if ledger.entries.get(&name).and_then(super::ledger::variant) == Some(content.digest()) {
+            running.insert(name, content);
+        } else if ledger.trials.get(&name).is_some_and(|trial| trial.spare_variant() == Some(content.digest())) {
+            spare.insert(name, content);
+        }
+    }
+    (running, spare)
 }

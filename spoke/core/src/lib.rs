@@ -6,6 +6,7 @@ mod age_keys;
 pub mod agent;
 mod backend;
 pub mod compare;
+mod confirmation;
 mod context;
 pub mod dry_run;
 mod effect;

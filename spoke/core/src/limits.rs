@@ -114,6 +114,11 @@ pub const RETRY_MILLIS_MIN: u64 = 500;
 pub const RETRY_MILLIS_MAX: u64 = 60_000;
 /// Longest `Retry-After` that is honoured.
 pub const RETRY_AFTER_MILLIS_MAX: u64 = 300_000;
+/// How often a spoke that is cut off during a trial tries to connect, and stores for how long it has tried.
+pub const CUT_OFF_STEP_MILLIS_MIN: u64 = 1_000;
+pub const CUT_OFF_STEP_MILLIS_MAX: u64 = 10_000;
+/// Failed attempts at one object, after which a revert goes on with the others.
+pub const REVERT_ATTEMPTS_MAX: u32 = 5;
 /// Corrections of the same fields within [`CONFLICT_WINDOW_MILLIS`] after which they count as being in conflict.
 pub const CORRECTIONS_MAX: u32 = 3;
 /// The window over which corrections of one object are counted.

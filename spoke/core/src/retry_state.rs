@@ -3,7 +3,7 @@
 use proto_model::ProblemReason;
 
 use crate::port::{Failure, Reason};
-use crate::retry;
+use crate::{limits, retry};
 
 /// Backoff restarts when a different operation fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +32,11 @@ pub(crate) struct RetryState {
 }
 
 impl RetryState {
+    /// Whether a revert stops waiting for the operation.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.is_final || self.attempts >= limits::REVERT_ATTEMPTS_MAX
+    }
+
     /// The state after a failed request. `seed` selects the jitter.
     pub(crate) fn failed(
         previous: Option<&Self>,

@@ -9,6 +9,7 @@ use proto_model::delta::{BodyPart, Delta, ToHub, ToSpoke, VariantPart};
 use proto_model::live_diff::BundleDiff;
 use proto_model::protocol_text::DIFF_PENDING;
 use proto_model::query::{Answer, Query, Question};
+use proto_model::revert::RevertPermit;
 use proto_model::variant::{Dependency, Drift, Until};
 use proto_model::{Assignment, Fence, Object, Permit, Report, Settings, Value, Variables, Variant};
 use serde_json::{Value as Json, json};
@@ -32,6 +33,7 @@ struct World {
     is_disk_broken: bool,
     entries: BTreeMap<String, Entry>,
     variables: Variables,
+    revert: Option<Box<RevertPermit>>,
     generation: u64,
     sent: Vec<ToHub>,
     running: Option<PlaybookRun>,
@@ -90,6 +92,7 @@ impl World {
             Effect::Publish { .. } => return Some(Event::Published(Ok(()))),
             Effect::Recover { .. } => return Some(Event::Recovered(Ok(Marked::default()))),
             Effect::RunPlaybook(run) => assert_eq!(self.running.replace(*run), None, "two runs overlap"),
+            Effect::Probe { id } => return Some(Event::Probed { id, result: Err("no route".into()) }),
             Effect::CancelPlaybook => self.is_cancelled = true,
             Effect::Send(message) => self.sent.push(message),
             Effect::Wake { at_mono_millis } => self.wake = at_mono_millis,
@@ -128,7 +131,7 @@ impl World {
         let object = Object::new(&file::manifests("site.yml", false, text.as_bytes()).unwrap()[0]).unwrap();
         let variant = Variant { settings: settings.clone(), objects: vec![object.digest] };
         let (digest, variables) = (variant.digest(), self.variables.clone());
-        let permit = Permit { deletions: self.generation, ..Permit::default() };
+        let permit = Permit { deletions: self.generation, revert: self.revert.clone(), ..Permit::default() };
         let entry = Entry::Run(Assignment { variant: digest, variables, permit, rules: RULES });
         self.send_delta([(bundle.to_owned(), entry)].into(), Vec::new());
         let pack = |bytes: &[u8]| zstd::encode_all(bytes, 1).unwrap().into();
@@ -569,4 +572,25 @@ fn an_upgrade_does_not_start_to_configure_the_inventory_of_ansible_cfg() {
         world.next_run(Purpose::Check, PlaybookOutput { is_config_inventory: true, ..changed() });
         assert!(world.summary(WEB).contains("set render.ansible.inventory to run it"));
     }
+}
+
+#[test]
+fn cut_off_host_returns_to_its_variables_and_runs_no_removal_playbook() {
+    let (mut world, removable) = (World::new(), settings(|playbooks| playbooks.removal = Some("site.yml".into())));
+    world.assign(WEB, &removable, "1");
+    let first = world.finish(Purpose::Apply, changed());
+    world.revert = Some(Box::new(RevertPermit { after_secs: 60, ..RevertPermit::default() }));
+    world.variables = [("dns".to_owned(), Value::Text("wrong".into()))].into_iter().collect();
+    world.assign(WEB, &removable, "1");
+    assert_ne!(world.finish(Purpose::Apply, changed()), first);
+    assert_eq!(world.advance(HOUR), 15_000 + 60_000);
+    assert_eq!(world.finish(Purpose::Apply, changed()), first);
+    assert!(world.summary(WEB).starts_with("Failed Unknown [was cut off from the hub for 1m and reverted"));
+    assert_eq!(world.report(WEB).variables, world.variables.digest());
+
+    world.assign("main/new", &removable, "2");
+    world.finish(Purpose::Apply, changed());
+    world.restart();
+    world.assert_idle_for(HOUR / 2);
+    assert!(world.summary("main/new").contains("has no earlier release"));
 }

@@ -8,6 +8,7 @@ use spoke_core::agent::Event;
 use tokio::sync::{mpsc, watch};
 
 use crate::hub::outbox::Outbox;
+use crate::hub::probe::Route;
 
 pub(super) const SHUTTING_DOWN: &str = "the spoke is shutting down";
 
@@ -15,7 +16,7 @@ pub(super) const SHUTTING_DOWN: &str = "the spoke is shutting down";
 #[derive(Debug)]
 pub(crate) enum HubEvent {
     /// A connection is open. Messages pushed to this outbox are sent on it.
-    Connected(Arc<Outbox>),
+    Connected(Arc<Outbox>, Box<Route>),
     Message(ToSpoke),
     /// Chunks of a large message are arriving.
     Receiving,
@@ -29,13 +30,14 @@ pub(crate) struct HubConnection {
     ready: watch::Sender<bool>,
     /// `None` while disconnected.
     outbox: Option<Arc<Outbox>>,
+    route: Option<Box<Route>>,
     last_error: String,
     connections: u64,
 }
 
 impl HubConnection {
     pub(crate) fn new(events: mpsc::Receiver<HubEvent>, ready: watch::Sender<bool>) -> Self {
-        Self { events, ready, outbox: None, last_error: String::new(), connections: 0 }
+        Self { events, ready, outbox: None, route: None, last_error: String::new(), connections: 0 }
     }
 
     /// Allows streams to be opened. The agent cannot send Hello before it has loaded its ledger.
@@ -51,8 +53,8 @@ impl HubConnection {
     /// Updates the connection state, and returns the event for the agent if there is one.
     pub(crate) fn handle(&mut self, event: HubEvent) -> Option<Event> {
         match event {
-            HubEvent::Connected(outbox) => {
-                self.outbox = Some(outbox);
+            HubEvent::Connected(outbox, route) => {
+                (self.outbox, self.route) = (Some(outbox), Some(route));
                 self.connections += 1;
                 self.last_error = "waiting for the hub to accept the stream".into();
                 Some(Event::Connected)
@@ -60,7 +62,7 @@ impl HubConnection {
             HubEvent::Message(message) => Some(Event::Hub(message)),
             HubEvent::Receiving => Some(Event::Receiving),
             HubEvent::Disconnected => {
-                self.outbox = None;
+                (self.outbox, self.route) = (None, None);
                 Some(Event::Disconnected)
             }
             HubEvent::Error(reason) => {
@@ -84,6 +86,19 @@ impl HubConnection {
     pub(crate) fn send(&self, message: ToHub) {
         if let Some(outbox) = &self.outbox {
             outbox.push(message);
+        }
+    }
+
+    /// Without a stream it fails with the last error, because the spoke is trying to connect anyway.
+    pub(crate) fn probe(&self, id: u64) -> impl Future<Output = Event> + Send + use<> {
+        let route = self.route.clone().ok_or_else(|| self.last_error.clone());
+        async move {
+            let result = match route {
+                Ok(route) => Box::pin(route.probe()).await,
+                Err(error) if error.is_empty() => Err("no answer".to_owned()),
+                Err(error) => Err(error),
+            };
+            Event::Probed { id, result }
         }
     }
 

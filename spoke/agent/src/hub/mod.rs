@@ -7,6 +7,7 @@ pub(crate) mod connection;
 mod enroll;
 pub(crate) mod join_report;
 mod outbox;
+mod probe;
 pub(crate) mod reconnect;
 mod stream;
 mod tls;

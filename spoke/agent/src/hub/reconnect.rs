@@ -20,6 +20,7 @@ use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
 use crate::hub::enroll::{self, EnrollError};
 use crate::hub::join_report::JoinReporter;
 use crate::hub::outbox::Outbox;
+use crate::hub::probe::Route;
 use crate::hub::stream::{ConnectError, StreamEnd, SyncStream};
 use crate::hub::{channel, tls};
 use crate::identity::roots;
@@ -132,9 +133,13 @@ impl Reconnector {
             return Err(ConnectError::new(SHUTTING_DOWN));
         }
         let (tls, validity) = self.tls()?;
+        let mut addresses = self.identity.enrollment().map(|own| own.addresses.clone()).unwrap_or_default();
+        addresses.retain(|other| other != address);
+        addresses.insert(0, address.to_owned());
+        let route = Box::new(Route { addresses, tls: tls.clone() });
         let channel = channel::connect(address, tls).await.map_err(|error| ConnectError::new(error.to_string()))?;
         let outbox = Arc::new(Outbox::new(self.reader.restart()));
-        if self.events.send(HubEvent::Connected(Arc::clone(&outbox))).await.is_err() {
+        if self.events.send(HubEvent::Connected(Arc::clone(&outbox), route)).await.is_err() {
             return Err(ConnectError::new(SHUTTING_DOWN));
         }
         let (identity, events) = (&mut self.identity, &self.events);

@@ -322,6 +322,7 @@ impl EventLoop {
             Effect::CancelPlaybook => self.playbooks.cancel(),
             Effect::Watch(kinds) => executor.watch(kinds, self.watches.sink()),
             Effect::Send(message) => self.hub.send(message),
+            Effect::Probe { id } => self.probe_hub(id),
             Effect::SendLog { id, job } => {
                 let (cluster, now) = (executor.cluster(), self.now());
                 self.hub.send(ToHub::Answer { id, result: self.logs.start(cluster, *job, now.unix_millis) });
@@ -332,6 +333,11 @@ impl EventLoop {
             Effect::Halt { reason } => return Err(RunError::Halted(reason)),
         }
         Ok(())
+    }
+
+    fn probe_hub(&mut self, id: u64) {
+        let probe = self.hub.probe(id);
+        self.executor.spawn(|_| async move { probe.await.into() });
     }
 
     /// Starts nothing new, lets the requests in flight finish, and then releases the Lease to the next spoke.

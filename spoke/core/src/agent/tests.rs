@@ -7,6 +7,7 @@ mod log;
 
 mod busy_loops;
 mod corruption;
+mod cut_off;
 mod dependents;
 mod drift;
 mod external_changes;

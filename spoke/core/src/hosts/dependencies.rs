@@ -13,6 +13,8 @@ use crate::status::report::{remaining_dependent, unmet_dependency};
 /// One problem for each bundle that must act before this one may change hosts.
 pub(super) fn blockers(bundles: &Bundles, store: &LedgerStore, name: &str) -> Vec<ObjectProblem> {
     match store.settings(name) {
+        // The reverted change may have broken the dependency too.
+        _ if store.ledger().reverted(name).is_some() => Vec::new(),
         Some(settings) => settings.depends_on.iter().filter_map(|on| unmet(bundles, store, on)).collect(),
         None => remaining_dependents(bundles, store, name),
     }
@@ -26,7 +28,7 @@ fn unmet(bundles: &Bundles, store: &LedgerStore, dependency: &Dependency) -> Opt
     let is_met = match until {
         Until::Installed => bundle.record.installed,
         Until::Healthy => bundle.is_healthy(),
-        Until::Current => bundle.is_healthy() && bundle.has_started(entry),
+        Until::Current => bundle.is_healthy() && bundle.has_started(entry) && store.ledger().reverted(name).is_none(),
     };
     (!is_met).then(|| unmet_dependency(dependency, true))
 }

@@ -110,7 +110,7 @@ impl Backend for HostReconciler {
         let (old, new) = (&commit.previous.fence, &ledger.fence);
         let is_same_owner = (&old.hub_id, old.epoch, old.incarnation) == (&new.hub_id, new.epoch, new.incarnation);
         // After skipped generations an entry may have changed and changed back, so the hub needs a new report for each bundle.
-        let is_consecutive = is_same_owner && old.generation + 1 == new.generation;
+        let is_consecutive = commit.session.is_none() || is_same_owner && old.generation + 1 == new.generation;
         for name in ledger.entries.keys().filter(|name| !is_consecutive || commit.changed.contains(*name)) {
             self.bundles.entry(name.clone()).or_default().generation = new.generation;
             self.diffs.invalidate(name);

@@ -16,9 +16,9 @@ use crate::ledger::hosts::{FailureCause, RunFailure, RunResult};
 use crate::ledger::suspension::Origin;
 use crate::ledger_store::LedgerStore;
 use crate::port::event::EventSubject;
-use crate::status::ReportState;
 use crate::status::recorder::EventReason;
 use crate::status::report::{self, BundleConditions, ObjectSummary, Summary};
+use crate::status::{ReportState, trial};
 use crate::{limits, suspension};
 
 /// The hosts of the bundle's runs. They are unknown until its first run ends, because only Ansible reads the inventory.
@@ -156,6 +156,7 @@ pub(super) fn refresh(env: &mut Env<'_>, bundles: &mut Bundles, name: &str, is_r
         problems_more: summary.problems_more,
         since_unix_millis: env.cx.time().unix_millis,
     };
+    trial::amend(ledger, &mut report);
     if let Some(previous) = bundle.report.as_ref().filter(|old| ReportState::of(old) == ReportState::of(&report)) {
         report.since_unix_millis = previous.since_unix_millis;
     }

@@ -12,6 +12,7 @@ use proto_model::{Digest, Identity, ObjectPolicy};
 use serde::{Deserialize, Serialize};
 
 use crate::ledger::UnreadableRecord;
+use crate::ledger::trial::Provenance;
 
 const VERSION: u32 = 1;
 /// Adds `hooks`. Only bundles with hooks are written in it, so an older spoke can read all others.
@@ -54,6 +55,8 @@ pub struct Tracked {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "former")]
     pub previous_owner: Option<PreviousOwner>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provenance: Option<Provenance>,
 }
 
 /// The previous owner of an object that is being adopted.
@@ -230,6 +233,7 @@ mod tests {
             awaits_status: true,
             policy: ObjectPolicy { create_only: true, ..ObjectPolicy::default() },
             previous_owner: Some(PreviousOwner::Bundle("main/old".into())),
+            provenance: Some(Provenance::Created(7)),
         };
         let inventory = Inventory {
             hooks: Hooks::default(),

@@ -101,6 +101,14 @@ impl HookRun {
     }
 }
 
+/// Leaves every hook as it is.
+pub(crate) fn skip_all(desired: &mut DesiredObjects, manifests: &[Json]) {
+    for target in desired.targets.values_mut().filter(|target| manifests.get(target.index).and_then(hook_of).is_some())
+    {
+        (target.role, target.policy.create_only) = (Role::Idle, true);
+    }
+}
+
 /// Namespaces and CRDs are ordinary objects even when annotated as hooks: recreating one would delete its contents.
 pub(crate) fn hook_of(manifest: &Json) -> Option<Hook<'_>> {
     Hook::of(manifest).filter(|_| object::identity(manifest).is_ok_and(|identity| !identity.kind.is_shared()))

@@ -20,6 +20,7 @@ pub(super) fn unmet(bundles: &Bundles, ledger: &Ledger, dependencies: &[Dependen
         let is_met: fn(&Bundle) -> bool = match dependency.until {
             Until::Installed => |bundle| bundle.installed,
             Until::Healthy => |bundle| bundle.installed && bundle.is_healthy(),
+            Until::Current if ledger.reverted(&dependency.bundle).is_some() => |_| false,
             // Pruning is not required: an object that is transferred to the dependent cannot leave before the dependent is applied.
             Until::Current => Bundle::is_current,
         };

@@ -105,7 +105,8 @@ impl Backend for Reconciler {
         dependencies::record_for_removal(&mut self.bundles, &mut self.queue, ledger, commit, now);
         let (old, new) = (&commit.previous.fence, &ledger.fence);
         let owner_changed = old.hub_id != new.hub_id || old.incarnation != new.incarnation;
-        let is_consecutive = old.generation + 1 == new.generation && old.epoch == new.epoch && !owner_changed;
+        let is_consecutive = commit.session.is_none()
+            || old.generation + 1 == new.generation && old.epoch == new.epoch && !owner_changed;
         for name in ledger.entries.keys() {
             let is_changed = commit.changed.contains(name);
             let bundle = self.bundles.entry(name.clone()).or_default();
@@ -125,6 +126,7 @@ impl Backend for Reconciler {
                 bundle.permit_usage = PermitUsage::default();
             }
         }
+        self.queue.push_all(commit.previous.trials.keys());
         self.queue.release_commit_waiters();
     }
 

@@ -16,7 +16,7 @@ use crate::object::hook_run::Role;
 use crate::object::target::Target;
 use crate::object::{kept_values, manual_fields};
 use crate::port::{FieldPath, Live};
-use crate::retry_state::Operation;
+use crate::retry_state::{Operation, RetryState};
 use preflight::Preflight;
 use readiness::Readiness;
 pub(super) use readiness::StorageClassCheck;
@@ -105,6 +105,15 @@ impl ObjectState {
             || self.has_completed_and_vanished()
             || self.is_overridden()
             || self.is_idle_hook() && self.observed == LiveState::Absent
+    }
+
+    pub(super) fn is_stuck(&self) -> bool {
+        self.requests.retry.as_ref().is_some_and(RetryState::is_stuck)
+    }
+
+    /// Whether a revert goes on to the next objects.
+    pub(super) fn is_restored_or_stuck(&self) -> bool {
+        self.is_applied() || self.is_reconcile_disabled() || self.is_idle_hook() || self.is_stuck()
     }
 
     pub(super) fn has_outdated_content(&self) -> bool {

@@ -16,9 +16,9 @@ use crate::object::diff::{LiveState, SyncAction};
 use crate::object::{manual_fields, prune};
 use crate::port::event::EventSubject;
 use crate::port::{Failure, Reason};
-use crate::status::ReportState;
 use crate::status::recorder::EventReason;
 use crate::status::report::{self, BundleConditions, Summary, describe};
+use crate::status::{ReportState, trial};
 use crate::suspension;
 
 /// Shown until the competing field manager has been identified.
@@ -51,7 +51,7 @@ pub(super) fn refresh(
     let has_space = summary.problems.len() < limits::PROBLEMS_PER_REPORT_MAX;
     let suspended = suspended.filter(|problem| has_space && !summary.problems.contains(problem));
     summary.problems.extend(suspended);
-    let is_current = bundle.is_current();
+    let is_current = bundle.is_current() && ledger.reverted(name).is_none();
     if is_current && !bundle.installed {
         bundle.installed = true;
         bundle.mark_unsaved(env.cx.now());
@@ -75,6 +75,7 @@ pub(super) fn refresh(
         problems_more: summary.problems_more,
         since_unix_millis: env.cx.time().unix_millis,
     };
+    trial::amend(ledger, &mut report);
     if let Some(previous) =
         bundle.report.as_ref().filter(|previous| ReportState::of(previous) == ReportState::of(&report))
     {

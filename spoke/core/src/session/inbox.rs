@@ -198,6 +198,7 @@ impl Inbox {
                 session_token: ledger.session_token.clone(),
                 cluster_uid: ledger.cluster_uid.clone(),
                 entries: entries_after(&self.delta, ledger),
+                trials: BTreeMap::new(),
                 lost: BTreeMap::new(),
                 suspensions: ledger.suspensions.clone(),
                 has_complete_inventories: ledger.has_complete_inventories,
@@ -284,7 +285,7 @@ impl Inbox {
 }
 
 fn entries_after(delta: &Delta, ledger: &Ledger) -> BTreeMap<String, Entry> {
-    let mut entries = ledger.entries.clone();
+    let mut entries = ledger.assigned();
     entries.extend(delta.set.clone());
     entries.retain(|name, _| !delta.forget.contains(name));
     entries

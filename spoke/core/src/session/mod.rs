@@ -194,7 +194,7 @@ impl HubSession {
         }
         if std::mem::take(&mut stream.owes_recount) {
             // Lost entries are included, because their objects still exist.
-            for (name, entry) in ledger.entries.iter().chain(&ledger.lost) {
+            for (name, entry) in ledger.assigned().iter().chain(&ledger.lost) {
                 let orphans = match entry {
                     Entry::Run(_) => {
                         store.settings(name).is_some_and(|settings| settings.on_removal == OnRemoval::Orphan)
@@ -232,7 +232,7 @@ impl HubSession {
         for name in &commit.forgotten {
             stream.sent_reports.remove(name);
         }
-        if stream.id == commit.session {
+        if Some(stream.id) == commit.session {
             acknowledge(cx, store.ledger().fence.generation, store.ledger());
         }
         stream.process_backlog(cx, store);
@@ -396,7 +396,8 @@ impl Stream {
             return Ok(());
         }
         let (generation, is_deferred) = (delta.fence.generation, store.is_deferred(&delta));
-        let received = self.take_received(store);
+        let mut received = self.take_received(store);
+        store.spare_contents().for_each(|content| received.add_spare(content));
         self.inbox = Inbox::resume(delta, received, store.ledger(), store.contents())?;
         if is_deferred {
             self.inbox = None;

@@ -40,6 +40,13 @@ impl Received {
         self.bodies.insert(digest, body);
     }
 
+    /// Adds stored content that does not run. The hub leaves it out of a delta, so it does not count towards the size.
+    pub(super) fn add_spare(&mut self, content: &Content) {
+        self.variants.entry(content.digest()).or_insert_with(|| (content.variant().clone(), 0));
+        let objects = content.variant().objects.iter();
+        self.bodies.extend(objects.filter_map(|digest| Some((*digest, Arc::clone(content.body(digest)?)))));
+    }
+
     /// A variant that was received or is stored.
     pub(super) fn variant<'a>(&'a self, digest: &Digest, contents: &'a Contents) -> Option<&'a Variant> {
         let stored = || contents.values().find(|content| content.digest() == *digest).map(Content::variant);

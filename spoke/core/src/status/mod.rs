@@ -8,6 +8,7 @@ pub(crate) mod publisher;
 pub(crate) mod recorder;
 pub mod report;
 pub mod statistics;
+pub(crate) mod trial;
 
 use proto_model::{Digest, Health, ProblemReason, Report, Sync};
 

@@ -27,6 +27,7 @@ pub(crate) enum EventReason {
 impl EventReason {
     pub(crate) const APPLIED: Self = Self::Normal("Applied");
     pub(crate) const CONTESTED: Self = Self::Warning("Contested");
+    pub(crate) const CUT_OFF: Self = Self::Warning("CutOff");
     pub(crate) const DEGRADED: Self = Self::Warning("Degraded");
     pub(crate) const DELETED: Self = Self::Normal("Deleted");
     pub(crate) const DRIFT_CORRECTED: Self = Self::Normal("DriftCorrected");

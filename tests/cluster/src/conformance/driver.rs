@@ -281,6 +281,7 @@ impl Driver {
                     drop(sender.send(Event::Done { id, outcome }));
                 });
             }
+            Effect::Probe { .. } => panic!("no assignment has a revert permit"),
             Effect::SendLog { .. } => panic!("this spoke has logs turned off"),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
             Effect::ReadTree { .. } | Effect::Compare { .. } | Effect::DryRun { .. } => {

@@ -45,6 +45,10 @@ impl World {
                 self.watched = kinds;
                 self.list(new)
             }
+            Effect::Probe { id } => {
+                let is_cut_off = self.objects.keys().any(|one| one.name == "deny");
+                vec![Event::Probed { id, result: if is_cut_off { Err("no route".into()) } else { Ok(()) } }]
+            }
             Effect::SendLog { .. } => panic!("this spoke has logs turned off"),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => panic!("a Kubernetes spoke runs no playbook"),
             Effect::EndSession { .. } => vec![Event::Disconnected],

@@ -22,6 +22,7 @@ impl World {
                 format!("store {}", puts.chain(deletes).collect::<Vec<_>>().join(" "))
             }
             Effect::Execute { op, .. } => describe(op),
+            Effect::Probe { .. } => "probe".into(),
             Effect::SendLog { .. } => "send log".into(),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => "playbook".into(),
             Effect::Recover { .. } => "recover".into(),

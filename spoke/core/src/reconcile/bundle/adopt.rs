@@ -12,6 +12,7 @@ use serde_json::Value as Json;
 
 use super::BundleReconciler;
 use crate::ledger::inventory::PreviousOwner;
+use crate::ledger::trial::Provenance;
 use crate::object::diff::LiveState;
 use crate::object::foreign_owner::{self, ForeignOwner};
 use crate::object::owner::{self, Ownership};
@@ -157,11 +158,13 @@ impl BundleReconciler<'_> {
 
     /// Adds the object to the inventory, which is written before the first apply.
     fn take_over(&mut self, identity: &Identity, live: &Live, previous_owner: PreviousOwner) {
+        let provenance = self.ledger.trials.get(self.name).map(|trial| Provenance::Adopted(trial.id));
         let Some(object) = self.observe(identity, live) else { return };
         (object.requests.needs_get, object.requests.retry, object.is_durable) = (false, None, false);
         object.tracked.uid = Some(live.uid.clone());
         object.tracked.previous_owner = Some(previous_owner);
         object.tracked.applied = None;
+        object.tracked.provenance = provenance;
         self.mark_unsaved();
         self.watches.invalidate();
         self.queue.push(self.name);

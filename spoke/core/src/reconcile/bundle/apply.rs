@@ -58,6 +58,7 @@ impl BundleReconciler<'_> {
 
     /// Returns `false` if the inventory must be written or the object must be read before the apply.
     fn prepare_apply(&mut self, identity: &Identity, reason: ApplyReason) -> bool {
+        self.record_creations(identity);
         let Some(bundle) = self.bundles.get_mut(self.name) else { return false };
         let Some(object) = bundle.objects.get_mut(identity).filter(|object| object.target.is_some()) else {
             return false;

@@ -8,6 +8,7 @@ use super::{BundleReconciler, hooks};
 use crate::ledger::inventory::Tracked;
 use crate::object::diff::LiveState;
 use crate::object::health::{Assessment, Checks};
+use crate::object::hook_run;
 use crate::object::target::{self, DesiredObjects, UnboundObjects};
 use crate::port::Live;
 use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan};
@@ -34,12 +35,20 @@ impl BundleReconciler<'_> {
             bundle.mark_unsaved(self.now);
         }
         let keys = &self.env.cx.age_keys().for_bundle(self.name);
+        // A revert leaves the stored hook run and its variant to the hub's assignment.
+        let is_reverted = self.ledger.reverted(self.name).is_some();
         let result = target::bind_all(content, &assignment.variables, scopes, keys).and_then(|mut manifests| {
-            hooks::choose_run(bundle, content, &manifests, self.now);
-            bundle.hooks.run.iter().for_each(|run| run.annotate(&mut manifests));
+            if !is_reverted {
+                hooks::choose_run(bundle, content, &manifests, self.now);
+                bundle.hooks.run.iter().for_each(|run| run.annotate(&mut manifests));
+            }
             let mut objects = target::desired_objects(&manifests, settings.namespace.as_deref(), scopes)?;
             objects.apply_settings(settings, &manifests);
-            bundle.hooks.run.iter().for_each(|run| run.schedule(&mut objects, &manifests));
+            if is_reverted {
+                hook_run::skip_all(&mut objects, &manifests);
+            } else {
+                bundle.hooks.run.iter().for_each(|run| run.schedule(&mut objects, &manifests));
+            }
             Ok((objects, manifests))
         });
         let (objects, manifests) = match result {
@@ -54,8 +63,15 @@ impl BundleReconciler<'_> {
             bundle.objects.values_mut().for_each(ObjectState::on_new_release);
         }
         // With unknown kinds another plan follows, and one inventory write covers both.
-        if bundle.variant.replace(content.digest()) != Some(content.digest()) && objects.unknown.is_empty() {
+        if !is_reverted
+            && bundle.variant.replace(content.digest()) != Some(content.digest())
+            && objects.unknown.is_empty()
+        {
             bundle.mark_unsaved(self.now);
+        }
+        if !self.ledger.trials.contains_key(self.name) {
+            // Older spokes cannot read an inventory that has them.
+            bundle.objects.values_mut().for_each(|object| object.tracked.provenance = None);
         }
         bundle.objects.keys().chain(objects.targets.keys()).for_each(|identity| self.queue.claims_changed(identity));
         self.set_desired_state(objects, manifests);

@@ -93,6 +93,7 @@ impl BundleReconciler<'_> {
                         skips_preflight: false,
                         budget,
                         is_removal: true,
+                        is_revert: false,
                     };
                     let (steps, _) = steps::compute(bundle, &inputs);
                     self.execute(steps);

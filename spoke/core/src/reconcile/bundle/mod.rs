@@ -14,6 +14,7 @@ mod pods;
 mod preflight;
 mod prune;
 mod readiness;
+mod revert;
 mod steps;
 mod update;
 
@@ -71,6 +72,7 @@ impl<'a> BundleReconciler<'a> {
         bundle.queued_steps.clear();
         match self.ledger.entries.get(self.name) {
             _ if self.ledger.is_suspended(self.name) => self.reconcile_suspended(),
+            _ if self.ledger.reverted(self.name).is_some() => self.reconcile_reverted(),
             Some(Entry::Run(assignment)) => self.reconcile_assigned(&assignment.permit),
             Some(Entry::Remove(permit)) => self.reconcile_removal(permit),
             None => {
@@ -166,6 +168,7 @@ impl<'a> BundleReconciler<'a> {
             skips_preflight: settings.skips_preflight,
             budget: self.requests.step_budget() + limits::STEPS_AHEAD_MAX,
             is_removal: false,
+            is_revert: false,
         };
         ownership::find_new_owners(self.bundles, self.queue, self.env.store, self.name);
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };

@@ -11,7 +11,7 @@ use proto_model::assign::Entry;
 use proto_model::report::ProblemReason;
 use proto_model::{Identity, ObjectProblem, Permit};
 
-use super::BundleReconciler;
+use super::{BundleReconciler, revert};
 use crate::ledger::inventory::PreviousOwner;
 use crate::object::contents::Contents;
 use crate::object::diff::LiveState;
@@ -36,17 +36,22 @@ impl BundleReconciler<'_> {
         bundle.may_prune = false;
         bundle.is_pruning = !bundle.objects.is_empty();
         if !bundle.is_running_delete_hooks() {
-            let had_targets = bundle.targets().next().is_some();
-            bundle.plan = Plan::None;
-            bundle.objects.values_mut().for_each(|object| (object.target, object.preflight.recreate) = (None, false));
-            if had_targets {
-                bundle.objects.keys().for_each(|identity| self.queue.claims_changed(identity));
-                ownership::invalidate_transfers(self.bundles, self.queue, self.now);
-            }
+            self.drop_targets();
         }
         if may_proceed && self.run_delete_hooks(permit) {
             let steps = self.prune_steps(permit, PruneScope::All);
             self.execute(steps);
+        }
+    }
+
+    pub(super) fn drop_targets(&mut self) {
+        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let had_targets = bundle.targets().next().is_some();
+        bundle.plan = Plan::None;
+        bundle.objects.values_mut().for_each(|object| (object.target, object.preflight.recreate) = (None, false));
+        if had_targets {
+            bundle.objects.keys().for_each(|identity| self.queue.claims_changed(identity));
+            ownership::invalidate_transfers(self.bundles, self.queue, self.now);
         }
     }
 
@@ -180,6 +185,16 @@ impl BundleReconciler<'_> {
 
     fn verdict(&self, identity: &Identity, live: &Live, contents: Option<&Contents>) -> Option<PruneVerdict> {
         let (bundle, object, owners) = (self.bundles.get(self.name)?, self.object(identity)?, self.owners());
+        if let Some(trial) = self.ledger.reverted(self.name) {
+            if object.target.is_none() && !revert::is_deletable(trial, identity, object) {
+                return None;
+            }
+            if trial.terms.protects(&identity.kind) {
+                return Some(PruneVerdict::Refuse(
+                    "is not reverted, because that would delete a protected kind".into(),
+                ));
+            }
+        }
         let justification = match self.ledger.entries.get(self.name)? {
             _ if self.has_desired_state() && object.needs_recreate() => Justification::Recreate,
             _ if self.has_desired_state() && object.needs_cleanup() => Justification::FinishedHook,

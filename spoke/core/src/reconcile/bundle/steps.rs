@@ -20,6 +20,8 @@ pub(super) struct StepInputs {
     pub(super) budget: usize,
     /// The targets are delete hooks, which run before anything is pruned.
     pub(super) is_removal: bool,
+    /// Stages wait neither for health nor for objects that keep failing.
+    pub(super) is_revert: bool,
 }
 
 /// Returns the steps in order, and whether objects annotated `prune: first` must be pruned before new content is applied.
@@ -37,7 +39,8 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
         let is_transferred = || bundle.new_owners.as_ref().is_some_and(|owners| owners.contains_key(identity));
         object.is_pruned_first() && !may_be_desired() && !is_transferred()
     };
-    let must_prune_first = may_apply && !inputs.is_removal && bundle.objects.iter().any(blocks_apply);
+    let must_prune_first =
+        may_apply && !inputs.is_removal && !inputs.is_revert && bundle.objects.iter().any(blocks_apply);
     may_apply &= !must_prune_first;
     let (mut stage, mut all_finished, mut all_healthy) = (None, true, true);
     for (identity, object) in desired.in_order(&bundle.objects) {
@@ -51,8 +54,12 @@ pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, b
         // An operator who disables reconciliation of an object accepts that later stages proceed without it.
         let is_applied = object.is_applied() || object.is_reconcile_disabled() || object.is_idle_hook();
         let is_skipped_hook = inputs.is_removal && object.is_reconcile_disabled();
-        all_finished &= is_applied && !object.blocks_next_stage(identity);
-        all_healthy &= is_applied && object.is_healthy() || is_skipped_hook;
+        if inputs.is_revert {
+            all_finished &= object.is_restored_or_stuck();
+        } else {
+            all_finished &= is_applied && !object.blocks_next_stage(identity);
+            all_healthy &= is_applied && object.is_healthy() || is_skipped_hook;
+        }
         steps.extend(next_step(identity, object, may_apply, inputs.drift, inputs.now, &mut bundle.timer));
     }
     if inputs.may_create_namespace && !desired.namespace_exists {
