@@ -50,6 +50,11 @@ pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
         let observer = Box::new(Observer(Rc::clone(&collected)));
         tests_sim::run_with_stages(Settings { seed, bug: None, is_traced: false }, Some(observer));
     }
+    for seed in 0..20 {
+        collected.borrow_mut().keeps_every_entry = seed < 2;
+        let observer = Box::new(Observer(Rc::clone(&collected)));
+        tests_sim::run_with_cut_offs(Settings { seed, bug: None, is_traced: false }, Some(observer));
+    }
     for seed in 0..SEEDS {
         collected.borrow_mut().keeps_every_entry = seed < COMPLETE_SEEDS;
         let observer = Box::new(Observer(Rc::clone(&collected)));

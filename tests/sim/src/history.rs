@@ -8,6 +8,7 @@ use proto_model::assign::{self, Entry};
 use proto_model::{Digest, Fence, Identity, Settings};
 use spoke_core::ledger::inventory::Inventory;
 use spoke_core::ledger::suspension::Suspensions;
+use spoke_core::ledger::trial::Trial;
 use spoke_core::ledger::{Ledger, ROOT_KEY};
 
 use crate::bodies::{Bodies, Expected};
@@ -15,9 +16,11 @@ use crate::bodies::{Bodies, Expected};
 #[derive(Clone, Debug, Default)]
 pub struct Root {
     pub fence: Fence,
-    /// The digest over its entries.
+    /// The digest over the entries that the hub assigned.
     pub root: Digest,
+    /// What runs.
     pub entries: BTreeMap<String, Entry>,
+    pub trials: BTreeMap<String, Trial>,
     /// Suspensions set at the hub.
     pub suspensions: Suspensions,
     /// Suspensions set locally at the cluster.
@@ -53,10 +56,11 @@ impl History {
             && let Some(bytes) = bytes
         {
             let ledger = Ledger::decode(bytes).map_err(|error| error.to_string())?;
-            let digests = ledger.entries.iter().map(|(name, entry)| (name.clone(), entry.digest()));
+            let digests = ledger.assigned().into_iter().map(|(name, entry)| (name, entry.digest()));
             let root = assign::root(&digests.collect());
-            let Ledger { fence, entries, hub_suspensions: suspensions, suspensions: suspensions_here, .. } = ledger;
-            self.roots.push(Root { fence, root, entries, suspensions, local_suspensions: suspensions_here });
+            let Ledger { fence, entries, trials, hub_suspensions: suspensions, suspensions: suspensions_here, .. } =
+                ledger;
+            self.roots.push(Root { fence, root, entries, trials, suspensions, local_suspensions: suspensions_here });
         }
         Ok(())
     }

@@ -25,6 +25,6 @@ pub use bug::Bug;
 pub use counts::{Counts, Event, Fault};
 pub use history::History;
 pub use rng::Rng;
-pub use run::{Outcome, Settings, observe, run, run_with_stages};
+pub use run::{Outcome, Settings, observe, run, run_with_cut_offs, run_with_stages};
 pub use world::World;
 pub use world::freezes::FIRST_FREEZE_SEED;

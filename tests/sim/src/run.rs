@@ -53,6 +53,15 @@ pub fn run_with_stages(settings: Settings, observer: Option<Box<dyn crate::invar
     Outcome { violation: world.violation().cloned(), counts: world.counts().clone(), trace: world.trace() }
 }
 
+/// Like [`run`], with `revertIfCutOff` in every policy, commits that cut sites off, and long hub outages.
+pub fn run_with_cut_offs(settings: Settings, observer: Option<Box<dyn crate::invariants::Invariant>>) -> World {
+    let mut world = World::new(settings.seed, settings.bug, settings.is_traced);
+    world.add_cut_offs();
+    world.invariants.extend(observer);
+    drive(&mut world);
+    world
+}
+
 /// Whether the fleet settles before the deadline without a violation.
 fn settles(world: &mut World, deadline_millis: u64) -> bool {
     while world.violation().is_none() {

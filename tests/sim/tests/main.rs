@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one binary so that they are linked once.
 
+mod cut_offs;
 mod liveness;
 mod planner;
 mod planted;

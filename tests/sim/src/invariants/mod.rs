@@ -27,6 +27,7 @@
 //! | – | [`unproven`] | a rollout does not advance past a cluster that never became healthy |
 //! | – | [`waves`] | a wave gets the goal only in order, and after any required approval |
 //! | – | [`rollback`] | a rollback restores content and variables exactly, and counts as complete only when it is |
+//! | – | [`reverts`] | a revert deletes only what its change created, and lasts until a retry or other content |
 //! | – | [`promotion`] | a later stage gets only commits that its upstream has proven, or hotfixes |
 //! | – | [`planner`] | incremental planning equals full planning |
 
@@ -52,6 +53,7 @@ pub mod planner;
 pub mod promotion;
 pub mod recovery;
 pub mod replay;
+pub mod reverts;
 pub mod rollback;
 pub mod stale_health;
 pub mod suspended;
@@ -197,6 +199,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<ledger_first::LedgerFirst>::default(),
         Box::<one_owner::OneOwner>::default(),
         Box::<deletes::Deletes>::default(),
+        Box::<reverts::Reverts>::default(),
         Box::<guard::GuardHolds>::default(),
         Box::<lease::Lease>::default(),
         Box::<recovery::Recovery>::default(),

@@ -4,6 +4,7 @@
 //! and variables that each cluster should end up with.
 
 mod commit;
+mod cut_offs;
 mod item;
 mod policy;
 mod stages;
@@ -22,6 +23,7 @@ use serde_json::Value as Json;
 
 use crate::bodies::Bodies;
 use crate::rng::Rng;
+pub(crate) use cut_offs::DENY;
 use item::KEPT_NAMESPACE;
 pub(crate) use item::{CONTENT_MARKER, Item, ItemKind, Key, SECRET_MARKER};
 pub(crate) use policy::window;
@@ -71,6 +73,8 @@ pub(crate) struct Repo {
     commits: u64,
     counter: u64,
     pub(crate) has_stages: bool,
+    /// The `revertIfCutOff` of every policy.
+    pub(crate) revert_secs: Option<u64>,
 }
 
 /// A cluster that can receive assignments.
@@ -83,8 +87,15 @@ pub(crate) struct Member {
 impl Repo {
     pub(crate) fn new(rng: &mut Rng, clusters: u64) -> Self {
         let content = Content::default();
-        let mut repo =
-            Self { content, unrenderable: None, past: Vec::new(), commits: 0, counter: 0, has_stages: false };
+        let mut repo = Self {
+            content,
+            unrenderable: None,
+            past: Vec::new(),
+            commits: 0,
+            counter: 0,
+            has_stages: false,
+            revert_secs: None,
+        };
         for n in 0..clusters {
             let name = format!("c{n}");
             let tier = if n % 2 == 0 { "a" } else { "b" };
@@ -132,7 +143,7 @@ impl Repo {
                 goal.entry(pair).or_default().insert(member.number);
             }
             let intended = publish::DesiredBundle {
-                policy: bundle.policy.clone(),
+                policy: self.policy_of(bundle),
                 path: name.clone(),
                 guard: Guard::default().tightened(&bundle.guard),
                 goal: goal.into_iter().collect(),

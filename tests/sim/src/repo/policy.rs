@@ -26,6 +26,7 @@ pub(super) fn random(rng: &mut Rng) -> Option<Arc<RolloutPolicySpec>> {
         guard: GuardSpec::default(),
         prometheus: None,
         crash_grace: None,
+        revert_if_cut_off: None,
     }))
 }
 

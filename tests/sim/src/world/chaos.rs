@@ -54,6 +54,7 @@ impl World {
             return;
         }
         self.schedule(100, 1_500, SimEvent::InjectFault);
+        self.inject_cut_off();
         let names: Vec<String> = self.sites.keys().cloned().collect();
         let Some(cluster) = self.rng.pick(&names).cloned() else { return };
         match self.rng.below(123) {

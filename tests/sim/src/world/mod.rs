@@ -6,6 +6,7 @@ mod api_faults;
 mod backup;
 mod bug_injection;
 mod chaos;
+mod cut_offs;
 mod external_edits;
 pub(crate) mod freezes;
 mod hub;
@@ -140,6 +141,11 @@ enum SimEvent {
     Dial {
         cluster: String,
         boot: u64,
+    },
+    Probe {
+        cluster: String,
+        boot: u64,
+        id: u64,
     },
     /// A dialled stream is established.
     StreamEstablished {
@@ -280,6 +286,7 @@ pub struct World {
     /// Whether faults and random commits are being injected.
     is_injecting_faults: bool,
     has_freezes: bool,
+    cut_offs: cut_offs::CutOffs,
     counts: Counts,
     trace: Trace,
 }
@@ -313,6 +320,7 @@ impl World {
             violation: None,
             is_injecting_faults: true,
             has_freezes: seed >= freezes::FIRST_FREEZE_SEED,
+            cut_offs: cut_offs::CutOffs::default(),
             counts: Counts::default(),
             trace: Trace::new(is_traced),
             repo,
@@ -368,6 +376,7 @@ impl World {
             SimEvent::StreamClosedAtSpoke { stream } => self.spoke_notices_close(stream),
             SimEvent::StartSpoke { cluster, boot } => self.start_spoke(&cluster, boot),
             SimEvent::Dial { cluster, boot } => self.dial(&cluster, boot),
+            SimEvent::Probe { cluster, boot, id } => self.finish_probe(&cluster, boot, id),
             SimEvent::StreamEstablished { stream } => self.establish_stream(stream),
             SimEvent::LedgerLoaded { cluster, boot, id } => self.finish_ledger_load(&cluster, boot, id),
             SimEvent::OwnedObjectsListed { cluster, boot, only } => self.finish_owned_listing(&cluster, boot, only),

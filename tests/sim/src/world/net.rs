@@ -49,7 +49,7 @@ impl World {
             return;
         }
         let key = site.key;
-        let Some(replica) = self.rng.pick(&self.hub.running()).copied() else {
+        let Some(replica) = self.rng.pick(&self.hub.running()).copied().filter(|_| !self.is_cut_off(cluster)) else {
             let again = SimEvent::Dial { cluster: cluster.to_owned(), boot };
             return self.schedule(200, 2_000, again);
         };

@@ -79,6 +79,10 @@ impl World {
         for name in names {
             self.manage_cluster(&fleet, &name);
         }
+        self.store_spoke_rules();
+        if self.cut_offs.is_scripted {
+            return;
+        }
         // Everything else is read from any replica, which may be lagging.
         let replica_node = self.rng.pick(&self.hub.running()).and_then(|replica| self.hub.node(*replica));
         let Some(fleet) = replica_node.map(|node| node.fleet.clone()) else { return };

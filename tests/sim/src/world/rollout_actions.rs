@@ -130,6 +130,11 @@ fn repair_action(fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<Ro
         State::Running | State::Done if let Some((cluster, _)) = skipped => {
             Some(RolloutAction::Retry { cluster: Some(cluster.to_owned()) })
         }
+        State::Running | State::Done
+            if !rollout.is_rollback && bundle.reverted.0.iter().any(|one| bundle.has_goal(one)) =>
+        {
+            Some(RolloutAction::Retry { cluster: None })
+        }
         State::Running => wave_awaiting_approval(rollout).map(|wave| RolloutAction::Approve { wave }),
         State::Paused(_) | State::Failed(_) => Some(RolloutAction::Resume),
         State::Aborted(_) => Some(RolloutAction::Retry { cluster: None }),

@@ -162,6 +162,7 @@ impl World {
                 }
                 self.after_change(cluster);
             }
+            Effect::Probe { id } => self.schedule(2, 200, SimEvent::Probe { cluster: name, boot, id }),
             Effect::SendLog { .. } => self.record_violation("backend", format!("{cluster} sent a log unasked")),
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => {
                 self.record_violation("backend", format!("{cluster} is a Kubernetes cluster, but ran a playbook"));
@@ -188,17 +189,19 @@ impl World {
                 self.step(cluster, boot, Event::Disconnected);
                 self.schedule(500, 3_000, SimEvent::Dial { cluster: name, boot });
             }
-            Effect::Wake { at_mono_millis } => {
-                let spoke = self.sites.get_mut(cluster).and_then(|site| site.spoke.as_mut());
-                let Some(spoke) = spoke else { return };
-                spoke.timer += 1;
-                spoke.wake_at = at_mono_millis;
-                let number = spoke.timer;
-                if let Some(at) = at_mono_millis {
-                    let at = at.max(self.now);
-                    self.queue.put(at, SimEvent::SpokeTimer { cluster: name, boot, number });
-                }
-            }
+            Effect::Wake { at_mono_millis } => self.set_timer(cluster, boot, at_mono_millis),
+        }
+    }
+
+    fn set_timer(&mut self, cluster: &str, boot: u64, at_mono_millis: Option<u64>) {
+        let spoke = self.sites.get_mut(cluster).and_then(|site| site.spoke.as_mut());
+        let Some(spoke) = spoke else { return };
+        spoke.timer += 1;
+        spoke.wake_at = at_mono_millis;
+        let number = spoke.timer;
+        if let Some(at) = at_mono_millis {
+            let at = at.max(self.now);
+            self.queue.put(at, SimEvent::SpokeTimer { cluster: cluster.to_owned(), boot, number });
         }
     }
 

@@ -192,6 +192,7 @@ impl World {
             Stage::Attaching(hello) => {
                 let hello = hello.clone();
                 self.open(stream, &hello);
+                self.store_spoke_rules();
             }
             // Earlier reports were about assignments that the hub did not know, so process them again.
             Stage::Open(session) => {
