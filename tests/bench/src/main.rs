@@ -52,6 +52,9 @@ struct Args {
     /// [default: those next to this program]
     #[arg(long, value_name = "PATH", value_delimiter = ',')]
     hub: Vec<PathBuf>,
+    /// Folder with the programs of an earlier release, built in the same profile, for `edge-memory`
+    #[arg(long, value_name = "DIR")]
+    baseline: Option<PathBuf>,
     /// Number of connected clusters in `delivery`, `failover`, `status` and `console`
     #[arg(long, default_value_t = 1000)]
     spokes: usize,
@@ -122,6 +125,10 @@ enum Measure {
     FailingPods,
     /// Bytes and time for a first sync and one change at 64 kbit/s with 600 ms delay and disconnects, against the ideal
     ThinLink,
+    /// Bytes of one change with its confirmation for `revertIfCutOff`, against one without
+    Confirmation,
+    /// An idle spoke's memory with `revertIfCutOff` and `prepull`, against the spoke of --baseline
+    EdgeMemory,
     /// Time and memory of a rollout with 20 followed logs, and one change at 64 kbit/s with one, against no logs
     Logs,
     /// Time from a commit until hosts are configured, against plain ansible-playbook; an idle host spoke's memory
@@ -209,6 +216,12 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds))?,
             Measure::FailingPods => runtime(2)?.block_on(spoke::failing_pods::run())?,
             Measure::ThinLink => thin_link::run()?,
+            Measure::Confirmation => runtime(1)?.block_on(spoke::cut_off::traffic())?,
+            Measure::EdgeMemory => {
+                let objects = args.objects.first().map_or(0, |objects| *objects as usize);
+                let size = spoke::Size { objects, kinds: usize::from(args.kinds) };
+                spoke::cut_off::memory(size, Duration::from_secs(args.idle_secs), args.baseline.as_deref())?;
+            }
             Measure::Logs => runtime(1)?.block_on(followed_logs::run(args.rounds))?,
             Measure::Ansible => ansible::run(args.rounds, Duration::from_secs(args.idle_secs))?,
             Measure::Soak => soak::run(args.soak, shape)?,

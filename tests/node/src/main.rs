@@ -7,6 +7,7 @@
 
 mod bundle;
 mod cluster;
+mod cut_off;
 mod manifests;
 mod migration;
 mod packaged;
@@ -34,8 +35,11 @@ fn main() -> Result<ExitCode> {
     scenarios.retain(|scenario| dist.is_some() || matches!(scenario.needs, Needs::Nothing | Needs::OwnNode));
     if arguments.list {
         let names = scenarios.iter().map(|scenario| Trial::test(&scenario.name, || Ok(())));
-        return Ok(libtest_mimic::run(&arguments, names.chain([Trial::test(migration::NAME, || Ok(()))]).collect())
-            .exit_code());
+        return Ok(libtest_mimic::run(
+            &arguments,
+            names.chain([migration::NAME, cut_off::NAME].map(|name| Trial::test(name, || Ok(())))).collect(),
+        )
+        .exit_code());
     }
     // Scenarios mostly wait.
     arguments.test_threads.get_or_insert(scenarios.len());
@@ -44,9 +48,15 @@ fn main() -> Result<ExitCode> {
     let own = Arc::clone(&cluster);
     let migration =
         Trial::test(migration::NAME, move || migration::run(&own).map_err(|error| format!("{error:#}").into()));
-    // It runs the debug programs, and needs the cluster before the shared spoke is there.
-    let alone = libtest_mimic::run(&arguments, vec![migration.with_ignored_flag(dist.is_some())]);
-    let cluster = Arc::into_inner(cluster).context("the migration still holds the cluster")?;
+    let own = Arc::clone(&cluster);
+    let cut_off = Trial::test(cut_off::NAME, move || cut_off::run(&own).map_err(|error| format!("{error:#}").into()));
+    // These run the debug programs, and each needs the cluster without another spoke.
+    let trials = vec![
+        migration.with_ignored_flag(dist.is_some()),
+        cut_off.with_ignored_flag(dist.is_some() || cluster.node_address.is_none()),
+    ];
+    let alone = libtest_mimic::run(&Arguments { test_threads: Some(1), ..arguments.clone() }, trials);
+    let cluster = Arc::into_inner(cluster).context("a scenario still holds the cluster")?;
 
     let site = Arc::new(Site::start(cluster, dist.as_deref())?);
     let (last, first): (Vec<_>, Vec<_>) = scenarios.into_iter().partition(|one| one.needs == Needs::HubRestart);

@@ -283,6 +283,15 @@ impl Fleet {
         self.dir.path().join("context.json")
     }
 
+    /// Makes the administrator bypass the advertised address, and returns the hub's port on loopback.
+    pub fn connect_admin_directly(&self) -> Result<u16> {
+        let port: u16 = std::fs::read_to_string(self.hub_dir().join("port"))?.trim().parse()?;
+        let mut context: Json = serde_json::from_slice(&std::fs::read(self.context())?)?;
+        context["addresses"] = vec![format!("127.0.0.1:{port}")].into();
+        std::fs::write(self.context(), context.to_string())?;
+        Ok(port)
+    }
+
     /// Starts the hub and waits until it is ready.
     pub fn start_hub(&mut self) -> Result<()> {
         self.starts += 1;

@@ -80,9 +80,14 @@ impl Link {
 
     /// Forwards connections to a port on loopback, until the process exits.
     pub fn forward_to(&self, port: u16, shape: Shape) -> Result<()> {
+        self.forward_while(port, shape, || true)
+    }
+
+    /// Like [`Self::forward_to`], but closes new connections unless `is_open`. Established ones go on.
+    pub fn forward_while(&self, port: u16, shape: Shape, is_open: impl Fn() -> bool + Send + 'static) -> Result<()> {
         let (listener, counters) = (self.listener.try_clone()?, Arc::clone(&self.counters));
         thread::spawn(move || {
-            for spoke in listener.incoming().flatten() {
+            for spoke in listener.incoming().flatten().filter(|_| is_open()) {
                 // If the hub is down, the spoke sees its connection close.
                 let _ = connect(spoke, port, shape, &counters);
             }

@@ -5,6 +5,7 @@
 
 mod bare;
 mod content;
+pub(crate) mod cut_off;
 mod edits;
 pub(crate) mod failing_pods;
 pub(crate) mod memory;

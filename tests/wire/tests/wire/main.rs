@@ -16,6 +16,7 @@ mod cli_reference;
 mod cluster_facts;
 mod console;
 mod console_scopes;
+mod cut_off;
 mod encrypted_backups;
 mod encrypted_secrets;
 mod encrypted_values;
