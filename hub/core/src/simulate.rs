@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto_model::revert::settle_millis;
+use proto_model::variant::APPLY_RULES;
 use proto_model::{Digest, Health, Report, Settings, Sync, Variables};
 use roaring::RoaringBitmap;
 
@@ -24,6 +26,7 @@ use crate::state::command::{
 use crate::state::rollout::{State, title};
 use crate::state::{Bundle, Fleet, Refused};
 use crate::status;
+use crate::sync::admission;
 
 mod status_source;
 
@@ -212,6 +215,11 @@ impl Simulation {
             self.queue.push(Command::Enrol { cluster: cluster.clone(), token: "token".into(), key });
         }
         self.settle()?;
+        for (name, known) in &self.fleet.clusters {
+            let command = admission::spoke_rules(&self.fleet, name, known.session_id(), APPLY_RULES);
+            command.into_iter().for_each(|command| self.queue.push(command));
+        }
+        self.settle()?;
         let number = |name: &String| self.fleet.clusters.get(name).map(|known| known.number);
         let mut windows: BTreeMap<&[Window], RoaringBitmap> = BTreeMap::new();
         for (name, site) in self.scenario.clusters.iter().filter(|(_, site)| !site.maintenance.is_empty()) {
@@ -262,7 +270,9 @@ impl Simulation {
                 for number in &moves.clusters.0 {
                     if let Some((name, _)) = self.fleet.by_number(number) {
                         let key = (name.to_owned(), moves.bundle.clone());
-                        let after = self.healthy_after_secs(&key) * 1_000;
+                        let revert = self.fleet.bundles.get(&moves.bundle).and_then(|one| one.permit(number).revert);
+                        let confirmation = revert.map_or(0, |terms| settle_millis(terms.after_secs));
+                        let after = self.healthy_after_secs(&key) * 1_000 + confirmation;
                         self.due.insert((self.now + after, key.0, key.1));
                     }
                 }

@@ -51,6 +51,8 @@ pub enum Action {
     /// windows and freezes still apply.
     Hotfix(promote::HotfixArguments),
     /// Give failed clusters a new deadline, or restart an aborted rollout
+    ///
+    /// Sites that reverted the release because it cut them off apply it again.
     Retry(actions::RetryArguments),
     /// Exclude a cluster from a rollout
     Skip(actions::SkipArguments),

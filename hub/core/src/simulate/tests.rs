@@ -89,3 +89,10 @@ fn good_release_meets_a_short_deadline() {
     let outcome = run(r#"{"waves": [{}], "deadline": "15s"}"#, |_, _| {});
     assert_eq!((outcome.stopped, outcome.reached), (None, 6));
 }
+
+#[test]
+fn spokes_are_current_and_take_time_to_confirm() {
+    let plain = run(r#"{"waves": [{"name": "all"}]}"#, |_, _| {});
+    let confirmed = run(r#"{"waves": [{"name": "all"}], "revertIfCutOff": "4m"}"#, |_, _| {});
+    assert_eq!((confirmed.reached, confirmed.ended_millis), (6, plain.ended_millis + 60_000));
+}
