@@ -355,6 +355,9 @@ impl ProposalQueue {
         if self.planned.is_empty() {
             self.dirty.append(&mut self.replan);
         }
+        if out.is_empty() {
+            out.extend(freezes::unpark(fleet));
+        }
         out
     }
 

@@ -257,7 +257,7 @@ impl Command {
     pub fn is_leader_generated(&self) -> bool {
         match self {
             Self::Operator(request) => request.actor == super::stored_text::DEADLOCK_DETECTION,
-            Self::Freeze(FreezeCommand::Enter { .. }) => true,
+            Self::Freeze(FreezeCommand::Enter { .. } | FreezeCommand::Unpark) => true,
             _ => matches!(self, Self::Observe(_) | Self::Move(_) | Self::Lapse(_) | Self::Pass(_)),
         }
     }

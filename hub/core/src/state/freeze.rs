@@ -76,6 +76,7 @@ impl Fleet {
                 self.enter_phase(id, FreezePhase::Ended);
                 self.freezes.remove(id);
             }
+            FreezeCommand::Unpark => self.unpark_thawed(),
             FreezeCommand::Enter { id, phase } => self.enter_phase(id, *phase),
         }
         Ok(())

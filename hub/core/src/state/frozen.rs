@@ -30,7 +30,12 @@ pub struct Frozen {
 
 impl Frozen {
     pub(super) fn is_empty(&self) -> bool {
-        self.clusters.is_empty()
+        self.clusters.is_empty() && self.parked.is_empty()
+    }
+
+    /// Whether an assignment is parked although its freeze has ended.
+    pub(crate) fn has_leftovers(&self) -> bool {
+        !self.parked.0.is_subset(&self.clusters.0)
     }
 }
 
@@ -76,7 +81,9 @@ impl Bundle {
 impl Fleet {
     /// Call it after the commands of an entry. `before` is the state before them.
     pub(super) fn update_frozen(&mut self, before: &Self, moved: &mut BTreeSet<u32>) {
-        if !self.freezes.values().chain(before.freezes.values()).any(|freeze| freeze.is_active()) {
+        if !self.freezes.values().any(|freeze| freeze.is_active())
+            && before.bundles.values().all(|bundle| bundle.frozen.is_empty())
+        {
             return;
         }
         self.update_freeze_members(before);
@@ -86,13 +93,22 @@ impl Fleet {
             if has_same_freezes && old.is_some_and(|old| Arc::ptr_eq(old, bundle)) {
                 continue;
             }
-            let frozen = self.frozen_since(before, name, bundle, old.unwrap_or(bundle));
+            let old = old.unwrap_or(bundle);
+            let frozen = self.frozen_since(before, name, bundle, old);
+            // A resync compares the recovered generation with the spoke's, and then raises it anyway.
+            let is_synced = |number: &u32| self.by_number(*number).is_some_and(|(_, one)| self.is_resynced(one));
+            moved.extend((&frozen.parked.0 ^ &old.frozen.parked.0).iter().filter(is_synced));
             if frozen != *bundle.frozen {
-                // A resync compares the recovered generation with the spoke's, and then raises it anyway.
-                let is_synced = |number: &u32| self.by_number(*number).is_some_and(|(_, one)| self.is_resynced(one));
-                moved.extend((&frozen.parked.0 ^ &bundle.frozen.parked.0).iter().filter(is_synced));
                 self.bundles.insert(name.clone(), Arc::new(Bundle { frozen: Arc::new(frozen), ..(**bundle).clone() }));
             }
+        }
+    }
+
+    pub(super) fn unpark_thawed(&mut self) {
+        for (name, mut bundle) in self.bundles.clone().into_iter().filter(|(_, bundle)| bundle.frozen.has_leftovers()) {
+            let Frozen { clusters, parked, .. } = Arc::make_mut(&mut Arc::make_mut(&mut bundle).frozen);
+            parked.0 &= &clusters.0;
+            self.bundles.insert(name, bundle);
         }
     }
 
@@ -106,9 +122,13 @@ impl Fleet {
         let mut expedited = (&bundle.frozen.expedited.0 & &clusters) - &started;
         expedited -= old.goal.changed_keys(&bundle.goal).collect::<RoaringBitmap>();
         // A report shows that the spoke has the assignment, and a new assignment was allowed to pass the freeze.
-        let mut parked = &bundle.frozen.parked.0 & &clusters;
+        let mut parked = bundle.frozen.parked.0.clone();
         parked -= old.unconfirmed.changed_keys(&bundle.unconfirmed).collect::<RoaringBitmap>();
-        parked -= (&parked & &expedited).iter().filter(|cluster| bundle.has_goal(*cluster)).collect::<RoaringBitmap>();
+        // An outdated assignment stays parked until the planner has had its turn, so that the site can skip it.
+        parked -= (&parked - (&clusters - &expedited))
+            .iter()
+            .filter(|cluster| bundle.has_goal(*cluster))
+            .collect::<RoaringBitmap>();
         if !started.is_empty() {
             let is_rollback =
                 |cluster: u32| bundle.unrestored.contains_key(&cluster) && !bundle.awaits_restore(cluster);

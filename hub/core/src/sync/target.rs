@@ -171,7 +171,7 @@ impl Target {
 /// The bundles with a parked assignment. If there are any, a bundle that gives objects away waits too, because one of them
 /// may be the new owner.
 fn parked(fleet: &Fleet, cluster: u32) -> BTreeSet<String> {
-    if fleet.freezes.is_empty() || !fleet.bundles.values().any(|bundle| bundle.frozen.parked.contains(cluster)) {
+    if !fleet.bundles.values().any(|bundle| bundle.frozen.parked.contains(cluster)) {
         return BTreeSet::new();
     }
     let waiting = fleet.bundles.iter().filter(|(_, bundle)| {

@@ -18,6 +18,8 @@ pub enum FreezeCommand {
     Remove {
         id: String,
     },
+    /// Releases the assignments that are still parked after their freeze, because the planner has not replaced them.
+    Unpark,
     /// Only the leader evaluates schedules, because replicas may have other clocks and time zone data.
     Enter {
         id: String,

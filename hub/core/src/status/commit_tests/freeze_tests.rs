@@ -4,7 +4,7 @@ use super::*;
 use crate::leader::freezes;
 use crate::source::catalog::spec::FreezeSpec;
 use crate::source::tree::{File, Mode, Snapshot};
-use crate::state::command::{FreezeAction, FreezePhase};
+use crate::state::command::{Entry, FreezeAction, FreezePhase};
 
 fn freeze<'a>(hub: &'a mut Hub, selector: &str) -> &'a mut Hub {
     let spec = Box::new(FreezeSpec { selector: selector.parse().unwrap(), reason: "sale".into(), ..<_>::default() });
@@ -119,6 +119,26 @@ fn deadlines_stop_for_offline_clusters_and_restart_afterwards() {
     assert_eq!(failed(hub.offline(&[]).advance(60).advance(14)), 0);
     assert_eq!(hub.fleet.clusters["b"].generation, generation + 1);
     assert_eq!(failed(hub.advance(2)), 1);
+}
+
+#[test]
+fn outdated_assignment_is_released_only_if_the_planner_cannot_replace_it() {
+    for (canary, expected) in [(None, "three"), (Some(APPROVAL), "two")] {
+        let mut hub = Hub::new();
+        declare(hub.commit(2, "two"), SALE);
+        if let Some(canary) = canary {
+            hub.waves(canary, "", "");
+        }
+        hub.commit(3, "three");
+        let commands = freezes::removals(&hub.fleet, &catalog::Catalog::default());
+        hub.fleet.apply(&Entry { parent: hub.fleet.revision, at_unix_millis: 0, commands }).unwrap();
+        assert!(hub.fleet.bundles[WEB].frozen.parked.contains(2));
+        let generation = hub.fleet.clusters["c"].generation;
+        hub.queue.plan_all();
+        assert_assigned(hub.advance(0), [expected; 3]);
+        assert!(hub.fleet.bundles[WEB].frozen.parked.is_empty());
+        assert_eq!(hub.fleet.clusters["c"].generation, generation + 1);
+    }
 }
 
 #[test]
