@@ -74,6 +74,20 @@ pub(crate) fn visit_strings(value: &mut Json, pointer: &str, change: &mut impl F
     }
 }
 
+/// The JSON pointer of the first key that contains `part`.
+pub(crate) fn find_key(value: &Json, pointer: &str, part: &str) -> Option<String> {
+    match value {
+        Json::Array(items) => {
+            items.iter().enumerate().find_map(|(index, item)| find_key(item, &format!("{pointer}/{index}"), part))
+        }
+        Json::Object(map) => map.iter().find_map(|(key, item)| {
+            let pointer = step(pointer, key);
+            if key.contains(part) { Some(pointer) } else { find_key(item, &pointer, part) }
+        }),
+        _ => None,
+    }
+}
+
 /// Gives a `--set` value the type that Helm would.
 pub(crate) fn typed(text: &str, is_string: bool) -> Json {
     if let Some(items) = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {

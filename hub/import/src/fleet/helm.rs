@@ -4,6 +4,7 @@ use serde_json::{Value as Json, json};
 
 use super::clusters::WORKSPACE_LABEL;
 use super::content::{Reader, last};
+use super::keys;
 use crate::finding::{Cause, Finding, Level};
 use crate::object::Field;
 use crate::paths::{base_name, child, join, label, public_url};
@@ -119,6 +120,9 @@ fn has_templates(text: &str) -> bool {
 
 fn add_values(reader: &Reader<'_>, unit: &mut Unit, field: &Field<'_>, values: Values, is_literal: bool) {
     let (mut values, mut unsupported) = (Json::from(values), Vec::new());
+    if !is_literal {
+        keys::fill(reader.context, unit, field, &mut values, |key| template(key, reader.cluster_name.as_deref()));
+    }
     visit_strings(&mut values, "", &mut |pointer, value| {
         let text = value.as_str().unwrap_or_default();
         match text.strip_prefix(LABEL_VALUE) {

@@ -4,6 +4,7 @@ mod bundle;
 mod clusters;
 mod content;
 mod helm;
+mod keys;
 mod post_render;
 mod roots;
 mod targets;

@@ -162,3 +162,24 @@ fn charts_get_added_resources_and_labels_from_rancher() -> Result<()> {
     assert_eq!(checkout.data("apps-web", "one")?["web"]["site"], "lab");
     Ok(())
 }
+
+#[test]
+fn a_template_in_a_key_needs_a_known_cluster() -> Result<()> {
+    let case = git_repo("repo.yaml", ["default", "shop"], "web", "{clusterName: one}, {clusterName: two}")
+        + "-- web/fleet.yaml --\nhelm: {values: {'${ .ClusterName }.${ .ClusterLabels.site }': first}}\n\
+           -- web/Chart.yaml --\n{apiVersion: v2, name: web, version: 1.0.0}\n\
+           -- web/templates/map.yaml --\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\n\
+           data: {{ toJson .Values }}\n";
+    let checkout = Checkout::new(&case, str::to_owned)?;
+    let result = checkout.json(IMPORT)?;
+    assert_eq!(applications(&result), ["web one disabled", "web two disabled"]);
+    ensure!(result["findings"].to_string().contains("cannot fill in the key /${ .ClusterName }"), "{result}");
+    for (name, site) in [("one", "lab"), ("two", "prod")] {
+        let labels = format!("  labels:\n    site: {site}\n");
+        checkout.edit(&format!("drover/clusters/{name}.drover.yaml"), "  labels:\n", &labels)?;
+    }
+    checkout.exits(0, &format!("{IMPORT} --update"))?;
+    assert_eq!(checkout.data("web", "one")?, json!({"web": {"one.lab": "first"}}));
+    assert_eq!(checkout.data("web", "two")?, json!({"web": {"two.prod": "first"}}));
+    Ok(())
+}
