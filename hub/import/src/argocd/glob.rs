@@ -6,7 +6,7 @@ use super::row::{Match, PER_FOLDER, Row};
 use crate::object::Object;
 use crate::paths::{join, within};
 use crate::unit::FolderGlob;
-use crate::values::visit_strings;
+use crate::values::{find_key, visit_strings};
 
 /// `application` and `row` stand for any folder, and `name` for its bundle's.
 pub(super) fn of(application: &Object, row: &Row, name: &str) -> Option<FolderGlob> {
@@ -16,7 +16,8 @@ pub(super) fn of(application: &Object, row: &Row, name: &str) -> Option<FolderGl
         spec["source"] = only.clone();
         spec["sources"].take();
     }
-    let mut is_expressible = spec["sources"].is_null() && name.contains(PER_FOLDER);
+    let mut is_expressible =
+        spec["sources"].is_null() && name.contains(PER_FOLDER) && find_key(&spec, "", PER_FOLDER).is_none();
     visit_strings(&mut spec, "", &mut |pointer, value| {
         let is_free =
             matches!(pointer, "/project" | "/destination/namespace" | "/source/path" | "/source/helm/releaseName");

@@ -246,6 +246,15 @@ fn is_in_values(pointer: &str) -> bool {
         || ["/helm/valuesObject/", "/helm/parameters/"].iter().any(|part| pointer.contains(part))
 }
 
+/// Whether the references in a field end up in the strings of Helm values. Keys are never bound.
+fn can_bind(pointer: &str, text: &str) -> bool {
+    if pointer.ends_with("/helm/values") {
+        let key = values::parse(text).and_then(|parsed| values::find_key(&parsed.into(), "", PER_CLUSTER));
+        return key.is_none() && !has_bare_label(text);
+    }
+    is_in_values(pointer) && !(pointer.contains("/helm/parameters/") && pointer.ends_with("/name"))
+}
+
 /// Fails if a bundle cannot express how the Application depends on its cluster.
 fn check_per_cluster(
     generators: Generators<'_>,
@@ -253,7 +262,7 @@ fn check_per_cluster(
     filled: &mut Json,
     row: &Row,
 ) -> Result<(), Finding> {
-    let (context, mut found) = (generators.context, None);
+    let (context, mut found) = (generators.context, values::find_key(&filled["spec"], "/spec", PER_CLUSTER));
     let matching = row.selector.as_ref().map(|selector| generators.clusters.matching(selector)).unwrap_or_default();
     let is_renamed = matching.iter().any(|(name, cluster)| **name != cluster.name);
     let name_varies = filled["metadata"]["name"].to_string().contains(PER_CLUSTER);
@@ -261,11 +270,8 @@ fn check_per_cluster(
         let text = value.as_str().unwrap_or_default();
         let is_free = pointer.starts_with("/metadata/")
             || matches!(pointer, "/spec/project" | "/spec/destination/server" | "/spec/destination/name");
-        let is_bindable = is_in_values(pointer)
-            && !(is_renamed && text.contains(ANY_NAME) || pointer.ends_with("/helm/values") && has_bare_label(text));
-        if !is_free
-            && (text.contains(BY_NAME) || pointer.contains(PER_CLUSTER) || text.contains(PER_CLUSTER) && !is_bindable)
-        {
+        let is_bindable = can_bind(pointer, text) && !(is_renamed && text.contains(ANY_NAME));
+        if !is_free && (text.contains(BY_NAME) || text.contains(PER_CLUSTER) && !is_bindable) {
             found.get_or_insert(pointer.to_owned());
         }
     });

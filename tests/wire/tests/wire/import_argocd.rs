@@ -361,3 +361,34 @@ fn sources_in_other_repositories_become_remote_content() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_clusters_name_in_a_key_is_filled_in() -> Result<()> {
+    let chart = CHART.replace("{{ toJson .Values }}", "{values: {{ toJson .Values | quote }} }");
+    for mut helm in [
+        json!({"valuesObject": {"{{name}}": 1}}),
+        json!({"values": "{{name}}: 1"}),
+        json!({"parameters": [{"name": "{{name}}", "value": "1"}]}),
+    ] {
+        helm["releaseName"] = "web".into();
+        let web = json!({"generators": [{"clusters": {"selector": {"matchLabels": {"tier": "core"}}}}],
+            "template": template("web-{{name}}", "{{server}}", json!({"path": "chart", "helm": helm}))});
+        let secrets = secret("argo", "east", "core") + &secret("argo", "west", "core");
+        let checkout = checkout(&[&chart, &set("web.yaml", "web", &web), &secrets])?;
+        import(&checkout, "", &["web@east", "web@west"])?;
+        assert_eq!(checkout.data("web", "west")?["web"]["values"], r#"{"west":1}"#, "{helm}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_folders_name_in_a_key_does_not_reach_new_folders() -> Result<()> {
+    let source = json!({"path": "{{path}}", "helm": {"valuesObject": {"{{path.basename}}": "first"}}});
+    let apps = json!({"generators": [{"git": {"repoURL": REPO, "directories": [{"path": "ch*"}]}}],
+        "template": template("{{path.basename}}", LOCAL, source)});
+    let checkout = checkout(&[CHART, &set("set.yaml", "apps", &apps)])?;
+    import(&checkout, "", &["chart@in-cluster"])?;
+    assert_eq!(checkout.data("chart", "in-cluster")?, json!({"chart": {"chart": "first"}}));
+    ensure!(checkout.new_files()?.values().all(|text| !text.contains("folders:")));
+    Ok(())
+}
