@@ -104,6 +104,16 @@ pub(crate) fn typed(text: &str, is_string: bool) -> Json {
     }
 }
 
+/// `--set` gives a template an integer, but a values file a float, which Go prints as `1e+06` from a million on. Makes
+/// such numbers text, and returns the advice for a finding if there was one.
+pub(crate) fn quote_large_integers(value: &mut Json) -> Option<&'static str> {
+    if let Json::Array(items) = value {
+        return items.iter_mut().filter_map(quote_large_integers).max();
+    }
+    *value = value.as_i64().filter(|number| number.unsigned_abs() >= 1_000_000)?.to_string().into();
+    Some("the number is quoted, so that a template prints no exponent; unquote it if the chart passes it to toYaml")
+}
+
 /// Sets a value at a `--set` path such as `a.b\.c[0].d`. `None` if the path is invalid.
 pub(crate) fn set(values: &mut Values, path: &str, value: Json) -> Option<()> {
     let mut root = Json::Object(values.clone());

@@ -201,7 +201,9 @@ fn helm(context: &Context<'_>, options: &Field<'_>, all: &[Field<'_>], chart: Ch
     }
     for parameter in options.get("parameters").items() {
         let [name, value] = ["name", "value"].map(|key| parameter.get(key).text().unwrap_or_default());
-        let typed = values::typed(&value, parameter.get("forceString").is_true());
+        let mut typed = values::typed(&value, parameter.get("forceString").is_true());
+        let advice = values::quote_large_integers(&mut typed);
+        context.report(advice.map(|advice| parameter.finding(Level::Untranslated, advice).because(Cause::Values)));
         if value.contains("$ARGOCD_") || value.contains("${ARGOCD_") {
             unit.block(&parameter, "Argo CD's build variables do not exist; set the value in `render.helm.values`");
         } else if name.contains('[') && !unit.values_files.is_empty() {

@@ -52,7 +52,7 @@ impl Reader<'_> {
                 let Some(text) = config_map.object.json["data"][&entry].as_str() else {
                     return if is_optional { Ok(()) } else { Err("it lacks this key; correct `valuesKey`") };
                 };
-                let note = format!("the values of {key} were copied; change them in the bundle from now on");
+                let note = format!("the values of {key} were copied; import with --update when they change");
                 self.context.report([reference.finding(Level::Note, &note).because(Cause::Values)]);
                 self.unresolved.extend(&config_map.unresolved);
                 self.unit.documents.splice(0..0, config_map.documents.iter().cloned());
@@ -77,11 +77,13 @@ impl Reader<'_> {
             return Ok(());
         };
         let unquoted = ['"', '\''].iter().find_map(|quote| text.strip_prefix(*quote)?.strip_suffix(*quote));
-        let value = if is_literal {
+        let mut value = if is_literal {
             text.as_str().into()
         } else {
             values::typed(unquoted.unwrap_or(&text), unquoted.is_some())
         };
+        let advice = values::quote_large_integers(&mut value);
+        self.context.report(advice.map(|advice| reference.finding(Level::Untranslated, advice).because(Cause::Values)));
         values::set(&mut self.unit.values, &path, value)
             .ok_or("targetPath is not a valid path; set the value in `render.helm.values`")
     }

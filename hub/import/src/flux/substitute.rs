@@ -54,7 +54,7 @@ impl Substitution {
                     this.extend(config_map.object.get("data").map(), &config_map.unresolved);
                     this.documents.extend(config_map.documents.iter().cloned());
                     copied.extend(&supply);
-                    let text = "were copied to `variables`; change them there from now on";
+                    let text = "were copied to `variables`; import with --update when they change";
                     note(Level::Note, format!("the values of {key} {text}"));
                 }
                 None => {

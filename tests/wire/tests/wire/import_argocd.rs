@@ -392,3 +392,13 @@ fn a_folders_name_in_a_key_does_not_reach_new_folders() -> Result<()> {
     ensure!(checkout.new_files()?.values().all(|text| !text.contains("folders:")));
     Ok(())
 }
+
+#[test]
+fn a_large_parameter_is_printed_without_an_exponent() -> Result<()> {
+    let chart = CHART.replace("{{ toJson .Values }}", "{build: '{{ .Values.build }}'}");
+    let helm = json!({"parameters": [{"name": "build", "value": "20261227"}]});
+    let checkout = checkout(&[&chart, &app("web.yaml", "web", json!({"path": "chart", "helm": helm}))])?;
+    ensure!(import(&checkout, "", &["web@in-cluster"])?.contains("the number is quoted"));
+    assert_eq!(checkout.data("web", "in-cluster")?["web"]["build"], "20261227");
+    Ok(())
+}
