@@ -39,6 +39,11 @@ pub(crate) fn apply(context: &Context<'_>, unit: &mut Unit, at: &Field<'_>, mut 
         comments::move_to_images(context, unit, images);
     }
     for image in fields.get_mut("images").and_then(Json::as_array_mut).into_iter().flatten() {
+        if let Some(tag) = dropped_tag(image, &own) {
+            let advice =
+                format!("it has no tag, and replaces an entry of the kustomization that sets {tag}; add the tag");
+            unit.block(&at.get("images"), &advice);
+        }
         follow_rename(image, &own);
     }
     if own.is_null() {
@@ -52,6 +57,13 @@ pub(crate) fn apply(context: &Context<'_>, unit: &mut Unit, at: &Field<'_>, mut 
     }
     fields.insert("resources".into(), resources.iter().map(|path| from_overlay(path)).collect());
     store(context, unit, fields, None);
+}
+
+/// The tag or digest that is lost with the entry that `image` replaces. An overlay cannot restore the manifest's own.
+fn dropped_tag<'a>(image: &Json, own: &'a Json) -> Option<&'a Json> {
+    let replaced = own["images"].as_array()?.iter().find(|entry| entry["name"] == image["name"])?;
+    let tag = replaced.get("newTag").or(replaced.get("digest"));
+    tag.filter(|_| image["newTag"].is_null() && image["digest"].is_null())
 }
 
 /// The old tool replaces the kustomization's entry for an image. An overlay instead sees the result of that entry.

@@ -283,6 +283,10 @@ fn kustomize(context: &Context<'_>, options: &Field<'_>, folder: &str, unit: &mu
             json!([{"pairs": labels, "includeSelectors": has_selectors, "includeTemplates": has_templates}]);
     }
     fields["images"] = options.get("images").texts().iter().map(|text| image(text)).collect();
+    let own = context.repository.json(&context.repository.kustomization(folder).unwrap_or_default());
+    if let Some(advice) = unit.engine.folder().and_then(|_| image_without_effect(&fields["images"], &own)) {
+        unit.block(&options.get("images"), &advice);
+    }
     let replicas = |entry: &Field<'_>| {
         let count = entry.get("count").text().and_then(|count| count.parse::<u32>().ok());
         json!({"name": entry.get("name").text(), "count": count})
@@ -306,6 +310,16 @@ fn kustomize(context: &Context<'_>, options: &Field<'_>, folder: &str, unit: &mu
         Engine::Remote { from, .. } => remote::overlay(context, options, &from.clone(), fields, unit),
         _ => overlay::apply(context, unit, options, fields),
     }
+}
+
+/// `kustomize edit set image` sorts the entries by name, so an override can come before the rename that it counts on.
+fn image_without_effect(images: &Json, own: &Json) -> Option<String> {
+    own["images"].as_array()?.iter().find_map(|entry| {
+        let (old, new) = (entry["name"].as_str()?, entry["newName"].as_str()?);
+        (new < old && images.as_array()?.iter().any(|image| image["name"] == new)).then(|| {
+            format!("Argo CD applies it before the kustomization renames {old} to {new}; write {old}={new}:TAG, or remove it")
+        })
+    })
 }
 
 /// Parses `[OLD=]NAME[:TAG][@DIGEST]`, as `kustomize edit set image` does.

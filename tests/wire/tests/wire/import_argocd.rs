@@ -402,3 +402,14 @@ fn a_large_parameter_is_printed_without_an_exponent() -> Result<()> {
     assert_eq!(checkout.data("web", "in-cluster")?["web"]["build"], "20261227");
     Ok(())
 }
+
+#[test]
+fn an_image_override_that_an_overlay_cannot_repeat_is_disabled() -> Result<()> {
+    let own = "resources: [map.yaml]\nimages: [{name: web, newName: reg/web, newTag: v1}]";
+    for (image, state) in [("web=reg/web:v2", ""), ("reg/web:v2", " disabled"), ("web=other/web", " disabled")] {
+        let web = app("web.yaml", "web", json!({"path": "web", "kustomize": {"images": [image]}}));
+        let checkout = checkout(&[&web, &map("web", "web", "small"), &file("web/kustomization.yaml", own)])?;
+        import(&checkout, "", &[&format!("web@in-cluster{state}")])?;
+    }
+    Ok(())
+}
