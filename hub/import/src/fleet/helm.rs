@@ -129,7 +129,7 @@ fn add_values(reader: &Reader<'_>, unit: &mut Unit, field: &Field<'_>, values: V
             Some(key) => *value = format!("${{cluster.labels.{key}}}").into(),
             None if is_literal => {}
             None => match template(text, reader.cluster_name.as_deref()) {
-                Some(text) => *value = text.into(),
+                Some(text) => *value = with_type(reader, unit, field, text).into(),
                 None => unsupported.push(pointer.to_owned()),
             },
         }
@@ -140,6 +140,41 @@ fn add_values(reader: &Reader<'_>, unit: &mut Unit, field: &Field<'_>, values: V
         unit.blockers.push(finding.because(Cause::Template));
     }
     values::merge(&mut unit.values, values.as_object().unwrap_or(&Values::new()));
+}
+
+/// Fleet parses the values after it has filled them in, so a label that is a whole value can be a number or a boolean.
+fn with_type(reader: &Reader<'_>, unit: &mut Unit, field: &Field<'_>, text: String) -> String {
+    let key = text.strip_prefix("${cluster.labels.").and_then(|rest| rest.strip_suffix('}'));
+    let Some(key) = key.filter(|key| !key.contains('}') && *key != WORKSPACE_LABEL) else { return text };
+    let clusters = reader.context.known_clusters();
+    let labels = clusters.values().filter(|labels| unit.targets(labels)).filter_map(|labels| labels.get(key));
+    let types: Vec<_> = labels.map(|label| type_suffix(label)).collect();
+    match types.first() {
+        Some(Some(suffix)) if types.iter().all(|other| *other == Some(*suffix)) => {
+            return format!("${{cluster.labels.{key}{suffix}}}");
+        }
+        Some(_) => {
+            let advice =
+                format!("the label {key} is not always text, true or false, or a number; set the value in `overrides`");
+            unit.blockers.push(field.finding(Level::Disabled, &advice).because(Cause::Template));
+        }
+        None => {
+            let advice = format!("the label {key} is taken as text; add it to the Clusters, and import with --update");
+            reader.context.report([field.finding(Level::Note, &advice).because(Cause::Template)]);
+        }
+    }
+    text
+}
+
+/// `None` for what only YAML reads as a number or a boolean.
+fn type_suffix(label: &str) -> Option<&'static str> {
+    const WORDS: [&str; 9] = ["true", "false", "yes", "no", "y", "n", "on", "off", "null"];
+    match serde_json::from_str(label) {
+        Ok(Json::Bool(_)) => Some("|bool"),
+        Ok(Json::Number(_)) => Some("|json"),
+        _ if WORDS.contains(&&*label.to_lowercase()) || label.parse().is_ok_and(f64::is_finite) => None,
+        _ => Some(""),
+    }
 }
 
 /// Rewrites string constants, and references to the cluster's name and labels. `None` if there is any other template.

@@ -183,3 +183,20 @@ fn a_template_in_a_key_needs_a_known_cluster() -> Result<()> {
     assert_eq!(checkout.data("web", "two")?, json!({"web": {"two.prod": "first"}}));
     Ok(())
 }
+
+#[test]
+fn a_label_that_is_a_whole_value_has_its_type() -> Result<()> {
+    let case = git_repo("repo.yaml", ["default", "shop"], "web", "{clusterName: one}")
+        + "-- web/fleet.yaml --\nhelm: {values: {ha: '${ .ClusterLabels.ha }', size: '${ .ClusterLabels.size }'}}\n\
+           -- web/Chart.yaml --\n{apiVersion: v2, name: web, version: 1.0.0}\n\
+           -- web/templates/map.yaml --\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\n\
+           data: {values: {{ toJson .Values | quote }} }\n\
+           -- one.yaml --\napiVersion: fleet.cattle.io/v1alpha1\nkind: Cluster\n\
+           metadata: {name: one, namespace: fleet-default, labels: {ha: 'false', size: '3'}}\n";
+    let checkout = Checkout::new(&case, str::to_owned)?;
+    assert_eq!(applications(&checkout.json(IMPORT)?), ["web one imported"]);
+    assert_eq!(checkout.data("web", "one")?["web"]["values"], r#"{"ha":false,"size":3}"#);
+    let checkout = Checkout::new(&case.replace("'false'", "'off'"), str::to_owned)?;
+    assert_eq!(applications(&checkout.json(IMPORT)?), ["web one disabled"]);
+    Ok(())
+}
