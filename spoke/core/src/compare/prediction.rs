@@ -33,6 +33,16 @@ pub(super) fn remove_released(value: &mut Json, released: &Json, kept: &[&Json])
     }
 }
 
+/// A manager that applied a Secret's `stringData` owns the keys under that name, although they are stored in `data`.
+pub(super) fn remove_released_string_data(object: &mut Json, released: &Json, kept: &[&Json]) {
+    let is_secret = object["kind"] == "Secret";
+    let has = |fields: &Json, map: &str, key: &str| fields[map].get(format!("f:{key}")).is_some();
+    let is_kept = |key: &str| kept.iter().any(|fields| has(fields, "f:data", key) || has(fields, "f:stringData", key));
+    if is_secret && let Some(Json::Object(data)) = object.get_mut("data") {
+        data.retain(|key, _| !has(released, "f:stringData", key) || is_kept(key));
+    }
+}
+
 /// Removes one field, given as FieldsV1 steps.
 pub(super) fn remove_field(value: &mut Json, path: &[String]) {
     let set = |path: &[String]| path.iter().rev().fold(json!({}), |children, step| json!({".": {}, step: children}));
@@ -102,6 +112,14 @@ mod tests {
         assert_eq!(value, json!({"b": 2, "c": 3, "env": [{"name": "y"}]}));
         remove_field(&mut value, &["f:env".into(), item("y"), "f:name".into()]);
         assert_eq!(value, json!({"b": 2, "c": 3, "env": [{}]}));
+    }
+
+    #[test]
+    fn a_key_from_string_data_is_released_too() {
+        let mut secret = json!({"kind": "Secret", "data": {"a": "", "b": "", "c": ""}});
+        let (released, kept) = (json!({"f:stringData": {"f:a": {}, "f:b": {}}}), json!({"f:data": {"f:a": {}}}));
+        remove_released_string_data(&mut secret, &released, &[&kept]);
+        assert_eq!(secret["data"], json!({"a": "", "c": ""}));
     }
 
     #[test]

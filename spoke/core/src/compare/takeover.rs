@@ -214,6 +214,7 @@ fn without_released(applied: &Json, taken: &Json, manager: &str) -> Json {
     let mut after = applied.clone();
     for fields in released.into_iter().filter_map(Entry::fields) {
         prediction::remove_released(&mut after, fields, &kept);
+        prediction::remove_released_string_data(&mut after, fields, &kept);
     }
     after
 }
