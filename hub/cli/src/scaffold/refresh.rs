@@ -80,7 +80,7 @@ impl Refresh<'_> {
             (_, None, _) => return conflict("it has other content, and no import is on record for it"),
             (_, Some(earlier), _) if next.is_some_and(|next| next.lines == earlier.lines) => return Step::Edited,
             (_, Some(earlier), Found::Text(present)) => (earlier, present),
-            _ => return conflict("it was deleted, and its origin has changed since"),
+            _ => return conflict("it was deleted or renamed, and the import would now write other content"),
         };
         let is_edited = *present != earlier.text();
         match (self.loss(earlier, next, is_edited), next) {
