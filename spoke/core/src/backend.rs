@@ -174,7 +174,8 @@ fn start_comparison(backend: &dyn Backend, env: &mut Env<'_>, id: u64, cursor: S
         return env.cx.answer(id, Err("live queries are disabled on this spoke; start it without `--ask none`".into()));
     }
     let owned = |name: &str| backend.prune_policies(name).into_keys().collect();
-    let comparison = Box::new(Comparison::new(env.store, env.cx.age_keys(), owned, cursor));
+    let comparison =
+        Box::new(Comparison::new(env.store.ledger(), env.store.contents(), env.cx.age_keys(), owned, cursor));
     let token = env.cx.defer_answer(QueryKind::Compare, id);
     env.cx.emit(Effect::Compare { token, comparison });
 }

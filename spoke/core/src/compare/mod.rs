@@ -12,7 +12,7 @@ mod prediction;
 mod takeover;
 mod tracking;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -22,7 +22,8 @@ use proto_model::{Fence, Identity};
 use serde::{Deserialize, Serialize};
 
 use crate::age_keys::AgeKeys;
-use crate::ledger_store::LedgerStore;
+use crate::ledger::Ledger;
+use crate::ledger::pack::Content;
 use crate::port::Cluster;
 use bundle::{Assigned, Discovery};
 use inventories::Source;
@@ -61,17 +62,17 @@ struct Cursor {
 impl Comparison {
     /// `owned` lists the inventory of a bundle.
     pub(crate) fn new(
-        store: &LedgerStore,
+        ledger: &Ledger,
+        contents: &BTreeMap<String, Content>,
         keys: &AgeKeys,
         owned: impl Fn(&str) -> BTreeSet<Identity>,
         cursor: String,
     ) -> Self {
-        let ledger = store.ledger();
         let bundles = ledger.entries.iter().filter_map(|(name, entry)| {
             let Entry::Run(assignment) = entry else { return None };
             Some(Assigned {
                 name: name.clone(),
-                content: store.contents().get(name)?.clone(),
+                content: contents.get(name)?.clone(),
                 variables: proto_model::Variables::clone(&assignment.variables),
                 keys: keys.for_bundle(name),
                 owned: owned(name),
