@@ -265,7 +265,10 @@ pub(crate) fn strip(context: &Context<'_>, unit: &mut Unit, objects: &[Object], 
     unit.patches.extend(kinds.iter().map(|(group, kind)| deletion(&json!({"group": group, "kind": kind}))));
     let is_incomplete = has_remote_bases(context, &files) || matches!(unit.engine, Engine::Remote { .. });
     if is_incomplete {
-        unit.patches.push(deletion(&json!({"group": own.group, "kind": own.kind})));
+        let patch = deletion(&json!({"group": own.group, "kind": own.kind}));
+        if !unit.patches.contains(&patch) {
+            unit.patches.push(patch);
+        }
         let text = format!(
             "{}: remote content was not read; if it has objects of the old tool, write their bundles",
             unit.name

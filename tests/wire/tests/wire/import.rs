@@ -113,7 +113,8 @@ fn matches_golden_file(tool: &str) -> Result<()> {
         ensure!(defect["note"] == true || defect["message"].to_string().contains("run `drover lock`"), "{defect}");
     }
     for cluster in names("drover/clusters/") {
-        for bundle in names("drover/bundles/") {
+        // A glob of folders declares `dns`.
+        for bundle in names("drover/bundles/").chain((tool == "argocd").then_some("dns")) {
             // A bundle that is disabled, not pinned or for other clusters has no objects.
             let Ok(mut list) = checkout.json(&format!("render {bundle} --cluster {cluster}")) else { continue };
             actual += &format!("-- {bundle} in {cluster} --\n");
