@@ -361,3 +361,55 @@ fn sources_in_other_repositories_become_remote_content() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_clusters_name_in_a_key_is_filled_in() -> Result<()> {
+    let chart = CHART.replace("{{ toJson .Values }}", "{values: {{ toJson .Values | quote }} }");
+    for mut helm in [
+        json!({"valuesObject": {"{{name}}": 1}}),
+        json!({"values": "{{name}}: 1"}),
+        json!({"parameters": [{"name": "{{name}}", "value": "1"}]}),
+    ] {
+        helm["releaseName"] = "web".into();
+        let web = json!({"generators": [{"clusters": {"selector": {"matchLabels": {"tier": "core"}}}}],
+            "template": template("web-{{name}}", "{{server}}", json!({"path": "chart", "helm": helm}))});
+        let secrets = secret("argo", "east", "core") + &secret("argo", "west", "core");
+        let checkout = checkout(&[&chart, &set("web.yaml", "web", &web), &secrets])?;
+        import(&checkout, "", &["web@east", "web@west"])?;
+        assert_eq!(checkout.data("web", "west")?["web"]["values"], r#"{"west":1}"#, "{helm}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_folders_name_in_a_key_does_not_reach_new_folders() -> Result<()> {
+    let source = json!({"path": "{{path}}", "helm": {"valuesObject": {"{{path.basename}}": "first"}}});
+    let apps = json!({"generators": [{"git": {"repoURL": REPO, "directories": [{"path": "ch*"}]}}],
+        "template": template("{{path.basename}}", LOCAL, source)});
+    let checkout = checkout(&[CHART, &set("set.yaml", "apps", &apps)])?;
+    import(&checkout, "", &["chart@in-cluster"])?;
+    assert_eq!(checkout.data("chart", "in-cluster")?, json!({"chart": {"chart": "first"}}));
+    ensure!(checkout.new_files()?.values().all(|text| !text.contains("folders:")));
+    Ok(())
+}
+
+#[test]
+fn a_large_parameter_is_printed_without_an_exponent() -> Result<()> {
+    let chart = CHART.replace("{{ toJson .Values }}", "{build: '{{ .Values.build }}'}");
+    let helm = json!({"parameters": [{"name": "build", "value": "20261227"}]});
+    let checkout = checkout(&[&chart, &app("web.yaml", "web", json!({"path": "chart", "helm": helm}))])?;
+    ensure!(import(&checkout, "", &["web@in-cluster"])?.contains("the number is quoted"));
+    assert_eq!(checkout.data("web", "in-cluster")?["web"]["build"], "20261227");
+    Ok(())
+}
+
+#[test]
+fn an_image_override_that_an_overlay_cannot_repeat_is_disabled() -> Result<()> {
+    let own = "resources: [map.yaml]\nimages: [{name: web, newName: reg/web, newTag: v1}]";
+    for (image, state) in [("web=reg/web:v2", ""), ("reg/web:v2", " disabled"), ("web=other/web", " disabled")] {
+        let web = app("web.yaml", "web", json!({"path": "web", "kustomize": {"images": [image]}}));
+        let checkout = checkout(&[&web, &map("web", "web", "small"), &file("web/kustomization.yaml", own)])?;
+        import(&checkout, "", &[&format!("web@in-cluster{state}")])?;
+    }
+    Ok(())
+}
