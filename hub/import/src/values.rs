@@ -74,6 +74,20 @@ pub(crate) fn visit_strings(value: &mut Json, pointer: &str, change: &mut impl F
     }
 }
 
+/// The JSON pointer of the first key that contains `part`.
+pub(crate) fn find_key(value: &Json, pointer: &str, part: &str) -> Option<String> {
+    match value {
+        Json::Array(items) => {
+            items.iter().enumerate().find_map(|(index, item)| find_key(item, &format!("{pointer}/{index}"), part))
+        }
+        Json::Object(map) => map.iter().find_map(|(key, item)| {
+            let pointer = step(pointer, key);
+            if key.contains(part) { Some(pointer) } else { find_key(item, &pointer, part) }
+        }),
+        _ => None,
+    }
+}
+
 /// Gives a `--set` value the type that Helm would.
 pub(crate) fn typed(text: &str, is_string: bool) -> Json {
     if let Some(items) = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {
@@ -88,6 +102,16 @@ pub(crate) fn typed(text: &str, is_string: bool) -> Json {
         (_, Ok(number)) if text == "0" || !text.starts_with('0') => number.into(),
         _ => text.into(),
     }
+}
+
+/// `--set` gives a template an integer, but a values file a float, which Go prints as `1e+06` from a million on. Makes
+/// such numbers text, and returns the advice for a finding if there was one.
+pub(crate) fn quote_large_integers(value: &mut Json) -> Option<&'static str> {
+    if let Json::Array(items) = value {
+        return items.iter_mut().filter_map(quote_large_integers).max();
+    }
+    *value = value.as_i64().filter(|number| number.unsigned_abs() >= 1_000_000)?.to_string().into();
+    Some("the number is quoted, so that a template prints no exponent; unquote it if the chart passes it to toYaml")
 }
 
 /// Sets a value at a `--set` path such as `a.b\.c[0].d`. `None` if the path is invalid.

@@ -201,7 +201,9 @@ fn helm(context: &Context<'_>, options: &Field<'_>, all: &[Field<'_>], chart: Ch
     }
     for parameter in options.get("parameters").items() {
         let [name, value] = ["name", "value"].map(|key| parameter.get(key).text().unwrap_or_default());
-        let typed = values::typed(&value, parameter.get("forceString").is_true());
+        let mut typed = values::typed(&value, parameter.get("forceString").is_true());
+        let advice = values::quote_large_integers(&mut typed);
+        context.report(advice.map(|advice| parameter.finding(Level::Untranslated, advice).because(Cause::Values)));
         if value.contains("$ARGOCD_") || value.contains("${ARGOCD_") {
             unit.block(&parameter, "Argo CD's build variables do not exist; set the value in `render.helm.values`");
         } else if name.contains('[') && !unit.values_files.is_empty() {
@@ -281,6 +283,10 @@ fn kustomize(context: &Context<'_>, options: &Field<'_>, folder: &str, unit: &mu
             json!([{"pairs": labels, "includeSelectors": has_selectors, "includeTemplates": has_templates}]);
     }
     fields["images"] = options.get("images").texts().iter().map(|text| image(text)).collect();
+    let own = context.repository.json(&context.repository.kustomization(folder).unwrap_or_default());
+    if let Some(advice) = unit.engine.folder().and_then(|_| image_without_effect(&fields["images"], &own)) {
+        unit.block(&options.get("images"), &advice);
+    }
     let replicas = |entry: &Field<'_>| {
         let count = entry.get("count").text().and_then(|count| count.parse::<u32>().ok());
         json!({"name": entry.get("name").text(), "count": count})
@@ -304,6 +310,16 @@ fn kustomize(context: &Context<'_>, options: &Field<'_>, folder: &str, unit: &mu
         Engine::Remote { from, .. } => remote::overlay(context, options, &from.clone(), fields, unit),
         _ => overlay::apply(context, unit, options, fields),
     }
+}
+
+/// `kustomize edit set image` sorts the entries by name, so an override can come before the rename that it counts on.
+fn image_without_effect(images: &Json, own: &Json) -> Option<String> {
+    own["images"].as_array()?.iter().find_map(|entry| {
+        let (old, new) = (entry["name"].as_str()?, entry["newName"].as_str()?);
+        (new < old && images.as_array()?.iter().any(|image| image["name"] == new)).then(|| {
+            format!("Argo CD applies it before the kustomization renames {old} to {new}; write {old}={new}:TAG, or remove it")
+        })
+    })
 }
 
 /// Parses `[OLD=]NAME[:TAG][@DIGEST]`, as `kustomize edit set image` does.
