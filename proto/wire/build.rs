@@ -12,6 +12,7 @@ const FILES: &[&str] = &[
     "drover/sync/v1/profile.proto",
     "drover/sync/v1/fields.proto",
     "drover/sync/v1/dry_run.proto",
+    "drover/sync/v1/prepull.proto",
     "drover/status/v1/live_plan.proto",
     "drover/status/v1/logs.proto",
     "drover/enroll/v1/enroll.proto",

@@ -6,6 +6,7 @@ use crate::live_diff::BundleDiff;
 use crate::logs::LogQuery;
 use crate::object_list::{ObjectPage, ObjectQuery};
 use crate::object_tree::{ObjectTree, TreeQuery};
+use crate::prepull::{PrepullQuery, Progress};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
@@ -21,6 +22,7 @@ pub enum Question {
     Tree(TreeQuery),
     Log(LogQuery),
     DryRun(DryRunQuery),
+    Prepull(PrepullQuery),
     /// The cursor is empty for the first page.
     Compare {
         cursor: String,
@@ -36,6 +38,7 @@ pub enum Answer {
     LogAccepted,
     Comparison(ComparisonPage),
     DryRun(Finding),
+    Prepull(Progress),
 }
 
 /// The answer, or the spoke's reason for refusing, written for the operator.
@@ -49,6 +52,7 @@ pub enum QueryKind {
     Log,
     Compare,
     DryRun,
+    Prepull,
 }
 
 /// The queries that a spoke announces in its Hello.
@@ -69,12 +73,14 @@ impl Query {
             Question::Log(_) => QueryKind::Log,
             Question::Compare { .. } => QueryKind::Compare,
             Question::DryRun(_) => QueryKind::DryRun,
+            Question::Prepull(_) => QueryKind::Prepull,
         }
     }
 }
 
 impl QueryKind {
-    pub const ALL: [Self; 6] = [Self::Diff, Self::Objects, Self::Tree, Self::Log, Self::Compare, Self::DryRun];
+    pub const ALL: [Self; 7] =
+        [Self::Diff, Self::Objects, Self::Tree, Self::Log, Self::Compare, Self::DryRun, Self::Prepull];
 
     /// The name of this kind in error messages.
     #[must_use]
@@ -86,6 +92,7 @@ impl QueryKind {
             Self::Log => "log",
             Self::Compare => "comparison",
             Self::DryRun => "dry-run",
+            Self::Prepull => "pre-pull",
         }
     }
 }

@@ -50,7 +50,7 @@ pub fn encode(payload: &ToSpoke) -> Result<Vec<msg::HubMessage>, WireError> {
 /// Encodes a query in the form that the spoke knows.
 pub fn encode_query(id: u64, query: &Query, spoke: &Capabilities) -> Result<Encoded<msg::HubMessage>, WireError> {
     let query = write_query(id, query);
-    if matches!(query.question, Some(msg::query::Question::DryRun(_))) {
+    if matches!(query.question, Some(msg::query::Question::DryRun(_) | msg::query::Question::Prepull(_))) {
         at_most("query", query.encoded_len(), Blob::Query.bytes_max())?;
         return Ok(Encoded::blob(Blob::Query.wrap(), query.encode_to_vec().into()));
     }

@@ -96,3 +96,8 @@ const _: () = assert!(RECONNECT_MILLIS_MIN <= RECONNECT_MILLIS_MAX);
 // Logs must leave streams and window for the other calls on their connection.
 const _: () = assert!(LOGS_PER_SPOKE_MAX < STREAMS_PER_CONNECTION_MAX as usize);
 const _: () = assert!(LOG_MESSAGE_BYTES_MAX <= SYNC_WINDOW_BYTES as usize / 4);
+
+/// Time for one step of a pre-pull. The hub waits 15 s.
+pub const PREPULL_STEP_SECS_MAX: u64 = 10;
+/// Time between searches for pre-pull Pods that the hub has stopped asking about.
+pub const PREPULL_SWEEP_SECS: u64 = 3_600;

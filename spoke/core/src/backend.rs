@@ -7,6 +7,7 @@ use proto_model::live_fields::{FieldRequest, Reading};
 use proto_model::logs::LogQuery;
 use proto_model::object_list::{ObjectPage, ObjectQuery};
 use proto_model::object_tree::{ObjectTree, TreeNode, TreeQuery};
+use proto_model::prepull::PrepullQuery;
 use proto_model::query::{Answer, Query, QueryKind, Question};
 use proto_model::{Identity, Report, ansible};
 
@@ -22,6 +23,7 @@ use crate::logs::{self, LogJob, Origin};
 use crate::port::event::EventSubject;
 use crate::port::playbook::PlaybookOutput;
 use crate::port::{Failure, Marked, Observation, Outcome, Write};
+use crate::prepull::Prepull;
 use crate::status::local::{self, Explanation, Owned};
 use crate::status::publisher::StatusPublisher;
 use crate::status::recorder::{EventReason, EventRecorder};
@@ -173,10 +175,23 @@ pub(crate) fn start_query(backend: &mut dyn Backend, env: &mut Env<'_>, id: u64,
                 Err(reason) => env.cx.answer(id, Err(reason)),
             }
         }
+        Question::Prepull(query) => start_prepull(backend, env, id, bundle, query),
         Question::Objects(page) => {
             env.cx.answer(id, backend.list_objects(env.store.ledger(), &bundle, &page).map(Answer::Objects));
         }
     }
+}
+
+fn start_prepull(backend: &dyn Backend, env: &mut Env<'_>, id: u64, bundle: String, query: PrepullQuery) {
+    if backend.kind() != ansible::Backend::Kubernetes || backend.is_observing() || !env.lifecycle.may_act() {
+        return env.cx.answer(id, Err("this spoke creates no Pods".into()));
+    }
+    if env.store.ledger().is_suspended(&bundle) && !query.pulls.is_empty() {
+        return env.cx.answer(id, Err("the bundle is suspended; see `drover-spoke status`".into()));
+    }
+    let prepull = Box::new(Prepull { bundle, query, now_unix_millis: env.cx.time().unix_millis });
+    let token = env.cx.defer_answer(QueryKind::Prepull, id);
+    env.cx.emit(Effect::Prepull { token, prepull });
 }
 
 fn start_comparison(backend: &dyn Backend, env: &mut Env<'_>, id: u64, cursor: String) {

@@ -22,6 +22,7 @@ use crate::logs::LogJob;
 pub use crate::now::Now;
 use crate::port::playbook::{PlaybookOutput, PlaybookRun};
 use crate::port::{Depth, Failure, Kind, KubeEvent, Marked, Observation, Op, Outcome, Write};
+use crate::prepull::Prepull;
 use crate::tree::TreeRead;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -55,7 +56,7 @@ pub enum Event {
     },
     /// Response to [`Effect::RunPlaybook`], once no process of the run is left.
     PlaybookEnded(PlaybookOutput),
-    /// Response to [`Effect::ReadTree`], [`Effect::Compare`] or [`Effect::DryRun`].
+    /// Response to [`Effect::ReadTree`], [`Effect::Compare`], [`Effect::DryRun`] or [`Effect::Prepull`].
     Answered {
         token: u64,
         result: QueryResult,
@@ -114,6 +115,8 @@ pub enum Effect {
     Compare { token: u64, comparison: Box<Comparison> },
     /// Run [`DryRun::run`]. The hub asks for one object at a time.
     DryRun { token: u64, dry_run: Box<DryRun> },
+    /// Run [`Prepull::run`]. The hub asks about one bundle at a time.
+    Prepull { token: u64, prepull: Box<Prepull> },
     /// Replace the set of watched kinds.
     Watch(BTreeMap<Kind, Depth>),
     /// The ledger is unreadable. The agent does nothing more until the process restarts.

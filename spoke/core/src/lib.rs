@@ -21,6 +21,7 @@ mod now;
 pub mod object;
 mod observer;
 pub mod port;
+pub mod prepull;
 pub mod provision;
 mod reconcile;
 pub mod retry;

@@ -174,3 +174,12 @@ const _: () = assert!(STATUS_BYTES_MAX < 1024 * 1024 / 2);
 const _: () = assert!(BUNDLES_PER_CLUSTER_MAX <= LOCAL_BUNDLES_MAX);
 const _: () = assert!("drover//".len() + SOURCE_NAME_BYTES_MAX + BUNDLE_NAME_BYTES_MAX <= FIELD_MANAGER_BYTES_MAX);
 const _: () = assert!(2 * LIVE_DIFF_BYTES_MAX <= SYNC_ANSWER_BYTES_MAX);
+
+/// Pairs of an image and a node that are pulled ahead for one bundle.
+pub const PREPULL_PODS_MAX: u32 = 1_000;
+/// Unfinished pre-pull Pods of one bundle on one node. Each takes an IP address.
+pub const PREPULL_PODS_PER_NODE_MAX: usize = 4;
+/// Pre-pull Pods created for one query, which must be answered in time.
+pub const PREPULL_CREATIONS_MAX: usize = 32;
+/// Age at which a pre-pull Pod that cannot recover is replaced.
+pub const PREPULL_REPLACE_MILLIS: u64 = 5 * 60_000;

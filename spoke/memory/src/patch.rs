@@ -99,7 +99,11 @@ impl State {
             Verb::List,
             &Identity { kind: kind.clone(), namespace: namespace.clone(), name: String::new() },
         )?;
-        let is_listed = |identity: &Identity| identity.namespace == *namespace && Some(&identity.name) > page.as_ref();
+        let after = page.as_ref().and_then(|token| token.split_once('/'));
+        let is_listed = |identity: &Identity| {
+            (namespace.is_empty() || identity.namespace == *namespace)
+                && Some((&*identity.namespace, &*identity.name)) > after
+        };
         let is_selected = |object: &Json| {
             labels.iter().all(|(key, value)| object::label(object, key) == Some(value.as_str()))
                 && fields.iter().all(|(path, value)| *path.split('.').fold(object, |field, key| &field[key]) == *value)
@@ -107,9 +111,8 @@ impl State {
         let objects = self.of_kind(kind).filter(|(identity, _)| is_listed(identity)).map(|(_, stored)| stored.json());
         let mut matches = objects.filter(is_selected);
         let items: Vec<Json> = matches.by_ref().take(limits::POD_PAGE_OBJECTS).collect();
-        let next =
-            matches.next().and(items.last()).and_then(|last| last["metadata"]["name"].as_str()).map(str::to_owned);
-        Ok((items, next))
+        let last = matches.next().and(items.last()).and_then(|last| object::identity(last).ok());
+        Ok((items, last.map(|last| format!("{}/{}", last.namespace, last.name))))
     }
 }
 

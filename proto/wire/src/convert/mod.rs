@@ -14,6 +14,7 @@ pub mod live_fields;
 pub mod logs;
 mod object_list;
 mod object_tree;
+mod prepull;
 mod profile;
 pub mod query;
 mod recount;

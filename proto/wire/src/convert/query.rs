@@ -4,7 +4,9 @@ use proto_model::limits;
 use proto_model::name::check_full_bundle;
 use proto_model::query::{Answer, Query, QueryKind, QueryResult, Question};
 
-use super::{WireError, comparison, dry_run, live_diff, logs, object_list, object_tree, required, required_text};
+use super::{
+    WireError, comparison, dry_run, live_diff, logs, object_list, object_tree, prepull, required, required_text,
+};
 use crate::sync as msg;
 use crate::sync::answer::Outcome;
 use crate::sync::query::Question as Kind;
@@ -18,6 +20,7 @@ pub(super) fn capability(kind: QueryKind) -> &'static str {
         QueryKind::Log => "log",
         QueryKind::Compare => "compare",
         QueryKind::DryRun => "dry_run",
+        QueryKind::Prepull => "prepull",
     }
 }
 
@@ -29,6 +32,7 @@ pub fn write_query(id: u64, query: &Query) -> msg::Query {
         Question::Tree(query) => Kind::Tree(object_tree::write_question(query)),
         Question::Log(query) => Kind::Log(logs::write_question(query)),
         Question::DryRun(query) => Kind::DryRun(dry_run::write_question(query)),
+        Question::Prepull(query) => Kind::Prepull(prepull::write_question(query)),
         Question::Compare { cursor } => Kind::Compare(msg::CompareQuestion { cursor: cursor.clone() }),
     };
     msg::Query { id, bundle: query.bundle.clone(), question: Some(question) }
@@ -41,6 +45,7 @@ pub fn read_query(query: msg::Query) -> Result<Query, WireError> {
         Kind::Tree(query) => Question::Tree(object_tree::read_question(query)?),
         Kind::Log(query) => Question::Log(logs::read_question(query)),
         Kind::DryRun(query) => Question::DryRun(dry_run::read_question(query)),
+        Kind::Prepull(query) => Question::Prepull(prepull::read_question(query)?),
         Kind::Compare(msg::CompareQuestion { cursor }) => {
             return Ok(Query { bundle: String::new(), question: Question::Compare { cursor } });
         }
@@ -57,6 +62,7 @@ pub fn write_answer(id: u64, result: Result<&Answer, &String>) -> msg::Answer {
         Ok(Answer::Tree(tree)) => Outcome::Tree(object_tree::write_tree(tree)),
         Ok(Answer::LogAccepted) => Outcome::Log(msg::LogAccepted {}),
         Ok(Answer::DryRun(finding)) => Outcome::DryRun(dry_run::write_finding(finding)),
+        Ok(Answer::Prepull(progress)) => Outcome::Prepull(prepull::write_progress(progress)),
         Ok(Answer::Comparison(page)) => Outcome::Comparison(comparison::write_page(page)),
         Err(reason) => Outcome::Refused(reason.clone()),
     };
@@ -70,6 +76,7 @@ pub fn read_answer(answer: msg::Answer) -> Result<QueryResult, WireError> {
         Outcome::Tree(tree) => Ok(Answer::Tree(object_tree::read_tree(tree)?)),
         Outcome::Log(_) => Ok(Answer::LogAccepted),
         Outcome::DryRun(finding) => Ok(Answer::DryRun(dry_run::read_finding(finding))),
+        Outcome::Prepull(progress) => Ok(Answer::Prepull(prepull::read_progress(progress))),
         Outcome::Comparison(page) => Ok(Answer::Comparison(comparison::read_page(page)?)),
         Outcome::Refused(reason) => Err(required_text("answer.refused", reason, limits::FAILURE_BYTES_MAX)?),
     })

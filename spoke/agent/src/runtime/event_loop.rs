@@ -28,6 +28,7 @@ use crate::runtime::executor::{Completion, Executor};
 use crate::runtime::lease::Lease;
 use crate::runtime::logs::Logs;
 use crate::runtime::playbooks::Playbooks;
+use crate::runtime::prepull::Prepulls;
 use crate::runtime::recorder::Recorder;
 use crate::runtime::tree_read;
 use crate::runtime::watch_queue::WatchQueue;
@@ -64,6 +65,7 @@ pub(crate) struct EventLoop {
     recorder: Recorder,
     playbooks: Playbooks,
     logs: Logs,
+    prepulls: Prepulls,
     watches: Arc<WatchQueue>,
     age_keys: mpsc::Receiver<AgeKeys>,
 }
@@ -92,6 +94,7 @@ impl EventLoop {
             recorder,
             playbooks,
             logs: Logs::default(),
+            prepulls: Prepulls::default(),
             watches,
             age_keys,
         }
@@ -162,6 +165,9 @@ impl EventLoop {
         self.step_if_some(expiry)?;
         if let Some((holder, secs)) = self.lease.start_renewal(now) {
             self.executor.renew_lease(holder, secs, now);
+        }
+        if self.lease.held_as().is_some() {
+            self.prepulls.poll(&mut self.executor, now);
         }
         Ok(())
     }
@@ -318,6 +324,7 @@ impl EventLoop {
                     });
                 }
             }
+            Effect::Prepull { token, prepull } => self.prepulls.start(executor, token, prepull),
             Effect::RunPlaybook(run) => self.playbooks.start(executor, *run),
             Effect::CancelPlaybook => self.playbooks.cancel(),
             Effect::Watch(kinds) => executor.watch(kinds, self.watches.sink()),

@@ -9,6 +9,7 @@ mod executor;
 mod lease;
 mod logs;
 mod playbooks;
+mod prepull;
 mod profile;
 mod recorder;
 mod tree_read;

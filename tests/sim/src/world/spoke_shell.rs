@@ -167,7 +167,7 @@ impl World {
             Effect::RunPlaybook(_) | Effect::CancelPlaybook => {
                 self.record_violation("backend", format!("{cluster} is a Kubernetes cluster, but ran a playbook"));
             }
-            Effect::ReadTree { .. } | Effect::Compare { .. } | Effect::DryRun { .. } => {
+            Effect::ReadTree { .. } | Effect::Compare { .. } | Effect::DryRun { .. } | Effect::Prepull { .. } => {
                 unreachable!("this hub asks for none of these")
             }
             Effect::Recover { only } => {

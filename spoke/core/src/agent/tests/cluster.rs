@@ -29,7 +29,9 @@ impl World {
             }
             Effect::Execute { id, op } => self.execute(id, op),
             Effect::Recover { .. } if self.is_recovery_held => Vec::new(),
-            Effect::ReadTree { .. } | Effect::Compare { .. } | Effect::DryRun { .. } => Vec::new(),
+            Effect::ReadTree { .. } | Effect::Compare { .. } | Effect::DryRun { .. } | Effect::Prepull { .. } => {
+                Vec::new()
+            }
             Effect::Recover { only } => {
                 let all = self.objects.iter().map(|(identity, stored)| live(identity, stored));
                 let is_listed = |live: &Live| !self.unlisted.keys().any(|kind| kind.kind == live.identity.kind);

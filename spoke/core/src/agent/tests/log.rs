@@ -29,6 +29,7 @@ impl World {
             Effect::ReadTree { token, .. } => format!("read tree {token}"),
             Effect::Compare { token, .. } => format!("compare {token}"),
             Effect::DryRun { token, .. } => format!("dry-run {token}"),
+            Effect::Prepull { token, .. } => format!("pre-pull {token}"),
             Effect::Watch(kinds) => {
                 let kinds: Vec<String> = kinds.keys().map(|kind| kind.kind.to_string()).collect();
                 format!("watch {}", kinds.join(" "))
