@@ -17,7 +17,7 @@ fn wave(title: &str, state: &str, clusters: u64, healthy: u64) -> rollout::Wave 
 }
 
 fn issue(cluster: &str, failed: bool, message: &str) -> rollout::ClusterIssue {
-    rollout::ClusterIssue { cluster: cluster.into(), failed, message: message.into(), awaited: false }
+    rollout::ClusterIssue { cluster: cluster.into(), failed, message: message.into(), awaited: false, pulling: false }
 }
 
 fn running_rollout() -> rollout::Rollout {

@@ -138,6 +138,7 @@ fn affected_bundles<'a>(before: &'a Fleet, entry: &'a Entry, after: &'a Fleet) -
             Command::Observe(reports) => names.extend(reports.bundles.iter().map(String::as_str)),
             Command::Move(moves) => names.extend([moves.bundle.as_str()]),
             Command::MetricGate(result) => names.extend([result.bundle.as_str()]),
+            Command::Prepull { bundle, .. } => names.extend([bundle.as_str()]),
             Command::Pass(_) | Command::Attach { .. } | Command::Notify(_) => {}
             _ => return before.bundles.keys().chain(after.bundles.keys()).map(String::as_str).collect(),
         }

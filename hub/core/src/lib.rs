@@ -28,6 +28,7 @@ pub mod limits;
 pub mod live_plan;
 pub mod notifications;
 pub mod planner;
+pub mod prepull;
 pub mod provision;
 pub mod simulate;
 pub mod source;

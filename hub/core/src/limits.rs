@@ -300,6 +300,15 @@ pub const METRIC_GATES_PER_WAVE_MAX: usize = 10;
 /// Before placeholders are filled in.
 pub const METRIC_QUERY_BYTES_MAX: usize = 2_048;
 
+/// Pre-pull queries that await an answer, in the whole fleet.
+pub const PREPULL_CHECKS_IN_FLIGHT_MAX: usize = 512;
+/// Clusters in one `Command::Prepull`. Each can have 2 KiB of text.
+pub const PREPULL_UPDATES_PER_COMMAND_MAX: usize = 24;
+/// The longest time between two queries about a pull.
+pub const PREPULL_POLL_MILLIS_MAX: u64 = 60_000;
+/// Text in one pre-pull query, which must cross a slow link before it times out.
+pub const PREPULL_QUERY_BYTES_MAX: usize = 32 << 10;
+
 const _: () = assert!(FILE_BYTES_MAX <= BUNDLE_BYTES_MAX);
 const _: () = assert!(DECLARATION_BYTES_MAX <= DECLARATIONS_BYTES_MAX && FILE_BYTES_MAX <= BUILD_FILES_BYTES_MAX);
 const _: () = assert!(TREE_PATHS_MAX <= INPUT_FILES_PER_SOURCE_MAX);
@@ -310,3 +319,4 @@ const _: () = assert!(GUARD_FLOOR_OBJECTS > 0);
 const _: () = assert!(REVOKED_NAME_KEPT_SECS > CREDENTIAL_SECS_MAX + DAY_SECS);
 const _: () = assert!(2 * ROLE_BINDING_BYTES_MAX < ENTRY_BYTES_MAX);
 const _: () = assert!(PROVISION_TOKENS_MAX < JOIN_TOKENS_MAX);
+const _: () = assert!(PREPULL_UPDATES_PER_COMMAND_MAX * 2_048 < ENTRY_BYTES_MAX);

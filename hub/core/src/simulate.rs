@@ -1,7 +1,8 @@
 //! Dry-runs a rollout in virtual time, with the hub's own planner.
 //!
 //! Every cluster starts Applied and Healthy on placeholder content. An updated cluster reports Healthy after a short
-//! delay, unless it is configured to fail or to be offline. Approvals are granted immediately, and metric gates pass.
+//! delay, unless it is configured to fail or to be offline. Approvals are granted immediately, metric gates pass, and
+//! pulls take no time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -150,7 +151,9 @@ impl Simulation {
         scenario.facts.add_variant(before.variant, VariantMeta::new(&Settings::default(), Vec::new()));
         scenario.facts.add_variables(before.variables, Arc::new(Variables::default()));
         for change in scenario.bundles.values_mut() {
-            Arc::make_mut(&mut change.policy).waves.iter_mut().for_each(|wave| wave.metrics.clear());
+            for wave in &mut Arc::make_mut(&mut change.policy).waves {
+                (wave.metrics, wave.prepull) = (Vec::new(), false);
+            }
         }
         let offline =
             scenario.clusters.iter().filter(|(_, site)| site.is_offline).map(|(name, _)| name.clone()).collect();

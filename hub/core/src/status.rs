@@ -13,6 +13,7 @@ pub mod index;
 mod live_fields;
 mod names;
 pub mod page_token;
+mod prepull;
 pub mod preview;
 mod rollback_progress;
 mod rollout;

@@ -46,7 +46,7 @@ use crate::rendering::RenderService;
 use crate::replicas::{BodySync, HistorySync, PeerConnections, ReplicaId, Replicas, StatusSync, consistency};
 use crate::runtime::StopSignal;
 use crate::sources::{self, SourceService};
-use crate::spokes::{SpokeCaller, SpokeServer};
+use crate::spokes::{Prepuller, SpokeCaller, SpokeServer};
 use crate::status::{FleetGauges, Indexer, StatusStore};
 use crate::storage::history::History;
 use crate::storage::{BodyCache, DataDir, FleetMachine, LogReader, Raft, gc};
@@ -237,6 +237,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
     tasks.push(tokio::spawn(hub.history_sync().run()));
     tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
+    tasks.push(tokio::spawn(hub.prepuller(&services).run()));
     tasks.push(tokio::spawn(hub.notifier(&args, web.as_ref().map(|web| web.url.clone())).run()));
     tasks.extend(hub.serve_bootstrap(&args.peers)?);
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
@@ -337,6 +338,12 @@ impl Hub {
     fn metric_gates(&self, args: &Run) -> MetricGates {
         let Self { replicas, status, leader, .. } = self.clone();
         MetricGates { log: replicas.log(), status, leader, credentials_dir: args.credentials_dir.clone() }
+    }
+
+    fn prepuller(&self, services: &Services) -> Prepuller {
+        let Self { replicas, bodies, status, leader, .. } = self.clone();
+        let spokes = SpokeCaller::new(Arc::clone(&status), services.spokes.registry(), replicas);
+        Prepuller { spokes, bodies, status, leader }
     }
 
     fn ca_rotator(&self, dir: &DataDir) -> CaRotator {

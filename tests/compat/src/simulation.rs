@@ -18,10 +18,11 @@ use hub_core::state::notifications::{
     Change, Message, Notify, ReportedGoal, ReportedRollout, ReportedSource, ReportedStatuses, StatusState, Subject,
 };
 use hub_core::state::rollout::{Rollout, WaveGroup};
-use hub_core::state::{Bundle, Fleet, GateResult, GateVerdict};
+use hub_core::state::{Bundle, Fleet, GateResult, GateVerdict, PrepullRecord, PrepullUpdate};
 use proto_model::Digest;
 use proto_model::delta::ToHub;
 use proto_model::live_fields::{FieldDefinition, ObjectPattern};
+use proto_model::prepull::{Cause, Problem, Progress};
 use spoke_core::ledger::inventory::Inventory;
 use tests_sim::Settings;
 use tests_sim::invariants::{Context, Invariant, Occurrence};
@@ -62,6 +63,7 @@ pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
     }
     let Collected { mut logs, samples, last, .. } = collected.take();
     logs.push(metric_gate_commands()?);
+    logs.push(prepull_commands()?);
     logs.push(provision_commands()?);
     logs.push(host_commands()?);
     logs.push(unsimulated_commands(last.context("the simulation applied no entry")?)?);
@@ -87,6 +89,31 @@ fn notification_changes(source: &str, commit: &str) -> Vec<Change> {
         Change::Bundle(bundle, Some(ReportedRollout { goal: Some(goal), ..ReportedRollout::default() })),
         Change::Statuses((source.clone(), "main/git".into()), Some(statuses)),
     ]
+}
+
+/// A cluster whose pull fails, succeeds, and is forgotten.
+fn prepull_commands() -> Result<Log> {
+    let policy = serde_json::from_value(serde_json::json!({"waves": [{"prepull": true}]}))?;
+    let (mut fleet, mut bundle) = (Fleet::new("fixture"), Bundle::new());
+    let goal = Pair { variant: Digest::of(b"fixture"), variables: Digest::default() };
+    bundle.goal.insert(0, fleet.pairs.intern(goal));
+    bundle.rollout = Some(Arc::new(Rollout::new(1, Digest::default(), Digest::default(), policy)));
+    fleet.bundles.insert("main/web".into(), Arc::new(bundle));
+    fleet.level = hub_core::state::LEVEL;
+    let mut log = Log::new(&fleet);
+    let record = |problem: Option<Problem>| {
+        let is_ready = problem.is_none();
+        let progress = Progress { pulled: is_ready.into(), total: 1, problem, note: "fixture".into() };
+        Some(PrepullRecord { progress, is_ready, is_late: !is_ready })
+    };
+    for record in [record(Some(Problem::new(Cause::Denied, "web:1", "fixture"))), record(None), None] {
+        let updates = vec![PrepullUpdate { cluster: 0, rollout: 1, goal: Some(goal), record }];
+        let commands = vec![Command::Prepull { bundle: "main/web".into(), updates }];
+        let entry = Entry { parent: fleet.revision, at_unix_millis: 0, commands };
+        fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
+        log.push(&entry, &fleet);
+    }
+    Ok(log)
 }
 
 /// A gated wave that lacks data, passes, and then fails.

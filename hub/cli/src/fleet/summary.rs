@@ -204,6 +204,7 @@ fn hold_phrase(kind: &str) -> &str {
         "slot" => "at the concurrency limit",
         "approval" => "awaiting approval",
         "window" => "awaiting a maintenance window",
+        "images" => "awaiting images",
         "dependency" => "awaiting a dependency",
         "guard" => "blocked by the deletion guard",
         "defect" => "blocked by a defect in Git",

@@ -163,6 +163,9 @@ pub struct ClusterIssue {
     pub failed: bool,
     /// True if the cluster does not have the release, is not reporting and is blocking its wave.
     pub awaited: bool,
+    /// Present and true if the cluster is pulling the release's images, or cannot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pulling: bool,
     /// The spoke's last report, or a note that it is not reporting.
     pub message: String,
 }
@@ -350,7 +353,13 @@ impl From<status::Attribution> for Attribution {
 
 impl From<status::ClusterIssue> for ClusterIssue {
     fn from(issue: status::ClusterIssue) -> Self {
-        Self { cluster: issue.cluster, failed: issue.failed, awaited: issue.awaited, message: issue.message }
+        Self {
+            cluster: issue.cluster,
+            failed: issue.failed,
+            awaited: issue.awaited,
+            pulling: issue.pulling,
+            message: issue.message,
+        }
     }
 }
 

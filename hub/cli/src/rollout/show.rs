@@ -118,6 +118,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
         let (label, tone) = match () {
             () if issue.failed => ("failed", Tone::Bad),
             () if issue.awaited => ("offline", Tone::Busy),
+            () if issue.pulling => ("pulling", Tone::Busy),
             () => ("updating", Tone::Busy),
         };
         issues.push(vec![Cell::from(&issue.cluster), Cell::new(label, tone), Cell::from(&issue.message)]);

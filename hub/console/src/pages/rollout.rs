@@ -131,6 +131,7 @@ fn issues(rollout: &RolloutDetails, may_operate: bool) -> Markup {
                 td {
                     @if one.failed { (badge(Tone::Bad, "failing", "Failed")) }
                     @else if one.awaited { (badge(Tone::Off, "offline", "Offline")) }
+                    @else if one.pulling { (badge(Tone::Busy, "progressing", "Pulling images")) }
                     @else { (badge(Tone::Busy, "progressing", "Updating")) }
                 }
                 td.nowrap data-label="Wave" { (wave) }

@@ -474,6 +474,12 @@ impl BundleGoalsBuilder<'_> {
         Some(format!("this source may not use the secret variable {name}; add it to may.secretVariables of its Source"))
     }
 
+    /// Validation has ruled out the references that cannot be bound.
+    fn extra_image_uses(&self) -> Vec<Use> {
+        let images = serde_json::json!({"spec": self.item.spec.extra_images});
+        proto_model::bind::uses(&images, &self.recipe.settings.binds).into_iter().flatten().collect()
+    }
+
     /// Groups clusters by the values of the variables that the objects use.
     fn tables(
         &self,
@@ -482,7 +488,8 @@ impl BundleGoalsBuilder<'_> {
         layers: &Layers<'_>,
         withheld: &mut Withheld,
     ) -> Tables {
-        let used = meta.used();
+        let (mut used, extra) = (meta.used(), self.extra_image_uses());
+        used.extend(extra.iter().map(|used| used.name.as_str()));
         let mut tables: Tables = BTreeMap::new();
         if clusters.is_empty() {
             return tables;
@@ -491,7 +498,7 @@ impl BundleGoalsBuilder<'_> {
             tables.insert(Variables::default(), clusters.clone());
             return tables;
         }
-        let uses = meta.objects.iter().flat_map(|object| &object.uses);
+        let uses = meta.objects.iter().flat_map(|object| &object.uses).chain(&extra);
         let needs = uses.clone().map(Need::late).collect();
         let optional = optional_names(uses.map(|used| (&*used.name, used.has_default)));
         for cluster in clusters.iter().filter_map(|number| self.clusters.by_number.get(&number)) {
@@ -511,7 +518,7 @@ impl BundleGoalsBuilder<'_> {
 
     /// Checks that each table has a valid value for every reference, and that object names stay unique.
     fn check_variables(&self, meta: &VariantMeta, tables: &Tables, found: &mut Vec<String>) {
-        let checker = VariableChecker::new(meta);
+        let (checker, extra) = (VariableChecker::new(meta), self.extra_image_uses());
         for (table, clusters) in tables {
             let cluster = clusters.min().and_then(|number| self.clusters.by_number.get(&number));
             let cluster = cluster.map_or("", |cluster| &cluster.name);
@@ -519,7 +526,8 @@ impl BundleGoalsBuilder<'_> {
                 0 => String::new(),
                 more => format!(" and {more} more"),
             };
-            let problems = checker.problems(table).into_iter();
+            let in_images = extra.iter().filter_map(|used| Some(format!("extraImages: {}", problem(used, table)?)));
+            let problems = checker.problems(table).into_iter().chain(in_images);
             let problems = problems.chain(ansible::variable_problems(self.recipe, meta, table));
             found.extend(problems.map(|problem| format!("cluster {cluster}{more}: {problem}")));
         }

@@ -270,6 +270,9 @@ impl ProposalQueue {
                     self.dirty.extend(waiting.map(|(name, _)| name.clone()));
                 }
             }
+            Some(Command::Prepull { bundle, .. }) => {
+                self.dirty.insert(bundle.clone());
+            }
             Some(Command::MetricGate(result)) => {
                 self.dirty.insert(result.bundle.clone());
             }

@@ -134,6 +134,10 @@ fn for_reconnected_clusters(
         if is_current && !rollout.needs_approval(group) {
             continue;
         }
+        // Only the goal's images are pulled ahead.
+        if rollout.prepulls_in(group) {
+            continue;
+        }
         // A connected cluster that has not reported on its assignment occupies a slot.
         let is_busy = |cluster: &u32| {
             bundle.unconfirmed.contains_key(cluster) && !inputs.connectivity.disconnected.contains(*cluster)

@@ -270,6 +270,7 @@ impl<'a> Evaluator<'a> {
         pending -= inputs.excluded;
         pending -= &rollout.deferred.0;
         pending -= &rollout.skipped.0;
+        pending -= rollout.left_to_pull();
         // Do not wait for a cluster that failed by being offline.
         pending -= &(&rollout.failed.0 & inputs.offline);
         pending
@@ -318,6 +319,9 @@ impl<'a> Evaluator<'a> {
             eligible -= &rollout.skipped.0;
             if !self.rollout.skips_gates() {
                 eligible -= inputs.window_closed;
+            }
+            if rollout.prepulls_in(group) {
+                eligible &= &rollout.prepulls.ready.0;
             }
             // A passed group counts only its own clusters against its limit. The current group counts all clusters in
             // flight.
@@ -461,6 +465,8 @@ pub enum WaitReason {
         wave: u32,
     },
     Window,
+    /// The cluster does not have the release's images yet.
+    Images,
     Offline,
     Skipped,
     /// This group exceeded its failure budget.
@@ -510,6 +516,9 @@ pub fn wait_reason(rollout: &Rollout, inputs: &RolloutInputs<'_>, cluster: u32) 
     }
     if inputs.window_closed.contains(cluster) && !rollout.skips_gates() {
         return Some(WaitReason::Window);
+    }
+    if rollout.prepulls_in(group) && !rollout.prepulls.ready.contains(cluster) {
+        return Some(WaitReason::Images);
     }
     let slots = evaluator.slots(group, members);
     if rollout.in_flight() >= slots {

@@ -145,6 +145,7 @@ impl Fleet {
             Command::Ca(event) => self.record_ca_event(event)?,
             Command::Pass(millis) => self.clock_millis += millis,
             Command::MetricGate(result) => self.record_gate_result(result),
+            Command::Prepull { bundle, updates } => self.record_prepulls(bundle, updates),
             Command::Skipped { source, head, commits } => self.record_skipped(source, head, commits)?,
         }
         Ok(CommandOutput::Done)

@@ -230,6 +230,11 @@ pub enum Command {
     ProvisionToken(Box<ProvisionToken>),
     /// From level 9.
     Freeze(FreezeCommand),
+    /// Records how far clusters have pulled a rollout's images. From level 9.
+    Prepull {
+        bundle: String,
+        updates: Vec<super::PrepullUpdate>,
+    },
     /// Replaces the definitions of a bundle's live fields. From level 9.
     LiveFields {
         bundle: String,

@@ -21,7 +21,7 @@ pub use crate::state::stored_text::wave_title as title;
 use crate::source::catalog::spec::{Approval, RolloutPolicySpec};
 use crate::state::command::{Bits, Observed};
 use crate::state::relapses::RELAPSE_MILLIS;
-use crate::state::{Column, GateVerdict, Relapses};
+use crate::state::{Column, GateVerdict, Prepulls, Relapses};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -108,6 +108,9 @@ pub struct Rollout {
     /// `None` below level 9, where each relapse starts a new deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relapses: Option<Relapses>,
+    /// From level 9.
+    #[serde(default, skip_serializing_if = "Prepulls::is_empty")]
+    pub prepulls: Prepulls,
 }
 
 /// One group of a wave. A wave without `groupBy` has a single, unnamed group. Groups roll out in the order of `Ord`.
@@ -187,6 +190,7 @@ impl Rollout {
         }
         self.moved.0 |= clusters;
         self.deferred.0 -= clusters;
+        self.prepulls.forget(clusters);
         if let Some(relapses) = &mut self.relapses {
             clusters.iter().for_each(|cluster| relapses.record_crashing(cluster, false, now_millis));
         }

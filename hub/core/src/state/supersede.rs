@@ -54,6 +54,7 @@ impl Fleet {
                 let (goal, release) = (self.goal_digest(&bundle), self.release_of(&bundle));
                 let revision = bundle.revisions.newest().map(|newest| newest.id);
                 let mut next = Rollout { goal, release, revision, ..rollout.clone() };
+                next.prepulls.forget(before.goal.changed_keys(&bundle.goal));
                 bundle.adopt_unproven_clusters(&mut next, self.clock_millis);
                 let is_changed = changed(self, before, &bundle).next().is_some();
                 if is_changed || release != rollout.release {
@@ -371,7 +372,7 @@ impl Bundle {
         rollout.moved.0 |= has_goal;
     }
 
-    /// Whether the rollout cannot progress until an operator approves deletions or a freeze ends.
+    /// Whether the rollout cannot progress until an operator approves deletions, a freeze ends or an image is fixed.
     pub(super) fn is_held_up(&self) -> bool {
         let Some(rollout) = self.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return false };
         let left = ((&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0) - &rollout.failed.0;
@@ -379,7 +380,8 @@ impl Bundle {
         let is_idle = rollout.state == State::Running && rollout.in_flight() == 0 && open.peek().is_some();
         // A stage keeps its commit and approvals through a freeze.
         let is_frozen = |cluster: u32| self.stage.is_none() && self.is_frozen(cluster);
-        is_idle && open.all(|cluster| self.held.contains_key(&cluster) || is_frozen(cluster))
+        let lacks_image = |cluster: u32| rollout.prepulls.problem(cluster).is_some();
+        is_idle && open.all(|cluster| self.held.contains_key(&cluster) || is_frozen(cluster) || lacks_image(cluster))
     }
 
     /// Clusters that reported their current assignment as Applied and Healthy.

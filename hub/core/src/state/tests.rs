@@ -25,6 +25,7 @@ mod goal_changes;
 mod handover;
 mod known_pitfalls;
 mod metric_gates;
+mod prepull;
 mod proposal_queue;
 mod recovery;
 mod rollout;

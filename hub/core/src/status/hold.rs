@@ -91,6 +91,8 @@ pub enum HoldKind {
     Observing,
     /// The newest commit has not been promoted to this stage.
     Promotion,
+    /// The cluster is pulling the release's images, or cannot.
+    Images,
 }
 
 impl HoldKind {
@@ -126,6 +128,7 @@ impl HoldKind {
             Self::ClusterValue => "clusterValue",
             Self::Observing => "observing",
             Self::Promotion => "promotion",
+            Self::Images => "images",
         }
     }
 }

@@ -69,6 +69,8 @@ pub struct ClusterProblem {
     pub has_failed: bool,
     /// Whether the wave waits for this cluster, which is unavailable and not updated yet.
     pub is_awaited: bool,
+    /// Whether it is pulling images, and is not updated yet.
+    pub is_pulling: bool,
     pub message: String,
 }
 
@@ -170,9 +172,14 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         let failed = &members & &rollout.failed.0;
         let mut awaited = rollout::awaited(rollout, inputs, group) - &failed;
         self.covered.into_iter().for_each(|covered| awaited &= covered);
-        let mut problems: Vec<u32> = (&(&in_flight | &failed) | &awaited).iter().collect();
+        let pulling: RoaringBitmap =
+            members.iter().filter(|cluster| self.unfinished_pull(*cluster).is_some()).collect();
+        let mut problems: Vec<u32> = (&in_flight | &failed | &awaited | &pulling).iter().collect();
         // List failed clusters first, because operators look for them.
-        problems.sort_by_key(|cluster| (!failed.contains(*cluster), !awaited.contains(*cluster), *cluster));
+        problems.sort_by_key(|cluster| {
+            let is_routine = pulling.contains(*cluster) && rollout.prepulls.problem(*cluster).is_none();
+            (!failed.contains(*cluster), !awaited.contains(*cluster), is_routine, *cluster)
+        });
         let began = rollout.entered.iter().rev().find(|(entered, _)| entered == group);
         WaveView {
             title: title(&rollout.policy, group),
@@ -205,12 +212,17 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         }
     }
 
+    fn unfinished_pull(&self, cluster: u32) -> Option<&proto_model::prepull::Progress> {
+        self.rollout.prepulls.progress.get(&cluster).filter(|progress| !progress.is_complete())
+    }
+
     fn problem(&self, cluster: u32, awaited: &RoaringBitmap, inputs: &RolloutInputs<'_>) -> Option<ClusterProblem> {
         let (name, _) = self.fleet.by_number(cluster)?;
         Some(ClusterProblem {
             cluster: name.to_owned(),
             has_failed: self.rollout.failed.contains(cluster),
             is_awaited: awaited.contains(cluster),
+            is_pulling: self.unfinished_pull(cluster).is_some(),
             message: self.problem_message(name, cluster, inputs),
         })
     }
@@ -230,6 +242,9 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
         }
         if let Some(hold) = super::freeze::hold_in(self.fleet, (self.name, self.bundle), cluster) {
             return hold.message;
+        }
+        if let Some(progress) = self.unfinished_pull(cluster) {
+            return super::prepull::describe(progress);
         }
         if self.bundle.is_settled(cluster) {
             let stored = self.rollout.failed_messages.get(&cluster);

@@ -177,8 +177,13 @@ impl<'a> RolloutHolds<'a> {
             WaitReason::Failed(at) => hold.blocking_wave = Some(title(policy, &at)),
             WaitReason::Slot { slots } => hold.slots = Some(slots),
             WaitReason::Paused(by) | WaitReason::Aborted(by) => hold.by = Some(by.actor),
-            WaitReason::Approval { .. } | WaitReason::Offline | WaitReason::Skipped | WaitReason::Impaired => {}
+            WaitReason::Approval { .. }
+            | WaitReason::Offline
+            | WaitReason::Skipped
+            | WaitReason::Impaired
+            | WaitReason::Images => {}
         }
+        super::prepull::add_to_hold(rollout, cluster, &mut hold);
         Some(self.with_rollback_cause(target, hold))
     }
 
@@ -402,6 +407,7 @@ fn describe_wait(bundle: &str, rollout: &Rollout, wait: &WaitReason, now_millis:
             (HoldKind::Approval, format!("{name} {}", approval_hint(bundle, rollout)))
         }
         WaitReason::Window => (HoldKind::Window, "the maintenance window is closed".into()),
+        WaitReason::Images => (HoldKind::Images, "checking that the nodes have the release's images".into()),
         WaitReason::Offline => {
             (HoldKind::Offline, "the spoke is not connected; the cluster is updated when it reconnects".into())
         }

@@ -26,7 +26,7 @@ pub enum RolloutState {
     RollingBack,
     RolledBack,
     Aborted,
-    /// Blocked by the deletion guard, an error in Git, or a metric gate without data.
+    /// Blocked by the deletion guard, an error in Git, a metric gate without data, or an image that cannot be pulled.
     Blocked,
     Paused,
     AwaitingApproval,
@@ -218,6 +218,10 @@ pub(super) fn operator_wait(name: &str, bundle: &Bundle) -> Option<(RolloutState
     if let Some(hold) = rollout.and_then(describe_gate_hold) {
         let next = format!("fix the query in Git, or skip the gates with `drover rollout expedite {name}`");
         return Some((RolloutState::Blocked, format!("{hold}; if that lasts, {next}")));
+    }
+    let unattended = rollout.filter(|rollout| !rollout.is_awaiting_approval());
+    if let Some(failures) = unattended.and_then(|rollout| super::prepull::describe_failures(name, rollout)) {
+        return Some((RolloutState::Blocked, failures));
     }
     let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
     let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);

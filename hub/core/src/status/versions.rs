@@ -17,6 +17,7 @@ use roaring::RoaringBitmap;
 
 pub use pattern::ImagePattern;
 use table::VersionTable;
+pub(crate) use template::overlaps;
 
 use crate::limits;
 use crate::state::Fleet;

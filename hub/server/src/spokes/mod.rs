@@ -10,6 +10,7 @@ mod caller;
 mod log_caller;
 mod log_relay;
 mod outgoing;
+mod prepull;
 mod profile;
 mod query_queue;
 mod registry;
@@ -40,6 +41,7 @@ use outgoing::{Batch, Outgoing};
 
 pub(crate) use caller::{QueryError, SpokeCaller, deployed_bundle};
 pub(crate) use log_relay::{LogRelay, LogStream};
+pub(crate) use prepull::Prepuller;
 pub(crate) use registry::SpokeRegistry;
 
 /// The state shared by all sync streams of this replica.

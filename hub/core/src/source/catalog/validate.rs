@@ -3,6 +3,7 @@
 mod ansible;
 mod apply_options;
 mod enroll_grants;
+mod extra_images;
 mod from;
 mod metric_gates;
 mod overrides;
@@ -275,6 +276,7 @@ pub(super) fn bundle(item: &Declared<BundleSpec>, out: &mut Vec<Finding>) {
     render(item, &mut findings);
     from::check(&item.spec, &mut findings);
     apply_options::check(item, &mut findings);
+    extra_images::check(&item.spec, &mut findings);
     report::check(&item.spec.report, &mut findings);
     ansible::check(item, &mut findings);
     ansible::check_site_dependencies(item, &mut findings);

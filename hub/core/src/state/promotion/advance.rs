@@ -36,7 +36,9 @@ impl Bundle {
 
     fn accepts_promotion(&self) -> bool {
         let is_paused = self.rollout.as_ref().is_some_and(|rollout| matches!(rollout.state, State::Paused(_)));
-        let is_busy = self.must_finish_rollout() && (self.held.is_empty() || !self.is_held_up());
+        let has_no_holds =
+            self.held.is_empty() && self.rollout.as_ref().is_none_or(|rollout| rollout.prepulls.is_empty());
+        let is_busy = self.must_finish_rollout() && (has_no_holds || !self.is_held_up());
         self.stale || !(is_paused || is_busy || self.is_held_back())
     }
 }

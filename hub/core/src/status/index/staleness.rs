@@ -221,6 +221,8 @@ impl BundleTracker {
         }
         if let Some(previous) = previous {
             changed |= &previous.skipped.0 ^ &rollout.skipped.0;
+            changed |= &previous.prepulls.ready.0 ^ &rollout.prepulls.ready.0;
+            changed.extend(changed_keys(&previous.prepulls.progress, &rollout.prepulls.progress));
             if previous.current != rollout.current {
                 found.holds.insert(HoldKind::Owner);
                 let moved_on =

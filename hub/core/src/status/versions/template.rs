@@ -206,7 +206,7 @@ fn is_image_field(pointer: &str) -> bool {
 }
 
 /// Whether one of two pointers leads into the other. The step `*` of `rule` matches any.
-fn overlaps(rule: &str, pointer: &str) -> bool {
+pub(crate) fn overlaps(rule: &str, pointer: &str) -> bool {
     rule.split('/').zip(pointer.split('/')).all(|(expected, step)| expected == step || expected == "*")
 }
 

@@ -208,6 +208,7 @@ fn wave(view: WaveView, rollout: &State) -> Wave {
         failed: one.has_failed,
         message: one.message,
         awaited: one.is_awaited,
+        pulling: one.is_pulling,
     });
     Wave {
         title: view.title,
@@ -236,6 +237,7 @@ fn past_rollout(past: &RolloutRecord, phase: RolloutPhase) -> PastRollout {
         failed: true,
         message: one.reason(),
         awaited: false,
+        pulling: false,
     };
     let wave = |wave: &hub_core::state::WaveRecord| PastWave {
         title: wave.title.clone(),

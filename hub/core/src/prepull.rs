@@ -1,0 +1,10 @@
+//! Decides which images each cluster pulls ahead of its update, and when the leader asks about them.
+//!
+//! The spoke gets only the images and their placement, not the release, so the assignment and its deadline are untouched.
+//! The answers are stored in the rollout (`state::Prepulls`), where the planner reads them.
+
+mod pulls;
+mod scheduler;
+
+pub use pulls::{PullFinder, PullPlan};
+pub use scheduler::{Check, PrepullScheduler, Task};
