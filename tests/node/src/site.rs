@@ -47,13 +47,17 @@ pub(crate) struct Site {
 
 /// Makes the first commit, which declares the clusters.
 pub(crate) fn declare_clusters(repo: &Repo) -> Result<()> {
+    repo.write("drover.yaml", &clusters(&json!({})))?;
+    repo.commit("Declare the clusters").map(drop)
+}
+
+fn clusters(spec: &Json) -> String {
     let cluster = |name: &str, wave: &str| {
-        let mut cluster = declaration("Cluster", name, &json!({}));
+        let mut cluster = declaration("Cluster", name, spec);
         cluster["metadata"]["labels"] = json!({"wave": wave});
         cluster
     };
-    repo.write("drover.yaml", &documents(&[cluster(CANARY, "canary"), cluster(LATER, "later")]))?;
-    repo.commit("Declare the clusters").map(drop)
+    documents(&[cluster(CANARY, "canary"), cluster(LATER, "later")])
 }
 
 /// Applies the ConfigMap of `drover cluster join --variable`. The spoke itself runs as a process or from its chart.
@@ -96,6 +100,13 @@ impl Site {
         let commit = repo.commit(message)?;
         self.installation.push(&self.cluster)?;
         Ok(commit)
+    }
+
+    /// Opens the clusters' maintenance window, or moves it half a day away.
+    pub(crate) fn set_window(&self, is_open: bool) -> Result<()> {
+        let hour = (std::time::UNIX_EPOCH.elapsed()?.as_secs() / 3_600 + if is_open { 0 } else { 12 }) % 24;
+        let spec = json!({"maintenance": [{"schedule": format!("0 {hour} * * *"), "duration": "3h"}]});
+        self.commit("Move the maintenance window", &[("drover.yaml".into(), clusters(&spec))]).map(drop)
     }
 
     pub(crate) fn cli(&self, arguments: &[&str]) -> Command {

@@ -18,7 +18,7 @@ use crate::gitea::certificates;
 use crate::process::{Listening, Process};
 use crate::tools::{self, Program};
 
-const USER: &str = "drover";
+pub const USER: &str = "drover";
 pub const PASSWORD: &str = "of-no-importance-2";
 /// [`PASSWORD`] under bcrypt at its lowest cost.
 const PASSWORD_HASH: &str = "$2b$04$ZnRgM8o1cCyX9yXb5tILiOdvcL7bQcOQNgoHAdw35qdf.RlB3zQK6";
@@ -44,6 +44,15 @@ pub struct Registry {
 impl Registry {
     /// Starts an empty registry. `webhook` is a URL for its events, and a bearer token.
     pub fn start(webhook: Option<(&str, &str)>) -> Result<Self> {
+        Self::start_with(webhook, &json!({"certificate": "tls.crt", "key": "tls.key"}))
+    }
+
+    /// Without TLS, which is how containerd reaches a loopback address.
+    pub fn start_plain() -> Result<Self> {
+        Self::start_with(None, &json!({}))
+    }
+
+    fn start_with(webhook: Option<(&str, &str)>, tls: &serde_json::Value) -> Result<Self> {
         let dir = tempfile::tempdir().context("cannot make a directory for the registry")?;
         certificates(dir.path())?;
         fs::write(dir.path().join("htpasswd"), format!("{USER}:{PASSWORD_HASH}\n"))?;
@@ -55,7 +64,7 @@ impl Registry {
                 "log": {"level": "warn"},
                 "storage": {"filesystem": {"rootdirectory": dir.path().join("data")}},
                 "auth": {"htpasswd": {"realm": "tests", "path": "htpasswd"}},
-                "http": {"addr": format!("127.0.0.1:{port}"), "tls": {"certificate": "tls.crt", "key": "tls.key"}},
+                "http": {"addr": format!("127.0.0.1:{port}"), "tls": tls},
                 "notifications": {"endpoints": Vec::from_iter(webhook.map(endpoint))},
             });
             fs::write(dir.path().join("config.yaml"), format!("{config:#}"))?;
@@ -96,6 +105,18 @@ impl Registry {
         tar.args(["-cf", "layer.tar", "app"]).current_dir(self.dir.path());
         run(tar)?;
         digest_of(&self.run(Program::Crane, &["append", "-f", "layer.tar", "-t", &self.name(image)])?)
+    }
+
+    /// Pushes an image's archive as `PATH:TAG`, with one more layer that does not compress.
+    pub fn push_padded(&self, image: &str, archive: &Path, bytes: u64) -> Result<()> {
+        let mut random = std::io::Read::take(fs::File::open("/dev/urandom")?, bytes);
+        std::io::copy(&mut random, &mut fs::File::create(self.dir.path().join("padding"))?)?;
+        let mut tar = Command::new("tar");
+        tar.args(["-cf", "layer.tar", "padding"]).current_dir(self.dir.path());
+        run(tar)?;
+        let base = self.name(&format!("{image}-base"));
+        self.run(Program::Crane, &["push", &archive.to_string_lossy(), &base])?;
+        self.run(Program::Crane, &["append", "-b", &base, "-f", "layer.tar", "-t", &self.name(image)]).map(drop)
     }
 
     /// Pushes `PATH:TAG` as an index of other images, and returns the digest of the index.

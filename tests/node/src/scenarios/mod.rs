@@ -4,6 +4,7 @@ mod bad_updates;
 mod charts;
 mod logs;
 mod on_call;
+mod prepull;
 mod slow_starts;
 mod variables;
 mod workloads;
@@ -44,6 +45,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         workloads::all(),
         logs::all(),
         on_call::all(),
+        prepull::all(),
         variables::all(),
         charts::all(),
     ];

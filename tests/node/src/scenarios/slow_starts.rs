@@ -98,7 +98,7 @@ fn push_large_image(cluster: &Cluster, name: &str) -> Result<()> {
 }
 
 /// Forwards connections from a free port of the same address, and returns that port.
-fn start_proxy(server: SocketAddr, is_throttled: Arc<AtomicBool>) -> Result<u16> {
+pub(super) fn start_proxy(server: SocketAddr, is_throttled: Arc<AtomicBool>) -> Result<u16> {
     let listener = TcpListener::bind((server.ip(), 0))?;
     let port = listener.local_addr()?.port();
     let serve = move |client: TcpStream| {
