@@ -252,7 +252,11 @@ fn check(fleet: &Fleet, name: &str, number: u32, round: Option<Round>) -> Option
         Some(_) if known.supported_rules() < APPLY_RULES => {
             Task::Skip("the spoke is too old to pull ahead; upgrade it")
         }
-        Some(Some(goal)) => Task::Pull { goal, assigned: fleet.assigned(fleet.bundles.get(name)?, number) },
+        Some(Some(goal)) => {
+            // A site that undid its assignment may never have had those images.
+            let bundle = fleet.bundles.get(name).filter(|bundle| !bundle.reverted.contains(number));
+            Task::Pull { goal, assigned: bundle.and_then(|bundle| fleet.assigned(bundle, number)) }
+        }
     };
     Some(Check { bundle: name.to_owned(), cluster: cluster.to_owned(), task, number, round })
 }

@@ -12,7 +12,7 @@ use proto_model::name::InvalidName;
 use spoke_core::AgeKeys;
 use spoke_core::agent::{Agent, Effect, Event, Now, RuntimeErrors};
 use spoke_core::ledger::suspension::SuspensionRequest;
-use spoke_core::port::{Outcome, marked};
+use spoke_core::port::{KubeEvent, Outcome, marked};
 use spoke_core::status::local::{AdminRequest, AdminResponse};
 use tokio::sync::mpsc;
 use tokio::task::JoinError;
@@ -304,26 +304,16 @@ impl EventLoop {
                 executor
                     .spawn_in_cluster(|cluster| async move { Event::Recovered(marked(&*cluster, only).await).into() });
             }
-            // A host spoke has no ConfigMap for its status, and logs its Events.
+            // A host spoke has no ConfigMap for its status.
             Effect::Publish { .. } if !executor.has_cluster() => {
                 executor.spawn(|_| async { Event::Published(Ok(())).into() })
             }
-            Effect::RecordEvent(event) if !executor.has_cluster() => match event.is_warning {
-                true => warn!(reason = event.reason, "{}", event.message),
-                false => info!(reason = event.reason, "{}", event.message),
-            },
             Effect::Publish { data } => {
                 executor.spawn_in_cluster(|cluster| async move {
                     Event::Published(cluster.publish_status(data).await).into()
                 });
             }
-            Effect::RecordEvent(event) => {
-                if self.recorder.try_start_event() {
-                    executor.spawn_in_cluster(|cluster| async move {
-                        Completion::EventRecorded(cluster.record_event(event).await)
-                    });
-                }
-            }
+            Effect::RecordEvent(event) => self.record_event(event),
             Effect::Prepull { token, prepull } => self.prepulls.start(executor, token, prepull),
             Effect::RunPlaybook(run) => self.playbooks.start(executor, *run),
             Effect::CancelPlaybook => self.playbooks.cancel(),
@@ -340,6 +330,20 @@ impl EventLoop {
             Effect::Halt { reason } => return Err(RunError::Halted(reason)),
         }
         Ok(())
+    }
+
+    /// A host spoke logs its Events.
+    fn record_event(&mut self, event: KubeEvent) {
+        if !self.executor.has_cluster() {
+            match event.is_warning {
+                true => warn!(reason = event.reason, "{}", event.message),
+                false => info!(reason = event.reason, "{}", event.message),
+            }
+        } else if self.recorder.try_start_event() {
+            self.executor.spawn_in_cluster(|cluster| async move {
+                Completion::EventRecorded(cluster.record_event(event).await)
+            });
+        }
     }
 
     fn probe_hub(&mut self, id: u64) {
