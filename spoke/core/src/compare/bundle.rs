@@ -7,9 +7,9 @@ use serde_json::Value as Json;
 
 use crate::age_keys::AgeKeys;
 use crate::ledger::pack::Content;
+use crate::object::problem::describe;
 use crate::object::target::{self, DesiredObjects, Scopes};
 use crate::port::{Cluster, Kind, Op, Outcome, Reason};
-use crate::status::report::describe;
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Assigned {

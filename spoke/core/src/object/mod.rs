@@ -20,6 +20,7 @@ pub mod null_fields;
 pub mod order;
 pub mod owner;
 pub mod pod;
+pub(crate) mod problem;
 pub mod prune;
 pub(crate) mod scaler;
 pub(crate) mod secret;

@@ -134,13 +134,6 @@ fn waiting_for(bundle: &str, detail: &str) -> ObjectProblem {
     ObjectProblem::new(None, false, message).with_reason(ProblemReason::Dependency)
 }
 
-pub(crate) fn describe(problem: &ObjectProblem) -> String {
-    match &problem.object {
-        Some(object) => format!("{object} {}", problem.message),
-        None => problem.message.clone(),
-    }
-}
-
 fn health(objects: &[ObjectSummary<'_>], is_unplanned: bool) -> Health {
     let applied = || objects.iter().filter(|object| object.is_applied);
     let any = |health| applied().any(|object| object.health == health);
