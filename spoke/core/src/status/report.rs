@@ -5,6 +5,8 @@ use proto_model::report::abridge_message;
 use proto_model::variant::{Dependency, Until};
 use proto_model::{Health, Identity, ObjectProblem, ProblemReason, Sync, limits};
 
+pub(crate) use crate::object::problem::describe;
+
 /// The state of one desired object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectSummary<'a> {
