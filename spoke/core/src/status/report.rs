@@ -5,6 +5,8 @@ use proto_model::report::abridge_message;
 use proto_model::variant::{Dependency, Until};
 use proto_model::{Health, Identity, ObjectProblem, ProblemReason, Sync, limits};
 
+pub(crate) use crate::object::problem::describe;
+
 /// The state of one desired object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectSummary<'a> {
@@ -132,13 +134,6 @@ pub(crate) fn remaining_dependent(bundle: &str) -> ObjectProblem {
 fn waiting_for(bundle: &str, detail: &str) -> ObjectProblem {
     let message = abridge_message(&format!("{WAITS_FOR_BUNDLE}{bundle}{detail}"));
     ObjectProblem::new(None, false, message).with_reason(ProblemReason::Dependency)
-}
-
-pub(crate) fn describe(problem: &ObjectProblem) -> String {
-    match &problem.object {
-        Some(object) => format!("{object} {}", problem.message),
-        None => problem.message.clone(),
-    }
 }
 
 fn health(objects: &[ObjectSummary<'_>], is_unplanned: bool) -> Health {
