@@ -81,7 +81,11 @@ fn commands(target: &str) -> Vec<(&'static str, Command, Needs)> {
         ("remove_replica", Command::RemoveReplica(wire::RemoveReplica { replica: 1 }), FleetAdmin),
         ("start_freeze", Command::StartFreeze(wire::StartFreeze::default()), Needs::FleetOperator),
         ("end_freeze", Command::EndFreeze(wire::EndFreeze::default()), Needs::FleetOperator),
-        ("expedite_through_freeze", Command::ExpediteThroughFreeze(<_>::default()), FleetAdmin),
+        (
+            "expedite_through_freeze",
+            Command::ExpediteThroughFreeze(wire::ExpediteThroughFreeze { bundle: bundle(), commit: String::new() }),
+            FleetAdmin,
+        ),
         ("resume_hub", Command::ResumeHub(wire::ResumeHub {}), FleetAdmin),
         (
             "approve_rewind",
@@ -248,7 +252,8 @@ async fn every_call_is_allowed_only_for_its_roles() -> Result<()> {
                 let request_id = format!("{target}-{index}");
                 let request = ExecuteRequest { request_id, command: Some(command.clone()), ..Default::default() };
                 let code = check(caller, "drover.control.v1.Control/Execute", request.encode_to_vec(), needs).await?;
-                let is_hidden = caller.0 == "scoped" && target == "other" && needs != FleetAdmin;
+                let is_hidden =
+                    caller.0 == "scoped" && target == "other" && !matches!(needs, FleetAdmin | Needs::FleetOperator);
                 ensure!((code == Code::NotFound) == is_hidden, "{} sends {name} for {target}: {code:?}", caller.0);
             }
         }

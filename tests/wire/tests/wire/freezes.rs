@@ -11,9 +11,9 @@ const SALE: &str = "apiVersion: drover.dev/v1alpha1\nkind: Freeze\nmetadata: {na
                     exceptBundles: [prices]\n";
 const HELD: &str = "held by freeze sale until 2099-01-01T00:00:00Z: Black <Friday>";
 
+/// The repository's default policy is `waves: [{}]`.
 fn declarations() -> String {
     let documents = [
-        "RolloutPolicy\nmetadata: {name: default}\nspec: {waves: [{}]}",
         "Bundle\nmetadata: {name: web}\nspec: {path: web, namespace: shop, targets: [{selector: {}}]}",
         "Bundle\nmetadata: {name: prices}\nspec: {path: prices, namespace: shop, targets: [{selector: {}}]}",
         "Cluster\nmetadata: {name: lab, labels: {tier: lab}}",
@@ -27,7 +27,7 @@ fn declarations() -> String {
 fn release(fleet: &Fleet, version: &str, freeze: &str) -> Result<String> {
     fleet.repo.write("freeze.drover.yaml", freeze)?;
     for name in ["web", "prices"] {
-        fleet.repo.write(&format!("{name}/map.yaml"), &config_map(name, version))?;
+        fleet.repo.write(&format!("{name}/{name}.yaml"), &config_map(name, version))?;
     }
     let commit = fleet.repo.commit(version)?;
     fleet.wait("the hub to read the commit", |status| status["sources"][0]["commit"] == *commit)?;
