@@ -94,6 +94,13 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
 pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     let state = rollout.status_or_state();
     let state = tone(state).paint(&state.replace('_', " "), display.has_colour);
+    // A stage has no release and no waves before its first promotion.
+    if rollout.release == proto_model::Digest::default().to_string()
+        && rollout.clusters == 0
+        && let Some(message) = &rollout.message
+    {
+        return format!("{}  {state}  {}\n", rollout.bundle, proto_model::printable::line(message));
+    }
     let commit = rollout.commit.as_deref().map(|commit| format!(" of commit {}", short(commit))).unwrap_or_default();
     let release = rollout.release.get(..12).unwrap_or(&rollout.release);
     let target = if rollout.is_rollback { "rollback to release" } else { "release" };

@@ -172,6 +172,7 @@ fn waiting_commits_are_explained_and_keep_their_pending_status() -> Result<()> {
     expect(&fleet, "explain prod-eu web-prod", 0, "main/web-staging")?;
     expect(&fleet, "explain prod-eu web-prod -o json", 0, "\"promotion\"")?;
     expect(&fleet, "rollout describe web-prod", 0, "main/web-staging")?;
+    expect(&fleet, "rollout pause web-prod", 1, "until a commit is promoted")?;
     expect(&fleet, &format!("wait --commit {v1} --bundle web-prod --timeout 3s"), 9, "waiting for main/web-dev")?;
     fleet.join_all(&["dev"])?;
     wait_for_approval(&fleet, &v1)?;

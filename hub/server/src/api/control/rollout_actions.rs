@@ -28,6 +28,11 @@ pub(super) fn action(
         Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`"))
     })?;
     if known.rollout.is_none() && !matches!(wanted, Wanted::RollBack | Wanted::Unpin | Wanted::Unspecified) {
+        if let Some(from) = known.promoted_from() {
+            let message =
+                format!("{bundle} has no rollout until a commit is promoted from {from}; see `drover get stages`");
+            return Err(Status::failed_precondition(message));
+        }
         return Err(Status::failed_precondition(format!(
             "{bundle} updated all its clusters at once, so it has no rollout to control; revert the commit, or give \
              the bundle a policy with waves"
