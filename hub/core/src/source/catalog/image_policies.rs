@@ -132,7 +132,7 @@ impl AllowedRepository {
         const ANY: &str = "any/any";
         if self.name.contains("://") {
             let prefix = self.name.strip_suffix("/*").map(|url| format!("{url}/"));
-            chart::locate(&prefix.as_ref().map_or_else(|| self.name.clone(), |prefix| format!("{prefix}{ANY}")))?;
+            chart::locate(&prefix.as_ref().map_or_else(|| self.name.clone(), |prefix| format!("{prefix}any")))?;
             return Ok(prefix.unwrap_or_else(|| self.name.clone()));
         }
         let Some(prefix) = self.name.strip_suffix("/*") else {
