@@ -36,7 +36,9 @@ impl Charts {
     }
 
     fn known(&self, listed: &Image) -> Option<String> {
-        self.archives.get(listed).or_else(|| self.before.get(listed)).cloned()
+        // Gitea's index has no digests, so only a download shows that a version was overwritten.
+        let before = self.before.get(listed).filter(|_| !listed.digest.is_empty());
+        self.archives.get(listed).or(before).cloned()
     }
 
     fn remember(&mut self, listed: Image, digest: String) -> Image {
