@@ -98,10 +98,10 @@ fn check_commands(fleet: &Fleet) -> Result<()> {
     ann.expect("freeze --all --for 31d --reason outage", 1, "30 days")?;
     ann.expect("freeze --all --for 2h --reason=", 1, "needs a reason")?;
     ann.expect("freeze --all --for 2h --reason outage --except wbe", 5, "not found")?;
-    ann.expect("freeze -l tier!=secret --for 2h --reason outage", 0, "froze 2 clusters until")?;
+    ann.expect("freeze -l tier,tier!=secret --for 2h --reason outage", 0, "froze 2 clusters until")?;
     ensure!(!eve.expect("get freezes -o json", 0, "\"clusters\": 1")?.0.contains("secret"));
-    bob.expect("unfreeze -l tier!=secret", 4, "or an admin")?;
-    ann.expect("unfreeze -l tier!=secret", 0, "ended freeze manual-")?;
+    bob.expect("unfreeze -l tier,tier!=secret", 4, "or an admin")?;
+    ann.expect("unfreeze -l tier,tier!=secret", 0, "ended freeze manual-")?;
     ann.expect("freeze --all --for 1s --reason blink", 0, "froze")?;
     wait_for("the freeze to expire", || Ok(!ann.expect("get freezes -o json", 0, "")?.0.contains("blink")))?;
     ann.expect("get audit -o json", 0, "expedited main/web through a freeze").map(drop)
