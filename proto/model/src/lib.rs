@@ -45,6 +45,7 @@ pub mod supplied;
 pub mod suspend;
 pub mod time;
 pub mod token;
+pub mod upgrade_path;
 pub mod variable;
 pub mod variant;
 

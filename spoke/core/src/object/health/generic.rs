@@ -8,7 +8,7 @@ use proto_model::report::truncate_message;
 use serde_json::Value as Json;
 
 use super::conditions::{Condition, Conditions};
-use super::{Assessment, text, worst};
+use super::{Assessment, library, text, worst};
 use vocabulary::Phrase;
 
 /// Conditions that summarize an object. The first one present must be True.
@@ -35,6 +35,7 @@ pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
         findings.extend(relevant().filter_map(object_condition));
         findings.extend(STATE_FIELDS.into_iter().filter_map(|name| state_field(status, name)));
         findings.extend(flags(status));
+        findings.extend(library::provider_control_plane(object, conditions));
         // A component may be optional. With a summary, the controller has already decided whether it matters.
         if summary.is_none() {
             findings.extend(relevant().filter_map(component_condition));
@@ -68,6 +69,7 @@ fn is_relevant(condition: &Condition<'_>, all: &Conditions<'_>) -> bool {
 fn object_condition(condition: &Condition<'_>) -> Option<Assessment> {
     let is_failure = match condition.status {
         "True" if Phrase::new(condition.name).is_failure() => true,
+        "True" if Phrase::new(condition.name).is_upgrade() => false,
         "False" if SPEC_CONDITIONS.contains(&condition.name) => !Phrase::new(condition.reason).is_in_progress(),
         "False" if condition.reason == "ProgressDeadlineExceeded" => true,
         _ => return None,

@@ -6,6 +6,8 @@ const IN_PROGRESS: &str = "pending progressing inprogress creating provisioning 
 /// Words that cancel a failure or a goal, as in `NoError`, `NotReady` or `RestartOnFailure`.
 const NEGATION: &str = "no not non without on ignore ignored recovered resolved tolerated";
 const SWITCHED_OFF: &str = "paused suspended disabled stopped hibernated skipped";
+/// Words that turn an activity into a setting, as in `AutoUpdating` or `ReadyForUpgrading`.
+const SETTING: &str = "auto automatic automatically self allow allows can supports for done finished";
 const GOAL: &str = "ready healthy synced synchronized valid reconciled deployed installed success compliant";
 const NOT_CURRENT: &str = "last latest previous prev desired target expected";
 /// Longer text is a sentence, in which a single keyword is not reliable.
@@ -37,6 +39,13 @@ impl Phrase {
 
     pub(super) fn is_in_progress(&self) -> bool {
         is_listed(&self.0.concat(), IN_PROGRESS)
+    }
+
+    /// Whether a condition of this type is True only during an upgrade. `Progressing` often stays True afterwards.
+    pub(super) fn is_upgrade(&self) -> bool {
+        let (joined, endings) =
+            (self.0.concat(), ["updating", "upgrading", "rollingout", "updateinprogress", "upgradeinprogress"]);
+        endings.iter().any(|ending| joined.ends_with(ending)) && !self.contains(NEGATION) && !self.contains(SETTING)
     }
 
     pub(super) fn is_switched_off(&self) -> bool {

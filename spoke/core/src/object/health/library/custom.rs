@@ -10,7 +10,7 @@ use super::super::conditions::Conditions;
 use super::super::{Assessment, count, generation_lag, number, text};
 
 /// Reports the first count that is below `desired`.
-fn first_shortfall(desired: i64, noun: &str, counts: &[(&str, i64)]) -> Option<Assessment> {
+pub(super) fn first_shortfall(desired: i64, noun: &str, counts: &[(&str, i64)]) -> Option<Assessment> {
     let (state, actual) = counts.iter().find(|(_, actual)| *actual < desired)?;
     Some(Assessment::progressing(format!("{actual} of {desired} {noun} {state}")))
 }

@@ -72,7 +72,23 @@ fn describe_custom(kind: &str) -> [&'static str; 3] {
             "`health` is Degraded, or not Healthy with a condition whose name ends in Error",
             "`health` is Suspended",
         ],
-        "MachineDeployment" | "MachineSet" | "KubeadmControlPlane" => [
+        "Plan" => [
+            "`latestVersion` is `spec.version`, Complete is True if present, and no node is applying it",
+            "Complete has a reason such as JobFailed",
+            "",
+        ],
+        "ClusterVersion" => [
+            "the newest entry of `history` is the desired update and Completed; Progressing is not True, nor Available False",
+            "Failing or Invalid is True; ReleaseAccepted is False",
+            "",
+        ],
+        "MachineConfigPool" => ["all machines have its configuration and are ready", "", ""],
+        "KubeadmControlPlane" => [
+            "all machines exist and are up to date and ready, none is pending deletion, and `version` has reached `spec.version`",
+            "`failureMessage` or `failureReason` is set",
+            "",
+        ],
+        "MachineDeployment" | "MachineSet" => [
             "all machines exist and are up to date and ready, and none is pending deletion",
             "`failureMessage` or `failureReason` is set",
             "",

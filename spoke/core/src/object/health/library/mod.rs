@@ -12,10 +12,12 @@ mod custom;
 mod markdown;
 mod rule;
 mod table;
+mod upgrades;
 
 use proto_model::GroupKind;
 
 pub(super) use rule::Rule;
+pub(super) use upgrades::provider_control_plane;
 
 /// How the library assesses a kind.
 #[derive(Clone, Copy)]

@@ -6,6 +6,7 @@ mod network;
 mod openshift;
 mod platform;
 mod storage;
+mod upgrade;
 
 use super::KindHealth;
 use super::rule::{FailureCondition, RequiredCondition, Rule, WhenFalse};
@@ -15,6 +16,7 @@ use network::{GATEWAY, ISTIO, KNATIVE};
 use openshift::{OLM, ROUTES};
 use platform::{CLUSTER_API, EXTERNAL_SECRETS, KEDA, PROMETHEUS, SEALED_SECRETS};
 use storage::{ELASTIC, ROOK, SNAPSHOTS};
+use upgrade::UPGRADES;
 
 /// The kinds of one project.
 pub(super) struct Family {
@@ -80,6 +82,7 @@ pub(super) const LIBRARY: &[Family] = &[
     Family { name: "Flux", rows: FLUX },
     Family { name: "Gateway API", rows: GATEWAY },
     Family { name: "Cluster API", rows: CLUSTER_API },
+    Family { name: "Cluster upgrades", rows: UPGRADES },
     Family { name: "Prometheus operator", rows: PROMETHEUS },
     Family { name: "Knative", rows: KNATIVE },
     Family { name: "KEDA", rows: KEDA },

@@ -1,7 +1,7 @@
 //! Rules for Cluster API, the Prometheus operator, KEDA, External Secrets and Sealed Secrets.
 
-use super::super::custom;
 use super::super::rule::{PauseSignal, Phase, Rule};
+use super::super::{custom, upgrades};
 use super::{ANY, READY, Row, degraded_if, must_be_true, with_rule, without_status};
 
 /// Cluster API objects are paused by a field or an annotation, and report it in a condition.
@@ -63,6 +63,7 @@ pub(super) const CLUSTER_API: &[Row] = &[
                 messages: &["/status/failureMessage", "/status/failureReason"],
             }),
             custom: Some(custom::machines),
+            finishing: &["RollingOut"],
             ..Rule::NONE
         },
     ),
@@ -107,7 +108,7 @@ pub(super) const CLUSTER_API: &[Row] = &[
                 must_be_true("Ready").by_severity().if_present(),
                 must_be_true("Available").or_progressing().if_present(),
             ],
-            custom: Some(custom::machines),
+            custom: Some(upgrades::kubeadm_control_plane),
             finishing: &["RollingOut"],
             ..Rule::NONE
         },
