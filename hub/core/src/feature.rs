@@ -105,6 +105,7 @@ features! {
         level: 9, rules: proto_model::supplied::APPLY_RULES, text: "variables from a cluster's ConfigMap or Secret",
         fields: ["VariableSet.fromCluster", "VariableSet.fromSecret", "VariableSet.examples", "Source.may.secretVariables"]
     }
+    UpgradePaths { level: 9, rules: proto_model::upgrade_path::APPLY_RULES, text: "`drover.dev/upgrade-path`" }
     MergeKeys { level: 9, rules: 5, text: "YAML merge keys in `encryptedVars`" }
     Profiles {
         level: 9, text: "cluster facts, and `kubeVersion: cluster`",

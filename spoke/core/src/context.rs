@@ -12,6 +12,7 @@ use crate::effect::{Effect, Now};
 pub(crate) struct Context {
     now: Now,
     age_keys: AgeKeys,
+    server_version: Option<String>,
     /// Whether the spoke runs with `--ask plan`.
     answers_plans: bool,
     effects: Vec<Effect>,
@@ -42,6 +43,14 @@ impl Context {
     pub(crate) fn capabilities(&self) -> Capabilities {
         let kinds = QueryKind::ALL.into_iter().filter(|kind| self.answers_plans || *kind != QueryKind::DryRun);
         Capabilities { kinds: kinds.collect(), is_legacy: false }
+    }
+
+    pub(crate) fn set_server_version(&mut self, version: String) {
+        self.server_version = Some(version);
+    }
+
+    pub(crate) fn server_version(&self) -> Option<&str> {
+        self.server_version.as_deref()
     }
 
     pub(crate) fn set_age_keys(&mut self, keys: AgeKeys) {

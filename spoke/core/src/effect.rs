@@ -38,6 +38,8 @@ pub enum Event {
     },
     /// The keys for SOPS files: before the ledger is loaded, and after each change.
     AgeKeys(AgeKeys),
+    /// The API server's version, such as `1.34.2`.
+    ServerVersion(String),
     Connected,
     Disconnected,
     /// A message from the hub. `Certificate` is handled by the runtime and ignored here.

@@ -88,6 +88,8 @@ pub const UNWATCHED_MILLIS: u64 = 300_000;
 pub const UNWATCHED_MILLIS_MIN: u64 = 10_000;
 /// If an object was last seen absent this long ago, it is read again before it is created.
 pub const ABSENT_MILLIS: u64 = 30_000;
+/// How often an intermediate step of an upgrade path is checked.
+pub const UPGRADE_STEP_POLL_MILLIS: u64 = 10_000;
 /// Page size of lists that are read in full: a Service's endpoints, a namespace's autoscalers.
 pub const LIST_OBJECTS_MAX: usize = 500;
 /// Pages of such a list.

@@ -13,6 +13,7 @@ use proto_model::object::{InvalidObject, annotation, identity};
 use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
 use proto_model::{
     Digest, GroupKind, HealthCheck, Identity, Object, ObjectPolicy, Settings, Variables, Variant, decrypted, encrypted,
+    upgrade_path,
 };
 use proto_sops::EncryptedFile;
 use serde_json::{Value as Json, json};
@@ -59,6 +60,7 @@ pub struct ObjectMeta {
     pub is_template: bool,
     /// Whether it depends on values that the hub decrypted.
     pub has_decrypted_values: bool,
+    pub has_upgrade_path: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -196,10 +198,14 @@ impl ObjectMeta {
             has_merge_keys,
             is_template,
             has_decrypted_values,
+            has_upgrade_path: annotation(&manifest, upgrade_path::ANNOTATION).is_some(),
         })
     }
 
     fn required_rules(&self) -> u32 {
+        if self.has_upgrade_path {
+            return upgrade_path::APPLY_RULES;
+        }
         if self.has_merge_keys {
             return MERGE_KEY_RULES;
         }

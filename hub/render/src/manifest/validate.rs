@@ -7,6 +7,7 @@ use proto_model::annotations::{self, RECONCILE, REPLACE};
 use proto_model::assign::is_protected;
 use proto_model::bind::{BIND_ANNOTATION, STAMP_ANNOTATION};
 use proto_model::generated::{GENERATED, TEMPLATE};
+use proto_model::upgrade_path::{self, UpgradePath};
 use proto_model::{GroupKind, ObjectPolicy};
 
 use crate::manifest::document::Manifest;
@@ -109,7 +110,11 @@ fn check_policy(manifest: &Manifest, kind: &GroupKind, defects: &mut Vec<Defect>
             manifest.defect(["metadata", "annotations", annotation], format!("{}: {message}", manifest.display_name())),
         );
     };
-    match ObjectPolicy::read(&manifest.node.to_json()) {
+    let object = manifest.node.to_json();
+    if let Err(message) = UpgradePath::check(&object) {
+        defect(upgrade_path::ANNOTATION, message);
+    }
+    match ObjectPolicy::read(&object) {
         // Already reported by `annotation`.
         Err(error) if error.value.contains("${") => {}
         Err(error) => defect(error.annotation, error.to_string()),

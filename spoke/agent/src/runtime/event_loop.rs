@@ -9,12 +9,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proto_model::delta::ToHub;
 use proto_model::name::InvalidName;
+use proto_model::profile::{KUBERNETES_PATCH, Profile};
 use spoke_core::AgeKeys;
 use spoke_core::agent::{Agent, Effect, Event, Now, RuntimeErrors};
 use spoke_core::ledger::suspension::SuspensionRequest;
 use spoke_core::port::{KubeEvent, Outcome, marked};
 use spoke_core::status::local::{AdminRequest, AdminResponse};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinError;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -68,6 +69,7 @@ pub(crate) struct EventLoop {
     prepulls: Prepulls,
     watches: Arc<WatchQueue>,
     age_keys: mpsc::Receiver<AgeKeys>,
+    profile: watch::Receiver<Profile>,
 }
 
 impl EventLoop {
@@ -97,6 +99,7 @@ impl EventLoop {
             prepulls: Prepulls::default(),
             watches,
             age_keys,
+            profile: watch::channel(Profile::default()).1,
         }
     }
 
@@ -112,10 +115,15 @@ impl EventLoop {
         Self { playbooks, ..self }
     }
 
+    pub(crate) fn with_profile(self, profile: watch::Receiver<Profile>) -> Self {
+        Self { profile, ..self }
+    }
+
     pub(crate) async fn run(mut self, stop: impl Future<Output = ()> + Send) -> Result<(), RunError> {
         tokio::pin!(stop);
         let first_keys = self.age_keys.try_recv().ok();
         self.step_if_some(first_keys.map(Event::AgeKeys))?;
+        self.profile.mark_changed();
         loop {
             self.poll_lease()?;
             self.poll_timer()?;
@@ -131,6 +139,10 @@ impl EventLoop {
                     self.step_if_some(event)?;
                 }
                 Some(keys) = self.age_keys.recv() => self.step([Event::AgeKeys(keys)])?,
+                Ok(()) = self.profile.changed() => {
+                    let version = self.profile.borrow_and_update().facts.get(KUBERNETES_PATCH).cloned();
+                    self.step_if_some(version.map(Event::ServerVersion))?;
+                }
                 Some(call) = self.admin.next_call() => self.on_admin_call(call)?,
                 Some(probe) = self.monitor.next_probe() => drop(probe.send(self.snapshot())),
                 observations = self.watches.next(limits::OBSERVATIONS_PER_TURN_MAX) => {

@@ -175,7 +175,7 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
     let provision_task = config.provisioning.map(|one| tokio::spawn(provision::run(one, reconnector.channel())));
     let profile_task =
         managed.cluster().map(|cluster| tokio::spawn(profile::poll(cluster, variables, reconnector.profile())));
-    let logs = Logs::new(reconnector.channel());
+    let (logs, profile) = (Logs::new(reconnector.channel()), reconnector.profile().subscribe());
     let hub_task = tokio::spawn(Box::pin(reconnector.run()));
 
     let (mut agent, executor, runner) = managed.into_parts(&config.dir);
@@ -184,7 +184,7 @@ pub async fn run(config: Config, managed: Managed, stop: impl Future<Output = ()
     agent.set_cluster_name(config.cluster);
     let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));
     let event_loop = EventLoop::new(agent, Clock::new(), executor, lease, hub, admin, Monitor::new(probes));
-    let event_loop = event_loop.with_playbooks(Playbooks::new(runner)).with_logs(logs);
+    let event_loop = event_loop.with_playbooks(Playbooks::new(runner)).with_logs(logs).with_profile(profile);
     let result = Box::pin(event_loop.with_age_keys(age_keys).run(stop)).await;
 
     // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.

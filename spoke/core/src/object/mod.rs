@@ -27,3 +27,4 @@ pub(crate) mod scaler;
 pub(crate) mod secret;
 pub(crate) mod secret_variables;
 pub mod target;
+pub(crate) mod upgrade_step;

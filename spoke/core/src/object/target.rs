@@ -51,6 +51,7 @@ pub struct Target {
     pub is_strict: bool,
     /// Whether the manifest sets `spec.replicas`.
     pub sets_replicas: bool,
+    pub has_upgrade_path: bool,
     /// The paths of its secret fields, including those that binding marked.
     pub marks: BTreeSet<String>,
 }
@@ -201,6 +202,7 @@ impl Target {
             ignored: Vec::new(),
             is_strict: false,
             marks: proto_model::decrypted::paths(&[manifest]),
+            has_upgrade_path: object::annotation(manifest, proto_model::upgrade_path::ANNOTATION).is_some(),
             sets_replicas: !manifest["spec"]["replicas"].is_null(),
             policy,
             calls: order::called_services(&identity.kind, manifest),

@@ -118,6 +118,8 @@ pub(super) struct AppliedState {
     pub(super) version: String,
     pub(super) order: i32,
     pub(super) policy: ObjectPolicy,
+    /// The status message, if the manifest has an intermediate version of its upgrade path.
+    pub(super) upgrade_step: Option<String>,
 }
 
 /// One object of a live diff.

@@ -84,6 +84,16 @@ impl BundleReconciler<'_> {
     }
 
     pub(super) fn send_apply(&mut self, identity: &Identity, manifest: Json, reason: ApplyReason) {
+        self.send_apply_step(identity, manifest, reason, None);
+    }
+
+    pub(super) fn send_apply_step(
+        &mut self,
+        identity: &Identity,
+        manifest: Json,
+        reason: ApplyReason,
+        upgrade_step: Option<String>,
+    ) {
         if !self.has_desired_state() {
             return;
         }
@@ -95,6 +105,7 @@ impl BundleReconciler<'_> {
             version: target.version.clone(),
             order: target.order,
             policy: target.policy,
+            upgrade_step,
         };
         object.drift.on_apply_sent(&object.observed, reason, self.now);
         object.requests.on_apply_sent();
@@ -142,7 +153,8 @@ impl BundleReconciler<'_> {
         }
         let tracked = &mut object.tracked;
         (tracked.version, tracked.order, tracked.policy) = (applied.version, applied.order, applied.policy);
-        (tracked.uid, tracked.applied, tracked.previous_owner) = (Some(live.uid.clone()), Some(applied.digest), None);
+        let digest = applied.upgrade_step.is_none().then_some(applied.digest);
+        (tracked.uid, tracked.applied, tracked.previous_owner) = (Some(live.uid.clone()), digest, None);
         if object.drift.on_applied(managed) {
             tracked.managed = managed;
         }
@@ -171,6 +183,9 @@ impl BundleReconciler<'_> {
         }
         if previous.previous_owner.is_some() {
             ownership::on_transferred(self.bundles, self.queue, self.name, identity);
+        }
+        if let Some(message) = applied.upgrade_step {
+            self.await_upgrade_step(identity, message);
         }
     }
 

@@ -17,6 +17,7 @@ mod readiness;
 mod revert;
 mod steps;
 mod update;
+mod upgrade;
 
 use proto_model::assign::Entry;
 use proto_model::report::ProblemReason;

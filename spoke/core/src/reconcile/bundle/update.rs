@@ -29,6 +29,7 @@ impl BundleReconciler<'_> {
             return self.send(identity, Action::GetForUpdate(mode), op);
         }
         let Some(manifest) = self.manifest(identity) else { return };
+        let Some(manifest) = self.follow_upgrade_path(identity, mode, manifest, None) else { return };
         match mode {
             UpdateMode::Preflight => self.dry_run(identity, manifest, DryRunPurpose::Preflight),
             UpdateMode::Apply(reason) => self.send_apply(identity, manifest, reason),
@@ -45,7 +46,7 @@ impl BundleReconciler<'_> {
                 || object.preflight.rejection.message.is_some()
                 || object.drops_replicas()
                 || kept_values::may_keep(&identity.kind) && !object.is_applied()
-                || object.target.as_ref().is_some_and(|target| !target.ignored.is_empty())
+                || object.target.as_ref().is_some_and(|target| !target.ignored.is_empty() || target.has_upgrade_path)
                 || object.is_strict() && object.manual_fields().next().is_some()
                 || object.live().is_some_and(|live| {
                     live.has_shared_fields || live.scaled && object.preflight.is_autoscaled != Some(false)
@@ -192,6 +193,9 @@ impl BundleReconciler<'_> {
         let kept =
             self.object(identity).and_then(|object| object.kept_field(&manifest, live)).map(kept_values::failure);
         let UpdateMode::Apply(reason) = mode else {
+            let Some(manifest) = self.follow_upgrade_path(identity, mode, manifest, live.object.as_deref()) else {
+                return;
+            };
             return match kept {
                 Some(failure) => self.on_preflight_failed(identity, true, failure),
                 None => self.dry_run(identity, manifest, DryRunPurpose::Preflight),
@@ -209,6 +213,8 @@ impl BundleReconciler<'_> {
         if let Some(failure) = kept.filter(|_| reason == ApplyReason::Content) {
             return self.on_apply_failed(identity, failure);
         }
+        let Some(manifest) = self.follow_upgrade_path(identity, mode, manifest, live.object.as_deref()) else { return };
+        let Some(object) = self.bundles.object_mut(self.name, identity) else { return };
         let has_claimed_fields = std::mem::take(&mut object.drift.has_claimed_fields);
         let owns_all_fields = || {
             drift::fields_owned(live, &manager).is_some_and(|owned| lost_fields::lacking(owned, &manifest).is_empty())
