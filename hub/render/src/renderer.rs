@@ -97,7 +97,8 @@ impl Renderer {
         is_wanted: &dyn Fn() -> bool,
         decryption: Decryption<'_>,
     ) -> Result<Rendered, RenderError> {
-        let archives = self.archives(input)?;
+        let mut archives = self.archives(input)?;
+        add_vendored_charts(input, read, &mut archives)?;
         let inputs = [input].into_iter().chain(input.baseline.as_deref());
         let links: BTreeMap<&str, &str> = inputs
             .flat_map(RenderInput::all_files)
@@ -139,4 +140,25 @@ impl Renderer {
             providers.flat_map(RenderInput::archives).find(|(_, _, digest)| archive_path(digest) == path)?;
         self.charts.get(&self.programs, origin, credentials, &digest).ok()
     }
+}
+
+/// A damaged copy is a defect and is not downloaded instead, so that `lint` finds it before it reaches an isolated hub.
+fn add_vendored_charts(input: &RenderInput, read: Read<'_>, archives: &mut Files) -> Result<(), RenderError> {
+    let defect = |file: &str, message: String| RenderError::from(hold_bundle(input, vec![at_file(file, message)]));
+    let intact = |digest: &Digest, file: &str| read(file).filter(|bytes| Digest::of(bytes) == *digest);
+    for (digest, file) in &input.additions.vendored_charts {
+        let message = format!(
+            "the chart does not match its digest in {LOCK_FILE}; run `drover lock`, and commit it without Git LFS"
+        );
+        archives.insert(archive_path(digest), intact(digest, &file.path).ok_or_else(|| defect(&file.path, message))?);
+    }
+    if archives.values().map(|bytes| bytes.len()).sum::<usize>() > limits::BUNDLE_BYTES_MAX {
+        return Err(defect(LOCK_FILE, too_many_bytes()));
+    }
+    // A provider's own bundle reports its damaged copy.
+    let providers = input.providers.iter().filter_map(|provider| provider.input.as_deref());
+    for (digest, file) in providers.flat_map(|provider| &provider.additions.vendored_charts) {
+        archives.extend(intact(digest, &file.path).map(|bytes| (archive_path(digest), bytes)));
+    }
+    Ok(())
 }

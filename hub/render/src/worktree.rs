@@ -8,6 +8,7 @@ mod facts;
 mod fetch_base;
 mod ignored;
 mod image_markers;
+pub mod images;
 pub mod lock;
 mod macs;
 pub mod plan;

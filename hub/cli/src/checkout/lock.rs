@@ -9,7 +9,7 @@ use hub_core::source::credentials::Access;
 use hub_core::source::remote_url::{artifact_repository, is_artifact_reference};
 use hub_core::source::tree::VENDOR_FOLDER;
 use hub_registry::{Client, Session};
-use hub_render::worktree::lock::{Outcome, lock};
+use hub_render::worktree::lock::{Options, Outcome, lock};
 
 use super::RenderOptions;
 use crate::output::{self, count};
@@ -22,15 +22,18 @@ pub struct Arguments {
     /// Also fetch charts and bases that are already pinned, and update their pins
     #[arg(long)]
     update: bool,
+    /// Also copy the charts into drover.vendor/charts, so that the hub downloads nothing; later runs keep the copies current
+    #[arg(long)]
+    vendor_charts: bool,
     #[command(flatten)]
     render_options: RenderOptions,
 }
 
 /// Fetches unpinned charts and bases, writes the lock file and prints the changes. Writes nothing if a fetch fails.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
-    let Outcome { lock, changes, is_partial } =
-        lock(&arguments.path, arguments.update, &arguments.render_options.renderer(), &pull_artifact)
-            .map_err(Error::msg)?;
+    let options = Options { update: arguments.update, vendor_charts: arguments.vendor_charts };
+    let Outcome { lock, changes, is_partial, has_vendored_charts } =
+        lock(&arguments.path, options, &arguments.render_options.renderer(), &pull_artifact).map_err(Error::msg)?;
     for change in &changes {
         output::write(&format!("{change}\n"))?;
     }
@@ -40,6 +43,8 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let (mut pins, mut files) = (count(lock.charts.len() as u64, "chart"), "it".to_owned());
     if !lock.bases.is_empty() {
         pins += &format!(" and {}", count(lock.bases.len() as u64, "remote base"));
+    }
+    if has_vendored_charts || !lock.bases.is_empty() {
         files += &format!(" and {VENDOR_FOLDER}");
     }
     if !changes.is_empty() {

@@ -1,4 +1,4 @@
-//! `drover render`: prints the manifests that a bundle produces for one cluster.
+//! `drover render`: prints the manifests that a bundle produces for one cluster, or the images that clusters need.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -15,10 +15,14 @@ use crate::output::{self, defect_line, yaml};
 #[derive(clap::Args)]
 pub struct Arguments {
     /// Bundle name
-    bundle: String,
+    #[arg(required_unless_present = "images")]
+    bundle: Option<String>,
     /// Name of a cluster that is declared in Git
+    #[arg(long, required_unless_present = "images")]
+    cluster: Option<String>,
+    /// List the container images instead, one per line; without BUNDLE or --cluster, those of all
     #[arg(long)]
-    cluster: String,
+    images: bool,
     /// Directory with the declarations; the one that the hub's source points to
     #[arg(long, value_name = "PATH", default_value = ".")]
     source: PathBuf,
@@ -42,9 +46,14 @@ enum OutputFormat {
 /// Renders the bundle, binds the cluster's variables and prints the objects in apply order.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let (role, renderer) = (arguments.source_options.role()?, arguments.render_options.renderer());
-    let offline = Worktree::load_one(&arguments.source, &role, &arguments.bundle, &renderer)?;
-    let mut objects =
-        offline.render(&arguments.bundle, &arguments.cluster).map_err(|error| add_hint(error, &offline))?;
+    let offline = match &arguments.bundle {
+        Some(bundle) => Worktree::load_one(&arguments.source, &role, bundle, &renderer)?,
+        None => Worktree::load(&arguments.source, &role, &renderer)?,
+    };
+    let (Some(bundle), Some(cluster), false) = (&arguments.bundle, &arguments.cluster, arguments.images) else {
+        return print_images(arguments, &offline);
+    };
+    let mut objects = offline.render(bundle, cluster).map_err(|error| add_hint(error, &offline))?;
     offline.assumptions().iter().for_each(|line| output::write_stderr(line));
     proto_model::apply_order::sort(&mut objects);
     let text = match arguments.format {
@@ -53,6 +62,27 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
             documents?.join("---\n")
         }
         OutputFormat::Json => output::json(&serde_json::json!({"apiVersion": "v1", "kind": "List", "items": objects}))?,
+    };
+    output::write_data(&text)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_images(arguments: &Arguments, offline: &Worktree) -> Result<ExitCode> {
+    anyhow::ensure!(
+        offline.is_complete(),
+        "declarations have defects, so images could be missing; run `drover lint` to list them"
+    );
+    anyhow::ensure!(
+        !offline.catalog().bundles.is_empty(),
+        "{} declares no bundle; check --source",
+        arguments.source.display()
+    );
+    let list = offline.images(arguments.bundle.as_deref(), arguments.cluster.as_deref());
+    let list = list.map_err(|error| add_hint(error, offline))?;
+    offline.assumptions().iter().chain(&list.warnings).for_each(|line| output::write_stderr(line));
+    let text: String = match arguments.format {
+        OutputFormat::Yaml => list.images.iter().map(|image| format!("{image}\n")).collect(),
+        OutputFormat::Json => output::json(&serde_json::json!({"images": list.images, "warnings": list.warnings}))?,
     };
     output::write_data(&text)?;
     Ok(ExitCode::SUCCESS)

@@ -359,6 +359,7 @@ impl RecipeBuilder<'_> {
                 None => build.defects.push(unpinned()),
                 Some(digest) => {
                     let (origin, credentials) = (Box::new(origin.clone()), credentials.cloned());
+                    reader.add_vendored_chart(digest);
                     return Chart::Archive { origin, credentials, digest };
                 }
             },

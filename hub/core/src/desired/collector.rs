@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto_model::Digest;
 use serde_json::Value as Json;
 
 use super::helm_ignore::{FILE as HELM_IGNORE, HelmIgnore};
 use super::input::{Additions, BrokenLink, Chart, InputFile, Values};
-use super::lock::{LOCK_FILE, Lock, Origin};
+use super::lock::{LOCK_FILE, Lock, Origin, vendored_chart_path};
 use super::paths::{join, relative};
 use super::remote::Remotes;
 use super::sops;
@@ -219,7 +220,17 @@ impl<'a> InputCollector<'a> {
         let locked = self.lock().charts.iter().find(|locked| locked.origin == *origin)?;
         let version = locked.resolved.as_ref().unwrap_or(&origin.version).clone();
         let origin = Box::new(Origin { version, ..origin.clone() });
-        Some(Chart::Archive { origin, credentials: None, digest: locked.digest })
+        let digest = locked.digest;
+        self.add_vendored_chart(digest);
+        Some(Chart::Archive { origin, credentials: None, digest })
+    }
+
+    /// Uses the source's copy of a pinned chart, if it has one.
+    pub(super) fn add_vendored_chart(&mut self, digest: Digest) {
+        let path = vendored_chart_path(&digest);
+        if let Some(file) = self.snapshot.files.get(&path).filter(|file| file.mode.is_file()) {
+            self.additions.vendored_charts.push((digest, InputFile::new(&path, &path, &file.id)));
+        }
     }
 
     /// The documents of a values file; `None` if there is no such file.

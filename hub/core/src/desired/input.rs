@@ -52,7 +52,8 @@ impl RenderInput {
     /// Its own files and those of its providers.
     pub fn all_files(&self) -> impl Iterator<Item = &InputFile> {
         let providers = self.providers.iter().filter_map(|provider| provider.input.as_deref());
-        self.files.iter().chain(self.additions.other_files()).chain(providers.flat_map(|input| &input.files))
+        let provided = providers.flat_map(|input| input.files.iter().chain(input.additions.chart_files()));
+        self.files.iter().chain(self.additions.other_files()).chain(provided)
     }
 
     /// The charts to fetch: origin, name of the credentials, and digest.
@@ -68,6 +69,7 @@ impl RenderInput {
                 Chart::Archive { origin, credentials, digest } => Some((&**origin, credentials.as_deref(), *digest)),
                 Chart::Folder(_) => None,
             })
+            .filter(|(.., digest)| self.additions.vendored_charts.iter().all(|(vendored, _)| vendored != digest))
             .collect()
     }
 }
@@ -98,6 +100,9 @@ pub struct Additions {
     pub broken_links: Vec<BrokenLink>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copy: Option<PinnedCopy>,
+    /// The source's copies of pinned charts, each with the digest that it must have.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub vendored_charts: Vec<(Digest, InputFile)>,
 }
 
 /// The stored copy of a bundle's `from`.
@@ -121,7 +126,11 @@ pub struct BrokenLink {
 
 impl Additions {
     pub(super) fn other_files(&self) -> impl Iterator<Item = &InputFile> {
-        self.copy.iter().flat_map(|copy| &copy.other_files)
+        self.copy.iter().flat_map(|copy| &copy.other_files).chain(self.chart_files())
+    }
+
+    fn chart_files(&self) -> impl Iterator<Item = &InputFile> {
+        self.vendored_charts.iter().map(|(_, file)| file)
     }
 
     pub(super) fn extend(&mut self, other: &Self) {
@@ -134,6 +143,7 @@ impl Additions {
         }
         add(&mut self.subcharts, &other.subcharts);
         add(&mut self.inflations, &other.inflations);
+        add(&mut self.vendored_charts, &other.vendored_charts);
         add(&mut self.components, &other.components);
         add(&mut self.broken_links, &other.broken_links);
         self.linked_folders.extend(other.linked_folders.clone());

@@ -13,6 +13,8 @@ use crate::source::yaml;
 
 /// The path of the lock, relative to the source's path.
 pub const LOCK_FILE: &str = "drover.lock";
+/// The folder of the archives that `drover lock --vendor-charts` copies.
+pub const CHARTS_FOLDER: &str = "drover.vendor/charts";
 const API_VERSION: &str = "drover.dev/v1alpha1";
 /// Adds resolved version ranges and remote bases. A lock without them keeps the first version, which older releases read.
 const API_VERSION_2: &str = "drover.dev/v1alpha2";
@@ -229,6 +231,11 @@ impl Origin {
         }
         format!("chart {} {} from {url}", self.chart, self.version)
     }
+}
+
+#[must_use]
+pub fn vendored_chart_path(digest: &Digest) -> String {
+    format!("{CHARTS_FOLDER}/{digest}.tgz")
 }
 
 fn is_safe(url: &str, schemes: &[&str]) -> bool {

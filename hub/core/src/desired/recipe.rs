@@ -72,7 +72,7 @@ impl OverrideInput {
 impl Recipe {
     pub fn files(&self) -> impl Iterator<Item = &InputFile> {
         let own = self.engine_inputs.iter().flat_map(|input| input.files.iter().chain(input.additions.other_files()));
-        own.chain(self.overrides.iter().flat_map(|extra| &extra.files))
+        own.chain(self.overrides.iter().flat_map(|extra| extra.files.iter().chain(extra.additions.other_files())))
     }
 
     /// Whether the bundle has no manifests, chart or kustomization.

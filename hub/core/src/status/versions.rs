@@ -17,6 +17,7 @@ use roaring::RoaringBitmap;
 
 pub use pattern::ImagePattern;
 use table::VersionTable;
+pub use template::named_images;
 pub(crate) use template::overlaps;
 
 use crate::limits;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
-use hub_core::desired::lock::{LOCK_FILE, Lock, Locked, LockedBase, Origin};
+use hub_core::desired::lock::{CHARTS_FOLDER, LOCK_FILE, Lock, Locked, LockedBase, Origin, vendored_chart_path};
 use hub_core::desired::remote::{RemoteBase, Remotes, is_same_from, vendor_folder};
 use hub_core::desired::{SourceRecipes, source_recipes};
 use hub_core::source::catalog::{Cache, Catalog, parse};
@@ -27,11 +27,20 @@ pub struct Outcome {
     pub changes: Vec<String>,
     /// Whether unused pins were kept because defects may hide their use.
     pub is_partial: bool,
+    pub has_vendored_charts: bool,
 }
 
-/// Pins the remote content of the source in a folder. With `update`, existing pins are resolved again. Nothing is
-/// written until every fetch has succeeded.
-pub fn lock(root: &Path, update: bool, renderer: &Renderer, pull: PullArtifact<'_>) -> Result<Outcome, String> {
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    /// Resolves existing pins again.
+    pub update: bool,
+    /// Copies the charts into the source. A source that already has copies keeps them current without it.
+    pub vendor_charts: bool,
+}
+
+/// Pins the remote content of the source in a folder. Nothing is written until every fetch has succeeded.
+pub fn lock(root: &Path, options: Options, renderer: &Renderer, pull: PullArtifact<'_>) -> Result<Outcome, String> {
+    let Options { update, vendor_charts } = options;
     let path = root.join(LOCK_FILE);
     let mut snapshot = tree::paths(root).map_err(|error| error.to_string())?;
     let before = match fs::read(&path) {
@@ -39,9 +48,11 @@ pub fn lock(root: &Path, update: bool, renderer: &Renderer, pull: PullArtifact<'
         Err(error) if error.kind() == io::ErrorKind::NotFound => Lock::default(),
         Err(error) => return Err(format!("{}: {error}", path.display())),
     };
-    if snapshot.files.contains_key(VENDOR_FOLDER) {
-        return Err(format!("{VENDOR_FOLDER} is not a plain folder; remove it"));
+    if let Some(folder) = [VENDOR_FOLDER, CHARTS_FOLDER].into_iter().find(|folder| snapshot.files.contains_key(*folder))
+    {
+        return Err(format!("{folder} is not a plain folder; remove it"));
     }
+    let stored_charts = read_charts(root, &mut snapshot)?;
     snapshot.files.retain(|path, _| !is_vendored(path));
     let declarations = snapshot.files.keys().filter(|path| is_declaration(path)).cloned().collect();
     tree::read(root, &mut snapshot, declarations).map_err(|error| error.to_string())?;
@@ -53,6 +64,9 @@ pub fn lock(root: &Path, update: bool, renderer: &Renderer, pull: PullArtifact<'
     locker.outcome.is_partial =
         wanted.remotes.is_partial || !wanted.held.is_empty() || parsed.defects.iter().any(|defect| !defect.note);
     locker.settle_unused();
+    if vendor_charts || !stored_charts.is_empty() {
+        locker.vendor_charts(&wanted.remotes, &stored_charts)?;
+    }
     locker
         .write()
         .map_err(|error| format!("cannot write {LOCK_FILE} or {VENDOR_FOLDER} in {}: {error}", root.display()))?;
@@ -183,6 +197,37 @@ impl Locker<'_> {
         }
     }
 
+    fn vendor_charts(&mut self, remotes: &Remotes, stored: &Files) -> Result<(), String> {
+        let (mut files, mut changes) = (Files::new(), Vec::new());
+        for Locked { origin, digest, resolved } in &self.outcome.lock.charts {
+            let path = vendored_chart_path(digest);
+            if let Some(intact) = stored.get(&path).filter(|bytes| Digest::of(bytes) == *digest) {
+                files.insert(path, intact.clone());
+                continue;
+            }
+            // A range may have a newer match by now.
+            let version =
+                resolved.as_ref().filter(|_| origin.archive_url().is_none() && origin.manifest_digest().is_none());
+            let exact = Origin { version: version.unwrap_or(&origin.version).clone(), ..origin.clone() };
+            let credentials = remotes.charts.get(origin).and_then(Option::as_deref);
+            let archive = self.renderer.charts.get(&self.renderer.programs, &exact, credentials, digest)?;
+            if archive.len() > limits::FILE_BYTES_MAX {
+                let (chart, max) = (exact.describe(), limits::FILE_BYTES_MAX);
+                return Err(format!("{chart} is larger than {max} bytes; unpack it into the source instead"));
+            }
+            changes.push(format!("vendored {}", exact.describe()));
+            files.insert(path, archive);
+        }
+        changes.extend(stored.keys().filter(|path| !files.contains_key(*path)).map(|path| format!("removed {path}")));
+        self.outcome.has_vendored_charts = true;
+        if !changes.is_empty() {
+            let names = files.into_iter().map(|(path, bytes)| (path[CHARTS_FOLDER.len() + 1..].to_owned(), bytes));
+            self.folders.insert(CHARTS_FOLDER.into(), names.collect());
+            self.outcome.changes.append(&mut changes);
+        }
+        Ok(())
+    }
+
     fn write(&self) -> io::Result<()> {
         for (folder, files) in &self.folders {
             let folder = self.root.join(folder);
@@ -201,6 +246,14 @@ impl Locker<'_> {
             fs::write(self.root.join(LOCK_FILE), self.outcome.lock.write())
         }
     }
+}
+
+/// The vendored charts, by their path in the source.
+fn read_charts(root: &Path, snapshot: &mut Snapshot) -> Result<Files, String> {
+    let prefix = format!("{CHARTS_FOLDER}/");
+    let paths: Vec<String> = snapshot.files.keys().filter(|path| path.starts_with(&prefix)).cloned().collect();
+    tree::read(root, snapshot, paths.iter().cloned().collect()).map_err(|error| error.to_string())?;
+    Ok(paths.iter().map(|path| (path.clone(), snapshot.read(path).cloned().unwrap_or_default())).collect())
 }
 
 fn add_declared_charts(catalog: &Catalog, remotes: &mut Remotes) -> Result<(), String> {

@@ -9,6 +9,7 @@ use hub_core::desired::remote::RemoteBase;
 use hub_core::desired::source_recipes;
 use hub_core::source::catalog::{Cache, parse};
 use hub_core::source::tree::{File, Mode, Snapshot};
+use hub_render::worktree::lock::Options;
 use tempfile::TempDir;
 
 use crate::charts::{helm, serve};
@@ -60,7 +61,11 @@ impl Fixture {
     }
 
     fn lock(&self, update: bool) -> Result<Vec<String>> {
-        Ok(hub_render::worktree::lock::lock(&self.source, update, &renderer()?, &|_, _, _| Err("no registry".into()))
+        self.lock_with(Options { update, ..Options::default() })
+    }
+
+    fn lock_with(&self, options: Options) -> Result<Vec<String>> {
+        Ok(hub_render::worktree::lock::lock(&self.source, options, &renderer()?, &|_, _, _| Err("no registry".into()))
             .map_err(Error::msg)?
             .changes)
     }
@@ -96,6 +101,40 @@ pub(crate) fn keeps_a_range_until_update() -> Result<()> {
     fixture.has("d0", "1.0.0")?;
     fixture.lock(true)?;
     fixture.has("d0", "1.1.0")
+}
+
+pub(crate) fn vendors_charts() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let source = &fixture.source;
+    let only_copy = || -> Result<PathBuf> {
+        let copies: Vec<_> = fs::read_dir(source.join("drover.vendor/charts"))?.flatten().collect();
+        ensure!(copies.len() == 1, "{copies:?}");
+        Ok(copies[0].path())
+    };
+    fixture.depend_on(&["1.x.x"])?;
+    fixture.lock(false)?;
+    fixture.publish("1.1.0")?;
+    ensure!(
+        fixture.lock_with(Options { update: false, vendor_charts: true })?[0].starts_with("vendored chart inner 1.0.0")
+    );
+    let first = only_copy()?;
+    fs::write(&first, "edited")?;
+    check(source, "defect does not match its digest in drover.lock")?;
+    fixture.lock(false)?;
+    fixture.has("d0", "1.0.0")?;
+    fixture.lock(true)?;
+    ensure!(only_copy()? != first);
+
+    fs::remove_dir_all(&fixture.served)?;
+    ensure!(fixture.lock(false)?.is_empty());
+    fixture.has("d0", "1.1.0")?;
+    fs::remove_file(source.join("app/Chart.yaml"))?;
+    write(
+        source,
+        "app/kustomization.yaml",
+        &format!("helmCharts: [{{name: inner, releaseName: a, version: 1.x.x, repo: '{}'}}]", fixture.url),
+    )?;
+    fixture.has("inner", "1.1.0")
 }
 
 pub(crate) fn follows_chart_lock() -> Result<()> {

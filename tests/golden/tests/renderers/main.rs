@@ -57,7 +57,7 @@ fn main() -> ExitCode {
             rejects_oversized_file, concurrent_runs_share_the_container, small_container_lowers_the_limit_of_a_run;
         charts: caches_fetched_chart, rejects_digest_mismatch;
         lock:
-            pins_chart_dependencies, keeps_a_range_until_update, follows_chart_lock, pins_kustomize_charts,
+            pins_chart_dependencies, keeps_a_range_until_update, follows_chart_lock, vendors_charts, pins_kustomize_charts,
             stores_remote_bases, parses_base_urls, hub_rejects_loopback_dependencies,
             stores_a_chart_of_another_repository, stores_folders_of_another_repository, pins_a_chart_by_url;
         links: work_in_manifests, work_in_kustomizations, work_in_charts;

@@ -138,6 +138,18 @@ fn scan(manifest: &Json, settings: &Settings) -> Found {
     walk.found
 }
 
+/// The images of a bound object, even of a delete hook or in ignored fields, and whether it has others that cannot be read.
+#[must_use]
+pub fn named_images(manifest: &Json) -> (Vec<String>, bool) {
+    let mut walk = Walk { hidden: decrypted::hidden_pointers(manifest, &Json::Null), ..Walk::default() };
+    let identity = object::identity(manifest);
+    if !identity.is_ok_and(|identity| SKIPPED_KINDS.iter().any(|(group, kind)| identity.kind.is(group, kind))) {
+        walk.value("", manifest);
+    }
+    let images = walk.found.images.iter().map(ToString::to_string).filter(|image| image != MASK);
+    (images.collect(), walk.found.is_incomplete)
+}
+
 #[derive(Default)]
 struct Walk<'a> {
     found: Found,
