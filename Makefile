@@ -25,6 +25,9 @@ PREFIX ?= $(HOME)/.local
 HOST = $(shell rustc -vV | sed -n 's/^host: //p')
 # The Rust target of release builds: x86_64-unknown-linux-gnu or aarch64-unknown-linux-gnu.
 TARGET ?= $(HOST)
+# The targets of `make dist`. With both, it also writes multi-architecture images.
+TARGETS ?= $(TARGET)
+ARM64 := aarch64-unknown-linux-gnu
 # The folder that `make dist` writes to.
 DIST ?= dist
 RELEASE = $(CARGO_TARGET_DIR)/$(TARGET)/release
@@ -32,7 +35,7 @@ SPOKE = $(CARGO_TARGET_DIR)/$(TARGET)/spoke/drover-spoke
 
 UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 
-.PHONY: help build release spoke install dist demo test test-dist test-node test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
+.PHONY: help build release spoke install dist demo test test-arm64 test-dist test-node test-node-short test-upgrade test-full build-tests lint advisories fuzz bench
 
 help:
 	@echo 'make demo                 run a hub and six in-memory clusters on this machine'
@@ -41,13 +44,14 @@ help:
 	@echo 'make build                build drover, drover-hub and drover-spoke in target/debug'
 	@echo 'make spoke                build the static release binary target/release/drover-spoke'
 	@echo 'make install              install the three programs in ~/.local/bin, or in PREFIX/bin'
-	@echo 'make dist                 build the archive, images and charts in dist; TARGET=aarch64-unknown-linux-gnu for arm64'
+	@echo 'make dist                 build the archive, images and charts in dist; TARGETS lists the Rust targets'
 	@echo 'make test                 run all tests, sampling the long sweeps; ONLY=FILTERSET selects tests'
+	@echo 'make test-arm64           build for arm64, and run the spoke and the CLI under qemu-user'
 	@echo 'make test-dist            build the packages, and run the images with the charts in bubblewrap'
 	@echo 'make test-node            build the packages, and test rollouts on real Pods; needs root or a throwaway cluster'
 	@echo 'make test-node-short      the quick node tests, with debug builds instead of the packages'
 	@echo 'make test-upgrade         test upgrading a running fleet from each earlier release'
-	@echo 'make test-full            run all tests with complete sweeps, and the upgrade and package tests'
+	@echo 'make test-full            run all tests with complete sweeps, and the upgrade, package and arm64 tests'
 	@echo 'make lint                 check formatting, clippy, scripts, the example declarations and dependencies'
 	@echo 'make advisories           download the RustSec database and check it; make lint then uses it too'
 	@echo 'make fuzz                 fuzz five parsers for ten minutes each; FUZZ=NAME and FUZZ_SECS=SECONDS change that'
@@ -71,9 +75,10 @@ install: release spoke
 	install -D -t '$(DESTDIR)$(PREFIX)/bin' $(RELEASE)/drover $(RELEASE)/drover-hub $(SPOKE)
 
 # Unoptimised, compressing the images takes minutes.
-dist: release spoke
+dist:
+	for target in $(TARGETS); do $(MAKE) release spoke TARGET=$$target || exit; done
 	$(CARGO) run --locked --quiet --config profile.dev.package.zlib-rs.opt-level=3 -p deploy-dist -- \
-	  --target $(TARGET) --programs $(RELEASE) --spoke $(SPOKE) --out '$(DIST)'
+	  --targets $(sort $(TARGETS)) --target-dir '$(CARGO_TARGET_DIR)' --out '$(DIST)'
 
 demo: build
 ifeq ($(CLUSTERS),kube)
@@ -108,6 +113,10 @@ test-upgrade: build-tests
 test-dist: dist build-tests
 	DROVER_DIST='$(abspath $(DIST))' $(TESTKUBE) test --workspace --profile dist
 
+test-arm64: build-tests
+	$(MAKE) install TARGET=$(ARM64) DESTDIR= PREFIX='$(CARGO_TARGET_DIR)/arm64'
+	DROVER_ARM64='$(abspath $(CARGO_TARGET_DIR))/arm64/bin' $(TESTKUBE) test --workspace --profile arm64
+
 # Unless the caller names a cluster, the tests run inside a node that cannot download anything.
 NODE_TOOLS = $(if $(DROVER_TEST_KUBECONFIG),,$(TESTKUBE) node check &&) $(TESTKUBE) build busybox chromium crane helm kubectl node >/dev/null
 NODE_TESTS = $(if $(DROVER_TEST_KUBECONFIG),,$(TESTKUBE) node run) $(CARGO_TARGET_DIR)/debug/tests-node $(ONLY)
@@ -123,7 +132,7 @@ test-node-short: build-tests
 
 test-full:
 	DROVER_TEST_FULL=1 NEXTEST_PROFILE=full $(MAKE) test
-	$(MAKE) test-upgrade test-dist
+	$(MAKE) test-upgrade test-dist test-arm64
 
 lint: build-tests
 	$(CARGO) fmt --all --check

@@ -6,13 +6,41 @@ use serde_json::{Value, json};
 use crate::archive::{Archive, gzip, sha256};
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
-/// `layers` are uncompressed tar files. The entry point is the program `name` in /usr/local/bin.
+/// Uncompressed tar files.
+pub(crate) type Layers = Vec<Vec<u8>>;
+
+/// The entry point is the program `name` in /usr/local/bin.
 pub(crate) fn build(name: &str, version: &str, arch: &str, layers: &[Vec<u8>]) -> Result<Vec<u8>> {
     let mut layout = Archive::default();
+    let (manifest, docker) = add_image(&mut layout, name, version, arch, layers)?;
+    layout.file("manifest.json", 0o644, docker.to_string().as_bytes())?;
+    finish(layout, name, version, manifest)
+}
+
+/// One tag for several architectures. Docker's `manifest.json` cannot express that, so it is left out.
+pub(crate) fn build_index(name: &str, version: &str, images: &[(&str, Layers)]) -> Result<Vec<u8>> {
+    let (mut layout, mut manifests) = (Archive::default(), Vec::new());
+    for (arch, layers) in images {
+        manifests.push(add_image(&mut layout, name, version, arch, layers)?.0);
+    }
+    let index = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": manifests});
+    let index = add_blob(&mut layout, INDEX, index.to_string().as_bytes())?;
+    finish(layout, name, version, index)
+}
+
+/// Returns the descriptor of the image's manifest, and its `manifest.json`.
+fn add_image(
+    layout: &mut Archive,
+    name: &str,
+    version: &str,
+    arch: &str,
+    layers: &[Vec<u8>],
+) -> Result<(Value, Value)> {
     let mut descriptors = Vec::new();
     for layer in layers {
-        descriptors.push(add_blob(&mut layout, "application/vnd.oci.image.layer.v1.tar+gzip", &gzip(layer)?)?);
+        descriptors.push(add_blob(layout, "application/vnd.oci.image.layer.v1.tar+gzip", &gzip(layer)?)?);
     }
     let config = json!({
         "architecture": arch,
@@ -33,24 +61,27 @@ pub(crate) fn build(name: &str, version: &str, arch: &str, layers: &[Vec<u8>]) -
             "diff_ids": layers.iter().map(|layer| format!("sha256:{}", sha256(layer))).collect::<Vec<_>>(),
         },
     });
-    let config = add_blob(&mut layout, "application/vnd.oci.image.config.v1+json", config.to_string().as_bytes())?;
+    let config = add_blob(layout, "application/vnd.oci.image.config.v1+json", config.to_string().as_bytes())?;
     let docker = json!([{
         "Config": blob_path(&config),
         "RepoTags": [format!("{name}:{version}")],
         "Layers": descriptors.iter().map(blob_path).collect::<Vec<_>>(),
     }]);
     let manifest = json!({"schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": descriptors});
-    let mut manifest = add_blob(&mut layout, MANIFEST, manifest.to_string().as_bytes())?;
+    let mut manifest = add_blob(layout, MANIFEST, manifest.to_string().as_bytes())?;
     manifest["platform"] = json!({"architecture": arch, "os": "linux"});
+    Ok((manifest, docker))
+}
+
+fn finish(mut layout: Archive, name: &str, version: &str, mut manifest: Value) -> Result<Vec<u8>> {
     manifest["annotations"] = json!({
         "org.opencontainers.image.ref.name": version,
         // containerd imports the image under this name, which is how a Pod's `NAME:VERSION` is expanded.
         "io.containerd.image.name": format!("docker.io/library/{name}:{version}"),
     });
-    let index =
-        json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": [manifest]});
+    let index = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": [manifest]});
     let marker = json!({"imageLayoutVersion": "1.0.0"});
-    for (path, content) in [("oci-layout", marker), ("index.json", index), ("manifest.json", docker)] {
+    for (path, content) in [("oci-layout", marker), ("index.json", index)] {
         layout.file(path, 0o644, content.to_string().as_bytes())?;
     }
     layout.finish()
@@ -74,7 +105,25 @@ mod tests {
 
     use std::io::Read as _;
 
+    use tests_tools::registry::Registry;
+
     use super::*;
+
+    #[test]
+    fn a_registry_serves_each_architecture_from_the_index() {
+        let images = ["amd64", "arm64"]
+            .map(|arch| (arch, vec![crate::layer(&[("drover-spoke", format!("for {arch}").as_bytes())]).unwrap()]));
+        let (dir, registry) = (tempfile::tempdir().unwrap(), Registry::start(None).unwrap());
+        tar::Archive::new(build_index("drover-spoke", "1.2.3", &images).unwrap().as_slice())
+            .unpack(dir.path())
+            .unwrap();
+        let name = format!("{}/drover-spoke:1.2.3", registry.host());
+        registry.crane(&["push", &dir.path().to_string_lossy(), &name]).unwrap();
+        for (arch, _) in images {
+            let files = registry.crane(&["export", "--platform", &format!("linux/{arch}"), &name, "-"]).unwrap();
+            assert!(files.contains(&format!("for {arch}")), "{arch}");
+        }
+    }
 
     #[test]
     fn descriptors_lead_from_the_index_to_the_program() {

@@ -22,15 +22,12 @@ const CHECKSUMS: &str = "SHA256SUMS";
 #[derive(Parser)]
 #[command(about)]
 struct Arguments {
-    /// The Rust target that the programs were built for
+    /// The Rust targets that the programs were built for. With several, each image also gets an index of them all.
+    #[arg(long, required = true, num_args = 1..)]
+    targets: Vec<String>,
+    /// Cargo's target directory
     #[arg(long)]
-    target: String,
-    /// The folder with drover and drover-hub
-    #[arg(long)]
-    programs: PathBuf,
-    /// The static drover-spoke
-    #[arg(long)]
-    spoke: PathBuf,
+    target_dir: PathBuf,
     /// The folder to write to. Packages for other architectures stay in it.
     #[arg(long)]
     out: PathBuf,
@@ -38,26 +35,41 @@ struct Arguments {
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    let arch = match arguments.target.as_str() {
-        "x86_64-unknown-linux-gnu" => "amd64",
-        "aarch64-unknown-linux-gnu" => "arm64",
-        other => bail!("cannot package {other}; set TARGET to x86_64-unknown-linux-gnu or aarch64-unknown-linux-gnu"),
-    };
     let out = &arguments.out;
     fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
-    let write = |name: &str, suffix: &str, bytes: Vec<u8>| {
+    let write = |name: &str, arch: &str, suffix: &str, bytes: Vec<u8>| {
         let path = out.join(format!("{name}-{VERSION}-linux-{arch}.{suffix}"));
         fs::write(&path, bytes).with_context(|| format!("cannot write {}", path.display()))
     };
-    let (cli, hub) = (read(&arguments.programs.join("drover"))?, read(&arguments.programs.join("drover-hub"))?);
-    let spoke = read(&arguments.spoke)?;
-    write("drover", "tar.gz", programs(&[("drover", &cli), ("drover-hub", &hub), ("drover-spoke", &spoke)])?)?;
-
-    let layer = layer(&[("drover-spoke", &spoke)])?;
-    let size = layer.len();
-    ensure!(size < SPOKE_IMAGE_BYTES_MAX, "the unpacked spoke image has {size} bytes, over the limit of 20 MB");
-    write("drover-spoke", "oci.tar", image::build("drover-spoke", VERSION, arch, &[layer])?)?;
-    write("drover-hub", "oci.tar", hub_image(arch, &hub, &cli)?)?;
+    let (mut spokes, mut hubs) = (Vec::new(), Vec::new());
+    for target in &arguments.targets {
+        let arch = match target.as_str() {
+            "x86_64-unknown-linux-gnu" => "amd64",
+            "aarch64-unknown-linux-gnu" => "arm64",
+            other => bail!("cannot package {other}; use x86_64-unknown-linux-gnu or aarch64-unknown-linux-gnu"),
+        };
+        let built = |path: &str| read(&arguments.target_dir.join(target).join(path));
+        let (cli, hub, spoke) = (built("release/drover")?, built("release/drover-hub")?, built("spoke/drover-spoke")?);
+        write(
+            "drover",
+            arch,
+            "tar.gz",
+            programs(&[("drover", &cli), ("drover-hub", &hub), ("drover-spoke", &spoke)])?,
+        )?;
+        let layer = layer(&[("drover-spoke", &spoke)])?;
+        let size = layer.len();
+        ensure!(size < SPOKE_IMAGE_BYTES_MAX, "the unpacked spoke image has {size} bytes, over the limit of 20 MB");
+        spokes.push((arch, vec![layer]));
+        hubs.push((arch, hub_layers(arch, &hub, &cli)?));
+    }
+    for (name, images) in [("drover-spoke", spokes), ("drover-hub", hubs)] {
+        for (arch, layers) in &images {
+            write(name, arch, "oci.tar", image::build(name, VERSION, arch, layers)?)?;
+        }
+        if images.len() > 1 {
+            write(name, "multi", "oci.tar", image::build_index(name, VERSION, &images)?)?;
+        }
+    }
 
     let mut helm = Command::new(tools::program(Program::Helm)?);
     helm.args(["package", "deploy/charts/drover-hub", "deploy/charts/drover-spoke", "--destination"]).arg(out);
@@ -94,12 +106,12 @@ fn layer(programs: &[(&str, &[u8])]) -> Result<Vec<u8>> {
 }
 
 /// The layers that change least come first.
-fn hub_image(arch: &str, hub: &[u8], cli: &[u8]) -> Result<Vec<u8>> {
+fn hub_layers(arch: &str, hub: &[u8], cli: &[u8]) -> Result<image::Layers> {
     let base = debian::layer(arch, &[hub, cli])?;
     let helm = read(&tools::program_for(Program::Helm, arch)?)?;
     let kustomize = read(&tools::program_for(Program::Kustomize, arch)?)?;
     let renderers = layer(&[("helm", &helm), ("kustomize", &kustomize)])?;
-    image::build("drover-hub", VERSION, arch, &[base, renderers, layer(&[("drover-hub", hub), ("drover", cli)])?])
+    Ok(vec![base, renderers, layer(&[("drover-hub", hub), ("drover", cli)])?])
 }
 
 /// Writes the file that `sha256sum --check` reads, and lists the packages.

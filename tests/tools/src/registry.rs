@@ -158,6 +158,11 @@ impl Registry {
         self.run(Program::Crane, &["tag", &self.name(image), tag]).map(drop)
     }
 
+    /// Runs crane with this registry's login and CA.
+    pub fn crane(&self, args: &[&str]) -> Result<String> {
+        self.run(Program::Crane, args)
+    }
+
     /// Pulls an image by its full name, and returns its file system as a tar archive.
     pub fn pull(&self, reference: &str) -> Result<String> {
         self.run(Program::Crane, &["export", reference, "-"])

@@ -10,13 +10,16 @@
 
 mod admission;
 mod adoption;
+mod air_gap;
 mod api_access;
 mod api_errors;
+mod arm64;
 mod bundle_settings;
 mod cluster_api;
 mod cluster_facts;
 mod cluster_removal;
 mod cluster_restore;
+mod cluster_upgrades;
 mod cluster_variables;
 mod encrypted_secrets;
 mod encrypted_values;
