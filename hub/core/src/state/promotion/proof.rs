@@ -18,13 +18,14 @@ impl Fleet {
     pub(in crate::state) fn stage_with_progress(&self, bundle: &Bundle) -> Option<Arc<Stage>> {
         let (stage, current) = (bundle.stage.as_deref()?, bundle.current_candidate()?);
         let is_undoing = bundle.is_rolling_back() && bundle.queued.is_some();
-        if current.outcome == Outcome::Proven || bundle.stale || is_undoing {
+        if current.outcome == Outcome::Proven || bundle.stale || is_undoing || bundle.goal.is_empty() {
             return None;
         }
         let revision = bundle.current_revision()?.id;
         let rollout =
             bundle.rollout.as_deref().filter(|rollout| rollout.revision == Some(revision) && !rollout.is_rollback);
-        let mut same = stage.candidates.iter().filter(|other| other.revisions.contains(&revision));
+        // A candidate's further revisions have other clusters than those that may have proven it.
+        let mut same = stage.candidates.iter().filter(|other| other.revisions.first() == Some(&revision));
         let is_proven = same.any(|other| other.outcome == Outcome::Proven) || self.has_proven_goal(bundle, rollout);
         let has_started = stage.deployed < current.number && rollout.is_some_and(|rollout| !rollout.moved.is_empty());
         if !is_proven && !has_started {

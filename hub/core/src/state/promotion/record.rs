@@ -66,6 +66,9 @@ impl Fleet {
         let mut bundle = self.bundle_or_new(&head.bundle);
         bundle.set_role(head);
         bundle.declared = true;
+        if bundle.releases.is_empty() {
+            (bundle.guard, bundle.goal_guard) = (head.guard.clone(), head.guard.clone());
+        }
         bundle.path.clone_from(&head.path);
         bundle.site_dependencies.clone_from(&head.site_dependencies);
         match &mut bundle.queued {

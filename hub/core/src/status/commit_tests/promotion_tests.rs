@@ -250,6 +250,13 @@ fn upstream_without_a_healthy_cluster_proves_nothing() {
 }
 
 #[test]
+fn stage_that_lost_its_clusters_does_not_reuse_its_last_proof() {
+    let mut pipeline = Pipeline::new([SOAKED, PLAIN, PLAIN]);
+    pipeline.git(STAGING).goal.clear();
+    pipeline.change(2, &[DEV, PROD]).pass(60).answers(2, InProgress, "main/staging, which targets no cluster");
+}
+
+#[test]
 fn held_stage_lends_its_old_content_to_no_commit() {
     let mut pipeline = Pipeline::new([PLAIN; 3]);
     pipeline.head.held = [DEV.to_owned()].into();
