@@ -511,7 +511,7 @@ proptest! {
     #[test]
     fn hello_announces_queries_to_old_and_new_hubs(hello in hello()) {
         let mut sent = msg::Hello::from(&Hello { queries: Capabilities::all(), ..hello });
-        prop_assert_eq!((sent.asks, sent.object_lists, sent.queries.join(" ")), (1, 1, "diff objects tree log compare dry_run".into()));
+        prop_assert_eq!((sent.asks, sent.object_lists, sent.queries.join(" ")), (1, 1, "diff objects tree log compare dry_run prepull".into()));
         sent.queries.push("from-a-newer-spoke".into());
         prop_assert_eq!(Hello::try_from(sent).unwrap().queries, Capabilities::all());
     }

@@ -58,6 +58,18 @@ fn create_login(bundle: &Bundle<'_>, host: &str) -> Result<()> {
     bundle.site.cluster.apply(&[secret])
 }
 
+/// Adds the account `deployer`, and a LimitRange that rejects the first form of a pre-pull Pod.
+fn restrict_namespace(bundle: &Bundle<'_>) -> Result<()> {
+    let (cluster, name) = (&bundle.site.cluster, bundle.name);
+    cluster.run(&["create", "serviceaccount", "deployer", "--namespace", name])?;
+    let account = format!("--serviceaccount={name}:deployer");
+    cluster.run(&["create", "rolebinding", "deployer", "--clusterrole=edit", &account, "--namespace", name])?;
+    let mut range = object("v1", "LimitRange", "floor");
+    range["metadata"]["namespace"] = name.into();
+    range["spec"] = json!({"limits": [{"type": "Container", "min": {"memory": "48Mi"}}]});
+    cluster.apply(&[range])
+}
+
 fn wait_cleaned_up(bundle: &Bundle<'_>, namespace: &str) -> Result<()> {
     eventually("the pre-pull Pods to be deleted", || {
         let pods = bundle.site.cluster.run(&["get", "pods", "--namespace", namespace])?;
@@ -88,6 +100,8 @@ fn registry_off(bundle: &Bundle<'_>) -> Result<()> {
     let mut fixed = release(bundle, NEXT, &format!("{host}/web:2"), &wave);
     fixed.spec["variables"] = json!({"mirror": {"default": host}});
     fixed.spec["extraImages"] = json!(["${mirror}/no-shell:1"]);
+    fixed.spec["serviceAccount"] = "deployer".into();
+    restrict_namespace(bundle)?;
     let commit = bundle.commit(&fixed)?;
     bundle.wait_reported(&["maintenance window", "images pulled: 2 of 2"])?;
     wait_cleaned_up(bundle, bundle.name)?;
