@@ -164,8 +164,11 @@ fn write_problems(text: &mut String, bundle: &DeploymentDetails) {
     };
     // Problems of an Applied or Applying bundle describe its health, so there is nothing to retry.
     let is_health = matches!(bundle.sync(), SyncState::Applied | SyncState::Applying);
+    // A revert names its own next step.
+    let is_reverted = bundle.problems.iter().any(|problem| problem.reason == ProblemReason::CutOff.as_str());
     for problem in bundle.problems.iter().filter(|problem| !is_duplicate(problem)) {
         let outlook = match problem.r#final {
+            _ if is_reverted => "",
             true => "; retrying will not fix this",
             false if is_health => "",
             false => "; will be retried",

@@ -438,7 +438,8 @@ fn failure_messages(
         moves.steps.iter().filter_map(|step| if let Step::Fail(failed) = step { Some(&failed.0) } else { None });
     let message = |cluster: u32| {
         let (name, _) = fleet.by_number(cluster)?;
-        let message = match inputs.connectivity.disconnected.contains(cluster) {
+        // A site reports its revert as it reconnects, which is before the next sample of connections.
+        let message = match inputs.connectivity.disconnected.contains(cluster) && !bundle.reverted.contains(cluster) {
             true => stored_text::SPOKE_DISCONNECTED.to_owned(),
             false => bundle.status_message(cluster, facts.last_report(name, &moves.bundle).as_deref()),
         };

@@ -229,7 +229,7 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
 
     /// A cluster's problem, from its spoke's report if there is one.
     fn problem_message(&self, name: &str, cluster: u32, inputs: &RolloutInputs<'_>) -> String {
-        if inputs.disconnected.contains(cluster) {
+        if inputs.disconnected.contains(cluster) && !self.bundle.reverted.contains(cluster) {
             return "the spoke is not connected".into();
         }
         if self.rollout.failed.contains(cluster) && inputs.off_goal.contains(cluster) {

@@ -59,3 +59,10 @@ fn retry_reaches_a_site_that_reverted_in_an_earlier_rollout() {
     let first = attempt(hub.publish(3).healthy("b"));
     assert!(attempt(hub.act(RolloutAction::Retry { cluster: Some("a".into()) })) > first);
 }
+
+#[test]
+fn revert_is_the_cause_although_the_site_still_counts_as_offline() {
+    let mut hub = rolling_out("pause");
+    let status = format!("{:?}", revert(hub.offline(&["a"])).status(2));
+    assert!(status.contains("bad image") && !status.contains("was offline"), "{status}");
+}
