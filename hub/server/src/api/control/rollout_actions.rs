@@ -28,15 +28,7 @@ pub(super) fn action(
         Status::not_found(format!("bundle {bundle:?} not found; list bundles with `drover get bundles`"))
     })?;
     if known.rollout.is_none() && !matches!(wanted, Wanted::RollBack | Wanted::Unpin | Wanted::Unspecified) {
-        if let Some(from) = known.promoted_from() {
-            let message =
-                format!("{bundle} has no rollout until a commit is promoted from {from}; see `drover get stages`");
-            return Err(Status::failed_precondition(message));
-        }
-        return Err(Status::failed_precondition(format!(
-            "{bundle} updated all its clusters at once, so it has no rollout to control; revert the commit, or give \
-             the bundle a policy with waves"
-        )));
+        return Err(no_rollout(&bundle, known.promoted_from()));
     }
     let cluster_named = || match cluster.is_empty() {
         true => Err(Status::invalid_argument("cluster is required")),
@@ -82,4 +74,16 @@ pub(super) fn action(
         (_, Some(shown)) => shown,
     };
     Ok(OperatorAction::Rollout { bundle, goal, action: order })
+}
+
+fn no_rollout(bundle: &str, promoted_from: Option<&str>) -> Status {
+    Status::failed_precondition(match promoted_from {
+        Some(from) => {
+            format!("{bundle} has no rollout until a commit is promoted from {from}; see `drover get stages`")
+        }
+        None => format!(
+            "{bundle} updated all its clusters at once, so it has no rollout to control; revert the commit, or give \
+             the bundle a policy with waves"
+        ),
+    })
 }
