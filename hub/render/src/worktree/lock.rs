@@ -178,7 +178,7 @@ impl Locker<'_> {
 
     /// Removes unused pins, unless a defect may hide their use: a dropped pin could come back with other content.
     fn settle_unused(&mut self) {
-        let Outcome { lock, changes, is_partial } = &mut self.outcome;
+        let Outcome { lock, changes, is_partial, .. } = &mut self.outcome;
         let used = lock.clone();
         for chart in self.before.charts.iter().filter(|chart| used.digest(&chart.origin).is_none()) {
             if *is_partial {
