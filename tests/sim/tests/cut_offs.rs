@@ -127,3 +127,8 @@ fn only_a_long_hub_outage_reverts_a_good_change() {
         );
     }
 }
+
+#[test]
+fn object_that_someone_creates_just_before_the_apply_is_kept() {
+    assert_eq!(run_with_cut_offs(Settings { seed: 43, bug: None, is_traced: false }, None).violation(), None);
+}

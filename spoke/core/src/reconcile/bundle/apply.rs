@@ -4,8 +4,8 @@ use proto_model::Identity;
 use proto_model::annotations::Replace;
 use serde_json::Value as Json;
 
-use super::BundleReconciler;
 use super::preflight::with_remedy;
+use super::{BundleReconciler, revert};
 use crate::object::diff::{ApplyReason, LiveState, SyncAction};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
 use crate::reconcile::bundle_state::Bundle;
@@ -143,6 +143,9 @@ impl BundleReconciler<'_> {
         let Some(object) = bundle.objects.get_mut(identity) else { return };
         let (was_healthy, previous) = (object.is_healthy(), object.tracked.clone());
         let (is_new_content, is_same_uid) = (previous.applied != Some(applied.digest), object.has_uid(&live.uid));
+        if !is_same_uid {
+            revert::verify_creation(object, live);
+        }
         if is_new_content {
             object.clear_completion();
         }

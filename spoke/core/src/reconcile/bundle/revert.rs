@@ -6,12 +6,15 @@
 use proto_model::Identity;
 use proto_model::annotations::Prune;
 use proto_model::variant::Settings;
+use serde_json::Value as Json;
 
 use super::steps::{self, StepInputs};
 use super::{BundleReconciler, begin_pass};
 use crate::ledger::trial::{Fallback, Provenance, Trial};
 use crate::object::diff::LiveState;
+use crate::object::managed_fields;
 use crate::object::order::Stage;
+use crate::port::Live;
 use crate::reconcile::bundle_state::{Bundle, Step};
 use crate::reconcile::object_state::ObjectState;
 use crate::retry_state::RetryState;
@@ -100,6 +103,18 @@ impl BundleReconciler<'_> {
             }
             bundle.mark_unsaved(self.now);
         }
+    }
+}
+
+/// Call it with the response to an apply that should have created the object. Another field manager shows that someone else
+/// was faster.
+pub(super) fn verify_creation(object: &mut ObjectState, live: &Live) {
+    let has_other_manager =
+        |body: &Json| managed_fields::entries(body).filter(|entry| entry.subresource().is_empty()).count() > 1;
+    if let Some(Provenance::Created(id)) = object.tracked.provenance
+        && live.object.as_deref().is_some_and(has_other_manager)
+    {
+        object.tracked.provenance = Some(Provenance::Adopted(id));
     }
 }
 
