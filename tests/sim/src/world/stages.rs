@@ -6,6 +6,7 @@ use proto_model::Digest;
 
 use super::World;
 use crate::counts::Event;
+use crate::invariants::liveness;
 
 /// A random pipeline can have a stage without clusters, or one that needs an object which a later stage still owns. After
 /// this time, operators deploy the head as a hotfix.
@@ -50,7 +51,10 @@ impl World {
                     15..=18 => RolloutAction::Hotfix { commit },
                     _ => continue,
                 }
-            } else if self.now > HOTFIX_AFTER_MILLIS && (stage.waiting().next().is_some() || bundle.is_withdrawn()) {
+            } else if self.now > HOTFIX_AFTER_MILLIS
+                && (stage.waiting().next().is_some() || bundle.is_withdrawn())
+                && !liveness::unsettled(self).is_empty()
+            {
                 RolloutAction::Hotfix { commit: self.repo.commit_id() }
             } else {
                 continue;
