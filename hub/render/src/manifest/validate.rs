@@ -75,7 +75,7 @@ fn annotation(manifest: &Manifest, name: &str, value: &str) -> Option<String> {
         }
         // Already validated when hooks were mapped.
         HOOK => None,
-        CERTIFICATE_REVISION => None,
+        CERTIFICATE_REVISION | upgrade_path::ANNOTATION => None,
         GENERATED if value == TEMPLATE && manifest.line == 0 => None,
         annotations::WAIT_FOR_ENDPOINTS => (!matches!(value, "true" | "false"))
             .then(|| format!("{object}: annotation {name} must be \"true\" or \"false\"")),

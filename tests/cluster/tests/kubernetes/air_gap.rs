@@ -52,11 +52,11 @@ END
 const INSIDE: &str = r#"
 REGISTRY=127.0.0.1:5000
 echo "{version: 0.1, storage: {filesystem: {rootdirectory: $PWD/data}}, http: {addr: '$REGISTRY'}}" > registry.yaml
-registry serve registry.yaml > registry.log 2>&1 &
-until crane catalog $REGISTRY > /dev/null 2>&1; do kill -0 $!; sleep 0.1; done
+docker-registry serve registry.yaml > registry.log 2>&1 &
+until crane catalog $REGISTRY > /dev/null 2>&1; do kill -0 $! || { cat registry.log; false; }; sleep 0.1; done
 "#;
 const JOIN: &str = "
-until drover cluster join-token --cluster plant > token 2> /dev/null; do kill -0 $!; sleep 0.1; done
+until drover cluster join-token --cluster plant > token 2> /dev/null; do kill -0 $! || { cat hub.log; false; }; sleep 0.1; done
 drover-spoke --memory --dir plant --cluster plant --token @token > spoke.log 2>&1 &
 ";
 
