@@ -54,7 +54,7 @@ fn report(site: &Site, version: &str, complete: &str) -> Result<()> {
 
 fn store_has_started(site: &Site) -> Result<bool> {
     let status = site.fleet.status()?;
-    Ok(fleet::bundle(&status, "store", "k3s").context("the store has no goal")?["hold"].is_null())
+    Ok(fleet::bundle(&status, "store", "main/k3s").context("the store has no goal")?["hold"].is_null())
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_late_canary_takes_each_step_across_a_reboot_and_holds_the_next_wave() -> Re
     assert_eq!(asked(&site)?, first);
     report(&site, &first, "True")?;
     report(&site, &second, "True")?;
-    site.wait_sync("k3s", "Applied")?;
+    site.wait_sync("main/k3s", "Applied")?;
     site.wait_explained("k3s", &["has not resolved the version yet"])?;
     ensure!(!store_has_started(&site)?, "the previous version's status passed the wave");
     report(&site, &last, "True")?;
