@@ -47,6 +47,10 @@ pub struct Stage {
     pub promoted: u64,
     /// The number of the newest candidate that has reached a cluster. Older ones cannot be promoted any more.
     pub deployed: u64,
+    /// The number of the newest candidate when the rollout failed, or was aborted or rolled back. That one and older ones
+    /// probably have the same fault, so only an operator starts them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_at: Option<u64>,
 }
 
 /// A stage's content during consecutive commits that changed neither it nor an earlier stage.
@@ -119,6 +123,11 @@ impl Stage {
     #[must_use]
     pub fn latest(&self) -> Option<&Arc<CandidateContent>> {
         self.candidates.last()?.content.as_ref()
+    }
+
+    #[must_use]
+    pub fn precedes_stop(&self, candidate: &Candidate) -> bool {
+        self.stopped_at.is_some_and(|newest| candidate.number <= newest)
     }
 
     fn is_newest(&self, candidate: &Candidate) -> bool {

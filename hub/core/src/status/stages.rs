@@ -116,6 +116,9 @@ pub(super) fn unpromoted(
     let clusters = clusters.unwrap_or_else(|| bundle.latest_goal().keys().copied().collect());
     let (cause, has_failed) = match own.map(|own| (own, fleet.eligibility(bundle, own).0)) {
         _ if bundle.pinned.is_some() => (format!("pinned until `drover rollback {name} --unpin`"), true),
+        Some((own, Eligibility::Eligible)) if stage.precedes_stop(own) => {
+            (fleet.describe_eligibility(bundle, own), true)
+        }
         Some((_, Eligibility::Eligible)) => {
             let detail = operator_wait(name, bundle).map(|(_, wait)| format!(" ({wait})")).unwrap_or_default();
             (format!("eligible, and waiting for the rollout of an earlier commit{detail}"), false)

@@ -34,12 +34,19 @@ impl Bundle {
             || self.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback && rollout.is_in_progress())
     }
 
-    fn accepts_promotion(&self) -> bool {
+    /// Whether a later stage's own rollout went wrong.
+    fn is_stage_stopped(&self) -> bool {
+        let rollout = self.rollout.as_ref().filter(|_| self.promoted_from().is_some() && !self.is_withdrawn());
+        rollout.is_some_and(|own| own.is_rollback || matches!(own.state, State::Failed(_) | State::Aborted(_)))
+    }
+
+    fn accepts_promotion(&self, candidate: &Candidate) -> bool {
+        let is_suspect = self.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate));
         let is_paused = self.rollout.as_ref().is_some_and(|rollout| matches!(rollout.state, State::Paused(_)));
         let has_no_holds =
             self.held.is_empty() && self.rollout.as_ref().is_none_or(|rollout| rollout.prepulls.is_empty());
         let is_busy = self.must_finish_rollout() && (has_no_holds || !self.is_held_up());
-        self.stale || !(is_paused || is_busy || self.is_held_back())
+        self.stale || !(is_paused || is_suspect || is_busy || self.is_held_back())
     }
 }
 
@@ -76,7 +83,16 @@ impl Fleet {
             self.bundles.insert(name.into(), Arc::new(next));
             return true;
         }
-        let Some(next) = self.next_candidate(bundle).filter(|_| bundle.accepts_promotion()) else { return false };
+        let is_stopped = bundle.is_stage_stopped();
+        if bundle.stage.as_ref().is_some_and(|stage| stage.stopped_at.is_some() != is_stopped)
+            && let Some(stage) = self.stage_mut(name)
+        {
+            stage.stopped_at = is_stopped.then(|| stage.candidates.last().map_or(0, |newest| newest.number));
+            return true;
+        }
+        let Some(next) = self.next_candidate(bundle).filter(|next| bundle.accepts_promotion(next)) else {
+            return false;
+        };
         self.promote(name, bundle, next);
         true
     }

@@ -110,6 +110,11 @@ impl Fleet {
         let is_known = self.ancestors(bundle, candidate).any(|ancestor| ancestor.name == name);
         let has_clusters = self.bundles.get(name).is_some_and(|earlier| !earlier.latest_goal().is_empty());
         match eligibility {
+            Eligibility::Eligible if bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate)) => {
+                format!(
+                    "proven by {name}, but made before this stage stopped; start it with `drover rollout approve --commit`"
+                )
+            }
             Eligibility::Eligible => format!("proven by {name}"),
             Eligibility::Waiting if !is_known => {
                 format!("waiting for {name}, which has a defect or is still rendering")

@@ -332,3 +332,12 @@ fn recovered_hub_promotes_only_commits_that_it_has_read_since() {
     assert!(pipeline.release(3).pass(60).runs([3, 1, 1]).hub.fleet.bundles[PROD].stale);
     pipeline.pass(60).runs([3; 3]);
 }
+
+#[test]
+fn stopped_stage_starts_only_a_later_commit_by_itself() {
+    let mut pipeline = Pipeline::new([PLAIN, PLAIN, SOAKED]);
+    pipeline.release(2).release(3).act(PROD, RolloutAction::Abort).runs([3, 3, 2]);
+    pipeline.answers(3, Failed, "before this stage stopped").release(4).runs([4; 3]);
+    pipeline.release(5).hub.report("c", PROD, Sync::Applied, Health::Degraded).advance(16);
+    pipeline.runs([5, 5, 4]).act(PROD, approve(5)).runs([5; 3]);
+}
