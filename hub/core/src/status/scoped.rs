@@ -133,6 +133,12 @@ pub fn rollout_summary(
         RolloutState::Failed if is_in_progress || !bundle.unrestored.is_empty() => (summary.state, STOPPED.into()),
         _ if is_in_progress => (RolloutState::Running, "a wave is running".into()),
         _ if !failed.is_empty() => (RolloutState::Failed, format!("{} failed", count_clusters(failed.len()))),
+        _ if all.is_empty()
+            && bundle.promoted_from().is_some()
+            && bundle.latest_goal().keys().any(|cluster| covered.contains(*cluster)) =>
+        {
+            (RolloutState::Running, "waiting for the first promotion".into())
+        }
         _ if remaining.is_empty() => (RolloutState::Succeeded, String::new()),
         _ if remaining.is_subset(&availability.disconnected) => {
             (RolloutState::Incomplete, format!("{} offline or not joined", count_clusters(remaining.len())))

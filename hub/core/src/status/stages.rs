@@ -105,6 +105,10 @@ pub(super) fn unpromoted(
     let (from, stage) = (bundle.promoted_from()?, bundle.stage.as_ref()?);
     let own = stage.candidates.iter().rfind(|candidate| candidate.has_commit(commit));
     let is_promoted = match (own, stage.get(stage.promoted)) {
+        // A later fix does not make a withdrawn commit succeed.
+        (Some(own), _) if own.revisions.is_empty() && fleet.eligibility(bundle, own).0 == Eligibility::RolledBack => {
+            false
+        }
         (Some(own), _) => own.number <= stage.promoted,
         (None, Some(promoted)) => promoted.commits.iter().any(|other| includes(other)),
         (None, None) => bundle.last_commit().is_some_and(&includes),

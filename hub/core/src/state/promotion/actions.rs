@@ -94,7 +94,11 @@ impl Fleet {
     /// The goal that promoting a commit would give a later stage.
     #[must_use]
     pub fn candidate_goal(&self, bundle: &Bundle, commit: &str) -> Option<Column<u32>> {
-        let candidate = with_commit(bundle, commit).pop()?;
+        let (named, promoted) = (with_commit(bundle, commit), bundle.stage.as_ref()?.promoted);
+        // The same choice as in `promote_commit`, or else as in `hotfix`.
+        let current = named.iter().find(|candidate| candidate.number == promoted && !bundle.is_withdrawn());
+        let eligible = named.iter().rfind(|candidate| self.is_eligible(bundle, candidate));
+        let candidate = *current.or(eligible).or(named.last())?;
         Some(self.for_current_targets(bundle, &candidate.content.as_ref()?.goal, Some(candidate)))
     }
 

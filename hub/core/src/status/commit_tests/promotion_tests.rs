@@ -341,3 +341,10 @@ fn stopped_stage_starts_only_a_later_commit_by_itself() {
     pipeline.release(5).hub.report("c", PROD, Sync::Applied, Health::Degraded).advance(16);
     pipeline.runs([5, 5, 4]).act(PROD, approve(5)).runs([5; 3]);
 }
+
+#[test]
+fn withdrawn_commit_stays_failed_after_a_fix() {
+    let mut pipeline = Pipeline::new([PLAIN, SOAKED, PLAIN]);
+    pipeline.release(2).roll_back(STAGING, 1).release(3).act(STAGING, RolloutAction::Unpin).pass(60).runs([3; 3]);
+    pipeline.answers(2, Failed, "rolled back in main/staging").answers(3, Succeeded, "");
+}
