@@ -81,7 +81,7 @@ fn images_are_pulled_before_the_window_and_checked_again_in_it() {
     let mut pulling = Pulling::new(
         r#""waves": [{"take": 1}, {"prepull": true, "windows": [{"schedule": "0 2 * * *", "duration": "1h"}]}]"#,
     );
-    pulling.set_minute(0);
+    pulling.set_minute(24 * 60);
     assert_eq!(pulling.poll(30), (60, 0));
     (pulling.sites[0].1, pulling.sites[1].1) = (progress(1, None), progress(1, None));
     assert_eq!(pulling.poll(1), (2, 0));
@@ -90,7 +90,7 @@ fn images_are_pulled_before_the_window_and_checked_again_in_it() {
 
     // The kubelet has collected the image.
     pulling.sites[0].1 = progress(0, None);
-    pulling.set_minute(120);
+    pulling.set_minute(26 * 60);
     assert_eq!(pulling.updated().len(), 1);
     assert_eq!(pulling.poll(2), (3, 1));
     assert!(pulling.updated().len() == 2 && pulling.updated().contains(&pulling.sites[1].0));
