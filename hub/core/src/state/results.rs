@@ -115,6 +115,7 @@ results! {
         "commit {commit} does not start, because its content failed or was stopped in {bundle} before; push a fix or run \
          `drover rollout retry {bundle}`";
     HotfixStarted: hotfix_started(bundle, commit) "{bundle}: started commit {commit} as a hotfix";
+    AlreadyDeployed: already_deployed(bundle, commit) "{bundle} already has commit {commit}; nothing was changed";
     WaveApproved: wave_approved(bundle, position) "{bundle}: approved wave {position}";
 
     RollingBack: rolling_back(bundle, release)

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Candidate;
+use super::{Candidate, Outcome};
 use crate::limits;
 use crate::state::command::RolloutAction;
 use crate::state::rollout::{Attribution, Rollout, State, WaveGroup};
@@ -30,6 +30,9 @@ impl Fleet {
                      as a hotfix"
                 )));
             };
+            if is_behind(&bundle, candidate) {
+                return Ok(results::already_deployed(name, format_args!("{commit:.8}")));
+            }
             self.choose(name, &bundle, candidate, None);
         }
         if self.is_blocked(name) {
@@ -57,6 +60,9 @@ impl Fleet {
         }
         let bundle = self.bundle_or_new(name);
         if let Some(candidate) = self.promotable(name, &bundle, commit)?.pop() {
+            if is_behind(&bundle, candidate) {
+                return Ok(results::already_deployed(name, format_args!("{commit:.8}")));
+            }
             self.choose(name, &bundle, candidate, Some(by));
         }
         if self.is_blocked(name) {
@@ -140,6 +146,12 @@ impl Fleet {
     fn is_blocked(&self, name: &str) -> bool {
         self.bundles.get(name).is_some_and(|bundle| self.is_rejected(bundle, bundle.wanted().0))
     }
+}
+
+/// Whether the stage has finished this candidate, and a newer one has not begun.
+fn is_behind(bundle: &Bundle, candidate: &Candidate) -> bool {
+    let is_deployed = |stage: &super::Stage| stage.deployed == candidate.number && stage.promoted > candidate.number;
+    candidate.outcome == Outcome::Proven && bundle.stage.as_deref().is_some_and(is_deployed)
 }
 
 /// Oldest first. A commit has several candidates if clusters changed while it was the head.

@@ -348,3 +348,11 @@ fn withdrawn_commit_stays_failed_after_a_fix() {
     pipeline.release(2).roll_back(STAGING, 1).release(3).act(STAGING, RolloutAction::Unpin).pass(60).runs([3; 3]);
     pipeline.answers(2, Failed, "rolled back in main/staging").answers(3, Succeeded, "");
 }
+
+#[test]
+fn repeated_approval_leaves_the_next_commit_alone() {
+    let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
+    let before = pipeline.release(2).release(3).act(PROD, approve(2)).hub.fleet.bundles[PROD].history.len();
+    pipeline.act(PROD, approve(2)).act(PROD, hotfix(2)).runs([3, 3, 2]).answers(3, InProgress, "approval");
+    assert_eq!(pipeline.hub.fleet.bundles[PROD].history.len(), before);
+}
