@@ -93,8 +93,14 @@ impl Fleet {
         let rollouts = bundle.history.iter().map(|record| (record.revision, &record.commit, record.release));
         let rollouts: Vec<_> =
             rollouts.chain(bundle.rollout.iter().map(|one| (one.revision, &one.commit, one.release))).collect();
+        // A later stage passes over commits that nobody approved.
+        let has_started = |id: Option<Digest>| {
+            bundle.promoted_from().is_none()
+                || bundle.history.iter().any(|record| record.revision == id && record.moved > 0)
+                || bundle.rollout.iter().any(|one| one.revision == id && !one.moved.is_empty())
+        };
         let has_run = |revision: &&Revision| {
-            let is_used = rollouts.iter().any(|(id, ..)| *id == Some(revision.id))
+            let is_used = rollouts.iter().any(|(id, ..)| *id == Some(revision.id)) && has_started(Some(revision.id))
                 || revisions.completed().any(|completed| completed.id == revision.id);
             is_used && revision.release != Digest::default()
         };

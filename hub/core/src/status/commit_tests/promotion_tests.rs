@@ -356,3 +356,11 @@ fn repeated_approval_leaves_the_next_commit_alone() {
     pipeline.act(PROD, approve(2)).act(PROD, hotfix(2)).runs([3, 3, 2]).answers(3, InProgress, "approval");
     assert_eq!(pipeline.hub.fleet.bundles[PROD].history.len(), before);
 }
+
+#[test]
+fn commit_that_was_never_approved_is_no_rollback_target() {
+    let mut pipeline = Pipeline::new([PLAIN, PLAIN, GATED]);
+    let fleet = &pipeline.pass(1).release(2).release(3).act(PROD, approve(3)).release(4).hub.fleet;
+    let is_target = |commit| fleet.find_rollback_target(&fleet.bundles[PROD], &sha(commit)).is_ok();
+    assert_eq!([1, 2, 4].map(is_target), [true, false, false]);
+}
