@@ -111,6 +111,12 @@ impl Checker {
         candidate: &Candidate,
         plan: &Plan,
     ) -> Result<LiveObject, Error> {
+        let own = plan.changes.iter().filter(|change| change.bundle == rendering.bundle);
+        let mut entries = own.flat_map(|change| &change.objects).filter(|entry| entry.object == candidate.identity);
+        if let Some(other) = entries.find_map(|entry| entry.also_in.as_ref()) {
+            let message = Some(format!("it is also in bundle {other}; remove it from one of them"));
+            return Ok(LiveObject { object: candidate.identity.to_string(), verdict: LiveVerdict::Rejected, message });
+        }
         let response = self.send(cluster, rendering.bundle, &candidate.manifest).await?;
         let mut has_placeholders = candidate.has_placeholders;
         if has_placeholders

@@ -82,7 +82,10 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
         Some(checker) => Some(Box::pin(checker.run(&before, &after, &plan)).await?),
         None => None,
     };
-    let plan = super::promotions::add(document::Plan { live, ..document(plan, against, commit) }, &after);
+    let plan = super::promotions::add(
+        document::Plan { live, freezes: changed_freezes(&before, &after), ..document(plan, against, commit) },
+        &after,
+    );
     match arguments.format {
         OutputFormat::Text => output::write(&text(&plan, DisplayOptions::for_stdout()))?,
         OutputFormat::Markdown => {
@@ -98,6 +101,12 @@ pub async fn run(arguments: Arguments, settings: &Settings) -> Result<ExitCode> 
     }
     describe_role(&role, &after);
     Ok(exit_code(&plan, arguments.exit_code))
+}
+
+fn changed_freezes(before: &Worktree, after: &Worktree) -> Vec<String> {
+    let (old, new) = (&before.catalog().freezes, &after.catalog().freezes);
+    let changed = new.iter().filter(|(name, item)| old.get(*name).is_none_or(|earlier| earlier.spec != item.spec));
+    changed.map(|(name, _)| name).chain(old.keys().filter(|name| !new.contains_key(*name))).cloned().collect()
 }
 
 fn exit_code(plan: &document::Plan, is_detailed: bool) -> ExitCode {
@@ -161,6 +170,7 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
         changes: plan.changes.into_iter().map(change).collect(),
         encrypted_values: plan.encrypted.into_iter().map(encrypted_value).collect(),
         promotions: Vec::new(),
+        freezes: Vec::new(),
         holds: plan.holds.into_iter().map(hold).collect(),
         held: plan.held.into_iter().map(|(bundle, why)| document::Held { bundle, reason: why }).collect(),
         defects: plan.defects.iter().map(defect).collect(),

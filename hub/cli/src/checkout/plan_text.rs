@@ -59,6 +59,9 @@ pub fn text(plan: &Plan, display: DisplayOptions) -> String {
     for promotion in &plan.promotions {
         let _ = writeln!(out, "{} {}", paint(Tone::Busy, "promotion:"), promotions::describe(promotion));
     }
+    for name in &plan.freezes {
+        let _ = writeln!(out, "{} {name} differs; `drover simulate` shows its effect", paint(Tone::Busy, "freeze:"));
+    }
     for hold in &plan.holds {
         let _ = writeln!(out, "{} {}", paint(Tone::Bad, "guard:"), describe_hold(hold));
     }
@@ -89,7 +92,13 @@ fn live_text(live: &LivePlan, display: DisplayOptions) -> String {
 /// Summarizes the plan in one line.
 #[must_use]
 pub fn summary(plan: &Plan) -> String {
-    let defects = count(plan.defects.len() as u64, "new defect");
+    let mut defects = count(plan.defects.len() as u64, "new defect");
+    if !plan.freezes.is_empty() {
+        defects = format!("{} to add, change or remove; {defects}", count(plan.freezes.len() as u64, "freeze"));
+        if plan.changes.is_empty() && plan.encrypted_values.is_empty() {
+            return defects;
+        }
+    }
     if !plan.has_changes() {
         return format!("no changes; {defects}");
     }

@@ -22,6 +22,9 @@ pub struct Plan {
     /// The changed bundles that have `promotedFrom`. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub promotions: Vec<Promotion>,
+    /// The names of the Freezes that are added, changed or removed. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub freezes: Vec<String>,
     /// Deletions that the deletion guard would block.
     pub holds: Vec<GuardHold>,
     /// Bundles that would not be updated because of a defect.
@@ -40,7 +43,7 @@ pub struct Plan {
 impl Plan {
     #[must_use]
     pub fn has_changes(&self) -> bool {
-        !self.changes.is_empty() || !self.encrypted_values.is_empty()
+        !self.changes.is_empty() || !self.encrypted_values.is_empty() || !self.freezes.is_empty()
     }
 }
 

@@ -69,6 +69,8 @@ pub struct ObjectChange {
     pub object: Identity,
     /// The full name of the bundle that the object is transferred to or, if it is added, from.
     pub other_bundle: Option<String>,
+    /// Another bundle that also has an added object, so that one of them will fail.
+    pub also_in: Option<String>,
     /// Whether its deletion needs confirmation.
     pub confirm: bool,
     /// Whether its Pods are replaced.
@@ -219,7 +221,10 @@ impl<'a> BundleComparison<'a> {
         for entry in &mut changes {
             match entry.kind {
                 ChangeKind::Added => {
-                    entry.other_bundle = self.old_owners.other(&entry.object, cluster, self.bundle).map(str::to_owned)
+                    let [old, new] = [self.old_owners, self.new_owners]
+                        .map(|owners| owners.other(&entry.object, cluster, self.bundle));
+                    entry.also_in = new.filter(|_| !entry.object.kind.is_shared()).map(str::to_owned);
+                    entry.other_bundle = old.filter(|_| entry.also_in.is_none()).map(str::to_owned);
                 }
                 ChangeKind::Removed => {
                     let to = loss.transferred.iter().find(|(_, objects)| objects.contains(&entry.object));
@@ -331,7 +336,15 @@ fn differences(old: &BTreeMap<Identity, Json>, new: &BTreeMap<Identity, Json>) -
             (_, None) => (ChangeKind::Removed, Vec::new()),
         };
         let restarts = old.get(id).zip(new.get(id)).is_some_and(|(old, new)| restart::replaces_pods(old, new));
-        found.push(ObjectChange { kind, object: id.clone(), other_bundle: None, confirm: false, restarts, fields });
+        found.push(ObjectChange {
+            kind,
+            object: id.clone(),
+            other_bundle: None,
+            also_in: None,
+            confirm: false,
+            restarts,
+            fields,
+        });
     }
     found
 }

@@ -106,5 +106,13 @@ async fn undeclared_clusters_check_a_plan_within_the_merged_permissions() -> Res
     let root = hub.fleet.repo.dir().to_string_lossy();
     let text = hub.fleet.drover(&["plan", "--live", "--against", "main", "--source", &root])?;
     ensure!(text.contains("accepted: 1 object of main/web in tokyo (for 4 clusters)"), "{text}");
+
+    let freeze = "{selector: {}, reason: sale, from: '2030-01-01T00:00:00Z', until: '2030-01-02T00:00:00Z'}";
+    let copy = declaration("Bundle", "copy", "{path: app, namespace: shop, targets: [{selector: {}}]}");
+    hub.fleet.repo.write("more.drover.yaml", &(copy + &declaration("Freeze", "sale", freeze)))?;
+    create_operator(&hub.fleet, "ada", "admin")?;
+    let command = format!("plan --live --against main --source {root}");
+    let (text, _) = Cli::new(&hub.fleet, "ada").expect(&command, 1, "it is also in bundle main/web")?;
+    ensure!(text.contains("freeze: sale differs") && !text.contains("transferred"), "{text}");
     Ok(())
 }
