@@ -64,7 +64,7 @@ pub fn lock(root: &Path, options: Options, renderer: &Renderer, pull: PullArtifa
     locker.outcome.is_partial =
         wanted.remotes.is_partial || !wanted.held.is_empty() || parsed.defects.iter().any(|defect| !defect.note);
     locker.settle_unused();
-    if vendor_charts || !stored_charts.is_empty() {
+    if vendor_charts || root.join(CHARTS_FOLDER).is_dir() {
         locker.vendor_charts(&wanted.remotes, &stored_charts)?;
     }
     locker

@@ -118,6 +118,9 @@ pub(crate) fn vendors_charts() -> Result<()> {
         fixture.lock_with(Options { update: false, vendor_charts: true })?[0].starts_with("vendored chart inner 1.0.0")
     );
     let first = only_copy()?;
+    fs::remove_file(&first)?;
+    fixture.lock(false)?;
+    ensure!(only_copy()? == first);
     fs::write(&first, "edited")?;
     check(source, "defect does not match its digest in drover.lock")?;
     fixture.lock(false)?;
