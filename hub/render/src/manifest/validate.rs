@@ -88,7 +88,7 @@ fn annotation(manifest: &Manifest, name: &str, value: &str) -> Option<String> {
         }),
         _ if name.starts_with("drover.dev/") => {
             let own = annotations::POLICY_ANNOTATIONS.into_iter().filter(|known| known.starts_with("drover.dev/"));
-            let known: Vec<&str> = own.chain([ORDER, HOOK, BIND_ANNOTATION]).collect();
+            let known: Vec<&str> = own.chain([ORDER, HOOK, BIND_ANNOTATION, upgrade_path::ANNOTATION]).collect();
             Some(format!("{object}: {}", hub_core::source::yaml::unknown("annotation", name, &known)))
         }
         _ => None,
@@ -103,6 +103,19 @@ fn suspend_annotation_error(object: &str, name: &str) -> String {
     )
 }
 
+/// A cluster would stop halfway at a minor version that the path leaves out.
+fn check_upgrade_steps(object: &serde_json::Value) -> Result<(), String> {
+    let Ok(Some(path)) = UpgradePath::read(object) else { return Ok(()) };
+    let listed = || path.steps.iter().map(|step| step.minor);
+    let mut following = listed().map(|(major, minor)| (major, minor.saturating_add(1)));
+    match following.find(|next| *next < path.target.minor && listed().all(|step| step != *next)) {
+        Some((major, minor)) => {
+            Err(format!("annotation {} skips {major}.{minor}; add a version of it", upgrade_path::ANNOTATION))
+        }
+        None => Ok(()),
+    }
+}
+
 /// Checks that the apply and prune annotations have known values and are allowed for the kind.
 fn check_policy(manifest: &Manifest, kind: &GroupKind, defects: &mut Vec<Defect>) {
     let mut defect = |annotation, message: String| {
@@ -111,7 +124,7 @@ fn check_policy(manifest: &Manifest, kind: &GroupKind, defects: &mut Vec<Defect>
         );
     };
     let object = manifest.node.to_json();
-    if let Err(message) = UpgradePath::check(&object) {
+    if let Err(message) = UpgradePath::check(&object).and_then(|()| check_upgrade_steps(&object)) {
         defect(upgrade_path::ANNOTATION, message);
     }
     match ObjectPolicy::read(&object) {
@@ -128,6 +141,20 @@ fn check_policy(manifest: &Manifest, kind: &GroupKind, defects: &mut Vec<Defect>
                 );
                 defect(REPLACE, message);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_upgrade_path_has_every_minor_version_up_to_its_target() {
+        for (path, is_whole) in [("", true), ("1.33.1, 1.34.1", true), ("1.33.1", false), ("1.32.1, 1.34.1", false)] {
+            let plan = serde_json::json!({"apiVersion": "upgrade.cattle.io/v1", "kind": "Plan",
+                "metadata": {"annotations": {upgrade_path::ANNOTATION: path}}, "spec": {"version": "1.35.0"}});
+            assert_eq!(check_upgrade_steps(&plan).is_ok(), is_whole, "{path}");
         }
     }
 }

@@ -33,7 +33,8 @@ pub(crate) fn next(manifest: &Json, live: Option<&Json>, server: Option<&str>) -
         None => return Err(format!("has no version to upgrade from; deploy it once without {ANNOTATION}")),
     };
     let (from, to) = (current.text, target.text);
-    if target.is_before(current) {
+    let is_older_build = build(target).zip(build(current)).is_some_and(|(own, other)| own < other);
+    if target.is_before(current) || is_older_build && !current.is_before(target) {
         return Err(format!(
             "refusing the downgrade from {from} to {to}; ask for {from} or later, or remove {ANNOTATION} to allow it"
         ));
@@ -52,6 +53,11 @@ pub(crate) fn next(manifest: &Json, live: Option<&Json>, server: Option<&str>) -
     })?;
     let message = format!("is upgrading to {} first, on the way to {to}", step.text);
     Ok(UpgradeStep::Intermediate { pointer: kind.spec_pointer(), version: step.text.into(), message })
+}
+
+/// The number that ends `v1.34.2+k3s1` or `v1.34.2+rke2r1`.
+fn build(version: Version<'_>) -> Option<u32> {
+    ["k3s", "rke2r"].into_iter().find_map(|name| version.text.rsplit_once(name)?.1.parse().ok())
 }
 
 /// The version that a live object has or is upgrading to, and whether it has arrived.
@@ -116,9 +122,14 @@ mod tests {
             live["status"] = json!({"latestVersion": format!("v{seen}-k3s1"), "conditions": [{"type": "Complete", "status": complete}]});
             expect(&plan("1.34.2"), Some(&live), server, expected);
         }
-        for (server, expected) in
-            [("1.31.0", "step v1.32.9"), ("1.34.2", "Last"), ("1.34.3", "downgrade"), ("", "Await")]
-        {
+        for (server, expected) in [
+            ("1.31.0", "step v1.32.9"),
+            ("1.34.2", "Last"),
+            ("1.34.3", "downgrade"),
+            ("", "Await"),
+            ("v1.34.2+k3s2", "downgrade"),
+            ("v1.34.1+k3s2", "Last"),
+        ] {
             expect(&plan("1.34.2"), None, server, expected);
         }
     }
