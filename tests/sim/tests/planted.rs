@@ -197,5 +197,5 @@ fn transfers_forgotten() {
 #[test]
 fn every_bug_has_its_test() {
     // Update this count after adding a test for the new bug.
-    assert_eq!(Bug::ALL.len(), 32);
+    assert_eq!(Bug::ALL.len(), 34);
 }
