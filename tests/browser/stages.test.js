@@ -19,7 +19,8 @@ async function confirm(page, button, reason) {
 /** @param {Page} page */
 async function showsTheStagesSideBySide(page) {
   await visit(page, "/stages");
-  assert.deepEqual(await page.locator(".stage h3").allTextContents(), ["main/web-dev", "main/web-staging", "main/web-prod"]);
+  const names = await page.locator(".stage h3").allTextContents();
+  assert.deepEqual(names, ["main/web-dev", "main/web-staging", "main/web-prod"]);
   const tops = await page.locator(".stage").evaluateAll((all) => all.map((stage) => stage.getBoundingClientRect().top));
   assert.equal(new Set(tops).size, 1);
   await ask({ commit: 4 });
