@@ -53,7 +53,7 @@ pub struct Ledger {
     pub session_token: Vec<u8>,
     /// The cluster in which the ledger was written; empty until the first session.
     pub cluster_uid: String,
-    /// What runs, by full bundle name. After a revert, that differs from [`Self::assigned`].
+    /// The entries in effect, by full bundle name. After a revert, they differ from [`Self::assigned`].
     pub entries: BTreeMap<String, Entry>,
     pub trials: BTreeMap<String, Trial>,
     /// Entries whose pack is missing or corrupt. They are not reconciled, but stay in the stored root so that one fence never

@@ -18,7 +18,7 @@ pub struct Root {
     pub fence: Fence,
     /// The digest over the entries that the hub assigned.
     pub root: Digest,
-    /// What runs.
+    /// The entries in effect.
     pub entries: BTreeMap<String, Entry>,
     pub trials: BTreeMap<String, Trial>,
     /// Suspensions set at the hub.

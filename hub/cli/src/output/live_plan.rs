@@ -12,7 +12,7 @@ pub struct LivePlan {
     pub result: LiveResult,
     /// One for each rendering with added or changed objects.
     pub checks: Vec<LiveCheck>,
-    /// What was not checked, besides single objects.
+    /// Unchecked changes other than single objects, such as a held bundle.
     pub gaps: Vec<String>,
 }
 

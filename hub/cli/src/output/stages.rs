@@ -42,7 +42,7 @@ pub struct Stage {
 /// The order that started a commit without proof.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Hotfix {
-    /// Who gave it.
+    /// The operator who started the hotfix.
     pub actor: String,
     /// The reason in the audit log.
     pub reason: String,

@@ -27,7 +27,7 @@ pub struct SourceRole {
     pub(super) fleet: BTreeMap<String, FleetCluster>,
 }
 
-/// What a hub knows about one of its clusters.
+/// A cluster's labels, facts and variables, as the hub has them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FleetCluster {
     pub is_declared: bool,

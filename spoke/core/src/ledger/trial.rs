@@ -35,7 +35,7 @@ pub struct Trial {
     pub reverted: Option<Reverted>,
 }
 
-/// What a revert returns to.
+/// The state that a revert restores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Fallback {

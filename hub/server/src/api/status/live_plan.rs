@@ -26,7 +26,7 @@ pub(crate) struct LivePlans {
     pub(crate) bodies: Arc<BodyCache>,
 }
 
-/// What one caller may plan for one source.
+/// A caller's permissions for live plans of one source.
 struct Reach<'a> {
     caller: &'a Caller,
     source: &'a str,
