@@ -69,6 +69,11 @@ impl Tls {
         Ok(Self(Arc::new(config)))
     }
 
+    #[must_use]
+    pub fn connector(&self) -> TlsConnector {
+        TlsConnector::from(Arc::clone(&self.0))
+    }
+
     pub(crate) async fn handshake(
         &self,
         address: &Address,
@@ -77,7 +82,7 @@ impl Tls {
     ) -> Result<TlsStream<TcpStream>, Error> {
         let failed = |cause: String, hint| Error::new(address, Step::Tls, cause, hint);
         let name = announced_name(&address.host).map_err(|error| failed(error.to_string(), CHECK_BACKEND))?;
-        let handshake = Box::pin(TlsConnector::from(Arc::clone(&self.0)).connect(name, stream));
+        let handshake = Box::pin(self.connector().connect(name, stream));
         let stream = timeout(limit, handshake).await.map_err(|_| failed(timed_out(limit), CHECK_BACKEND))?;
         stream.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => failed("the server closed the connection".into(), CHECK_BACKEND),

@@ -8,20 +8,20 @@ use proto_model::backoff::exponential;
 use crate::limits;
 
 #[derive(Debug, Default)]
-pub(crate) struct Backoff {
+pub struct Backoff {
     attempts: u32,
 }
 
 impl Backoff {
     /// Returns the delay before the next attempt.
-    pub(crate) fn next(&mut self, random: f64) -> Duration {
+    pub fn next(&mut self, random: f64) -> Duration {
         let ceiling = exponential(limits::RECONNECT_MILLIS_MIN, self.attempts.min(16), limits::RECONNECT_MILLIS_MAX);
         self.attempts = self.attempts.saturating_add(1);
         Duration::from_millis(ceiling).mul_f64(random.clamp(0.0, 1.0))
     }
 
     /// Like [`Self::next`], but skips the two shortest delays.
-    pub(crate) fn busy(&mut self, random: f64) -> Duration {
+    pub fn busy(&mut self, random: f64) -> Duration {
         self.attempts = self.attempts.max(2);
         self.next(random)
     }
@@ -32,7 +32,7 @@ impl Backoff {
         Duration::from_millis(limits::RECONNECT_MILLIS_MAX).mul_f64(0.5 + random.clamp(0.0, 1.0) / 2.0)
     }
 
-    pub(crate) fn reset(&mut self) {
+    pub fn reset(&mut self) {
         self.attempts = 0;
     }
 

@@ -17,6 +17,9 @@ mod monitoring;
 mod provision;
 mod runtime;
 
+pub use backoff::Backoff;
+pub use hub::addresses::Addresses;
+pub use hub::channel::configure_channel;
 pub use identity::secret::SecretError;
 pub use identity::state_dir::DirError;
 pub use provision::Provisioning;

@@ -6,6 +6,7 @@
 
 mod ansible;
 mod child;
+mod clients;
 mod commits;
 mod connected;
 mod delivery;
@@ -20,6 +21,7 @@ mod planner;
 mod programs;
 mod progress;
 mod push;
+mod record;
 mod reference;
 mod renders;
 mod restart;
@@ -143,6 +145,8 @@ enum Measure {
 enum ChildRole {
     /// Run a share of the spokes
     Spokes(spokes::Args),
+    /// Run a share of the protocol-level clients
+    Clients(clients::process::Args),
     /// Run the reference server
     ReferenceServer(reference::server::Args),
     /// Run a share of the reference clients
@@ -178,6 +182,7 @@ fn main() -> Result<()> {
         .map_err(|_| anyhow::anyhow!("another TLS provider is installed already"))?;
     match args.part {
         Some(ChildRole::Spokes(part)) => runtime(1)?.block_on(spokes::run(part)),
+        Some(ChildRole::Clients(part)) => runtime(1)?.block_on(clients::process::run(part)),
         Some(ChildRole::ReferenceServer(part)) => runtime(2)?.block_on(reference::server::run(part)),
         Some(ChildRole::ReferenceClients(part)) => runtime(1)?.block_on(reference::clients::run(part)),
         None => {

@@ -8,14 +8,15 @@ use crate::identity::store::same_addresses;
 
 /// Round-robin over the hub's addresses. Addresses from a redirect are tried first.
 #[derive(Debug)]
-pub(crate) struct Addresses {
+pub struct Addresses {
     known: VecDeque<String>,
     preferred: VecDeque<String>,
 }
 
 impl Addresses {
     /// Starts at a random address, so that a fleet spreads over the replicas.
-    pub(crate) fn new(known: &[String], random: f64) -> Self {
+    #[must_use]
+    pub fn new(known: &[String], random: f64) -> Self {
         let mut known: VecDeque<String> = known.iter().cloned().collect();
         if !known.is_empty() {
             #[allow(
@@ -31,7 +32,8 @@ impl Addresses {
     }
 
     /// Returns the address to try next, or an empty string if none is known.
-    pub(crate) fn next(&mut self) -> String {
+    #[allow(clippy::should_implement_trait, reason = "the rotation never ends")]
+    pub fn next(&mut self) -> String {
         if let Some(address) = self.preferred.pop_front() {
             return address;
         }
@@ -47,21 +49,21 @@ impl Addresses {
     }
 
     /// Keeps using `address`, because the connection to it worked.
-    pub(crate) fn stay(&mut self, address: &str) {
+    pub fn stay(&mut self, address: &str) {
         if let Some(at) = self.known.iter().position(|one| one == address) {
             self.known.rotate_left(at);
         }
     }
 
     /// Replaces the known addresses. The rotation is kept if only their order differs.
-    pub(crate) fn update(&mut self, known: &[String]) {
+    pub fn update(&mut self, known: &[String]) {
         if !same_addresses(self.known.make_contiguous(), known) {
             self.known = known.iter().cloned().collect();
         }
     }
 
     /// Follows a redirect to one of `addresses`, or to any address but `current` if the list is empty.
-    pub(crate) fn redirect(&mut self, addresses: Vec<String>, current: &str) {
+    pub fn redirect(&mut self, addresses: Vec<String>, current: &str) {
         if addresses.is_empty() && self.known.front().is_some_and(|one| one == current) {
             self.known.rotate_left(1);
         }

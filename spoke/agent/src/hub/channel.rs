@@ -10,19 +10,22 @@ use tracing::warn;
 
 use crate::limits;
 
-pub(crate) async fn connect(address: &str, tls: Tls) -> Result<Channel, proto_dial::Error> {
+/// Sets a spoke's HTTP/2 windows and pings.
+#[must_use]
+pub fn configure_channel(endpoint: Endpoint) -> Endpoint {
     let ping_millis = rand::random_range(limits::SYNC_PING_SECS_MIN * 1000..limits::SYNC_PING_SECS_MAX * 1000);
-    let configure = |endpoint: Endpoint| {
-        endpoint
-            .initial_stream_window_size(limits::SYNC_WINDOW_BYTES)
-            .initial_connection_window_size(limits::SYNC_CONNECTION_WINDOW_BYTES)
-            .http2_keep_alive_interval(Duration::from_millis(ping_millis))
-            .keep_alive_timeout(Duration::from_secs(limits::SYNC_PING_TIMEOUT_SECS))
-            .keep_alive_while_idle(true)
-    };
+    endpoint
+        .initial_stream_window_size(limits::SYNC_WINDOW_BYTES)
+        .initial_connection_window_size(limits::SYNC_CONNECTION_WINDOW_BYTES)
+        .http2_keep_alive_interval(Duration::from_millis(ping_millis))
+        .keep_alive_timeout(Duration::from_secs(limits::SYNC_PING_TIMEOUT_SECS))
+        .keep_alive_while_idle(true)
+}
+
+pub(crate) async fn connect(address: &str, tls: Tls) -> Result<Channel, proto_dial::Error> {
     let dialer = Dialer::new(address, tls, Duration::from_secs(limits::CONNECT_SECS_MAX));
     let on_bypass = |error: &proto_dial::Error| warn!("connected to the hub without the proxy: {error}");
-    Box::pin(dialer.with_proxy(Proxy::from_env(), on_bypass).connect(configure)).await
+    Box::pin(dialer.with_proxy(Proxy::from_env(), on_bypass).connect(configure_channel)).await
 }
 
 /// Formats an error and all its causes on one line.

@@ -1,8 +1,8 @@
 //! The connection to the hub. A background task ([`reconnect`]) owns the identity, the addresses and the stream. The
 //! event loop talks to it through [`connection`].
 
-mod addresses;
-mod channel;
+pub(crate) mod addresses;
+pub(crate) mod channel;
 pub(crate) mod connection;
 mod enroll;
 pub(crate) mod join_report;

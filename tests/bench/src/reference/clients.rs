@@ -1,23 +1,19 @@
 //! The reference clients for `delivery`. Each writes and syncs a record for every broadcast, then acks it.
 
-use std::fs::{File, OpenOptions};
-use std::io::Write as _;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use proto_model::limits;
 use proto_wire::sync::sync_client::SyncClient;
 use proto_wire::sync::{Ack, SpokeMessage, hub_message, spoke_message::Kind};
 use serde_json::json;
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::child;
+use crate::record::Record;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -50,20 +46,18 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         .initial_connection_window_size(limits::SYNC_WINDOW_BYTES)
         .tcp_nodelay(true)
         .tls_config(tls)?;
-    let record = Bytes::from(vec![7; args.record_bytes]);
     for number in args.first..args.first + args.count {
-        let file = OpenOptions::new().create(true).append(true).open(args.dir.join(format!("record-{number}")))?;
+        let record = Record::open(&args.dir, number, args.record_bytes)?;
         let channel = endpoint.connect().await.context("a client of the reference cannot connect")?;
         let mut client = SyncClient::new(channel);
         let (sender, receiver) = mpsc::channel(4);
         let mut messages = client.connect(ReceiverStream::new(receiver)).await?.into_inner();
-        let (file, record) = (Arc::new(Mutex::new(file)), record.clone());
         tokio::spawn(async move {
             while let Ok(Some(message)) = messages.message().await {
                 if let Some(hub_message::Kind::Body(chunk)) = message.kind
                     && chunk.last
                 {
-                    store(Arc::clone(&file), record.clone()).await?;
+                    record.store().await?;
                     let ack = Ack { generation: 1, root: Bytes::from_static(&[7; 32]) };
                     sender.send(SpokeMessage { kind: Some(Kind::Ack(ack)) }).await?;
                 }
@@ -75,13 +69,4 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     }
     child::respond(&json!({"connected": args.count}));
     std::future::pending().await
-}
-
-/// Appends and syncs a record on a blocking thread, so that other clients keep running.
-async fn store(file: Arc<Mutex<File>>, record: Bytes) -> Result<()> {
-    let written = spawn_blocking(move || {
-        let mut file = file.lock();
-        file.write_all(&record).and_then(|()| file.sync_data())
-    });
-    written.await?.context("a record cannot be written")
 }
