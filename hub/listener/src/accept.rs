@@ -1,4 +1,6 @@
-//! Binds a port, and accepts connections as fast as a [`Pool`] admits them.
+//! Binds a port, and accepts connections into a [`Pool`].
+//!
+//! They wait there and not in the kernel's backlog, where one site's flood would be ahead of everybody else.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,28 +27,19 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 pub struct Listener {
     socket: TcpListener,
     pool: Pool,
-    /// Accepted, but not admitted yet. Further connections wait in the kernel's backlog.
-    waiting: Option<(TcpStream, SocketAddr)>,
     warned: Option<Instant>,
 }
 
 impl Listener {
     #[must_use]
     pub fn new(socket: TcpListener, pool: Pool) -> Self {
-        Self { socket, pool, waiting: None, warned: None }
+        Self { socket, pool, warned: None }
     }
 
-    /// The next connection, with its slot in the pool. Cancel safe.
+    /// The next connection, which must be served with [`Slot::run`]. Cancel safe.
     pub async fn accept(&mut self) -> (TcpStream, SocketAddr, Slot) {
-        loop {
-            if self.waiting.is_none() {
-                self.waiting = Some(self.next_socket().await);
-            }
-            let slot = self.pool.admit().await;
-            if let Some((socket, address)) = self.waiting.take() {
-                return (socket, address, slot);
-            }
-        }
+        let (socket, address) = self.next_socket().await;
+        (socket, address, self.pool.enter(address.into()))
     }
 
     async fn next_socket(&mut self) -> (TcpStream, SocketAddr) {

@@ -114,11 +114,11 @@ mod tests {
     use http_body_util::{BodyExt as _, Full, StreamBody};
 
     use super::*;
-    use crate::Pool;
+    use crate::{Origin, Pool};
 
     #[tokio::test]
     async fn open_bodies_share_the_budget_until_the_client_authenticates() {
-        let slot = Pool::new(1, Duration::ZERO).admit().await;
+        let slot = Pool::new(1, Duration::ZERO).admit(Origin::default()).await;
         let budget = BodyBudget::new(slot.clone(), 10);
         let body = |bytes| budget.limit(hyper::Request::new(Full::new(Bytes::from(vec![0_u8; bytes])))).into_body();
         let mut first = body(6);
@@ -132,7 +132,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stalled_body_times_out() {
-        let budget = BodyBudget::new(Pool::new(1, Duration::ZERO).admit().await, 10);
+        let budget = BodyBudget::new(Pool::new(1, Duration::ZERO).admit(Origin::default()).await, 10);
         let stalled = StreamBody::new(futures::stream::pending::<Result<Frame<Bytes>, Infallible>>());
         let body = budget.limit(hyper::Request::new(stalled)).into_body().with_timeout(Duration::from_secs(10));
         assert!(matches!(body.collect().await, Err(BodyError::TooSlow)));

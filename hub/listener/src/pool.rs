@@ -1,104 +1,87 @@
-//! A bounded set of unauthenticated connections, which evicts the oldest to admit another.
+//! A bounded set of unauthenticated connections, and each connection's handle on it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
-pub struct Pool {
-    capacity: usize,
-    grace: Duration,
-    /// Makes callers of [`Self::admit`] take turns, so that a free slot wakes only the first.
-    queue: tokio::sync::Mutex<()>,
-    shared: Arc<Shared>,
-}
+use crate::members::{Members, State};
+use crate::origin::Origin;
 
-#[derive(Debug, Default)]
+/// How often grace periods are checked while connections wait.
+const EVICTION_INTERVAL: Duration = Duration::from_millis(10);
+
+pub struct Pool(Arc<Shared>);
+
+#[derive(Debug)]
 struct Shared {
     members: Mutex<Members>,
-    freed: Notify,
-}
-
-#[derive(Debug, Default)]
-struct Members {
-    last_id: u64,
-    /// Oldest first, each with the end of its grace period.
-    open: BTreeMap<u64, (Instant, watch::Sender<State>)>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Held,
-    Released,
-    Evicted,
+    /// Held by the one waiting connection that checks grace periods for all.
+    timer: tokio::sync::Mutex<()>,
 }
 
 impl Pool {
     /// No connection is evicted during its first `grace`. Otherwise a burst of slow but valid clients would evict each
-    /// other, and none would finish. A full pool therefore admits at least `capacity` connections per `grace`.
+    /// other, and none would finish. A full pool therefore admits about `capacity` connections per `grace`, or more.
     #[must_use]
     pub fn new(capacity: usize, grace: Duration) -> Self {
-        Self { capacity: capacity.max(1), grace, queue: tokio::sync::Mutex::new(()), shared: Arc::default() }
+        Self(Arc::new(Shared {
+            members: Mutex::new(Members::new(capacity, grace)),
+            timer: tokio::sync::Mutex::new(()),
+        }))
     }
 
-    /// Waits until a slot is free or the oldest connection can be evicted. Cancel safe.
-    pub async fn admit(&self) -> Slot {
-        let _turn = self.queue.lock().await;
-        loop {
-            match self.try_admit() {
-                Ok(slot) => return slot,
-                Err(due) => {
-                    let _ = timeout_at(due, self.shared.freed.notified()).await;
-                }
-            }
-        }
+    /// Queues a connection, which must then be served with [`Slot::run`].
+    #[must_use]
+    pub fn enter(&self, origin: Origin) -> Slot {
+        let (id, state) = self.0.members.lock().enter(origin, Instant::now());
+        Slot(Arc::new(Membership { id, origin, state, pool: Arc::clone(&self.0) }))
     }
 
-    /// Fails with the time at which the oldest connection can be evicted.
-    fn try_admit(&self) -> Result<Slot, Instant> {
-        let mut members = self.shared.members.lock();
-        if members.open.len() >= self.capacity {
-            members.evict_oldest()?;
-        }
-        members.last_id += 1;
-        let (id, (sender, state)) = (members.last_id, watch::channel(State::Held));
-        members.open.insert(id, (Instant::now() + self.grace, sender));
-        Ok(Slot(Arc::new(Membership { id, state, pool: Arc::clone(&self.shared) })))
+    /// Waits for the connection's turn. The slot is evicted already if the queue was full. Cancel safe.
+    pub async fn admit(&self, origin: Origin) -> Slot {
+        let slot = self.enter(origin);
+        slot.wait_for_turn().await;
+        slot
     }
 
     /// Evicts the oldest connection, if its grace period is over.
     pub(crate) fn shed(&self) {
-        let _ = self.shared.members.lock().evict_oldest();
+        self.0.members.lock().evict_oldest(0, Instant::now());
     }
 }
 
-impl Members {
-    fn evict_oldest(&mut self) -> Result<(), Instant> {
-        let Some(oldest) = self.open.first_entry() else { return Ok(()) };
-        let due = oldest.get().0;
-        if due > Instant::now() {
-            return Err(due);
+impl Shared {
+    /// Never returns.
+    async fn check_grace_periods(&self) {
+        let _timer = self.timer.lock().await;
+        loop {
+            sleep(EVICTION_INTERVAL).await;
+            self.members.lock().advance(Instant::now());
         }
-        oldest.remove().1.send_replace(State::Evicted);
-        Ok(())
     }
 }
 
-/// A connection's place in a [`Pool`]. It is freed with the last clone.
+/// A connection's place in a [`Pool`] or in its queue. It is freed with the last clone.
 #[derive(Clone, Debug)]
 pub struct Slot(Arc<Membership>);
 
 #[derive(Debug)]
 struct Membership {
     id: u64,
+    origin: Origin,
     state: watch::Receiver<State>,
     pool: Arc<Shared>,
 }
 
 impl Slot {
+    #[must_use]
+    pub fn origin(&self) -> Origin {
+        self.0.origin
+    }
+
     /// Takes the connection out of the pool, because its client has authenticated.
     pub fn release(&self) {
         if !self.is_released() {
@@ -107,7 +90,18 @@ impl Slot {
     }
 
     pub(crate) fn is_released(&self) -> bool {
-        *self.0.state.borrow() == State::Released
+        self.state() == State::Released
+    }
+
+    fn state(&self) -> State {
+        *self.0.state.borrow()
+    }
+
+    /// Makes room on a port that is at its limit of all connections, by evicting one of an origin that has more in the
+    /// pool, even in its grace period. Returns whether there was one.
+    #[must_use]
+    pub fn displace_another(&self) -> bool {
+        self.0.pool.members.lock().displace(self.0.id)
     }
 
     /// Resolves when the connection must be closed to make room, which is never after [`Self::release`].
@@ -118,22 +112,31 @@ impl Slot {
         }
     }
 
-    /// Runs `work` to its end, or returns `None` if the connection is evicted first.
+    /// Waits for the connection's turn and runs `work` to its end. Returns `None` if the connection is evicted first.
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        self.wait_for_turn().await;
         tokio::select! {
             biased;
-            done = work => Some(done),
+            done = work, if self.state() != State::Evicted => Some(done),
             () = self.evicted() => None,
+        }
+    }
+
+    /// Resolves when the connection leaves the queue, admitted or evicted.
+    pub async fn wait_for_turn(&self) {
+        let mut state = self.0.state.clone();
+        let decided = async { drop(state.wait_for(|state| *state != State::Waiting).await) };
+        tokio::select! {
+            biased;
+            () = decided => {}
+            () = self.0.pool.check_grace_periods() => {}
         }
     }
 }
 
 impl Membership {
     fn leave(&self) {
-        if let Some((_, state)) = self.pool.members.lock().open.remove(&self.id) {
-            state.send_replace(State::Released);
-            self.pool.freed.notify_one();
-        }
+        self.pool.members.lock().release(self.id, Instant::now());
     }
 }
 
@@ -159,7 +162,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn full_pool_evicts_the_oldest_after_its_grace_period() {
         let (pool, started) = (Pool::new(2, GRACE), Instant::now());
-        let slots = [pool.admit().await, pool.admit().await, pool.admit().await];
+        let slots = [
+            pool.admit(Origin::default()).await,
+            pool.admit(Origin::default()).await,
+            pool.admit(Origin::default()).await,
+        ];
         assert_eq!(started.elapsed(), GRACE);
         assert_eq!(slots.each_ref().map(is_evicted), [true, false, false]);
         assert_eq!(slots[0].run(std::future::pending::<()>()).await, None);
@@ -168,19 +175,19 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn released_and_dropped_slots_make_room_at_once() {
         let (pool, started) = (Pool::new(1, GRACE), Instant::now());
-        let authenticated = pool.admit().await;
-        let (closed, ()) = tokio::join!(pool.admit(), async { authenticated.release() });
-        let (_idle, ()) = tokio::join!(pool.admit(), async move { drop(closed) });
+        let authenticated = pool.admit(Origin::default()).await;
+        let (closed, ()) = tokio::join!(pool.admit(Origin::default()), async { authenticated.release() });
+        let (_idle, ()) = tokio::join!(pool.admit(Origin::default()), async move { drop(closed) });
         assert_eq!(started.elapsed(), Duration::ZERO);
-        pool.admit().await;
+        pool.admit(Origin::default()).await;
         assert!(!is_evicted(&authenticated));
     }
 
     #[tokio::test(start_paused = true)]
     async fn burst_of_slow_clients_gets_through_a_pool_full_of_idle_ones() {
         let pool = Pool::new(10, GRACE);
-        let idle = join_all((0..10).map(|_| pool.admit())).await;
-        let client = async || pool.admit().await.run(tokio::time::sleep(GRACE * 2 / 3)).await;
+        let idle = join_all((0..10).map(|_| pool.admit(Origin::default()))).await;
+        let client = async || pool.admit(Origin::default()).await.run(tokio::time::sleep(GRACE * 2 / 3)).await;
         assert!(join_all((0..100).map(|_| client())).await.iter().all(Option::is_some));
         assert!(idle.iter().all(is_evicted));
     }

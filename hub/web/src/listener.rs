@@ -34,7 +34,7 @@ pub async fn serve(listener: TcpListener, tls: Option<TlsAcceptor>, router: Rout
             Some(_) = connections.join_next() => continue,
             accepted = listener.accept() => accepted,
         };
-        if connections.len() >= limits::WEB_CONNECTIONS_MAX {
+        if connections.len() >= limits::WEB_CONNECTIONS_MAX && !slot.displace_another() {
             debug!("too many web connections");
             continue;
         }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use hub_core::access::{Bearer, Claims, Denial, Principal, Subject, SubjectKind};
 use hub_core::state::Fleet;
-use hub_listener::Slot;
+use hub_listener::{Origin, Slot};
 use hub_raft::Leader;
 use proto_model::Digest;
 use proto_wire::access::Authentication;
@@ -213,6 +213,10 @@ impl Presented {
 
 pub(super) fn certificate<T>(request: &Request<T>) -> Option<&Arc<Peer>> {
     request.extensions().get::<Remote>()?.peer.as_ref()
+}
+
+pub(super) fn origin<T>(request: &Request<T>) -> Origin {
+    request.extensions().get::<Remote>().map(|remote| Origin::from(remote.address)).unwrap_or_default()
 }
 
 /// The id under which a credential is recorded. For a certificate, `digest` is that of its public key.

@@ -16,6 +16,7 @@ use proto_wire::peer::{self, admission_server};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
+use super::auth;
 use crate::identity::authority::Request as SigningRequest;
 use crate::identity::{Identity, Name};
 use crate::leader::{CommandError, LeaderHandle};
@@ -56,8 +57,8 @@ impl EnrollService {
         Ok(is_known(self.log.state_at(index).await?.fleet()))
     }
 
-    fn check_rate(&self) -> Result<(), Status> {
-        if self.rate.take(Instant::now()) {
+    fn check_rate<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        if self.rate.take(auth::origin(request), Instant::now()) {
             Ok(())
         } else {
             Err(Status::resource_exhausted("too many join requests; try again in a moment"))
@@ -86,7 +87,7 @@ impl EnrollService {
 #[tonic::async_trait]
 impl Enroll for EnrollService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        self.check_rate()?;
+        self.check_rate(&request)?;
         let JoinRequest { token_id, secret, cluster, csr } = request.into_inner();
         let secret = Digest::of(secret.as_bytes());
         let is_known = |fleet: &Fleet| fleet.tokens.get(&token_id).is_some_and(|known| known.token.secret == secret);
@@ -104,7 +105,7 @@ impl Enroll for EnrollService {
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<JoinResponse>, Status> {
-        self.check_rate()?;
+        self.check_rate(&request)?;
         let RenewRequest { certificate, csr } = request.into_inner();
         let peer = self
             .identity
@@ -138,7 +139,7 @@ impl Enroll for EnrollService {
 #[tonic::async_trait]
 impl admission_server::Admission for EnrollService {
     async fn join(&self, request: Request<peer::JoinRequest>) -> Result<Response<peer::JoinResponse>, Status> {
-        self.check_rate()?;
+        self.check_rate(&request)?;
         let peer::JoinRequest { token_id, secret, replica, address } = request.into_inner();
         let secret = Digest::of(secret.as_bytes());
         let is_known = |fleet: &Fleet| fleet.replica_tokens.get(&token_id).is_some_and(|known| known.secret == secret);

@@ -37,7 +37,8 @@ pub(crate) struct Provisioner {
     /// With the digest of their catalog, which is too large to decode for each request.
     grants: Mutex<(Digest, Grants)>,
     /// Counts only new tokens, so that a cluster without a grant cannot use it up.
-    rate: RateLimiter,
+    /// Shared by the names of the management clusters.
+    rate: RateLimiter<String>,
 }
 
 impl Provisioner {
@@ -100,7 +101,7 @@ impl Provisioner {
         if let Some(token) = repeated {
             return Ok(with(token));
         }
-        if !self.rate.take(Instant::now()) {
+        if !self.rate.take(request.manager.clone(), Instant::now()) {
             return Err(Status::resource_exhausted("too many requests for join tokens; try again in a moment"));
         }
         let issued = self.derive(request, origin.serial);

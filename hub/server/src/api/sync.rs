@@ -49,8 +49,8 @@ impl tower::Service<hyper::Request<Body>> for SyncService {
     fn call(&mut self, request: hyper::Request<Body>) -> Self::Future {
         let server = Arc::clone(&self.0);
         let connect = tower::service_fn(move |request: Request<Streaming<SpokeMessage>>| {
-            let peer = auth::require_cluster(&request);
-            std::future::ready(peer.map(|peer| Response::new(server.accept(peer, request.into_inner()))))
+            let (peer, origin) = (auth::require_cluster(&request), auth::origin(&request));
+            std::future::ready(peer.map(|peer| Response::new(server.accept(peer, origin, request.into_inner()))))
         });
         Box::pin(async move {
             if request.uri().path() != CONNECT_PATH {

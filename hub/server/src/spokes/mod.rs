@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_core::source::catalog::Admissions;
+use hub_listener::Origin;
 use imbl::ordmap::DiffItem;
 use parking_lot::RwLock;
 use proto_model::delta::Refusal;
@@ -94,9 +95,16 @@ impl SpokeServer {
 
     /// Starts the task for an authorized spoke's stream. If many connect at once they wait their turn, and if there
     /// are too many even for that, the spoke is told to retry.
-    pub(crate) fn accept(self: &Arc<Self>, peer: Arc<Peer>, inbound: Streaming<SpokeMessage>) -> Outgoing {
+    pub(crate) fn accept(
+        self: &Arc<Self>,
+        peer: Arc<Peer>,
+        origin: Origin,
+        inbound: Streaming<SpokeMessage>,
+    ) -> Outgoing {
         let (out, outgoing) = outgoing::channel();
-        if let Some(wait) = self.attaches.reserve(Instant::now(), Duration::from_secs(limits::ATTACH_WAIT_SECS_MAX)) {
+        if let Some(wait) =
+            self.attaches.reserve(origin, Instant::now(), Duration::from_secs(limits::ATTACH_WAIT_SECS_MAX))
+        {
             tokio::spawn(stream::serve(Arc::clone(self), peer, wait, inbound, out));
         } else {
             self.metrics.streams_refused.inc();

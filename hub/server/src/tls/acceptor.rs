@@ -18,7 +18,7 @@ use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -107,7 +107,6 @@ impl Acceptor {
     pub async fn serve(self, listener: TcpListener, stop: watch::Receiver<bool>) {
         let this = Arc::new(self);
         let mut listener = Listener::new(listener, Pool::new(this.limits.handshakes, this.limits.grace));
-        let connections = Arc::new(Semaphore::new(this.limits.connections));
         let mut tasks = JoinSet::new();
         let mut stopped = stop.clone();
         loop {
@@ -117,16 +116,16 @@ impl Acceptor {
                 Some(_) = tasks.join_next() => continue,
             };
             let (socket, address, handshake) = accepted;
-            let Ok(connection) = Arc::clone(&connections).try_acquire_owned() else {
+            while tasks.try_join_next().is_some() {}
+            if tasks.len() >= this.limits.connections && !handshake.displace_another() {
                 // Dropping the socket closes it; the client retries later or at another replica.
                 this.metrics.connections_refused.inc();
                 continue;
-            };
+            }
             let this = Arc::clone(&this);
             let stop = stop.clone();
             tasks.spawn(async move {
                 this.connection(socket, address, handshake, stop).await;
-                drop(connection);
             });
         }
         drop(listener);
@@ -145,9 +144,11 @@ impl Acceptor {
         let steps = async {
             let stream = TlsAcceptor::from(Arc::clone(&trust.config)).accept(socket).await?;
             let is_anonymous = stream.get_ref().1.peer_certificates().is_none();
-            let anonymous = if is_anonymous { Some(self.anonymous.admit().await) } else { None };
+            let anonymous = if is_anonymous { Some(self.anonymous.admit(slot.origin()).await) } else { None };
             Ok::<_, io::Error>((Box::new(stream), anonymous))
         };
+        // The time in the queue does not count against the timeout.
+        slot.wait_for_turn().await;
         let ended = slot.run(tokio::time::timeout(self.limits.handshake, steps)).await;
         ended.ok_or_else(|| io::Error::other("closed to make room for another handshake"))??
     }

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt as _, Full};
-use hub_listener::{Listener, Pool};
+use hub_listener::{Listener, Origin, Pool};
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, header};
@@ -95,7 +95,7 @@ async fn accept(server: Arc<WebhookServer>, listener: TcpListener) {
         let server = Arc::clone(&server);
         tokio::spawn(async move {
             let limit = Duration::from_secs(limits::WEBHOOK_SECS_MAX);
-            match slot.run(timeout(limit, Box::pin(connection(Arc::clone(&server), socket)))).await {
+            match slot.run(timeout(limit, Box::pin(connection(Arc::clone(&server), slot.origin(), socket)))).await {
                 Some(Ok(())) => {}
                 Some(Err(_)) => debug!("webhook connection timed out"),
                 None => server.count(None, Outcome::TooMany),
@@ -104,20 +104,20 @@ async fn accept(server: Arc<WebhookServer>, listener: TcpListener) {
     }
 }
 
-async fn connection(server: Arc<WebhookServer>, socket: TcpStream) {
+async fn connection(server: Arc<WebhookServer>, origin: Origin, socket: TcpStream) {
     match server.tls.clone() {
         Some(acceptor) => match acceptor.accept(socket).await {
-            Ok(stream) => http(server, stream).await,
+            Ok(stream) => http(server, origin, stream).await,
             Err(error) => debug!(%error, "webhook TLS handshake failed"),
         },
-        None => http(server, socket).await,
+        None => http(server, origin, socket).await,
     }
 }
 
-async fn http(server: Arc<WebhookServer>, stream: impl AsyncRead + AsyncWrite + Unpin) {
+async fn http(server: Arc<WebhookServer>, origin: Origin, stream: impl AsyncRead + AsyncWrite + Unpin) {
     let service = service_fn(move |request| {
         let server = Arc::clone(&server);
-        async move { Ok::<_, Infallible>(respond(&server.handle(request).await)) }
+        async move { Ok::<_, Infallible>(respond(&server.handle(origin, request).await)) }
     });
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
@@ -147,13 +147,13 @@ fn respond(reply: &Reply) -> Response<Full<Bytes>> {
 }
 
 impl WebhookServer {
-    async fn handle(&self, mut request: Request<Incoming>) -> Reply {
+    async fn handle(&self, origin: Origin, mut request: Request<Incoming>) -> Reply {
         let provider = request.uri().path().strip_prefix(PREFIX).and_then(Provider::of);
         if provider == Some(Provider::Registry) {
             registry::move_token_to_header(&mut request);
         }
         let reply = match provider {
-            Some(provider) => self.hook(provider, request).await.unwrap_or_else(|refusal| refusal),
+            Some(provider) => self.hook(origin, provider, request).await.unwrap_or_else(|refusal| refusal),
             None => {
                 let message = "unknown path; use /hooks/github, /hooks/gitlab, /hooks/gitea, /hooks/bitbucket, \
                      /hooks/azure-devops or /hooks/registry";
@@ -170,7 +170,7 @@ impl WebhookServer {
     }
 
     /// `Err` is the response to a request that was rejected before verification.
-    async fn hook(&self, provider: Provider, request: Request<Incoming>) -> Result<Reply, Reply> {
+    async fn hook(&self, origin: Origin, provider: Provider, request: Request<Incoming>) -> Result<Reply, Reply> {
         if request.method() != Method::POST {
             let message = "webhooks must use POST";
             return Err(Reply::new(StatusCode::METHOD_NOT_ALLOWED, Outcome::Invalid, message));
@@ -185,7 +185,7 @@ impl WebhookServer {
         }
         // Only requests with a signature count against the rate limit, so that junk traffic does not block real
         // webhooks.
-        if !self.rate.take(Instant::now()) {
+        if !self.rate.take(origin, Instant::now()) {
             let message = "too many webhooks; try again";
             return Err(Reply::new(StatusCode::TOO_MANY_REQUESTS, Outcome::TooMany, message));
         }
