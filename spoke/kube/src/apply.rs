@@ -7,13 +7,20 @@ use serde_json::Value as Json;
 use spoke_core::object::null_fields::{self, EmptiedMaps};
 
 use crate::api::{APPLY, Api, Call, escaped};
-use crate::failure::Error;
+use crate::failure::{Error, Subject};
 
 /// Field manager for patches and for namespaces that the spoke creates.
 pub(crate) const MANAGER: &str = "drover-spoke";
 const JSON_PATCH: &str = "application/json-patch+json";
 
-pub(crate) async fn send(api: &Api, path: &str, manager: &str, manifest: &Json, dry_run: bool) -> Result<Json, Error> {
+pub(crate) async fn send(
+    api: &Api,
+    subject: &Subject,
+    path: &str,
+    manager: &str,
+    manifest: &Json,
+    dry_run: bool,
+) -> Result<Json, Error> {
     let mode = if dry_run { "&dryRun=All" } else { "" };
     let url = format!("{path}?fieldManager={}&force=true{mode}", escaped(manager));
     let mut body = Cow::Borrowed(manifest);
@@ -27,6 +34,16 @@ pub(crate) async fn send(api: &Api, path: &str, manager: &str, manifest: &Json, 
         body = Cow::Owned(rest);
     };
     let Some(maps) = EmptiedMaps::find(&body, error.null_fields()) else { return Err(error) };
+    // The patch and the apply are two writes, so a rejection must show before the first.
+    if !dry_run {
+        let checked = maps.omitted_from(&body);
+        if let Err(error) = api.call(Call::with(Method::PATCH, format!("{url}&dryRun=All"), APPLY, &checked)).await
+            && !error.denies_dry_runs(subject)
+            && error.clone().failure(subject).reason.is_final()
+        {
+            return Err(error);
+        }
+    }
     let patch_url = format!("{path}?fieldManager={MANAGER}{mode}");
     api.call(Call::with(Method::PATCH, patch_url, JSON_PATCH, &maps.json_patch())).await?;
     if dry_run {

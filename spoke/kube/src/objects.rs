@@ -110,7 +110,7 @@ impl Inner {
         let subject = subject("patch", &resource, &identity)?;
         let path = resource.path(&subject.namespace, &subject.name);
         let body = crate::service_account::with_alias(&identity.kind, manifest);
-        let applied = crate::apply::send(api, &path, manager, &body, dry_run).await;
+        let applied = crate::apply::send(api, &subject, &path, manager, &body, dry_run).await;
         let applied = applied.map_err(|error| match dry_run && error.denies_dry_runs(&subject) {
             true => Failure { reason: Reason::Webhook, ..error.failure(&subject) },
             false => self.failed(error, &subject, &resource),

@@ -30,5 +30,6 @@ mod removal;
 mod resume;
 mod safety;
 mod session;
+mod single_write;
 mod suspend;
 mod tree;

@@ -18,6 +18,7 @@ use crate::object::{kept_values, manual_fields};
 use crate::port::{FieldPath, Live};
 use crate::retry_state::{Operation, RetryState};
 use preflight::Preflight;
+pub(super) use preflight::SingleWrite;
 use readiness::Readiness;
 pub(super) use readiness::StorageClassCheck;
 use requests::Requests;

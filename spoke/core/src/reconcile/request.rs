@@ -6,6 +6,7 @@ use std::sync::Arc;
 use proto_model::{Digest, GroupKind, Identity, ObjectPolicy};
 use serde_json::Value as Json;
 
+use super::object_state::SingleWrite;
 use crate::limits;
 use crate::object::diff::ApplyReason;
 use crate::object::foreign_owner::ForeignOwner;
@@ -120,6 +121,7 @@ pub(super) struct AppliedState {
     pub(super) policy: ObjectPolicy,
     /// The status message, if the manifest has an intermediate version of its upgrade path.
     pub(super) upgrade_step: Option<String>,
+    pub(super) single_write: Option<Box<SingleWrite>>,
 }
 
 /// One object of a live diff.

@@ -61,5 +61,16 @@ fn only_a_bundle_with_preflight_is_dry_run() -> Result<()> {
         ensure!(site.get("configmap", "old", bundle)?.is_some(), "the rejected bundle {bundle} pruned an object");
         site.write(&format!("{bundle}/old.yaml"), &config_map("old", "2"))?;
     }
-    site.settle("repair both bundles")
+    site.settle("repair both bundles")?;
+    wait_requests(&site, offset, "checked", (4, 4))?;
+
+    let offset = site.cluster.audit()?.len();
+    site.write("checked/old.yaml", &INVALID.replace("name: invalid", "name: old"))?;
+    site.fleet.repo.commit("make one object invalid")?;
+    site.wait_explained("main/checked", &["valid config key", "rejected in the preflight dry-run"])?;
+    site.write("checked/old.yaml", &config_map("old", "2"))?;
+    site.settle("roll back, which writes nothing")?;
+    site.write("checked/old.yaml", &config_map("old", "3"))?;
+    site.settle("change one object")?;
+    wait_requests(&site, offset, "checked", (0, 1))
 }

@@ -40,8 +40,13 @@ fn bundle_without_preflight_is_applied_without_dry_runs() -> Result<()> {
     ensure!(explained.contains("valid config key") && !explained.contains("preflight"), "{explained}");
 
     hub.fleet.repo.write("drover.yaml", &existing(DECLARATIONS))?;
+    hub.fleet.repo.write("web/maps.yaml", &maps("3"))?;
     hub.fleet.wait_settled(&hub.commit("web/bad.yaml", &config_map("bad", "1"))?)?;
-    wait_requests(&address, 3, 5)
+    wait_requests(&address, 5, 7)?;
+
+    // A single write needs no dry-run.
+    hub.fleet.wait_settled(&hub.commit("web/bad.yaml", &config_map("bad", "2"))?)?;
+    wait_requests(&address, 5, 8)
 }
 
 /// Such a spoke cannot decode the variant, and would reject every delta that has it.

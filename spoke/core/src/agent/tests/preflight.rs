@@ -126,8 +126,9 @@ fn ignores_dry_run_result_for_superseded_manifest() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1")]);
     world.is_held = true;
-    reject(&mut world, "dry-run", Reason::Invalid);
+    reject(&mut world, "ConfigMap shop/a", Reason::Invalid);
     world.assign("main/web", in_shop(), &[config("a", "bad")]);
+    world.release_until("dry-run");
     let dry_runs = world.held.len();
     assert_eq!(dry_runs, 1);
     // The response for the old manifest arrives after the new assignment.
@@ -161,7 +162,7 @@ fn restart_and_drift_correction_skip_preflight() {
 fn corrects_drift_while_new_content_is_rejected() {
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "1")]);
-    reject(&mut world, "dry-run ConfigMap shop/b", Reason::Invalid);
+    reject(&mut world, "ConfigMap shop/b", Reason::Invalid);
     world.assign("main/web", in_shop(), &[config("a", "1"), config("b", "2")]);
     world.log();
     world.drift("a");
@@ -234,6 +235,7 @@ fn ignores_rejection_explained_by_a_crd_change() {
     world.assign("main/web", in_shop(), &[widget(2), newer.clone()]);
     assert_eq!(world.summary("main/web"), "Applied Healthy");
     // With an unchanged CRD, the rejection counts.
+    reject(&mut world, "apply Widget", Reason::Invalid);
     world.assign("main/web", in_shop(), &[widget(3), newer]);
     assert!(world.summary("main/web").contains("rejected in the preflight"), "{}", world.summary("main/web"));
 }

@@ -88,7 +88,8 @@ fn counts_repeated_corrections_and_names_the_competing_manager() {
 fn records_failure_on_the_bundle_and_the_existing_object() {
     let mut world = web();
     take_events(&mut world);
-    world.failures.insert("dry-run".into(), failure(Reason::Invalid, "invalid field"));
+    world.failures =
+        ["apply", "dry-run"].map(|verb| (verb.to_owned(), failure(Reason::Invalid, "invalid field"))).into();
     world.assign("main/web", Settings::default(), &[config("a", "2"), config("b", "1")]);
     world.advance(3_600_000);
     assert_eq!(

@@ -106,6 +106,7 @@ impl BundleReconciler<'_> {
             order: target.order,
             policy: target.policy,
             upgrade_step,
+            single_write: object.preflight.single_write.take(),
         };
         object.drift.on_apply_sent(&object.observed, reason, self.now);
         object.requests.on_apply_sent();
@@ -122,7 +123,10 @@ impl BundleReconciler<'_> {
     pub(super) fn on_apply(&mut self, identity: &Identity, applied: AppliedState, outcome: Outcome) {
         match outcome {
             Outcome::Applied(live) => self.on_apply_succeeded(identity, applied, &live),
-            other => self.on_apply_failed(identity, into_failure(other)),
+            other => match applied.single_write {
+                Some(before) => self.on_single_write_failed(identity, applied.digest, &before, into_failure(other)),
+                None => self.on_apply_failed(identity, into_failure(other)),
+            },
         }
         let Some(object) = self.bundles.object_mut(self.name, identity) else { return };
         let Some(reason) = object.drift.take_correction().filter(|_| object.requests.retry.is_none()) else { return };

@@ -81,7 +81,7 @@ impl BundleReconciler<'_> {
         let Some(bundle) = self.bundles.get_mut(self.name) else { return };
         let mut order: Vec<Identity> = objects.targets.keys().cloned().collect();
         order.sort_by_key(|identity| objects.targets.get(identity).map(|target| target.stage));
-        bundle.objects.values_mut().for_each(|object| object.target = None);
+        bundle.objects.values_mut().for_each(|object| (object.target, object.preflight.single_write) = (None, None));
         let count = bundle.objects.len();
         for (identity, target) in objects.targets {
             let object = bundle.objects.entry(identity).or_insert_with(|| {
@@ -94,11 +94,17 @@ impl BundleReconciler<'_> {
         if bundle.objects.len() > count {
             bundle.mark_unsaved(self.now);
         }
+        // A live object proves that its namespace exists, which saves a request before the first apply.
+        let namespace_exists = bundle.objects.iter().any(|(identity, object)| {
+            objects.namespace.as_ref() == Some(&identity.namespace)
+                && object.live().is_some_and(|live| live.deleting.is_none())
+        });
         bundle.plan = Plan::Ready(Box::new(DesiredState {
             order: order.clone(),
             unknown_kinds: objects.unknown,
             unscoped_objects: objects.unplaced,
             namespace: objects.namespace,
+            namespace_exists,
             own_namespaces: objects.own_namespaces,
             crds: objects.defines,
             autoscaled: objects.scales,

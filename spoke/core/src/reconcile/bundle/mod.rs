@@ -15,6 +15,7 @@ mod preflight;
 mod prune;
 mod readiness;
 mod revert;
+mod single_write;
 mod steps;
 mod update;
 mod upgrade;
@@ -177,6 +178,9 @@ impl<'a> BundleReconciler<'a> {
         begin_pass(bundle, self.now);
         bundle.problems = problems;
         hooks::complete_non_job_hooks(bundle, self.now);
+        if !bundle.has_started_writing && !inputs.skips_preflight {
+            single_write::choose(bundle);
+        }
         let (mut steps, must_prune_first) = steps::compute(bundle, &inputs);
         if bundle.is_pruning && bundle.is_current() {
             steps.extend(self.prune_steps(permit, PruneScope::All));

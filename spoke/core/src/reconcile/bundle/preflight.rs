@@ -1,7 +1,8 @@
 //! Dry-runs every changed object before the first write of new content, so that a rejection fails the bundle with nothing changed.
 //!
 //! An object is skipped if its CRD or Namespace is part of the same bundle and does not exist yet. A rejection is ignored if an earlier
-//! change in the bundle may resolve it. After the first write, only the real applies report errors.
+//! change in the bundle may resolve it. After the first write, only the real applies report errors. A change that is a
+//! [single write](super::single_write) is first tried without a dry-run.
 //!
 //! A bundle with `preflight: false` still reads its unknown objects first, because their owners decide between install and upgrade
 //! hooks. It keeps only the dry-runs that precede a deletion, so that rejected content deletes nothing.
@@ -76,6 +77,7 @@ pub(super) fn is_due(object: &ObjectState, now: u64) -> bool {
 
 fn progress(object: &ObjectState, now: u64, needs_dry_run: bool) -> Progress {
     let action = object.next_action();
+    let needs_dry_run = needs_dry_run && object.preflight.single_write.is_none();
     // A recreated object whose UID was never recorded must be read first, because other objects may depend on it.
     let is_known = object.tracked.uid.is_some() || action != SyncAction::Get;
     if object.is_applied() && is_known

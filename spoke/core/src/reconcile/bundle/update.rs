@@ -211,7 +211,11 @@ impl BundleReconciler<'_> {
             return self.add_owner_marks(live);
         }
         if let Some(failure) = kept.filter(|_| reason == ApplyReason::Content) {
-            return self.on_apply_failed(identity, failure);
+            let digest = object.desired_digest;
+            return match object.preflight.single_write.take() {
+                Some(before) => self.on_single_write_failed(identity, digest, &before, failure),
+                None => self.on_apply_failed(identity, failure),
+            };
         }
         let Some(manifest) = self.follow_upgrade_path(identity, mode, manifest, live.object.as_deref()) else { return };
         let Some(object) = self.bundles.object_mut(self.name, identity) else { return };

@@ -1,5 +1,7 @@
 //! The results of dry-runs and reads, which decide how one object is applied. A new desired state resets it.
 
+use proto_model::Digest;
+
 use crate::object::leftover_fields::Rejection;
 
 #[derive(Debug, Default)]
@@ -11,10 +13,21 @@ pub(crate) struct Preflight {
     /// Whether an autoscaler outside all bundles targets it. `None` until checked.
     pub(crate) is_autoscaled: Option<bool>,
     pub(crate) rejection: Rejection,
+    /// Set if the next apply is the whole change, and needs no dry-run.
+    pub(crate) single_write: Option<Box<SingleWrite>>,
+    /// Such an apply has failed.
+    pub(crate) is_required: bool,
+}
+
+/// What the inventory had before an apply without a dry-run.
+#[derive(Debug)]
+pub(crate) struct SingleWrite {
+    pub(crate) uid: Option<String>,
+    pub(crate) applied: Option<Digest>,
 }
 
 impl Preflight {
     pub(crate) fn on_applied(&mut self) {
-        (self.recreate, self.rejection) = (false, Rejection::default());
+        (self.recreate, self.rejection, self.single_write) = (false, Rejection::default(), None);
     }
 }
