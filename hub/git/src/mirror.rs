@@ -15,7 +15,7 @@ use hub_credentials::Credentials;
 
 use crate::error::{FetchError, explain};
 use crate::history::{Ancestry, ancestry};
-use crate::remote::{Remote, Target};
+use crate::remote::{Prepared, Remote, Target};
 use crate::source::{Fetched, Limits, Location, Reference, Request, Source};
 use crate::verify::{self, Keys};
 use crate::watchdog::PartialResult;
@@ -127,19 +127,23 @@ pub(crate) struct FetchJob<'a> {
 impl FetchJob<'_> {
     /// Updates the mirror, or replaces it if it has grown too large.
     fn fetch(&self, git: &Path, limits: &Limits) -> Result<(Fetched, Target), FetchError> {
-        let mut repository = self.open_or_create(git)?;
-        let before = head_commit(&repository);
-        let target = self.remote.resolve(&repository, &self.reference, &self.source.reference)?;
+        let opened = self.open_or_create(git)?;
+        let before = head_commit(&opened);
+        let (target, mut prepared) =
+            self.remote.resolve_for_fetch(&opened, &self.reference, &self.source.reference, HEAD)?;
+        let mut rebuilt = None;
         let (packs, bytes) = size(git);
         if packs > limits.mirror_packs_max || bytes > limits.mirror_bytes_max {
+            prepared = None;
             if let Err(error) = self.rebuild(git, &target, Shallow::DepthAtRemote(NonZeroU32::MIN)) {
                 child::warn(&format!(
                     "cannot shrink the Git mirror ({packs} packs, {bytes} bytes); retrying at the next fetch: {error}"
                 ));
             }
-            repository = self.open(git)?;
+            rebuilt = Some(self.open(git)?);
         }
-        if head_commit(&repository).is_none() || head_object(&repository) != Some(target.id) {
+        let repository = rebuilt.as_ref().unwrap_or(&opened);
+        if head_commit(repository).is_none() || head_object(repository) != Some(target.id) {
             let shallow = match self.remote.location {
                 // A local source is always fetched with full history.
                 Location::Local(_) => Shallow::NoChange,
@@ -148,7 +152,7 @@ impl FetchJob<'_> {
                 _ if repository.is_shallow().unwrap_or(true) => Shallow::DepthAtRemote(NEW_HEAD_COMMITS),
                 _ => Shallow::NoChange,
             };
-            self.receive_or_rebuild(git, &repository, &target, shallow)?;
+            self.receive_or_rebuild(git, repository, &target, prepared, shallow)?;
         }
         let commit = self.head(git)?;
         if let Some(keys) = &self.keys {
@@ -164,9 +168,14 @@ impl FetchJob<'_> {
         git: &Path,
         repository: &gix::Repository,
         target: &Target,
+        prepared: Option<Prepared<'_>>,
         shallow: Shallow,
     ) -> Result<(), FetchError> {
-        match self.remote.receive(repository, target, HEAD, shallow.clone()) {
+        let received = match prepared {
+            Some(prepared) => self.remote.receive_prepared(prepared, shallow.clone()),
+            None => self.remote.receive(repository, target, HEAD, shallow.clone()),
+        };
+        match received {
             Err(error @ FetchError::Failed { .. }) if head_object(repository).is_some() => {
                 child::warn(&format!("incremental fetch failed; retrying with an empty Git mirror: {error}"));
                 let depth = match shallow {
@@ -234,7 +243,9 @@ impl FetchJob<'_> {
             let repository = self.open(git)?;
             let found = ancestry(&repository, accepted, commit).map_err(|error| unusable(git, explain(&error)))?;
             match depth.filter(|_| found == Ancestry::Unknown && repository.is_shallow().unwrap_or(true)) {
-                Some(depth) => self.receive_or_rebuild(git, &repository, target, Shallow::DepthAtRemote(depth))?,
+                Some(depth) => {
+                    self.receive_or_rebuild(git, &repository, target, None, Shallow::DepthAtRemote(depth))?
+                }
                 None => return Ok(found != Ancestry::Unknown),
             }
         }

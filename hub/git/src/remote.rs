@@ -11,7 +11,7 @@ use gix::protocol::handshake::Ref;
 use gix::protocol::transport::Protocol;
 use gix::protocol::transport::client::blocking_io::http::options::FollowRedirects;
 use gix::protocol::transport::client::blocking_io::{Transport, connect, http};
-use gix::remote::fetch::{RefMap, Shallow, Tags};
+use gix::remote::fetch::{Prepare, RefMap, Shallow, Tags};
 use gix::remote::{Connection, Direction, ref_map};
 use gix::sec::identity::Account;
 use hub_core::source::credentials::Login;
@@ -49,6 +49,8 @@ pub(crate) struct Target {
 }
 
 type Connected<'a, 'repo> = Connection<'a, 'static, 'repo, FilteredTransport>;
+/// A connection that has listed a ref and can go on to fetch it.
+pub(crate) type Prepared<'repo> = Prepare<'static, 'repo, FilteredTransport>;
 
 impl<'a> Remote<'a> {
     pub(crate) fn new(location: &'a Location, credentials: Option<&'a Credentials>) -> Result<Self, FetchError> {
@@ -75,20 +77,38 @@ impl<'a> Remote<'a> {
         reference: &Reference,
         requested: &str,
     ) -> Result<Target, FetchError> {
+        Ok(self.resolve_for_fetch(repository, reference, requested, "refs/drover/seen/0")?.0)
+    }
+
+    /// Like [`Self::resolve`]. Also returns the connection if it would fetch exactly the target into `local`, which saves a
+    /// second login and listing.
+    pub(crate) fn resolve_for_fetch<'repo>(
+        &self,
+        repository: &'repo gix::Repository,
+        reference: &Reference,
+        requested: &str,
+        local: &str,
+    ) -> Result<(Target, Option<Prepared<'repo>>), FetchError> {
         let names = match reference {
-            Reference::Commit(id) => return Ok(Target { spec: id.to_string(), id: *id }),
+            Reference::Commit(id) => return Ok((Target { spec: id.to_string(), id: *id }, None)),
             Reference::Names(names) => names,
         };
-        let specs: Vec<String> =
-            names.iter().enumerate().map(|(n, name)| format!("+{name}:refs/drover/seen/{n}")).collect();
-        let refs = self.list(repository, &specs, true).map_err(|error| self.classify_error(&error))?;
-        for name in names {
-            let found = refs.mappings.iter().find(|m| m.remote.as_name().is_some_and(|n| n == name.as_str()));
-            if let Some(id) = found.and_then(|mapping| mapping.remote.as_id()) {
-                return Ok(Target { spec: name.clone(), id: id.to_owned() });
-            }
-        }
-        Err(self.missing(repository, requested))
+        let spec = |(n, name): (usize, &String)| match n {
+            0 => format!("+{name}:{local}"),
+            _ => format!("+{name}:refs/drover/seen/{n}"),
+        };
+        let prepared = self.prepare(repository, &names.iter().enumerate().map(spec).collect::<Vec<_>>())?;
+        let mappings = &prepared.ref_map().mappings;
+        let target = names.iter().find_map(|name| {
+            let found = mappings.iter().find(|m| m.remote.as_name().is_some_and(|n| n == name.as_str()))?;
+            Some(Target { spec: name.clone(), id: found.remote.as_id()?.to_owned() })
+        });
+        let Some(target) = target else {
+            drop(prepared);
+            return Err(self.missing(repository, requested));
+        };
+        let is_exact = mappings.len() == 1 && names.first() == Some(&target.spec);
+        Ok((target, is_exact.then_some(prepared)))
     }
 
     /// Looks up a full ref name. For a symbolic ref, the result names the ref that it points to.
@@ -149,13 +169,22 @@ impl<'a> Remote<'a> {
         local: &str,
         shallow: Shallow,
     ) -> Result<(), FetchError> {
-        let receive = || -> gix::Result<()> {
-            let remote = self.remote(repository, &[format!("+{}:{local}", target.spec)])?;
-            let prepared = self.connect(&remote)?.prepare_fetch(Discard, ref_map::Options::default())?;
-            prepared.with_shallow(shallow).receive(Discard, &gix::interrupt::IS_INTERRUPTED)?;
-            Ok(())
-        };
-        receive().map_err(|error| self.classify_error(&error))
+        self.receive_prepared(self.prepare(repository, &[format!("+{}:{local}", target.spec)])?, shallow)
+    }
+
+    pub(crate) fn receive_prepared(&self, prepared: Prepared<'_>, shallow: Shallow) -> Result<(), FetchError> {
+        let received = prepared.with_shallow(shallow).receive(Discard, &gix::interrupt::IS_INTERRUPTED);
+        received.map(drop).map_err(|error| self.classify_error(&error))
+    }
+
+    fn prepare<'repo>(
+        &self,
+        repository: &'repo gix::Repository,
+        specs: &[String],
+    ) -> Result<Prepared<'repo>, FetchError> {
+        let remote = self.remote(repository, specs).map_err(|error| self.classify_error(&error))?;
+        let connection = self.connect(&remote).map_err(|error| self.classify_error(&error))?;
+        connection.prepare_fetch(Discard, ref_map::Options::default()).map_err(|error| self.classify_error(&error))
     }
 
     fn remote<'repo>(&self, repository: &'repo gix::Repository, specs: &[String]) -> gix::Result<gix::Remote<'repo>> {
