@@ -72,6 +72,9 @@ struct Args {
     /// Number of objects in each run of `spoke`
     #[arg(long, value_delimiter = ',', default_value = "1000,10000", value_parser = clap::value_parser!(u32).range(50..=50_000))]
     objects: Vec<u32>,
+    /// Number of objects that a commit changes in each run of `push`, in a bundle of 10 or 200
+    #[arg(long, value_delimiter = ',', default_value = "10,1,200")]
+    pushed: Vec<usize>,
     /// Number of object kinds in `spoke`
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=10))]
     kinds: u8,
@@ -218,7 +221,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Commits => commits::run(args.fleet, args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,
-            Measure::Push => runtime(2)?.block_on(push::run(args.rounds))?,
+            Measure::Push => runtime(2)?.block_on(push::run(args.rounds, &args.pushed))?,
             Measure::FailingPods => runtime(2)?.block_on(spoke::failing_pods::run())?,
             Measure::ThinLink => thin_link::run()?,
             Measure::Confirmation => runtime(1)?.block_on(spoke::cut_off::traffic())?,

@@ -25,7 +25,7 @@ use watched::Watched;
 
 /// The number of real clusters, each with its own etcd and kube-apiserver.
 const CLUSTERS: usize = 4;
-/// The numbers of ConfigMaps per bundle. Each commit changes all of them.
+/// The numbers of ConfigMaps per bundle.
 const COUNTS: [usize; 2] = [10, 200];
 const SECRET: &str = "known to both";
 
@@ -42,6 +42,8 @@ struct Testbed {
 #[derive(Clone, Copy)]
 struct Bundle {
     count: usize,
+    /// The number of objects that a commit changes.
+    changed: usize,
     has_preflight: bool,
 }
 
@@ -52,17 +54,21 @@ struct Stages {
     webhook: Times,
     first_applied: Times,
     last_applied: Times,
+    /// `last_applied` less the time from the end of the push until the webhook, for which the reference does not wait.
+    without_webhook_delay: Times,
 }
 
-pub(crate) async fn run(rounds: usize) -> Result<()> {
+pub(crate) async fn run(rounds: usize, changes: &[usize]) -> Result<()> {
     ensure!(rounds > 0, "push needs at least one round");
     let site = block_in_place(Testbed::start)?;
     let kubeconfigs: Vec<_> = site.clusters.iter().map(|cluster| cluster.kubeconfig()).collect();
     let watched = Watched::start(&kubeconfigs).await?;
     let bare = bare::Bare::new(&site.gitea, &kubeconfigs).await?;
     show(&[("real clusters, commits", format!("{CLUSTERS}, {rounds}"))]);
-    for count in COUNTS {
-        let bundles = Bundle::both(count);
+    for &changed in changes {
+        let count =
+            COUNTS.into_iter().find(|count| (1..=*count).contains(&changed)).context("--pushed takes 1 to 200")?;
+        let bundles = Bundle::both(count).map(|bundle| Bundle { changed, ..bundle });
         let (mut stages, mut reference) = (<[Stages; 2]>::default(), Stages::default());
         let mut offsets = Vec::new();
         for round in 0..=rounds {
@@ -72,23 +78,24 @@ pub(crate) async fn run(rounds: usize) -> Result<()> {
                 offsets = site.audit_offsets()?;
             }
             // Alternate, so that all three see the same machine load.
-            let value = format!("round-{count}-{round}");
+            let value = format!("round-{changed}-{round}");
             for (bundle, stages) in bundles.iter().zip(&mut stages) {
                 site.measure(*bundle, &value, &watched, stages).await?;
             }
-            write(bare.repo(), &format!("of-{count}"), count, &value)?;
+            write(bare.repo(), &format!("of-{changed}"), changed, &value)?;
             bare.repo().commit(&value)?;
             let start = Instant::now();
-            bare.push_and_apply(&namespace("bare", count), count).await?;
-            reference.add_applies(start, watched.wait_for_value(&namespace("bare", count), count, &value).await?);
+            bare.push_and_apply(&namespace("bare", count), changed).await?;
+            reference.add_applies(start, watched.wait_for_value(&namespace("bare", count), changed, &value).await?);
         }
         show(&[
-            ("ConfigMaps that change", count.to_string()),
+            ("ConfigMaps that change", format!("{changed} of {count}")),
             ("bare: push, fetch, apply concurrently", reference.last_applied.to_string()),
             ("  until the first is applied", reference.first_applied.to_string()),
         ]);
         for (bundle, stages) in bundles.iter().zip(&stages) {
             let label = if bundle.has_preflight { "default" } else { "preflight: false" };
+            let net_ratio = stages.without_webhook_delay.median() / reference.last_applied.median();
             let ratio = stages.last_applied.median() / reference.last_applied.median();
             show(&[
                 (&format!("{label}: git push -> last applied"), stages.last_applied.to_string()),
@@ -97,6 +104,7 @@ pub(crate) async fn run(rounds: usize) -> Result<()> {
                 ("  until the first is applied", stages.first_applied.to_string()),
                 ("  requests per cluster and commit", site.check_requests(*bundle, &offsets, rounds)?),
                 ("  ratio of the medians", format!("{ratio:.2}")),
+                ("  the same less Gitea's webhook delay", format!("{net_ratio:.2}")),
             ]);
         }
     }
@@ -105,7 +113,7 @@ pub(crate) async fn run(rounds: usize) -> Result<()> {
 
 impl Bundle {
     fn both(count: usize) -> [Self; 2] {
-        [true, false].map(|has_preflight| Self { count, has_preflight })
+        [true, false].map(|has_preflight| Self { count, changed: count, has_preflight })
     }
 
     /// Also its folder and its namespace.
@@ -155,16 +163,21 @@ impl Testbed {
         Ok(site)
     }
 
-    /// Times a commit that changes every ConfigMap of a bundle.
+    /// Times a commit that changes ConfigMaps of a bundle.
     async fn measure(&self, bundle: Bundle, value: &str, watched: &Watched, stages: &mut Stages) -> Result<()> {
-        write(&self.fleet.repo, &bundle.name(), bundle.count, value)?;
+        write(&self.fleet.repo, &bundle.name(), bundle.changed, value)?;
         let commit = self.fleet.repo.commit(value)?;
         let start = Instant::now();
         self.push()?;
-        stages.pushed.push(start.elapsed());
-        stages.add_applies(start, watched.wait_for_value(&bundle.name(), bundle.count, value).await?);
+        let pushed = start.elapsed();
+        let applied = watched.wait_for_value(&bundle.name(), bundle.changed, value).await?;
         let webhooks = block_in_place(|| self.webhooks.wait(&commit, |_| true))?;
-        stages.webhook.push(webhooks.first().context("Gitea sent no webhook")?.at.duration_since(start));
+        let webhook = webhooks.first().context("Gitea sent no webhook")?.at.duration_since(start);
+        stages.pushed.push(pushed);
+        stages.webhook.push(webhook);
+        let delay = webhook.saturating_sub(pushed);
+        stages.without_webhook_delay.push(applied.end.duration_since(start).saturating_sub(delay));
+        stages.add_applies(start, applied);
         block_in_place(|| self.wait_finished(&commit))?;
         // The hub limits the rate of fetches, which would delay the next commit.
         tokio::time::sleep(Duration::from_millis(limits::WEBHOOK_FETCH_MILLIS_MIN)).await;
@@ -187,9 +200,9 @@ impl Testbed {
     }
 
     /// Checks that every commit since `offsets` applied each object, after a dry-run exactly if the bundle has a
-    /// preflight. Returns the average numbers of requests, as text.
+    /// preflight and several objects change. Returns the average numbers of requests, as text.
     fn check_requests(&self, bundle: Bundle, offsets: &[usize], commits: usize) -> Result<String> {
-        let (name, expected) = (bundle.name(), bundle.count * commits);
+        let (name, expected) = (bundle.name(), bundle.changed * commits);
         let mut totals = [0; 3];
         for (cluster, offset) in self.clusters.iter().zip(offsets) {
             let mut requests = cluster.audit()?.split_off(*offset);
@@ -198,7 +211,8 @@ impl Testbed {
             let dry_runs = patches.clone().filter(|request| request.uri.contains("dryRun=All")).count();
             let applies = patches.count() - dry_runs;
             ensure!(
-                applies >= expected && if bundle.has_preflight { dry_runs >= expected } else { dry_runs == 0 },
+                applies >= expected
+                    && if bundle.has_preflight && bundle.changed > 1 { dry_runs >= expected } else { dry_runs == 0 },
                 "{name} made {dry_runs} dry-runs and {applies} applies for {expected} changes"
             );
             for (total, count) in totals.iter_mut().zip([dry_runs, applies, requests.len() - dry_runs - applies]) {
