@@ -98,6 +98,7 @@ features! {
         level: 9, text: "Teams and Google Chat receivers",
         fields: ["Receiver.type=teams", "Receiver.type=googleChat"]
     }
+    LargeFleets { level: 9, text: "more than 20,000 clusters" }
     Logs { level: 9, text: "`drover logs`" }
     Freezes { level: 9, text: "freezes", fields: ["Freeze"] }
     LiveFields { level: 9, text: "`report`", fields: ["Bundle.report"] }

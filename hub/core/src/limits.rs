@@ -62,7 +62,9 @@ pub const FOLDER_GLOBS_MAX: usize = 100;
 pub const FOLDER_COMPARISONS_MAX: usize = 5_000_000;
 /// Protected kinds that one rollout policy names.
 pub const PROTECTED_KINDS_MAX: usize = 64;
-pub const CLUSTERS_MAX: usize = 20_000;
+pub const CLUSTERS_MAX: usize = 50_000;
+/// The limit below fleet level 9. Older replicas refuse further clusters, and all replicas must reach the same state.
+pub const CLUSTERS_BEFORE_UPGRADE_MAX: usize = 20_000;
 /// Defects stored per source, in addition to one per bundle; the rest are only counted.
 pub const DEFECTS_MAX: usize = 200;
 /// Defects shown per bundle; the rest are only counted. Far below the per-source limit, so that one bundle cannot hide

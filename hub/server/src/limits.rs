@@ -17,14 +17,21 @@ pub const SYNC_SEND_BUFFER_BYTES: usize = 8 * 1024;
 /// The largest value of the hub's `--keepalive`.
 pub const KEEPALIVE_SECS_MAX: u64 = 300;
 
-/// Open connections per replica; further ones are closed on accept.
-pub const CONNECTIONS_MAX: usize = 18_000;
+/// Open connections per replica. Two replicas can hold the largest fleet.
+pub const CONNECTIONS_MAX: usize = 27_000;
+/// With an open file limit that allows fewer connections, the hub warns at its start.
+pub const CONNECTIONS_EXPECTED_MIN: usize = 18_000;
+/// Connections that spokes leave for replicas, operators and handshakes; at most an eighth of all.
+pub const CONNECTIONS_RESERVED: usize = 1_000;
+/// How long a connection above the limit waits for another to close, before it is closed itself.
+pub const CONNECTION_WAIT_MILLIS_MAX: u64 = 500;
+const _: () = assert!(2 * (CONNECTIONS_MAX - CONNECTIONS_RESERVED) >= CLUSTERS_MAX);
 /// New sync streams per second and replica; further spokes are asked to retry.
 pub const ATTACHES_PER_SEC_MAX: u32 = 500;
 /// How long a stream waits for its turn under that rate. Refusing it would cost another TLS handshake.
 pub const ATTACH_WAIT_SECS_MAX: u64 = 20;
 /// Enrolments per second and replica.
-pub const ENROLMENTS_PER_SEC_MAX: u32 = 50;
+pub const ENROLMENTS_PER_SEC_MAX: u32 = 200;
 
 pub const HEADER_BYTES_MAX: u32 = 16 * 1024;
 /// Timeout for committing a spoke's recounts to the log.
@@ -141,7 +148,7 @@ pub const OPEN_FILES_RESERVED: u64 = 2_000;
 /// Unfinished TLS handshakes on the gRPC port.
 pub const TLS_HANDSHAKES_MAX: usize = 2_048;
 /// Connections to the gRPC port that have presented neither a client certificate nor a token of this hub.
-pub const ANONYMOUS_CONNECTIONS_MAX: usize = 256;
+pub const ANONYMOUS_CONNECTIONS_MAX: usize = 600;
 /// The unfinished request bodies of one such connection, together.
 pub const ANONYMOUS_BODIES_BYTES_MAX: usize = 128 * 1024;
 pub const HEALTH_MESSAGE_BYTES_MAX: usize = 1_024;
@@ -222,6 +229,8 @@ pub const RELAY_SECS_MAX: u64 = 30;
 pub const RELAY_FAILOVER_MILLIS_MAX: u64 = 1_000;
 /// Commands that one replica is forwarding to the leader at once.
 pub const RELAYED_MAX: usize = 256;
+/// Concurrent requests on a connection from a replica. Reports and reads must not queue behind forwarded commands.
+pub const REPLICA_STREAMS_MAX: u32 = 2 * RELAYED_MAX as u32;
 /// Reports in one message to the leader.
 pub const RELAYED_REPORTS_MAX: usize = 500;
 /// Delay before a report that has not appeared in the log is forwarded again.

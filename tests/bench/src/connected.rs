@@ -18,7 +18,8 @@ use crate::metrics::Scrape;
 use crate::{RunSize, folder, log, progress};
 
 /// Just below a replica's rate limit for joins.
-const JOINS_PER_SEC: u64 = limits::ENROLMENTS_PER_SEC_MAX as u64 * 24 / 25;
+/// Earlier releases, which `--hub` can name, allow 50.
+const JOINS_PER_SEC: u64 = 48;
 /// Bounds of the interval between polls. Within them it is 2 % of the time waited so far.
 const POLL_MIN: Duration = Duration::from_millis(2);
 const POLL_MAX: Duration = Duration::from_millis(250);

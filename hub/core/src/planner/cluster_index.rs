@@ -23,14 +23,15 @@ pub(super) struct ClusterIndex {
     hosts: RoaringBitmap,
     /// Clusters by the newest apply rules that their spokes support.
     by_rules: BTreeMap<u32, RoaringBitmap>,
-    /// Increases whenever any cluster's labels change.
+    /// Increases whenever any cluster's labels change. A new cluster does not count: it is in no wave until it has a
+    /// goal, and each enrollment would regroup the whole fleet.
     pub(super) labels_version: u64,
 }
 
 impl ClusterIndex {
     pub(super) fn update(&mut self, fleet: &Fleet) {
         if self.epoch != fleet.epoch {
-            *self = Self { epoch: fleet.epoch, labels_version: self.labels_version, ..Self::default() };
+            *self = Self { epoch: fleet.epoch, labels_version: self.labels_version + 1, ..Self::default() };
         }
         let before = std::mem::replace(&mut self.clusters, fleet.clusters.clone());
         for change in before.diff(&fleet.clusters) {
@@ -39,7 +40,7 @@ impl ClusterIndex {
                 DiffItem::Update { old: (_, old), new: (_, new) } => (Some(old), Some(new)),
                 DiffItem::Remove(_, old) => (Some(old), None),
             };
-            self.labels_version += u64::from(old.map(labels) != new.map(labels));
+            self.labels_version += u64::from(old.is_some() && old.map(labels) != new.map(labels));
             if let Some(old) = old {
                 self.index_cluster(old.number, None, fleet);
             }

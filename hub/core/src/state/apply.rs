@@ -468,6 +468,12 @@ impl Fleet {
             return Ok(known.clone());
         }
         name::check_cluster(name).map_err(|error| Refused::Invalid(error.to_string()))?;
+        if self.clusters.len() >= limits::CLUSTERS_BEFORE_UPGRADE_MAX && !self.supports(Feature::LargeFleets) {
+            return Err(Refused::Invalid(format!(
+                "a hub holds at most {} clusters until all its replicas are upgraded; see `drover hub status`",
+                limits::CLUSTERS_BEFORE_UPGRADE_MAX
+            )));
+        }
         if self.clusters.len() >= limits::CLUSTERS_MAX {
             return Err(Refused::Invalid(format!(
                 "a hub holds at most {} clusters; remove some with `drover cluster remove`",

@@ -24,6 +24,7 @@ mod deadlocks;
 mod goal_changes;
 mod handover;
 mod known_pitfalls;
+mod largest_fleet;
 mod metric_gates;
 mod prepull;
 mod proposal_queue;

@@ -28,6 +28,7 @@ use tonic::service::Routes;
 use tower::Service as _;
 use tracing::{debug, warn};
 
+use super::spoke_quota::{self, SpokeQuota};
 use super::trust::{Trust, outdated};
 use crate::identity::{Name, Peer};
 use crate::limits;
@@ -56,7 +57,7 @@ impl Limits {
         let Self { handshakes, anonymous, connections: wanted, .. } = Self::default();
         let available = open_files - limits::OPEN_FILES_RESERVED.min(open_files / 2);
         let connections = wanted.min(usize::try_from(available).unwrap_or(usize::MAX));
-        if connections < wanted {
+        if connections < limits::CONNECTIONS_EXPECTED_MIN {
             let needed = wanted as u64 + limits::OPEN_FILES_RESERVED;
             warn!(
                 "the open file limit of {open_files} allows only {connections} connections; for more, raise the hard \
@@ -94,13 +95,14 @@ pub struct Acceptor {
     routes: Routes,
     limits: Limits,
     anonymous: Pool,
+    spokes: SpokeQuota,
     metrics: Arc<Metrics>,
 }
 
 impl Acceptor {
     pub fn new(trust: watch::Receiver<Trust>, routes: Routes, limits: Limits, metrics: Arc<Metrics>) -> Self {
         let anonymous = Pool::new(limits.anonymous, limits.grace);
-        Self { trust, routes: routes.prepare(), limits, anonymous, metrics }
+        Self { trust, routes: routes.prepare(), limits, anonymous, spokes: SpokeQuota::of(limits.connections), metrics }
     }
 
     /// Accepts until `stop` becomes true, then drains connections for at most `limits::DRAIN_SECS_MAX`.
@@ -173,11 +175,14 @@ impl Acceptor {
             Some(Arc::new(Peer { ca_serial: trust.serial_of(leaf), ..peer }))
         });
         let is_spoke = peer.as_ref().is_some_and(|peer| matches!(peer.name, Name::Cluster(_)));
+        let place = is_spoke.then(|| self.spokes.admit(&self.metrics));
+        let is_turned_away = matches!(place, Some(None));
         let ca = trust.authority.sealed().and_then(|_| trust.authority.digest().to_string().parse().ok());
         let remote = Remote { address, peer };
         let budget = anonymous.clone().map(|slot| BodyBudget::new(slot, limits::ANONYMOUS_BODIES_BYTES_MAX));
         let budget = budget.map(|budget| (budget, self.limits.handshake));
-        let service = WithRemote { routes: self.routes.clone(), remote, ca, budget, has_request: Arc::default() };
+        let service =
+            WithRemote { routes: self.routes.clone(), remote, ca, budget, is_turned_away, has_request: Arc::default() };
         let (close, closing) = watch::channel(false);
         let cut_off = async {
             let drain = outdated(changes, leaf, is_spoke, &self.metrics).await;
@@ -223,7 +228,11 @@ async fn serve_http(
     http.timer(TokioTimer::new())
         .initial_stream_window_size(window)
         .initial_connection_window_size(window)
-        .max_concurrent_streams(limits::STREAMS_PER_CONNECTION_MAX)
+        .max_concurrent_streams(if is_replica {
+            limits::REPLICA_STREAMS_MAX
+        } else {
+            limits::STREAMS_PER_CONNECTION_MAX
+        })
         .max_header_list_size(limits::HEADER_BYTES_MAX)
         .max_send_buf_size(send_buffer)
         .keep_alive_interval(ping_interval(keepalive))
@@ -271,6 +280,7 @@ struct WithRemote {
     ca: Option<HeaderValue>,
     /// The limits on the size and duration of request bodies, if the client has no certificate.
     budget: Option<(BodyBudget, Duration)>,
+    is_turned_away: bool,
     has_request: Arc<AtomicBool>,
 }
 
@@ -280,6 +290,10 @@ impl hyper::service::Service<hyper::Request<Incoming>> for WithRemote {
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
 
     fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
+        // This does not count as a request, so the connection times out if the spoke keeps it.
+        if self.is_turned_away {
+            return Box::pin(std::future::ready(Ok(spoke_quota::refusal().into_http())));
+        }
         self.has_request.store(true, Ordering::Relaxed);
         let mut request = match &self.budget {
             Some((budget, timeout)) => {
@@ -318,8 +332,8 @@ mod tests {
             (connections, handshakes, anonymous)
         };
         assert_eq!(of(1_024), (512, 128, 128));
-        assert_eq!(of(4_096), (2_096, 524, 256));
-        assert_eq!([of(20_000), of(u64::MAX)], [(18_000, 2_048, 256); 2]);
+        assert_eq!(of(4_096), (2_096, 524, 524));
+        assert_eq!([of(20_000), of(u64::MAX)], [(18_000, 2_048, 600), (27_000, 2_048, 600)]);
     }
 
     #[test]

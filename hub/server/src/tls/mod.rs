@@ -2,6 +2,7 @@
 
 mod acceptor;
 mod certificate;
+mod spoke_quota;
 mod trust;
 
 pub use acceptor::{Acceptor, Limits, Remote};
