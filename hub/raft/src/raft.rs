@@ -136,11 +136,11 @@ impl<M: Machine> Raft<M> {
         self.inner.voter.id
     }
 
-    /// Writes an entry of at most [`limits::ENTRY_BYTES_MAX`] and waits until it is durable and applied. The entry may
+    /// Writes an entry of at most [`limits::LARGE_ENTRY_BYTES_MAX`] and waits until it is durable and applied. The entry may
     /// still take effect if the future is dropped.
     pub async fn propose(&self, entry: Vec<u8>) -> Result<Proposed, ProposeError> {
-        if entry.len() > limits::ENTRY_BYTES_MAX {
-            return Err(ProposeError::TooLarge { bytes: entry.len(), max: limits::ENTRY_BYTES_MAX });
+        if entry.len() > limits::LARGE_ENTRY_BYTES_MAX {
+            return Err(ProposeError::TooLarge { bytes: entry.len(), max: limits::LARGE_ENTRY_BYTES_MAX });
         }
         let permit = self.inner.proposals.acquire().await;
         let _permit = permit.map_err(|_| ProposeError::Stopped { reason: SHUT_DOWN.to_owned() })?;

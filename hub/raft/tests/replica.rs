@@ -223,7 +223,7 @@ async fn an_oversized_entry_is_rejected_without_writing() {
     let (_keep, dir) = bootstrapped();
     let raft = open(&dir).await;
     let before = raft.applied().borrow().index;
-    let refused = raft.propose(vec![0; limits::ENTRY_BYTES_MAX + 1]).await.unwrap_err();
+    let refused = raft.propose(vec![0; limits::LARGE_ENTRY_BYTES_MAX + 1]).await.unwrap_err();
     assert!(matches!(refused, ProposeError::TooLarge { .. }), "{refused}");
     assert_eq!(propose(&raft, 1).await, before + 1);
 }

@@ -99,6 +99,8 @@ pub const BUNDLE_NAME_BYTES_MAX: usize = 63;
 pub const CLUSTER_NAME_BYTES_MAX: usize = 63;
 
 pub const ENTRY_BYTES_MAX: usize = 64 * 1024;
+/// An entry that cannot be split: the deletion guard's holds in a large fleet. Replicas of every release accept it.
+pub const LARGE_ENTRY_BYTES_MAX: usize = 1024 * 1024;
 /// Size of the entries sent to a follower at once; heartbeats queue behind them.
 pub const APPEND_BYTES_MAX: usize = 128 * 1024;
 /// Largest body in the body store.

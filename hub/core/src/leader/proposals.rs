@@ -7,6 +7,7 @@
 //! from.
 
 pub(crate) mod clock;
+mod entry_size;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, SessionId, stored_text};
 use crate::leader::deadlocks::DeadlockBreaker;
 use crate::leader::freezes;
 use crate::leader::proposals::clock::Clock;
+use crate::leader::proposals::entry_size::{encoded_bytes, moves_bytes, shrink};
 use crate::leader::suspension_expiry::SuspensionTimers;
 
 #[derive(Debug, Default)]
@@ -451,43 +453,6 @@ fn failure_messages(
 
 /// An upper bound for the encoded size of one observation.
 const OBSERVATION_BYTES: usize = 64;
-
-fn encoded_bytes(command: &Command) -> usize {
-    let mut bytes = Vec::new();
-    // Serializing plain data to memory cannot fail.
-    let _ = ciborium::into_writer(command, &mut bytes);
-    bytes.len()
-}
-
-fn moves_bytes(moves: &BundleMoves) -> usize {
-    encoded_bytes(&Command::Move(moves.clone()))
-}
-
-/// Drops the same clusters from every bundle of a group until it fits into an entry. The next plan produces the dropped
-/// moves again.
-fn shrink(mut group: Vec<BundleMoves>) -> Vec<BundleMoves> {
-    loop {
-        let all = group.iter().fold(roaring::RoaringBitmap::new(), |all, one| all | &one.clusters.0);
-        let fits = group.iter().map(moves_bytes).sum::<usize>() + 512 <= limits::ENTRY_BYTES_MAX;
-        if all.is_empty() || fits {
-            return group;
-        }
-        let half = all.len() / 2;
-        let keep: roaring::RoaringBitmap = all.iter().take(usize::try_from(half).unwrap_or_default()).collect();
-        for moves in &mut group {
-            moves.permits.retain(|(cluster, ..)| keep.contains(*cluster));
-            moves.clusters.0 &= &keep;
-            moves.keeps_objects.0 &= &keep;
-            moves.transfers.0 &= &keep;
-            moves.new_owners.values_mut().for_each(|clusters| clusters.0 &= &keep);
-            moves.new_owners.retain(|_, clusters| !clusters.is_empty());
-            moves.orphans.0 &= &keep;
-            // Their permits were dropped above.
-            moves.fallbacks.clear();
-            moves.messages.clear();
-        }
-    }
-}
 
 /// Whether a report would change `Fleet`. A replica keeps forwarding it to the leader until this is false.
 #[must_use]
