@@ -267,6 +267,16 @@ pub const KUSTOMIZE_CHARTS_MAX: usize = 64;
 
 pub const REPLICAS_MAX: usize = 9;
 
+/// Spokes move to a replica that lacks more than this percentage of an even share, and more than this many.
+pub const REBALANCE_SLACK_PERCENT: u64 = 10;
+pub const REBALANCE_SLACK_SPOKES_MIN: u64 = 5;
+/// A replica redirects this percentage of its spokes at once, which is too few to impair the hub.
+pub const REBALANCE_BATCH_PERCENT: u64 = 1;
+pub const REBALANCE_BATCH_SPOKES_MAX: u64 = 200;
+/// Redirects pause for the end of each period, so that an alert on offline clusters never holds for longer.
+pub const REBALANCE_PERIOD_SECS: u64 = 600;
+pub const REBALANCE_PAUSE_SECS: u64 = 180;
+
 /// Recipients that `drover secret rekey` puts in one file. Each adds about 450 bytes to every Secret from that file.
 pub const RECIPIENTS_PER_FILE_MAX: usize = 1_000;
 

@@ -235,6 +235,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let mut tasks = vec![tokio::spawn(renewal), tokio::spawn(Arc::clone(&hub.indexer).run(stopped.clone()))];
     tasks.extend(hub.spawn_tasks(&services, &dir));
     tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
+    tasks.push(tokio::spawn(Arc::clone(&services.spokes).rebalance(args.rebalance_after)));
     tasks.push(tokio::spawn(hub.history_sync().run()));
     tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
     tasks.push(tokio::spawn(hub.prepuller(&services).run()));

@@ -201,6 +201,9 @@ pub struct Run {
     /// The longest time that an idle connection goes without a ping. Keep it below a load balancer's idle timeout.
     #[arg(long, value_name = "DURATION", default_value = "25s", value_parser = keepalive)]
     pub keepalive: Duration,
+    /// How long all replicas must have been up before spokes are spread evenly over them again, or `never`.
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = rebalance_after)]
+    pub rebalance_after: Duration,
     /// Address on which to serve /metrics, /healthz and /readyz over plain HTTP [default: disabled].
     #[arg(long, value_name = "ADDR")]
     pub metrics: Option<SocketAddr>,
@@ -244,6 +247,11 @@ fn poll(text: &str) -> Result<Duration, String> {
     interval
         .map(|interval| Duration::from_secs(interval.secs))
         .ok_or_else(|| format!("expected a duration from {min}s to {max}s, such as `5m`"))
+}
+
+fn rebalance_after(text: &str) -> Result<Duration, String> {
+    let secs = if text == "never" { Some(u64::MAX) } else { proto_model::time::parse_duration(text).ok() };
+    secs.map(Duration::from_secs).ok_or_else(|| "expected a duration such as `5m`, or `never`".to_owned())
 }
 
 fn keepalive(text: &str) -> Result<Duration, String> {

@@ -2,6 +2,7 @@
 
 pub mod admission;
 pub mod field_requests;
+pub mod rebalance;
 pub mod resync;
 pub mod session;
 mod target;

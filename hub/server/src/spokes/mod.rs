@@ -13,6 +13,7 @@ mod outgoing;
 mod prepull;
 mod profile;
 mod query_queue;
+mod rebalance;
 mod registry;
 mod resync;
 mod stream;

@@ -72,6 +72,12 @@ impl QueryQueue {
         }
     }
 
+    /// Whether nobody waits for an answer.
+    pub(super) fn is_idle(&self) -> bool {
+        let State { in_flight, waiting, .. } = &*self.0.lock();
+        !in_flight.iter().map(|(_, _, request)| request).chain(waiting).any(Request::is_wanted)
+    }
+
     /// Fails all pending queries by dropping their senders.
     pub(super) fn close(&self) {
         *self.0.lock() = State::default();

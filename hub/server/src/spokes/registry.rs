@@ -4,7 +4,7 @@
 //! connected exactly while it has a stream. The status store never calls the registry.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use hub_core::state::SessionId;
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use proto_model::query::Capabilities;
 use tokio::sync::Notify;
 
 use super::query_queue::QueryQueue;
+use crate::rate_limit::random_below;
 use crate::runtime::unix_millis;
 use crate::status::StatusStore;
 
@@ -22,10 +23,19 @@ pub(crate) struct StreamHandle {
     session: SessionId,
     /// Makes the stream reread Fleet and its query queue.
     pub(crate) changed: Notify,
-    /// Ends the stream, because a newer one replaced it.
+    /// Ends the stream, because a newer one replaced it or `destination` is set.
     pub(super) displaced: Notify,
+    /// The addresses of the replica that the spoke should move to.
+    pub(super) destination: OnceLock<Vec<String>>,
     pub(super) capabilities: Capabilities,
     pub(super) queries: QueryQueue,
+}
+
+impl StreamHandle {
+    pub(super) fn redirect(&self, addresses: Vec<String>) {
+        self.destination.get_or_init(|| addresses);
+        self.displaced.notify_one();
+    }
 }
 
 pub(crate) struct SpokeRegistry {
@@ -56,6 +66,7 @@ impl SpokeRegistry {
             session,
             changed: Notify::new(),
             displaced: Notify::new(),
+            destination: OnceLock::new(),
             capabilities: hello.queries.clone(),
             queries: QueryQueue::default(),
         });
@@ -89,6 +100,14 @@ impl SpokeRegistry {
 
     pub(crate) fn stream(&self, cluster: &str) -> Option<Arc<StreamHandle>> {
         self.spokes.lock().get(cluster)?.stream.clone()
+    }
+
+    /// Up to `count` open streams, from a random one on.
+    pub(super) fn sample(&self, count: usize) -> Vec<(String, Arc<StreamHandle>)> {
+        let spokes = self.spokes.lock();
+        let first = random_below(spokes.len() as u64) as usize;
+        let all = spokes.iter().skip(first).chain(spokes.iter().take(first));
+        all.filter_map(|(name, spoke)| spoke.stream.clone().map(|stream| (name.clone(), stream))).take(count).collect()
     }
 
     pub(super) fn wake(&self, cluster: &str) {

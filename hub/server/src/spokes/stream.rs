@@ -44,6 +44,8 @@ pub(super) enum End {
     ProtocolError(String),
     /// The spoke should use another replica: this one is stopping, has no leader or is behind the spoke.
     Redirect,
+    /// The spoke should use the replica with these addresses, which has fewer spokes.
+    Rebalance(Vec<String>),
 }
 
 pub(super) fn refused(reason: Refusal) -> HubMessage {
@@ -96,6 +98,7 @@ pub(super) async fn serve(
             warn!(cluster, reason, "closed a spoke's stream after a protocol error");
             Err(Status::invalid_argument(reason))
         }
+        End::Rebalance(addresses) => Ok(to_spoke::encode_move(addresses).unwrap_or_default()),
         End::Redirect => {
             debug!(cluster, "redirected a spoke to another replica");
             let mut others = server.replicas.other_addresses();
@@ -570,7 +573,9 @@ async fn interrupted(server: &SpokeServer, peer: &Peer, stream: &StreamHandle) -
     let mut stop = server.stop.clone();
     let validity = peer.not_after.duration_since(SystemTime::now()).unwrap_or_default();
     tokio::select! {
-        () = stream.displaced.notified() => End::Refused(Refusal::Displaced),
+        () = stream.displaced.notified() => {
+            stream.destination.get().cloned().map_or(End::Refused(Refusal::Displaced), End::Rebalance)
+        }
         () = stopping(&mut stop) => End::Redirect,
         () = server.replicas.clone().isolated() => End::Redirect,
         () = tokio::time::sleep(validity) => End::Refused(Refusal::Retry),

@@ -77,6 +77,7 @@ impl World {
         let run = Run {
             timeouts: hub_server::args::Timeouts::default(),
             keepalive: Duration::from_secs(25),
+            rebalance_after: Duration::from_secs(60),
             dir: self.hub_dir().root().to_path_buf(),
             listen: "127.0.0.1:0".parse().unwrap(),
             source: Some(self.repo().to_string_lossy().into_owned()),
