@@ -24,7 +24,7 @@ pub const CONNECTIONS_EXPECTED_MIN: usize = 18_000;
 /// Connections that spokes leave for replicas, operators and handshakes; at most an eighth of all.
 pub const CONNECTIONS_RESERVED: usize = 1_000;
 /// How long a connection above the limit waits for another to close, before it is closed itself.
-pub const CONNECTION_WAIT_MILLIS_MAX: u64 = 500;
+pub const CONNECTION_WAIT_MILLIS_MAX: u64 = 50;
 const _: () = assert!(2 * (CONNECTIONS_MAX - CONNECTIONS_RESERVED) >= CLUSTERS_MAX);
 /// New sync streams per second and replica; further spokes are asked to retry.
 pub const ATTACHES_PER_SEC_MAX: u32 = 500;

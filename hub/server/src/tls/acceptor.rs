@@ -119,7 +119,8 @@ impl Acceptor {
             };
             let (socket, address, handshake) = accepted;
             while tasks.try_join_next().is_some() {}
-            if tasks.len() >= this.limits.connections && !handshake.displace_another() {
+            if tasks.len() >= this.limits.connections && !handshake.displace_another() && !one_closes(&mut tasks).await
+            {
                 // Dropping the socket closes it; the client retries later or at another replica.
                 this.metrics.connections_refused.inc();
                 continue;
@@ -201,6 +202,12 @@ impl Acceptor {
         }
         self.metrics.connections.dec();
     }
+}
+
+/// Spokes that are being turned away can fill the reserve for a moment, and the next client may be a replica.
+async fn one_closes(connections: &mut JoinSet<()>) -> bool {
+    let wait = Duration::from_millis(limits::CONNECTION_WAIT_MILLIS_MAX);
+    tokio::time::timeout(wait, connections.join_next()).await.is_ok()
 }
 
 async fn evicted(slot: Option<Slot>) {

@@ -15,28 +15,30 @@ use tests_tools::process::{self, Process};
 const SECRET: &str = "0123456789abcdef0123456789abcdef\n";
 
 /// Each replica has its own loopback address, so no other test can take its ports.
-struct Replicas {
+pub(crate) struct Replicas {
+    /// Without one, replica 1 stands in for it.
+    pub(crate) load_balancer: Option<String>,
     ports: [u16; 2],
     repo: Repo,
     dir: tempfile::TempDir,
 }
 
 impl Replicas {
-    fn new() -> Result<Self> {
+    pub(crate) fn new() -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let repo = Repo::new(dir.path().join("source"))?;
         repo.write("rollout.drover.yaml", fleet::AT_ONCE)?;
         repo.commit("first")?;
         fs::write(dir.path().join("secret"), SECRET)?;
         let port = free_port()?;
-        Ok(Self { ports: [port, port ^ 1], repo, dir })
+        Ok(Self { load_balancer: None, ports: [port, port ^ 1], repo, dir })
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    fn address(&self, index: usize, port: usize) -> String {
+    pub(crate) fn address(&self, index: usize, port: usize) -> String {
         let [_, _, high, low] = std::process::id().to_be_bytes();
         format!("127.{}.{low}.{}:{}", high | 1, index + 1, self.ports[port])
     }
@@ -48,35 +50,34 @@ impl Replicas {
         Ok(command)
     }
 
-    fn bootstrap(&self, index: usize, secret: &str) -> Result<Command> {
+    pub(crate) fn bootstrap(&self, index: usize, secret: &str) -> Result<Command> {
         let mut command = self.command("bootstrap", index)?;
         command.args(["--peers", &[0, 1, 2].map(|peer| self.address(peer, 1)).join(",")]);
         command.args(["--index", &index.to_string(), "--listen", &self.address(index, 1), "--secret-file", secret]);
-        // Replica 1 stands in for a load balancer.
-        command.args(["--advertise", &self.address(1, 0)]);
+        command.args(["--advertise", &self.load_balancer.clone().unwrap_or_else(|| self.address(1, 0))]);
         Ok(command)
     }
 
-    fn start(&self, name: &str, command: Command) -> Result<Process> {
+    pub(crate) fn start(&self, name: &str, command: Command) -> Result<Process> {
         Process::start(name, command, &self.path(&format!("{name}.log")))
     }
 
     fn run(&self, index: usize) -> Result<Process> {
         let mut command = self.command("run", index)?;
         command.args(["--listen", &self.address(index, 0), "--bootstrap-listen", &self.address(index, 1)]);
-        command.args(["--bootstrap-secret-file=secret", "--source"]).arg(self.repo.dir());
+        command.args(["--bootstrap-secret-file=secret", "--rebalance-after=1s", "--source"]).arg(self.repo.dir());
         self.start(&format!("hub-{index}"), command)
     }
 
     /// Starts the replica once its bootstrap has succeeded.
-    fn run_after(&self, index: usize, mut bootstrap: Process) -> Result<Process> {
+    pub(crate) fn run_after(&self, index: usize, mut bootstrap: Process) -> Result<Process> {
         let waited = wait_for("the bootstrap to end", || Ok(bootstrap.exit_status()?.is_some()));
         let log = fs::read_to_string(bootstrap.log())?;
         ensure!(waited.is_ok() && bootstrap.exit_status()?.is_some_and(|status| status.success()), "{log}");
         self.run(index)
     }
 
-    fn cli(&self, arguments: &[&str]) -> Result<String> {
+    pub(crate) fn cli(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(fleet::program("drover")?);
         command.current_dir(self.dir.path()).env("XDG_CACHE_HOME", self.path("cache"));
         command.arg("--context=context.json").args(arguments);
@@ -88,7 +89,7 @@ impl Replicas {
     }
 
     /// Waits for three reachable voters at their peer addresses, and returns their ids.
-    fn voters(&self) -> Result<BTreeSet<String>> {
+    pub(crate) fn voters(&self) -> Result<BTreeSet<String>> {
         let expected: BTreeSet<String> = (0..3).map(|index| self.address(index, 0)).collect();
         let mut last = Ok(Json::Null);
         let field = |status: &Json, name: &str| -> BTreeSet<String> {

@@ -74,6 +74,7 @@ mod slow_spoke;
 mod sops_files;
 mod sops_user;
 mod sources;
+mod spoke_balance;
 mod spoke_monitoring;
 mod stages;
 mod status_api;
