@@ -89,6 +89,8 @@ struct Args {
     #[command(flatten)]
     soak: soak::Size,
     #[command(flatten)]
+    scale: soak::largest::Size,
+    #[command(flatten)]
     fleet: commits::FleetSize,
     #[command(subcommand)]
     part: Option<ChildRole>,
@@ -140,6 +142,8 @@ enum Measure {
     Ansible,
     /// Ten minutes of commits to 10,000 clusters on three replicas, with a leader kill, a reconnect storm and stalled spokes
     Soak,
+    /// CPU and memory per cluster of three replicas with 50,000 clients, against 10,000; then commits and a leader kill
+    Scale,
 }
 
 /// Subcommands that this program uses to start its child processes.
@@ -232,6 +236,7 @@ fn measure(args: &Args) -> Result<()> {
             }
             Measure::Logs => runtime(1)?.block_on(followed_logs::run(args.rounds))?,
             Measure::Ansible => ansible::run(args.rounds, Duration::from_secs(args.idle_secs))?,
+            Measure::Scale => soak::largest::run(&args.scale)?,
             Measure::Soak => soak::run(args.soak, shape)?,
             Measure::Spoke => {
                 for objects in &args.objects {

@@ -6,9 +6,12 @@
 
 mod content;
 mod faults;
+pub(crate) mod largest;
+mod loaded_hub;
 mod memory;
 mod operator;
 mod replicas;
+mod sizing;
 mod slow_spokes;
 mod testbed;
 

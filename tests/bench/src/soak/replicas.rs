@@ -1,6 +1,6 @@
 //! The soak's three replicas, observed through their metrics, logs and API.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -31,9 +31,9 @@ pub(super) struct ReplicaSet {
 }
 
 impl ReplicaSet {
-    pub(super) fn start(files: &[(String, String)], timeout: Duration) -> Result<Self> {
+    pub(super) fn start(files: &[(String, String)], args: &[&str], timeout: Duration) -> Result<Self> {
         let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
-        let processes = Replicas::start_with(NUMBERS.len(), &files, &log::ARGS)?;
+        let processes = Replicas::start_with(NUMBERS.len(), &files, &[&log::ARGS[..], args].concat())?;
         let context = serde_json::from_slice(&std::fs::read(processes.fleet.context())?)?;
         let (addresses, formed) = (Default::default(), SystemTime::now());
         let mut hub = Self { processes, context, timeout, addresses, formed, kills: 0 };
@@ -156,6 +156,16 @@ impl ReplicaSet {
                 request.page_token = page.next_page_token;
             }
         })
+    }
+
+    /// How often each warning and error was logged.
+    pub(super) fn warnings(&self) -> BTreeMap<String, usize> {
+        let (logs, mut counts) = (self.processes.logs(), BTreeMap::new());
+        for line in ["\"WARN\"", "\"ERROR\""].into_iter().flat_map(|level| log::containing(&logs, level)) {
+            let message = line["fields"]["message"].as_str().unwrap_or_default();
+            *counts.entry(message.chars().take(100).collect()).or_default() += 1;
+        }
+        counts
     }
 
     pub(super) fn hello_timeouts(&self) -> usize {

@@ -40,7 +40,7 @@ impl Testbed {
         let ((temp_dir, dir), runtime) = (folder()?, crate::runtime(1)?);
         let (clusters, slow) = (shape.spokes, shape.spokes.div_ceil(100));
         show(&[("replicas, clusters, slow spokes among them", format!("{}, {clusters}, {slow}", NUMBERS.len()))]);
-        let (hub, mut memory) = (ReplicaSet::start(&content::files(), shape.timeout())?, MemorySamples::default());
+        let (hub, mut memory) = (ReplicaSet::start(&content::files(), &[], shape.timeout())?, MemorySamples::default());
         let (fleet, start) = (&hub.processes.fleet, Instant::now());
         let head = fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
         hub.retry("the first commit is published", || progress::check_assigned(&hub.context, hub.address(1), &head))?;
