@@ -500,7 +500,10 @@ pub fn wait_reason(rollout: &Rollout, inputs: &RolloutInputs<'_>, cluster: u32) 
         return Some(WaitReason::Impaired);
     }
     if !is_current && !rollout.has_passed(group) {
-        let are_healthy = evaluator.in_flight(&rollout.members.0) == 0 && rollout.gate_without_data().is_none();
+        let is_in_flight = |other: &u32| {
+            rollout.members.contains(*other) && !rollout.failed.contains(*other) && !rollout.skipped.contains(*other)
+        };
+        let are_healthy = !rollout.unhealthy.keys().any(is_in_flight) && rollout.gate_without_data().is_none();
         let soaks_until_millis =
             evaluator.soaks_until(&rollout.members.0).filter(|at| are_healthy && *at > inputs.now_millis);
         let awaits_approval = rollout.current.as_ref().is_some_and(|at| rollout.needs_approval(at));

@@ -297,13 +297,12 @@ impl Fleet {
         self.read_part(part, staying, &mut bundle.goal)?;
         if let Some(release) = bundle.releases.back_mut() {
             release.variants.extend(part.pairs.iter().map(|pair| pair.variant));
+            // The same release can be published again for a different set of clusters.
+            let listed: RoaringBitmap = part.clusters.iter().map(|(cluster, _)| *cluster).collect();
+            release.clusters.values_mut().for_each(|clusters| clusters.0 -= &listed);
             for (cluster, index) in &part.clusters {
                 let pair = usize::try_from(*index).ok().and_then(|index| part.pairs.get(index));
                 let variant = pair.map(|pair| pair.variant).unwrap_or_default();
-                // The same release can be published again for a different set of clusters.
-                for clusters in release.clusters.values_mut() {
-                    clusters.0.remove(*cluster);
-                }
                 release.clusters.entry(variant).or_default().0.insert(*cluster);
             }
         }

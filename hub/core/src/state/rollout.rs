@@ -326,7 +326,8 @@ impl Rollout {
     /// The number of clusters that occupy a concurrency slot: updated, not healthy yet, and neither failed nor skipped.
     #[must_use]
     pub fn in_flight(&self) -> u64 {
-        let counts = |cluster: &&u32| !self.failed.contains(**cluster) && !self.skipped.contains(**cluster);
-        self.unhealthy.keys().filter(counts).count() as u64
+        // The status asks once per waiting cluster, so visit only the few exceptions.
+        let exempt = (&self.failed.0 | &self.skipped.0).into_iter();
+        (self.unhealthy.len() - exempt.filter(|cluster| self.unhealthy.contains_key(cluster)).count()) as u64
     }
 }
