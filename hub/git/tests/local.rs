@@ -59,6 +59,8 @@ async fn every_kind_of_ref_and_repository() {
     let second = repo.commit("a.yaml", "two");
     repo.git(&["update-ref", "refs/other/x", &first]);
     repo.git(&["branch", "topic/x", &first]);
+    repo.git(&["branch", "both", &first]);
+    repo.git(&["tag", "both"]);
     let bare = tempfile::tempdir().unwrap();
     git(bare.path(), &["clone", "-q", "--mirror", repo.path().to_str().unwrap(), "b.git"]);
     let bare = bare.path().join("b.git");
@@ -74,6 +76,7 @@ async fn every_kind_of_ref_and_repository() {
             ("HEAD", &second),
             ("refs/heads/main", &second),
             ("topic/x", &first),
+            ("both", &first),
             ("v1", &first),
             ("light", &first),
             ("refs/other/x", &first),

@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -121,6 +121,38 @@ async fn new_handshake_evicts_an_idle_one() {
     assert!(is_served(&mut late.expect("a handshake slot is freed").unwrap()).await);
     is_closed(silent.remove(0)).await;
     assert_eq!(server.metrics.handshakes_failed.get(), 1);
+}
+
+async fn socket_of_another_site(address: SocketAddr) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+    socket.connect(address).await.unwrap()
+}
+
+/// No timer expires during the test, so a client that had to wait would never be served.
+#[tokio::test]
+async fn site_that_fills_the_port_does_not_delay_another() {
+    let never = 10 * TIMEOUT;
+    // The site reaches the limit of the queue in the first round, and that of all connections in the second.
+    for connections in [1_000, 50] {
+        let limits =
+            Limits { handshake: never, grace: never, handshakes: 8, anonymous: 8, connections, ..Limits::default() };
+        let server = server(limits).await;
+        let connector = client(&server.authority, None);
+        let (mut anonymous, mut silent) = (Vec::new(), Vec::new());
+        for _ in 0..limits.anonymous {
+            let socket = socket_of_another_site(server.address).await;
+            let mut stream = connector.connect(ServerName::try_from("drover-hub").unwrap(), socket).await.unwrap();
+            assert!(is_served(&mut stream).await, "a site that is alone has the whole pool");
+            anonymous.push(stream);
+        }
+        for _ in 0..150 {
+            silent.push(socket_of_another_site(server.address).await);
+        }
+        is_closed(silent.pop().unwrap()).await;
+        let quiet = timeout(TIMEOUT, connect(&connector, server.address)).await.expect("the handshake does not wait");
+        assert!(is_served(&mut quiet.unwrap()).await, "{connections} connections");
+    }
 }
 
 #[tokio::test]

@@ -13,6 +13,7 @@ mod certificates;
 mod chart_updates;
 mod checkout;
 mod cli_reference;
+mod client_addresses;
 mod cluster_facts;
 mod console;
 mod console_scopes;
