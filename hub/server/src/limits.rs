@@ -26,6 +26,8 @@ pub const CONNECTIONS_RESERVED: usize = 1_000;
 /// How long a connection above the limit waits for another to close, before it is closed itself.
 pub const CONNECTION_WAIT_MILLIS_MAX: u64 = 50;
 const _: () = assert!(2 * (CONNECTIONS_MAX - CONNECTIONS_RESERVED) >= CLUSTERS_MAX);
+/// Connections of one spoke to a replica. It needs one, but those that a broken link left behind count until a ping fails.
+pub const CONNECTIONS_PER_SPOKE_MAX: u8 = 32;
 /// New sync streams per second and replica; further spokes are asked to retry.
 pub const ATTACHES_PER_SEC_MAX: u32 = 500;
 /// How long a stream waits for its turn under that rate. Refusing it would cost another TLS handshake.

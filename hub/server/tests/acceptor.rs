@@ -47,6 +47,10 @@ async fn server(limits: Limits) -> Server {
 }
 
 fn client(trusted: &Authority, signer: Option<&Authority>) -> TlsConnector {
+    client_named(trusted, signer, &Name::Operator { role: Role::Admin, name: "ann".into() })
+}
+
+fn client_named(trusted: &Authority, signer: Option<&Authority>, name: &Name) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     for root in trusted.roots() {
         roots.add(root.clone()).unwrap();
@@ -59,8 +63,7 @@ fn client(trusted: &Authority, signer: Option<&Authority>) -> TlsConnector {
     let mut config = match signer {
         None => builder.with_no_client_auth(),
         Some(signer) => {
-            let name = Name::Operator { role: Role::Admin, name: "ann".into() };
-            let (certificate, key) = signer.issue(&name, SystemTime::now()).unwrap();
+            let (certificate, key) = signer.issue(name, SystemTime::now()).unwrap();
             let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
             builder.with_client_auth_cert(chain, key).unwrap()
@@ -153,6 +156,27 @@ async fn site_that_fills_the_port_does_not_delay_another() {
         let quiet = timeout(TIMEOUT, connect(&connector, server.address)).await.expect("the handshake does not wait");
         assert!(is_served(&mut quiet.unwrap()).await, "{connections} connections");
     }
+}
+
+#[tokio::test]
+async fn one_spoke_has_a_limited_number_of_connections() {
+    let server = server(Limits { handshake: 10 * TIMEOUT, ..Limits::default() }).await;
+    let [noisy, successor] =
+        [(); 2].map(|()| client_named(&server.authority, Some(&server.authority), &Name::Cluster("a".into())));
+    let open = async |connector: &TlsConnector| {
+        let mut stream = connect(connector, server.address).await.ok()?;
+        is_served(&mut stream).await.then_some(stream)
+    };
+    let mut streams = Vec::new();
+    for _ in 0..hub_server::limits::CONNECTIONS_PER_SPOKE_MAX {
+        streams.push(open(&noisy).await.unwrap());
+    }
+    assert!(open(&noisy).await.is_none());
+    assert!(open(&successor).await.is_some());
+    streams.pop();
+    timeout(TIMEOUT, async { while open(&noisy).await.is_none() {} })
+        .await
+        .expect("a closed connection stops counting");
 }
 
 #[tokio::test]

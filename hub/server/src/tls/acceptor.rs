@@ -28,6 +28,7 @@ use tonic::service::Routes;
 use tower::Service as _;
 use tracing::{debug, warn};
 
+use super::spoke_connections::SpokeConnections;
 use super::spoke_quota::{self, SpokeQuota};
 use super::trust::{Trust, outdated};
 use crate::identity::{Name, Peer};
@@ -95,6 +96,7 @@ pub struct Acceptor {
     routes: Routes,
     limits: Limits,
     anonymous: Pool,
+    per_spoke: SpokeConnections,
     spokes: SpokeQuota,
     metrics: Arc<Metrics>,
 }
@@ -102,7 +104,15 @@ pub struct Acceptor {
 impl Acceptor {
     pub fn new(trust: watch::Receiver<Trust>, routes: Routes, limits: Limits, metrics: Arc<Metrics>) -> Self {
         let anonymous = Pool::new(limits.anonymous, limits.grace);
-        Self { trust, routes: routes.prepare(), limits, anonymous, spokes: SpokeQuota::of(limits.connections), metrics }
+        Self {
+            trust,
+            routes: routes.prepare(),
+            limits,
+            anonymous,
+            per_spoke: SpokeConnections::default(),
+            spokes: SpokeQuota::of(limits.connections),
+            metrics,
+        }
     }
 
     /// Accepts until `stop` becomes true, then drains connections for at most `limits::DRAIN_SECS_MAX`.
@@ -169,13 +179,19 @@ impl Acceptor {
                 return;
             }
         };
-        self.metrics.connections.inc();
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
         let peer = leaf.as_ref().and_then(|leaf| {
             let peer = Peer::of(std::slice::from_ref(leaf), trust.authority.hub_id())?;
             Some(Arc::new(Peer { ca_serial: trust.serial_of(leaf), ..peer }))
         });
         let is_spoke = peer.as_ref().is_some_and(|peer| matches!(peer.name, Name::Cluster(_)));
+        let counted = peer.as_ref().filter(|_| is_spoke).map(|peer| self.per_spoke.add(peer));
+        if matches!(counted, Some(None)) {
+            self.metrics.connections_refused.inc();
+            debug!(%address, "closed a connection of a spoke that has too many");
+            return;
+        }
+        self.metrics.connections.inc();
         let place = is_spoke.then(|| self.spokes.admit(&self.metrics));
         let is_turned_away = matches!(place, Some(None));
         let ca = trust.authority.sealed().and_then(|_| trust.authority.digest().to_string().parse().ok());

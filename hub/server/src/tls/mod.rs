@@ -2,6 +2,7 @@
 
 mod acceptor;
 mod certificate;
+mod spoke_connections;
 mod spoke_quota;
 mod trust;
 
