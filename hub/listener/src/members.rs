@@ -126,6 +126,12 @@ impl Members {
         newest.is_some_and(|id| self.remove(id, State::Evicted))
     }
 
+    /// Whether the origin's oldest connection has used half of its grace period.
+    pub(crate) fn is_slow(&self, origin: Origin, now: Instant) -> bool {
+        let oldest = self.shares.get(&origin).and_then(|share| self.all.get(share.held.first()?)?.admitted);
+        oldest.is_some_and(|admitted| admitted + self.grace / 2 <= now)
+    }
+
     fn waiting(&self) -> usize {
         self.all.len() - self.held.len()
     }
@@ -205,6 +211,15 @@ mod tests {
         let (noisy, quiet) = (open(&mut members, 1, 2, now), open(&mut members, 2, 1, now));
         assert_eq!([noisy[1].0, quiet[0].0, quiet[0].0].map(|id| members.displace(id)), [false, true, false]);
         assert_eq!(*noisy[1].1.borrow(), State::Evicted);
+    }
+
+    #[test]
+    fn origin_is_slow_by_its_own_connections() {
+        let (mut members, start) = (Members::new(8, GRACE), Instant::now());
+        open(&mut members, 1, 1, start);
+        open(&mut members, 2, 1, start + GRACE / 4);
+        let slow: Vec<_> = members.shares.keys().map(|origin| members.is_slow(*origin, start + GRACE / 2)).collect();
+        assert_eq!(slow, [true, false]);
     }
 
     #[test]

@@ -104,6 +104,13 @@ impl Slot {
         self.0.pool.members.lock().displace(self.0.id)
     }
 
+    /// Whether the origin's other connections are not finishing. A listener must not pause for such a connection, because
+    /// other origins are behind it in the kernel's backlog.
+    #[must_use]
+    pub fn has_slow_origin(&self) -> bool {
+        self.0.pool.members.lock().is_slow(self.0.origin, Instant::now())
+    }
+
     /// Resolves when the connection must be closed to make room, which is never after [`Self::release`].
     pub async fn evicted(&self) {
         let is_evicted = self.0.state.clone().wait_for(|state| *state == State::Evicted).await.is_ok();

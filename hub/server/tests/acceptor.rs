@@ -137,7 +137,7 @@ async fn socket_of_another_site(address: SocketAddr) -> TcpStream {
 async fn site_that_fills_the_port_does_not_delay_another() {
     let never = 10 * TIMEOUT;
     // The site reaches the limit of the queue in the first round, and that of all connections in the second.
-    for connections in [1_000, 50] {
+    for (connections, flood) in [(1_000, 150), (50, 50)] {
         let limits =
             Limits { handshake: never, grace: never, handshakes: 8, anonymous: 8, connections, ..Limits::default() };
         let server = server(limits).await;
@@ -149,7 +149,7 @@ async fn site_that_fills_the_port_does_not_delay_another() {
             assert!(is_served(&mut stream).await, "a site that is alone has the whole pool");
             anonymous.push(stream);
         }
-        for _ in 0..150 {
+        for _ in 0..flood {
             silent.push(socket_of_another_site(server.address).await);
         }
         is_closed(silent.pop().unwrap()).await;

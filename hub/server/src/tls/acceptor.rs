@@ -129,7 +129,9 @@ impl Acceptor {
             };
             let (socket, address, handshake) = accepted;
             while tasks.try_join_next().is_some() {}
-            if tasks.len() >= this.limits.connections && !handshake.displace_another() && !one_closes(&mut tasks).await
+            if tasks.len() >= this.limits.connections
+                && !handshake.displace_another()
+                && (handshake.has_slow_origin() || !one_closes(&mut tasks).await)
             {
                 // Dropping the socket closes it; the client retries later or at another replica.
                 this.metrics.connections_refused.inc();
