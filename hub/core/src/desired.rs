@@ -35,6 +35,7 @@ mod manifests;
 pub mod meta;
 mod patch;
 mod paths;
+mod per_cluster;
 mod providers;
 pub mod publish;
 mod recipe;
@@ -55,8 +56,8 @@ mod walk;
 pub use combination::{Clusters, Combination};
 pub use forbidden::forbidden_objects;
 pub use goals::{
-    BundleGoals, Goals, Inputs, PairContent, PreviousGoals, Rendering, Renderings, VariantWithChecks, goals,
-    goals_after,
+    BundleGoals, Goals, Inputs, PairContent, PerCluster, PreviousGoals, Rendering, Renderings, Unrendered,
+    VariantWithChecks, goals, goals_after,
 };
 pub use helm_ignore::HelmIgnore;
 pub use input::{
@@ -66,8 +67,9 @@ pub use input::{
 pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_generator, is_ksops};
 pub use meta::{ObjectMeta, VariantMeta, playbook_identity};
 pub use paths::join as resolve;
+pub use per_cluster::PerClusterPlan;
 pub use recipe::{Recipe, RecipeOptions};
-pub use render_plan::{RenderPlan, Round};
+pub use render_plan::RenderPlan;
 pub use source_recipes::{RecipePasses, SourceRecipes, source_recipes};
 pub use touched::CommitInputs;
 pub use unread_files::unread_files;

@@ -131,6 +131,7 @@ features! {
         fields: ["RolloutPolicy.revertIfCutOff"]
     }
     Promotion { level: 9, text: "`promotedFrom`", fields: ["Bundle.promotedFrom"] }
+    PendingGoals { level: 9, text: "rollouts that start before all clusters have their generated values" }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
 }
 

@@ -109,8 +109,10 @@ fn bundle_plans<'a, 'b>(
         let Some((name, bundle)) = known.filter(|_| observed.insert(name)) else { continue };
         let members = index.members(name, bundle, &mut cache);
         let mut plan = BundlePlan::new(name, bundle, members);
+        let barred = barred_clusters(index, fleet, name, bundle);
+        plan.pending = &plan.members.pending - &barred;
         let eligible = &plan.members.off_goal
-            - barred_clusters(index, fleet, name, bundle)
+            - barred
             - (index.clusters.older_than(bundle.required_rules()) & &plan.members.targeted)
             - plan.members.unsupported(&index.clusters);
         plan.removals = cache.for_clusters(name, bundle, &eligible & &plan.members.with_removals);

@@ -43,7 +43,9 @@ pub use names::{NameError, resolve_bundle, unknown_cluster};
 pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster, unrestored_count};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
-pub use rollout_summary::{RolloutState, RolloutSummary, STILL_RENDERING, rollout_summaries, rollout_summaries_where};
+pub use rollout_summary::{
+    RolloutState, RolloutSummary, STILL_RENDERING, describe_rendering, rollout_summaries, rollout_summaries_where,
+};
 pub use stages::{CandidateView, StageView, stage, stages};
 pub use summary::{BundleSummary, bundles};
 pub use suspension::SuspensionView;

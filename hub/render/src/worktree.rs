@@ -21,7 +21,7 @@ use std::path::Path;
 
 use hub_core::desired::{
     BundleGoals, ClusterFacts, Goals, InputFile, Inputs, Layers, PairContent, Recipe, RecipeOptions, RenderInput,
-    RenderPlan, Rendering, Renderings, Resolved, Round, SharedDeclarations, SourceRecipes, Tools, VariantMeta,
+    RenderPlan, Rendering, Renderings, Resolved, SharedDeclarations, SourceRecipes, Tools, VariantMeta,
     forbidden_objects, goals, layers, publish, source_recipes, unused,
 };
 use hub_core::planner::rollout::Candidate;
@@ -210,23 +210,21 @@ impl Worktree {
         let is_selected = |input: &RenderInput| only.is_none_or(|only| input.bundle == only);
         let plan = self.with_inputs(&renderings, &tools, |inputs| RenderPlan::of(inputs, is_selected));
         let read = |path: &str| snapshot.read(path).cloned();
-        for round in Round::ALL {
-            let mut inputs = plan.inputs(round, &renderings);
-            for input in &mut inputs {
-                input.notes_version =
-                    self.catalog.bundles.get(&input.bundle).is_some_and(|item| item.spec.kube_version().is_none());
-            }
-            let render = |index: usize| renderer.render_with(&inputs[index], &read, &|| true, decryption);
-            let mut results = parallel_map(inputs.len(), render);
-            results.sort_by_key(|(index, _)| *index);
-            for (input, (_, result)) in inputs.iter().zip(results) {
-                match result {
-                    Ok(rendered) => drop(renderings.done.insert(input.digest, self.record(input, rendered))),
-                    Err(error) => {
-                        renderings.failed.insert(input.digest);
-                        self.defects.extend(error.defects);
-                        self.defects.extend(self.example_note(input));
-                    }
+        let mut inputs = plan.inputs();
+        for input in &mut inputs {
+            input.notes_version =
+                self.catalog.bundles.get(&input.bundle).is_some_and(|item| item.spec.kube_version().is_none());
+        }
+        let render = |index: usize| renderer.render_with(&inputs[index], &read, &|| true, decryption);
+        let mut results = parallel_map(inputs.len(), render);
+        results.sort_by_key(|(index, _)| *index);
+        for (input, (_, result)) in inputs.iter().zip(results) {
+            match result {
+                Ok(rendered) => drop(renderings.done.insert(input.digest, self.record(input, rendered))),
+                Err(error) => {
+                    renderings.failed.insert(input.digest);
+                    self.defects.extend(error.defects);
+                    self.defects.extend(self.example_note(input));
                 }
             }
         }

@@ -184,6 +184,11 @@ pub const PROVISION_TOKEN_SECS: u64 = 3_600;
 /// How long a head waits for its renderings before it is published without the unfinished ones. Those are published as
 /// they finish, within the same delay.
 pub const RENDER_PUBLISH_WAIT_SECS: u64 = 10;
+/// How long a head waits for generated values, beyond those of each bundle's first cluster. An update that needs no Helm
+/// run then reaches a small fleet in one publish.
+pub const GENERATED_WAIT_MILLIS: u64 = 100;
+/// The interval at which the generated values of further clusters are published.
+pub const GENERATED_PUBLISH_SECS: u64 = 2;
 /// Initial backoff after a transient rendering failure; doubles each time.
 pub const RENDER_RETRY_SECS_MIN: u64 = 10;
 /// Maximum backoff after a transient rendering failure.

@@ -296,6 +296,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         operator(OperatorAction::RemoveCluster(cluster)),
         Command::Skipped { source: name.clone(), head: commit.clone(), commits: vec!["1".repeat(40)] },
         Command::Rendered { renderings: vec![(digest, digest)] },
+        Command::Fill { bundle: "main/none".into(), pairs: vec![(0, Pair { variant: digest, variables: digest })] },
         Command::Collect { renderings: vec![digest] },
         Command::Rewind { source: name.clone(), commit: commit.clone() },
         operator(OperatorAction::ApproveRewind { source: name.clone(), commit }),

@@ -83,6 +83,9 @@ pub struct Rollout {
     /// Up to 20 clusters that are offline, suspended or not joined, if the current wave waits only for such clusters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited_clusters: Vec<String>,
+    /// The number of clusters whose generated values are not rendered yet; absent if there are none.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub unrendered_clusters: u64,
 }
 
 /// Who took an action, and why.
@@ -428,6 +431,7 @@ impl From<status::RolloutDetails> for Rollout {
             not_rolled_back_more: rollout.not_rolled_back_omitted.into(),
             goal: rollout.goal.to_vec(),
             blocked_by_defect: rollout.blocked_by_defect,
+            unrendered_clusters: rollout.unrendered_clusters.into(),
             awaited_clusters: rollout.awaited_clusters,
         }
     }

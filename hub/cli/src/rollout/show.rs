@@ -111,6 +111,10 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     for note in cause_note(rollout).into_iter().chain(stop_notes(rollout)).chain(condition_notes(rollout)) {
         output::push_line(&mut text, &note);
     }
+    if rollout.unrendered_clusters > 0 {
+        let progress = hub_core::status::describe_rendering(rollout.unrendered_clusters, rollout.clusters);
+        let _ = writeln!(text, "Rendering: {progress}.");
+    }
     // After a rollback, the waves are those of a next attempt that the hub has blocked.
     if rollout.status_or_state() == "rolled_back" && !rollout.is_rollback && rollout.state == "aborted" {
         let _ = writeln!(text, "`drover history {} -o wide` shows the waves of the failed rollout.", rollout.bundle);

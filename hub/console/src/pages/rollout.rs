@@ -67,6 +67,12 @@ fn notices(overview: &Overview) -> Markup {
         @if let Some(failure) = failure {
             (view::notice(Tone::Off, &format!("The previous rollout failed in {}", failure.cluster), view::message(&failure.message)))
         }
+        @if rollout.unrendered_clusters > 0 {
+            (view::notice(Tone::Wait, "Rendering", html! {
+                "Generated values are ready for " (view::number(rollout.clusters.saturating_sub(rollout.unrendered_clusters)))
+                " of " (count(rollout.clusters, "cluster")) ". The others keep what they run."
+            }))
+        }
         @if !rollout.awaited_clusters.is_empty() {
             (view::notice(Tone::Wait, "The wave waits for clusters that are offline, suspended or not joined", html! {
                 span.links { @for cluster in &rollout.awaited_clusters {

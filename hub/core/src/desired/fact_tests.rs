@@ -37,7 +37,7 @@ fn evaluate(spec: &str, clusters: &[ClusterFacts]) -> (Vec<Digest>, Vec<String>)
     let source_recipes = &source_recipes(catalog, &snapshot, "1.33".into());
     let (common, tools, none) = (&SharedDeclarations::of([catalog]), &Tools::default(), &Renderings::default());
     let inputs = Inputs { catalog, common, source_recipes, clusters, renderings: none, tools };
-    let (planned, mut renderings) = (RenderPlan::of(inputs, |_| true).inputs(Round::Shared, none), none.clone());
+    let (planned, mut renderings) = (RenderPlan::of(inputs, |_| true).inputs(), none.clone());
     for input in &planned {
         if describe(input).starts_with("1.5") {
             renderings.failed.insert(input.digest);

@@ -21,8 +21,8 @@ use super::{ansible, facts, health, site_dependencies, sops};
 use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
 use crate::source::catalog::{Catalog, Declared, Defect, DefectReason, Guard, full_name};
 use crate::source::selector::Index;
-use crate::state::command::{SiteDependency, StageRole, UnrenderedGap};
-use crate::state::withheld;
+use crate::state::command::{Pair, SiteDependency, StageRole, UnrenderedGap};
+use crate::state::{pending, withheld};
 
 /// The clusters that have each table of variables.
 type Tables = BTreeMap<Variables, RoaringBitmap>;
@@ -102,6 +102,26 @@ pub struct BundleGoals {
     /// Variants with health checks or without preflight, by digest. They must be stored before a log entry refers to
     /// them.
     pub checked: BTreeMap<Digest, VariantWithChecks>,
+    pub per_cluster: PerCluster,
+}
+
+/// The clusters of a bundle whose chart generates values.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct PerCluster {
+    /// Their goals are pending.
+    pub unrendered: Vec<Unrendered>,
+    /// The pending goal that each cluster has until it is rendered.
+    pub promises: Vec<(Pair, RoaringBitmap)>,
+}
+
+/// The clusters for which a template has not been filled yet.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Unrendered {
+    /// The input of the template.
+    pub input: RenderInput,
+    pub template: Digest,
+    /// The number of each cluster, and the digest of its input.
+    pub clusters: Vec<(u32, Digest)>,
 }
 
 /// A rendered variant with its health checks and its preflight setting. They are added after rendering, so that
@@ -137,7 +157,7 @@ pub struct Inputs<'a> {
 }
 
 /// Computes the goals of a source. A bundle is held if one of its renderings failed or is not available yet; the latter
-/// are listed in `missing`.
+/// are listed in `missing`. Clusters that only lack their generated values get pending goals.
 #[must_use]
 pub fn goals(inputs: Inputs<'_>, hub_guard: &Guard) -> Goals {
     goals_after(inputs, hub_guard, None, |_, bundle| bundle)
@@ -179,7 +199,13 @@ pub fn goals_after<B>(
                 else {
                     return Ok(None);
                 };
-                BundleGoalsBuilder { inputs, item, recipe, rendered, clusters }.goals(hub_guard, withheld).map(Some)
+                let builder = |rendered| BundleGoalsBuilder { inputs, item, recipe, rendered, clusters };
+                let mut bundle = builder(rendered.complete).goals(hub_guard, withheld)?;
+                if !rendered.templates.is_empty() {
+                    let templates = builder(rendered.templates).goals(hub_guard, Withheld::default())?;
+                    bundle.add_pending(templates.pairs, rendered.unrendered);
+                }
+                Ok(Some(bundle))
             });
         match result {
             Ok(Some(bundle)) => {
@@ -232,6 +258,29 @@ impl Renderings {
 }
 
 impl BundleGoals {
+    /// `templates` are the goals that the clusters would have if templates could be assigned.
+    fn add_pending(&mut self, templates: Vec<(PairContent, RoaringBitmap)>, unrendered: Vec<Unrendered>) {
+        let waiting: RoaringBitmap =
+            unrendered.iter().flat_map(|part| &part.clusters).map(|(number, _)| *number).collect();
+        self.per_cluster.unrendered = unrendered;
+        for (mut content, clusters) in templates {
+            let (own, mut variant) = (&clusters & &waiting, withheld::variant());
+            if content.variant != withheld::digest() {
+                variant = pending::variant();
+                content = PairContent {
+                    variant: pending::digest(),
+                    variables: pending::table(content.variant, &content.variables),
+                };
+                let promise = Pair { variant: content.variant, variables: content.variables.digest() };
+                self.per_cluster.promises.push((promise, clusters));
+            }
+            if !own.is_empty() {
+                self.checked.insert(content.variant, VariantWithChecks { rendered: content.variant, variant });
+                self.pairs.push((content, own));
+            }
+        }
+    }
+
     /// The clusters that should run the bundle.
     #[must_use]
     pub fn clusters(&self) -> RoaringBitmap {
@@ -258,6 +307,16 @@ impl<B> Goals<B> {
         };
         let is_one = self.held.len() == 1 && catalog.boundaries.is_empty();
         Some(UnrenderedGap { clusters: clusters.into(), only: self.held.keys().next().filter(|_| is_one).cloned() })
+    }
+
+    /// Withdraws a bundle's new goal until it is fully rendered.
+    pub(super) fn hold_for_rendering(&mut self, name: String, catalog: &Catalog) {
+        if self.bundles.remove(&name).is_some() {
+            self.held.insert(name.clone(), RENDERING_IN_PROGRESS.into());
+            self.rendering.insert(name);
+            hold_dependents(self, catalog, false);
+            self.await_successors(catalog);
+        }
     }
 
     /// Keeps replaced bundles whose successor is held, because it cannot take over their objects yet.
@@ -334,44 +393,55 @@ fn withhold_failed(
     Ok(())
 }
 
-/// The renderings of all combinations. If one is unavailable, holds the bundle and returns `None`.
+/// The renderings of one bundle, each with its clusters.
+#[derive(Default)]
+struct BundleRenderings<'a> {
+    complete: Vec<(&'a Rendering, RoaringBitmap)>,
+    templates: Vec<(&'a Rendering, RoaringBitmap)>,
+    unrendered: Vec<Unrendered>,
+}
+
+/// The renderings of all combinations. If one has failed, or a shared one is missing, holds the bundle and returns `None`.
 fn rendered<'a, B>(
     combinations: Vec<Combination>,
     known: Clusters<'_>,
     renderings: &'a Renderings,
     bundle_name: &str,
     goals: &mut Goals<B>,
-) -> Option<Vec<(&'a Rendering, RoaringBitmap)>> {
-    let (mut found, mut is_complete) = (Vec::new(), true);
-    let mut take = |digest: Digest, input: &dyn Fn() -> RenderInput, clusters: RoaringBitmap| {
-        if let Some(rendering) = renderings.done.get(&digest) {
-            return found.push((rendering, clusters));
-        }
-        is_complete = false;
-        let has_failed = renderings.failed.contains(&digest);
-        let reason = if has_failed { "rendering failed" } else { RENDERING_IN_PROGRESS };
-        goals.held.insert(bundle_name.to_owned(), reason.into());
-        if has_failed {
-            goals.rendering.remove(bundle_name);
-        } else {
-            goals.rendering.insert(bundle_name.to_owned());
-            goals.missing.push(input());
-        }
-    };
+) -> Option<BundleRenderings<'a>> {
+    let (mut found, mut has_failed, mut is_missing) = (BundleRenderings::default(), false, false);
     for Combination { input, clusters } in combinations {
-        let Some(template) = renderings.template(&input) else {
-            take(input.digest, &|| input.clone(), clusters);
-            continue;
-        };
-        for cluster in clusters.iter().filter_map(|number| known.by_number.get(&number)) {
-            take(
-                input.digest_for(&cluster.name),
-                &|| input.for_cluster(&cluster.name, template),
-                [cluster.number].into(),
-            );
+        match renderings.done.get(&input.digest) {
+            None if renderings.failed.contains(&input.digest) => has_failed = true,
+            None => {
+                is_missing = true;
+                goals.missing.push(input);
+            }
+            Some(shared) if renderings.template(&input).is_none() => found.complete.push((shared, clusters)),
+            Some(template) => {
+                let mut waiting = Vec::new();
+                for cluster in clusters.iter().filter_map(|number| known.by_number.get(&number)) {
+                    let digest = input.digest_for(&cluster.name);
+                    match renderings.done.get(&digest) {
+                        Some(own) => found.complete.push((own, [cluster.number].into())),
+                        None if renderings.failed.contains(&digest) => has_failed = true,
+                        None => waiting.push((cluster.number, digest)),
+                    }
+                }
+                if !waiting.is_empty() {
+                    found.unrendered.push(Unrendered { input, template: template.variant, clusters: waiting });
+                }
+                found.templates.push((template, clusters));
+            }
         }
     }
-    is_complete.then_some(found)
+    if has_failed {
+        goals.held.insert(bundle_name.to_owned(), "rendering failed".into());
+    } else if is_missing {
+        goals.held.insert(bundle_name.to_owned(), RENDERING_IN_PROGRESS.into());
+        goals.rendering.insert(bundle_name.to_owned());
+    }
+    (!has_failed && !is_missing).then_some(found)
 }
 
 /// Computes the goals of one bundle.
@@ -430,6 +500,7 @@ impl BundleGoalsBuilder<'_> {
             site_dependencies: site_dependencies::of(self.inputs.catalog, self.item),
             stage: None,
             checked,
+            per_cluster: PerCluster::default(),
         })
     }
 

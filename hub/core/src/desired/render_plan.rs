@@ -1,29 +1,27 @@
-//! Lists the renderings that a source's goals need. The hub and `lint` both render each [`Round`] of a [`RenderPlan`], and
-//! then compute the goals.
+//! Lists the renderings that a source's goals need. The hub and `lint` both render a [`RenderPlan`], and then compute the
+//! goals.
+
+use std::collections::BTreeMap;
+
+use proto_model::Digest;
+use roaring::RoaringBitmap;
 
 use super::combination::{Clusters, Combination};
-use super::goals::{Inputs, Renderings};
+use super::goals::{Inputs, Renderings, Unrendered};
 use super::input::RenderInput;
+use super::per_cluster::next_inputs;
+use super::variables::{ClusterFacts, SharedDeclarations};
+use crate::source::catalog::Catalog;
+use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::source::selector::Index;
+use crate::state::Fleet;
 
-/// Renderings that depend only on those of earlier rounds.
-#[derive(Clone, Copy, Debug)]
-pub enum Round {
-    /// One for each combination.
-    Shared,
-    /// One for each cluster of a combination whose chart turned out to generate values.
-    PerCluster,
-}
-
-impl Round {
-    pub const ALL: [Self; 2] = [Self::Shared, Self::PerCluster];
-}
+/// The per-cluster renderings of one bundle that start with a commit. The leader requests the others.
+const FIRST_CLUSTERS_MAX: usize = 64;
 
 #[derive(Debug)]
 pub struct RenderPlan {
     combinations: Vec<Combination>,
-    /// Numbers and names.
-    clusters: Vec<(u32, String)>,
 }
 
 impl RenderPlan {
@@ -36,26 +34,58 @@ impl RenderPlan {
         let all = inputs.source_recipes.recipes.iter().filter_map(|(name, recipe)| {
             recipe.combinations(inputs.catalog.bundles.get(name)?, inputs.common, clusters, inputs.tools).ok()
         });
-        Self {
-            combinations: all.flatten().filter(|combination| is_selected(&combination.input)).collect(),
-            clusters: visible().map(|cluster| (cluster.number, cluster.name.clone())).collect(),
-        }
+        Self { combinations: all.flatten().filter(|combination| is_selected(&combination.input)).collect() }
     }
 
-    /// The inputs of a round, given the results of the earlier ones.
+    /// One input for each combination.
     #[must_use]
-    pub fn inputs(&self, round: Round, renderings: &Renderings) -> Vec<RenderInput> {
-        let mut inputs = Vec::new();
-        for Combination { input, clusters } in &self.combinations {
-            match round {
-                Round::Shared => inputs.push(input.clone()),
-                Round::PerCluster => {
-                    let Some(template) = renderings.template(input) else { continue };
-                    let members = self.clusters.iter().filter(|(number, _)| clusters.contains(*number));
-                    inputs.extend(members.map(|(_, name)| input.for_cluster(name, template)));
-                }
+    pub fn inputs(&self) -> Vec<RenderInput> {
+        self.combinations.iter().map(|combination| combination.input.clone()).collect()
+    }
+
+    /// The combinations whose chart turned out to generate values, each with all its clusters.
+    #[must_use]
+    pub fn per_cluster(&self, all: &[ClusterFacts], renderings: &Renderings) -> Vec<Unrendered> {
+        let parts = self.combinations.iter().filter_map(|Combination { input, clusters }| {
+            let template = renderings.template(input)?;
+            let members = all.iter().filter(|cluster| clusters.contains(cluster.number));
+            let clusters = members.map(|cluster| (cluster.number, input.digest_for(&cluster.name))).collect();
+            Some(Unrendered { input: input.clone(), template, clusters })
+        });
+        parts.collect()
+    }
+
+    /// The first inputs of each bundle in `parts`, among those that have no result.
+    #[must_use]
+    pub fn first_clusters(
+        &self,
+        (fleet, catalog, all): (&Fleet, &Catalog, &[ClusterFacts]),
+        parts: Vec<Unrendered>,
+        renderings: &Renderings,
+    ) -> Vec<RenderInput> {
+        let has_result = |input: &Digest| renderings.done.contains_key(input) || renderings.failed.contains(input);
+        let mut bundles: BTreeMap<String, Vec<Unrendered>> = BTreeMap::new();
+        for mut part in parts {
+            part.clusters.retain(|(_, input)| !has_result(input));
+            if !part.clusters.is_empty() {
+                bundles.entry(part.input.bundle.clone()).or_default().push(part);
             }
         }
-        inputs
+        let inputs = bundles.iter().flat_map(|(name, parts)| {
+            let own = self.combinations.iter().filter(|combination| combination.input.bundle == *name);
+            let numbers = own.fold(RoaringBitmap::new(), |numbers, combination| numbers | &combination.clusters);
+            let targets = Vec::from_iter(all.iter().filter(|cluster| numbers.contains(cluster.number)));
+            next_inputs(fleet, (&expected_policy(fleet, catalog, name), &targets), parts, FIRST_CLUSTERS_MAX)
+        });
+        inputs.collect()
     }
+}
+
+/// Only the leader knows a default policy that another source declares.
+fn expected_policy(fleet: &Fleet, catalog: &Catalog, name: &str) -> RolloutPolicySpec {
+    let named = catalog.bundles.get(name).and_then(|item| catalog.policy_of(item)).map(|policy| policy.spec.clone());
+    named
+        .or_else(|| SharedDeclarations::of([catalog]).default_policy().cloned())
+        .or_else(|| fleet.bundles.get(name)?.policy.as_deref().cloned())
+        .unwrap_or_else(RolloutPolicySpec::built_in)
 }

@@ -132,10 +132,10 @@ fn render_plan_lists_the_inputs_that_goals_miss() {
     let missing = goals(inputs, &Default::default()).missing;
     assert_eq!(missing.iter().map(|input| &*input.bundle).collect::<Vec<_>>(), ["main/a", "main/b", "main/b"]);
     let plan = RenderPlan::of(inputs, |_| true);
-    assert_eq!(plan.inputs(Round::Shared, renderings), missing);
-    assert_eq!(plan.inputs(Round::PerCluster, renderings), []);
+    assert_eq!(plan.inputs(), missing);
+    assert_eq!(plan.per_cluster(clusters, renderings), []);
     let selected = RenderPlan::of(inputs, |input| input.bundle == "main/b");
-    assert_eq!(selected.inputs(Round::Shared, renderings), missing[1..]);
+    assert_eq!(selected.inputs(), missing[1..]);
 }
 
 #[test]

@@ -220,6 +220,8 @@ impl ProposalQueue {
 
     /// Marks the bundles that the first queued command affects.
     fn mark_dirty(&mut self, fleet: &Fleet) {
+        // A deletion may be held only for another bundle's withheld goal.
+        let held = fleet.bundles.iter().filter(|(_, bundle)| !bundle.held.is_empty()).map(|(name, _)| name.clone());
         match self.commands.front() {
             Some(Command::Heads(part)) => {
                 self.publishing.extend(part.bundles.iter().map(|head| head.bundle.clone()));
@@ -231,10 +233,9 @@ impl ProposalQueue {
                 self.dirty.append(&mut self.publishing);
                 self.dirty.extend(publish.bundles.iter().map(|head| head.bundle.clone()));
                 self.dirty.extend(publish.gone.iter().cloned());
-                // A deletion may be held only for another bundle's withheld goal.
-                let held = fleet.bundles.iter().filter(|(_, bundle)| !bundle.held.is_empty());
-                self.dirty.extend(held.map(|(name, _)| name.clone()));
+                self.dirty.extend(held);
             }
+            Some(Command::Fill { bundle, .. }) => self.dirty.extend(held.chain([bundle.clone()])),
             Some(Command::Operator(request)) => match &request.action {
                 OperatorAction::ApproveDeletions { bundle, .. } | OperatorAction::Rollout { bundle, .. } => {
                     self.dirty.insert(bundle.clone());

@@ -44,6 +44,8 @@ pub(super) struct BundlePlan<'a> {
     pub(super) removals: BTreeMap<u32, Arc<Removals>>,
     /// Clusters in which the bundle waits for a dependency.
     pub(super) blocked: RoaringBitmap,
+    /// Clusters that would be eligible if their goal were rendered.
+    pub(super) pending: RoaringBitmap,
     /// Clusters that the guard holds.
     pub(super) held: RoaringBitmap,
     /// Clusters that wait for another bundle to take objects over, or to be ready at their site, or for a freeze.
@@ -70,6 +72,7 @@ impl<'a> BundlePlan<'a> {
             eligible: empty(),
             removals: BTreeMap::new(),
             blocked: empty(),
+            pending: empty(),
             held: empty(),
             awaiting_transfer: empty(),
             start: None,

@@ -19,7 +19,7 @@ use super::rollout::{GroupMembers, WaveMembers, by_wave};
 use super::rollout_gate::group_clusters;
 use crate::planner::guard::{Facts, QueuedTransfers, RemovalCache};
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::{Bundle, Column, Fleet, withheld};
+use crate::state::{Bundle, Column, Fleet, pending, withheld};
 
 #[derive(Debug, Default)]
 pub struct PlannerIndex {
@@ -38,6 +38,8 @@ pub(super) struct BundleIndex {
     pub(super) targeted: RoaringBitmap,
     pub(super) deployed: RoaringBitmap,
     pub(super) off_goal: RoaringBitmap,
+    /// Clusters whose goal is not rendered yet.
+    pub(super) pending: RoaringBitmap,
     /// Off-goal clusters whose move removes objects from the bundle, transfers included.
     pub(super) with_removals: RoaringBitmap,
     /// Off-goal clusters whose removals are unknown because a body is missing.
@@ -146,9 +148,10 @@ impl BundleIndex {
         for cluster in changed {
             self.index_cluster(cluster, bundle, cache);
             let goal = cache.fleet().goal(bundle, cluster).map(|pair| pair.variant);
+            set_membership(&mut self.pending, cluster, goal == Some(pending::digest()));
             let Some(goal) = goal else { continue };
             // Known without its body, which this replica may lack.
-            if goal == withheld::digest() {
+            if goal == withheld::digest() || goal == pending::digest() {
                 self.required_rules.entry(u32::MAX).or_default().insert(cluster);
                 continue;
             }

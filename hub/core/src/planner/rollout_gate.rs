@@ -27,13 +27,13 @@ pub(super) fn evaluate_plan(
     let removed = (&(&rollout.moved.0 - &members.deployed) - &members.targeted) - &bundle.removing.0;
     // Whatever an observing cluster is assigned, its wave treats it like one that has not joined.
     let observing = &clusters.observing & (&members.targeted | &members.deployed);
-    let excluded = (&members.off_goal - &plan.eligible) | &observing;
+    let excluded = (&members.off_goal - &plan.eligible - &plan.pending) | &observing;
     let Windowed { open, closed: window_closed } = inputs.windowed(&rollout.policy, members.waves());
     let parked = &bundle.frozen.parked.0 - &members.off_goal;
     let rollout_inputs = RolloutInputs {
         groups,
         off_goal: &(&members.off_goal | &observing),
-        held: &(&plan.held | &plan.awaiting_transfer),
+        held: &(&plan.held | &plan.awaiting_transfer | &plan.pending),
         excluded: &excluded,
         suspended: &(&excluded & &members.targeted),
         disconnected: &inputs.connectivity.disconnected,

@@ -106,6 +106,7 @@ impl Fleet {
             Command::Heads(part) => self.stage(part.publish).heads.push_back(Arc::new(part.clone())),
             Command::Goal(part) => self.stage(part.publish).parts.push_back(Arc::new(part.clone())),
             Command::Publish(publish) => self.publish(publish)?,
+            Command::Fill { bundle, pairs } => self.fill(bundle, pairs),
             Command::Token(token) => self.add_token(token)?,
             Command::ProvisionToken(command) => self.add_provision_token(command)?,
             Command::Enrol { cluster, token, key } => self.enrol(cluster, token, *key)?,

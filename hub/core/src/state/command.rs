@@ -254,6 +254,12 @@ pub enum Command {
         session: u64,
         observing: bool,
     },
+    /// Replaces pending goals with the content that they promised. From level 9.
+    Fill {
+        bundle: String,
+        /// With the number of each cluster.
+        pairs: Vec<(u32, Pair)>,
+    },
 }
 
 impl Command {

@@ -37,6 +37,7 @@ mod moves;
 pub mod notifications;
 mod observers;
 mod operator;
+pub mod pending;
 mod prepull;
 mod profile;
 mod promotion;

@@ -70,6 +70,10 @@ impl Revisions {
         self.iter().next_back()
     }
 
+    pub(super) fn set_newest_release(&mut self, release: Digest) {
+        self.list.last_mut().into_iter().for_each(|newest| Arc::make_mut(newest).release = release);
+    }
+
     /// Most recent first.
     pub(super) fn completed(&self) -> impl Iterator<Item = &Revision> {
         self.completed.iter().rev().filter_map(|id| self.get(id))
@@ -169,7 +173,8 @@ impl Fleet {
         let known = |cluster: u32| bundle.revisions.commits.get(cluster).map_or("", String::as_str);
         // A cluster that supplies its first values is joining, not changing.
         let content = |cluster: u32| {
-            pair(earlier, cluster).filter(|pair| !pair.is_withheld() || bundle.assigned.contains_key(&cluster))
+            pair(earlier, cluster)
+                .filter(|pair| !pair.is_withheld() || pair.is_pending() || bundle.assigned.contains_key(&cluster))
         };
         let mut undo = Undo::of(changed.iter().map(|cluster| {
             (cluster, content(cluster).map(|pair| (pair, known(cluster))), pair(&bundle.goal, cluster))
@@ -246,6 +251,19 @@ impl Fleet {
     pub(crate) fn last_completed_pairs(&self, bundle: &Bundle) -> Option<BTreeMap<u32, Pair>> {
         let goal = self.goal_at(bundle, &bundle.last_completed_revision()?.id)?;
         Some(goal.into_iter().map(|(cluster, (pair, _))| (cluster, pair)).collect())
+    }
+
+    /// The last content that Git asked for in a cluster whose goal is now withheld.
+    #[must_use]
+    pub fn goal_before_withheld(&self, bundle: &Bundle, cluster: u32) -> Option<Pair> {
+        let mut content = self.newest_content(bundle, cluster).filter(|(pair, _)| pair.is_withheld())?;
+        for revision in bundle.revisions.iter().rev() {
+            content = revision.undo.apply_to(cluster, Some(content))?;
+            if !content.0.is_withheld() {
+                return Some(content.0);
+            }
+        }
+        None
     }
 
     fn newest_content<'a>(&self, bundle: &'a Bundle, cluster: u32) -> Option<Content<'a>> {

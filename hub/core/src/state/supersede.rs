@@ -48,6 +48,8 @@ impl Fleet {
             let is_compatible = is_compatible && (!must_finish || changed(self, before, &bundle).next().is_none());
             is_compatible && self.skips_no_wave(before, rollout, &bundle) && !self.is_rejected(&bundle, &bundle.goal)
         };
+        let is_stuck =
+            |before: &Bundle| before.is_held_up() || before.goal.values().any(|pair| self.is_pending(Some(pair)));
         match current.filter(|(before, rollout)| rollout.is_in_progress() || before.pinned.is_some()) {
             Some((before, rollout)) if can_continue(before, rollout) => {
                 // No updated cluster's goal changed, so the timers and counts stay valid.
@@ -69,7 +71,7 @@ impl Fleet {
                 bundle.queued = None;
             }
             Some((before, rollout))
-                if before.pinned.is_some() || !(rollout.can_be_superseded() && !must_finish || before.is_held_up()) =>
+                if before.pinned.is_some() || !(rollout.can_be_superseded() && !must_finish || is_stuck(before)) =>
             {
                 let goal = std::mem::replace(&mut bundle.goal, before.goal.clone());
                 let guard = std::mem::replace(&mut bundle.goal_guard, before.goal_guard.clone());
@@ -122,7 +124,7 @@ impl Fleet {
             return true;
         }
         let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
-        let known: BTreeSet<u32> = before.goal.values().copied().collect();
+        let known: BTreeSet<u32> = before.goal.values().copied().filter(|pair| !self.is_pending(Some(pair))).collect();
         let known: BTreeSet<Digest> = known.into_iter().filter_map(variant).collect();
         let is_known = |pair: u32| variant(pair).is_none_or(|variant| known.contains(&variant));
         !rollout.moved.is_empty() && changed.all(|(cluster, pair)| !rollout.passed.contains(cluster) || is_known(pair))
@@ -260,12 +262,13 @@ impl Fleet {
 }
 
 /// The clusters whose goal changed, each with its new pair. Added and removed clusters are left out, and so are
-/// withheld goals and the first values of a joining cluster.
+/// withheld goals, unless they are pending, and the first values of a joining cluster.
 fn changed<'a>(fleet: &'a Fleet, before: &'a Bundle, now: &'a Bundle) -> impl Iterator<Item = (u32, u32)> + 'a {
     let is_changed = move |(cluster, pair): &(&u32, &u32)| {
         let old = before.goal.get(cluster);
-        let is_joining = || fleet.is_withheld(old) && !before.assigned.contains_key(cluster);
-        old.is_some_and(|old| old != *pair) && !fleet.is_withheld(Some(*pair)) && !is_joining()
+        let lacks_value = |pair: Option<&u32>| fleet.is_withheld(pair) && !fleet.is_pending(pair);
+        let is_joining = || lacks_value(old) && !before.assigned.contains_key(cluster);
+        old.is_some_and(|old| old != *pair) && !lacks_value(Some(*pair)) && !is_joining()
     };
     now.goal.iter().filter(is_changed).map(|(cluster, pair)| (*cluster, *pair))
 }

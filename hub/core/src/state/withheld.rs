@@ -39,9 +39,10 @@ pub fn reason(table: &Variables) -> Option<&str> {
 }
 
 impl Pair {
+    /// Includes pending goals.
     #[must_use]
     pub fn is_withheld(&self) -> bool {
-        self.variant == digest()
+        self.variant == digest() || self.is_pending()
     }
 }
 

@@ -93,6 +93,8 @@ pub enum HoldKind {
     Promotion,
     /// The cluster is pulling the release's images, or cannot.
     Images,
+    /// The cluster's generated values are not rendered yet.
+    Rendering,
 }
 
 impl HoldKind {
@@ -129,6 +131,7 @@ impl HoldKind {
             Self::Observing => "observing",
             Self::Promotion => "promotion",
             Self::Images => "images",
+            Self::Rendering => "rendering",
         }
     }
 }
@@ -274,6 +277,11 @@ fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundl
         return None;
     }
     of_cluster(target.record, target.connection).or_else(|| {
+        if wanted.is_some_and(|pair| pair.is_pending()) {
+            let message =
+                "the hub has not rendered this cluster's generated values yet. The cluster keeps what it runs";
+            return of_defect(target).or_else(|| Some(hold(HoldKind::Rendering, None, message)));
+        }
         let table = wanted.map(|pair| replica.variable_table(&pair.variables));
         let reason = match &table {
             Some(table) => table.as_deref().and_then(withheld::reason).unwrap_or("a value of the cluster is unusable"),
@@ -498,6 +506,9 @@ fn describe_possible_transfer(target: &ClusterBundle<'_>, transfer: PossibleTran
             "some bundles of this source are not rendered yet and may now declare {them}; `drover status` \
                  shows why they are not rendered"
         ),
+        PossibleTransfer::Pending(other) => {
+            format!("bundle {other} is not rendered for this cluster yet and may now declare {them}; wait until it is")
+        }
         PossibleTransfer::Withheld(other) => format!(
             "bundle {other} lacks a value from this cluster and may now declare {them}; see `drover explain {} {other}`",
             target.cluster

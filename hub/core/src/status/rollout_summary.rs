@@ -72,10 +72,18 @@ pub struct RolloutSummary {
     pub clusters: u64,
     pub healthy_clusters: u64,
     pub failed_clusters: u64,
+    /// Clusters whose goal is pending.
+    pub unrendered_clusters: u64,
     /// 0 if unknown.
     pub start_unix_millis: u64,
     /// 0 if the rollout has not ended, or the time is unknown.
     pub end_unix_millis: u64,
+}
+
+/// The progress of a chart that is rendered for each cluster.
+#[must_use]
+pub fn describe_rendering(unrendered: u64, clusters: u64) -> String {
+    format!("generated values are ready for {} of {}", clusters.saturating_sub(unrendered), count_clusters(clusters))
 }
 
 /// One summary per bundle, sorted by name.
@@ -117,7 +125,13 @@ struct Summarizer<'a, S> {
 impl<S: StatusSource> Summarizer<'_, S> {
     fn summary(&self, defect: Option<&Defect>) -> RolloutSummary {
         let (rollout, release) = (self.rollout, self.bundle.releases.back());
-        let (state, message) = self.trouble(defect).unwrap_or_else(|| self.activity());
+        let unrendered = self.fleet.pending_clusters(self.bundle).intersection_len(&self.progress.all);
+        let (state, message) = self.trouble(defect).unwrap_or_else(|| match self.activity() {
+            (state, message) if unrendered > 0 => {
+                (state, format!("{}; {message}", describe_rendering(unrendered, self.progress.all.len())))
+            }
+            activity => activity,
+        });
         let commit = rollout.map(|rollout| &*rollout.commit).or(self.bundle.last_commit());
         let wave = rollout.and_then(|rollout| match &rollout.state {
             State::Failed(group) => Some(title(&rollout.policy, group)),
@@ -144,6 +158,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
             awaited_clusters: awaited.take(AWAITED_CLUSTERS_MAX).collect(),
             clusters: self.progress.all.len(),
             healthy_clusters: healthy,
+            unrendered_clusters: unrendered,
             failed_clusters: self.progress.failed.len(),
             start_unix_millis: start.unwrap_or_default(),
             end_unix_millis: rollout.map_or(0, |rollout| rollout.ended_unix_millis),
@@ -163,7 +178,10 @@ impl<S: StatusSource> Summarizer<'_, S> {
         }
         if let Some(defect) = defect {
             return Some(match defect.reason {
-                Some(DefectReason::Rendering) => (RolloutState::Running, format!("the bundle {STILL_RENDERING}")),
+                Some(DefectReason::Rendering) => {
+                    let progress = defect.message.split_once(STILL_RENDERING).map_or("", |(_, progress)| progress);
+                    (RolloutState::Running, format!("the bundle {STILL_RENDERING}{progress}"))
+                }
                 _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message)),
             });
         }

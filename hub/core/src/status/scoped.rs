@@ -153,6 +153,7 @@ pub fn rollout_summary(
         clusters: all.len(),
         healthy_clusters: healthy.len(),
         failed_clusters: failed.len(),
+        unrendered_clusters: fleet.pending_clusters(bundle).intersection_len(&all),
         ..summary
     })
 }

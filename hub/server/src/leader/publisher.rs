@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use hub_core::desired::publish::{self, BundleUpdate, DesiredBundle, Head};
 use hub_core::desired::{
-    self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, Renderings, SharedDeclarations, Tools,
+    self, BundleGoals, ClusterFacts, Goals, Inputs, PerClusterPlan, RenderInput, Renderings, SharedDeclarations, Tools,
 };
 use hub_core::feature::Feature;
 use hub_core::leader::freezes;
@@ -224,9 +224,10 @@ impl Publisher {
     /// Freezes are removed once the goals of the root's commit are complete, and the other sources have followed.
     fn removed_freezes(&mut self, fleet: &Fleet) -> Option<Vec<Command>> {
         let root = self.heads.get(ROOT_SOURCE).filter(|_| self.has_old_freezes)?;
-        let is_published = self.last.get(ROOT_SOURCE).is_some_and(|last| Arc::ptr_eq(&last.head, root));
+        let is_published =
+            self.last.get(ROOT_SOURCE).is_some_and(|last| Arc::ptr_eq(&last.head, root) && !last.awaits_rendering);
         let is_rendering = root.defects.iter().any(|defect| defect.reason == Some(DefectReason::Rendering));
-        if !is_published || is_rendering || self.missing.borrow().contains_key(ROOT_SOURCE) {
+        if !is_published || is_rendering {
             return None;
         }
         let commands = freezes::removals(fleet, &root.catalog);
@@ -379,7 +380,7 @@ fn is_publish_command(command: &Command) -> bool {
     use Command::{Collect, Declare, Goal, Heads, Publish, Rendered};
     matches!(command, Declare { .. } | Rendered { .. } | Collect { .. } | Heads(_) | Goal(_) | Publish(_))
         || matches!(command, Command::Freeze(_)) && !command.is_leader_generated()
-        || matches!(command, Command::RoleBinding { .. } | Command::LiveFields { .. })
+        || matches!(command, Command::RoleBinding { .. } | Command::LiveFields { .. } | Command::Fill { .. })
 }
 
 pub(crate) fn assignable(fleet: &Fleet, catalog: &Catalog) -> impl Iterator<Item = ClusterFacts> {
@@ -397,7 +398,9 @@ struct GoalInputs {
     head: Arc<PreparedCommit>,
     all: Vec<Arc<Catalog>>,
     clusters: Vec<ClusterFacts>,
-    /// The bundles that have goals.
+    /// Whether a bundle is held until it is rendered.
+    awaits_rendering: bool,
+    /// The bundles that have goals, none of them pending.
     bundles: BTreeSet<String>,
     /// The number of defects, excluding notes.
     error_count: usize,
@@ -430,23 +433,29 @@ fn plan(
     let new_bundles = head.catalog.bundles.keys().filter(|name| !fleet.bundles.contains_key(*name)).count();
     let is_below_limit = fleet.bundles.len() + new_bundles <= limits::BUNDLES_PER_CLUSTER_MAX;
     let clusters = assignable(fleet, &head.catalog).collect();
-    let mut computed = GoalInputs { head, all, clusters, bundles: BTreeSet::new(), error_count: 0 };
+    let mut computed =
+        GoalInputs { head, all, clusters, awaits_rendering: false, bundles: BTreeSet::new(), error_count: 0 };
     let common = computed.common();
     let before = last.filter(|_| is_below_limit).map(|last| (last, last.common()));
     let last = before
         .as_ref()
         .map(|(last, common)| desired::PreviousGoals { inputs: last.inputs(common), bundles: &last.bundles });
     let mut new_bodies = NewBodies::new();
-    let reduce = |name: &str, goal| {
+    let mut per_cluster = PerClusterPlan::new(fleet, computed.inputs(&common));
+    let reduce = |name: &str, mut goal: BundleGoals| {
         let chart = computed.head.wanted.recipes.get(name).and_then(|recipe| recipe.chart.as_deref());
-        BundleUpdate::new(fleet, name, &by_digest(goal, &mut new_bodies)).with_chart(fleet, chart)
+        let (clusters, desired) = (std::mem::take(&mut goal.per_cluster), by_digest(goal, &mut new_bodies));
+        per_cluster.add(name, &desired, &clusters);
+        BundleUpdate::new(per_cluster.fleet(), name, &desired).with_chart(fleet, chart)
     };
     let mut goals = desired::goals_after(computed.inputs(&common), guard, last, reduce);
-    let missing = std::mem::take(&mut goals.missing);
+    let (fills, incomplete) = per_cluster.finish(&mut goals);
+    let (missing, awaits_rendering) = (std::mem::take(&mut goals.missing), !goals.rendering.is_empty());
     if !is_below_limit {
         hold_crowded(fleet, &computed.head.catalog, &mut goals);
     }
-    let bundles = goals.bundles.keys().chain(&goals.unchanged).cloned().collect();
+    let bundles =
+        goals.bundles.keys().filter(|name| !incomplete.contains(*name)).chain(&goals.unchanged).cloned().collect();
     let known = fleet.sources.get(&computed.head.source).and_then(|source| source.head.as_ref());
     let before = known.and_then(|head| bodies.defects(&head.defects));
     let mut defects = computed.head.defects.clone();
@@ -460,10 +469,11 @@ fn plan(
     let defects = Defects { commits, ..defects }.readable_by(fleet);
     let wanted = store(&computed, goals, &defects, new_bodies, bodies).map_err(|error| error.to_string())?;
     let mut commands = rendered(fleet, &computed.head);
+    commands.extend(fills);
     commands.extend(desired::live_fields::commands(fleet, &computed.head.source, &computed.head.catalog));
     commands.extend(publish::publish_updates(fleet, wanted));
     drop(common);
-    (computed.bundles, computed.error_count) = (bundles, error_count);
+    (computed.bundles, computed.error_count, computed.awaits_rendering) = (bundles, error_count, awaits_rendering);
     Ok(Planned::Goals { commands, missing, computed: Arc::new(computed) })
 }
 

@@ -26,8 +26,13 @@ impl LatestVariants {
         let number = fleet.clusters.get(&instance.cluster).map(|cluster| cluster.number);
         let bundles =
             [&input.bundle].into_iter().chain(&input.settings.replaces).filter_map(|name| fleet.bundles.get(name));
-        let columns = bundles.flat_map(|bundle| [bundle.latest_goal(), bundle.wanted().0, &bundle.assigned]);
-        let pairs = columns.filter_map(|column| fleet.pair_of(column.get(&number?).copied()));
+        let pairs = bundles.flat_map(|bundle| {
+            let columns = [bundle.latest_goal(), bundle.wanted().0, &bundle.assigned];
+            let pairs = columns.into_iter().filter_map(move |column| fleet.pair_of(column.get(&number?).copied()));
+            // A withheld goal has taken the place of one that may have values which the running variant lacks.
+            let displaced = number.and_then(|number| fleet.goal_before_withheld(bundle, number));
+            displaced.into_iter().chain(pairs.filter(|pair| !pair.is_withheld()))
+        });
         let stored = pairs.filter(|pair| !fleet.lost.contains_key(pair)).map(|pair| pair.variant);
         let latest = self.0.get(&(input.bundle.clone(), instance.cluster.clone())).copied();
         // It may have been garbage collected if it never became a goal.

@@ -54,10 +54,14 @@ pub(crate) struct RenderResults {
     jobs: Jobs<RenderOutcome>,
     quotas: SourceQuotas,
     latest: LatestVariants,
+    /// The per-cluster inputs that have been started.
+    instances: BTreeSet<Digest>,
+    /// By bundle, the turn of its per-cluster jobs. They can run for minutes, so they use none of the source's batches.
+    instance_turns: BTreeMap<String, Arc<Semaphore>>,
     /// Results that have not been returned to the caller yet.
     fresh: Renderings,
-    /// When the first of them arrived.
-    since: Option<Instant>,
+    /// When they must be submitted.
+    submit_at: Option<Instant>,
     /// Set if results were lost, which fails the next call to `render`.
     error: Option<JobError>,
 }
@@ -91,8 +95,10 @@ impl RenderResults {
             jobs: Jobs::default(),
             quotas: SourceQuotas::default(),
             latest: LatestVariants::default(),
+            instances: BTreeSet::new(),
+            instance_turns: BTreeMap::new(),
             fresh: Renderings::default(),
-            since: None,
+            submit_at: None,
             error: None,
         }
     }
@@ -110,6 +116,8 @@ impl RenderResults {
         }
         self.failed.retain(|input, _| current.contains(input));
         self.retries.retain(current);
+        self.instances.retain(|input| current.contains(input) || self.jobs.has(input));
+        self.instance_turns.retain(|_, turn| Arc::strong_count(turn) > 1);
         self.jobs.want(current.clone());
         // A lost result either belongs to the old commit or is rendered again.
         self.error = None;
@@ -148,7 +156,7 @@ impl RenderResults {
         let missing = self.missing(inputs, before, renderings);
         if !missing.is_empty() {
             // Wait only for the new job: earlier jobs have had their deadline.
-            let job = self.start(missing, snapshot).await?;
+            let job = self.start(missing, snapshot, self.quotas.clone()).await?;
             while self.jobs.is_running(job) {
                 tokio::select! {
                     event = self.jobs.next() => self.record(event),
@@ -156,10 +164,62 @@ impl RenderResults {
                 }
             }
         }
+        self.take_fresh(renderings)
+    }
+
+    /// Starts per-cluster renderings, and waits for the first of each bundle and briefly for the others.
+    pub(crate) async fn render_first_clusters(
+        &mut self,
+        inputs: Vec<RenderInput>,
+        snapshot: &Snapshot,
+        renderings: &mut Renderings,
+    ) -> Result<(), JobError> {
+        let start = Instant::now();
+        let started = self.start_instances(inputs, snapshot).await?;
+        while started.iter().any(|(job, _)| self.jobs.is_running(*job)) {
+            let awaits_first = started.iter().filter_map(|(_, first)| first.as_ref()).any(|first| self.jobs.has(first));
+            let wait =
+                if awaits_first { SUBMIT_DEADLINE } else { Duration::from_millis(limits::GENERATED_WAIT_MILLIS) };
+            tokio::select! {
+                event = self.jobs.next() => self.record(event),
+                () = sleep_until((start + wait).into()) => break,
+            }
+        }
+        self.take_fresh(renderings)
+    }
+
+    /// Starts one job for each bundle. Returns its id and, unless it queues behind another, its first input.
+    pub(crate) async fn start_instances(
+        &mut self,
+        inputs: Vec<RenderInput>,
+        snapshot: &Snapshot,
+    ) -> Result<Vec<(u64, Option<Digest>)>, JobError> {
+        self.jobs.want_also(inputs.iter().map(|input| input.digest));
+        let (mut known, mut bundles) = (Renderings::default(), BTreeMap::<String, Vec<RenderInput>>::new());
+        for input in self.missing(inputs, None, &mut known) {
+            self.instances.insert(input.digest);
+            bundles.entry(input.bundle.clone()).or_default().push(input);
+        }
+        if known != Renderings::default() {
+            self.fresh.done.extend(known.done);
+            self.fresh.failed.extend(known.failed);
+            self.submit_at = Some(Instant::now());
+        }
+        let mut started = Vec::new();
+        for (bundle, inputs) in bundles {
+            let turn = self.instance_turns.entry(bundle).or_insert_with(|| Arc::new(Semaphore::new(1)));
+            let first = inputs.first().map(|input| input.digest).filter(|_| turn.available_permits() > 0);
+            let quotas = SourceQuotas { batches: Arc::clone(turn), ..self.quotas.clone() };
+            started.push((self.start(inputs, snapshot, quotas).await?, first));
+        }
+        Ok(started)
+    }
+
+    fn take_fresh(&mut self, renderings: &mut Renderings) -> Result<(), JobError> {
         if let Some(error) = self.error.take() {
             return Err(error);
         }
-        self.since = None;
+        self.submit_at = None;
         let fresh = std::mem::take(&mut self.fresh);
         renderings.failed.retain(|input| !fresh.done.contains_key(input));
         renderings.done.extend(fresh.done);
@@ -170,44 +230,58 @@ impl RenderResults {
     /// Adds known results to `renderings` and returns the inputs that must be started.
     fn missing(
         &mut self,
-        inputs: Vec<RenderInput>,
+        mut inputs: Vec<RenderInput>,
         before: Option<&Renderings>,
         renderings: &mut Renderings,
     ) -> Vec<RenderInput> {
-        let (state, now) = (self.service.log.state(), Instant::now());
-        let before = |input: &RenderInput| before?.done.get(&input.digest).cloned();
-        let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
-        for mut input in inputs {
-            let digest = &input.digest;
-            // Several bundles may share an input.
-            let is_fresh = self.fresh.done.contains_key(digest) || self.fresh.failed.contains(digest);
-            if is_fresh || !seen.insert(*digest) {
-                continue;
-            }
-            let is_running = self.jobs.has(digest);
-            let is_retrying = self.retries.is_backing_off(digest, now) || is_running && self.retries.has(digest);
-            if self.failed.contains_key(digest) || is_retrying {
-                renderings.failed.insert(input.digest);
-            } else if let Some(rendering) = cached(state.fleet(), &self.service.bodies, &input, before(&input)) {
-                // Another source may have rendered it.
-                self.retries.settled(digest);
-                renderings.done.insert(input.digest, rendering);
-            } else if !is_running {
-                self.latest.set_previous(&mut input, state.fleet(), &self.service.bodies);
-                missing.push(input);
-            }
+        let (state, mut seen) = (self.service.log.state(), BTreeSet::new());
+        // Several bundles may share an input.
+        inputs
+            .retain(|input| seen.insert(input.digest) && self.look_up(state.fleet(), input.digest, before, renderings));
+        inputs.iter_mut().for_each(|input| self.latest.set_previous(input, state.fleet(), &self.service.bodies));
+        inputs
+    }
+
+    /// Adds an input's result to `renderings` if it is known. Returns whether the input must be started.
+    pub(crate) fn look_up(
+        &mut self,
+        fleet: &Fleet,
+        input: Digest,
+        before: Option<&Renderings>,
+        renderings: &mut Renderings,
+    ) -> bool {
+        if self.fresh.done.contains_key(&input) || self.fresh.failed.contains(&input) {
+            return false;
         }
-        missing
+        let is_running = self.jobs.has(&input);
+        let is_retrying =
+            self.retries.has(&input) && (is_running || self.retries.is_backing_off(&input, Instant::now()));
+        let before = before.and_then(|before| before.done.get(&input).cloned());
+        if self.failed.contains_key(&input) || is_retrying {
+            renderings.failed.insert(input);
+        } else if let Some(rendering) = cached(fleet, &self.service.bodies, &input, before) {
+            // Another source may have rendered it.
+            self.retries.settled(&input);
+            renderings.done.insert(input, rendering);
+        } else {
+            return !is_running;
+        }
+        false
     }
 
     /// Starts a job and returns its id.
-    async fn start(&mut self, inputs: Vec<RenderInput>, snapshot: &Snapshot) -> Result<u64, ReadError> {
+    async fn start(
+        &mut self,
+        inputs: Vec<RenderInput>,
+        snapshot: &Snapshot,
+        quotas: SourceQuotas,
+    ) -> Result<u64, ReadError> {
         let files = inputs.iter().flat_map(|input| input.all_files().map(|file| file.stored_path().clone())).collect();
         let sizes = sizes(&self.mirror, snapshot, &files).await?;
         let digests: Vec<Digest> = inputs.iter().map(|input| input.digest).collect();
         let batches = batches(inputs, &sizes, limits::BUNDLE_BYTES_MAX as u64, limits::RENDER_BATCH_BYTES_MAX as u64);
         let batches = batches.into_iter().map(|batch| (subset(snapshot, &batch.paths), batch)).collect();
-        let (service, mirror, quotas) = (Arc::clone(&self.service), self.mirror.clone(), self.quotas.clone());
+        let (service, mirror) = (Arc::clone(&self.service), self.mirror.clone());
         Ok(self.jobs.start(digests.into_iter(), |reporter| {
             tokio::spawn(run_job(service, mirror, batches, quotas, reporter));
         }))
@@ -215,8 +289,8 @@ impl RenderResults {
 
     /// Resolves when all running renderings have finished, or some time after the first result. Cancel-safe.
     pub(crate) async fn wait_for_results(&mut self) {
-        while self.error.is_none() && (self.since.is_none() || self.jobs.has_unfinished()) {
-            let due = self.since.map(|since| since + SUBMIT_DEADLINE);
+        while self.error.is_none() && (self.submit_at.is_none() || self.jobs.has_unfinished()) {
+            let due = self.submit_at;
             tokio::select! {
                 event = self.jobs.next() => self.record(event),
                 () = sleep_until_some(due) => return,
@@ -231,7 +305,12 @@ impl RenderResults {
             JobEvent::Skipped => return self.error = Some(JobError::Cancelled),
             JobEvent::Lost => return self.error = Some(JobError::Lost),
         };
-        self.since.get_or_insert(now);
+        let wait = if input.instance.is_some() {
+            Duration::from_secs(limits::GENERATED_PUBLISH_SECS)
+        } else {
+            SUBMIT_DEADLINE
+        };
+        self.submit_at = self.submit_at.into_iter().chain([now + wait]).min();
         let digest = input.digest;
         match outcome {
             RenderOutcome::Rendered(rendering, notes) => {
@@ -261,9 +340,10 @@ impl RenderResults {
         inputs.iter().flat_map(of).collect()
     }
 
-    /// Whether the input is being rendered for the first time, as opposed to retried.
+    /// Whether the input is being rendered for the first time, as opposed to retried. The leader reports the
+    /// progress of per-cluster inputs.
     pub(crate) fn is_in_flight(&self, input: &Digest) -> bool {
-        self.jobs.has(input) && !self.retries.has(input)
+        self.jobs.has(input) && !self.retries.has(input) && !self.instances.contains(input)
     }
 
     pub(crate) fn notes(&self, inputs: &[(Digest, String)]) -> Vec<RenderNote> {
@@ -336,8 +416,8 @@ pub(crate) async fn sizes(
 }
 
 /// An earlier rendering of this input, if its bodies are on this replica.
-fn cached(fleet: &Fleet, bodies: &BodyCache, input: &RenderInput, before: Option<Rendering>) -> Option<Rendering> {
-    let variant = *fleet.renderings.get(&input.digest)?;
+fn cached(fleet: &Fleet, bodies: &BodyCache, input: &Digest, before: Option<Rendering>) -> Option<Rendering> {
+    let variant = *fleet.renderings.get(input)?;
     if let Some(before) = before.filter(|before| before.variant == variant) {
         return Some(before);
     }

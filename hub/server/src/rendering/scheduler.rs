@@ -16,6 +16,7 @@ use crate::limits;
 
 /// The render slots of one source.
 pub(super) struct Scheduler {
+    pub(super) slots: usize,
     regular: Arc<Semaphore>,
     slow: Arc<Semaphore>,
     /// The number of slow renderings per bundle. Such a bundle starts no more, because they would be slow too.
@@ -62,9 +63,9 @@ impl Default for Scheduler {
 }
 
 impl Scheduler {
-    fn new(regular: usize, slow: usize, slow_after: Duration) -> Self {
-        let (regular, slow) = (Arc::new(Semaphore::new(regular)), Arc::new(Semaphore::new(slow)));
-        Self { regular, slow, slow_bundles: Arc::default(), slow_after }
+    fn new(slots: usize, slow: usize, slow_after: Duration) -> Self {
+        let (regular, slow) = (Arc::new(Semaphore::new(slots)), Arc::new(Semaphore::new(slow)));
+        Self { slots, regular, slow, slow_bundles: Arc::default(), slow_after }
     }
 
     /// Waits until the bundle has no slow rendering, and then for a slot, in FIFO order.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures::future::join_all;
+use futures::stream::{self, StreamExt as _};
 use hub_core::desired::lock::{LOCK_FILE, Origin};
 use hub_core::desired::{RenderInput, Rendering};
 use hub_core::source::catalog::{Defect, DefectReason};
@@ -126,16 +126,20 @@ pub(super) struct BatchRun {
     pub(super) _memory: [Option<OwnedSemaphorePermit>; 2],
 }
 
-/// Renders a bundle's first input, and then the others concurrently.
+/// Renders a bundle's first input, and then the others in order. It never asks for more slots than exist, so
+/// another bundle gets the next free one.
 pub(super) async fn render_bundle(batch: Arc<BatchRun>, inputs: Vec<RenderInput>) {
     let mut inputs = inputs.into_iter();
     if let Some(first) = inputs.next() {
         render_one(&batch, first).await;
     }
-    join_all(inputs.map(|input| render_one(&batch, input))).await;
+    stream::iter(inputs).for_each_concurrent(batch.scheduler.slots, |input| render_one(&batch, input)).await;
 }
 
 async fn render_one(batch: &Arc<BatchRun>, input: RenderInput) {
+    if !batch.is_wanted(&input) {
+        return batch.reporter.skip(input.digest);
+    }
     match batch.fetch_charts(&input).await {
         None => return batch.reporter.skip(input.digest),
         Some(Err(error)) => return batch.report(input, error.into()),
@@ -229,6 +233,7 @@ fn store(rendered: Rendered, bodies: &BodyCache) -> Result<Rendering, StoreError
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use futures::future::join_all;
     use hub_core::desired::{Chart, Engine, Helm};
 
     use super::super::jobs::{JobEvent, Jobs};

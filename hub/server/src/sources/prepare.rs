@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hub_core::desired::{
-    ClusterFacts, CommitInputs, Inputs, RecipeOptions, RecipePasses, RenderInput, RenderPlan, Renderings, Round,
+    ClusterFacts, CommitInputs, Inputs, RecipeOptions, RecipePasses, RenderInput, RenderPlan, Renderings,
     SharedDeclarations, SourceRecipes, Tools, VariantMeta,
 };
 use hub_core::source::catalog::{self, Catalog, Defect, DefectReason};
@@ -103,21 +103,11 @@ impl Preparer {
         // Each render batch loads the files it needs.
         drop_content(&mut snapshot);
         let tools = self.tools().await?;
-        let plan = render_plan(state.fleet(), &catalog, &wanted, &tools);
+        let clusters = expected(state.fleet(), &catalog);
+        let plan = render_plan(&clusters, &catalog, &wanted, &tools);
         // Store first: this can fail, and the previous commit's renderings are cancelled below.
         let catalog_digest = self.service.store_catalog(&catalog).await?;
-        let (mut renderings, mut needed) = (Renderings::default(), Vec::new());
-        let before = self.head.as_ref().map(|head| &*head.prepared);
-        let earlier = before.map(|before| &before.renderings);
-        // A commit that leaves a template unchanged must not cancel the renderings of its clusters.
-        let current = Round::ALL.into_iter().flat_map(|round| plan.inputs(round, earlier.unwrap_or(&renderings)));
-        self.results.switch_commit(&current.map(|input| input.digest).collect(), before.map(|before| &*before.notes));
-        // For templates that finish later, the leader requests the per-cluster renderings.
-        for round in Round::ALL {
-            let inputs = plan.inputs(round, &renderings);
-            needed.extend(digests_with_bundles(&inputs));
-            self.results.render(inputs, &snapshot, earlier, &mut renderings).await?;
-        }
+        let (renderings, needed) = self.render(&plan, (&catalog, &clusters), &snapshot).await?;
         let mut defects = tree.defects;
         defects.extend(parsed.defects);
         defects.extend(wanted.defects.iter().cloned());
@@ -129,6 +119,35 @@ impl Preparer {
         let prepared =
             PreparedCommit { source, commit, catalog, catalog_digest, wanted, renderings, tools, defects, notes, push };
         Ok(self.set_current(prepared, snapshot, kept, needed))
+    }
+
+    /// Cancels the renderings that a new commit does not need, and starts its own. Also returns all its inputs.
+    async fn render(
+        &mut self,
+        plan: &RenderPlan,
+        (catalog, clusters): (&Catalog, &[ClusterFacts]),
+        snapshot: &Snapshot,
+    ) -> Result<(Renderings, Vec<(Digest, String)>), SourceError> {
+        let (mut renderings, shared) = (Renderings::default(), plan.inputs());
+        let mut needed = digests_with_bundles(&shared);
+        let before = self.head.as_ref().map(|head| &*head.prepared);
+        let earlier = before.map(|before| &before.renderings);
+        // A commit that leaves a template unchanged must not cancel the renderings of its clusters.
+        let running = plan.per_cluster(clusters, earlier.unwrap_or(&renderings));
+        let running = running.into_iter().flat_map(|part| part.clusters).map(|(_, input)| input);
+        let current: BTreeSet<Digest> = needed.iter().map(|(input, _)| *input).chain(running).collect();
+        self.results.switch_commit(&current, before.map(|before| &*before.notes));
+        self.results.render(shared, snapshot, earlier, &mut renderings).await?;
+        let (parts, state) = (plan.per_cluster(clusters, &renderings), self.service.log.state());
+        for part in &parts {
+            for (_, input) in &part.clusters {
+                self.results.look_up(state.fleet(), *input, earlier, &mut renderings);
+                needed.push((*input, part.input.bundle.clone()));
+            }
+        }
+        let first = plan.first_clusters((state.fleet(), catalog, clusters), parts, &renderings);
+        self.results.render_first_clusters(first, snapshot, &mut renderings).await?;
+        Ok((renderings, needed))
     }
 
     /// Retries the renderings that failed with a transient error.
@@ -156,13 +175,13 @@ impl Preparer {
         tools.map_err(|_| Panicked("querying the helm and kustomize versions"))
     }
 
-    /// The current commit, extended by `missing` and by renderings that finished late.
+    /// The current commit, extended by `missing` and by renderings that finished late. Per-cluster inputs are only
+    /// started, and give `None`: each submission makes the leader request more of them.
     pub(super) async fn prepare_more(
         &mut self,
         missing: &[RenderInput],
     ) -> Result<Option<Arc<PreparedCommit>>, SourceError> {
         let Some(Head { prepared: last, snapshot, defects, mut inputs }) = self.head.take() else { return Ok(None) };
-        let mut prepared = PreparedCommit { defects: defects.clone(), ..PreparedCommit::clone(&last) };
         // Skip inputs whose files belong to a different commit.
         let known = |input: &RenderInput| {
             input
@@ -173,7 +192,16 @@ impl Preparer {
         inputs.extend(digests_with_bundles(&missing));
         inputs.sort();
         inputs.dedup();
-        let rendered = self.results.render(missing, &snapshot, Some(&last.renderings), &mut prepared.renderings).await;
+        let (mut instances, shared): (Vec<_>, Vec<_>) = missing.into_iter().partition(|input| input.instance.is_some());
+        let only_starts = !instances.is_empty() && shared.is_empty();
+        instances.retain(|input| !last.renderings.done.contains_key(&input.digest));
+        let started = self.results.start_instances(instances, &snapshot).await;
+        if only_starts || started.is_err() {
+            self.head = Some(Head { prepared: last, snapshot, defects, inputs });
+            return Ok(started.map(|_| None)?);
+        }
+        let mut prepared = PreparedCommit { defects: defects.clone(), ..PreparedCommit::clone(&last) };
+        let rendered = self.results.render(shared, &snapshot, Some(&last.renderings), &mut prepared.renderings).await;
         match rendered {
             Ok(()) => Ok(Some(self.set_current(prepared, snapshot, defects, inputs))),
             Err(error) => {
@@ -288,8 +316,13 @@ fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
     clusters.into_values().collect()
 }
 
-fn render_plan(fleet: &Fleet, catalog: &Catalog, source_recipes: &SourceRecipes, tools: &Tools) -> RenderPlan {
-    let (common, clusters) = (&SharedDeclarations::of([catalog]), &expected(fleet, catalog));
+fn render_plan(
+    clusters: &[ClusterFacts],
+    catalog: &Catalog,
+    source_recipes: &SourceRecipes,
+    tools: &Tools,
+) -> RenderPlan {
+    let common = &SharedDeclarations::of([catalog]);
     let inputs = Inputs { catalog, common, source_recipes, clusters, renderings: &Renderings::default(), tools };
     // A dependency may lack only variables from another source. The leader has those, and requests the correct input.
     RenderPlan::of(inputs, |input| input.providers.iter().all(|provider| provider.input.is_some()))

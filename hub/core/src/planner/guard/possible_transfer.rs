@@ -23,6 +23,8 @@ pub(crate) enum PossibleTransfer<'a> {
     Unrendered(&'a UnrenderedGap),
     /// The goal of this other bundle is withheld in the cluster, and may declare the object.
     Withheld(&'a str),
+    /// The same for a pending goal.
+    Pending(&'a str),
     /// The bundle's own queued goal declares the object, for example because a transfer was reverted.
     WantedAgain(&'a Identity),
     /// The bundle is rolling back to before it took the object over, and Git still declares the object.
@@ -68,7 +70,8 @@ pub(crate) fn find_possible_transfer<'a>(
         return Some(PossibleTransfer::Unrendered(gap));
     }
     if let Some(other) = withheld_sibling(fleet, name, cluster).filter(|_| !dropped.is_empty()) {
-        return Some(PossibleTransfer::Withheld(other));
+        let is_pending = fleet.is_pending(fleet.bundles.get(other)?.latest_goal().get(&cluster));
+        return Some(if is_pending { PossibleTransfer::Pending(other) } else { PossibleTransfer::Withheld(other) });
     }
     for (other, stage) in fleet.bundles.iter().filter(|(other, one)| one.stage.is_some() && *other != name) {
         let latest = stage.latest_goal().get(&cluster);

@@ -33,7 +33,8 @@ impl Undo {
         let (mut added, mut changed) = (RoaringBitmap::new(), Vec::new());
         for (cluster, earlier, later) in changes {
             match earlier {
-                Some((pair, commit)) => changed.push((cluster, pair, commit, later)),
+                // A pending pair is replaced in place, so no part of the earlier one can be taken from it.
+                Some((pair, commit)) => changed.push((cluster, pair, commit, later.filter(|pair| !pair.is_pending()))),
                 None if later.is_some() => drop(added.insert(cluster)),
                 None => {}
             }

@@ -134,6 +134,7 @@ pub(crate) fn to_wire(summary: &RolloutSummary) -> wire::Rollout {
         wave: summary.wave.clone(),
         clusters: count(summary.clusters),
         healthy_clusters: count(summary.healthy_clusters),
+        unrendered_clusters: count(summary.unrendered_clusters),
         failed_clusters: count(summary.failed_clusters),
         start_time: proto_wire::timestamp(summary.start_unix_millis),
         end_time: proto_wire::timestamp(summary.end_unix_millis),

@@ -156,6 +156,7 @@ fn rollouts_with_state(
         let rollout = &mut rollouts[at];
         rollout.set_state(state_to_wire(summary.state));
         rollout.blocked_by_defect = summary.state == RolloutState::Blocked && has_defect(&summary.bundle);
+        rollout.unrendered_clusters = u32::try_from(summary.unrendered_clusters).unwrap_or(u32::MAX);
         rollout.awaited_clusters = summary.awaited_clusters;
         (rollout.message, rollout.start_time) = (summary.message, timestamp(summary.start_unix_millis));
     }

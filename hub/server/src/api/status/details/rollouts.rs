@@ -106,13 +106,14 @@ pub(super) fn all_at_once(
     let offline =
         disconnected.iter().filter(|cluster| bundle.goal.contains_key(cluster) && is_counted(*cluster)).count() as u64;
     let held = bundle.held.keys().filter(|cluster| is_counted(**cluster)).count() as u64;
+    let unrendered = summary.unrendered_clusters;
     let wave = Wave {
         title: SINGLE_WAVE.into(),
         state: wave_state.into(),
         max_concurrent: count(clusters),
         clusters: count(clusters),
         healthy: count(healthy),
-        updating: count(clusters.saturating_sub(healthy + failed + offline + held)),
+        updating: count(clusters.saturating_sub(healthy + failed + offline + held + unrendered)),
         failed: count(failed),
         offline: count(offline),
         held: count(held),
@@ -127,7 +128,7 @@ pub(super) fn all_at_once(
         clusters: count(clusters),
         healthy_clusters: count(healthy),
         waves: vec![wave],
-        updated_clusters: count(clusters.saturating_sub(held)),
+        updated_clusters: count(clusters.saturating_sub(held + unrendered)),
         ..RolloutDetails::default()
     }
 }

@@ -1,0 +1,178 @@
+//! Decides in which order the clusters of a chart with generated values are rendered, and whether the bundle is published
+//! before all of them are.
+//!
+//! If it is, the remaining clusters get [pending](crate::state::pending) goals. Otherwise the bundle is held.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::Digest;
+use roaring::RoaringBitmap;
+
+use super::goals::{Goals, Inputs, PerCluster, Unrendered};
+use super::input::RenderInput;
+use super::publish::DesiredBundle;
+use super::variables::ClusterFacts;
+use crate::feature::Feature;
+use crate::planner::rollout::{Candidate, assign_groups};
+use crate::source::catalog::spec::RolloutPolicySpec;
+use crate::source::catalog::{DefectReason, full_name};
+use crate::state::Fleet;
+use crate::state::command::{Command, Pair};
+use crate::status::{STILL_RENDERING, describe_rendering};
+
+/// The renderings of one bundle that are requested at a time. Each has a copy of the chart's file list.
+const REQUESTED_MAX: usize = 500;
+/// Up to this many new clusters are taken for joins, during which a held bundle is not marked as rendering.
+const JOINING_MAX: u64 = 100;
+const PAIRS_PER_COMMAND: usize = 400;
+const _: () = assert!(PAIRS_PER_COMMAND * 128 < crate::limits::ENTRY_BYTES_MAX);
+
+/// The first `count` inputs of one bundle, in the order in which its rollout needs them. `targets` are all its clusters.
+pub(super) fn next_inputs(
+    fleet: &Fleet,
+    (policy, targets): (&RolloutPolicySpec, &[&ClusterFacts]),
+    unrendered: &[Unrendered],
+    count: usize,
+) -> Vec<RenderInput> {
+    let Some(first) = unrendered.first() else { return Vec::new() };
+    let bundle = fleet.bundles.get(&first.input.bundle);
+    let joined = fleet.clusters.values().filter(|known| known.key.is_some() && !known.observing);
+    let mut available: RoaringBitmap = joined.map(|known| known.number).collect();
+    if let Some(rollout) = bundle.and_then(|bundle| bundle.rollout.as_ref()) {
+        available -= &rollout.deferred.0;
+    }
+    let candidates = targets.iter().map(|ClusterFacts { number, name, labels, .. }| Candidate {
+        number: *number,
+        name,
+        labels,
+        is_deferred: !available.contains(*number),
+    });
+    let groups = assign_groups(policy, &Vec::from_iter(candidates));
+    // A few clusters that rejected a release come first, because their content shows whether this one repeats it.
+    let mut rejected = Vec::from_iter(bundle.iter().flat_map(|bundle| &bundle.rejected_in).copied());
+    rejected.sort_unstable_by_key(|(_, pair)| *pair);
+    let rejected: RoaringBitmap = rejected.iter().rev().take(2).map(|(cluster, _)| *cluster).collect();
+    let parts = unrendered.iter().flat_map(|part| part.clusters.iter().map(move |(number, _)| (*number, part)));
+    let mut parts: BTreeMap<u32, &Unrendered> = parts.collect();
+    let names: BTreeMap<u32, &str> = targets.iter().map(|cluster| (cluster.number, &*cluster.name)).collect();
+    let order = groups.values().flatten().filter(|number| available.contains(*number));
+    let order = rejected.iter().chain(order).chain(groups.values().flatten());
+    let inputs = order.filter_map(|number| {
+        let part = parts.remove(&number)?;
+        Some(part.input.for_cluster(names.get(&number)?, part.template))
+    });
+    inputs.take(count).collect()
+}
+
+/// Collects the fills, requests and holds of one source's bundles.
+pub struct PerClusterPlan<'a> {
+    inputs: Inputs<'a>,
+    fleet: Fleet,
+    fills: Vec<Command>,
+    missing: Vec<RenderInput>,
+    incomplete: BTreeSet<String>,
+    /// With the progress to show.
+    held: Vec<(String, Option<String>)>,
+}
+
+impl<'a> PerClusterPlan<'a> {
+    #[must_use]
+    pub fn new(fleet: &Fleet, inputs: Inputs<'a>) -> Self {
+        let (fills, missing, incomplete, held) = Default::default();
+        Self { inputs, fleet: fleet.clone(), fills, missing, incomplete, held }
+    }
+
+    /// The state after the fills, which a bundle's goal must be compared with.
+    #[must_use]
+    pub fn fleet(&self) -> &Fleet {
+        &self.fleet
+    }
+
+    pub fn add(&mut self, name: &str, desired: &DesiredBundle, per_cluster: &PerCluster) {
+        self.fill(name, desired, &per_cluster.promises);
+        if per_cluster.unrendered.is_empty() {
+            return;
+        }
+        self.incomplete.insert(name.to_owned());
+        let has_cached = self.request(desired, &per_cluster.unrendered);
+        let goal = self.fleet.bundles.get(name).map(|bundle| bundle.latest_goal());
+        let (mut total, mut pending, mut is_changed, mut displaces_content) = (0, 0, false, false);
+        for (pair, clusters) in &desired.goal {
+            let mut old = clusters.iter().filter_map(|cluster| self.fleet.pair_of(goal?.get(&cluster).copied()));
+            total += clusters.len();
+            if pair.is_pending() {
+                pending += clusters.len();
+                displaces_content |= old.any(|old| !old.is_withheld());
+            } else {
+                is_changed |= old.any(|old| old != *pair);
+            }
+        }
+        // A new comment or Helm version renders every cluster again, and must not start a rollout.
+        let may_be_unchanged = displaces_content && !is_changed;
+        if has_cached || pending == total || may_be_unchanged || !self.allows_pending(name, desired) {
+            let is_join = goal.is_some() && !displaces_content && !is_changed && pending <= JOINING_MAX;
+            self.held.push((name.to_owned(), (!is_join).then(|| describe_rendering(pending, total))));
+        }
+    }
+
+    /// Adds the requests and holds to the goals. Returns the commands that must precede their publish, and the bundles
+    /// that have unrendered clusters.
+    pub fn finish<B>(self, goals: &mut Goals<B>) -> (Vec<Command>, BTreeSet<String>) {
+        let catalog = self.inputs.catalog;
+        goals.missing.extend(self.missing);
+        for (name, progress) in self.held {
+            if let Some((item, progress)) = catalog.bundles.get(&name).zip(progress) {
+                let defect = item.defect("spec.render", format!("{STILL_RENDERING}: {progress}"));
+                goals.defects.push(defect.with_reason(DefectReason::Rendering).with_held_bundle(&name));
+            }
+            goals.hold_for_rendering(name, catalog);
+        }
+        (self.fills, self.incomplete)
+    }
+
+    fn fill(&mut self, name: &str, desired: &DesiredBundle, promises: &[(Pair, RoaringBitmap)]) {
+        let Some(bundle) = self.fleet.bundles.get(name).filter(|_| !promises.is_empty()) else { return };
+        let (goal, mut promised) = (bundle.wanted().0, RoaringBitmap::new());
+        for (promise, clusters) in promises {
+            promised.extend(
+                clusters.iter().filter(|cluster| self.fleet.pair_of(goal.get(cluster).copied()) == Some(*promise)),
+            );
+        }
+        let rendered = desired.goal.iter().filter(|(pair, _)| !pair.is_withheld());
+        let pairs = rendered.flat_map(|(pair, clusters)| clusters.iter().map(|cluster| (cluster, *pair)));
+        let pairs: Vec<(u32, Pair)> = pairs.filter(|(cluster, _)| promised.contains(*cluster)).collect();
+        for part in pairs.chunks(PAIRS_PER_COMMAND) {
+            let command = Command::Fill { bundle: name.to_owned(), pairs: part.to_vec() };
+            self.fleet.try_command(&command);
+            self.fills.push(command);
+        }
+    }
+
+    /// Requests the next renderings. If some only have to be looked up, requests all of those instead and returns true.
+    fn request(&mut self, desired: &DesiredBundle, unrendered: &[Unrendered]) -> bool {
+        let numbers: RoaringBitmap = desired.goal.iter().flat_map(|(_, clusters)| clusters).collect();
+        let targets = Vec::from_iter(self.inputs.clusters.iter().filter(|cluster| numbers.contains(cluster.number)));
+        let is_cached = |(_, input): &(u32, Digest)| self.fleet.renderings.contains_key(input);
+        let cached = unrendered.iter().filter_map(|part| {
+            let clusters: Vec<_> = part.clusters.iter().copied().filter(is_cached).collect();
+            (!clusters.is_empty()).then(|| Unrendered { input: part.input.clone(), template: part.template, clusters })
+        });
+        let cached: Vec<Unrendered> = cached.collect();
+        let (parts, count) = if cached.is_empty() { (unrendered, REQUESTED_MAX) } else { (&cached[..], usize::MAX) };
+        let policy = desired.policy.as_deref().cloned().unwrap_or_else(RolloutPolicySpec::built_in);
+        self.missing.extend(next_inputs(&self.fleet, (&policy, &targets), parts, count));
+        !cached.is_empty()
+    }
+
+    fn allows_pending(&self, name: &str, desired: &DesiredBundle) -> bool {
+        let fleet = &self.fleet;
+        // An older commit can be promoted, and its pending goals would never be filled.
+        let is_promoted = desired.stage.as_ref().is_some_and(|role| role.upstream().is_some());
+        // In both cases, a goal that the publish would drop may be the only copy of a password.
+        let is_recovering = fleet.bundles.get(name).is_some_and(|bundle| bundle.stale);
+        let takes_over = self.inputs.catalog.bundles.get(name).is_some_and(|item| {
+            item.spec.replaces.iter().any(|old| fleet.bundles.contains_key(&full_name(&item.source, old)))
+        });
+        fleet.supports(Feature::PendingGoals) && !is_promoted && !is_recovering && !takes_over
+    }
+}

@@ -1,0 +1,118 @@
+//! The goal of a cluster whose generated values are not rendered yet. From level 9.
+//!
+//! A *pending* goal is a [withheld](super::withheld) goal that promises certain content: its only variable is the digest of
+//! the chart's template and the cluster's variables. A `Fill` command replaces it in place, so the rollout, its approvals
+//! and its revision stay the same. A different promise is a change like any other.
+//!
+//! **Invariant:** a wave waits for its pending clusters. Only the head commit is rendered, so no goal queues behind one
+//! that has any.
+
+use std::sync::{Arc, LazyLock};
+
+use proto_model::{Digest, Value, Variables, Variant};
+use roaring::RoaringBitmap;
+
+use super::command::Pair;
+use super::rollout::{Attribution, State};
+use super::{Bundle, Fleet, stored_text, withheld};
+
+#[must_use]
+pub fn variant() -> Variant {
+    let mut variant = withheld::variant();
+    variant.settings.namespace = Some("pending".into());
+    variant
+}
+
+/// The digest of [`variant`].
+#[must_use]
+pub fn digest() -> Digest {
+    static DIGEST: LazyLock<Digest> = LazyLock::new(|| variant().digest());
+    *DIGEST
+}
+
+/// The promise of a template with these variables.
+#[must_use]
+pub fn table(template: Digest, variables: &Variables) -> Variables {
+    let promise = Digest::of_parts([&template.0[..], &variables.digest().0]);
+    Variables::from_iter([("template".to_owned(), Value::Text(promise.to_string()))])
+}
+
+impl Pair {
+    #[must_use]
+    pub fn is_pending(&self) -> bool {
+        self.variant == digest()
+    }
+}
+
+impl Fleet {
+    /// Takes the number of a pair.
+    pub(crate) fn is_pending(&self, pair: Option<&u32>) -> bool {
+        self.pair_of(pair.copied()).is_some_and(|pair| pair.is_pending())
+    }
+
+    /// The clusters whose goal from Git is pending. The cost depends only on their number.
+    pub(crate) fn pending_clusters(&self, bundle: &Bundle) -> RoaringBitmap {
+        let recorded = bundle.releases.back().and_then(|release| release.clusters.get(&digest()));
+        let recorded = recorded.into_iter().flat_map(|clusters| &clusters.0);
+        recorded.filter(|cluster| self.is_pending(bundle.wanted().0.get(cluster))).collect()
+    }
+
+    /// Leaves out clusters that are no longer pending, such as those that have left the fleet.
+    pub(super) fn fill(&mut self, name: &str, pairs: &[(u32, Pair)]) {
+        let Some(mut bundle) = self.bundles.get(name).map(|bundle| Bundle::clone(bundle)) else { return };
+        let (mut goal, chart) = (bundle.wanted().0.clone(), bundle.charts.get(&digest()).cloned());
+        for (cluster, pair) in pairs {
+            if !self.is_pending(goal.get(cluster)) {
+                continue;
+            }
+            goal.insert(*cluster, self.pairs.intern(*pair));
+            self.lost.remove(pair);
+            bundle.charts.extend(chart.clone().map(|chart| (pair.variant, chart)));
+            if let Some(release) = bundle.releases.back_mut() {
+                release.variants.insert(pair.variant);
+                release.clusters.entry(digest()).or_default().0.remove(*cluster);
+                release.clusters.entry(pair.variant).or_default().0.insert(*cluster);
+            }
+        }
+        let release = self.release_of(&Bundle { goal: goal.clone(), ..Bundle::new() });
+        bundle.release = release;
+        Arc::make_mut(&mut bundle.revisions).set_newest_release(release);
+        if let Some(newest) = bundle.releases.back_mut() {
+            newest.release = release;
+            if newest.clusters.get(&digest()).is_some_and(|clusters| clusters.is_empty()) {
+                newest.clusters.remove(&digest());
+                newest.variants.remove(&digest());
+            }
+        }
+        match &mut bundle.queued {
+            Some(queued) => Arc::make_mut(queued).goal = goal,
+            None => {
+                bundle.goal = goal;
+                self.fill_rollout(&mut bundle);
+            }
+        }
+        self.bundles.insert(name.into(), Arc::new(bundle));
+        self.tidy_bundle(name);
+    }
+
+    /// The rollout keeps its goal digest, or an operator's action would be refused after every fill.
+    fn fill_rollout(&self, bundle: &mut Bundle) {
+        let Some(mut rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback).cloned() else {
+            return;
+        };
+        rollout.release = bundle.release;
+        match &rollout.state {
+            State::Aborted(by) if by.actor != stored_text::HUB => {
+                let goal = bundle.goal.clone();
+                self.reject(bundle, &goal, &rollout);
+            }
+            // Rejected content cannot be recognised until it is rendered.
+            State::Running | State::Paused(_) | State::Done if self.is_rejected(bundle, &bundle.goal) => {
+                let reason = stored_text::REPEATS_FAILED_CONTENT.to_owned();
+                rollout.state = State::Aborted(Attribution { actor: stored_text::HUB.into(), reason });
+            }
+            _ => {}
+        }
+        bundle.rollout = Some(Arc::new(rollout));
+    }
+}
