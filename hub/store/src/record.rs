@@ -4,7 +4,10 @@
 //! version  kind  body length (u32)  zstd frame (encrypted for a secret)
 //! ```
 
+use std::cell::RefCell;
+
 use proto_model::{Digest, limits};
+use zstd::bulk::Decompressor;
 
 use crate::key::SealingKey;
 
@@ -12,6 +15,11 @@ use crate::key::SealingKey;
 pub(crate) const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 6;
 const LEVEL: i32 = 3;
+
+thread_local! {
+    /// Creating one takes longer than decompressing a small body.
+    static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
+}
 
 /// The kind of a body. The numbers are stored on disk and must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -75,7 +83,7 @@ pub(crate) fn decode(digest: &Digest, record: &[u8], key: &SealingKey) -> Result
         let compressed = key.open(&purpose(digest, head), compressed).map_err(|_| "decryption failed")?;
         zstd::bulk::decompress(&compressed, length)
     } else {
-        zstd::bulk::decompress(compressed, length)
+        DECOMPRESSOR.with_borrow_mut(|shared| shared.decompress(compressed, length))
     };
     let body = body.map_err(|_| "decompression failed")?;
     if Digest::of(&body) != *digest {

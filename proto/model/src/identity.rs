@@ -1,10 +1,11 @@
 //! Object identity: group, kind, namespace and name after binding. The API version is not part of it.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct GroupKind {
     /// API group without version; empty for the core group.
     pub group: String,
@@ -28,6 +29,23 @@ impl GroupKind {
     #[must_use]
     pub fn is_shared(&self) -> bool {
         self.is("", "Namespace") || self.is("apiextensions.k8s.io", "CustomResourceDefinition")
+    }
+}
+
+impl Ord for GroupKind {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // The core group is an empty string. With AVX-512, `memcmp` is many times slower on its dangling pointer.
+        let groups = match (self.group.is_empty(), other.group.is_empty()) {
+            (false, false) => self.group.cmp(&other.group),
+            (own, others) => others.cmp(&own),
+        };
+        groups.then_with(|| self.kind.cmp(&other.kind))
+    }
+}
+
+impl PartialOrd for GroupKind {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

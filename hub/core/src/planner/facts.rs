@@ -9,7 +9,7 @@ use proto_model::variant::Dependency;
 use proto_model::{Digest, Variables};
 
 use crate::desired::VariantMeta;
-use crate::planner::guard::{Facts, Identities};
+use crate::planner::guard::{Facts, Identities, ObjectSet};
 use crate::state::command::Pair;
 
 #[derive(Clone, Debug, Default)]
@@ -24,15 +24,19 @@ struct LoadedVariant {
     objects: Arc<Vec<(Digest, String)>>,
     /// Precomputed if the identities do not depend on variables.
     fixed_identities: Option<Arc<Identities>>,
+    object_set: Option<ObjectSet>,
 }
 
 impl InMemoryFacts {
     pub fn add_variant(&mut self, digest: Digest, meta: VariantMeta) {
         let fixed =
             (!meta.binds_identities()).then(|| meta.removals(&Variables::default()).ok()).flatten().map(Arc::new);
+        let object_set = fixed.as_deref().map(ObjectSet::of);
         let objects = meta.objects.iter().map(|object| (object.digest, object.identity.to_string())).collect();
-        self.variants
-            .insert(digest, Arc::new(LoadedVariant { meta, objects: Arc::new(objects), fixed_identities: fixed }));
+        self.variants.insert(
+            digest,
+            Arc::new(LoadedVariant { meta, objects: Arc::new(objects), fixed_identities: fixed, object_set }),
+        );
     }
 
     pub fn add_variables(&mut self, digest: Digest, variables: Arc<Variables>) {
@@ -78,6 +82,10 @@ impl Facts for InMemoryFacts {
         }
         let variables = self.variables.get(&pair.variables)?;
         Some(Arc::new(known.meta.removals(variables).ok()?))
+    }
+
+    fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
+        self.variants.get(variant)?.object_set
     }
 
     fn has_all_variables(&self, pair: &Pair) -> bool {

@@ -27,11 +27,31 @@ use crate::state::command::{BundleMoves, Pair};
 use crate::state::{Bundle, Cluster, Fleet};
 pub use crate::state::{Identities, held, held_digest};
 
+/// Identifies the kinds, namespaces and names of a variant's objects. A move between equal sets removes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ObjectSet {
+    digest: Digest,
+    objects: u64,
+}
+
+impl ObjectSet {
+    #[must_use]
+    pub fn of(identities: &Identities) -> Self {
+        let parts = identities.objects.keys().flat_map(|id| [&id.kind.group, &id.kind.kind, &id.namespace, &id.name]);
+        Self { digest: Digest::of_parts(parts.map(String::as_bytes)), objects: identities.objects.len() as u64 }
+    }
+}
+
 /// The planner's read access to stored bodies and reports.
 pub trait Facts {
     /// The objects that a pair deploys, after variables are substituted. `None` while a body is missing; nothing moves
     /// then, because partial input must never cause a deletion.
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>>;
+
+    /// A shortcut for comparing [`Self::identities`]; `None` if they depend on variables or a body is missing.
+    fn object_set(&self, _variant: &Digest) -> Option<ObjectSet> {
+        None
+    }
 
     /// The bundles that a variant depends on; `None` while its body is missing.
     fn depends_on(&self, _: &Digest) -> Option<Vec<Dependency>> {

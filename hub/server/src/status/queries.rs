@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::planner::PlannerInputs;
-use hub_core::planner::guard::{Facts, Identities};
+use hub_core::planner::guard::{Facts, Identities, ObjectSet};
 use hub_core::state::SessionId;
 use hub_core::state::command::Pair;
 use hub_core::status::{Connection, Defect, ReceivedFields, StatusSource};
@@ -18,6 +18,10 @@ use crate::runtime::unix_millis;
 impl Facts for StatusStore {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
         self.bodies.identities(pair)
+    }
+
+    fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
+        self.bodies.object_set(variant)
     }
 
     fn has_all_variables(&self, pair: &Pair) -> bool {

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use hub_core::desired::VariantMeta;
-use hub_core::planner::guard::{Facts, Identities};
+use hub_core::planner::guard::{Facts, Identities, ObjectSet};
 use hub_core::source::catalog::Catalog;
 use hub_core::state::command::Pair;
 use hub_core::sync::session::Variants;
@@ -36,6 +36,15 @@ type Objects = Arc<Vec<(Digest, String)>>;
 /// Encoded by the first caller; `None` if encoding failed.
 type EncodeOnce = Arc<OnceLock<Option<EncodedPart>>>;
 
+/// The facts about a variant that every plan needs. They stay cached when its much larger metadata does not.
+struct VariantSummary {
+    /// `None` if the names of its objects depend on variables.
+    object_set: Option<ObjectSet>,
+    backend: Backend,
+    apply_rules: u32,
+    depends_on: Vec<Dependency>,
+}
+
 pub(crate) struct BodyCache {
     store: Arc<Store>,
     /// Recently stored bodies. They are not collected, because the entry that references them may still be in flight.
@@ -49,6 +58,7 @@ pub(crate) struct BodyCache {
     failing: Mutex<BTreeMap<&'static str, Instant>>,
     variables: Cache<Digest, Arc<Variables>>,
     metas: Cache<Digest, Arc<VariantMeta>>,
+    summaries: Cache<Digest, Arc<VariantSummary>>,
     objects: Cache<Digest, Objects>,
     identities: Cache<Pair, Arc<Identities>>,
     reported: Cache<Digest, Arc<Identities>>,
@@ -67,6 +77,7 @@ impl BodyCache {
             failing: Mutex::default(),
             variables: Cache::new(bytes),
             metas: Cache::new(bytes),
+            summaries: Cache::new(bytes),
             objects: Cache::new(bytes),
             identities: Cache::new(bytes),
             reported: Cache::new(bytes),
@@ -194,6 +205,20 @@ impl BodyCache {
         })
     }
 
+    fn summary(&self, variant: &Digest) -> Option<Arc<VariantSummary>> {
+        self.summaries.get_or(*variant, || {
+            let meta = self.meta(variant)?;
+            let fixed = if meta.binds_identities() { None } else { meta.removals(&Variables::default()).ok() };
+            let summary = VariantSummary {
+                object_set: fixed.as_ref().map(ObjectSet::of),
+                backend: meta.backend(),
+                apply_rules: meta.apply_rules,
+                depends_on: meta.depends_on.clone(),
+            };
+            Some((Arc::new(summary), 128 * (1 + meta.depends_on.len())))
+        })
+    }
+
     /// A variant encoded for streams, as a difference from `base` if given.
     pub(crate) fn variant_part(&self, digest: Digest, base: Option<Digest>) -> Option<EncodedPart> {
         self.part(digest, base, |bytes| ToSpoke::Variant(VariantPart { digest, base, bytes }))
@@ -234,15 +259,18 @@ impl BodyCache {
 
 impl Facts for BodyCache {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        let meta = self.meta(&pair.variant)?;
         // Most bundles use no variables in object names, so one entry serves the whole fleet.
-        let variables = if meta.binds_identities() { pair.variables } else { Digest::of(b"") };
+        let variables = self.summary(&pair.variant)?.object_set.map_or(pair.variables, |_| Digest::default());
         self.identities.get_or(Pair { variables, ..*pair }, || {
             let variables = self.variables(&pair.variables)?;
-            let out = meta.removals(&variables).ok()?;
+            let out = self.meta(&pair.variant)?.removals(&variables).ok()?;
             let bytes = out.objects.len() * 192 + 128;
             Some((Arc::new(out), bytes))
         })
+    }
+
+    fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
+        self.summary(variant)?.object_set
     }
 
     fn has_all_variables(&self, pair: &Pair) -> bool {
@@ -251,15 +279,15 @@ impl Facts for BodyCache {
     }
 
     fn backend(&self, variant: &Digest) -> Option<Backend> {
-        self.meta(variant).map(|meta| meta.backend())
+        self.summary(variant).map(|summary| summary.backend)
     }
 
     fn required_rules(&self, variant: &Digest) -> Option<u32> {
-        self.meta(variant).map(|meta| meta.apply_rules)
+        self.summary(variant).map(|summary| summary.apply_rules)
     }
 
     fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
-        self.meta(variant).map(|meta| meta.depends_on.clone())
+        self.summary(variant).map(|summary| summary.depends_on.clone())
     }
 
     fn reported_identities(&self, body: &Digest) -> Option<Arc<Identities>> {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::Identity;
+use proto_model::{Digest, Identity};
 
 use super::{Facts, Identities, Removals, identities};
 use crate::limits;
@@ -22,6 +22,8 @@ pub struct RemovalCache<'a, F> {
     /// The objects of a bundle that is absent. `by_sets` needs one address for them.
     nothing: Arc<Identities>,
     by_sets: BTreeMap<(usize, usize), CachedDiff>,
+    /// The last two variants that were compared, with the empty removals if they have the same objects.
+    last_variants: Option<([Digest; 2], Option<Arc<Removals>>)>,
     /// The distinct goal pairs of each bundle, computed when the first removal is found.
     goals: Option<Vec<(&'a str, &'a Bundle, BTreeSet<u32>)>>,
 }
@@ -58,7 +60,15 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
     }
 
     pub fn new(fleet: &'a Fleet, facts: &'a F) -> Self {
-        Self { fleet, facts, by_pairs: BTreeMap::new(), nothing: Arc::default(), by_sets: BTreeMap::new(), goals: None }
+        Self {
+            fleet,
+            facts,
+            by_pairs: BTreeMap::new(),
+            nothing: Arc::default(),
+            by_sets: BTreeMap::new(),
+            last_variants: None,
+            goals: None,
+        }
     }
 
     /// The removals in each cluster if it moved to the bundle's goal. Clusters with a missing body are omitted.
@@ -103,6 +113,9 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
 
     /// The removals, ignoring other bundles.
     fn without_transfers(&mut self, transition: Transition) -> MaybeRemovals {
+        if let Some(nothing) = self.between_same_objects(transition) {
+            return Some(nothing);
+        }
         if let Some(known) = self.by_pairs.get(&transition) {
             return known.clone();
         }
@@ -112,6 +125,21 @@ impl<'a, F: Facts> RemovalCache<'a, F> {
         }
         self.by_pairs.insert(transition, found.clone());
         found
+    }
+
+    /// Most commits only edit objects, which needs no list of them.
+    fn between_same_objects(&mut self, (assigned, goal): Transition) -> Option<Arc<Removals>> {
+        let variants = [
+            self.fleet.pair_of(assigned)?.variant,
+            self.fleet.pair_of(goal).filter(|pair| !pair.is_withheld())?.variant,
+        ];
+        if self.last_variants.as_ref().is_none_or(|(last, _)| *last != variants) {
+            let [before, after] = variants.map(|variant| self.facts.object_set(&variant));
+            let same = before.filter(|_| before == after);
+            let nothing = same.map(|set| Arc::new(Removals { before: set.objects, ..Removals::default() }));
+            self.last_variants = Some((variants, nothing));
+        }
+        self.last_variants.as_ref()?.1.clone()
     }
 
     fn between(&mut self, (assigned, goal): Transition) -> MaybeRemovals {

@@ -67,7 +67,13 @@ impl Removals {
             named.keys().filter_map(|id| Some((&id.kind, &*id.namespace, stem(id)?))).collect();
         let moved_out: BTreeSet<&Identity> = transferred.values().flatten().collect();
         let mut removals = Self { before: before.objects.len() as u64, orphans, ..Self::default() };
-        for (id, prune) in before.objects.iter().filter(|(id, _)| !named.contains_key(id) && !moved_out.contains(id)) {
+        // Both lists are sorted.
+        let mut staying = named.keys().peekable();
+        for (id, prune) in &before.objects {
+            while staying.next_if(|other| *other < id).is_some() {}
+            if staying.next_if(|other| *other <= id).is_some() || moved_out.contains(id) {
+                continue;
+            }
             if orphans || *prune == Prune::Keep {
                 removals.kept.push(id.clone());
                 continue;

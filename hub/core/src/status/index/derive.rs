@@ -171,7 +171,8 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
         if let Some(pair) = wanted.filter(|pair| pair.is_withheld()) {
             self.replica.variable_table(&pair.variables).is_none()
         } else if row.hold.as_ref().is_none_or(reads_objects) {
-            pairs.any(|pair| self.replica.identities(pair).is_none())
+            pairs
+                .any(|pair| self.replica.object_set(&pair.variant).is_none() && self.replica.identities(pair).is_none())
         } else {
             goal.is_some_and(|pair| self.replica.required_rules(&pair.variant).is_none())
         }
