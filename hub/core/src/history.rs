@@ -140,12 +140,22 @@ fn affected_bundles<'a>(before: &'a Fleet, entry: &'a Entry, after: &'a Fleet) -
             Command::MetricGate(result) => names.extend([result.bundle.as_str()]),
             Command::Prepull { bundle, .. } => names.extend([bundle.as_str()]),
             Command::Pass(_) | Command::Attach { .. } | Command::Notify(_) => {}
-            _ => return before.bundles.keys().chain(after.bundles.keys()).map(String::as_str).collect(),
+            _ => return replaced_bundles(before, after),
         }
     }
     let later = after.stages_after(|name| names.contains(name));
     names.extend(later);
     names
+}
+
+/// The bundles that the two states do not share, and possibly more if some were added or removed.
+fn replaced_bundles<'a>(before: &'a Fleet, after: &'a Fleet) -> BTreeSet<&'a str> {
+    if before.bundles.len() != after.bundles.len() {
+        return before.bundles.keys().chain(after.bundles.keys()).map(String::as_str).collect();
+    }
+    let pairs = before.bundles.iter().zip(&after.bundles);
+    let replaced = pairs.filter(|((_, old), (_, new))| !std::sync::Arc::ptr_eq(old, new));
+    replaced.flat_map(|((old, _), (new, _))| [old.as_str(), new.as_str()]).collect()
 }
 
 /// A baseline for a history that starts at this state: its assignments, and the events that `Fleet` still remembers.

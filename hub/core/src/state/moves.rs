@@ -124,7 +124,8 @@ impl Fleet {
             let Some(bundle) = self.bundles.get(&moves.bundle) else { continue };
             let approved: Vec<u32> =
                 bundle.approved.keys().copied().filter(|at| moves.clusters.contains(*at)).collect();
-            for (name, other) in self.bundles.iter().filter(|(name, _)| **name != moves.bundle) {
+            let others = self.bundles.iter().filter(|(_, other)| !approved.is_empty() || !other.deleting.is_empty());
+            for (name, other) in others.filter(|(name, _)| **name != moves.bundle) {
                 // If the other bundle's goal had the object too, the planner would have seen a transfer.
                 let leaving = approved.iter().filter(|cluster| !other.has_goal(**cluster));
                 owners.extend(leaving.map(|cluster| (name.clone(), self.assigned(other, *cluster), *cluster)));
@@ -164,6 +165,9 @@ impl Fleet {
                 dropped.map(|(cluster, permit, _)| (*cluster, permit.clone())).collect();
             // An object that the new owner would orphan must be orphaned by the previous owner too.
             moves.orphans.0.iter().for_each(|cluster| dropped.entry(cluster).or_default().orphan = true);
+            if dropped.is_empty() {
+                continue;
+            }
             let others =
                 self.bundles.iter().filter(|(name, one)| **name != moves.bundle && !one.transferring.is_empty());
             let mut changed = Vec::new();

@@ -80,7 +80,9 @@ impl RolloutMonitor {
 
     /// Whether a sample could affect any rollout. Runs for every entry, so it examines only bundles that changed.
     fn has_active_rollout(&mut self, fleet: &Fleet) -> bool {
-        self.idle.retain(|name, _| fleet.bundles.contains_key(name));
+        if self.idle.len() > fleet.bundles.len() {
+            self.idle.retain(|name, _| fleet.bundles.contains_key(name));
+        }
         fleet.bundles.iter().any(|(name, bundle)| {
             if self.idle.get(name).is_some_and(|known| Arc::ptr_eq(known, bundle)) {
                 return false;
