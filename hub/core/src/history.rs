@@ -18,6 +18,7 @@ mod suspensions;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 use serde::de::DeserializeOwned;
@@ -154,7 +155,7 @@ fn replaced_bundles<'a>(before: &'a Fleet, after: &'a Fleet) -> BTreeSet<&'a str
         return before.bundles.keys().chain(after.bundles.keys()).map(String::as_str).collect();
     }
     let pairs = before.bundles.iter().zip(&after.bundles);
-    let replaced = pairs.filter(|((_, old), (_, new))| !std::sync::Arc::ptr_eq(old, new));
+    let replaced = pairs.filter(|((_, old), (_, new))| !Arc::ptr_eq(old, new));
     replaced.flat_map(|((old, _), (new, _))| [old.as_str(), new.as_str()]).collect()
 }
 

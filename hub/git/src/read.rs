@@ -1,5 +1,7 @@
 //! Reads a commit's tree and file contents into a snapshot, without a checkout.
 
+mod changes;
+
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::Arc;
@@ -13,12 +15,20 @@ use crate::error::ReadError;
 use crate::history::{corrupt, on_mirror, parse};
 use crate::limits;
 
+pub use changes::read_declarations;
+
 /// A snapshot and the defects found while reading it.
 #[derive(Debug, Clone, Default)]
 pub struct Tree {
     pub snapshot: Snapshot,
     /// Invalid paths and oversized files, at most [`limits::DEFECTS_MAX`].
     pub defects: Vec<Defect>,
+    /// The trees and the bytes of declarations that were read for it, including those that later commits replaced.
+    /// Trees are limited because nested references to one tree can expand exponentially.
+    trees: usize,
+    declaration_bytes: u64,
+    /// Whether it has invalid names or unread declarations, whose effect is not confined to one path.
+    is_irregular: bool,
 }
 
 /// Reads the tree of a commit below the folder `path` (empty for the root): every path with its Git id and mode, and
@@ -38,14 +48,8 @@ pub async fn read(
 ) -> Result<Tree, ReadError> {
     let (commit, path) = (commit.to_owned(), path.to_owned());
     on_mirror(dir.to_owned(), move |repository| {
-        let id = parse(&commit)?;
-        let missing = |_| ReadError::NoCommit { commit: commit.clone() };
-        let size = repository.find_header(id).map_err(missing)?.size();
-        check_size(size, limits::TREE_BYTES_MAX)
-            .map_err(|reason| too_large(&commit, &format!("the commit object {reason}")))?;
-        let found = repository.find_commit(id).map_err(missing)?;
-        let root = found.tree_id().map_err(|error| corrupt(&commit, &error))?.detach();
-        let mut reader = Reader { repository, commit: &commit, path: &path, tree: Tree::default(), trees: 0 };
+        let root = root_tree(repository, &commit)?;
+        let mut reader = Reader { repository, commit: &commit, path: &path, tree: Tree::default() };
         let folder = reader.folder(root)?;
         reader.walk(folder)?;
         reader.contents(&want)?;
@@ -54,6 +58,23 @@ pub async fn read(
         Ok(reader.tree)
     })
     .await
+}
+
+fn root_tree(repository: &gix::Repository, commit: &str) -> Result<ObjectId, ReadError> {
+    let id = parse(commit)?;
+    let missing = |_| ReadError::NoCommit { commit: commit.to_owned() };
+    let size = repository.find_header(id).map_err(missing)?.size();
+    check_size(size, limits::TREE_BYTES_MAX)
+        .map_err(|reason| too_large(commit, &format!("the commit object {reason}")))?;
+    let found = repository.find_commit(id).map_err(missing)?;
+    Ok(found.tree_id().map_err(|error| corrupt(commit, &error))?.detach())
+}
+
+/// Adds a declaration to `total` if it is within the limits. It counts once per path, because each path is parsed.
+fn admit_declaration(size: u64, total: &mut u64) -> bool {
+    let fits = size <= limits::DECLARATION_BYTES_MAX as u64 && *total + size <= limits::DECLARATIONS_BYTES_MAX as u64;
+    *total += if fits { size } else { 0 };
+    fits
 }
 
 /// Loads the content of `paths` into a snapshot by object id, without walking the tree again. Skips paths that are not
@@ -171,8 +192,6 @@ struct Reader<'a> {
     commit: &'a str,
     path: &'a str,
     tree: Tree,
-    /// Trees visited so far. Limited because nested references to one tree can expand exponentially.
-    trees: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -192,14 +211,15 @@ impl<'a> Reader<'a> {
     fn walk(&mut self, root: ObjectId) -> Result<(), ReadError> {
         let mut pending = vec![(String::new(), root)];
         while let Some((prefix, id)) = pending.pop() {
-            self.trees += 1;
-            if self.trees > limits::TREE_PATHS_MAX {
+            self.tree.trees += 1;
+            if self.tree.trees > limits::TREE_PATHS_MAX {
                 return Err(self.too_many());
             }
             let tree = self.tree(id)?;
             for entry in tree.iter() {
                 let entry = entry.map_err(|error| corrupt(self.commit, &error))?;
                 let (path, is_name) = path_of(&prefix, entry.filename());
+                self.tree.is_irregular |= !is_name;
                 let mode = match entry.kind() {
                     _ if !is_name => Mode::InvalidName,
                     EntryKind::Tree => {
@@ -231,18 +251,15 @@ impl<'a> Reader<'a> {
 
     fn contents(&mut self, want: &impl Fn(&str, &File) -> bool) -> Result<(), ReadError> {
         let mut blobs = Blobs::new(self.repository, self.commit);
-        let mut budget = limits::DECLARATIONS_BYTES_MAX as u64;
         for (path, file) in &mut self.tree.snapshot.files {
             if !has_content(file) || !want(path, file) {
                 continue;
             }
-            if is_declaration(path) {
-                let size = blobs.size(parse(&file.id)?)?;
-                if size > limits::DECLARATION_BYTES_MAX as u64 || size > budget {
-                    continue;
-                }
-                // Counted per path, because each path is parsed.
-                budget -= size;
+            if is_declaration(path)
+                && !admit_declaration(blobs.size(parse(&file.id)?)?, &mut self.tree.declaration_bytes)
+            {
+                self.tree.is_irregular = true;
+                continue;
             }
             if let Some(defect) = blobs.read(path, file)?
                 && self.tree.defects.len() < limits::DEFECTS_MAX

@@ -148,7 +148,7 @@ impl Worktree {
         if !wanted.needed_files.is_empty() {
             return wanted.needed_files;
         }
-        let files = wanted.recipes.values().flat_map(Recipe::files).map(InputFile::stored_path);
+        let files = wanted.recipes.values().flat_map(|recipe| recipe.files()).map(InputFile::stored_path);
         files.filter(|path| !snapshot.requested.contains(*path)).cloned().collect()
     }
 
@@ -272,7 +272,7 @@ impl Worktree {
             {
                 defects.insert(note("spec.targets", "no target of this bundle matches a declared cluster; check the selectors against the clusters' labels"));
             }
-            if self.source_recipes.recipes.get(full_path).is_some_and(Recipe::has_no_files) {
+            if self.source_recipes.recipes.get(full_path).is_some_and(|recipe| recipe.has_no_files()) {
                 defects
                     .insert(note("spec.include", "the bundle has no manifests; check its path, include and exclude"));
             }
@@ -433,7 +433,7 @@ impl Worktree {
     /// A bundle's recipe, by its full name; `None` if the bundle is held or unknown.
     #[must_use]
     pub fn recipe(&self, bundle: &str) -> Option<&Recipe> {
-        self.source_recipes.recipes.get(bundle)
+        self.source_recipes.recipes.get(bundle).map(|recipe| &**recipe)
     }
 
     /// A variant of a bundle, by the bundle's full name.
@@ -446,7 +446,7 @@ impl Worktree {
     /// The variables that a bundle uses, whether bound early or late.
     fn used(&self, full_path: &str) -> BTreeSet<&str> {
         let late = self.rendered.get(full_path).into_iter().flat_map(BTreeMap::values);
-        let early = self.source_recipes.recipes.get(full_path).into_iter().flat_map(Recipe::early_names);
+        let early = self.source_recipes.recipes.get(full_path).into_iter().flat_map(|recipe| recipe.early_names());
         late.flat_map(|item| item.meta.used()).chain(early).collect()
     }
 

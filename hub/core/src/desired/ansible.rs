@@ -10,7 +10,7 @@ use proto_model::bind::CLUSTER;
 use super::input::{AnsibleFile, Engine, InputFile};
 use super::lock::LOCK_FILE;
 use super::meta::VariantMeta;
-use super::paths::{INVALID_NAME, below, globset, is_in_nested_bundle, join, relative};
+use super::paths::{INVALID_NAME, globset, is_in_nested_bundle, join, relative};
 use super::recipe::{EngineInput, Recipe, RecipeBuild, RecipeBuilder};
 use super::variables::{ClusterFacts, Layers, needed_variables};
 use crate::limits;
@@ -84,7 +84,7 @@ impl RecipeBuilder<'_> {
 
     /// The entries below `folder`, placed below `to`. Drover's own files are left out, so that editing them runs nothing.
     fn entries(&self, folder: &str, to: &str) -> impl Iterator<Item = Candidate<'_>> {
-        below(self.snapshot, folder).filter_map(move |(source, entry)| {
+        self.snapshot.below(folder).filter_map(move |(source, entry)| {
             let is_foreign = is_in_nested_bundle(source, folder, self.boundaries)
                 || self.snapshot.declares(source)
                 || is_vendored(source)
@@ -103,7 +103,7 @@ impl RecipeBuilder<'_> {
                 build.defects.push(self.item.defect(&field, format!("{:?} is outside the source", shared.from)));
                 continue;
             };
-            build.scanned_paths += below(self.snapshot, &from).count();
+            build.scanned_paths += self.snapshot.below(&from).count();
             if build.scanned_paths > limits::CHART_SCANNED_PATHS_MAX {
                 let max = limits::CHART_SCANNED_PATHS_MAX;
                 let message = format!("the shared folders contain more than {max} paths; share smaller folders");
@@ -111,7 +111,7 @@ impl RecipeBuilder<'_> {
                 break;
             }
             let before = all.len();
-            all.extend(self.snapshot.files.get_key_value(&from).map(|(source, entry)| (to.clone(), source, entry)));
+            all.extend(self.snapshot.entry(&from).map(|(source, entry)| (to.clone(), source, entry)));
             all.extend(self.entries(&from, &to));
             if all.len() == before {
                 let message = format!("{from} does not exist or has no files; give its path from the bundle's folder");
@@ -133,7 +133,7 @@ impl RecipeBuilder<'_> {
             Mode::InvalidName => INVALID_NAME.to_owned(),
             Mode::Submodule => {
                 let message = "is a Git submodule, which Drover does not read; commit the files themselves";
-                let (file, line, message) = self.snapshot.submodules.locate(source, message);
+                let (file, line, message) = self.snapshot.submodules().locate(source, message);
                 return Some(Defect::new(&file, line, message));
             }
         };

@@ -206,9 +206,8 @@ impl RecipeBuilder<'_> {
         }
         if render.manifests.is_none() {
             let exclude = globset(&self.item.spec.exclude).unwrap_or_default();
-            let exists = |name: &str| {
-                !exclude.is_match(name) && join(&path, name).is_some_and(|path| self.snapshot.files.contains_key(&path))
-            };
+            let exists =
+                |name: &str| !exclude.is_match(name) && join(&path, name).is_some_and(|path| self.snapshot.has(&path));
             if kustomization::NAMES.into_iter().any(exists) {
                 return self.kustomize("spec.path", ".", listed, build);
             }

@@ -9,8 +9,8 @@ use super::collector::{InputCollector, PathKind};
 use super::input::{Chart, Subchart};
 use super::lock::Origin;
 use super::paths::join;
+use super::tracked::TrackedTree;
 use crate::limits;
-use crate::source::tree::Snapshot;
 use crate::source::yaml::{self, Data, Node};
 
 /// Adds a chart and its transitive dependencies to `reader`. Uses a queue, because a chain of dependencies can be too
@@ -42,7 +42,7 @@ pub(super) fn collect_files(root: &str, reader: &mut InputCollector<'_>) {
 }
 
 /// Such as `podinfo-6.5.0`, the form of `helm list`.
-pub(super) fn name_and_version(chart: &Chart, snapshot: &Snapshot) -> Option<String> {
+pub(super) fn name_and_version(chart: &Chart, snapshot: TrackedTree<'_>) -> Option<String> {
     let text = match chart {
         Chart::Archive { origin, .. } => match (origin.archive_url(), origin.manifest_digest()) {
             (Some(url), _) => url.split('?').next()?.rsplit('/').next()?.trim_end_matches(".tgz").to_owned(),
@@ -143,7 +143,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::source::tree::{File, Mode};
+    use crate::source::tree::{File, Mode, Snapshot};
 
     fn snapshot(files: impl Iterator<Item = (String, String)>) -> Snapshot {
         let file = |(path, text): (String, String)| {

@@ -13,11 +13,12 @@ use super::lock::{LOCK_FILE, Lock, Origin, vendored_chart_path};
 use super::paths::{join, relative};
 use super::remote::Remotes;
 use super::sops;
+use super::tracked::TrackedTree;
 use super::walk::{Entry, Step, walk};
 use crate::limits;
 use crate::source::catalog::{Defect, DefectReason};
 use crate::source::links::{LinkCause, LinkError};
-use crate::source::tree::{File, Mode, Snapshot};
+use crate::source::tree::{File, Mode};
 use crate::source::yaml;
 
 /// The kind of entry at a path.
@@ -35,7 +36,7 @@ pub(super) enum PathKind {
 /// Collects the input files and defects of one rendering.
 #[derive(Debug)]
 pub(super) struct InputCollector<'a> {
-    snapshot: &'a Snapshot,
+    snapshot: TrackedTree<'a>,
     files: BTreeMap<String, InputFile>,
     pub(super) has_links: bool,
     /// Files whose content is needed and has not been read yet.
@@ -51,9 +52,9 @@ pub(super) struct InputCollector<'a> {
 }
 
 impl<'a> InputCollector<'a> {
-    pub(super) fn new(snapshot: &'a Snapshot) -> Self {
+    pub(super) fn new(snapshot: impl Into<TrackedTree<'a>>) -> Self {
         Self {
-            snapshot,
+            snapshot: snapshot.into(),
             files: BTreeMap::new(),
             needed_files: BTreeSet::new(),
             defects: Vec::new(),
@@ -79,7 +80,7 @@ impl<'a> InputCollector<'a> {
     }
 
     pub(super) fn request_link(&mut self, error: &LinkError) {
-        if error.cause == LinkCause::Unread && !self.snapshot.requested.contains(&error.link) {
+        if error.cause == LinkCause::Unread && !self.snapshot.was_requested(&error.link) {
             self.needed_files.insert(error.link.clone());
         }
     }
@@ -98,7 +99,7 @@ impl<'a> InputCollector<'a> {
     pub(super) fn kind_at(&mut self, path: &str) -> PathKind {
         let Some(stored) = self.resolve(path) else { return PathKind::Link };
         let path = stored.as_str();
-        if let Some(file) = self.snapshot.files.get(path) {
+        if let Some(file) = self.snapshot.get(path) {
             return kind_of(file);
         }
         if self.snapshot.is_folder(path) {
@@ -106,7 +107,7 @@ impl<'a> InputCollector<'a> {
         }
         let mut above = path;
         while let Some((parent, _)) = above.rsplit_once('/') {
-            if let Some(file) = self.snapshot.files.get(parent) {
+            if let Some(file) = self.snapshot.get(parent) {
                 return match kind_of(file) {
                     PathKind::File => PathKind::Missing,
                     other => other,
@@ -119,7 +120,7 @@ impl<'a> InputCollector<'a> {
 
     pub(super) fn add_file(&mut self, path: &str) {
         if let Some(stored) = self.resolve(path)
-            && let Some(file) = self.snapshot.files.get(&stored)
+            && let Some(file) = self.snapshot.get(&stored)
         {
             self.files.insert(path.to_owned(), InputFile::new(path, &stored, &file.id));
         }
@@ -173,7 +174,7 @@ impl<'a> InputCollector<'a> {
         match file.mode {
             Mode::Submodule => {
                 let message = "is a Git submodule, which Drover does not read; copy the files instead";
-                let (file, line, message) = self.snapshot.submodules.locate(stored, message);
+                let (file, line, message) = self.snapshot.submodules().locate(stored, message);
                 self.defect(&file, line, &message);
             }
             Mode::InvalidName => self.defect(stored, 0, "the file name is invalid; rename the file"),
@@ -187,7 +188,7 @@ impl<'a> InputCollector<'a> {
         if let Some(bytes) = self.snapshot.read(path) {
             return Some(Arc::clone(bytes));
         }
-        if self.snapshot.requested.contains(path) {
+        if self.snapshot.was_requested(path) {
             let (max, all) = (limits::FILE_BYTES_MAX, limits::BUILD_FILES_BYTES_MAX);
             let message = format!(
                 "the file is larger than {max} bytes, or the source's kustomizations, chart metadata, values \
@@ -228,7 +229,7 @@ impl<'a> InputCollector<'a> {
     /// Uses the source's copy of a pinned chart, if it has one.
     pub(super) fn add_vendored_chart(&mut self, digest: Digest) {
         let path = vendored_chart_path(&digest);
-        if let Some(file) = self.snapshot.files.get(&path).filter(|file| file.mode.is_file()) {
+        if let Some(file) = self.snapshot.get(&path).filter(|file| file.mode.is_file()) {
             self.additions.vendored_charts.push((digest, InputFile::new(&path, &path, &file.id)));
         }
     }

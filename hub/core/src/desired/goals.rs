@@ -188,7 +188,7 @@ pub fn goals_after<B>(
             continue;
         };
         goals.defects.extend(excluded_target_notes(item, &index, &excluded));
-        if last.is_some_and(|last| last.is_unchanged(bundle_name, item, recipe)) {
+        if last.is_some_and(|last| last.is_unchanged(bundle_name, (recipe, inputs.catalog))) {
             goals.unchanged.insert(bundle_name.clone());
             continue;
         }
@@ -338,15 +338,13 @@ impl Inputs<'_> {
             && self.tools == other.tools
             && self.catalog.policies == other.catalog.policies
             && self.catalog.may == other.catalog.may
-            && self.catalog.stages() == other.catalog.stages()
+            && (std::ptr::eq(self.catalog, other.catalog) || self.catalog.stages() == other.catalog.stages())
     }
 }
 
 impl PreviousGoals<'_> {
-    fn is_unchanged(&self, bundle_name: &str, item: &Declared<BundleSpec>, recipe: &Recipe) -> bool {
-        self.bundles.contains(bundle_name)
-            && self.inputs.catalog.bundles.get(bundle_name) == Some(item)
-            && self.inputs.source_recipes.recipes.get(bundle_name) == Some(recipe)
+    fn is_unchanged(&self, bundle_name: &str, now: (&Arc<Recipe>, &Catalog)) -> bool {
+        self.bundles.contains(bundle_name) && self.inputs.source_recipes.has_same(self.inputs.catalog, bundle_name, now)
     }
 }
 

@@ -15,6 +15,7 @@ use super::early_binding::{self, ListedVariables, NeededVariable};
 use super::input::{Additions, Base, InputFile};
 use super::paths::join;
 use super::remote::{RemoteBase, Remotes};
+use super::tracked::TrackedTree;
 use crate::limits;
 use crate::source::catalog::Defect;
 use crate::source::tree::Snapshot;
@@ -39,7 +40,7 @@ pub(super) struct Closure {
     pub(super) has_links: bool,
 }
 
-pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &ListedVariables) -> Closure {
+pub(super) fn closure<'a>(root: &str, snapshot: impl Into<TrackedTree<'a>>, listed: &ListedVariables) -> Closure {
     let reader = InputCollector::new(snapshot);
     let mut walk = Walk {
         reader,

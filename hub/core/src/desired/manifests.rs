@@ -26,7 +26,7 @@ impl RecipeBuilder<'_> {
 
     /// A misspelled path must not look like an empty bundle, which would delete its objects.
     fn check_folder(&self, path: &str) -> Result<(), Defect> {
-        let message = match self.snapshot.files.get(path) {
+        let message = match self.snapshot.get(path) {
             _ if self.snapshot.is_folder(path) => return Ok(()),
             Some(file) if file.mode.is_file() => {
                 format!("{path} is a file; set path to its folder, and list the file in include")
@@ -84,10 +84,10 @@ impl RecipeBuilder<'_> {
                 ))),
                 (Entry::BrokenLink(error), true) => reader.defect(path, 0, &error.to_string()),
                 (Entry::BrokenLink(error), false) => build.notes.push(note(error.to_string())),
-                (Entry::Stored(..), false) if is_linked && self.snapshot.files.contains_key(path) => {}
+                (Entry::Stored(..), false) if is_linked && self.snapshot.has(path) => {}
                 (Entry::Stored(stored, file), _) if file.mode == Mode::Submodule => {
                     let message = "is a Git submodule, which Drover does not read; add it to the bundle's exclude";
-                    let (file, line, message) = self.snapshot.submodules.locate(stored, message);
+                    let (file, line, message) = self.snapshot.submodules().locate(stored, message);
                     reader.defect(&file, line, &message);
                 }
                 (Entry::Stored(_, file), _) if file.mode == Mode::InvalidName => reader.defect(path, 0, INVALID_NAME),

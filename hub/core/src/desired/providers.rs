@@ -9,7 +9,7 @@ use crate::limits;
 use crate::source::catalog::{Catalog, full_name};
 
 /// Gives each recipe with a chart its direct and indirect dependencies in the same source.
-pub(super) fn link(catalog: &Catalog, recipes: &mut BTreeMap<String, Recipe>) {
+pub(super) fn link(catalog: &Catalog, recipes: &mut BTreeMap<String, Arc<Recipe>>) {
     let (mut shared, mut links) = (BTreeMap::new(), BTreeMap::new());
     for (name, _) in recipes.iter().filter(|(_, recipe)| has_chart(recipe)) {
         let mut order = Vec::new();
@@ -23,7 +23,9 @@ pub(super) fn link(catalog: &Catalog, recipes: &mut BTreeMap<String, Recipe>) {
         links.insert(name.clone(), providers.collect::<Vec<_>>());
     }
     for (name, recipe) in recipes {
-        recipe.providers = links.remove(name).unwrap_or_default();
+        if let Some(providers) = links.remove(name).filter(|providers| !providers.is_empty()) {
+            Arc::make_mut(recipe).providers = providers;
+        }
     }
 }
 

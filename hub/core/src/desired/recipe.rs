@@ -10,9 +10,9 @@ use super::collector::InputCollector;
 use super::early_binding::NeededVariable;
 use super::input::{Additions, Engine, InputFile, Patch, PinnedCopy, Values};
 use super::remote::Remotes;
+use super::tracked::TrackedTree;
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Declared, Defect};
-use crate::source::tree::Snapshot;
 
 /// Everything that one bundle is rendered from.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -94,7 +94,7 @@ impl Recipe {
 pub(super) struct ProviderRecipe {
     pub(super) bundle: String,
     /// `None` while it has a defect.
-    pub(super) valid: Option<(Declared<BundleSpec>, Recipe)>,
+    pub(super) valid: Option<(Declared<BundleSpec>, Arc<Recipe>)>,
 }
 
 /// The hub's settings for all bundles of a source.
@@ -143,7 +143,7 @@ impl RecipeBuild {
 #[derive(Clone, Copy)]
 pub(super) struct RecipeBuilder<'a> {
     pub(super) item: &'a Declared<BundleSpec>,
-    pub(super) snapshot: &'a Snapshot,
+    pub(super) snapshot: TrackedTree<'a>,
     /// The folders of all bundles. A bundle's files end where another bundle begins.
     pub(super) boundaries: &'a BTreeSet<String>,
     pub(super) rules: RecipeOptions<'a>,

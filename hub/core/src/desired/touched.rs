@@ -40,7 +40,8 @@ impl CommitInputs {
     #[must_use]
     pub fn new(catalog: Arc<Catalog>, recipes: Arc<SourceRecipes>, snapshot: &Snapshot) -> Self {
         let (mut defective, mut folders) = (BTreeMap::new(), BTreeMap::<String, Digest>::new());
-        for (name, item) in catalog.bundles.iter().filter(|(name, _)| !recipes.recipes.contains_key(*name)) {
+        let held = catalog.held.keys().chain(recipes.held.keys());
+        for (name, item) in held.filter_map(|name| catalog.bundles.get_key_value(name)) {
             let Some(folder) = directory(&item.file, &item.spec.path) else { continue };
             let digest = folders.entry(folder).or_insert_with_key(|folder| {
                 Digest::of_parts(below(snapshot, folder).flat_map(|(path, file)| [path.as_bytes(), file.id.as_bytes()]))
@@ -68,10 +69,19 @@ impl CommitInputs {
                 || parent.variable_sets(&new.spec) != sets
                 || clusters.iter().any(|(before, after)| tells_apart(&new.spec, &sets, before, after))
         };
-        let names: BTreeSet<&String> = self.catalog.bundles.keys().chain(parent.catalog.bundles.keys()).collect();
+        let names = self.possibly_touched(parent);
         let checks = [self.checks_missing_in(parent), parent.checks_missing_in(self)].concat();
         let checked = rendered.iter().filter(|(_, meta)| checks.iter().any(|check| health::is_used(check, meta)));
         names.into_iter().filter(is_touched).chain(checked.map(|(name, _)| name)).cloned().collect()
+    }
+
+    fn possibly_touched<'a>(&'a self, parent: &'a Self) -> BTreeSet<&'a String> {
+        let (old, new) = (&parent.recipes.recipes, &self.recipes.recipes);
+        if !Arc::ptr_eq(&self.catalog, &parent.catalog) || old.len() != new.len() {
+            return self.catalog.bundles.keys().chain(parent.catalog.bundles.keys()).collect();
+        }
+        let rebuilt = old.iter().zip(new).filter(|((_, old), (_, new))| !Arc::ptr_eq(old, new));
+        rebuilt.flat_map(|((old, _), (new, _))| [old, new]).chain(self.defective.keys()).collect()
     }
 
     fn checks_missing_in(&self, other: &Self) -> Vec<&HealthCheckSpec> {

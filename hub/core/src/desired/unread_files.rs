@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::input::Engine;
 use super::kustomization::NAMES;
 use super::paths::{below, globset, is_in_nested_bundle, join, relative};
-use super::recipe::Recipe;
 use super::source_recipes::SourceRecipes;
 use crate::source::catalog::{Catalog, directory};
 use crate::source::tree::{Snapshot, is_vendored};
@@ -14,7 +13,7 @@ use crate::source::tree::{Snapshot, is_vendored};
 #[must_use]
 pub fn unread_files(catalog: &Catalog, wanted: &SourceRecipes, snapshot: &Snapshot) -> BTreeMap<String, &'static str> {
     let mut used: BTreeSet<String> =
-        wanted.recipes.values().flat_map(Recipe::files).map(|file| file.stored_path().clone()).collect();
+        wanted.recipes.values().flat_map(|recipe| recipe.files()).map(|file| file.stored_path().clone()).collect();
     let mut boundaries = catalog.boundaries.clone();
     for item in catalog.bundles.values() {
         let Some(folder) = directory(&item.file, &item.spec.path) else { continue };

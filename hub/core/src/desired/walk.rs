@@ -1,9 +1,10 @@
 //! Lists the entries below a folder, with symbolic links resolved.
 
-use super::paths::{below, relative};
+use super::paths::relative;
+use super::tracked::TrackedTree;
 use crate::limits;
 use crate::source::links::{LinkCause, LinkError};
-use crate::source::tree::{File, Mode, Snapshot};
+use crate::source::tree::{File, Mode};
 
 pub(super) enum Entry<'a> {
     /// Anything but a link, with the path at which it is stored.
@@ -21,11 +22,15 @@ pub(super) enum Step {
 
 /// Visits each entry under the path by which it is reached. Returns `false` if the visitor stopped. Links can multiply
 /// entries, so a visitor that follows them must have a limit.
-pub(super) fn walk<'a>(snapshot: &'a Snapshot, folder: &str, mut visit: impl FnMut(&str, Entry<'a>) -> Step) -> bool {
+pub(super) fn walk<'a>(
+    snapshot: TrackedTree<'a>,
+    folder: &str,
+    mut visit: impl FnMut(&str, Entry<'a>) -> Step,
+) -> bool {
     let Ok(stored) = snapshot.resolve(folder) else { return true };
     let mut pending = vec![(folder.to_owned(), stored, Vec::<&str>::new())];
     while let Some((reached, stored, links)) = pending.pop() {
-        for (own, file) in below(snapshot, &stored) {
+        for (own, file) in snapshot.below(&stored) {
             let alias = relative(own, &stored).filter(|_| reached != stored).map(|rest| format!("{reached}/{rest}"));
             let path = alias.as_deref().unwrap_or(own);
             let (entry, behind) = if file.mode == Mode::Symlink {
@@ -46,12 +51,12 @@ pub(super) fn walk<'a>(snapshot: &'a Snapshot, folder: &str, mut visit: impl FnM
 }
 
 /// The entry for a link that was reached through `links`, and its target if that is a folder.
-fn link_entry<'a>(snapshot: &'a Snapshot, link: &str, links: &[&str]) -> (Entry<'a>, Option<String>) {
+fn link_entry<'a>(snapshot: TrackedTree<'a>, link: &str, links: &[&str]) -> (Entry<'a>, Option<String>) {
     let target = match snapshot.resolve(link) {
         Ok(target) => target,
         Err(error) => return (Entry::BrokenLink(error), None),
     };
-    if let Some((stored, file)) = snapshot.files.get_key_value(&target) {
+    if let Some((stored, file)) = snapshot.entry(&target) {
         return (Entry::Stored(stored, file), None);
     }
     let is_inside = |path: &str| relative(path, &target).is_some();

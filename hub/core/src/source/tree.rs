@@ -18,6 +18,25 @@ pub struct Snapshot {
     pub submodules: Submodules,
 }
 
+/// The difference between two snapshots that have the same links, submodules and invalid names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Changes {
+    /// The commit of the earlier snapshot.
+    pub base: String,
+    /// The files that were added, edited or removed.
+    pub paths: Vec<String>,
+    /// Whether any was added or removed.
+    pub has_new_layout: bool,
+}
+
+impl Changes {
+    /// Whether the catalog may differ. `folders` declarations depend on the layout.
+    #[must_use]
+    pub fn affects_declarations(&self) -> bool {
+        self.has_new_layout || self.paths.iter().any(|path| is_declaration(path))
+    }
+}
+
 /// The locations of submodule entries in `.gitmodules`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Submodules {

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use hub_core::desired::{Recipe, SourceRecipes, unread_files};
+use hub_core::desired::{SourceRecipes, unread_files};
 use hub_core::source::catalog::{API_VERSION, Catalog, Defect};
 use hub_core::source::tree::{Snapshot, is_declaration, is_vendored};
 
@@ -35,7 +35,9 @@ pub(super) fn notes(root: &Path, catalog: &Catalog, wanted: &SourceRecipes, snap
         };
         notes.push(at_file(path, message));
     }
-    for file in wanted.recipes.values().filter(|recipe| recipe.settings.ansible.is_none()).flat_map(Recipe::files) {
+    for file in
+        wanted.recipes.values().filter(|recipe| recipe.settings.ansible.is_none()).flat_map(|recipe| recipe.files())
+    {
         if snapshot.read(file.stored_path()).is_some_and(|bytes| is_fleet_config(&file.path, bytes)) {
             notes.push(at_file(&file.path, "Rancher Fleet's settings are ignored; move them to the Bundle"));
         }

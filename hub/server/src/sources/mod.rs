@@ -2,6 +2,7 @@
 //!
 //! **Invariant:** only the leader reads sources. All tasks here start with a term and are aborted when it ends.
 
+mod compile;
 mod error;
 mod images;
 mod poller;

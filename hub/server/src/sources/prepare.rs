@@ -11,18 +11,19 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hub_core::desired::{
-    ClusterFacts, CommitInputs, Inputs, RecipeOptions, RecipePasses, RenderInput, RenderPlan, Renderings,
-    SharedDeclarations, SourceRecipes, Tools, VariantMeta,
+    ClusterFacts, CommitInputs, Inputs, PreviousPlan, RenderInput, RenderPlan, Renderings, SharedDeclarations,
+    SourceRecipes, Tools, VariantMeta,
 };
-use hub_core::source::catalog::{self, Catalog, Defect, DefectReason};
-use hub_core::source::tree::{Snapshot, is_declaration};
+use hub_core::source::catalog::{Catalog, Defect, DefectReason};
+use hub_core::source::tree::Snapshot;
 use hub_core::state::Fleet;
 use proto_model::Digest;
 use tokio::task::spawn_blocking;
 
+use super::compile::{Compilation, CompileOptions};
 use super::{SourceConfig, SourceError, SourceService};
 use crate::leader::{PreparedCommit, assignable};
-use crate::rendering::{RenderResults, first_within, sizes};
+use crate::rendering::RenderResults;
 use crate::runtime::Panicked;
 use crate::{ROOT_SOURCE, limits};
 
@@ -33,7 +34,9 @@ pub(super) struct Preparer {
     mirror: PathBuf,
     /// The previous catalog. A defective declaration keeps its last valid form.
     last: Option<Arc<Catalog>>,
-    cache: catalog::Cache,
+    /// The commit that was read last, which may be an earlier one of the same push.
+    compiled: Option<Box<Compilation>>,
+    planned: PreviousPlan,
     results: RenderResults,
     /// The commit prepared last.
     head: Option<Head>,
@@ -43,7 +46,7 @@ pub(super) struct Preparer {
 
 struct Head {
     prepared: Arc<PreparedCommit>,
-    /// Its file list, without content.
+    /// Its file list. Only declarations have content.
     snapshot: Snapshot,
     /// Its defects, except those from rendering.
     defects: Vec<Defect>,
@@ -54,7 +57,17 @@ struct Head {
 impl Preparer {
     pub(super) fn new(service: Arc<SourceService>, spec: SourceConfig, mirror: PathBuf) -> Self {
         let results = RenderResults::new(Arc::clone(&service.rendering), spec.name.clone(), mirror.clone());
-        Self { service, spec, mirror, last: None, cache: catalog::Cache::default(), results, head: None, inputs: None }
+        Self {
+            service,
+            spec,
+            mirror,
+            last: None,
+            compiled: None,
+            planned: PreviousPlan::default(),
+            results,
+            head: None,
+            inputs: None,
+        }
     }
 
     pub(super) fn mirror(&self) -> &Path {
@@ -90,29 +103,27 @@ impl Preparer {
             let head = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
             self.last = head.and_then(|head| self.service.bodies.catalog(&head.catalog)).map(Arc::new);
         }
-        let tree = hub_git::read(&self.mirror, commit, &self.spec.path, |path, _| is_declaration(path)).await?;
-        let (mut snapshot, parsed) = self.parse(tree.snapshot).await?;
-        let catalog = Arc::new(parsed.catalog);
-        let mut wanted = self.wanted(&catalog, &mut snapshot).await?;
+        let (compiled, mut wanted) = self.compile(commit).await?;
+        let (catalog, snapshot) = (Arc::clone(&compiled.catalog), compiled.snapshot());
         let stored = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
         if let Some(before) =
             stored.filter(|head| head.commit == commit).and_then(|head| self.service.bodies.defects(&head.defects))
         {
             wanted.keep_link_holds(&before.defects);
         }
-        // Each render batch loads the files it needs.
-        drop_content(&mut snapshot);
-        let tools = self.tools().await?;
-        let clusters = expected(state.fleet(), &catalog);
-        let plan = render_plan(&clusters, &catalog, &wanted, &tools);
+        let (wanted, tools) = (Arc::new(wanted), self.tools().await?);
         // Store first: this can fail, and the previous commit's renderings are cancelled below.
-        let catalog_digest = self.service.store_catalog(&catalog).await?;
-        let (renderings, needed) = self.render(&plan, (&catalog, &clusters), &snapshot).await?;
-        let mut defects = tree.defects;
-        defects.extend(parsed.defects);
+        let catalog_digest = self.store_catalog(&catalog, stored.map(|head| head.catalog)).await?;
+        let (plan, kept) = self.plan(state.fleet(), &catalog, &wanted, &tools);
+        let (renderings, mut needed) = self.render(&plan, kept, snapshot).await?;
+        let mut defects = compiled.defects();
         defects.extend(wanted.defects.iter().cloned());
-        let (source, commit, wanted) = (self.spec.name.clone(), commit.to_owned(), Arc::new(wanted));
-        let inputs = CommitInputs::new(Arc::clone(&catalog), Arc::clone(&wanted), &snapshot);
+        let (source, commit) = (self.spec.name.clone(), commit.to_owned());
+        let inputs = CommitInputs::new(Arc::clone(&catalog), Arc::clone(&wanted), snapshot);
+        let snapshot = compiled.copy_snapshot(self.head.take().map(|head| head.snapshot));
+        self.compiled = Some(compiled);
+        // The order of notes must not depend on which bundles were planned.
+        needed.sort_by(|one, other| one.1.cmp(&other.1));
         let push = Box::pin(self.describe_push(&commit, inputs, rendered_objects(&needed, &renderings))).await;
         self.last = Some(Arc::clone(&catalog));
         let (kept, notes) = (defects.clone(), Vec::new());
@@ -125,13 +136,15 @@ impl Preparer {
     async fn render(
         &mut self,
         plan: &RenderPlan,
-        (catalog, clusters): (&Catalog, &[ClusterFacts]),
+        kept: Vec<(Digest, String)>,
         snapshot: &Snapshot,
     ) -> Result<(Renderings, Vec<(Digest, String)>), SourceError> {
-        let (mut renderings, shared) = (Renderings::default(), plan.inputs());
-        let mut needed = digests_with_bundles(&shared);
+        let PreviousPlan { catalog, clusters, .. } = &self.planned;
         let before = self.head.as_ref().map(|head| &*head.prepared);
         let earlier = before.map(|before| &before.renderings);
+        let done = kept.iter().filter_map(|(input, _)| Some((*input, earlier?.done.get(input)?.clone()))).collect();
+        let (mut renderings, mut needed, shared) = (Renderings { done, ..Renderings::default() }, kept, plan.inputs());
+        needed.extend(digests_with_bundles(&shared));
         // A commit that leaves a template unchanged must not cancel the renderings of its clusters.
         let running = plan.per_cluster(clusters, earlier.unwrap_or(&renderings));
         let running = running.into_iter().flat_map(|part| part.clusters).map(|(_, input)| input);
@@ -240,45 +253,59 @@ impl Preparer {
         running.filter_map(|(_, bundle)| defect(bundle)).collect()
     }
 
-    async fn parse(&mut self, snapshot: Snapshot) -> Result<(Snapshot, catalog::Parsed), SourceError> {
-        let (name, permissions, last) = (self.spec.name.clone(), self.spec.permissions.clone(), self.last.clone());
-        let mut cache = std::mem::take(&mut self.cache);
-        let parsing = spawn_blocking(move || {
-            let parsed = catalog::parse_within(&snapshot, &name, permissions.as_ref(), last.as_deref(), &mut cache);
-            (snapshot, parsed, cache)
-        });
-        let (snapshot, parsed, cache) = parsing.await.map_err(|_| Panicked("parsing"))?;
-        self.cache = cache;
-        Ok((snapshot, parsed))
+    /// The caller puts the result back into `compiled`.
+    async fn compile(&mut self, commit: &str) -> Result<(Box<Compilation>, SourceRecipes), SourceError> {
+        let options = CompileOptions {
+            mirror: self.mirror.clone(),
+            source: self.spec.name.clone(),
+            path: self.spec.path.clone(),
+            permissions: self.spec.permissions.clone(),
+            kube_version: self.service.rendering.renderer().kube_version.clone(),
+            is_local: self.is_local(),
+            decryption_key: self.spec.decryption_key.clone(),
+            loaded_bytes_max: limits::BUILD_FILES_BYTES_MAX as u64,
+        };
+        Box::pin(self.compiled.take().unwrap_or_default().next(options, commit, self.last.clone())).await
     }
 
-    /// Computes the render recipes, loading the files that they refer to.
-    async fn wanted(&self, catalog: &Arc<Catalog>, snapshot: &mut Snapshot) -> Result<SourceRecipes, SourceError> {
-        let mut budget = limits::BUILD_FILES_BYTES_MAX as u64;
-        // Files can refer to further files. The nesting limit of charts and kustomizations bounds this loop.
-        let mut resolver = RecipePasses::default();
-        loop {
-            let (known, catalog) = (std::mem::take(snapshot), Arc::clone(catalog));
-            let (rendering, is_local) = (Arc::clone(&self.service.rendering), self.is_local());
-            let key = self.spec.decryption_key.clone();
-            let work = spawn_blocking(move || {
-                let kube_version = &rendering.renderer().kube_version;
-                let rules = RecipeOptions { kube_version, is_local, decryption_key: key.as_deref() };
-                let wanted = resolver.next(&catalog, &known, rules);
-                (known, wanted, resolver)
-            });
-            let (known, wanted, after) = work.await.map_err(|_| Panicked("computing render recipes"))?;
-            (*snapshot, resolver) = (known, after);
-            if wanted.needed_files.is_empty() {
-                return Ok(wanted);
+    /// The `published` catalog is durable already.
+    async fn store_catalog(&self, catalog: &Arc<Catalog>, published: Option<Digest>) -> Result<Digest, SourceError> {
+        match self.head.as_ref().map(|head| &head.prepared) {
+            Some(last) if Arc::ptr_eq(&last.catalog, catalog) && published == Some(last.catalog_digest) => {
+                Ok(last.catalog_digest)
             }
-            // A requested file that stays unloaded is too large, which the bundle that needs it reports.
-            snapshot.requested.extend(wanted.needed_files.iter().cloned());
-            let sizes = sizes(&self.mirror, snapshot, &wanted.needed_files).await?;
-            let (paths, remaining) = first_within(wanted.needed_files, &sizes, budget);
-            budget = remaining;
-            hub_git::fill(&self.mirror, snapshot, &paths).await?;
+            _ => self.service.store_catalog(catalog).await,
         }
+    }
+
+    /// Plans the bundles that changed or are incomplete, and returns the inputs of the others.
+    fn plan(
+        &mut self,
+        fleet: &Fleet,
+        catalog: &Arc<Catalog>,
+        recipes: &Arc<SourceRecipes>,
+        tools: &Tools,
+    ) -> (RenderPlan, Vec<(Digest, String)>) {
+        let (common, clusters, none) =
+            (SharedDeclarations::of([&**catalog]), expected(fleet, catalog), Renderings::default());
+        let inputs =
+            Inputs { catalog, common: &common, source_recipes: recipes, clusters: &clusters, renderings: &none, tools };
+        let earlier = self.head.as_ref().map_or(&none.done, |head| &head.prepared.renderings.done);
+        let is_complete = |input: &Digest| {
+            earlier
+                .get(input)
+                .is_some_and(|done| !done.meta.is_template() && fleet.renderings.get(input) == Some(&done.variant))
+        };
+        let (kept, rest) = std::mem::take(&mut self.planned).carry_over(inputs, is_complete);
+        // A dependency may lack only variables from another source. The leader has those, and requests the correct input.
+        let has_providers = |input: &RenderInput| input.providers.iter().all(|provider| provider.input.is_some());
+        let plan = RenderPlan::of(Inputs { source_recipes: &rest, ..inputs }, has_providers);
+        let mut shared = kept.clone();
+        shared.extend(digests_with_bundles(&plan.inputs()));
+        shared.sort_by(|one, other| one.1.cmp(&other.1));
+        let (catalog, recipes) = (Arc::clone(catalog), Arc::clone(recipes));
+        self.planned = PreviousPlan { catalog, recipes, clusters, tools: tools.clone(), shared };
+        (plan, kept)
     }
 
     /// Whether the root source is a local path, in which case its authors already have access to this machine.
@@ -292,12 +319,6 @@ impl Preparer {
 fn rendered_objects(inputs: &[(Digest, String)], renderings: &Renderings) -> Arc<[(String, Arc<VariantMeta>)]> {
     let meta = |input: &Digest| Some(Arc::clone(&renderings.done.get(input)?.meta));
     inputs.iter().filter_map(|(input, bundle)| Some((bundle.clone(), meta(input)?))).collect()
-}
-
-fn drop_content(snapshot: &mut Snapshot) {
-    for file in snapshot.files.values_mut() {
-        file.bytes = None;
-    }
 }
 
 /// The clusters as they will be once this catalog is published, with its labels.
@@ -314,18 +335,6 @@ fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
         clusters.insert(name.clone(), ClusterFacts { number, name: name.clone(), labels, ..reported });
     }
     clusters.into_values().collect()
-}
-
-fn render_plan(
-    clusters: &[ClusterFacts],
-    catalog: &Catalog,
-    source_recipes: &SourceRecipes,
-    tools: &Tools,
-) -> RenderPlan {
-    let common = &SharedDeclarations::of([catalog]);
-    let inputs = Inputs { catalog, common, source_recipes, clusters, renderings: &Renderings::default(), tools };
-    // A dependency may lack only variables from another source. The leader has those, and requests the correct input.
-    RenderPlan::of(inputs, |input| input.providers.iter().all(|provider| provider.input.is_some()))
 }
 
 fn digests_with_bundles(inputs: &[RenderInput]) -> Vec<(Digest, String)> {

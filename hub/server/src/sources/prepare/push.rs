@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_core::desired::{CommitInputs, VariantMeta};
-use hub_core::source::tree::is_declaration;
 use tokio::task::spawn_blocking;
 
 use super::Preparer;
@@ -65,12 +64,10 @@ impl Preparer {
             if known.contains_key(commit) || Instant::now() >= deadline {
                 continue;
             }
-            let tree =
-                hub_git::read(&self.mirror, commit, &self.spec.path, |path, _| is_declaration(path)).await.ok()?;
-            let (mut snapshot, parsed) = self.parse(tree.snapshot).await.ok()?;
-            let catalog = Arc::new(parsed.catalog);
-            let recipes = self.wanted(&catalog, &mut snapshot).await.ok()?;
-            known.insert(commit.clone(), CommitInputs::new(catalog, Arc::new(recipes), &snapshot));
+            let (compiled, recipes) = self.compile(commit).await.ok()?;
+            let inputs = CommitInputs::new(Arc::clone(&compiled.catalog), Arc::new(recipes), compiled.snapshot());
+            known.insert(commit.clone(), inputs);
+            self.compiled = Some(compiled);
         }
         commits.iter().map(|commit| known.get(commit).cloned()).collect()
     }

@@ -1,0 +1,160 @@
+//! Turns a commit into a catalog and recipes, reusing all that it shares with the commit compiled before.
+//!
+//! **Invariant:** the result does not depend on which commit that was.
+
+use std::mem::take;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use hub_core::desired::{RecipeOptions, RecipePasses, SourceRecipes};
+use hub_core::source::catalog::spec::May;
+use hub_core::source::catalog::{self, Catalog, Defect};
+use hub_core::source::tree::{Changes, Snapshot};
+use hub_git::Tree;
+use tokio::task::spawn_blocking;
+
+use super::SourceError;
+use crate::rendering::{first_within, sizes};
+use crate::runtime::Panicked;
+
+/// The inputs besides the commit. Nothing is reused when they change.
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct CompileOptions {
+    pub(super) mirror: PathBuf,
+    pub(super) source: String,
+    pub(super) path: String,
+    pub(super) permissions: Option<May>,
+    pub(super) kube_version: String,
+    pub(super) is_local: bool,
+    pub(super) decryption_key: Option<String>,
+    /// The limit for all files that are loaded to build recipes.
+    pub(super) loaded_bytes_max: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Compilation {
+    options: CompileOptions,
+    /// Only declarations have content.
+    tree: Tree,
+    /// Since the commit before; `None` if unknown.
+    changes: Option<Changes>,
+    parsed_files: catalog::Cache,
+    pub(super) catalog: Arc<Catalog>,
+    catalog_defects: Vec<Defect>,
+    /// The catalog that supplied the last valid versions.
+    fallback: Option<Arc<Catalog>>,
+    passes: RecipePasses,
+    /// What the files loaded for `passes` have left of the limit, over all commits.
+    free_bytes: u64,
+    /// Whether a file did not fit. Which bundles that holds depends on all of them.
+    is_over_limit: bool,
+}
+
+impl Compilation {
+    /// Compiles another commit. A defective declaration keeps its version in `fallback`.
+    pub(super) async fn next(
+        mut self: Box<Self>,
+        options: CompileOptions,
+        commit: &str,
+        fallback: Option<Arc<Catalog>>,
+    ) -> Result<(Box<Self>, SourceRecipes), SourceError> {
+        if self.options != options {
+            *self = Self { options, ..Self::default() };
+        }
+        let CompileOptions { mirror, path, .. } = &self.options;
+        (self.tree, self.changes) = hub_git::read_declarations(mirror, commit, path, take(&mut self.tree)).await?;
+        let mut reuses_recipes = self.changes.is_some() && !self.is_over_limit;
+        let first_pass = spawn_blocking(move || {
+            let before = Arc::clone(&self.catalog);
+            self.parse(fallback);
+            match self.changes.as_ref().filter(|_| reuses_recipes) {
+                Some(changes) => self.passes.switch_commit(&before, &self.catalog, changes),
+                None => self.discard_recipes(),
+            }
+            self.pass()
+        });
+        let (mut this, mut recipes) = first_pass.await.map_err(|_| Panicked("parsing"))?;
+        // Files can refer to further files. The nesting limit of charts and kustomizations bounds this loop.
+        while !recipes.needed_files.is_empty() {
+            let (mirror, snapshot) = (&this.options.mirror, &mut this.tree.snapshot);
+            // A requested file that stays unloaded is too large, which the bundle that needs it reports.
+            snapshot.requested.extend(recipes.needed_files.iter().cloned());
+            let (needed, sizes) = (recipes.needed_files.len(), sizes(mirror, snapshot, &recipes.needed_files).await?);
+            let (paths, free_bytes) = first_within(recipes.needed_files, &sizes, this.free_bytes);
+            hub_git::fill(mirror, snapshot, &paths).await?;
+            this.free_bytes = free_bytes;
+            this.is_over_limit |= paths.len() < needed;
+            if this.is_over_limit && take(&mut reuses_recipes) {
+                // The files of earlier commits must not count against this one.
+                this.discard_recipes();
+            }
+            let pass = spawn_blocking(move || this.pass());
+            (this, recipes) = pass.await.map_err(|_| Panicked("computing render recipes"))?;
+        }
+        // Each render batch loads the files it needs.
+        this.unload_files();
+        Ok((this, recipes))
+    }
+
+    pub(super) fn snapshot(&self) -> &Snapshot {
+        &self.tree.snapshot
+    }
+
+    /// A copy of the snapshot. That is cheap if `earlier` is one of the commit before.
+    pub(super) fn copy_snapshot(&self, earlier: Option<Snapshot>) -> Snapshot {
+        let adjacent = earlier.zip(self.changes.as_ref()).filter(|(earlier, changes)| earlier.commit == changes.base);
+        let Some((mut copy, changes)) = adjacent else { return self.snapshot().clone() };
+        for path in &changes.paths {
+            copy.files.remove(path);
+            copy.files.extend(self.snapshot().files.get(path).map(|file| (path.clone(), file.clone())));
+        }
+        Snapshot { commit: self.snapshot().commit.clone(), ..copy }
+    }
+
+    /// The defects of the tree and of the declarations.
+    pub(super) fn defects(&self) -> Vec<Defect> {
+        self.tree.defects.iter().chain(&self.catalog_defects).cloned().collect()
+    }
+
+    fn parse(&mut self, fallback: Option<Arc<Catalog>>) {
+        let address = fallback.as_ref().map(Arc::as_ptr);
+        // A catalog without defects takes nothing from itself.
+        let has_same_fallback = address == self.fallback.as_ref().map(Arc::as_ptr)
+            || address == Some(Arc::as_ptr(&self.catalog)) && self.catalog_defects.iter().all(|defect| defect.note);
+        self.fallback = fallback;
+        if has_same_fallback && self.changes.as_ref().is_some_and(|changes| !changes.affects_declarations()) {
+            return;
+        }
+        let (source, may) = (&self.options.source, self.options.permissions.as_ref());
+        let parsed =
+            catalog::parse_within(&self.tree.snapshot, source, may, self.fallback.as_deref(), &mut self.parsed_files);
+        // Later steps recognize an unchanged catalog by its address.
+        let unchanged = self.fallback.clone().filter(|fallback| **fallback == parsed.catalog);
+        self.catalog = unchanged.unwrap_or_else(|| Arc::new(parsed.catalog));
+        self.catalog_defects = parsed.defects;
+    }
+
+    fn pass(mut self: Box<Self>) -> (Box<Self>, SourceRecipes) {
+        let CompileOptions { kube_version, is_local, decryption_key, .. } = &self.options;
+        let rules = RecipeOptions { kube_version, is_local: *is_local, decryption_key: decryption_key.as_deref() };
+        let recipes = self.passes.next(&self.catalog, &self.tree.snapshot, rules);
+        (self, recipes)
+    }
+
+    fn discard_recipes(&mut self) {
+        self.unload_files();
+        self.passes = RecipePasses::default();
+        (self.free_bytes, self.is_over_limit) = (self.options.loaded_bytes_max, false);
+    }
+
+    fn unload_files(&mut self) {
+        for path in take(&mut self.tree.snapshot.requested) {
+            if let Some(file) = self.tree.snapshot.files.get_mut(&path) {
+                file.bytes = None;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
