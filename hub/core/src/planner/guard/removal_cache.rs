@@ -245,3 +245,55 @@ fn common(named: &Identities, removed: &BTreeSet<&Identity>) -> BTreeSet<Identit
         removed.iter().filter(|id| named.objects.contains_key(**id)).map(|id| (*id).clone()).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proto_model::GroupKind;
+
+    use super::super::ObjectSet;
+    use super::*;
+    use crate::state::command::Pair;
+
+    /// The first bits of a variant's digest select its objects.
+    struct Subsets;
+
+    fn objects(variant: &Digest) -> Identities {
+        let all =
+            [("v1", "Service", "a"), ("v1", "Service", "b"), ("apps/v1", "Deployment", "a")].into_iter().enumerate();
+        let selected = all.filter(|(bit, _)| variant.0[0] & (1 << bit) != 0);
+        selected
+            .map(|(_, (version, kind, name))| Identity {
+                kind: GroupKind::of(version, kind),
+                namespace: "shop".into(),
+                name: name.into(),
+            })
+            .collect()
+    }
+
+    impl Facts for Subsets {
+        fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
+            Some(Arc::new(objects(&pair.variant)))
+        }
+
+        fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
+            Some(ObjectSet::of(&objects(variant)))
+        }
+    }
+
+    #[test]
+    fn comparing_object_sets_equals_comparing_objects() {
+        let (mut fleet, variant) = (Fleet::new("hub"), |seed: u32| Digest::of(&seed.to_be_bytes()));
+        for seed in 0..200 {
+            assert_eq!(fleet.pairs.intern(Pair { variant: variant(seed), variables: Digest::default() }), seed);
+        }
+        let mut cache = RemovalCache::new(&fleet, &Subsets);
+        for seed in 1..200 {
+            let (before, after) = (objects(&variant(seed - 1)), objects(&variant(seed)));
+            let (transition, expected) = ((Some(seed - 1), Some(seed)), Removals::between(&before, Some(&after)));
+            assert!(before.objects.keys().filter(|id| !after.objects.contains_key(id)).eq(&expected.objects));
+            assert!(before.objects.keys().is_sorted_by_key(|id| (&id.kind.group, &id.kind.kind, &id.name)));
+            assert_eq!(cache.without_transfers(transition).as_deref(), Some(&expected));
+            assert_eq!(cache.between_same_objects(transition).is_some(), before == after);
+        }
+    }
+}
