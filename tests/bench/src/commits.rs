@@ -21,6 +21,9 @@ pub(crate) struct FleetSize {
     /// Number of objects per bundle [default: 100 in `restart`, 4 in `commits`]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     fleet_objects: Option<u16>,
+    /// Measure only the commits to every bundle in `restart`
+    #[arg(long)]
+    pub(crate) no_restarts: bool,
 }
 
 impl FleetSize {

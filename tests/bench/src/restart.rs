@@ -1,6 +1,7 @@
 //! Benchmarks the hub of a large fleet: its memory after commits, queries and restarts, the time until the first response
 //! after a restart, and the size of the log and the snapshot.
 
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -29,18 +30,35 @@ pub(crate) async fn run(size: FleetSize) -> Result<()> {
     show_commit(&standalone, "first publish", first).await?;
     let bytes = standalone.metric("entry_bytes_total")? as f64 / (count * bundles) as f64;
     show(&[("  log bytes per bundle and cluster", format!("{bytes:.1}"))]);
+    if size.no_restarts {
+        query_all(&standalone, size).await?;
+        return commit_to_all(&standalone, |value| objects(bundles, value)).await;
+    }
     show_commit(&standalone, "commit to one bundle", standalone.commit(&objects(1, "second"))?).await?;
     query_all(&standalone, size).await?;
     restart(&mut standalone, size).await?;
     query_all(&standalone, size).await?;
     // At the default size, these make the log long enough for a snapshot.
-    for value in ["third", "fourth"] {
-        show_commit(&standalone, "commit to every bundle", standalone.commit(&objects(bundles, value))?).await?;
-    }
+    commit_to_all(&standalone, |value| objects(bundles, value)).await?;
     restart(&mut standalone, size).await?;
     query_all(&standalone, size).await?;
     standalone.hub.fleet.kill_hub();
     show_snapshot(&standalone, size)
+}
+
+/// With several `--hub`, compares the first with each later one.
+async fn commit_to_all(standalone: &StandaloneHub, files: impl Fn(&str) -> Vec<(String, String)>) -> Result<()> {
+    static FIRST_HUB: OnceLock<Duration> = OnceLock::new();
+    let mut cpu = Duration::ZERO;
+    for value in ["third", "fourth"] {
+        let timing = standalone.commit(&files(value))?;
+        cpu += timing.cpu;
+        show_commit(standalone, "commit to every bundle", timing).await?;
+    }
+    if let (Err(own), Some(first)) = (FIRST_HUB.set(cpu), FIRST_HUB.get()) {
+        show(&[("  first hub's CPU for both, against this hub's", format!("{:.2}", first.div_duration_f64(own)))]);
+    }
+    Ok(())
 }
 
 async fn show_commit(standalone: &StandaloneHub, name: &str, timing: CommitTiming) -> Result<()> {
