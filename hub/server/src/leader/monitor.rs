@@ -83,7 +83,10 @@ impl RolloutMonitor {
         if self.idle.len() > fleet.bundles.len() {
             self.idle.retain(|name, _| fleet.bundles.contains_key(name));
         }
-        fleet.bundles.iter().any(|(name, bundle)| {
+        let unchanged =
+            fleet.bundles.values().zip(self.idle.values()).take_while(|(now, known)| Arc::ptr_eq(now, known));
+        let unchanged = unchanged.count();
+        fleet.bundles.iter().skip(unchanged).any(|(name, bundle)| {
             if self.idle.get(name).is_some_and(|known| Arc::ptr_eq(known, bundle)) {
                 return false;
             }

@@ -356,7 +356,9 @@ impl Publisher {
     /// Drops cached renderings once there are far more than the current commits need. Waits until every source has been
     /// read, because its needs are unknown before that.
     fn collect(&self, fleet: &Fleet) -> Vec<Command> {
-        if fleet.sources.keys().any(|source| !self.heads.contains_key(source)) {
+        if fleet.renderings.len() <= limits::RENDERINGS_SPARE_MAX
+            || fleet.sources.keys().any(|source| !self.heads.contains_key(source))
+        {
             return Vec::new();
         }
         let needed: BTreeSet<Digest> =
@@ -430,8 +432,7 @@ fn plan(
     }
     // The per-cluster bundle limit needs the goals of all bundles, but only if the fleet has enough bundles to exceed
     // it.
-    let new_bundles = head.catalog.bundles.keys().filter(|name| !fleet.bundles.contains_key(*name)).count();
-    let is_below_limit = fleet.bundles.len() + new_bundles <= limits::BUNDLES_PER_CLUSTER_MAX;
+    let is_below_limit = bundle_count(fleet, &head.catalog) <= limits::BUNDLES_PER_CLUSTER_MAX;
     let clusters = assignable(fleet, &head.catalog).collect();
     let mut computed =
         GoalInputs { head, all, clusters, awaits_rendering: false, bundles: BTreeSet::new(), error_count: 0 };
@@ -475,6 +476,16 @@ fn plan(
     drop(common);
     (computed.bundles, computed.error_count, computed.awaits_rendering) = (bundles, error_count, awaits_rendering);
     Ok(Planned::Goals { commands, missing, computed: Arc::new(computed) })
+}
+
+/// The number of bundles that are in the fleet or in the catalog.
+fn bundle_count(fleet: &Fleet, catalog: &Catalog) -> usize {
+    let mut known = fleet.bundles.keys().peekable();
+    let is_new = |name: &&String| {
+        while known.next_if(|other| *other < *name).is_some() {}
+        known.next_if_eq(name).is_none()
+    };
+    fleet.bundles.len() + catalog.bundles.keys().filter(is_new).count()
 }
 
 impl GoalInputs {
