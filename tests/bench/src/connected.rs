@@ -92,6 +92,24 @@ pub(crate) fn wait_applied(spokes: &mut [Child], name: &str, value: &str, timeou
     poll_spokes(spokes, &format!("lacking {name} {value}"), timeout, Json::is_null)
 }
 
+pub(crate) async fn join_token(hub: &Hub, shape: RunSize) -> Result<String> {
+    // Clusters that Git does not declare get bundles only if their token gives them labels.
+    let labels = [("bench".to_owned(), "true".to_owned())].into();
+    let uses = u32::try_from(shape.spokes)?;
+    let request = CreateJoinToken { labels, names: vec!["cluster-*".into()], uses, ttl_secs: 3600 };
+    Ok(hub.execute(Command::CreateJoinToken(request)).await?.token)
+}
+
+/// Fails unless every spoke has reported every bundle as Applied and Healthy at this commit. The query costs the hub
+/// CPU time.
+pub(crate) fn check_settled(hub: &Hub, shape: RunSize, commit: &str) -> Result<()> {
+    for bundle in progress::check_assigned(&hub.context, hub.address()?, commit)? {
+        let done = bundle.applied.min(bundle.healthy) as usize;
+        ensure!(done >= shape.spokes, "not Applied and Healthy on {} clusters: {bundle:?}", shape.spokes);
+    }
+    Ok(())
+}
+
 fn poll_interval(start: Instant) -> Duration {
     (start.elapsed() / 50).clamp(POLL_MIN, POLL_MAX)
 }
@@ -101,12 +119,7 @@ impl Connected {
     pub(crate) async fn start(hub: Hub, shape: RunSize) -> Result<Self> {
         let (temp_dir, dir) = folder()?;
         let metrics = log::metrics_address(&hub)?;
-        // Clusters that Git does not declare get bundles only if their token gives them labels.
-        let labels = [("bench".to_owned(), "true".to_owned())].into();
-        let uses = u32::try_from(shape.spokes)?;
-        let request = CreateJoinToken { labels, names: vec!["cluster-*".into()], uses, ttl_secs: 3600 };
-        let answer = hub.execute(Command::CreateJoinToken(request)).await?;
-        let spokes = spokes(shape, &dir, &answer.token)?;
+        let spokes = spokes(shape, &dir, &join_token(&hub, shape).await?)?;
         let connected = Self { hub, spokes, metrics, shape, _dir: temp_dir };
         connected.wait_until("all spokes are attached", |now| now.get("streams") == shape.spokes as u64)?;
         connected.wait_settled(&connected.hub.head()?)?;
@@ -140,14 +153,9 @@ impl Connected {
         progress::wait_idle(&self.hub, self.metrics, IDLE_AFTER, self.shape.timeout())
     }
 
-    /// Fails unless every spoke has reported every bundle as Applied and Healthy at this commit. The query costs the hub
-    /// CPU time.
+    /// See [`check_settled`].
     pub(crate) fn check_settled(&self, commit: &str) -> Result<()> {
-        for bundle in progress::check_assigned(&self.hub.context, self.hub.address()?, commit)? {
-            let done = bundle.applied.min(bundle.healthy) as usize;
-            ensure!(done >= self.shape.spokes, "not Applied and Healthy on {} clusters: {bundle:?}", self.shape.spokes);
-        }
-        Ok(())
+        check_settled(&self.hub, self.shape, commit)
     }
 
     /// Waits until the fleet is idle and [`Self::check_settled`] passes, and returns the time of the last log entry.

@@ -129,9 +129,7 @@ impl Figures {
 struct Run(Connected);
 
 pub(crate) async fn measure(shape: RunSize) -> Result<Figures> {
-    let files = files();
-    let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
-    let hub = Hub::start_with_args(&files, &log::ARGS)?;
+    let hub = start_hub()?;
     let before = procfs::rss_bytes(hub.pid()?)?;
     let mut run = Run(Connected::start(hub, shape).await?);
     let mut figures = Figures { streams: shape.spokes as u64, ..Figures::default() };
@@ -149,6 +147,23 @@ pub(crate) async fn measure(shape: RunSize) -> Result<Figures> {
     figures.rss_used = figures.rss_after.saturating_sub(before);
     run.restart(&mut figures)?;
     Ok(figures)
+}
+
+pub(crate) fn start_hub() -> Result<Hub> {
+    let files = files();
+    let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
+    Hub::start_with_args(&files, &log::ARGS)
+}
+
+/// Commits a change to one object, and returns the commit id.
+pub(crate) fn change(hub: &Hub, round: usize) -> Result<String> {
+    let (bundle, (_, value)) = (round % BUNDLES, changed_object(round));
+    hub.commit(&format!("bundle-{bundle}/object-0.yaml"), &config_map(bundle, 0, &value))
+}
+
+/// The name and the new value of the ConfigMap that a round changes.
+pub(crate) fn changed_object(round: usize) -> (String, String) {
+    (format!("object-{}-0", round % BUNDLES), format!("round-{round}"))
 }
 
 fn files() -> Vec<(String, String)> {
@@ -183,7 +198,7 @@ impl Run {
         self.0.broadcast("mark")?;
         let before = self.0.read()?;
         let (hub_cpu, spokes_cpu) = (procfs::cpu_time(self.0.hub.pid()?)?.own, self.0.spokes_cpu()?);
-        let (head, made) = self.change(round)?;
+        let (head, made) = (change(&self.0.hub, round)?, SystemTime::now());
         let all = self.0.shape.spokes as u64;
         let (half, last) = self.wait_acked(&before)?;
         let idle_at = self.0.wait_idle()?;
@@ -222,7 +237,7 @@ impl Run {
         let before = self.0.read()?;
         let cpu = |run: &Self| anyhow::Ok((procfs::cpu_time(run.0.hub.pid()?)?.own, run.0.spokes_cpu()?));
         let cpu_before = cpu(self)?;
-        let (head, _) = self.change(round)?;
+        let head = change(&self.0.hub, round)?;
         let (_, last) = self.wait_acked(&before)?;
         let cpu_after = cpu(self)?;
         figures.hub_cpu_until_acked.push(cpu_after.0.saturating_sub(cpu_before.0));
@@ -246,16 +261,8 @@ impl Run {
     /// Fails unless the hub shows the commit as applied everywhere, and every cluster has the changed object.
     fn check_applied(&mut self, round: usize, head: &str) -> Result<()> {
         self.0.check_settled(head)?;
-        let (name, value) = (format!("object-{}-0", round % BUNDLES), format!("round-{round}"));
+        let (name, value) = changed_object(round);
         connected::wait_applied(&mut self.0.spokes, &name, &value, Duration::ZERO)
-    }
-
-    /// Commits a change to one object, and returns the commit id and time.
-    fn change(&self, round: usize) -> Result<(String, SystemTime)> {
-        let bundle = round % BUNDLES;
-        let path = format!("bundle-{bundle}/object-0.yaml");
-        let head = self.0.hub.commit(&path, &config_map(bundle, 0, &format!("round-{round}")))?;
-        Ok((head, SystemTime::now()))
     }
 
     fn idle(&self, figures: &mut Figures) -> Result<()> {

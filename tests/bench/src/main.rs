@@ -31,6 +31,7 @@ mod spokes;
 mod standalone_hub;
 mod stats;
 mod status;
+mod streams;
 mod thin_link;
 mod waves;
 
@@ -57,7 +58,7 @@ struct Args {
     /// Folder with the programs of an earlier release, built in the same profile, for `edge-memory`
     #[arg(long, value_name = "DIR")]
     baseline: Option<PathBuf>,
-    /// Number of connected clusters in `delivery`, `failover`, `status` and `console`
+    /// Number of connected clusters in `delivery`, `streams`, `failover`, `status` and `console`
     #[arg(long, default_value_t = 1000)]
     spokes: usize,
     /// Number of connected clusters in `waves`
@@ -100,6 +101,8 @@ struct Args {
 enum Measure {
     /// Time from a commit until 1,000 clusters have acked it, against plain tonic
     Delivery,
+    /// The hub's CPU time per commit and memory per stream with protocol-level clients, against plain tonic
+    Streams,
     /// Recovery time after killing, stopping or freezing the leader of three replicas, with 1,000 connected clusters
     Failover,
     /// Elections and catch-up time when a replica is partitioned during 200 MB publishes
@@ -213,6 +216,7 @@ fn measure(args: &Args) -> Result<()> {
                 let bare = reference::measure(shape, fleet.delta_bytes, fleet.record_bytes)?;
                 fleet.show(shape, &bare);
             }
+            Measure::Streams => runtime(2)?.block_on(streams::run(shape))?,
             Measure::Failover => runtime(2)?.block_on(failover::run(shape, args.kills))?,
             Measure::Behind => lagging_replica::run(args.kills)?,
             Measure::Entries => runtime(2)?.block_on(log_append::run())?,

@@ -1,4 +1,4 @@
-//! The reference for `delivery`: plain tonic over mutual TLS, with a server that computes and stores nothing. Each
+//! The reference for `delivery` and `streams`: plain tonic over mutual TLS, with a server that computes and stores nothing. Each
 //! broadcast has as many bytes and messages as Drover sends to a spoke for one commit. Each client appends a record of
 //! the size of a spoke's ledger write to its own file, syncs it and acks.
 
@@ -10,6 +10,7 @@ use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, 
 use std::path::Path;
 use std::time::Duration;
 
+use tests_tools::sys;
 use tests_wire::procfs;
 
 use crate::child::Child;
@@ -63,14 +64,14 @@ pub(crate) fn measure(shape: RunSize, delta_bytes: u64, record_bytes: u64) -> Re
     let mut figures = Figures { rss_per_stream: per_stream(server.pid())?, ..Figures::default() };
     let clients_cpu = || clients.iter().map(|one| Ok(procfs::cpu_time(one.pid())?.own)).sum::<Result<Duration>>();
     for round in 0..=shape.rounds {
-        let cpu = (procfs::cpu_time(server.pid())?.own, clients_cpu()?);
+        let cpu = (sys::cpu_time(server.pid())?, clients_cpu()?);
         let answer = server.request("go")?;
         ensure!(answer["acks"] == shape.spokes, "not every reference client acked once: {answer}");
         let micros = answer["micros"].as_u64().context("the reference server returned no duration")?;
         // The first round warms up connections and files.
         if round > 0 {
             figures.last_ack.push(Duration::from_micros(micros));
-            figures.cpu.push(procfs::cpu_time(server.pid())?.own.saturating_sub(cpu.0));
+            figures.cpu.push(sys::cpu_time(server.pid())?.saturating_sub(cpu.0));
             figures.clients_cpu.push(clients_cpu()?.saturating_sub(cpu.1));
         }
         std::thread::sleep(Duration::from_millis(300));
