@@ -4,24 +4,26 @@
 //! 32 KiB. A hub has thousands of these streams, and most of their messages have a few hundred bytes.
 
 use std::convert::Infallible;
+use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures::future::BoxFuture;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
 use proto_model::limits;
-use proto_wire::sync::{HubMessage, SpokeMessage, sync_server};
+use proto_wire::sync::{SpokeMessage, sync_server};
 use tonic::body::Body;
-use tonic::codec::{BufferSettings, Codec};
-use tonic::server::{Grpc, NamedService};
-use tonic::{Request, Response, Status, Streaming};
-use tonic_prost::{ProstDecoder, ProstEncoder};
+use tonic::codec::BufferSettings;
+use tonic::metadata::GRPC_CONTENT_TYPE;
+use tonic::server::NamedService;
+use tonic::{Request, Status, Streaming};
+use tonic_prost::ProstDecoder;
 
 use super::auth;
 use crate::spokes::SpokeServer;
 
 const CONNECT_PATH: &str = "/drover.sync.v1.Sync/Connect";
 
-/// The initial size of each codec buffer. It grows to the largest message.
+/// The initial size of the decoder's buffer. It grows to the largest message.
 const BUFFER_BYTES: usize = 512;
 
 #[derive(Clone)]
@@ -30,6 +32,24 @@ pub(crate) struct SyncService(Arc<SpokeServer>);
 impl SyncService {
     pub(crate) fn new(server: Arc<SpokeServer>) -> Self {
         Self(server)
+    }
+
+    fn connect(&self, request: hyper::Request<Body>) -> Result<hyper::Response<Body>, Status> {
+        if request.uri().path() != CONNECT_PATH {
+            return Err(Status::unimplemented(""));
+        }
+        if request.headers().get("grpc-encoding").is_some_and(|encoding| encoding != "identity") {
+            return Err(Status::unimplemented("a sync stream cannot be compressed; turn off gRPC compression"));
+        }
+        let request = Request::from_http(request);
+        let (peer, origin) = (auth::require_cluster(&request)?, auth::origin(&request));
+        let decoder =
+            ProstDecoder::<SpokeMessage>::new(BufferSettings::new(BUFFER_BYTES, limits::SYNC_CHUNK_BYTES_MAX));
+        let inbound = Streaming::new_request(decoder, request.into_inner(), None, Some(limits::SYNC_MESSAGE_BYTES_MAX));
+        let mut response = hyper::Response::new(Body::new(self.0.accept(peer, origin, inbound)));
+        response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+        response.headers_mut().insert(proto_wire::WANTS_PROFILE, HeaderValue::from_static("1"));
+        Ok(response)
     }
 }
 
@@ -40,51 +60,13 @@ impl NamedService for SyncService {
 impl tower::Service<hyper::Request<Body>> for SyncService {
     type Response = hyper::Response<Body>;
     type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+    type Future = Ready<Result<Self::Response, Infallible>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: hyper::Request<Body>) -> Self::Future {
-        let server = Arc::clone(&self.0);
-        let connect = tower::service_fn(move |request: Request<Streaming<SpokeMessage>>| {
-            let (peer, origin) = (auth::require_cluster(&request), auth::origin(&request));
-            std::future::ready(peer.map(|peer| Response::new(server.accept(peer, origin, request.into_inner()))))
-        });
-        Box::pin(async move {
-            if request.uri().path() != CONNECT_PATH {
-                return Ok(Status::unimplemented("").into_http());
-            }
-            let mut grpc = Grpc::new(SmallBuffers)
-                .max_decoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX);
-            let mut response = grpc.streaming(connect, request).await;
-            response.headers_mut().insert(proto_wire::WANTS_PROFILE, hyper::header::HeaderValue::from_static("1"));
-            Ok(response)
-        })
-    }
-}
-
-struct SmallBuffers;
-
-impl SmallBuffers {
-    fn settings() -> BufferSettings {
-        BufferSettings::new(BUFFER_BYTES, limits::SYNC_CHUNK_BYTES_MAX)
-    }
-}
-
-impl Codec for SmallBuffers {
-    type Encode = HubMessage;
-    type Decode = SpokeMessage;
-    type Encoder = ProstEncoder<HubMessage>;
-    type Decoder = ProstDecoder<SpokeMessage>;
-
-    fn encoder(&mut self) -> Self::Encoder {
-        ProstEncoder::new(Self::settings())
-    }
-
-    fn decoder(&mut self) -> Self::Decoder {
-        ProstDecoder::new(Self::settings())
+        ready(Ok(self.connect(request).unwrap_or_else(Status::into_http)))
     }
 }
