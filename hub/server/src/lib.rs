@@ -29,6 +29,7 @@ mod status;
 pub mod storage;
 pub mod tls;
 mod traces;
+mod when_woken;
 
 pub use api::web::WebServer;
 pub use app::{Running, start, start_with};

@@ -49,7 +49,7 @@ impl ProfileWriter {
             ProfileUpdate::AwaitLevel => {}
             ProfileUpdate::AwaitMillis(millis) => self.due_at = after(millis),
             ProfileUpdate::Store(command) => {
-                if let Err(error) = server.leader.command(*command).await {
+                if let Err(error) = Box::pin(server.leader.command(*command)).await {
                     debug!(cluster, %error, "cannot store the cluster's facts and variables; will retry");
                 }
                 self.paused_until = after(limits::PROFILE_PAUSE_MILLIS);

@@ -32,6 +32,7 @@ use crate::limits;
 use crate::rate_limit::random_below;
 use crate::runtime::{stopping, unix_millis};
 use crate::storage::EncodedPart;
+use crate::when_woken::WhenWoken;
 
 /// Why a stream ends.
 #[derive(Debug)]
@@ -178,6 +179,9 @@ struct SpokeStream<'a> {
     partial: Option<Box<PartialPart>>,
     /// A renewed certificate to send next, in PEM.
     certificate: Option<Vec<u8>>,
+    is_leaving: bool,
+    /// Whether Fleet has changed since the delta in flight was computed.
+    is_target_stale: bool,
     /// Whether the cluster's departure has been recorded in the log.
     departure_recorded: bool,
     /// The generation in the spoke's Hello.
@@ -267,6 +271,8 @@ impl<'a> SpokeStream<'a> {
             sending: None,
             partial: hello.interrupted.partial.clone(),
             certificate: None,
+            is_leaving: known.leaving.is_some(),
+            is_target_stale: false,
             departure_recorded: false,
             // Without a hub id, the generation is not covered by a MAC.
             hello_generation: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
@@ -284,7 +290,8 @@ impl<'a> SpokeStream<'a> {
 
     async fn run(&mut self, inbound: &mut Inbound, out: &Out) -> End {
         let stream = Arc::clone(&self.stream);
-        let mut interrupted = std::pin::pin!(interrupted(self.server, self.peer, &stream));
+        let interrupted = std::pin::pin!(interrupted(self.server, self.peer, &stream));
+        let mut interrupted = WhenWoken::new(interrupted);
         let retry = Duration::from_secs(limits::NACK_RETRY_SECS);
         let mut retry = tokio::time::interval_at(tokio::time::Instant::now() + retry, retry);
         loop {
@@ -292,10 +299,17 @@ impl<'a> SpokeStream<'a> {
                 return end;
             }
             if std::mem::take(&mut self.must_update_fleet) {
-                Box::pin(self.update_fleet()).await;
+                self.update_fleet().await;
+            }
+            // The transport is usually ready, which saves a round of polls.
+            if self.sending.is_some()
+                && let Ok(permit) = out.try_reserve()
+                && let Err(end) = self.send(permit)
+            {
+                return end;
             }
             let step = tokio::select! {
-                end = interrupted.as_mut() => Err(end),
+                end = &mut interrupted => Err(end),
                 _ = retry.tick() => {
                     self.session.retry_rejected();
                     self.refresh()
@@ -362,55 +376,29 @@ impl<'a> SpokeStream<'a> {
 
     /// Proposes the changes to Fleet that this stream is responsible for.
     async fn update_fleet(&mut self) {
-        self.store_mode().await;
-        self.store_spoke_rules().await;
-        self.store_ca().await;
-        self.store_age_recipients().await;
+        for (subject, command) in self.unstored_properties() {
+            if let Err(error) = Box::pin(self.server.leader.command(*command)).await {
+                debug!(cluster = self.cluster, %error, "cannot store the spoke's {subject}; will retry");
+                self.must_update_fleet = true;
+            }
+        }
         self.profile.write(self.server, self.cluster, self.id).await;
-        self.complete_removal().await;
-    }
-
-    /// Not part of `attach`, because the hub may reach the level that stores the rules while the stream is open.
-    async fn store_spoke_rules(&mut self) {
-        let command = admission::spoke_rules(self.server.log.state().fleet(), self.cluster, self.id, self.apply_rules);
-        if let Some(command) = command
-            && let Err(error) = self.server.leader.command(command).await
-        {
-            debug!(cluster = self.cluster, %error, "cannot store the spoke's apply rules; will retry");
-            self.must_update_fleet = true;
+        if self.is_leaving {
+            Box::pin(self.complete_removal()).await;
         }
     }
 
-    /// Records which CA the spoke uses, once the hub has rotated its CA.
-    async fn store_ca(&mut self) {
-        let command = self.server.log.state().fleet().ca_of_spoke(self.cluster, self.id, self.peer.ca_serial);
-        if let Some(command) = command
-            && let Err(error) = self.server.leader.command(command).await
-        {
-            debug!(cluster = self.cluster, %error, "cannot store the spoke's CA; will retry");
-            self.must_update_fleet = true;
-        }
-    }
-
-    async fn store_mode(&mut self) {
-        let command = self.server.log.state().fleet().mode_of_spoke(self.cluster, self.id, self.is_observing);
-        if let Some(command) = command
-            && let Err(error) = self.server.leader.command(command).await
-        {
-            debug!(cluster = self.cluster, %error, "cannot store whether the spoke observes; will retry");
-            self.must_update_fleet = true;
-        }
-    }
-
-    async fn store_age_recipients(&mut self) {
-        let command =
-            self.server.log.state().fleet().age_recipients_of_spoke(self.cluster, self.id, &self.age_recipients);
-        if let Some(command) = command
-            && let Err(error) = self.server.leader.command(command).await
-        {
-            debug!(cluster = self.cluster, %error, "cannot store the spoke's age public keys; will retry");
-            self.must_update_fleet = true;
-        }
+    /// Not part of `attach`, because the hub may reach the level that stores a property while the stream is open.
+    fn unstored_properties(&self) -> Vec<(&'static str, Box<Command>)> {
+        let state = self.server.log.state();
+        let (fleet, cluster, id) = (state.fleet(), self.cluster, self.id);
+        let commands = [
+            ("mode", fleet.mode_of_spoke(cluster, id, self.is_observing)),
+            ("apply rules", admission::spoke_rules(fleet, cluster, id, self.apply_rules)),
+            ("CA", fleet.ca_of_spoke(cluster, id, self.peer.ca_serial)),
+            ("age public keys", fleet.age_recipients_of_spoke(cluster, id, &self.age_recipients)),
+        ];
+        commands.into_iter().filter_map(|(subject, command)| Some((subject, Box::new(command?)))).collect()
     }
 
     /// Completes a cluster's removal once its spoke has acknowledged an empty assignment.
@@ -467,7 +455,9 @@ impl<'a> SpokeStream<'a> {
                     connection.acked_generation = generation;
                     connection.nack = None;
                 });
-                return self.refresh();
+                if self.is_target_stale || self.is_leaving {
+                    return self.refresh();
+                }
             }
             Some(SessionEvent::Nacked(generation, message)) => {
                 warn!(cluster = self.cluster, generation, "the spoke rejected a delta: {message}");
@@ -527,6 +517,7 @@ impl<'a> SpokeStream<'a> {
         if known.session > self.id.number {
             return Err(End::Refused(Refusal::Displaced));
         }
+        self.is_leaving = known.leaving.is_some();
         state.fleet().suspensions_to_send(self.cluster).iter().for_each(|all| self.session.suspend(all));
         if self.fields.update(state.fleet(), known.number, self.apply_rules) {
             self.server.status.retain_fields(self.cluster, |bundle| self.fields.is_requested(bundle));
@@ -540,7 +531,8 @@ impl<'a> SpokeStream<'a> {
             return Ok(());
         }
         // Only one delta is in flight. The next one is computed after its ack, however often Fleet changes until then.
-        if self.session.has_delta_in_flight() {
+        self.is_target_stale = self.session.has_delta_in_flight();
+        if self.is_target_stale {
             return Ok(());
         }
         // If a body is missing, it has been requested, and the stream is woken when it arrives.

@@ -35,6 +35,7 @@ use crate::identity::{Name, Peer};
 use crate::limits;
 use crate::metrics::Metrics;
 use crate::runtime::stopping;
+use crate::when_woken::WhenWoken;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -203,16 +204,16 @@ impl Acceptor {
         let service =
             WithRemote { routes: self.routes.clone(), remote, ca, budget, is_turned_away, has_request: Arc::default() };
         let (close, closing) = watch::channel(false);
-        let cut_off = async {
+        let cut_off = std::pin::pin!(async {
             let drain = outdated(changes, leaf, is_spoke, &self.metrics).await;
             close.send_replace(true);
             tokio::time::sleep(drain).await;
-        };
+        });
         tokio::select! {
             ended = serve_http(stream, service, self.limits, [stop, closing]) => if let Err(error) = ended {
                 debug!(%address, %error, "connection ended");
             },
-            () = cut_off => debug!(%address, "closed a connection after a change of the CA"),
+            () = WhenWoken::new(cut_off) => debug!(%address, "closed a connection after a change of the CA"),
             () = evicted(anonymous) => {
                 self.metrics.connections_refused.inc();
                 debug!(%address, "closed an anonymous connection to make room for another");
@@ -272,10 +273,11 @@ async fn serve_http(
             () = stopping(own) => {}
         }
     };
-    let mut stopped = std::pin::pin!(stopped);
+    let stopped = std::pin::pin!(stopped);
+    let mut stopped = WhenWoken::new(stopped);
     tokio::select! {
         ended = connection.as_mut() => return ended,
-        () = stopped.as_mut() => connection.as_mut().graceful_shutdown(),
+        () = &mut stopped => connection.as_mut().graceful_shutdown(),
         () = tokio::time::sleep(request_timeout) => {
             if !has_request.load(Ordering::Relaxed) {
                 debug!("closing a connection that sent no request in time");
