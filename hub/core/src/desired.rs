@@ -28,6 +28,7 @@ pub mod health;
 mod helm_ignore;
 mod input;
 mod kustomization;
+mod late_values;
 mod link_holds;
 pub mod live_fields;
 pub mod lock;
@@ -63,10 +64,11 @@ pub use goals::{
 };
 pub use helm_ignore::HelmIgnore;
 pub use input::{
-    Additions, AnsibleFile, Base, BrokenLink, Chart, Engine, Helm, Inflation, InputFile, Instance, Patch, PinnedCopy,
-    Provider, RENDERER_VERSION, RenderInput, Subchart, Tools, Values,
+    Additions, AnsibleFile, Base, BrokenLink, Chart, Engine, Helm, Inflation, InputFile, Instance, LateValues, Patch,
+    PinnedCopy, Provider, RENDERER_VERSION, RenderInput, Subchart, Tools, Values,
 };
 pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_generator, is_ksops};
+pub use late_values::listed_name;
 pub use meta::{ObjectMeta, VariantMeta, playbook_identity};
 pub use paths::join as resolve;
 pub use per_cluster::PerClusterPlan;

@@ -37,7 +37,7 @@ macro_rules! features {
                 match self { $(Self::$name => $text),+ }
             }
 
-            /// The declarations that use it: `Kind`, `Kind.field.field` below `spec`, or `Kind.field=value`.
+            /// The declarations that use it: `Kind`, `Kind.field.field` below `spec`, or `Kind.field=value`. `*` is any key.
             #[must_use]
             pub const fn fields(self) -> &'static [&'static str] {
                 const NONE: &[&str] = &[];
@@ -132,6 +132,7 @@ features! {
     }
     Promotion { level: 9, text: "`promotedFrom`", fields: ["Bundle.promotedFrom"] }
     PendingGoals { level: 9, text: "rollouts that start before all clusters have their generated values" }
+    LateVariables { level: 9, text: "`late` variables", fields: ["Bundle.variables.*.late"] }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
 }
 

@@ -45,6 +45,8 @@ pub const PATCHES_PER_BUNDLE_MAX: usize = 500;
 pub const PATCH_BYTES_PER_BUNDLE_MAX: usize = 4 * 1024 * 1024;
 /// Different renderings of one bundle: combinations of target, overrides and early variables.
 pub const RENDERINGS_PER_BUNDLE_MAX: usize = 1_000;
+/// Variables that one rendering binds late. Further ones are bound early.
+pub const LATE_VARIABLES_MAX: usize = 16;
 /// Concurrent renderings per source, not counting slow ones. Also limited to one per core.
 pub const CONCURRENT_RENDERINGS_MAX: usize = 8;
 /// Nesting of a YAML or JSON document.

@@ -10,6 +10,7 @@ pub mod engine;
 mod error;
 pub mod exec;
 mod generated;
+mod late_cache;
 pub mod limits;
 pub mod manifest;
 mod parallel;

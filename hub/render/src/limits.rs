@@ -24,6 +24,14 @@ pub const RENDER_POLL_MILLIS: u64 = 10;
 pub const CHART_CACHE_BYTES_MAX: u64 = 1 << 30;
 /// Renderings whose CRDs are cached for the charts that depend on them.
 pub const CRD_CACHE_ENTRIES_MAX: usize = 1_024;
+/// Clusters whose late values are checked for one rendering.
+pub const LATE_SAMPLES_MAX: usize = 256;
+/// Regular expressions, and arguments of string functions, that each late value is tested against.
+pub const LATE_LITERALS_MAX: usize = 512;
+/// Different words of a bundle's files among which late values are looked up.
+pub const LATE_WORDS_MAX: usize = 1_000_000;
+/// Total size of the cached shared renderings, as JSON.
+pub const LATE_CACHE_BYTES_MAX: usize = 8 << 20;
 /// Length of the annotation that lists an object's decrypted fields. Beyond it, the whole object is masked.
 pub const DECRYPTED_PATHS_BYTES_MAX: usize = 8 * 1024;
 /// The layer of an OCI artifact after decompression.

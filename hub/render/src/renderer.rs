@@ -78,8 +78,8 @@ impl Renderer {
     pub fn render(
         &self,
         input: &RenderInput,
-        read: impl Fn(&str) -> Option<Arc<[u8]>>,
-        is_wanted: &dyn Fn() -> bool,
+        read: impl Fn(&str) -> Option<Arc<[u8]>> + Sync,
+        is_wanted: &(dyn Fn() -> bool + Sync),
     ) -> Result<Rendered, RenderError> {
         self.render_with(input, &read, is_wanted, Decryption::Keys(&self.keys)).map_err(|mut error| {
             // One cluster's value is no defect of the commit. The goals hold that cluster, or the bundle if nothing renders.
@@ -94,7 +94,7 @@ impl Renderer {
         &self,
         input: &RenderInput,
         read: Read<'_>,
-        is_wanted: &dyn Fn() -> bool,
+        is_wanted: &(dyn Fn() -> bool + Sync),
         decryption: Decryption<'_>,
     ) -> Result<Rendered, RenderError> {
         let mut archives = self.archives(input)?;

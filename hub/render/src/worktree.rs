@@ -9,6 +9,7 @@ mod fetch_base;
 mod ignored;
 mod image_markers;
 pub mod images;
+mod late_notes;
 pub mod lock;
 mod macs;
 pub mod plan;
@@ -215,6 +216,7 @@ impl Worktree {
             input.notes_version =
                 self.catalog.bundles.get(&input.bundle).is_some_and(|item| item.spec.kube_version().is_none());
         }
+        self.defects.extend(late_notes::notes(&self.catalog, &inputs));
         let render = |index: usize| renderer.render_with(&inputs[index], &read, &|| true, decryption);
         let mut results = parallel_map(inputs.len(), render);
         results.sort_by_key(|(index, _)| *index);

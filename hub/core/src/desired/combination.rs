@@ -10,13 +10,13 @@ use roaring::RoaringBitmap;
 use serde_json::json;
 
 use super::early_binding::NeededVariable;
-use super::input::{Engine, Provider, RENDERER_VERSION, RenderInput, Tools};
+use super::input::{Engine, LateValues, Provider, RENDERER_VERSION, RenderInput, Tools};
 use super::recipe::{OverrideInput, ProviderRecipe, Recipe};
 use super::supplied::{self, Need, Withheld};
 use super::variables::{
     ClusterFacts, Layers, SharedDeclarations, fill_optional, layers, needed_variables, optional_names,
 };
-use super::{facts, sops};
+use super::{facts, late_values, sops};
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Declared, Defect};
@@ -47,6 +47,8 @@ type Groups = BTreeMap<(usize, Vec<usize>), RoaringBitmap>;
 type VersionedKey = (CombinationKey, Option<String>);
 /// The clusters of each rendering and of its baseline, if it has one.
 type Renderings = BTreeMap<(VersionedKey, Option<VersionedKey>), RoaringBitmap>;
+/// The name and the late values of each cluster, by its number.
+type LateByCluster = BTreeMap<u32, (String, Vec<String>)>;
 
 impl Recipe {
     /// The renderings that these clusters need. A bundle without clusters is rendered once with its defaults, so that
@@ -71,7 +73,7 @@ impl Recipe {
         tools: &Tools,
     ) -> Result<(Vec<Combination>, Withheld), Vec<Defect>> {
         let mut by_key: BTreeMap<CombinationKey, RoaringBitmap> = BTreeMap::new();
-        let (mut defects, mut withheld) = (Vec::new(), Withheld::new());
+        let (mut defects, mut withheld, mut late) = (Vec::new(), Withheld::new(), LateByCluster::new());
         let layers = layers(common, item, clusters.index);
         let mut groups = self.groups(item, clusters);
         // Without a hub, an override that depends on an unknown fact is left out.
@@ -84,20 +86,24 @@ impl Recipe {
                 continue;
             }
             let optional = optional_names(needs.iter().map(|need| (&*need.name, need.has_default)));
-            let open = needs.iter().map(Need::early).collect();
+            let (open, late_names) = (needs.iter().map(Need::early).collect(), late_values::names(&item.spec, &needs));
             for cluster in members.iter().filter_map(|number| clusters.by_number.get(&number)) {
                 let mut table = needed_variables(&layers, needs.iter().map(|need| &*need.name), cluster);
                 let own = supplied::add_to(&mut table, &open, &layers, cluster);
                 let Ok(own) = own.map_err(|why| withheld.entry(why).or_default().insert(cluster.number)) else {
                     continue;
                 };
-                let table = fill_optional(table, &optional);
+                let mut table = fill_optional(table, &optional);
                 if defects.len() < limits::DEFECTS_PER_BUNDLE_MAX {
                     defects.extend(variable_problems(&table, &needs).map(|problem| {
                         let message =
                             format!("cluster {}: {problem}; the variable is needed at render time", cluster.name);
                         item.defect("spec.variables", message)
                     }));
+                }
+                if !late_names.is_empty() {
+                    let values = late_values::take(&mut table, &late_names, &own);
+                    late.insert(cluster.number, (cluster.name.clone(), values));
                 }
                 by_key.entry((engine_input, overrides.clone(), table, own)).or_default().insert(cluster.number);
             }
@@ -118,14 +124,34 @@ impl Recipe {
             return Err(defects);
         }
         withheld.extend(waiting);
-        let combine =
-            |((key, baseline), clusters)| Combination { input: self.versioned_input(key, baseline, tools), clusters };
-        let mut all: Vec<Combination> = by_key.into_iter().map(combine).collect();
+        let mut all = self.combine(&item.spec, by_key, late, tools);
         for provider in &self.providers {
             provider.add_to(&mut all, common, clusters, tools);
         }
         all.iter_mut().for_each(|entry| set_digests(&mut entry.input));
+        all.iter_mut().for_each(|entry| entry.input.cover_late_values());
         Ok((all, withheld))
+    }
+
+    fn combine(
+        &self,
+        spec: &BundleSpec,
+        by_key: Renderings,
+        mut late: LateByCluster,
+        tools: &Tools,
+    ) -> Vec<Combination> {
+        let mut all = Vec::new();
+        for (((key, version), baseline), clusters) in by_key {
+            let mut names = late_values::names(spec, &self.needs(key.0, &key.1));
+            let mut input = self.versioned_input((key, version), baseline, tools);
+            names.retain(|name, _| !input.early.0.contains_key(name));
+            if !names.is_empty() {
+                let values = clusters.iter().filter_map(|number| late.remove(&number)).collect();
+                input.set_late(LateValues { names, clusters: Arc::new(values), shared: Digest::default() });
+            }
+            all.push(Combination { input, clusters });
+        }
+        all
     }
 
     /// Removes the clusters that wait for a fact.
@@ -270,6 +296,7 @@ impl Recipe {
             early,
             supplied,
             tools: tools.clone(),
+            late: None,
             baseline: None,
             notes_version: false,
             instance: None,
@@ -288,7 +315,9 @@ impl ProviderRecipe {
         // A provider that is withheld everywhere still has its CRDs. Rendering without them would delete objects.
         let own = own.filter(|(own, withheld)| !own.is_empty() || withheld.is_empty());
         let own: Option<Vec<_>> = own.map(|(own, _)| {
-            own.into_iter().map(|combination| (combination.clusters, Arc::new(combination.input))).collect()
+            own.into_iter()
+                .map(|combination| (combination.clusters, Arc::new(combination.input.without_late_values())))
+                .collect()
         });
         for combination in all {
             let mut provider = Provider { bundle: self.bundle.clone(), input: None };
@@ -357,6 +386,7 @@ fn input_digest(input: &RenderInput) -> Digest {
         patches,
         early,
         supplied,
+        late,
         tools,
         additions,
         providers,
@@ -381,6 +411,10 @@ fn input_digest(input: &RenderInput) -> Digest {
         None => key,
     };
     let key = if supplied.is_empty() { key } else { json!([key, supplied]) };
+    let key = match late {
+        Some(late) => json!([key, Vec::from_iter(late.names.iter().map(|(name, form)| (name, form.as_str())))]),
+        None => key,
+    };
     let key = key.to_string().into_bytes();
     let files = files.iter().flat_map(|file| [file.path.as_bytes(), file.id.as_bytes()]);
     Digest::of_parts(head.iter().map(Vec::as_slice).chain([&*key]).chain(files))
@@ -388,8 +422,9 @@ fn input_digest(input: &RenderInput) -> Digest {
 
 fn too_many_renderings(found: usize) -> String {
     format!(
-        "the bundle's clusters need {found} different renderings, and the limit is {}; use variables in Helm values and \
-         Kustomize generators only where a template computes on them, and leave the rest to be substituted in the cluster",
+        "the bundle's clusters need {found} different renderings, and the limit is {}; set `late: true` on the variables \
+         in Helm values and generators that are only copied, as in `variables: {{cluster: {{late: true}}}}`; see \
+         docs/reference/rendering.md",
         limits::RENDERINGS_PER_BUNDLE_MAX
     )
 }

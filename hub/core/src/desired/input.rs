@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::{Digest, Settings, Variables};
+use proto_model::bind::Form;
+use proto_model::{Digest, Settings, Value, Variables};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
@@ -32,6 +33,8 @@ pub struct RenderInput {
     pub early: Variables,
     /// The names in `early` whose values a cluster chose.
     pub supplied: BTreeSet<String>,
+    /// Set if the program gets placeholders for some variables, which the spoke then binds.
+    pub late: Option<LateValues>,
     /// Set if it depends on facts: the input without them, whose secrets it must have.
     pub baseline: Option<Arc<Self>>,
     /// For `lint`: notes a chart that reads the Kubernetes version. Not part of `digest`.
@@ -71,6 +74,25 @@ impl RenderInput {
             })
             .filter(|(.., digest)| self.additions.vendored_charts.iter().all(|(vendored, _)| vendored != digest))
             .collect()
+    }
+}
+
+/// The variables of a rendering that are marked `late: true`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LateValues {
+    /// Each is text or an integer.
+    pub names: BTreeMap<String, Form>,
+    /// The values in the order of `names`, by the name of the cluster.
+    pub clusters: Arc<BTreeMap<String, Vec<String>>>,
+    /// The input's digest without these values.
+    pub shared: Digest,
+}
+
+impl LateValues {
+    /// Pairs the names with these values.
+    #[must_use]
+    pub fn table(&self, values: &[String]) -> Variables {
+        self.names.keys().cloned().zip(values.iter().cloned().map(Value::Text)).collect()
     }
 }
 
@@ -302,7 +324,8 @@ impl RenderInput {
     /// The digest of [`Self::for_cluster`].
     #[must_use]
     pub fn digest_for(&self, cluster: &str) -> Digest {
-        Digest::of_parts([&b"instance"[..], &self.digest.0, self.bundle.as_bytes(), cluster.as_bytes()])
+        let shared = self.late.as_ref().map_or(self.digest, |late| late.shared);
+        Digest::of_parts([&b"instance"[..], &shared.0, self.bundle.as_bytes(), cluster.as_bytes()])
     }
 
     /// The input that fills this input's template for one cluster.

@@ -15,7 +15,7 @@ use crate::limits;
 pub(crate) type Files = BTreeMap<String, Arc<[u8]>>;
 
 /// Reads a file of the source, or a chart under its [`archive_path`].
-pub(crate) type Read<'a> = &'a dyn Fn(&str) -> Option<Arc<[u8]>>;
+pub(crate) type Read<'a> = &'a (dyn Fn(&str) -> Option<Arc<[u8]>> + Sync);
 
 /// The path under which a rendering reads a remote chart.
 pub(crate) fn archive_path(digest: &Digest) -> String {

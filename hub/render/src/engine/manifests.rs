@@ -20,7 +20,7 @@ use crate::manifest::{hooks, validate};
 use crate::rendered::Rendered;
 
 /// Renders a bundle of plain manifests. `read` returns the content of a file.
-pub fn render(input: &RenderInput, read: impl Fn(&str) -> Option<Arc<[u8]>>) -> Result<Rendered, Vec<Defect>> {
+pub fn render(input: &RenderInput, read: impl Fn(&str) -> Option<Arc<[u8]>> + Sync) -> Result<Rendered, Vec<Defect>> {
     super::encrypted::reject_exposed(input, &read)?;
     let mut defects = Vec::new();
     let mut documents = read_manifests(input, &read, &mut defects);

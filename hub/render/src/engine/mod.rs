@@ -7,6 +7,7 @@ mod encrypted_secrets;
 pub(crate) mod helm;
 pub(crate) mod input;
 pub(crate) mod kustomize;
+mod late;
 pub mod manifests;
 pub(crate) mod patches;
 mod pipeline;

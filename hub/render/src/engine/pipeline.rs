@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use hub_core::desired::{Engine, RenderInput};
-use hub_core::source::catalog::DefectReason;
+use hub_core::source::catalog::{Defect, DefectReason};
 
 use crate::decryption::{Decryption, DecryptionKeys};
 use crate::engine::input::Read;
-use crate::engine::{ansible, encrypted, helm, kustomize, manifests, patches};
+use crate::engine::{ansible, encrypted, helm, kustomize, late, manifests, patches};
 use crate::error::{RenderError, at_file, hold_bundle};
 use crate::exec::{Failure, Programs, Runner, Tool};
 use crate::manifest::document::Manifest;
@@ -19,8 +19,8 @@ impl Programs {
     pub fn render(
         &self,
         input: &RenderInput,
-        read: impl Fn(&str) -> Option<Arc<[u8]>>,
-        is_wanted: &dyn Fn() -> bool,
+        read: impl Fn(&str) -> Option<Arc<[u8]>> + Sync,
+        is_wanted: &(dyn Fn() -> bool + Sync),
     ) -> Result<Rendered, RenderError> {
         let keys = DecryptionKeys::default();
         encrypted::render(Runner::new(self, is_wanted, Decryption::Keys(&keys)), input, &read)
@@ -36,38 +36,45 @@ impl Programs {
     }
 }
 
+/// The objects of an engine, after the patches.
+#[derive(Default)]
+pub(super) struct Output {
+    pub(super) objects: Vec<Manifest>,
+    /// Of plain manifests, whose other files are still validated.
+    pub(super) defects: Vec<Defect>,
+    pub(super) notes: Vec<Defect>,
+    pub(super) generated: GeneratedValues,
+}
+
 /// Runs the engine on the files as `read` returns them.
 pub(super) fn run(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Result<Rendered, RenderError> {
-    let (mut defects, mut notes) = (Vec::new(), Vec::new());
-    let mut generated = GeneratedValues::default();
-    let rendered = match &input.engine {
-        Engine::Ansible(files) => {
+    let result = match (&input.engine, &input.late) {
+        (Engine::Ansible(files), _) => {
             return ansible::pack(input, files, read).map_err(|defects| hold_bundle(input, defects).into());
         }
-        Engine::Manifests => Ok(manifests::read_manifests(input, read, &mut defects)),
-        Engine::Kustomize { root } => kustomize::objects(runner, input, root, read, &mut notes, &mut generated),
-        Engine::Helm(helm) => helm::objects(runner, input, helm, read, &mut notes, &mut generated),
+        (Engine::Manifests, _) | (_, None) => output(runner, input, read),
+        (_, Some(values)) => late::output(runner, input, values, read),
     };
-    let objects = rendered.and_then(|objects| {
-        // Do not patch an incomplete set of objects.
-        if input.patches.is_empty() || !defects.is_empty() {
-            return Ok(objects);
-        }
-        patches::apply(runner, input, objects)
-    });
-    let objects = objects.map(|mut objects| {
-        super::encrypted_secrets::attach(input, read, &mut objects, &mut defects);
-        objects
-    });
-    match objects {
-        Ok(objects) => Ok(Rendered { generated, ..manifests::finish(input, objects, defects, notes)? }),
-        Err(error) => {
-            // One permanent defect makes the whole failure permanent.
-            let is_transient = error.is_transient && defects.is_empty();
-            defects.extend(error.defects);
-            Err(RenderError { defects: hold_bundle(input, defects), is_transient })
-        }
+    let Output { mut objects, mut defects, notes, generated } =
+        result.map_err(|error| RenderError { defects: hold_bundle(input, error.defects), ..error })?;
+    super::encrypted_secrets::attach(input, read, &mut objects, &mut defects);
+    Ok(Rendered { generated, ..manifests::finish(input, objects, defects, notes)? })
+}
+
+pub(super) fn output(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> Result<Output, RenderError> {
+    let (mut defects, mut notes) = (Vec::new(), Vec::new());
+    let mut generated = GeneratedValues::default();
+    let mut objects = match &input.engine {
+        Engine::Ansible(_) => Vec::new(),
+        Engine::Manifests => manifests::read_manifests(input, read, &mut defects),
+        Engine::Kustomize { root } => kustomize::objects(runner, input, root, read, &mut notes, &mut generated)?,
+        Engine::Helm(helm) => helm::objects(runner, input, helm, read, &mut notes, &mut generated)?,
+    };
+    // Do not patch an incomplete set of objects.
+    if !input.patches.is_empty() && defects.is_empty() {
+        objects = patches::apply(runner, input, objects)?;
     }
+    Ok(Output { objects, defects, notes, generated })
 }
 
 /// The error for a run that failed without pointing to one of the bundle's files.

@@ -88,6 +88,7 @@ pub struct Programs {
     enforced: OnceLock<Enforced>,
     /// Caches the APIs that the CRDs of a rendering define, because many charts depend on the same few bundles.
     pub(crate) crd_apis: Mutex<BTreeMap<Digest, BTreeSet<String>>>,
+    pub(crate) late_cache: crate::late_cache::LateCache,
 }
 
 #[derive(Clone, Debug)]
@@ -127,7 +128,7 @@ impl Default for RunOptions<'_> {
 #[derive(Clone, Copy)]
 pub(crate) struct Runner<'a> {
     pub(crate) programs: &'a Programs,
-    pub(crate) is_wanted: &'a dyn Fn() -> bool,
+    pub(crate) is_wanted: &'a (dyn Fn() -> bool + Sync),
     pub(crate) decryption: Decryption<'a>,
     /// Whether the files have decrypted values, which must not be written to disk.
     pub(crate) has_plaintext: bool,
@@ -136,7 +137,11 @@ pub(crate) struct Runner<'a> {
 }
 
 impl<'a> Runner<'a> {
-    pub(crate) fn new(programs: &'a Programs, is_wanted: &'a dyn Fn() -> bool, decryption: Decryption<'a>) -> Self {
+    pub(crate) fn new(
+        programs: &'a Programs,
+        is_wanted: &'a (dyn Fn() -> bool + Sync),
+        decryption: Decryption<'a>,
+    ) -> Self {
         Self { programs, is_wanted, decryption, has_plaintext: false, skips_schema: false }
     }
 

@@ -67,8 +67,8 @@ pub fn instantiate(
     let checksum = Digest::of_json(&data.flatten().collect()).to_string()[..40].to_owned();
     let mut objects = template.to_vec();
     for (index, fields, mut manifest) in marked {
-        for field in fields.iter().filter(|field| field.text.plain == CHECKSUM) {
-            set(&mut manifest, &field.pointer, checksum.clone());
+        for field in fields.iter().filter(|field| field.text.is_checksum()) {
+            set(&mut manifest, &field.pointer, field.text.plain.replacen(CHECKSUM, &checksum, 1));
         }
         objects[index] =
             Object::new(&manifest).map_err(|bad| defect(format!("an object with generated values {bad}")))?;
@@ -144,7 +144,7 @@ fn fields(manifest: &Json) -> Vec<Field> {
             Json::String(stored) => {
                 let text = Text::read(kind(manifest), &pointer, stored);
                 let holes = holes(&text.plain, &place, revision);
-                if !holes.is_empty() || text.plain == CHECKSUM {
+                if !holes.is_empty() || text.is_checksum() {
                     found.push(Field { pointer, text, holes });
                 }
             }

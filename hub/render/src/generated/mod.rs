@@ -21,7 +21,7 @@ pub(crate) use mask::mask;
 /// Placeholders. The first two are followed by the number of the value.
 const VALUE: &str = "drover-generated-";
 const CERTIFICATE: &str = "drover-certificate-";
-const CHECKSUM: &str = "drover-checksum";
+pub(crate) const CHECKSUM: &str = "drover-checksum";
 const NUMBER_DIGITS: usize = 4;
 
 /// Whether a value of a template has a placeholder, also in base64.
@@ -48,12 +48,17 @@ impl Text {
         Self { is_base64: decoded.is_some(), plain: decoded.unwrap_or_else(|| stored.to_owned()) }
     }
 
+    /// References to late variables may follow the placeholder.
+    fn is_checksum(&self) -> bool {
+        self.plain.split(' ').next() == Some(CHECKSUM)
+    }
+
     /// Encodes `plain` in the same way as this field.
     fn encode(&self, plain: String) -> String {
         if self.is_base64 { STANDARD.encode(plain) } else { plain }
     }
 }
 
-fn child_pointer(pointer: &str, key: &str) -> String {
+pub(crate) fn child_pointer(pointer: &str, key: &str) -> String {
     format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
 }

@@ -55,6 +55,7 @@ fn is_set(node: &Json, path: &[&str], value: Option<&str>) -> bool {
         (Json::Null, _) => false,
         (_, None) => value.is_none_or(|value| node == value),
         (Json::Array(items), _) => items.iter().any(|item| is_set(item, path, value)),
+        (Json::Object(map), Some((&"*", rest))) => map.values().any(|item| is_set(item, rest, value)),
         (_, Some((name, rest))) => is_set(&node[name], rest, value),
     }
 }

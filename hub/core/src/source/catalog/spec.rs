@@ -280,6 +280,10 @@ pub struct VariableSpec {
     /// with the old name.
     #[serde(default)]
     pub identity: bool,
+    /// Whether the spoke also binds the variable where Helm values and Kustomize generators use it, so that all values
+    /// share one rendering. The chart must only copy the value.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub late: bool,
 }
 
 /// Clusters that get the bundle.

@@ -111,6 +111,20 @@ pub(crate) fn version_of(archive: &[u8]) -> Option<String> {
     }
 }
 
+/// Replaces the archives among these files with their content, within the limits of one chart.
+pub(crate) fn unpack_all(files: Files) -> Files {
+    let (mut pending, mut plain, mut budget) = (Vec::from_iter(files), Files::new(), ChartBudget::default());
+    while let Some((path, bytes)) = pending.pop() {
+        if !path.ends_with(".tgz") {
+            plain.insert(path, bytes);
+        } else if path.matches(".tgz/").count() <= crate::limits::CHART_DEPTH_MAX {
+            let inside = archive::unpack(&bytes, &mut budget).into_iter().flatten();
+            pending.extend(inside.map(|(name, bytes)| (input::join(&path, &name), bytes)));
+        }
+    }
+    plain
+}
+
 fn not_fetched(path: &str) -> RenderError {
     RenderError::transient(at_file(path, "the chart's archive has not been fetched"))
 }

@@ -65,6 +65,7 @@ fn kubernetes_fields(item: &Declared<BundleSpec>, findings: &mut Findings<'_, Bu
             .extend((0..spec.overrides.len()).map(|index| (format!("overrides.{index}.{name}"), " and use variables")));
     }
     fields.extend(spec.variables.keys().map(|name| (format!("variables.{name}.identity"), "")));
+    fields.extend(spec.variables.keys().map(|name| (format!("variables.{name}.late"), "")));
     for (name, hint) in fields {
         let path = format!("spec.{name}");
         if item.lines.contains_key(&path) {

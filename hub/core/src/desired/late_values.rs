@@ -1,0 +1,70 @@
+//! Separates the variables marked `late: true` from those that split a bundle into renderings.
+//!
+//! **Invariant:** an input's digest covers the late values of all its clusters, so a cluster gets no goal before the
+//! renderer has seen its values. Nothing else depends on them: not the variant, the generated values or dependent charts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto_model::bind::{CLUSTER, Form};
+use proto_model::{Digest, Variables};
+
+use super::early_binding::NeededVariable;
+use super::input::{LateValues, RenderInput};
+use crate::limits;
+use crate::source::catalog::spec::BundleSpec;
+
+/// The entry of `spec.variables` that lists a name.
+#[must_use]
+pub fn listed_name(name: &str) -> &str {
+    if name.starts_with("cluster.") { CLUSTER } else { name }
+}
+
+/// The marked variables that a placeholder can stand for, each with its type. The others stay early, which is always correct.
+pub(super) fn names(spec: &BundleSpec, needs: &BTreeSet<NeededVariable>) -> BTreeMap<String, Form> {
+    let is_marked = |need: &&NeededVariable| spec.variables.get(listed_name(&need.name)).is_some_and(|one| one.late);
+    // `Int` sorts after `Text`, and so replaces it.
+    let marked: BTreeMap<_, _> = needs.iter().filter(is_marked).map(|need| (need.name.clone(), need.form)).collect();
+    let can_be_late = |(name, _): &(String, Form)| {
+        let mut references = needs.iter().filter(|need| need.name == *name);
+        references.all(|need| !need.has_default && matches!(need.form, Form::Text | Form::Int))
+            && !spec.overrides.iter().any(|one| one.variables.contains_key(name) && one.selector.uses_facts())
+    };
+    marked.into_iter().filter(can_be_late).take(limits::LATE_VARIABLES_MAX).collect()
+}
+
+/// Moves the late values out of `table`. A supplied value stays, because a failed check would let its cluster hold the others.
+pub(super) fn take(table: &mut Variables, names: &BTreeMap<String, Form>, supplied: &BTreeSet<String>) -> Vec<String> {
+    let values = names.keys().filter(|name| !supplied.contains(*name)).filter_map(|name| table.0.remove(name));
+    values.map(|value| value.text().to_owned()).collect()
+}
+
+impl RenderInput {
+    pub(super) fn set_late(&mut self, late: LateValues) {
+        if let Some(baseline) = self.baseline.as_mut().map(Arc::make_mut) {
+            baseline.set_late(late.clone());
+        }
+        self.late = Some(late);
+    }
+
+    /// Extends the digest by the late values.
+    pub(super) fn cover_late_values(&mut self) {
+        let Some(late) = &mut self.late else { return };
+        late.shared = self.digest;
+        let distinct: BTreeSet<&Vec<String>> = late.clusters.values().collect();
+        let values = distinct.into_iter().flatten().map(String::as_bytes);
+        self.digest = Digest::of_parts([&b"late"[..], &late.shared.0].into_iter().chain(values));
+        if let Some(baseline) = self.baseline.as_mut().map(Arc::make_mut) {
+            baseline.cover_late_values();
+        }
+    }
+
+    /// For a provider, whose CRDs cannot have late values.
+    pub(super) fn without_late_values(mut self) -> Self {
+        if let Some(late) = &mut self.late {
+            (self.digest, late.clusters) = (late.shared, Arc::default());
+            self.baseline = self.baseline.map(|one| Arc::new(Arc::unwrap_or_clone(one).without_late_values()));
+        }
+        self
+    }
+}

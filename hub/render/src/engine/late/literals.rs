@@ -1,0 +1,121 @@
+//! Collects the text that a chart or kustomization could compare a late value with.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use hub_core::desired::{Engine, RenderInput, Values};
+use hub_core::source::tree::is_declaration;
+use regex::{Regex, RegexBuilder};
+
+use crate::engine::helm;
+use crate::engine::input::{Read, archive_path};
+use crate::limits;
+
+/// Parts of the names of the template functions that look inside a string.
+const STRING_FUNCTIONS: [&str; 8] = ["contains", "Prefix", "Suffix", "replace", "trimAll", "split", "trunc", "substr"];
+/// A longer word is data, and is not searched for parts.
+const SEGMENTS_MAX: usize = 12;
+const PATTERN_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Default)]
+pub(super) struct Literals {
+    /// In lower case, with their parts: `web-edge-1` also gives `edge-1` and `edge`.
+    words: HashSet<String>,
+    /// The quoted arguments of [`STRING_FUNCTIONS`].
+    pub(super) fragments: BTreeSet<String>,
+    /// The regular expressions of templates and schemas; `None` for an invalid one.
+    pub(super) patterns: BTreeMap<String, Option<Regex>>,
+}
+
+impl Literals {
+    pub(super) fn of(input: &RenderInput, read: Read<'_>) -> Self {
+        let mut literals = Self::default();
+        let vendored = input.additions.vendored_charts.iter().map(|(digest, _)| archive_path(digest));
+        let archives = input.archives().into_iter().map(|(.., digest)| archive_path(&digest)).chain(vendored);
+        let paths = input.files.iter().map(|file| file.path.clone()).chain(archives);
+        for (path, bytes) in helm::unpack_all(paths.filter_map(|path| read(&path).map(|bytes| (path, bytes))).collect())
+        {
+            if !(is_declaration(&path) || path.ends_with(".md") || path.split('/').rev().nth(1) == Some("crds")) {
+                literals.add(std::str::from_utf8(&bytes).unwrap_or_default());
+            }
+        }
+        let own = if let Engine::Helm(helm) = &input.engine { Some(&**helm) } else { None };
+        for helm in input.additions.inflations.iter().map(|one| &one.helm).chain(own) {
+            literals.add(&helm.release);
+            helm.values.iter().filter_map(Values::plain).for_each(|values| literals.add_json(&values));
+        }
+        input.patches.iter().for_each(|patch| literals.add_json(&patch.content));
+        input.early.0.values().for_each(|value| literals.add(value.text()));
+        literals.add(input.settings.namespace.as_deref().unwrap_or("default"));
+        literals
+    }
+
+    fn add_json(&mut self, value: &serde_json::Value) {
+        // Values can hold templates, whose lines and quotes JSON escapes.
+        self.add(&format!("{value:#}").replace("\": \"", "\n").replace("\\n", "\n").replace("\\\"", "\""));
+    }
+
+    pub(super) fn add(&mut self, text: &str) {
+        let mut is_in_action = false;
+        for line in text.lines().filter(|line| !line.trim_start().starts_with('#') || line.contains("{{")) {
+            words(&line.to_lowercase()).for_each(|word| self.add_word(word));
+            let start = if is_in_action { Some(0) } else { line.find("{{") };
+            let code = start.map_or("", |start| &line[start..]);
+            is_in_action = start.is_some() && line.rfind("}}").is_none_or(|end| line[end..].contains("{{"));
+            let is_full = self.fragments.len() + self.patterns.len() >= limits::LATE_LITERALS_MAX;
+            if !is_full && STRING_FUNCTIONS.iter().any(|function| code.contains(function)) {
+                self.fragments.extend(quoted(code).take(limits::LATE_LITERALS_MAX));
+            }
+            let in_schema = line.split("\"pattern\"").skip(1).filter_map(|rest| quoted(rest).next());
+            for pattern in quoted(if code.contains("egex") { code } else { "" }).chain(in_schema) {
+                if self.patterns.len() < limits::LATE_LITERALS_MAX {
+                    let compile = |text: &String| RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).build().ok();
+                    self.patterns.entry(pattern).or_insert_with_key(compile);
+                }
+            }
+        }
+    }
+
+    fn add_word(&mut self, word: &str) {
+        if self.words.contains(word) || self.words.len() >= limits::LATE_WORDS_MAX {
+            return;
+        }
+        let ends: Vec<usize> =
+            word.match_indices(is_joiner).map(|(at, _)| at).take(SEGMENTS_MAX).chain([word.len()]).collect();
+        for start in [0].into_iter().chain(ends.iter().map(|end| end + 1)) {
+            self.words.extend(ends.iter().filter(|end| **end > start).map(|end| word[start..*end].to_owned()));
+        }
+    }
+
+    /// Whether every word of a value occurs.
+    pub(super) fn mention(&self, value: &str) -> bool {
+        words(&value.to_lowercase()).all(|word| self.words.contains(word))
+    }
+
+    pub(super) fn has_part(&self, part: &str) -> bool {
+        self.words.iter().any(|word| word.contains(part))
+    }
+}
+
+fn is_joiner(character: char) -> bool {
+    matches!(character, '-' | '_' | '.')
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|one: char| !one.is_alphanumeric() && !is_joiner(one)).filter(|word| !word.is_empty())
+}
+
+/// The string literals in a line of a template or of JSON.
+fn quoted(mut code: &str) -> impl Iterator<Item = String> {
+    std::iter::from_fn(move || {
+        code = &code[code.find(['"', '`'])?..];
+        if let Some(raw) = code.strip_prefix('`') {
+            let (text, rest) = raw.split_once('`')?;
+            code = rest;
+            return Some(text.to_owned());
+        }
+        let mut stream = serde_json::Deserializer::from_str(code).into_iter::<String>();
+        let text = stream.next()?.ok()?;
+        code = &code[stream.byte_offset()..];
+        Some(text)
+    })
+}
