@@ -8,6 +8,7 @@ mod bad_kustomizations;
 mod case;
 mod charts;
 mod equal;
+mod late;
 mod limits;
 mod links;
 mod lock;
@@ -60,6 +61,9 @@ fn main() -> ExitCode {
             pins_chart_dependencies, keeps_a_range_until_update, follows_chart_lock, vendors_charts, pins_kustomize_charts,
             stores_remote_bases, parses_base_urls, hub_rejects_loopback_dependencies,
             stores_a_chart_of_another_repository, stores_folders_of_another_repository, pins_a_chart_by_url;
+        late:
+            equals_early_binding, refuses_computed_values, finds_one_cluster_among_many, binds_generators,
+            binds_hooks_and_leaves_booleans_early;
         links: work_in_manifests, work_in_kustomizations, work_in_charts;
         repositories: too_many_bundles_for_a_cluster, helm_charts_equal_kustomize;
         sandbox:

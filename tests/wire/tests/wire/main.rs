@@ -40,6 +40,7 @@ mod incident_actions;
 mod join_tokens;
 mod kubectl_habits;
 mod large_fleet;
+mod late_variables;
 mod live_fields;
 mod live_plan;
 mod logs;
