@@ -129,7 +129,7 @@ impl Recipe {
             provider.add_to(&mut all, common, clusters, tools);
         }
         all.iter_mut().for_each(|entry| set_digests(&mut entry.input));
-        all.iter_mut().for_each(|entry| entry.input.cover_late_values());
+        late_values::cover(all.iter_mut().map(|entry| &mut entry.input));
         Ok((all, withheld))
     }
 

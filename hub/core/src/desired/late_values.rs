@@ -14,6 +14,9 @@ use super::input::{LateValues, RenderInput};
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
 
+/// The start of a digest that stays the same when only the late values change.
+const LINEAGE_BYTES: usize = 12;
+
 /// The entry of `spec.variables` that lists a name.
 #[must_use]
 pub fn listed_name(name: &str) -> &str {
@@ -39,7 +42,23 @@ pub(super) fn take(table: &mut Variables, names: &BTreeMap<String, Form>, suppli
     values.map(|value| value.text().to_owned()).collect()
 }
 
+/// Extends the digests of one bundle's inputs by their late values.
+pub(super) fn cover<'a>(inputs: impl Iterator<Item = &'a mut RenderInput>) {
+    // Two overrides can give equal inputs, which must not supersede each other.
+    let mut counts: BTreeMap<Digest, u32> = BTreeMap::new();
+    for input in inputs.filter(|input| input.late.is_some()) {
+        let ordinal = *counts.entry(input.digest).and_modify(|count| *count += 1).or_default();
+        input.cover_late_values(ordinal);
+    }
+}
+
 impl RenderInput {
+    /// Whether `other` is the digest of this input with other late values.
+    #[must_use]
+    pub fn supersedes(&self, other: &Digest) -> bool {
+        self.late.is_some() && self.digest != *other && self.digest.0[..LINEAGE_BYTES] == other.0[..LINEAGE_BYTES]
+    }
+
     pub(super) fn set_late(&mut self, late: LateValues) {
         if let Some(baseline) = self.baseline.as_mut().map(Arc::make_mut) {
             baseline.set_late(late.clone());
@@ -47,15 +66,16 @@ impl RenderInput {
         self.late = Some(late);
     }
 
-    /// Extends the digest by the late values.
-    pub(super) fn cover_late_values(&mut self) {
+    fn cover_late_values(&mut self, ordinal: u32) {
         let Some(late) = &mut self.late else { return };
         late.shared = self.digest;
         let distinct: BTreeSet<&Vec<String>> = late.clusters.values().collect();
         let values = distinct.into_iter().flatten().map(String::as_bytes);
         self.digest = Digest::of_parts([&b"late"[..], &late.shared.0].into_iter().chain(values));
+        let lineage = Digest::of_parts([&late.shared.0[..], self.bundle.as_bytes(), &ordinal.to_be_bytes()]);
+        self.digest.0[..LINEAGE_BYTES].copy_from_slice(&lineage.0[..LINEAGE_BYTES]);
         if let Some(baseline) = self.baseline.as_mut().map(Arc::make_mut) {
-            baseline.cover_late_values();
+            baseline.cover_late_values(ordinal);
         }
     }
 

@@ -214,6 +214,12 @@ impl Preparer {
             return Ok(started.map(|_| None)?);
         }
         let mut prepared = PreparedCommit { defects: defects.clone(), ..PreparedCommit::clone(&last) };
+        // Each join would otherwise leave a result behind, and a removed cluster its defect.
+        for input in shared.iter().filter(|input| input.late.is_some()) {
+            inputs.retain(|(other, _)| !input.supersedes(other));
+            prepared.renderings.done.retain(|other, _| !input.supersedes(other));
+            prepared.renderings.failed.retain(|other| !input.supersedes(other));
+        }
         let rendered = self.results.render(shared, &snapshot, Some(&last.renderings), &mut prepared.renderings).await;
         match rendered {
             Ok(()) => Ok(Some(self.set_current(prepared, snapshot, defects, inputs))),

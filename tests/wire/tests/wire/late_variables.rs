@@ -84,6 +84,6 @@ fn late_values_are_checked_as_the_fleet_changes() -> Result<()> {
     wait_for_value("the refusal", sources, |text| text.contains(refusal))?;
     let status = hub.fleet.status()?;
     ensure!(bundle(&status, "special", "main/web").is_none_or(|web| web["sync"] != "Applied"), "{status}");
-    hub.fleet.drover(&["cluster", "remove", "special", "--yes"])?;
+    hub.fleet.drover(&["cluster", "remove", "special", "--now"])?;
     wait_for_value("no refusal", sources, |text| !text.contains(refusal)).map(drop)
 }
