@@ -8,6 +8,7 @@ mod bad_kustomizations;
 mod case;
 mod charts;
 mod equal;
+mod helm_runs;
 mod late;
 mod limits;
 mod links;
@@ -50,6 +51,8 @@ fn main() -> ExitCode {
             masks_timestamps, follows_lookup_setting, reports_missing_dependency,
             template_errors_name_file_and_line, reports_invalid_values, reports_incompatible_kube_version,
             rejects_link_in_archive, rejects_lfs_pointer_in_chart, values_are_not_quoted;
+        helm_runs:
+            runs_once_if_nothing_random_is_reached, finds_hidden_random_calls;
         bad_kustomizations:
             rejects_remote_base, rejects_exec_plugin, reports_cycle, does_not_follow_links, reads_outside_files_only_from_the_source,
             reports_unknown_field, rejects_yaml_bomb, reports_failing_patch, kustomize_never_runs_helm, rejects_lfs_pointer,

@@ -1,10 +1,12 @@
-//! Renders a chart with `helm template`. Helm runs twice, so that generated values show up as differences.
+//! Renders a chart with `helm template`. Unless a [guarded](guard) run proves that it generates no values, Helm runs twice,
+//! so that they show up as differences.
 
 mod archive;
 mod builtin_apis;
 pub(crate) mod capabilities;
 mod chart;
 mod diagnostics;
+mod guard;
 mod links;
 mod scan;
 
@@ -81,25 +83,55 @@ pub(crate) fn objects(
     let run_with = |capabilities: &Capabilities| {
         let mut args = arguments(input, helm, &capabilities.list());
         args.splice(1..1, schema_argument(runner));
-        let output = runner.run(Tool::Helm, input.tools.helm.as_deref(), &work_dir, args);
-        output.map_err(|failure| render_error(&failure, &chart, &work_dir, file))
+        runner.run(Tool::Helm, input.tools.helm.as_deref(), &work_dir, args)
     };
+    let explain = |failure: Failure| render_error(&failure, &chart, &work_dir, file);
     if capabilities.depends_on_subcharts() {
-        capabilities.keep_rendered(&parse(&run_with(&capabilities)?, &chart, &mut Vec::new())?);
+        capabilities.keep_rendered(&parse(&run_with(&capabilities).map_err(explain)?, &chart, &mut Vec::new())?);
     }
-    let run = || run_with(&capabilities);
-    let first_output = run()?;
-    if chart.templates().any(|(_, bytes)| !calls(bytes, &["now", "ago"]).is_empty()) {
-        thread::sleep(CLOCK_STEP);
-    }
-    let second_output = run()?;
+    let (first_output, second_output) =
+        outputs(input, &chart, &work_dir, || run_with(&capabilities)).map_err(explain)?;
     let mut objects = parse(&first_output, &chart, notes)?;
     notes.extend(capabilities.notes(&chart, &objects));
-    if first_output != second_output {
+    if let Some(second_output) = second_output.filter(|second| *second != first_output) {
         let second = parse(&second_output, &chart, &mut Vec::new())?;
         notes.extend(crate::generated::mask(&mut objects, &second, generated).map_err(|defect| vec![defect])?);
     }
     Ok(objects)
+}
+
+/// Helm's output, and that of a second run if it could differ.
+fn outputs(
+    input: &RenderInput,
+    chart: &Chart,
+    work_dir: &WorkDir,
+    run: impl Fn() -> Result<Vec<u8>, Failure>,
+) -> Result<(Vec<u8>, Option<Vec<u8>>), Failure> {
+    let write = |path: &str, bytes: &[u8]| {
+        let written = work_dir.write_input(&format!("{CHART}/{path}"), bytes);
+        written.map_err(|error| Failure::Start(format!("cannot write its input: {error}")))
+    };
+    // NOTES.txt counts, because it can change the values of other templates.
+    let templates: BTreeMap<&str, &[u8]> =
+        chart.in_each("templates/").map(|(path, bytes)| (&**path, &**bytes)).collect();
+    let other_files = chart.files.keys().map(String::as_str).filter(|path| !templates.contains_key(path));
+    // An instance is known to generate values.
+    if input.instance.is_none()
+        && let Some(guarded) = guard::rewrite(&templates, other_files)
+    {
+        guarded.iter().try_for_each(|(path, text)| write(path, text.as_bytes()))?;
+        match run() {
+            // The chart's own errors are also reported from its original text.
+            Err(Failure::Stderr(_)) if !guarded.is_empty() => {}
+            result => return Ok((result?, None)),
+        }
+        guarded.keys().try_for_each(|path| write(path, templates.get(path.as_str()).copied().unwrap_or_default()))?;
+    }
+    let first = run()?;
+    if chart.templates().any(|(_, bytes)| !calls(bytes, &["now", "ago"]).is_empty()) {
+        thread::sleep(CLOCK_STEP);
+    }
+    Ok((first, Some(run()?)))
 }
 
 /// The version of a packed chart.
