@@ -13,6 +13,7 @@ mod delivery;
 mod failover;
 mod first_read;
 mod followed_logs;
+mod generated;
 mod lagging_replica;
 mod log;
 mod log_append;
@@ -93,6 +94,8 @@ struct Args {
     scale: soak::largest::Size,
     #[command(flatten)]
     fleet: commits::FleetSize,
+    #[command(flatten)]
+    generated: generated::Size,
     #[command(subcommand)]
     part: Option<ChildRole>,
 }
@@ -127,6 +130,8 @@ enum Measure {
     Reading,
     /// Charts rendered per second, against plain Helm
     Renders,
+    /// Time until the first of 10,000 clusters has a new chart with a generated password, against 10 clusters
+    Generated,
     /// Time from a push until it is applied in four real clusters, with and without preflight, against a minimal program
     Push,
     /// Resource use of an idle and a busy spoke on a real API server, against a minimal apply loop
@@ -228,6 +233,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Fields => runtime(2)?.block_on(status::fields::run(args.status))?,
             Measure::Commits => commits::run(args.fleet, args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,
+            Measure::Generated => generated::run(args.generated, args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds, &args.pushed))?,
             Measure::FailingPods => runtime(2)?.block_on(spoke::failing_pods::run())?,

@@ -41,7 +41,7 @@ pub(crate) fn run(rounds: usize) -> Result<()> {
         ("charts", CHARTS.to_string()),
         ("hub: seen -> read and rendered", rendered.to_string()),
         ("bare helm template, one process per core", bare.to_string()),
-        ("hub renders, each verified by a second run", rate(&rendered)),
+        ("hub renders", rate(&rendered)),
         ("bare runs", rate(&bare)),
         ("ratio of the medians", format!("{:.2}", rendered.median() / bare.median())),
     ]);
@@ -75,7 +75,7 @@ fn time_plain_helm(helm: &Path, repository: &Path) -> Result<Duration> {
     Ok(start.elapsed())
 }
 
-fn name(number: usize) -> String {
+pub(crate) fn name(number: usize) -> String {
     format!("chart-{number:03}")
 }
 
@@ -95,7 +95,7 @@ fn declarations() -> Vec<(String, String)> {
 }
 
 /// A typical chart: helpers, a Deployment, a Service and a ConfigMap.
-fn chart(number: usize, value: &str) -> Vec<(String, String)> {
+pub(crate) fn chart(number: usize, value: &str) -> Vec<(String, String)> {
     let name = name(number);
     let meta = format!("apiVersion: v2\nname: {name}\nversion: 1.0.0\n");
     let config = format!("{CONFIG}  round: \"{value}\"\n");
