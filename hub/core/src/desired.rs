@@ -84,6 +84,8 @@ pub use variables::{ClusterFacts, Layer, Layers, Resolved, SharedDeclarations, l
 #[cfg(test)]
 mod fact_tests;
 #[cfg(test)]
+mod per_cluster_tests;
+#[cfg(test)]
 mod source_tests;
 #[cfg(test)]
 mod supplied_tests;

@@ -5,6 +5,7 @@ mod deadline_tests;
 mod freeze_tests;
 mod notification_tests;
 mod observer_tests;
+mod pending_tests;
 mod promotion_tests;
 mod revert_tests;
 mod rollback_tests;
@@ -88,7 +89,11 @@ fn pair(content: &str) -> Pair {
         Some((variant, variables)) => (variant, Digest::of(variables.as_bytes())),
         None => (content, proto_model::Variables::default().digest()),
     };
-    let variant = if variant == "withheld" { crate::state::withheld::digest() } else { Digest::of(variant.as_bytes()) };
+    let variant = match variant {
+        "withheld" => crate::state::withheld::digest(),
+        "pending" => crate::state::pending::digest(),
+        _ => Digest::of(variant.as_bytes()),
+    };
     Pair { variant, variables }
 }
 

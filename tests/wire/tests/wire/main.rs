@@ -25,6 +25,7 @@ mod failure_budget;
 mod fences;
 mod fleet_status;
 mod freezes;
+mod generated_values;
 mod git;
 mod github_app;
 mod history;

@@ -1,0 +1,104 @@
+//! Tests when a chart with generated values is published, filled or held, and the order of its renderings.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use proto_model::generated::{GENERATED, TEMPLATE};
+use proto_model::{Digest, Object};
+use serde_json::json;
+
+use super::publish::{BundleUpdate, DesiredBundle, Head};
+use super::tests::{bundle, catalog, snapshot};
+use super::*;
+use crate::state::Fleet;
+use crate::state::command::{Command, Pair};
+
+const POLICY: &str = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\n\
+                      spec: {waves: [{selector: {matchLabels: {name: c}}}, {}]}\n";
+
+fn fleet(level: u32) -> Fleet {
+    let mut fleet = Fleet { level, ..Fleet::new("h") };
+    let (url, reference, path) = ("/r".into(), "main".into(), String::new());
+    assert!(fleet.try_command(&Command::Source { source: "main".into(), url, reference, path, verified: false }));
+    let declared = ["a", "b", "c"].map(|name| (name.to_owned(), [("name".to_owned(), name.to_owned())].into()));
+    assert!(fleet.try_command(&publish::declare(&fleet, "main", &declared.into()).unwrap()));
+    fleet
+}
+
+fn rendering(input: &RenderInput, content: &str, annotation: &str) -> Rendering {
+    let metadata = json!({"name": "c", "annotations": {GENERATED: annotation}});
+    let object = Object::new(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})).unwrap();
+    Rendering {
+        variant: Digest::of(content.as_bytes()),
+        meta: VariantMeta::of(&input.settings, [&object]).unwrap().into(),
+    }
+}
+
+/// Publishes a template that has been filled for some clusters. Lists the commands, defects and requested clusters.
+fn publish(fleet: &mut Fleet, template: &str, rendered: &[&str]) -> String {
+    let declarations = format!("{POLICY}---\n{}", bundle("b", "{path: b, targets: [{selector: {}}]}"));
+    let snapshot = snapshot(&[("drover.yaml", &declarations), ("b/x.yaml", "x")]);
+    let catalog = &catalog(&snapshot);
+    let source_recipes = &source_recipes(catalog, &snapshot, "1.33".into());
+    let clusters = &Vec::from_iter(fleet.clusters.iter().map(|(name, known)| ClusterFacts::of(name, known)));
+    let (common, tools) = (&SharedDeclarations::of([catalog]), &Tools::default());
+    let inputs = Inputs { catalog, common, source_recipes, clusters, renderings: &Renderings::default(), tools };
+    let (input, mut renderings) = (goals(inputs, &Default::default()).missing.remove(0), Renderings::default());
+    renderings.done.insert(input.digest, rendering(&input, template, TEMPLATE));
+    for cluster in rendered {
+        renderings.done.insert(input.digest_for(cluster), rendering(&input, &format!("{template}{cluster}"), "[]"));
+    }
+    let inputs = Inputs { renderings: &renderings, ..inputs };
+    let mut plan = PerClusterPlan::new(fleet, inputs);
+    let mut goals = goals_after(inputs, &Default::default(), None, |name, goal| {
+        let pair = |content: PairContent| Pair { variant: content.variant, variables: content.variables.digest() };
+        let pairs = goal.pairs.into_iter().map(|(content, clusters)| (pair(content), clusters)).collect();
+        let desired = DesiredBundle { goal: pairs, policy: Some(goal.policy), ..Default::default() };
+        plan.add(name, &desired, &goal.per_cluster);
+        BundleUpdate::new(plan.fleet(), name, &desired)
+    });
+    let (mut commands, _) = plan.finish(&mut goals);
+    let Head { catalog, defects, unchanged, gap, .. } = Head::<DesiredBundle>::default();
+    let (source, commit, bundles, held) =
+        ("main".into(), template.into(), goals.bundles, goals.held.into_keys().collect());
+    commands.extend(publish::publish_updates(
+        fleet,
+        Head { source, commit, catalog, defects, bundles, held, unchanged, gap },
+    ));
+    let mut lines = Vec::new();
+    for command in commands {
+        assert!(fleet.try_command(&command));
+        match command {
+            Command::Fill { pairs, .. } => lines.push(format!("fill {}", pairs.len())),
+            Command::Goal(_) => lines.push("goal".into()),
+            _ => {}
+        }
+    }
+    lines.extend(goals.defects.into_iter().map(|defect| defect.message));
+    lines.extend(goals.missing.into_iter().map(|input| input.instance.unwrap().cluster));
+    lines.join(", ")
+}
+
+fn held(ready: u8, requested: &str) -> String {
+    format!("is still being rendered: generated values are ready for {ready} of 3 clusters, {requested}")
+}
+
+#[test]
+fn publishes_with_the_first_cluster_and_fills_only_what_was_promised() {
+    let fleet = &mut fleet(crate::feature::LEVEL);
+    assert_eq!(publish(fleet, "1", &[]), held(0, "c, a, b"));
+    assert_eq!(publish(fleet, "1", &["c"]), "goal, a, b");
+    assert_eq!(publish(fleet, "1", &["c", "a"]), "fill 1, b");
+    assert_eq!(publish(fleet, "2", &["b"]), "goal, c, a");
+    assert_eq!(publish(fleet, "2", &["a", "b", "c"]), "fill 2");
+    // The same template from other files starts no rollout.
+    assert_eq!(publish(fleet, "2", &["c"]), held(1, "a, b"));
+    assert_eq!(publish(fleet, "2", &["a", "b", "c"]), "");
+}
+
+#[test]
+fn waits_for_all_clusters_while_a_replica_is_old() {
+    let fleet = &mut fleet(8);
+    fleet.clusters.get_mut("b").unwrap().key = Some(Digest::default());
+    assert_eq!(publish(fleet, "1", &["c"]), held(1, "b, a"), "joined clusters come first");
+    assert_eq!(publish(fleet, "1", &["a", "b", "c"]), "goal");
+}

@@ -1,0 +1,94 @@
+//! Tests rollouts that start before all clusters have their generated values.
+
+use super::*;
+
+#[track_caller]
+fn assert_runs(hub: &Hub, contents: [&str; 3]) {
+    let runs = [0, 1, 2].map(|cluster| hub.fleet.assigned(&hub.fleet.bundles[WEB], cluster));
+    assert_eq!(runs, contents.map(|content| Some(pair(content))));
+}
+
+/// Publishes a commit that is rendered only for the canary.
+fn start<'a>(hub: &'a mut Hub, commit: u8, canary: &'static str, promise: &'static str) -> &'a mut Hub {
+    hub.overrides.insert("a", canary);
+    hub.commit(commit, promise)
+}
+
+fn fill<'a>(hub: &'a mut Hub, cluster: u32, content: &str) -> &'a mut Hub {
+    hub.apply(Command::Fill { bundle: WEB.into(), pairs: vec![(cluster, pair(content))] }).settle()
+}
+
+fn rollout(hub: &Hub) -> RolloutSummary {
+    rollout_summaries(&hub.fleet, &hub.replica).remove(0)
+}
+
+#[test]
+fn pending_clusters_keep_their_release_and_their_wave_waits() {
+    let mut hub = Hub::new();
+    start(hub.waves("", APPROVAL, ""), 2, "a2", "pending/2").settle();
+    hub.act(RolloutAction::Approve { wave: 1 }).advance(60);
+    assert_runs(&hub, ["a2", "one", "one"]);
+    let view = clusters(&hub.fleet, &hub.replica, &[], &[]).remove(2).bundles.remove(0);
+    assert_eq!((view.commit, view.is_at_goal, view.hold.unwrap().kind), (Some(id(1)), false, HoldKind::Rendering));
+    assert_eq!(hub.fleet.goal_before_withheld(&hub.fleet.bundles[WEB], 2), Some(pair("one")));
+    let first = rollout(&hub);
+    assert_eq!(first.message, "generated values are ready for 1 of 3 clusters; wave \"rest\" is running");
+    assert_eq!((first.unrendered_clusters, first.healthy_clusters), (2, 1));
+
+    assert_runs(fill(&mut hub, 1, "b2"), ["a2", "b2", "one"]);
+    assert_eq!(hub.status(2).state, InProgress);
+    assert_runs(fill(&mut hub, 2, "c2"), ["a2", "b2", "c2"]);
+    assert_eq!((hub.status(2).state, rollout(&hub).number), (Succeeded, first.number));
+    let (bundle, revision) = (&hub.fleet.bundles[WEB], hub.fleet.revision);
+    assert_eq!((bundle.releases.len(), bundle.revisions.iter().count()), (2, 2));
+    hub.overrides.insert("b", "b2");
+    assert_eq!(hub.commit(2, "c2").fleet.revision, revision, "the filled goal equals the complete one");
+    assert_runs(fill(&mut hub, 2, "late"), ["a2", "b2", "c2"]);
+    assert_runs(hub.roll_back().settle(), ["one"; 3]);
+}
+
+#[test]
+fn newer_commit_replaces_a_rollout_that_cannot_finish() {
+    let mut hub = Hub::new();
+    start(hub.on_failure("pause"), 2, "a2", "pending/2").settle();
+    let second = hub.fleet.bundles[WEB].revisions.newest().unwrap().id;
+    assert_runs(start(&mut hub, 3, "a3", "pending/3").settle(), ["a3", "one", "one"]);
+    assert_runs(fill(&mut hub, 1, "b3"), ["a3", "b3", "one"]);
+    // Commit 2 never had content for the other clusters.
+    assert_runs(hub.act(RolloutAction::RollBack { to: second }).settle(), ["a2", "b3", "one"]);
+}
+
+#[test]
+fn another_promise_needs_another_approval() {
+    let mut hub = Hub::new();
+    start(hub.waves("", APPROVAL, ""), 2, "a2", "pending/2").settle().act(RolloutAction::Approve { wave: 1 });
+    start(&mut hub, 3, "a2", "pending/3").settle();
+    assert_runs(fill(&mut hub, 1, "b3"), ["a2", "one", "one"]);
+    assert_eq!(rollout(&hub).state, RolloutState::AwaitingApproval);
+}
+
+#[test]
+fn fills_do_not_restart_a_stopped_rollout() {
+    let cases: [(Scenario, &str); 4] = [
+        (|hub| hub.act(RolloutAction::Abort), "a2"),
+        (|hub| hub.act(RolloutAction::Pause), "a2"),
+        (|hub| hub.roll_back(), "one"),
+        (|hub| hub.degrade("a"), "one"),
+    ];
+    for (stop, canary) in cases {
+        let mut hub = Hub::new();
+        stop(start(hub.on_failure("rollback"), 2, "a2", "pending/2"));
+        fill(&mut hub, 1, "b2");
+        assert_runs(fill(&mut hub, 2, "c2"), [canary, "one", "one"]);
+        assert_eq!(rollout(&hub).unrendered_clusters, 0);
+    }
+}
+
+#[test]
+fn rejected_content_stops_the_rollout_once_it_is_rendered() {
+    let mut hub = Hub::new();
+    start(hub.on_failure("pause"), 2, "a2", "pending/2").act(RolloutAction::Abort);
+    fill(&mut hub, 1, "b2");
+    start(&mut hub, 3, "a3", "pending/3").settle();
+    assert_runs(fill(&mut hub, 1, "b2"), ["a3", "one", "one"]);
+}

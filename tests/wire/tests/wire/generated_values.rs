@@ -1,0 +1,89 @@
+//! Tests a chart with generated values in a fleet that takes minutes to render.
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value as Json;
+use tests_tools::fleet::{Fleet, bundle};
+use tests_wire::hub::config_map;
+
+/// The hub waits a second between the two runs of a chart that mentions `now`, so renderings are slow but cheap.
+const SECRET: &str = "{{ if false }}{{ now }}{{ end }}\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
+                      data:\n  password: {{ randAlphaNum 20 | b64enc }}\n";
+const JOINED: [&str; 2] = ["x", "y"];
+
+fn declaration(kind: &str, name: &str, rest: &str) -> String {
+    format!("---\napiVersion: drover.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}}}\n{rest}\n")
+}
+
+fn declare_bundle(fleet: &Fleet, name: &str) -> Result<()> {
+    let spec = format!("spec: {{path: {name}, namespace: {name}, targets: [{{selector: {{}}}}]}}");
+    fleet.repo.write(&format!("{name}.drover.yaml"), &declaration("Bundle", name, &spec))
+}
+
+/// Commits, and waits until both joined clusters are shown as Healthy at that commit.
+fn deploy(fleet: &Fleet, name: &str) -> Result<Json> {
+    let head = fleet.repo.commit("a change")?;
+    fleet.wait(&format!("{name} is deployed"), |status| {
+        let is_current =
+            |item: &Json| item["commit"] == *head && item["sync"] == "Applied" && item["health"] == "Healthy";
+        JOINED.iter().all(|cluster| bundle(status, cluster, name).is_some_and(is_current))
+    })
+}
+
+fn find<'a>(value: &'a Json, key: &str) -> Option<&'a str> {
+    let children = value.as_object().into_iter().flat_map(|map| map.values());
+    value[key]
+        .as_str()
+        .or_else(|| children.chain(value.as_array().into_iter().flatten()).find_map(|child| find(child, key)))
+}
+
+/// The value of a key of the Secret, in each joined cluster.
+fn values(fleet: &Fleet, key: &str) -> Result<Vec<String>> {
+    let read = |cluster: &&str| {
+        tests_tools::fleet::wait_for(key, || Ok(find(&fleet.cluster(cluster)?, key).is_some()))?;
+        Ok(find(&fleet.cluster(cluster)?, key).context("the value is gone")?.to_owned())
+    };
+    JOINED.iter().map(read).collect()
+}
+
+#[test]
+fn joined_clusters_and_other_bundles_do_not_wait_for_the_rest() -> Result<()> {
+    let mut fleet = Fleet::new()?;
+    fleet.use_renderers()?;
+    let mut declarations = vec![declaration("RolloutPolicy", "default", "spec: {waves: [{take: 1}, {}]}")];
+    declarations.extend((0..998).map(|number| declaration("Cluster", &format!("absent-{number}"), "")));
+    fleet.repo.write("drover.yaml", &declarations.concat())?;
+    declare_bundle(&fleet, "web")?;
+    fleet.repo.write("web/web.yaml", &config_map("web", "one"))?;
+    let first = fleet.repo.commit("initial commit")?;
+    fleet.start_hub()?;
+    fleet.join_all(&JOINED)?;
+    fleet.wait_settled(&first)?;
+
+    declare_bundle(&fleet, "db")?;
+    fleet.repo.write("db/Chart.yaml", "apiVersion: v2\nname: db\nversion: 1.0.0\n")?;
+    fleet.repo.write("db/templates/login.yaml", SECRET)?;
+    let installed = deploy(&fleet, "main/db")?;
+    let passwords = values(&fleet, "password")?;
+    ensure!(passwords[0] != passwords[1], "both clusters have the same password");
+    fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
+    deploy(&fleet, "main/web")?;
+    let text = fleet.drover(&["rollout", "describe", "db"])?;
+    ensure!(
+        text.contains("Rendering: generated values are ready for ") && text.contains(" of 1000 clusters."),
+        "{text}"
+    );
+
+    // Each cluster needs Helm again, and a new leader knows the passwords only from the log.
+    fleet.kill_hub();
+    fleet.start_hub()?;
+    fleet.repo.write("db/templates/login.yaml", &[SECRET, "  salt: {{ randAlpha 20 | b64enc }}\n"].concat())?;
+    let updated = deploy(&fleet, "main/db")?;
+    for cluster in JOINED {
+        let variant = |status| bundle(status, cluster, "main/db").map(|item| &item["variant"]);
+        ensure!(variant(&installed) != variant(&updated), "{cluster} is shown at the new commit with old content");
+    }
+    ensure!(values(&fleet, "salt")? != passwords && values(&fleet, "password")? == passwords, "a password changed");
+    let rollout: Json = serde_json::from_str(&fleet.drover(&["rollout", "describe", "db", "-o", "json"])?)?;
+    ensure!(rollout["unrendered_clusters"].as_u64().is_some_and(|count| count <= 998), "{rollout:#}");
+    Ok(())
+}
