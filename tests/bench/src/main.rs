@@ -15,6 +15,7 @@ mod first_read;
 mod followed_logs;
 mod generated;
 mod lagging_replica;
+mod late;
 mod log;
 mod log_append;
 mod metrics;
@@ -89,6 +90,8 @@ struct Args {
     #[command(flatten)]
     status: status::Size,
     #[command(flatten)]
+    late: late::Size,
+    #[command(flatten)]
     soak: soak::Size,
     #[command(flatten)]
     scale: soak::largest::Size,
@@ -126,6 +129,8 @@ enum Measure {
     Fields,
     /// Cost of a commit to one of 1,000 bundles on 1,000 clusters, against a single bundle
     Commits,
+    /// Time until the first wave of 10,000 clusters has a chart with their names in its values, against one run of Helm
+    Late,
     /// Time for the first read of 100,000 files, against plain Git
     Reading,
     /// Charts rendered per second, against plain Helm
@@ -231,6 +236,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Status => runtime(2)?.block_on(status::run(args.status, shape))?,
             Measure::Console => runtime(2)?.block_on(status::console::run(args.status, shape))?,
             Measure::Fields => runtime(2)?.block_on(status::fields::run(args.status))?,
+            Measure::Late => late::run(args.late, args.rounds)?,
             Measure::Commits => commits::run(args.fleet, args.rounds)?,
             Measure::Reading => first_read::run(args.rounds)?,
             Measure::Generated => generated::run(args.generated, args.rounds)?,

@@ -23,6 +23,7 @@ use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -87,6 +88,7 @@ pub struct Programs {
     helm: Mutex<Option<Executable>>,
     kustomize: Mutex<Option<Executable>>,
     enforced: OnceLock<Enforced>,
+    helm_runs: AtomicU64,
     helm_runs: AtomicU64,
     /// Caches the APIs that the CRDs of a rendering define, because many charts depend on the same few bundles.
     pub(crate) crd_apis: Mutex<BTreeMap<Digest, BTreeSet<String>>>,
@@ -175,6 +177,7 @@ impl<'a> Runner<'a> {
             )));
         }
         self.programs.helm_runs.fetch_add(u64::from(matches!(tool, Tool::Helm)), Ordering::Relaxed);
+        self.programs.helm_runs.fetch_add(matches!(tool, Tool::Helm).into(), Ordering::Relaxed);
         let options = RunOptions { is_wanted: self.is_wanted, ..RunOptions::default() };
         self.programs.run_with(Some(&path), work_dir, args, options)
     }
@@ -191,6 +194,11 @@ impl Programs {
     #[must_use]
     pub fn new(options: Options) -> Self {
         Self { budget: Budget::new(options.container_bytes), options, ..Self::default() }
+    }
+
+    /// The number of runs of `helm template` since the last call.
+    pub fn take_helm_runs(&self) -> u64 {
+        self.helm_runs.swap(0, Ordering::Relaxed)
     }
 
     /// Helm's version, such as `4.3.1`; `None` if it is missing or unsupported.

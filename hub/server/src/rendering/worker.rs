@@ -92,6 +92,7 @@ impl RenderSteps {
                         ));
                     }
                 };
+            service.metrics.helm_runs.inc_by(service.renderer.programs.take_helm_runs());
             let outcome = match rendered {
                 Ok(mut rendered) => {
                     let notes = std::mem::take(&mut rendered.notes);
