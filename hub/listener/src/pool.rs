@@ -194,7 +194,7 @@ mod tests {
     async fn burst_of_slow_clients_gets_through_a_pool_full_of_idle_ones() {
         let pool = Pool::new(10, GRACE);
         let idle = join_all((0..10).map(|_| pool.admit(Origin::default()))).await;
-        let client = async || pool.admit(Origin::default()).await.run(tokio::time::sleep(GRACE * 2 / 3)).await;
+        let client = async || pool.admit(Origin::default()).await.run(sleep(GRACE * 2 / 3)).await;
         assert!(join_all((0..100).map(|_| client())).await.iter().all(Option::is_some));
         assert!(idle.iter().all(is_evicted));
     }
