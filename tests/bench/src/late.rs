@@ -38,7 +38,7 @@ pub(crate) fn run(size: Size, rounds: usize) -> Result<()> {
     let hub = Hub::start_with_args(&Vec::from_iter(files.iter().map(|(path, text)| (&**path, &**text))), &args)?;
     let metrics = log::metrics_address(&hub)?;
     let join = |first: usize| -> Result<Clients> {
-        let token = hub.fleet.drover(&["cluster", "join-token", &format!("cluster-{first:05}")])?;
+        let token = hub.fleet.drover(&["cluster", "join-token", "--cluster", &format!("cluster-{first:05}")])?;
         Clients::start(hub.fleet.dir(), &token, Options { first, ..Options::new(1) })
     };
     let mut canaries = (0..CANARIES).map(join).collect::<Result<Vec<_>>>()?;

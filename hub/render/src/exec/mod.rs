@@ -23,7 +23,6 @@ use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -88,7 +87,6 @@ pub struct Programs {
     helm: Mutex<Option<Executable>>,
     kustomize: Mutex<Option<Executable>>,
     enforced: OnceLock<Enforced>,
-    helm_runs: AtomicU64,
     helm_runs: AtomicU64,
     /// Caches the APIs that the CRDs of a rendering define, because many charts depend on the same few bundles.
     pub(crate) crd_apis: Mutex<BTreeMap<Digest, BTreeSet<String>>>,
@@ -177,19 +175,12 @@ impl<'a> Runner<'a> {
             )));
         }
         self.programs.helm_runs.fetch_add(u64::from(matches!(tool, Tool::Helm)), Ordering::Relaxed);
-        self.programs.helm_runs.fetch_add(matches!(tool, Tool::Helm).into(), Ordering::Relaxed);
         let options = RunOptions { is_wanted: self.is_wanted, ..RunOptions::default() };
         self.programs.run_with(Some(&path), work_dir, args, options)
     }
 }
 
 impl Programs {
-    /// How often Helm has been started to render a chart.
-    #[must_use]
-    pub fn helm_runs(&self) -> u64 {
-        self.helm_runs.load(Ordering::Relaxed)
-    }
-
     /// Does no I/O; programs are located on first use.
     #[must_use]
     pub fn new(options: Options) -> Self {

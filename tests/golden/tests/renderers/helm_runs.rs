@@ -27,9 +27,9 @@ fn check(cases: &[(&str, &str, u64)]) -> Result<()> {
             ("app/charts/lib/Chart.yaml", "apiVersion: v2\nname: lib\nversion: 0.1.0\ntype: library\n"),
             ("app/charts/lib/templates/_a.tpl", r#"{{ define "random" }}{{ randAlpha 12 }}{{ end }}"#),
         ];
-        let before = programs.helm_runs();
+        programs.take_helm_runs();
         let objects = manifests(&Case::of(&files).helm("app", |_| {}).render(&programs).map_err(to_error)?);
-        let (word, used) = (&objects[0]["stringData"]["word"], programs.helm_runs() - before);
+        let (word, used) = (&objects[0]["stringData"]["word"], programs.take_helm_runs());
         ensure!(word == expected && used == *runs, "{expression} gave {word} in {used} runs");
     }
     Ok(())
