@@ -177,7 +177,7 @@ impl RenderResults {
         let start = Instant::now();
         let started = self.start_instances(inputs, snapshot).await?;
         while started.iter().any(|(job, _)| self.jobs.is_running(*job)) {
-            let awaits_first = started.iter().filter_map(|(_, first)| first.as_ref()).any(|first| self.jobs.has(first));
+            let awaits_first = started.iter().any(|(_, first)| self.jobs.has(first));
             let wait =
                 if awaits_first { SUBMIT_DEADLINE } else { Duration::from_millis(limits::GENERATED_WAIT_MILLIS) };
             tokio::select! {
@@ -188,12 +188,12 @@ impl RenderResults {
         self.take_fresh(renderings)
     }
 
-    /// Starts one job for each bundle. Returns its id and, unless it queues behind another, its first input.
+    /// Starts one job for each bundle. Returns the id and the first input of those that do not queue behind another.
     pub(crate) async fn start_instances(
         &mut self,
         inputs: Vec<RenderInput>,
         snapshot: &Snapshot,
-    ) -> Result<Vec<(u64, Option<Digest>)>, JobError> {
+    ) -> Result<Vec<(u64, Digest)>, JobError> {
         self.jobs.want_also(inputs.iter().map(|input| input.digest));
         let (mut known, mut bundles) = (Renderings::default(), BTreeMap::<String, Vec<RenderInput>>::new());
         for input in self.missing(inputs, None, &mut known) {
@@ -210,7 +210,8 @@ impl RenderResults {
             let turn = self.instance_turns.entry(bundle).or_insert_with(|| Arc::new(Semaphore::new(1)));
             let first = inputs.first().map(|input| input.digest).filter(|_| turn.available_permits() > 0);
             let quotas = SourceQuotas { batches: Arc::clone(turn), ..self.quotas.clone() };
-            started.push((self.start(inputs, snapshot, quotas).await?, first));
+            let job = self.start(inputs, snapshot, quotas).await?;
+            started.extend(first.map(|first| (job, first)));
         }
         Ok(started)
     }
