@@ -36,7 +36,6 @@ mod manifests;
 pub mod meta;
 mod patch;
 mod paths;
-mod per_cluster;
 mod previous_plan;
 mod providers;
 pub mod publish;
@@ -71,7 +70,6 @@ pub use kustomization::{NAMES as KUSTOMIZATION_NAMES, base_files, is_chart_gener
 pub use late_values::listed_name;
 pub use meta::{ObjectMeta, VariantMeta, playbook_identity};
 pub use paths::join as resolve;
-pub use per_cluster::PerClusterPlan;
 pub use previous_plan::PreviousPlan;
 pub use recipe::{Recipe, RecipeOptions};
 pub use render_plan::RenderPlan;
@@ -84,10 +82,8 @@ pub use variables::{ClusterFacts, Layer, Layers, Resolved, SharedDeclarations, l
 #[cfg(test)]
 mod fact_tests;
 #[cfg(test)]
-mod per_cluster_tests;
-#[cfg(test)]
 mod source_tests;
 #[cfg(test)]
 mod supplied_tests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

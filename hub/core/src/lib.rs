@@ -6,6 +6,7 @@
 //! - [`access`] decides what a caller may see and do.
 //! - [`provision`] decides whether a management cluster may enroll another cluster.
 //! - [`planner`] decides which clusters receive their goal next.
+//! - [`per_cluster`] orders the renderings of a chart with generated values, and publishes them as they finish.
 //! - [`leader`] batches commands, reports and plans into log entries.
 //! - [`sync`] runs the hub's side of a spoke's stream.
 //! - [`status`] derives the views for operators, and [`simulate`] dry-runs a rollout.
@@ -27,6 +28,7 @@ pub mod leader;
 pub mod limits;
 pub mod live_plan;
 pub mod notifications;
+pub mod per_cluster;
 pub mod planner;
 pub mod prepull;
 pub mod provision;

@@ -310,7 +310,7 @@ impl<B> Goals<B> {
     }
 
     /// Withdraws a bundle's new goal until it is fully rendered.
-    pub(super) fn hold_for_rendering(&mut self, name: String, catalog: &Catalog) {
+    pub(crate) fn hold_for_rendering(&mut self, name: String, catalog: &Catalog) {
         if self.bundles.remove(&name).is_some() {
             self.held.insert(name.clone(), RENDERING_IN_PROGRESS.into());
             self.rendering.insert(name);

@@ -1,23 +1,13 @@
 //! Lists the renderings that a source's goals need. The hub and `lint` both render a [`RenderPlan`], and then compute the
 //! goals.
 
-use std::collections::BTreeMap;
-
-use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::combination::{Clusters, Combination};
 use super::goals::{Inputs, Renderings, Unrendered};
 use super::input::RenderInput;
-use super::per_cluster::next_inputs;
-use super::variables::{ClusterFacts, SharedDeclarations};
-use crate::source::catalog::Catalog;
-use crate::source::catalog::spec::RolloutPolicySpec;
+use super::variables::ClusterFacts;
 use crate::source::selector::Index;
-use crate::state::Fleet;
-
-/// The per-cluster renderings of one bundle that start with a commit. The leader requests the others.
-const FIRST_CLUSTERS_MAX: usize = 64;
 
 #[derive(Debug)]
 pub struct RenderPlan {
@@ -55,37 +45,9 @@ impl RenderPlan {
         parts.collect()
     }
 
-    /// The first inputs of each bundle in `parts`, among those that have no result.
-    #[must_use]
-    pub fn first_clusters(
-        &self,
-        (fleet, catalog, all): (&Fleet, &Catalog, &[ClusterFacts]),
-        parts: Vec<Unrendered>,
-        renderings: &Renderings,
-    ) -> Vec<RenderInput> {
-        let has_result = |input: &Digest| renderings.done.contains_key(input) || renderings.failed.contains(input);
-        let mut bundles: BTreeMap<String, Vec<Unrendered>> = BTreeMap::new();
-        for mut part in parts {
-            part.clusters.retain(|(_, input)| !has_result(input));
-            if !part.clusters.is_empty() {
-                bundles.entry(part.input.bundle.clone()).or_default().push(part);
-            }
-        }
-        let inputs = bundles.iter().flat_map(|(name, parts)| {
-            let own = self.combinations.iter().filter(|combination| combination.input.bundle == *name);
-            let numbers = own.fold(RoaringBitmap::new(), |numbers, combination| numbers | &combination.clusters);
-            let targets = Vec::from_iter(all.iter().filter(|cluster| numbers.contains(cluster.number)));
-            next_inputs(fleet, (&expected_policy(fleet, catalog, name), &targets), parts, FIRST_CLUSTERS_MAX)
-        });
-        inputs.collect()
+    /// The numbers of a bundle's clusters.
+    pub(crate) fn targets(&self, bundle: &str) -> RoaringBitmap {
+        let own = self.combinations.iter().filter(|combination| combination.input.bundle == bundle);
+        own.fold(RoaringBitmap::new(), |numbers, combination| numbers | &combination.clusters)
     }
-}
-
-/// Only the leader knows a default policy that another source declares.
-fn expected_policy(fleet: &Fleet, catalog: &Catalog, name: &str) -> RolloutPolicySpec {
-    let named = catalog.bundles.get(name).and_then(|item| catalog.policy_of(item)).map(|policy| policy.spec.clone());
-    named
-        .or_else(|| SharedDeclarations::of([catalog]).default_policy().cloned())
-        .or_else(|| fleet.bundles.get(name)?.policy.as_deref().cloned())
-        .unwrap_or_else(RolloutPolicySpec::built_in)
 }

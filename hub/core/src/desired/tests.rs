@@ -14,7 +14,7 @@ use crate::source::catalog::{Cache, Catalog, Defect, parse};
 use crate::source::selector::Index;
 use crate::source::tree::{File, Mode, Snapshot};
 
-pub(super) fn snapshot(files: &[(&str, &str)]) -> Snapshot {
+pub(crate) fn snapshot(files: &[(&str, &str)]) -> Snapshot {
     let files = files.iter().map(|(path, text)| {
         let id = Digest::of(text.as_bytes()).to_string();
         let bytes = Some(Arc::from(text.as_bytes()));
@@ -23,13 +23,13 @@ pub(super) fn snapshot(files: &[(&str, &str)]) -> Snapshot {
     Snapshot { commit: "c".into(), files: files.collect(), ..Snapshot::default() }
 }
 
-pub(super) fn catalog(snapshot: &Snapshot) -> Catalog {
+pub(crate) fn catalog(snapshot: &Snapshot) -> Catalog {
     let parsed = parse(snapshot, "main", None, &mut Cache::default());
     assert_eq!(parsed.defects, []);
     parsed.catalog
 }
 
-pub(super) fn bundle(name: &str, spec: &str) -> String {
+pub(crate) fn bundle(name: &str, spec: &str) -> String {
     format!("apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: {name}}}\nspec: {spec}\n")
 }
 

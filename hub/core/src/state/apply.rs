@@ -95,9 +95,7 @@ impl Fleet {
             Command::Forget { source } => self.forget_source(source)?,
             Command::Rewind { source, commit } => self.hold_rewind(source, commit)?,
             Command::Declare { source, declared, undeclared } => self.declare(source, declared, undeclared)?,
-            Command::Rendered { renderings } => {
-                self.renderings.extend(renderings.iter().copied());
-            }
+            Command::Rendered { renderings } => self.renderings.extend(renderings.iter().copied()),
             Command::Collect { renderings } => {
                 for input in renderings {
                     self.renderings.remove(input);

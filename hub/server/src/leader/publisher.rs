@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 
 use hub_core::desired::publish::{self, BundleUpdate, DesiredBundle, Head};
 use hub_core::desired::{
-    self, BundleGoals, ClusterFacts, Goals, Inputs, PerClusterPlan, RenderInput, Renderings, SharedDeclarations, Tools,
+    self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, Renderings, SharedDeclarations, Tools,
 };
 use hub_core::feature::Feature;
 use hub_core::leader::freezes;
+use hub_core::per_cluster::PerClusterPlan;
 use hub_core::source::catalog::{Catalog, Defect, DefectReason, Guard};
 use hub_core::state::Fleet;
 use hub_core::state::command::{Command, Entry, Pair};

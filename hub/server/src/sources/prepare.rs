@@ -158,7 +158,7 @@ impl Preparer {
                 needed.push((*input, part.input.bundle.clone()));
             }
         }
-        let first = plan.first_clusters((state.fleet(), catalog, clusters), parts, &renderings);
+        let first = hub_core::per_cluster::first_clusters(plan, (state.fleet(), catalog, clusters), parts, &renderings);
         self.results.render_first_clusters(first, snapshot, &mut renderings).await?;
         Ok((renderings, needed))
     }

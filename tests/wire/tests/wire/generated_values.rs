@@ -1,6 +1,6 @@
 //! Tests a chart with generated values in a fleet that takes minutes to render.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value as Json;
 use tests_tools::fleet::{Fleet, bundle};
 use tests_wire::hub::config_map;
@@ -19,38 +19,27 @@ fn declare_bundle(fleet: &Fleet, name: &str) -> Result<()> {
     fleet.repo.write(&format!("{name}.drover.yaml"), &declaration("Bundle", name, &spec))
 }
 
-/// Commits, and waits until both joined clusters are shown as Healthy at that commit.
-fn deploy(fleet: &Fleet, name: &str) -> Result<Json> {
+/// Commits, and waits until both joined clusters are shown as Healthy at that commit. Returns their variants, whose
+/// digests cover the passwords.
+fn deploy(fleet: &Fleet, name: &str) -> Result<[Option<Json>; 2]> {
     let head = fleet.repo.commit("a change")?;
-    fleet.wait(&format!("{name} is deployed"), |status| {
+    let status = fleet.wait(&format!("{name} is deployed"), |status| {
         let is_current =
             |item: &Json| item["commit"] == *head && item["sync"] == "Applied" && item["health"] == "Healthy";
         JOINED.iter().all(|cluster| bundle(status, cluster, name).is_some_and(is_current))
-    })
-}
-
-fn find<'a>(value: &'a Json, key: &str) -> Option<&'a str> {
-    let children = value.as_object().into_iter().flat_map(|map| map.values());
-    value[key]
-        .as_str()
-        .or_else(|| children.chain(value.as_array().into_iter().flatten()).find_map(|child| find(child, key)))
-}
-
-/// The value of a key of the Secret, in each joined cluster.
-fn values(fleet: &Fleet, key: &str) -> Result<Vec<String>> {
-    let read = |cluster: &&str| {
-        tests_tools::fleet::wait_for(key, || Ok(find(&fleet.cluster(cluster)?, key).is_some()))?;
-        Ok(find(&fleet.cluster(cluster)?, key).context("the value is gone")?.to_owned())
-    };
-    JOINED.iter().map(read).collect()
+    })?;
+    Ok(JOINED.map(|cluster| bundle(&status, cluster, name).map(|item| item["variant"].clone())))
 }
 
 #[test]
 fn joined_clusters_and_other_bundles_do_not_wait_for_the_rest() -> Result<()> {
     let mut fleet = Fleet::new()?;
+    fleet.hub_args(&["--web", "127.0.0.1:0"]);
     fleet.use_renderers()?;
-    let mut declarations = vec![declaration("RolloutPolicy", "default", "spec: {waves: [{take: 1}, {}]}")];
-    declarations.extend((0..998).map(|number| declaration("Cluster", &format!("absent-{number}"), "")));
+    fleet
+        .repo
+        .write("rollout.drover.yaml", &declaration("RolloutPolicy", "default", "spec: {waves: [{take: 1}, {}]}"))?;
+    let declarations = Vec::from_iter((0..998).map(|number| declaration("Cluster", &format!("absent-{number}"), "")));
     fleet.repo.write("drover.yaml", &declarations.concat())?;
     declare_bundle(&fleet, "web")?;
     fleet.repo.write("web/web.yaml", &config_map("web", "one"))?;
@@ -63,8 +52,7 @@ fn joined_clusters_and_other_bundles_do_not_wait_for_the_rest() -> Result<()> {
     fleet.repo.write("db/Chart.yaml", "apiVersion: v2\nname: db\nversion: 1.0.0\n")?;
     fleet.repo.write("db/templates/login.yaml", SECRET)?;
     let installed = deploy(&fleet, "main/db")?;
-    let passwords = values(&fleet, "password")?;
-    ensure!(passwords[0] != passwords[1], "both clusters have the same password");
+    ensure!(installed[0] != installed[1], "both clusters have the same password");
     fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
     deploy(&fleet, "main/web")?;
     let text = fleet.drover(&["rollout", "describe", "db"])?;
@@ -72,17 +60,19 @@ fn joined_clusters_and_other_bundles_do_not_wait_for_the_rest() -> Result<()> {
         text.contains("Rendering: generated values are ready for ") && text.contains(" of 1000 clusters."),
         "{text}"
     );
+    let mut browser = tests_wire::web::sign_in(&fleet.drover(&["ui", "--print"])?)?;
+    let page = browser.get(&format!("{}/rollouts/main/db", fleet.endpoint("web")?))?;
+    ensure!(page.text.contains("Generated values are ready for "), "{page:?}");
 
     // Each cluster needs Helm again, and a new leader knows the passwords only from the log.
     fleet.kill_hub();
     fleet.start_hub()?;
     fleet.repo.write("db/templates/login.yaml", &[SECRET, "  salt: {{ randAlpha 20 | b64enc }}\n"].concat())?;
     let updated = deploy(&fleet, "main/db")?;
-    for cluster in JOINED {
-        let variant = |status| bundle(status, cluster, "main/db").map(|item| &item["variant"]);
-        ensure!(variant(&installed) != variant(&updated), "{cluster} is shown at the new commit with old content");
-    }
-    ensure!(values(&fleet, "salt")? != passwords && values(&fleet, "password")? == passwords, "a password changed");
+    let is_new = updated.iter().all(|variant| !installed.contains(variant));
+    ensure!(is_new, "a cluster is shown at the new commit with old content");
+    fleet.repo.write("db/templates/login.yaml", &[SECRET, "# not cached\n"].concat())?;
+    ensure!(deploy(&fleet, "main/db")? == installed, "a password changed");
     let rollout: Json = serde_json::from_str(&fleet.drover(&["rollout", "describe", "db", "-o", "json"])?)?;
     ensure!(rollout["unrendered_clusters"].as_u64().is_some_and(|count| count <= 998), "{rollout:#}");
     Ok(())

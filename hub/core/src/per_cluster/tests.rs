@@ -6,9 +6,10 @@ use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::{Digest, Object};
 use serde_json::json;
 
-use super::publish::{BundleUpdate, DesiredBundle, Head};
-use super::tests::{bundle, catalog, snapshot};
-use super::*;
+use super::PerClusterPlan;
+use crate::desired::publish::{BundleUpdate, DesiredBundle, Head};
+use crate::desired::tests::{bundle, catalog, snapshot};
+use crate::desired::*;
 use crate::state::Fleet;
 use crate::state::command::{Command, Pair};
 

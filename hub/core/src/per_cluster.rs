@@ -3,23 +3,28 @@
 //!
 //! If it is, the remaining clusters get [pending](crate::state::pending) goals. Otherwise the bundle is held.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use super::goals::{Goals, Inputs, PerCluster, Unrendered};
-use super::input::RenderInput;
-use super::publish::DesiredBundle;
-use super::variables::ClusterFacts;
+use crate::desired::publish::DesiredBundle;
+use crate::desired::{
+    ClusterFacts, Goals, Inputs, PerCluster, RenderInput, RenderPlan, Renderings, SharedDeclarations, Unrendered,
+};
 use crate::feature::Feature;
 use crate::planner::rollout::{Candidate, assign_groups};
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::source::catalog::{DefectReason, full_name};
+use crate::source::catalog::{Catalog, DefectReason, full_name};
 use crate::state::Fleet;
 use crate::state::command::{Command, Pair};
 use crate::status::{STILL_RENDERING, describe_rendering};
 
+/// The per-cluster renderings of one bundle that start with a commit. The leader requests the others.
+const FIRST_CLUSTERS_MAX: usize = 64;
 /// The renderings of one bundle that are requested at a time. Each has a copy of the chart's file list.
 const REQUESTED_MAX: usize = 500;
 /// Up to this many new clusters are taken for joins, during which a held bundle is not marked as rendering.
@@ -27,8 +32,41 @@ const JOINING_MAX: u64 = 100;
 const PAIRS_PER_COMMAND: usize = 400;
 const _: () = assert!(PAIRS_PER_COMMAND * 128 < crate::limits::ENTRY_BYTES_MAX);
 
+/// The first inputs of each bundle in `parts`, among those that have no result.
+#[must_use]
+pub fn first_clusters(
+    plan: &RenderPlan,
+    (fleet, catalog, all): (&Fleet, &Catalog, &[ClusterFacts]),
+    parts: Vec<Unrendered>,
+    renderings: &Renderings,
+) -> Vec<RenderInput> {
+    let has_result = |input: &Digest| renderings.done.contains_key(input) || renderings.failed.contains(input);
+    let mut bundles: BTreeMap<String, Vec<Unrendered>> = BTreeMap::new();
+    for mut part in parts {
+        part.clusters.retain(|(_, input)| !has_result(input));
+        if !part.clusters.is_empty() {
+            bundles.entry(part.input.bundle.clone()).or_default().push(part);
+        }
+    }
+    let inputs = bundles.iter().flat_map(|(name, parts)| {
+        let numbers = plan.targets(name);
+        let targets = Vec::from_iter(all.iter().filter(|cluster| numbers.contains(cluster.number)));
+        next_inputs(fleet, (&expected_policy(fleet, catalog, name), &targets), parts, FIRST_CLUSTERS_MAX)
+    });
+    inputs.collect()
+}
+
+/// Only the leader knows a default policy that another source declares.
+fn expected_policy(fleet: &Fleet, catalog: &Catalog, name: &str) -> RolloutPolicySpec {
+    let named = catalog.bundles.get(name).and_then(|item| catalog.policy_of(item)).map(|policy| policy.spec.clone());
+    named
+        .or_else(|| SharedDeclarations::of([catalog]).default_policy().cloned())
+        .or_else(|| fleet.bundles.get(name)?.policy.as_deref().cloned())
+        .unwrap_or_else(RolloutPolicySpec::built_in)
+}
+
 /// The first `count` inputs of one bundle, in the order in which its rollout needs them. `targets` are all its clusters.
-pub(super) fn next_inputs(
+fn next_inputs(
     fleet: &Fleet,
     (policy, targets): (&RolloutPolicySpec, &[&ClusterFacts]),
     unrendered: &[Unrendered],
