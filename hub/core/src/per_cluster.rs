@@ -24,7 +24,7 @@ use crate::state::command::{Command, Pair};
 use crate::status::{STILL_RENDERING, describe_rendering};
 
 /// The per-cluster renderings of one bundle that start with a commit. The leader requests the others.
-const FIRST_CLUSTERS_MAX: usize = 64;
+const FIRST_CLUSTERS_MAX: usize = 16;
 /// The renderings of one bundle that are requested at a time. Each has a copy of the chart's file list.
 const REQUESTED_MAX: usize = 500;
 /// Up to this many new clusters are taken for joins, during which a held bundle is not marked as rendering.

@@ -1,12 +1,38 @@
 //! Renders charts with generated values per cluster, keeping the values that each cluster already has.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use hub_core::desired::{Instance, RenderInput};
 use hub_core::state::Fleet;
 use proto_model::{Digest, Object};
+use tokio::sync::Semaphore;
 
 use crate::storage::BodyCache;
+
+const QUEUED_MIN: usize = 16;
+
+/// The per-cluster jobs of one bundle.
+pub(super) struct InstanceQueue {
+    /// They run one at a time. That can take minutes, so they use none of the source's batches.
+    pub(super) turn: Arc<Semaphore>,
+    /// The results since the last job was queued.
+    pub(super) finished: usize,
+}
+
+impl Default for InstanceQueue {
+    fn default() -> Self {
+        Self { turn: Arc::new(Semaphore::new(1)), finished: 0 }
+    }
+}
+
+impl InstanceQueue {
+    /// Enough inputs to last until the leader's next request. More would delay a cluster that becomes urgent, such as the
+    /// replacement of an offline canary.
+    pub(super) fn capacity(&self) -> usize {
+        QUEUED_MIN.max(2 * self.finished)
+    }
+}
 
 /// The last variant rendered for each bundle and cluster. It may not be in the log yet when the next commit arrives.
 #[derive(Default)]

@@ -19,7 +19,7 @@ use tokio::time::sleep_until;
 
 use super::RenderService;
 use super::batch::{Batch, batches};
-use super::instances::LatestVariants;
+use super::instances::{InstanceQueue, LatestVariants};
 use super::jobs::{JobEvent, Jobs, Reporter};
 use super::retry::RetryQueue;
 use super::scheduler::Scheduler;
@@ -56,8 +56,8 @@ pub(crate) struct RenderResults {
     latest: LatestVariants,
     /// The per-cluster inputs that have been started.
     instances: BTreeSet<Digest>,
-    /// By bundle, the turn of its per-cluster jobs. They can run for minutes, so they use none of the source's batches.
-    instance_turns: BTreeMap<String, Arc<Semaphore>>,
+    /// By bundle.
+    queues: BTreeMap<String, InstanceQueue>,
     /// Results that have not been returned to the caller yet.
     fresh: Renderings,
     /// When they must be submitted.
@@ -96,7 +96,7 @@ impl RenderResults {
             quotas: SourceQuotas::default(),
             latest: LatestVariants::default(),
             instances: BTreeSet::new(),
-            instance_turns: BTreeMap::new(),
+            queues: BTreeMap::new(),
             fresh: Renderings::default(),
             submit_at: None,
             error: None,
@@ -117,7 +117,7 @@ impl RenderResults {
         self.failed.retain(|input, _| current.contains(input));
         self.retries.retain(current);
         self.instances.retain(|input| current.contains(input) || self.jobs.has(input));
-        self.instance_turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+        self.queues.retain(|_, queue| Arc::strong_count(&queue.turn) > 1);
         self.jobs.want(current.clone());
         // A lost result either belongs to the old commit or is rendered again.
         self.error = None;
@@ -188,7 +188,8 @@ impl RenderResults {
         self.take_fresh(renderings)
     }
 
-    /// Starts one job for each bundle. Returns the id and the first input of those that do not queue behind another.
+    /// Starts one job with the first inputs of each bundle; the leader requests the others again. Returns the id and the
+    /// first input of the jobs that do not queue behind another.
     pub(crate) async fn start_instances(
         &mut self,
         inputs: Vec<RenderInput>,
@@ -196,7 +197,14 @@ impl RenderResults {
     ) -> Result<Vec<(u64, Digest)>, JobError> {
         self.jobs.want_also(inputs.iter().map(|input| input.digest));
         let (mut known, mut bundles) = (Renderings::default(), BTreeMap::<String, Vec<RenderInput>>::new());
-        for input in self.missing(inputs, None, &mut known) {
+        let mut free = BTreeMap::new();
+        let is_due = |input: &&RenderInput| {
+            let queue = self.queues.entry(input.bundle.clone()).or_default();
+            let places = free.entry(input.bundle.clone()).or_insert(0..queue.capacity());
+            self.retries.has(&input.digest) || places.next().is_some()
+        };
+        let due: BTreeSet<Digest> = inputs.iter().filter(is_due).map(|input| input.digest).collect();
+        for input in self.missing(inputs, None, &mut known).into_iter().filter(|input| due.contains(&input.digest)) {
             self.instances.insert(input.digest);
             bundles.entry(input.bundle.clone()).or_default().push(input);
         }
@@ -207,7 +215,8 @@ impl RenderResults {
         }
         let mut started = Vec::new();
         for (bundle, inputs) in bundles {
-            let turn = self.instance_turns.entry(bundle).or_insert_with(|| Arc::new(Semaphore::new(1)));
+            let InstanceQueue { turn, finished } = self.queues.entry(bundle).or_default();
+            *finished = 0;
             let first = inputs.first().map(|input| input.digest).filter(|_| turn.available_permits() > 0);
             let quotas = SourceQuotas { batches: Arc::clone(turn), ..self.quotas.clone() };
             let job = self.start(inputs, snapshot, quotas).await?;
@@ -312,6 +321,7 @@ impl RenderResults {
             SUBMIT_DEADLINE
         };
         self.submit_at = self.submit_at.into_iter().chain([now + wait]).min();
+        self.queues.get_mut(&input.bundle).into_iter().for_each(|queue| queue.finished += 1);
         let digest = input.digest;
         match outcome {
             RenderOutcome::Rendered(rendering, notes) => {
