@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use proto_model::{GroupKind, Identity};
 use serde_json::Value as Json;
 use spoke_memory::Memory;
-use tests_tools::fleet::{Fleet, bundle, wait_for_value};
+use tests_tools::fleet::{Backend, Fleet, bundle, wait_for_value};
 use tests_tools::{Program, tools};
 use tests_wire::hub::Hub;
 
@@ -28,7 +28,7 @@ const SPEC: &str = "spec: {path: web, namespace: shop, targets: [{selector: {}}]
     render: {helm: {values: {name: '${cluster.name}', zone: '${zone}'}}}}\n";
 
 fn join(fleet: &mut Fleet, cluster: &str) -> Result<()> {
-    fleet.join_all(&[cluster])?;
+    fleet.join_with(cluster, Backend::Memory, &["--label=zone=east"])?;
     fleet
         .wait("web is applied", |status| {
             bundle(status, cluster, "main/web").is_some_and(|web| web["sync"] == "Applied")
@@ -78,7 +78,7 @@ fn late_values_are_checked_as_the_fleet_changes() -> Result<()> {
     assert_eq!(second["site"], "north in us");
     ensure!(second["token"] == first["token"] && new_checksum != checksum, "{second} {new_checksum}");
 
-    hub.fleet.join_all(&["special"])?;
+    hub.fleet.join_with("special", Backend::Memory, &["--label=zone=east"])?;
     let sources = || hub.fleet.drover(&["get", "sources", "-o", "json"]);
     let refusal = "ConfigMap web: /data/site cannot be bound late for cluster special";
     wait_for_value("the refusal", sources, |text| text.contains(refusal))?;
