@@ -78,7 +78,7 @@ fn rejection_is_reported_while_an_earlier_stage_is_unhealthy() {
     world.failures.insert("apply ConfigMap shop/b".into(), failure(Reason::Server, "down"));
     world.destroy("b");
     world.log();
-    assert_eq!(assign(&mut world, &objects("2")), [DRY_RUN]);
+    assert_eq!(assign(&mut world, &objects("2")), [DRY_RUN, "apply ConfigMap shop/b"]);
 }
 
 #[test]
