@@ -12,6 +12,7 @@ use crate::limits;
 
 /// Parts of the names of the template functions that look inside a string.
 const STRING_FUNCTIONS: [&str; 8] = ["contains", "Prefix", "Suffix", "replace", "trimAll", "split", "trunc", "substr"];
+const COMPARISONS: [&str; 5] = ["lt", "le", "gt", "ge", "semverCompare"];
 /// A longer word is data, and is not searched for parts.
 const SEGMENTS_MAX: usize = 12;
 const PATTERN_BYTES_MAX: usize = 1 << 20;
@@ -22,6 +23,8 @@ pub(super) struct Literals {
     words: HashSet<String>,
     /// The quoted arguments of [`STRING_FUNCTIONS`].
     pub(super) fragments: BTreeSet<String>,
+    /// The numbers and versions in lines with one of the [`COMPARISONS`].
+    pub(super) bounds: BTreeSet<Vec<i128>>,
     /// The regular expressions of templates and schemas; `None` for an invalid one.
     pub(super) patterns: BTreeMap<String, Option<Regex>>,
 }
@@ -65,6 +68,10 @@ impl Literals {
             if !is_full && STRING_FUNCTIONS.iter().any(|function| code.contains(function)) {
                 self.fragments.extend(quoted(code).take(limits::LATE_LITERALS_MAX));
             }
+            if self.bounds.len() < limits::LATE_LITERALS_MAX && words(code).any(|word| COMPARISONS.contains(&word)) {
+                let bounds = words(code).filter_map(|word| numbers(word.trim_end_matches("-0")));
+                self.bounds.extend(bounds.take(limits::LATE_LITERALS_MAX));
+            }
             let in_schema = line.split("\"pattern\"").skip(1).filter_map(|rest| quoted(rest).next());
             for pattern in quoted(if code.contains("egex") { code } else { "" }).chain(in_schema) {
                 if self.patterns.len() < limits::LATE_LITERALS_MAX {
@@ -91,9 +98,21 @@ impl Literals {
         words(&value.to_lowercase()).all(|word| self.words.contains(word))
     }
 
+    pub(super) fn has_word(&self, word: &str) -> bool {
+        match word.contains(char::is_uppercase) {
+            true => self.words.contains(&word.to_lowercase()),
+            false => self.words.contains(word),
+        }
+    }
+
     pub(super) fn has_part(&self, part: &str) -> bool {
         self.words.iter().any(|word| word.contains(part))
     }
+}
+
+/// The parts of a number or a version.
+pub(super) fn numbers(value: &str) -> Option<Vec<i128>> {
+    value.trim_start_matches('v').split('.').map(|part| part.parse().ok()).collect()
 }
 
 fn is_joiner(character: char) -> bool {

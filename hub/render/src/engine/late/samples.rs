@@ -6,13 +6,16 @@ use std::mem::{Discriminant, discriminant};
 use hub_core::desired::LateValues;
 use hub_core::source::yaml::{self, Data};
 
-use super::literals::Literals;
+use super::literals::{Literals, numbers};
 use crate::limits;
 
 /// A variable with at most this many different values has them all checked.
 const ALL_VALUES_MAX: usize = 8;
 /// The length of `false`, the longest word that YAML does not read as text.
 const KEYWORD_BYTES_MAX: usize = 5;
+/// The lengths of the starts and ends of a value that are looked up.
+const AFFIX_BYTES_MIN: usize = 3;
+const AFFIX_BYTES_MAX: usize = 32;
 
 #[derive(Clone, Copy)]
 pub(super) struct Sample<'a> {
@@ -26,11 +29,13 @@ enum Trait<'a> {
     Is(&'a str),
     /// Any other value, which a schema's `enum` would reject.
     Unmentioned,
-    /// A run of letters that the files mention, and whether the value starts and ends with it.
+    /// A start, end or run of letters that the files mention, and whether the value starts and ends with it.
     Word(&'a str, bool, bool),
     /// The same for the argument of a string function.
     Fragment(&'a str, bool, bool),
     Matches(&'a str, bool),
+    /// The highest bound of a comparison that is below the value.
+    Above(Option<&'a Vec<i128>>),
     Has(char),
     Starts(Option<char>),
     Ends(Option<char>),
@@ -95,11 +100,6 @@ fn add_extremes<'a, K: Ord>(all: &[Sample<'a>], chosen: &mut Vec<Sample<'a>>, ke
     }
 }
 
-/// The parts of a number or a version.
-fn numbers(value: &str) -> Option<Vec<i128>> {
-    value.trim_start_matches('v').split('.').map(|part| part.parse().ok()).collect()
-}
-
 fn traits<'a>(value: &'a str, literals: &'a Literals) -> Vec<Trait<'a>> {
     let classes = || value.chars().map(class);
     let mut found = vec![
@@ -118,6 +118,14 @@ fn traits<'a>(value: &'a str, literals: &'a Literals) -> Vec<Trait<'a>> {
         found.push(Trait::Numeric(value.chars().filter(char::is_ascii_punctuation).take(4).collect()));
     }
     let words = value.split(|one: char| !one.is_alphabetic()).filter(|word| word.len() > 1 && literals.mention(word));
+    let ends = (AFFIX_BYTES_MIN..value.len().min(AFFIX_BYTES_MAX))
+        .flat_map(|length| [value.get(..length), value.get(value.len() - length..)]);
+    let words =
+        words.chain(ends.flatten().filter(|part| part.contains(char::is_alphabetic) && literals.has_word(part)));
+    // A value that equals a bound must not stand for those beside it.
+    if let Some(own) = numbers(value).filter(|_| !literals.mention(value)) {
+        found.push(Trait::Above(literals.bounds.iter().rfind(|bound| **bound < own)));
+    }
     found.extend(words.map(|word| Trait::Word(word, value.starts_with(word), value.ends_with(word))));
     let fragments = literals.fragments.iter().map(String::as_str).chain([": ", " #", "{{", "${"]);
     let fragments = fragments.filter(|part| value.contains(part));
@@ -162,6 +170,15 @@ mod tests {
     }
 
     #[test]
+    fn samples_a_number_between_two_bounds() {
+        let clusters = Arc::new((1..100).map(|n| (n.to_string(), vec![n.to_string()])).collect());
+        let late = LateValues { names: [("n".into(), Form::Int)].into(), clusters, ..LateValues::default() };
+        let mut literals = Literals::default();
+        literals.add("{{ if and (gt .Values.n 40.0) (lt .Values.n 42.0) }}");
+        assert!(choose(&late, &literals).iter().any(|sample| sample.cluster == "41"));
+    }
+
+    #[test]
     fn finds_the_one_unusual_value() {
         for odd in ["", "x", "site-100000000000000", "no", "null", "1e3", "2024-01-01", "site: 1", "site-A1", "site-ä1"]
         {
@@ -170,6 +187,7 @@ mod tests {
         for (text, odd) in [
             ("{{ if eq .Values.site \"site-1500\" }}", "site-1500"),
             ("hosts: [web-site-1500.example.com]", "site-1500"),
+            ("prefix: site-15", "site-1500"),
             ("prefix: test", "test-1500"),
             ("{{ if hasSuffix\n \"x\" .a }}{{ if hasSuffix \"777\" .Values.site }}", "site-1777"),
             ("{{ if regexMatch `6{3}$` .Values.site }}", "site-1666"),
