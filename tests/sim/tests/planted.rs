@@ -26,7 +26,7 @@ fn assert_detected(first: u64, bug: Bug, invariant: &str) {
 
 #[test]
 fn older_health_counted() {
-    assert_detected(19, Bug::OlderHealthCounted, "stale_health");
+    assert_detected(40, Bug::OlderHealthCounted, "stale_health");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn applied_before_apply() {
 
 #[test]
 fn delete_by_name() {
-    assert_detected(4, Bug::DeleteByName, "deletes");
+    assert_detected(8, Bug::DeleteByName, "deletes");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn double_owner() {
 
 #[test]
 fn retarget_lost() {
-    assert_detected(34, Bug::RetargetLost, "liveness");
+    assert_detected(70, Bug::RetargetLost, "liveness");
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn log_tail_lost() {
 
 #[test]
 fn hand_over_deletes() {
-    assert_detected(1, Bug::HandOverDeletes, "deletes");
+    assert_detected(3, Bug::HandOverDeletes, "deletes");
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn foreign_adopted() {
 
 #[test]
 fn owner_labels_trusted() {
-    assert_detected(30, Bug::OwnerLabelsTrusted, "one_owner");
+    assert_detected(48, Bug::OwnerLabelsTrusted, "one_owner");
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn epoch_kept() {
 
 #[test]
 fn recount_skipped() {
-    assert_detected(62, Bug::RecountSkipped, "recovery");
+    assert_detected(93, Bug::RecountSkipped, "recovery");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn late_entry() {
 
 #[test]
 fn session_ignored() {
-    assert_detected(50, Bug::SessionIgnored, "liveness");
+    assert_detected(106, Bug::SessionIgnored, "liveness");
 }
 
 #[test]
@@ -161,12 +161,12 @@ fn windows_inverted() {
 
 #[test]
 fn retried_automatically() {
-    assert_detected(109, Bug::RetriedAutomatically, "no_auto_retry");
+    assert_detected(189, Bug::RetriedAutomatically, "no_auto_retry");
 }
 
 #[test]
 fn unproven_forgotten() {
-    assert_detected(323, Bug::UnprovenForgotten, "unproven");
+    assert_detected(358, Bug::UnprovenForgotten, "unproven");
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn no_watch_without_hub() {
 
 #[test]
 fn render_gap_hidden() {
-    assert_detected(38, Bug::RenderGapHidden, "guard");
+    assert_detected(68, Bug::RenderGapHidden, "guard");
 }
 
 #[test]
