@@ -111,8 +111,9 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     for note in cause_note(rollout).into_iter().chain(stop_notes(rollout)).chain(condition_notes(rollout)) {
         output::push_line(&mut text, &note);
     }
-    if rollout.unrendered_clusters > 0 {
-        let progress = hub_core::status::describe_rendering(rollout.unrendered_clusters, rollout.clusters);
+    let progress = hub_core::status::describe_rendering(rollout.unrendered_clusters, rollout.clusters);
+    // The hub's message may have shown it already.
+    if rollout.unrendered_clusters > 0 && !text.contains(&progress) {
         let _ = writeln!(text, "Rendering: {progress}.");
     }
     // After a rollback, the waves are those of a next attempt that the hub has blocked.

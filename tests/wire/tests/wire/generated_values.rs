@@ -39,7 +39,9 @@ fn joined_clusters_and_other_bundles_do_not_wait_for_the_rest() -> Result<()> {
     fleet
         .repo
         .write("rollout.drover.yaml", &declaration("RolloutPolicy", "default", "spec: {waves: [{take: 1}, {}]}"))?;
-    let declarations = Vec::from_iter((0..998).map(|number| declaration("Cluster", &format!("absent-{number}"), "")));
+    let mut declarations =
+        Vec::from_iter((0..998).map(|number| declaration("Cluster", &format!("absent-{number}"), "")));
+    declarations.extend(JOINED.map(|name| declaration("Cluster", name, "")));
     fleet.repo.write("drover.yaml", &declarations.concat())?;
     declare_bundle(&fleet, "web")?;
     fleet.repo.write("web/web.yaml", &config_map("web", "one"))?;
@@ -56,10 +58,7 @@ fn joined_clusters_and_other_bundles_do_not_wait_for_the_rest() -> Result<()> {
     fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
     deploy(&fleet, "main/web")?;
     let text = fleet.drover(&["rollout", "describe", "db"])?;
-    ensure!(
-        text.contains("Rendering: generated values are ready for ") && text.contains(" of 1000 clusters."),
-        "{text}"
-    );
+    ensure!(text.contains("generated values are ready for ") && text.contains(" of 1000 clusters"), "{text}");
     let mut browser = tests_wire::web::sign_in(&fleet.drover(&["ui", "--print"])?)?;
     let page = browser.get(&format!("{}/rollouts/main/db", fleet.endpoint("web")?))?;
     ensure!(page.text.contains("Generated values are ready for "), "{page:?}");
