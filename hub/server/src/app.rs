@@ -236,7 +236,6 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     tasks.extend(hub.spawn_tasks(&services, &dir));
     tasks.push(tokio::spawn(hub.history.clone().run(hub.replicas.log())));
     tasks.push(tokio::spawn(Arc::clone(&services.spokes).rebalance(args.rebalance_after)));
-    tasks.push(tokio::spawn(hub.history_sync().run()));
     tasks.push(tokio::spawn(hub.metric_gates(&args).run()));
     tasks.push(tokio::spawn(hub.prepuller(&services).run()));
     tasks.push(tokio::spawn(hub.notifier(&args, web.as_ref().map(|web| web.url.clone())).run()));
@@ -388,7 +387,7 @@ impl Hub {
     }
 
     /// Starts the tasks that every replica runs, whether or not it is the leader.
-    fn spawn_tasks(&self, services: &Services, dir: &DataDir) -> [JoinHandle<()>; 8] {
+    fn spawn_tasks(&self, services: &Services, dir: &DataDir) -> [JoinHandle<()>; 9] {
         let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
         let registry = services.spokes.registry();
         [
@@ -396,6 +395,7 @@ impl Hub {
             tokio::spawn(gc::run(replicas.log(), bodies, stop.clone())),
             tokio::spawn(services.body_sync.clone().run(move || registry.wake_all())),
             tokio::spawn(services.status_sync.clone().run()),
+            tokio::spawn(self.history_sync().run()),
             tokio::spawn(self.membership().run()),
             tokio::spawn(replicas.clone().keep_connected()),
             tokio::spawn(self.ca_rotator(dir).run()),
