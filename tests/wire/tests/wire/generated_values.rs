@@ -8,7 +8,7 @@ use tests_wire::hub::config_map;
 /// The hub waits a second between the two runs of a chart that mentions `now`, so renderings are slow but cheap.
 const SECRET: &str = "{{ if false }}{{ now }}{{ end }}\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
                       data:\n  password: {{ randAlphaNum 20 | b64enc }}\n";
-const JOINED: [&str; 2] = ["x", "y"];
+const JOINED: [&str; 2] = ["east", "west"];
 
 fn declaration(kind: &str, name: &str, rest: &str) -> String {
     format!("---\napiVersion: drover.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}}}\n{rest}\n")
