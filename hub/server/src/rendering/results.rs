@@ -56,6 +56,8 @@ pub(crate) struct RenderResults {
     latest: LatestVariants,
     /// The per-cluster inputs that have been started.
     instances: BTreeSet<Digest>,
+    /// Their slots, so that no other rendering waits for one of them.
+    instance_slots: Arc<Scheduler>,
     /// By bundle.
     queues: BTreeMap<String, InstanceQueue>,
     /// Results that have not been returned to the caller yet.
@@ -96,6 +98,7 @@ impl RenderResults {
             quotas: SourceQuotas::default(),
             latest: LatestVariants::default(),
             instances: BTreeSet::new(),
+            instance_slots: Arc::default(),
             queues: BTreeMap::new(),
             fresh: Renderings::default(),
             submit_at: None,
@@ -218,7 +221,8 @@ impl RenderResults {
             let InstanceQueue { turn, finished } = self.queues.entry(bundle).or_default();
             *finished = 0;
             let first = inputs.first().map(|input| input.digest).filter(|_| turn.available_permits() > 0);
-            let quotas = SourceQuotas { batches: Arc::clone(turn), ..self.quotas.clone() };
+            let scheduler = Arc::clone(&self.instance_slots);
+            let quotas = SourceQuotas { scheduler, batches: Arc::clone(turn), ..self.quotas.clone() };
             let job = self.start(inputs, snapshot, quotas).await?;
             started.extend(first.map(|first| (job, first)));
         }
