@@ -10,6 +10,7 @@ use hub_core::leader::liveness::{ConnectionState, LivenessTracker};
 use hub_core::leader::proposals::ProposalQueue;
 use hub_core::planner;
 use hub_core::source::catalog::Catalog;
+use hub_core::state::command::Bits;
 use hub_core::state::{Bundle, Fleet};
 use hub_core::status::StatusSource as _;
 use proto_model::Digest;
@@ -28,6 +29,9 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct RolloutMonitor {
     tracker: LivenessTracker,
     sampled_at: Option<Instant>,
+    /// Clusters that need no lookup while the status store's count of connection changes stays the same.
+    connected: Bits,
+    connection_changes: u64,
     catalogs: BTreeMap<Digest, Arc<Catalog>>,
     /// Bundles without an active rollout. An entry is valid as long as the bundle is the same `Arc`.
     idle: BTreeMap<String, Arc<Bundle>>,
@@ -55,13 +59,23 @@ impl RolloutMonitor {
         let rollouts = fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref());
         let explained = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied());
         let now = unix_millis();
+        let changes = status.connection_changes();
+        if std::mem::replace(&mut self.connection_changes, changes) != changes {
+            self.connected.0.clear();
+        }
         let contacts = fleet.clusters.iter().map(|(name, known)| {
+            if known.key.is_some() && self.connected.0.contains(known.number) {
+                return (known.number, ConnectionState::Connected);
+            }
             let contact = match status.connection(name) {
                 _ if known.key.is_none() => ConnectionState::NeverEnrolled,
                 Some(one) if one.connected => ConnectionState::Connected,
                 Some(one) => ConnectionState::Disconnected(Some(now.saturating_sub(one.seen_unix_millis))),
                 None => ConnectionState::Disconnected(None),
             };
+            if contact == ConnectionState::Connected {
+                self.connected.0.insert(known.number);
+            }
             (known.number, contact)
         });
         let is_replica_lost = replicas.others().iter().any(|member| status.remote().progress(member.id).is_none());

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub_core::leader::proposals::changes_fleet;
-use hub_core::state::SessionId;
 use hub_core::state::command::{Command, Entry};
+use hub_core::state::{Fleet, SessionId};
 use proto_model::Report;
 use proto_wire::peer::command_response::Outcome;
 use proto_wire::peer::{CommandRequest, ReportRequest};
@@ -34,24 +34,24 @@ struct PendingReport {
 }
 
 impl PendingReport {
-    fn is_due(&self, to: u64) -> bool {
+    fn is_due(&self, to: u64, now: Instant) -> bool {
         let interval = Duration::from_secs(limits::RELAY_RETRY_SECS);
-        self.sent.is_none_or(|(at, leader)| leader != to || at.elapsed() >= interval)
+        self.sent.is_none_or(|(at, leader)| leader != to || now >= at + interval)
     }
 }
 
 pub(crate) struct Relay {
     replicas: Replicas,
     applied: watch::Receiver<Applied>,
-    /// Reports that this replica's Fleet does not reflect yet.
+    /// Reports that this replica's Fleet did not reflect when they were last due.
     pending: BTreeMap<ReportKey, PendingReport>,
-    /// The log index at which all reports were last compared with Fleet.
-    checked_index: u64,
+    /// The state with which the stored reports were last compared.
+    checked: Option<Fleet>,
 }
 
 impl Relay {
     pub(crate) fn new(replicas: Replicas, applied: watch::Receiver<Applied>) -> Self {
-        Self { replicas, applied, pending: BTreeMap::new(), checked_index: 0 }
+        Self { replicas, applied, pending: BTreeMap::new(), checked: None }
     }
 
     /// Forwards a command and waits until this replica has applied it. After `NoLeader` the result is unknown, and the
@@ -83,10 +83,19 @@ impl Relay {
     /// Requeues reports that Fleet does not reflect. An older report may have reached the leader after a newer one.
     pub(crate) fn requeue_unapplied(&mut self, status: &StatusStore) {
         let state = FleetState::of(&self.applied.borrow());
-        if std::mem::replace(&mut self.checked_index, state.index) == state.index {
-            return;
-        }
-        for (cluster, session, report) in status.reports() {
+        let fleet = state.fleet();
+        let reports = match self.checked.replace(fleet.clone()) {
+            Some(before) if before.revision == fleet.revision => return,
+            // A resync can make a report count without changing its bundle.
+            Some(before) if before.level == fleet.level && !fleet.was_recovered() => {
+                let all = fleet.bundles.iter();
+                let changed =
+                    all.filter(|(name, now)| before.bundles.get(*name).is_none_or(|old| !Arc::ptr_eq(old, now)));
+                changed.flat_map(|(name, _)| status.reports_on(name)).collect()
+            }
+            _ => status.reports(),
+        };
+        for (cluster, session, report) in reports {
             if changes_fleet(state.fleet(), &cluster, session, &report) {
                 let key = (cluster, report.bundle.clone());
                 self.pending.entry(key).or_insert(PendingReport { session, report, sent: None });
@@ -102,8 +111,12 @@ impl Relay {
     /// Sends the reports that are due, after dropping those that Fleet already reflects or does not need.
     pub(crate) async fn send_reports(&mut self, to: u64) {
         let state = FleetState::of(&self.applied.borrow());
-        self.pending.retain(|(cluster, _), one| changes_fleet(state.fleet(), cluster, one.session, &one.report));
-        let due = self.pending.iter().filter(|(_, one)| one.is_due(to));
+        let now = Instant::now();
+        // Comparing all pending reports for each batch would be quadratic while the leader is behind.
+        self.pending.retain(|(cluster, _), one| {
+            !one.is_due(to, now) || changes_fleet(state.fleet(), cluster, one.session, &one.report)
+        });
+        let due = self.pending.iter().filter(|(_, one)| one.is_due(to, now));
         let due: Vec<ReportKey> = due.map(|(key, _)| key.clone()).collect();
         for part in due.chunks(limits::RELAYED_REPORTS_MAX) {
             let reports = part.iter().filter_map(|key| {
@@ -122,7 +135,7 @@ impl Relay {
                 }
             }
         }
-        if self.pending.is_empty() {
+        if due.is_empty() {
             self.replicas.set_forwarding_ok(true);
         }
     }

@@ -1,6 +1,7 @@
 //! Collects the connections and reports that changed since the status index was last updated.
 
 use std::mem;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use hub_core::status::index::ReplicaChanges;
 use parking_lot::Mutex;
@@ -11,21 +12,29 @@ use super::ClusterSnapshot;
 ///
 /// Record a change while holding the lock on the changed data, so that the index cannot read the data too early.
 #[derive(Debug, Default)]
-pub(super) struct ChangeLog(Mutex<Option<ReplicaChanges>>);
+pub(super) struct ChangeLog {
+    pending: Mutex<Option<ReplicaChanges>>,
+    connection_changes: AtomicU64,
+}
 
 impl ChangeLog {
     pub(super) fn take(&self) -> ReplicaChanges {
-        mem::take(self.0.lock().get_or_insert_default())
+        mem::take(self.pending.lock().get_or_insert_default())
+    }
+
+    pub(super) fn connection_changes(&self) -> u64 {
+        self.connection_changes.load(Ordering::SeqCst)
     }
 
     pub(super) fn cluster(&self, cluster: &str) {
-        if let Some(changes) = &mut *self.0.lock() {
+        self.connection_changes.fetch_add(1, Ordering::SeqCst);
+        if let Some(changes) = &mut *self.pending.lock() {
             changes.clusters.insert(cluster.to_owned());
         }
     }
 
     pub(super) fn report(&self, cluster: &str, bundle: &str) {
-        if let Some(changes) = &mut *self.0.lock() {
+        if let Some(changes) = &mut *self.pending.lock() {
             changes.reports.insert((cluster.to_owned(), bundle.to_owned()));
         }
     }
@@ -34,7 +43,8 @@ impl ChangeLog {
     pub(super) fn snapshot(&self, cluster: &str, old: Option<&ClusterSnapshot>, new: &ClusterSnapshot) {
         match old.filter(|old| old.session == new.session && old.connection.has_same_state(&new.connection)) {
             Some(old) => {
-                let bundles = old.reports.keys().chain(new.reports.keys());
+                let added = new.reports.keys().filter(|bundle| !old.reports.contains_key(*bundle));
+                let bundles = old.reports.keys().chain(added);
                 let changed = bundles.filter(|bundle| old.reports.get(*bundle) != new.reports.get(*bundle));
                 changed.for_each(|bundle| self.report(cluster, bundle));
                 let bundles = old.fields.keys().chain(new.fields.keys());

@@ -89,6 +89,11 @@ impl StatusStore {
         self.changes.subscribe()
     }
 
+    /// A counter that increases whenever a spoke connects to or disconnects from any replica.
+    pub(crate) fn connection_changes(&self) -> u64 {
+        self.change_log.connection_changes()
+    }
+
     pub(crate) fn remote(&self) -> &RemoteStatus {
         &self.remote
     }
@@ -188,6 +193,14 @@ impl StatusStore {
             entry.reports.iter().map(|report| (name.clone(), entry.session, Arc::clone(report))).collect::<Vec<_>>()
         };
         clusters.iter().flat_map(of).collect()
+    }
+
+    /// Like [`Self::reports`], for one bundle.
+    pub(crate) fn reports_on(&self, bundle: &str) -> Vec<(String, SessionId, Arc<Report>)> {
+        let of = |(name, entry): (&String, &ClusterStatus)| {
+            entry.reports.get(bundle).map(|report| (name.clone(), entry.session, Arc::clone(report)))
+        };
+        self.clusters.lock().iter().filter_map(of).collect()
     }
 
     pub(crate) fn reports_of(&self, cluster: &str) -> Vec<Arc<Report>> {

@@ -1,6 +1,6 @@
 //! Stores the status received from the other replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use hub_core::state::SessionId;
@@ -40,7 +40,9 @@ pub(crate) struct RemoteStatus {
 
 #[derive(Debug, Default)]
 struct ReplicaStatus {
-    clusters: BTreeMap<String, ClusterSnapshot>,
+    clusters: HashMap<String, ClusterSnapshot>,
+    /// How many of `clusters` are connected.
+    streams: u64,
     /// Set only for the leader.
     sources: Option<BTreeMap<String, SourceState>>,
     /// `None` while the replica is unreachable.
@@ -51,6 +53,10 @@ struct ReplicaStatus {
     level: u32,
     /// The clock difference at its last message.
     skew_millis: u64,
+}
+
+fn stream_count(snapshot: Option<&ClusterSnapshot>) -> u64 {
+    u64::from(snapshot.is_some_and(|one| one.connection.connected))
 }
 
 impl RemoteStatus {
@@ -69,7 +75,9 @@ impl RemoteStatus {
         let mut all = self.replicas.lock();
         let status = all.entry(replica).or_default();
         for (name, snapshot) in clusters {
-            self.change_log.snapshot(&name, status.clusters.get(&name), &snapshot);
+            let old = status.clusters.get(&name);
+            self.change_log.snapshot(&name, old, &snapshot);
+            status.streams = status.streams + stream_count(Some(&snapshot)) - stream_count(old);
             status.clusters.insert(name, snapshot);
         }
         status.sources = sources;
@@ -111,8 +119,7 @@ impl RemoteStatus {
     pub(crate) fn progress(&self, replica: u64) -> Option<(u64, u64)> {
         let all = self.replicas.lock();
         let status = all.get(&replica)?;
-        let streams = status.clusters.values().filter(|one| one.connection.connected).count() as u64;
-        Some((status.applied_index?, streams))
+        Some((status.applied_index?, status.streams))
     }
 
     /// Marks a replica as unreachable and its spokes as disconnected.
@@ -120,6 +127,10 @@ impl RemoteStatus {
         if let Some(status) = self.replicas.lock().get_mut(&replica) {
             status.sources = None;
             status.applied_index = None;
+            // This is called after each attempt to reconnect.
+            if std::mem::take(&mut status.streams) == 0 {
+                return;
+            }
             for (name, one) in status.clusters.iter_mut().filter(|(_, one)| one.connection.connected) {
                 self.change_log.cluster(name);
                 one.connection.connected = false;
@@ -136,7 +147,9 @@ impl RemoteStatus {
     }
 
     pub(crate) fn forget_cluster(&self, cluster: &str) {
-        self.replicas.lock().values_mut().for_each(|status| drop(status.clusters.remove(cluster)));
+        for status in self.replicas.lock().values_mut() {
+            status.streams -= stream_count(status.clusters.remove(cluster).as_ref());
+        }
     }
 
     /// Calls `read` with the replica that has the cluster's latest session, and with its status there.
@@ -189,6 +202,20 @@ mod tests {
         remote.mark_unreachable(1);
         remote.forget(2);
         assert_eq!(at(&remote), Some((1, false)));
+    }
+
+    #[test]
+    fn counts_each_connected_spoke_once() {
+        let remote = RemoteStatus::default();
+        let after = |clusters| {
+            remote.merge(1, clusters, None, 7);
+            remote.progress(1).unwrap().1
+        };
+        assert_eq!([true, true, false, true].map(|connected| after(attached(1, connected))), [1, 1, 0, 1]);
+        remote.mark_unreachable(1);
+        assert_eq!([after(Vec::new()), after(attached(2, true))], [0, 1]);
+        remote.forget_cluster("a");
+        assert_eq!(after(Vec::new()), 0);
     }
 
     #[test]
