@@ -244,8 +244,8 @@ pub const RELAYED_REPORTS_MAX: usize = 500;
 pub const RELAY_RETRY_SECS: u64 = 5;
 /// Minimum interval between two status sync messages from a replica.
 pub const STATUS_SYNC_MILLIS_MIN: u64 = 250;
-/// Size of one status sync message. A single cluster's status may exceed it.
-pub const STATUS_SYNC_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Size of one status sync message, without its last cluster. Encoding or decoding one occupies a worker thread.
+pub const STATUS_SYNC_BYTES_MAX: usize = 256 * 1024;
 /// Replicas compare their state digests once per this many Fleet revisions.
 pub const CONSISTENCY_CHECK_REVISIONS: u64 = 1_000;
 /// State digests retained for comparison with replicas that are ahead or behind.

@@ -46,7 +46,10 @@ impl StatusSync {
             let (clusters, counter) = self.status.changed_since(sent);
             sent = counter;
             let (leads, applied_index) = (self.replicas.is_leader(), applied.borrow_and_update().index);
-            for clusters in split_messages(&clusters) {
+            let mut unsent = clusters.into_iter();
+            // There is always at least one message, because it also carries the applied index.
+            loop {
+                let clusters = next_message(&mut unsent);
                 let mark = self.replicas.digests.newest().map(Into::into);
                 let sources =
                     if leads { self.status.own_sources().into_iter().map(encode_source).collect() } else { Vec::new() };
@@ -57,7 +60,11 @@ impl StatusSync {
                 if out.send(Ok(memory)).await.is_err() {
                     return;
                 }
+                if unsent.as_slice().is_empty() {
+                    break;
+                }
             }
+            drop(unsent);
             let next = async {
                 tokio::time::sleep(RETRY_DELAY).await;
                 tokio::select! {
@@ -146,24 +153,23 @@ impl StatusSync {
                 self.status.remote().set_digest(id, mark);
             }
             self.status.notify();
+            tokio::task::yield_now().await;
         }
         Ok(())
     }
 }
 
-/// Splits an update into messages. There is always at least one, because it also carries the applied index.
-fn split_messages(clusters: &[(String, ClusterSnapshot)]) -> Vec<Vec<ClusterMemory>> {
-    let (mut parts, mut bytes) = (vec![Vec::new()], 0);
-    for (name, one) in clusters {
-        let one = encode_cluster(name, one);
+/// Takes the clusters of one message.
+fn next_message(clusters: &mut impl Iterator<Item = (String, ClusterSnapshot)>) -> Vec<ClusterMemory> {
+    let (mut part, mut bytes) = (Vec::new(), 0);
+    while bytes < limits::STATUS_SYNC_BYTES_MAX
+        && let Some((name, snapshot)) = clusters.next()
+    {
+        let one = encode_cluster(&name, &snapshot);
         bytes += one.encoded_len();
-        if bytes > limits::STATUS_SYNC_BYTES_MAX {
-            bytes = one.encoded_len();
-            parts.push(Vec::new());
-        }
-        parts.last_mut().map(|part| part.push(one)).unwrap_or_default();
+        part.push(one);
     }
-    parts
+    part
 }
 
 fn encode_cluster(name: &str, one: &ClusterSnapshot) -> ClusterMemory {

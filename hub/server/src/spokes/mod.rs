@@ -46,6 +46,9 @@ pub(crate) use log_relay::{LogRelay, LogStream};
 pub(crate) use prepull::Prepuller;
 pub(crate) use registry::SpokeRegistry;
 
+/// Raft's heartbeats queue behind the streams that are woken at once.
+const WAKES_PER_TURN: usize = 128;
+
 /// The state shared by all sync streams of this replica.
 pub(crate) struct SpokeServer {
     identity: Arc<Identity>,
@@ -129,7 +132,11 @@ impl SpokeServer {
         while applied.changed().await.is_ok() {
             let now = FleetState::of(&applied.borrow_and_update());
             self.metrics.applied_index.set(i64::try_from(now.index).unwrap_or(i64::MAX));
-            for change in before.fleet().clusters.diff(&now.fleet().clusters) {
+            let changes: Vec<_> = before.fleet().clusters.diff(&now.fleet().clusters).collect();
+            for (count, change) in (1_usize..).zip(changes) {
+                if count.is_multiple_of(WAKES_PER_TURN) {
+                    tokio::task::yield_now().await;
+                }
                 match change {
                     DiffItem::Add(name, _) | DiffItem::Update { new: (name, _), .. } => self.registry.wake(name),
                     DiffItem::Remove(name, _) => {
