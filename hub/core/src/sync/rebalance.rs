@@ -14,6 +14,9 @@ use crate::state::rollout::{Rollout, State};
 const FIRST_CREDITS: u64 = 10;
 const CREDITS_PER_SPOKE: u64 = 3;
 
+/// While more spokes arrive by themselves, redirected ones would queue behind them.
+const ARRIVALS_PER_POLL_MAX: u64 = 50;
+
 /// The connected spokes of the other replicas, by replica id.
 pub type PeerSpokes = BTreeMap<u64, u64>;
 
@@ -29,6 +32,8 @@ pub struct Balancer {
     delay_secs: u64,
     /// Since when all replicas have been reachable.
     stable_since: Option<u64>,
+    /// The most spokes that have been connected since then.
+    highest_total: u64,
     /// By replica id.
     shortfalls: BTreeMap<u64, Shortfall>,
 }
@@ -43,7 +48,7 @@ struct Shortfall {
 impl Balancer {
     #[must_use]
     pub fn new(delay_secs: u64) -> Self {
-        Self { delay_secs, stable_since: None, shortfalls: BTreeMap::new() }
+        Self { delay_secs, stable_since: None, highest_total: 0, shortfalls: BTreeMap::new() }
     }
 
     /// The redirects that are due. `peers` is `None` while a replica or the leader is missing: the next one may be about
@@ -54,11 +59,16 @@ impl Balancer {
             return None;
         };
         let start = self.stable_since.get_or_insert(now_secs).saturating_add(self.delay_secs);
+        let total = own + peers.values().sum::<u64>();
+        let arrived = total.saturating_sub(self.highest_total);
+        self.highest_total += arrived;
+        if arrived > ARRIVALS_PER_POLL_MAX {
+            return None;
+        }
         let active_secs = now_secs.checked_sub(start)?;
         if active_secs % limits::REBALANCE_PERIOD_SECS >= limits::REBALANCE_PERIOD_SECS - limits::REBALANCE_PAUSE_SECS {
             return None;
         }
-        let total = own + peers.values().sum::<u64>();
         let even = total / (peers.len() as u64 + 1);
         self.update_shortfalls(peers, total, even);
         let open = self.shortfalls.iter().filter(|(_, shortfall)| shortfall.credits > 0);
@@ -173,6 +183,7 @@ mod tests {
         let due = Some(Redirects { replica: 7, spokes: 5 });
         let polls = [100, 159, 160, 579, 580, 759, 760].map(|now| balancer.poll(500, Some(&peers), now));
         assert_eq!(polls, [None, None, due, due, None, None, due]);
+        assert_eq!([761, 762].map(|now| balancer.poll(599, Some(&peers), now)), [None, due], "spokes are arriving");
     }
 
     #[test]
