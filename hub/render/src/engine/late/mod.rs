@@ -18,6 +18,7 @@ mod placeholders;
 mod samples;
 
 use std::collections::BTreeSet;
+use std::{panic, thread};
 
 use hub_core::desired::{LateValues, RenderInput, listed_name};
 use hub_core::source::catalog::Defect;
@@ -47,14 +48,14 @@ pub(super) fn output(
         return job.run(runner, late.clusters.get(&instance.cluster).ok_or_else(unknown)?);
     }
     let literals = Literals::of(input, read);
-    let samples = samples::choose(late, &literals);
     let (cache, key) = (&runner.programs.late_cache, job.cache_key());
     // A cached rendering may be stale, as with a chart that prints the date, so it never decides a refusal.
-    let shared = match key.and_then(|key| cache.get(&key)).map(|shared| job.check(shared, &samples)) {
-        Some(Ok(shared)) => shared,
-        Some(Err(error)) if error.is_transient => return Err(error),
-        _ => job.check(job.share(&literals, &samples)?, &samples)?,
-    };
+    let shared =
+        match key.and_then(|key| cache.get(&key)).map(|shared| job.check(shared, &samples::choose(late, &literals))) {
+            Some(Ok(shared)) => shared,
+            Some(Err(error)) if error.is_transient => return Err(error),
+            _ => job.share(&literals)?,
+        };
     if let Some(key) = key {
         cache.insert(key, &shared);
     }
@@ -85,15 +86,18 @@ impl Job<'_> {
         self.run(self.runner, sample.values).map_err(|error| prefixed(error, &format!("cluster {}", sample.cluster)))
     }
 
-    /// Builds the shared rendering. The first samples run meanwhile, and show which checksums follow late values.
-    fn share(&self, literals: &Literals, samples: &[Sample<'_>]) -> Result<Shared, RenderError> {
+    /// Builds and checks the shared rendering. The first samples run meanwhile, and show which checksums follow late values.
+    fn share(&self, literals: &Literals) -> Result<Shared, RenderError> {
         let (own, others) = placeholders::choose(self.late, literals);
-        let samples = &samples[..samples.len().min(limits::CONCURRENT_RENDERINGS_MAX - 1)];
-        let mut outputs = in_parallel(samples.len() + 1, |index| match samples.get(index) {
-            Some(sample) => self.run_sample(sample),
-            None => self.run_placeholders(&own),
-        })?;
-        let Output { mut objects, notes, .. } = outputs.pop().unwrap_or_default();
+        let (all, outputs, with_placeholders) = thread::scope(|scope| {
+            let running = scope.spawn(|| self.run_placeholders(&own));
+            let all = samples::choose(self.late, literals);
+            let outputs = in_parallel(all.len().min(limits::CONCURRENT_RENDERINGS_MAX), |at| self.run_sample(&all[at]));
+            (all, outputs, running.join().unwrap_or_else(|cause| panic::resume_unwind(cause)))
+        });
+        // If real values fail too, the placeholder is not the cause.
+        let (outputs, Output { mut objects, notes, .. }) = (outputs?, with_placeholders?);
+        let samples = &all[..outputs.len()];
         placeholders::to_references(&mut objects, self.late, &own);
         let mut shared = Shared { objects, notes, checksums: BTreeSet::new(), passed: BTreeSet::new() };
         let found = in_parallel(samples.len(), |at| self.differences(&shared, samples[at].values, &outputs[at]))?;
@@ -109,7 +113,7 @@ impl Job<'_> {
         };
         checksums::follow(&mut shared, self.late, &by_variable, &self.input.settings.binds);
         samples.iter().zip(found).try_for_each(|(sample, found)| self.judge(&mut shared, sample, found))?;
-        Ok(shared)
+        self.check(shared, &all)
     }
 
     /// Checks the samples that have not passed yet.
