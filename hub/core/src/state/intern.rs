@@ -18,6 +18,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::column::{Column, collect_map};
 use crate::state::command::Pair;
 
+/// The first change to a shared column copies its list of blocks, which takes milliseconds for a million pairs.
+const PAGE_NUMBERS: u32 = 4_096;
+
 /// A number refers to one pair until it is swept, and is never reused.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -35,8 +38,8 @@ pub struct Interner {
 struct Pairs {
     variants: Digests,
     tables: Digests,
-    /// The indices of the variant and of the table.
-    by_number: Column<(u32, u32)>,
+    /// The indices of the variant and of the table, by page and then by number.
+    by_number: Column<Column<(u32, u32)>>,
     /// Numbers by the index of the variant, and then by that of the table.
     by_indices: Column<Column<u32>>,
 }
@@ -66,7 +69,7 @@ impl Pairs {
     }
 
     fn insert(&mut self, number: u32, (variant, table): (u32, u32)) {
-        self.by_number.insert(number, (variant, table));
+        self.by_number.get_or_insert(number / PAGE_NUMBERS, Column::new()).insert(number, (variant, table));
         self.by_indices.get_or_insert(variant, Column::new()).insert(table, number);
     }
 
@@ -74,8 +77,12 @@ impl Pairs {
         Some(Pair { variant: *self.variants.by_index.get(variant)?, variables: *self.tables.by_index.get(table)? })
     }
 
+    fn len(&self) -> usize {
+        self.by_number.values().map(Column::len).sum()
+    }
+
     fn iter(&self) -> impl Iterator<Item = (u32, Pair)> {
-        self.by_number.iter().filter_map(|(number, indices)| Some((*number, self.pair(indices)?)))
+        self.by_number.values().flatten().filter_map(|(number, indices)| Some((*number, self.pair(indices)?)))
     }
 }
 
@@ -93,7 +100,7 @@ impl Interner {
 
     #[must_use]
     pub fn pair(&self, number: u32) -> Option<Pair> {
-        self.pairs.pair(self.pairs.by_number.get(&number)?)
+        self.pairs.pair(self.pairs.by_number.get(&(number / PAGE_NUMBERS))?.get(&number)?)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = Pair> {
@@ -103,12 +110,12 @@ impl Interner {
     /// Whether enough numbers were allocated since the last sweep to justify another.
     #[must_use]
     pub fn wants_sweep(&self) -> bool {
-        let live = self.pairs.by_number.len() as u32;
+        let live = self.pairs.len() as u32;
         self.next.saturating_sub(self.swept_at) > 1_000 + live / 2
     }
 
     pub fn sweep(&mut self, used: &RoaringBitmap) {
-        if !self.pairs.by_number.keys().all(|number| used.contains(*number)) {
+        if !self.pairs.by_number.values().flat_map(Column::keys).all(|number| used.contains(*number)) {
             self.pairs = self.pairs.iter().filter(|(number, _)| used.contains(*number)).collect();
         }
         self.swept_at = self.next;
@@ -160,7 +167,7 @@ struct ByNumber<'a>(&'a Pairs);
 
 impl Serialize for ByNumber<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(Some(self.0.by_number.len()))?;
+        let mut map = serializer.serialize_map(Some(self.0.len()))?;
         self.0.iter().try_for_each(|(number, pair)| map.serialize_entry(&number, &pair))?;
         map.end()
     }
@@ -240,6 +247,16 @@ mod tests {
         }
         assert_eq!(encoded(&read), encoded(&interner));
         assert_eq!(read, interner);
+    }
+
+    #[test]
+    fn numbers_continue_across_pages() {
+        let first = PAGE_NUMBERS - 300;
+        let mut interner = Interner { next: first, ..Interner::default() };
+        (0..600).for_each(|offset| assert_eq!(interner.intern(pair(offset)), first + offset));
+        let read: Interner = ciborium::from_reader(&*encoded(&interner)).unwrap();
+        assert!(read.iter().eq((0..600).map(pair)));
+        assert!((0..600).all(|offset| read.pair(first + offset) == Some(pair(offset))));
     }
 
     #[test]
