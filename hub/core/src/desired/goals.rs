@@ -183,13 +183,15 @@ pub fn goals_after<B>(
     let mut goals = Goals { held: inputs.catalog.held.clone(), ..Goals::default() };
     goals.held.extend(inputs.source_recipes.held.clone());
     let stages = inputs.catalog.stages();
+    let (mut declared, mut unchanged) = (inputs.catalog.bundles.iter().peekable(), Vec::new());
     for (bundle_name, recipe) in &inputs.source_recipes.recipes {
-        let Some(item) = inputs.catalog.bundles.get(bundle_name) else {
+        while declared.next_if(|(name, _)| *name < bundle_name).is_some() {}
+        let Some((_, item)) = declared.next_if(|(name, _)| *name == bundle_name) else {
             continue;
         };
         goals.defects.extend(excluded_target_notes(item, &index, &excluded));
         if last.is_some_and(|last| last.is_unchanged(bundle_name, (recipe, inputs.catalog))) {
-            goals.unchanged.insert(bundle_name.clone());
+            unchanged.push(bundle_name.clone());
             continue;
         }
         let result =
@@ -220,6 +222,7 @@ pub fn goals_after<B>(
             }
         }
     }
+    goals.unchanged = BTreeSet::from_iter(unchanged);
     hold_dependents(&mut goals, inputs.catalog, inputs.renderings.is_preview);
     goals.await_successors(inputs.catalog);
     goals

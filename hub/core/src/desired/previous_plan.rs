@@ -34,6 +34,7 @@ impl PreviousPlan {
         let is_comparable = has_same_declarations && self.clusters == now.clusters && self.tools == *now.tools;
         let (mut kept, mut rest) = (Vec::with_capacity(self.shared.len()), SourceRecipes::default());
         let mut earlier = self.shared.into_iter().filter(|_| is_comparable).peekable();
+        let mut old_recipes = self.recipes.recipes.values();
         for (name, recipe) in &now.source_recipes.recipes {
             let first = kept.len();
             while let Some(input) = earlier.next_if(|(_, bundle)| bundle <= name) {
@@ -41,8 +42,9 @@ impl PreviousPlan {
                     kept.push(input);
                 }
             }
+            let is_shared = old_recipes.next().is_some_and(|old| Arc::ptr_eq(old, recipe));
             let is_kept = kept.len() > first
-                && self.recipes.has_same(&self.catalog, name, (recipe, now.catalog))
+                && (is_shared || self.recipes.has_same(&self.catalog, name, (recipe, now.catalog)))
                 && kept[first..].iter().all(|(input, _)| is_complete(input));
             if !is_kept {
                 kept.truncate(first);

@@ -159,14 +159,16 @@ pub fn publish_updates(fleet: &Fleet, mut head: Head<BundleUpdate>) -> Vec<Comma
         }
     }
     let prefix = format!("{}/", head.source);
+    let mut held = head.held.iter().peekable();
     let removed: Vec<String> = fleet
         .bundles
         .iter()
         .filter(|(name, bundle)| {
-            name.starts_with(&prefix)
+            while held.next_if(|other| *other < *name).is_some() {}
+            held.next_if_eq(name).is_none()
+                && name.starts_with(&prefix)
                 && (bundle.declared || bundle.stale)
                 && !head.bundles.contains_key(*name)
-                && !head.held.contains(*name)
         })
         .map(|(name, _)| name.clone())
         .collect();

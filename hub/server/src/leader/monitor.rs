@@ -97,10 +97,11 @@ impl RolloutMonitor {
         if self.idle.len() > fleet.bundles.len() {
             self.idle.retain(|name, _| fleet.bundles.contains_key(name));
         }
-        let unchanged =
-            fleet.bundles.values().zip(self.idle.values()).take_while(|(now, known)| Arc::ptr_eq(now, known));
-        let unchanged = unchanged.count();
-        fleet.bundles.iter().skip(unchanged).any(|(name, bundle)| {
+        // Usually both maps have the same names, which saves a lookup for each.
+        let mut known = self.idle.values();
+        let is_changed = |(_, now): &(&String, &Arc<Bundle>)| known.next().is_none_or(|known| !Arc::ptr_eq(known, now));
+        let changed = Vec::from_iter(fleet.bundles.iter().filter(is_changed));
+        changed.into_iter().any(|(name, bundle)| {
             if self.idle.get(name).is_some_and(|known| Arc::ptr_eq(known, bundle)) {
                 return false;
             }

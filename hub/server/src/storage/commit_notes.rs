@@ -69,22 +69,25 @@ pub(crate) fn retained(fleet: &Fleet, source: &str, push: &Push, earlier: Vec<Co
         Push { notes: vec![CommitNote { id, author, subject, unix_secs, ..CommitNote::default() }], base: None };
     let push = if fleet.supports(Feature::CommitRanges) { push } else { &plain };
     let prefix = format!("{source}/");
-    let mut used = Releases::new();
+    let mut used = Vec::new();
     for (name, bundle) in fleet.bundles.iter().filter(|(name, _)| name.starts_with(&prefix)) {
-        let commits = used.entry(name.as_str()).or_default();
+        let mut commits = Vec::new();
         commits.extend(bundle.releases.iter().map(|release| &release.commit));
         commits.extend(bundle.revisions.iter().map(|revision| &revision.commit).chain(bundle.commits.values()));
         commits.extend(bundle.history.iter().map(|record| &record.commit));
         commits.extend(bundle.rollout.iter().map(|rollout| &rollout.commit));
         commits.extend(bundle.stage.iter().flat_map(|stage| &stage.candidates).filter_map(|one| one.commits.first()));
         commits.extend(bundle.queued.iter().map(|queued| &queued.commit));
+        commits.sort_unstable();
+        commits.dedup();
+        used.push((name.as_str(), commits));
     }
     // The previous head is kept too, because a rollout that is still queued may come to refer to it.
-    trimmed(joined(push, earlier), &used, push.notes.len() + 1, limits::COMMIT_NOTES_MAX)
+    trimmed(joined(push, earlier), &Releases::from_iter(used), push.notes.len() + 1, limits::COMMIT_NOTES_MAX)
 }
 
-/// The commits of each bundle's retained releases.
-type Releases<'a> = BTreeMap<&'a str, BTreeSet<&'a String>>;
+/// The distinct commits of each bundle's retained releases.
+type Releases<'a> = BTreeMap<&'a str, Vec<&'a String>>;
 
 fn joined(push: &Push, earlier: Vec<CommitNote>) -> Vec<CommitNote> {
     let is_pushed = |note: &CommitNote| push.notes.iter().any(|pushed| pushed.id == note.id);
@@ -126,7 +129,10 @@ fn ages(notes: &[CommitNote], releases: &Releases<'_>) -> Vec<Option<usize>> {
         let bundles = own.iter().copied().chain(note.bundles.iter().map(String::as_str));
         let age = bundles.map(|bundle| newer.get(bundle).copied().unwrap_or(0));
         ages.push(age.min().filter(|age| *age < limits::RELEASES_KEPT || !own.is_empty()));
-        own.into_iter().for_each(|bundle| *newer.entry(bundle).or_default() += 1);
+        // The oldest note often has every bundle, and no other needs its counts.
+        if ages.len() < notes.len() {
+            own.into_iter().for_each(|bundle| *newer.entry(bundle).or_default() += 1);
+        }
     }
     ages
 }
