@@ -28,14 +28,22 @@ pub(crate) async fn trim_after_work() {
 
 /// Fixes two thresholds that glibc otherwise raises, to 32 and 64 MiB, when a large buffer is freed. Each arena would then
 /// keep that much at its end, where a trim does not reach. Call it before starting any thread.
+///
+/// Also allows one arena per core instead of eight, unless `MALLOC_ARENA_MAX` is set. Blocking tasks move between threads,
+/// and memory that one has freed can be reused only within its arena.
 #[cfg(target_env = "gnu")]
 #[allow(unsafe_code, reason = "the C library offers no other way")]
 pub(crate) fn configure() {
     const MIB: libc::c_int = 1024 * 1024;
+    let cores = std::thread::available_parallelism().ok().and_then(|cores| libc::c_int::try_from(cores.get()).ok());
+    let arenas = cores.filter(|_| std::env::var_os("MALLOC_ARENA_MAX").is_none()).map(|cores| cores.max(2));
     // SAFETY: mallopt takes plain numbers, and no other thread is allocating yet.
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, MIB);
         libc::mallopt(libc::M_TRIM_THRESHOLD, 2 * MIB);
+        if let Some(arenas) = arenas {
+            libc::mallopt(libc::M_ARENA_MAX, arenas);
+        }
     }
 }
 
