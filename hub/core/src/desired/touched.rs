@@ -114,7 +114,7 @@ impl CommitInputs {
             };
             if !is_same {
                 let [before, after] = [old, Some(new)].map(|item| {
-                    let mut labels = known.map(|known| known.token_labels.clone()).unwrap_or_default();
+                    let mut labels = known.map(|known| (*known.token_labels).clone()).unwrap_or_default();
                     labels.extend(item.map(|item| item.labels.clone()).unwrap_or_default());
                     ClusterInputs(labels, item.map(|item| item.spec.variables.clone()).unwrap_or_default())
                 });

@@ -79,7 +79,7 @@ impl ClusterIndex {
 type Labels = BTreeMap<String, String>;
 
 fn labels(cluster: &Cluster) -> (u32, Option<&Labels>, &Labels) {
-    (cluster.number, cluster.declared.as_ref(), &cluster.token_labels)
+    (cluster.number, cluster.declared.as_ref(), cluster.token_labels.as_ref())
 }
 
 pub(super) fn set_membership(set: &mut RoaringBitmap, number: u32, is_in: bool) {

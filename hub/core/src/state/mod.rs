@@ -240,7 +240,8 @@ pub struct Cluster {
     pub declared_by: Option<String>,
     /// Whether its declaration was removed from Git. Labels and assignments then stay unchanged.
     pub declaration_removed: bool,
-    pub token_labels: BTreeMap<String, String>,
+    /// Shared, because every new generation copies the record.
+    pub token_labels: Arc<BTreeMap<String, String>>,
     /// SHA-256 of its public key; `None` until it enrolls.
     pub key: Option<Digest>,
     /// The id of its join token.
@@ -305,7 +306,7 @@ impl Cluster {
     /// The labels that selectors match. Labels from Git override those from the join token.
     #[must_use]
     pub fn labels(&self) -> BTreeMap<String, String> {
-        let mut labels = self.token_labels.clone();
+        let mut labels = (*self.token_labels).clone();
         labels.extend(self.declared.clone().unwrap_or_default());
         labels
     }

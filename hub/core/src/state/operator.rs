@@ -101,7 +101,7 @@ impl Fleet {
         }
         // Losing its labels would take the bundles away from a cluster that only returns for a certificate of the new CA.
         if !(known.key.is_some() && self.is_on_old_ca(&known) && state.token.labels.is_empty()) {
-            known.token_labels = state.token.labels.clone();
+            known.token_labels = state.token.labels.clone().into();
         }
         known.key = Some(key);
         // The cluster may still have assignments from before this enrollment.

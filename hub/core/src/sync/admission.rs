@@ -199,7 +199,7 @@ mod tests {
             declared: None,
             declared_by: None,
             declaration_removed: false,
-            token_labels: std::collections::BTreeMap::new(),
+            token_labels: std::collections::BTreeMap::new().into(),
             key: Some(Digest::of(b"key")),
             token: None,
             uid: (session > 0).then(|| "uid".into()),

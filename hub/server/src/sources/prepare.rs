@@ -334,7 +334,7 @@ fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
     let free = (0..=u32::MAX).rev();
     for (number, (name, item)) in free.zip(&catalog.clusters) {
         let known = fleet.clusters.get(name);
-        let mut labels = known.map(|known| known.token_labels.clone()).unwrap_or_default();
+        let mut labels = known.map(|known| (*known.token_labels).clone()).unwrap_or_default();
         labels.extend(item.labels.clone());
         let number = known.map_or(number, |known| known.number);
         let reported = known.map(|known| ClusterFacts::of(name, known)).unwrap_or_default();

@@ -90,7 +90,7 @@ impl LivePlans {
                 name: name.clone(),
                 declared: cluster.declared.is_some(),
                 labels: cluster.labels(),
-                token_labels: cluster.token_labels.clone(),
+                token_labels: (*cluster.token_labels).clone(),
                 facts: cluster.facts().clone(),
                 variables,
                 may_answer: self.spokes.may_answer(name, QueryKind::DryRun),
