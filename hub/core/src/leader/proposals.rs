@@ -201,7 +201,9 @@ impl ProposalQueue {
             let size = encoded_bytes(command);
             // A refusal undoes the whole entry, so a command that may be refused gets an entry of its own.
             let is_request = matches!(command, Command::Operator(_));
-            let alone = is_request || bytes + size > limits::ENTRY_BYTES_MAX || !scratch.try_command(command);
+            let is_costly = matches!(command, Command::Publish(publish) if publish.parts > TRIED_PARTS_MAX);
+            let alone =
+                is_request || is_costly || bytes + size > limits::ENTRY_BYTES_MAX || !scratch.try_command(command);
             if alone && !out.is_empty() {
                 return out;
             }
@@ -451,6 +453,9 @@ fn failure_messages(
     };
     failed.flatten().take(FAILED_NAMED_MAX).filter_map(message).collect()
 }
+
+/// A publish with more parts gets an entry of its own, which costs less than trying it first.
+const TRIED_PARTS_MAX: u32 = 100;
 
 /// An upper bound for the encoded size of one observation.
 const OBSERVATION_BYTES: usize = 64;
