@@ -48,15 +48,23 @@ pub(crate) async fn run(size: FleetSize) -> Result<()> {
 
 /// With several `--hub`, compares the first with each later one.
 async fn commit_to_all(standalone: &StandaloneHub, files: impl Fn(&str) -> Vec<(String, String)>) -> Result<()> {
-    static FIRST_HUB: OnceLock<Duration> = OnceLock::new();
-    let mut cpu = Duration::ZERO;
+    static FIRST_HUB: OnceLock<[Duration; 2]> = OnceLock::new();
+    let (pid, mut cpu) = (standalone.hub.pid()?, [Duration::ZERO; 2]);
     for value in ["third", "fourth"] {
+        let before = procfs::cpu_time(pid)?.own;
         let timing = standalone.commit(&files(value))?;
-        cpu += timing.cpu;
         show_commit(standalone, "commit to every bundle", timing).await?;
+        // The status index can still be working when the log is idle.
+        let total = procfs::cpu_time(pid)?.own.saturating_sub(before);
+        show(&[("  CPU until the hub is idle", format!("{:.1} s", total.as_secs_f64()))]);
+        cpu = [cpu[0] + timing.cpu, cpu[1] + total];
     }
     if let (Err(own), Some(first)) = (FIRST_HUB.set(cpu), FIRST_HUB.get()) {
-        show(&[("  first hub's CPU for both, against this hub's", format!("{:.2}", first.div_duration_f64(own)))]);
+        let [log, hub] = [0, 1].map(|at: usize| first[at].div_duration_f64(own[at]));
+        show(&[(
+            "first hub's CPU against this hub's",
+            format!("{log:.2} until the log is idle, {hub:.2} until the hub is"),
+        )]);
     }
     Ok(())
 }
