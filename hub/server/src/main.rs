@@ -1,6 +1,5 @@
 //! The `drover-hub` binary: reads Git, computes what each cluster should run, and streams it to the spokes.
 
-mod allocator;
 mod heap;
 
 use std::fs::File;
