@@ -196,3 +196,25 @@ pub(crate) fn binds_hooks_and_leaves_booleans_early() -> Result<()> {
     ensure!(lint(&tree).contains("variable site is bound early despite"), "{}", lint(&tree));
     Ok(())
 }
+
+pub(crate) fn samples_file_names_and_lengths() -> Result<()> {
+    let sites = |odd| ["q", "qa", "qb", "qc", "qd", "qqqqqqqqqqqq", odd, "zx", "zy", "zz", "zzz"];
+    let refusal = "/data/a cannot be bound late for cluster c6";
+    let source = Source::chart(SITE, &config_map("web", "{{ eq (len .Values.site) 5 }}"))?;
+    source.refuses(&sites("rrrrr"), refusal)?;
+    source
+        .write("templates/config.yaml", &config_map("web", "{{ .Files.Get (printf `sites/%s.txt` .Values.site) }}"))?;
+    source.write("sites/rome.txt", "special")?;
+    source.refuses(&sites("rome"), refusal)?;
+
+    let inner = config_map("inner", "{{ .Files.Get (printf `rack%s.md` .Values.site) }}");
+    let inner = Source::chart(SITE, &inner)?;
+    inner.write("rackrome.md", "special")?;
+    let spec = SITE.replace("{site: '${site}'}", "{app: {site: '${site}'}}");
+    let outer =
+        Source::new(&spec, &[("Chart.yaml", "apiVersion: v2\nname: outer\nversion: 1.0.0"), ("charts/app.tgz", "")])?;
+    let mut tar = std::process::Command::new("tar");
+    tar.arg("-C").arg(inner.0.path()).arg("-czf").arg(outer.0.path().join("app/charts/app.tgz")).arg("app");
+    ensure!(tar.status()?.success());
+    outer.refuses(&sites("rome"), refusal)
+}

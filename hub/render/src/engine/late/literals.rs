@@ -16,6 +16,8 @@ const COMPARISONS: [&str; 5] = ["lt", "le", "gt", "ge", "semverCompare"];
 /// A longer word is data, and is not searched for parts.
 const SEGMENTS_MAX: usize = 12;
 const PATTERN_BYTES_MAX: usize = 1 << 20;
+/// Greater lengths share a sample.
+const LENGTH_MAX: usize = 128;
 
 #[derive(Default)]
 pub(super) struct Literals {
@@ -27,6 +29,12 @@ pub(super) struct Literals {
     pub(super) bounds: BTreeSet<Vec<i128>>,
     /// The regular expressions of templates and schemas; `None` for an invalid one.
     pub(super) patterns: BTreeMap<String, Option<Regex>>,
+    /// The length from which no `len` tells values apart; 0 if there is none.
+    pub(super) length_cap: usize,
+    /// Whether a template uses `.Files`.
+    reads_files: bool,
+    /// The paths that it could read, in lower case, one in each line.
+    paths: String,
 }
 
 impl Literals {
@@ -35,8 +43,12 @@ impl Literals {
         let vendored = input.additions.vendored_charts.iter().map(|(digest, _)| archive_path(digest));
         let archives = input.archives().into_iter().map(|(.., digest)| archive_path(&digest)).chain(vendored);
         let paths = input.files.iter().map(|file| file.path.clone()).chain(archives);
+        let folder = format!("{}/", input.path);
+        let in_source = input.files.iter().map(|file| file.path.strip_prefix(folder.as_str()).unwrap_or(&file.path));
+        let mut names: Vec<String> = in_source.map(str::to_lowercase).collect();
         for (path, bytes) in helm::unpack_all(paths.filter_map(|path| read(&path).map(|bytes| (path, bytes))).collect())
         {
+            names.extend(path.split_once(".tgz/").map(|(_, inside)| inside.to_lowercase()));
             if !(is_declaration(&path) || path.ends_with(".md") || path.split('/').rev().nth(1) == Some("crds")) {
                 literals.add(std::str::from_utf8(&bytes).unwrap_or_default());
             }
@@ -49,6 +61,12 @@ impl Literals {
         input.patches.iter().for_each(|patch| literals.add_json(&patch.content));
         input.early.0.values().for_each(|value| literals.add(value.text()));
         literals.add(input.settings.namespace.as_deref().unwrap_or("default"));
+        if literals.reads_files {
+            names.retain(|name| !is_declaration(name));
+            let paths = names.join("\n");
+            words(&paths).for_each(|word| literals.add_word(word));
+            literals.paths = paths;
+        }
         literals
     }
 
@@ -64,6 +82,10 @@ impl Literals {
             let start = if is_in_action { Some(0) } else { line.find("{{") };
             let code = start.map_or("", |start| &line[start..]);
             is_in_action = start.is_some() && line.rfind("}}").is_none_or(|end| line[end..].contains("{{"));
+            self.reads_files |= code.contains("Files");
+            if code.contains("len") {
+                self.length_cap = self.length_cap.max(length_cap(code));
+            }
             let is_full = self.fragments.len() + self.patterns.len() >= limits::LATE_LITERALS_MAX;
             if !is_full && STRING_FUNCTIONS.iter().any(|function| code.contains(function)) {
                 self.fragments.extend(quoted(code).take(limits::LATE_LITERALS_MAX));
@@ -98,6 +120,11 @@ impl Literals {
         words(&value.to_lowercase()).all(|word| self.words.contains(word))
     }
 
+    /// Any part counts, because `printf "rack%s.txt"` puts no separator before the value.
+    pub(super) fn is_in_path(&self, value: &str) -> bool {
+        self.reads_files && self.paths.contains(&value.to_lowercase())
+    }
+
     pub(super) fn has_word(&self, word: &str) -> bool {
         match word.contains(char::is_uppercase) {
             true => self.words.contains(&word.to_lowercase()),
@@ -113,6 +140,26 @@ impl Literals {
 /// The parts of a number or a version.
 pub(super) fn numbers(value: &str) -> Option<Vec<i128>> {
     value.trim_start_matches('v').split('.').map(|part| part.parse().ok()).collect()
+}
+
+/// One more than the highest number that a line compares a `len` with. Any other use may test for any length.
+fn length_cap(code: &str) -> usize {
+    let all: Vec<&str> = words(code).collect();
+    let compares = |word: &str| matches!(word, "eq" | "ne") || COMPARISONS.contains(&word);
+    // `eq` takes several numbers.
+    let highest = |rest: &[&str]| rest.iter().map_while(|word| word.parse::<usize>().ok()).max();
+    let cap = |at: usize| {
+        let bound = match (&all[..at], &all[at + 1..]) {
+            ([.., "if" | "not"], [_] | [_, "-"]) => Some(0),
+            // `gt (len .a) 5`
+            ([.., function], [_, rest @ ..]) if compares(function) => highest(rest),
+            // `lt 5 (len .a)` and `gt (.a | len) 5`
+            ([.., function, first], rest) if compares(function) => first.parse().ok().or_else(|| highest(rest)),
+            _ => None,
+        };
+        bound.map_or(LENGTH_MAX, |bound: usize| bound.min(LENGTH_MAX - 1) + 1)
+    };
+    (0..all.len()).filter(|at| all[*at] == "len").map(cap).max().unwrap_or(0)
 }
 
 fn is_joiner(character: char) -> bool {

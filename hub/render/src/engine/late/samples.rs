@@ -36,6 +36,10 @@ enum Trait<'a> {
     Matches(&'a str, bool),
     /// The highest bound of a comparison that is below the value.
     Above(Option<&'a Vec<i128>>),
+    /// Up to [`Literals::length_cap`].
+    Length(usize),
+    /// How often a fragment occurs, up to the same number, as in `len (splitList "." .a)`.
+    Count(&'a str, usize),
     Has(char),
     Starts(Option<char>),
     Ends(Option<char>),
@@ -102,8 +106,10 @@ fn add_extremes<'a, K: Ord>(all: &[Sample<'a>], chosen: &mut Vec<Sample<'a>>, ke
 
 fn traits<'a>(value: &'a str, literals: &'a Literals) -> Vec<Trait<'a>> {
     let classes = || value.chars().map(class);
+    let is_mentioned = value == "0" || literals.mention(value) || literals.is_in_path(value);
     let mut found = vec![
-        if value == "0" || literals.mention(value) { Trait::Is(value) } else { Trait::Unmentioned },
+        if is_mentioned { Trait::Is(value) } else { Trait::Unmentioned },
+        Trait::Length(value.len().min(literals.length_cap)),
         Trait::Starts(if value.starts_with('0') { Some('0') } else { classes().next() }),
         Trait::Ends(classes().next_back()),
     ];
@@ -128,8 +134,10 @@ fn traits<'a>(value: &'a str, literals: &'a Literals) -> Vec<Trait<'a>> {
     }
     found.extend(words.map(|word| Trait::Word(word, value.starts_with(word), value.ends_with(word))));
     let fragments = literals.fragments.iter().map(String::as_str).chain([": ", " #", "{{", "${"]);
-    let fragments = fragments.filter(|part| value.contains(part));
-    found.extend(fragments.map(|part| Trait::Fragment(part, value.starts_with(part), value.ends_with(part))));
+    for part in fragments.filter(|part| value.contains(part)) {
+        found.push(Trait::Fragment(part, value.starts_with(part), value.ends_with(part)));
+        found.push(Trait::Count(part, value.matches(part).take(literals.length_cap).count()));
+    }
     let patterns = literals.patterns.values().flatten();
     found.extend(patterns.map(|pattern| Trait::Matches(pattern.as_str(), pattern.is_match(value))));
     found
@@ -176,6 +184,18 @@ mod tests {
         let mut literals = Literals::default();
         literals.add("{{ if and (gt .Values.n 40.0) (lt .Values.n 42.0) }}");
         assert!(choose(&late, &literals).iter().any(|sample| sample.cluster == "41"));
+    }
+
+    #[test]
+    fn samples_lengths_only_where_a_template_can_test_them() {
+        let odd = "site-1500000";
+        for code in ["eq (len .v) 12", "eq 12 (len .v)", "eq (.v | len) 1 12", "$n := len .v", "eq (len .v) .n"] {
+            assert!(chosen(&format!("{{{{ {code} }}}}"), odd).iter().any(|one| one == odd), "{code}");
+        }
+        for code in ["if gt (len .v) 0", "if lt 0 (len .v)", "if eq (.v | len) 1", "if len .v", ".Values.length"] {
+            assert_eq!(chosen(&format!("{{{{ {code} }}}}"), odd), chosen("", odd), "{code}");
+        }
+        assert!(chosen("{{ eq (len (splitList `-` .v)) 3 }}", "site-15-0").iter().any(|one| one == "site-15-0"));
     }
 
     #[test]
