@@ -218,3 +218,43 @@ pub(crate) fn samples_file_names_and_lengths() -> Result<()> {
     ensure!(tar.status()?.success());
     outer.refuses(&sites("rome"), refusal)
 }
+
+/// A Deployment that reads the Secret `login`, with a checksum over all values.
+fn with_checksum(filter: &str) -> String {
+    "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\nspec:\n  template:\n    metadata:\n      \
+     annotations:\n        checksum/v: {{ toYaml .Values | sha256sum | FILTER }}\n    \
+     spec: {containers: [{name: web, envFrom: [{secretRef: {name: login}}]}]}\n"
+        .replace("FILTER", filter)
+}
+
+pub(crate) fn follows_checksums_over_values() -> Result<()> {
+    for (filter, digits) in [("trunc 63", 63), ("trunc 8 | quote", 8)] {
+        let tree = Source::chart(SITE, &with_checksum(filter))?.load(&["north", "south"])?;
+        for (cluster, end) in [("c0", " site=north"), ("c1", " site=south")] {
+            let checksum = take_annotation(&mut object(&tree, cluster, "Deployment")?, "checksum/v");
+            assert_eq!(checksum.as_str().and_then(|text| text.get(digits..)), Some(end));
+        }
+        ensure!(lint(&tree).contains("shows variable site in plain text"), "{}", lint(&tree));
+    }
+    Ok(())
+}
+
+pub(crate) fn keeps_secrets_out_of_checksums() -> Result<()> {
+    let source = Source::chart(SITE, &with_checksum("quote"))?;
+    let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\ndata:\n  a: {{ b64enc .Values.site }}\n";
+    source.write("templates/secret.yaml", secret)?;
+    let tree = source.load(&["north", "south"])?;
+    let (mut north, mut south) = (object(&tree, "c0", "Deployment")?, object(&tree, "c1", "Deployment")?);
+    ensure!(!north.to_string().contains("north") && !lint(&tree).contains("shows variable"), "{north} {}", lint(&tree));
+    assert_ne!(take_annotation(&mut north, STAMP_ANNOTATION), take_annotation(&mut south, STAMP_ANNOTATION));
+
+    // Without a stamp, only the checksum can restart the pods.
+    for (setting, name) in [("false", "login"), ("true", "unread")] {
+        declare(source.0.path(), &format!("restartOnChange: {setting}, {SITE}"))?;
+        source.write("templates/secret.yaml", &secret.replace("login", name))?;
+        let tree = source.load(&["north", "south"])?;
+        ensure!(object(&tree, "c0", "Deployment")?.to_string().contains(" site=north"), "{name}");
+        ensure!(lint(&tree).contains("shows variable site in plain text"), "{}", lint(&tree));
+    }
+    Ok(())
+}

@@ -1,32 +1,70 @@
 //! Makes checksum annotations follow late values.
 //!
 //! The hashed text is unknown, so a spoke cannot compute Helm's checksum. The annotation gets the checksum over the
-//! placeholders and the values behind them, which together change exactly when the hashed text does.
+//! placeholders and the values behind them, which together change exactly when the hashed text does. A value that only
+//! Secrets have is left out where [`bind::stamp`] restarts the pods anyway.
 
 use std::collections::BTreeSet;
 
 use hub_core::desired::LateValues;
-use hub_core::desired::early_binding::ListedVariables;
 use hub_core::source::yaml::{Data, Node};
-use proto_model::bind;
 use proto_model::generated::GENERATED;
+use proto_model::{Settings, bind};
+use serde_json::Value as Json;
 
 use super::compare::Difference;
+use crate::error::at_file;
 use crate::generated::{CHECKSUM, child_pointer};
 use crate::late_cache::{Field, Shared};
 use crate::manifest::document::Manifest;
+use crate::manifest::hooks;
 
 pub(super) fn among<'a>(differences: impl Iterator<Item = &'a Difference>) -> BTreeSet<Field> {
     differences.filter_map(Difference::checksum).collect()
 }
 
-/// Appends references to the checksums that change with each variable. One over a value that no object has is not a
-/// checksum of bound content, and stays a difference.
-pub(super) fn follow(shared: &mut Shared, late: &LateValues, by_variable: &[BTreeSet<Field>], binds: &ListedVariables) {
+/// Where the applied objects have variables.
+#[derive(Default)]
+struct Places {
+    /// The variables outside the data of Secrets.
+    public: BTreeSet<String>,
+    /// Each Secret with the variables in its data.
+    secrets: Vec<(Json, BTreeSet<String>)>,
+}
+
+impl Places {
+    fn of(objects: &[Manifest], settings: &Settings) -> Self {
+        let mut places = Self::default();
+        for object in objects.iter().filter(|object| !hooks::is_left_out(&object.node)) {
+            let (json, mut hidden) = (object.node.to_json(), BTreeSet::new());
+            for used in bind::uses(&json, &settings.binds).into_iter().flatten() {
+                let is_data = used.pointer.starts_with("/data/") || used.pointer.starts_with("/stringData/");
+                let names = if is_data && json["kind"] == "Secret" { &mut hidden } else { &mut places.public };
+                names.insert(used.name);
+            }
+            if !hidden.is_empty() {
+                places.secrets.push((json, hidden));
+            }
+        }
+        places
+    }
+
+    /// Whether the object's stamp covers a Secret with the variable.
+    fn restarts(&self, object: &Json, name: &str, settings: &Settings) -> bool {
+        self.secrets.iter().filter(|(_, names)| names.contains(name)).any(|(secret, _)| {
+            let mut pair = [secret.clone(), object.clone()];
+            bind::stamp(&mut pair, &[true, false], settings);
+            pair[1] != *object
+        })
+    }
+}
+
+/// Appends references to the checksums that change with each variable, and notes those that reveal a value.
+pub(super) fn follow(shared: &mut Shared, late: &LateValues, by_variable: &[BTreeSet<Field>], settings: &Settings) {
+    let (binds, places) = (&settings.binds, Places::of(&shared.objects, settings));
     let names_in =
         |object: &Manifest| bind::uses(&object.node.to_json(), binds).into_iter().flatten().map(|one| one.name);
     let is_generated = |object: &Manifest| object.node.at(["metadata", "annotations", GENERATED]).is_some();
-    let used: BTreeSet<String> = shared.objects.iter().flat_map(names_in).collect();
     // A checksum over generated values differs in every run, which hides what else it covers.
     let is_config =
         |object: &&Manifest| matches!(object.node.get("kind").and_then(Node::text), Some("ConfigMap" | "Secret"));
@@ -36,21 +74,38 @@ pub(super) fn follow(shared: &mut Shared, late: &LateValues, by_variable: &[BTre
         if !is_generated(object) && by_variable.iter().flatten().all(|(other, _)| *other != index) {
             continue;
         }
-        let mut followed = Vec::new();
+        let (json, mut followed, mut revealed) = (object.node.to_json(), Vec::new(), BTreeSet::new());
+        let mut has_references = false;
         visit(&mut object.node, String::new(), &mut |pointer, text| {
             let is_masked = text == CHECKSUM && pointer.contains("/metadata/annotations/");
             let field = (index, pointer);
-            for (position, name) in late.names.keys().enumerate().filter(|(_, name)| used.contains(*name)) {
+            for (position, name) in late.names.keys().enumerate() {
                 let changes = by_variable.get(position).is_some_and(|fields| fields.contains(&field));
                 if changes || is_masked && beside_generated.contains(name) {
-                    text.push_str(&format!(" {name}=${{{name}}}"));
                     followed.push(field.clone());
+                    if !places.public.contains(name) {
+                        if places.restarts(&json, name, settings) {
+                            continue;
+                        }
+                        revealed.insert(name);
+                    }
+                    text.push_str(&format!(" {name}=${{{name}}}"));
+                    has_references = true;
                 }
             }
         });
         // The object may be excluded from binding.
-        if names_in(object).next().is_some() {
-            shared.checksums.extend(followed);
+        if has_references && names_in(object).next().is_none() {
+            continue;
+        }
+        shared.checksums.extend(followed);
+        for name in revealed {
+            let message = format!(
+                "{}: a checksum annotation shows variable {name} in plain text, which no other field outside a Secret \
+                 does; if the value is confidential, remove `late: true` from it",
+                object.display_name()
+            );
+            shared.notes.push(at_file(&object.file, message).as_note());
         }
     }
 }

@@ -176,6 +176,10 @@ impl Walk<'_> {
                     self.found.push((pointer, change));
                 }
             }
+            // YAML reads a short hash without quotes as a number if it happens to look like one.
+            (Json::String(own), Json::Number(_)) if is_checksum(&pointer, own, first_word(own)) => {
+                self.found.push((pointer, Change::Checksum));
+            }
             _ if discriminant(own) == discriminant(real) => self.found.push((pointer, Change::Value)),
             _ => self.found.push((pointer, Change::Type)),
         }
@@ -190,6 +194,11 @@ fn is_checksum(pointer: &str, own: &str, real: &str) -> bool {
     let is_named =
         key.contains("checksum") || !parent.is_empty() && words.any(|word| word.ends_with("hash") || word == "sha");
     let is_hash = |text: &str| text.len() >= CHECKSUM_DIGITS_MIN && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let own = own.split(' ').next().unwrap_or_default();
+    let own = first_word(own);
     own == CHECKSUM && real == CHECKSUM || is_named && is_hash(own) && is_hash(real)
+}
+
+/// A checksum without the values that follow it.
+fn first_word(text: &str) -> &str {
+    text.split(' ').next().unwrap_or_default()
 }

@@ -111,7 +111,7 @@ impl Job<'_> {
                 Ok(checksums::among(self.differences(&shared, &values, &self.run_placeholders(&values)?)?.iter()))
             })?
         };
-        checksums::follow(&mut shared, self.late, &by_variable, &self.input.settings.binds);
+        checksums::follow(&mut shared, self.late, &by_variable, &self.input.settings);
         samples.iter().zip(found).try_for_each(|(sample, found)| self.judge(&mut shared, sample, found))?;
         self.check(shared, &all)
     }
