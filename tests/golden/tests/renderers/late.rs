@@ -258,3 +258,18 @@ pub(crate) fn keeps_secrets_out_of_checksums() -> Result<()> {
     }
     Ok(())
 }
+
+pub(crate) fn explains_refusals_without_values() -> Result<()> {
+    for (reference, filter, site, cause) in [
+        ("${site}", "print", "north #1", "add `| quote`"),
+        ("${site|int}", "quote", "2000000", "add `| int64`"),
+        ("${site}", "lower", "North", "changes this one"),
+        ("${site}", "quote", "north${site}", "contains a variable reference"),
+        ("${site}", "sha256sum", "north", "hashes"),
+    ] {
+        let template = format!("{}  b: {{{{ .Values.site | {filter} }}}}\n", config_map("web", "a"));
+        let found = lint(&Source::chart(&SITE.replace("${site}", reference), &template)?.load(&[site])?);
+        ensure!(found.contains(cause) && !found.contains(site), "{cause}: {found}");
+    }
+    Ok(())
+}

@@ -69,6 +69,7 @@ fn main() -> ExitCode {
             samples_file_names_and_lengths,
             follows_checksums_over_values,
             keeps_secrets_out_of_checksums,
+            explains_refusals_without_values,
             binds_hooks_and_leaves_booleans_early;
         links: work_in_manifests, work_in_kustomizations, work_in_charts;
         repositories: too_many_bundles_for_a_cluster, helm_charts_equal_kustomize;

@@ -29,7 +29,15 @@ const CHECKSUM_DIGITS_MIN: usize = 7;
 enum Change {
     Presence,
     Type,
+    /// The field depends on a value that it does not contain.
     Value,
+    /// The field has the placeholder unchanged, but not the value.
+    Altered,
+    /// The same for a value with characters that mean something in YAML.
+    Syntax,
+    Exponent,
+    /// The value contains a reference, which early binding resolves in the program's output.
+    Reference,
     Checksum,
 }
 
@@ -51,9 +59,14 @@ impl Difference {
         let cause = match self.change {
             Change::Presence => "the value decides its name or whether it exists;",
             Change::Type => "the value changes its type; quote it in the template, use |int for a number, or",
-            Change::Value | Change::Checksum => {
-                "the rendering branches on the value, or hashes, encodes or truncates it;"
+            Change::Value => "the rendering branches on the value, looks it up, or hashes, encodes or truncates it;",
+            Change::Altered => "the rendering copies some values but changes this one, as trunc, lower and replace do;",
+            Change::Syntax => {
+                "the value is read as YAML syntax, escaped or trimmed; add `| quote` if the template lacks it, or"
             }
+            Change::Exponent => "Helm prints a large number with an exponent; add `| int64` in the template, or",
+            Change::Reference => "the value contains a variable reference; take that out, or",
+            Change::Checksum => "the checksum cannot follow the value, as in an object that is excluded from binding;",
         };
         let Self { object, pointer, .. } = self;
         at_file(&self.file, format!("{object}: {pointer} cannot be bound late for cluster {cluster}: {cause} {advice}"))
@@ -92,7 +105,7 @@ pub(super) fn differences(
     let names = pairs.iter().map(|(own, other)| (name(&other.json), name(&own.json)));
     let renamed: Vec<(&str, &str)> = names.filter(|(real, own)| real != own).collect();
     for (own, other) in &pairs {
-        let mut walk = Walk { renamed: &renamed, is_secret: own.json["kind"] == "Secret", found: Vec::new() };
+        let mut walk = Walk { values, renamed: &renamed, is_secret: own.json["kind"] == "Secret", found: Vec::new() };
         walk.compare(String::new(), &own.json, &other.json);
         walk.found.iter().for_each(|(pointer, change)| add(own, Some(own.index), pointer, *change));
     }
@@ -145,6 +158,7 @@ fn key(input: &RenderInput, object: &Json) -> String {
 }
 
 struct Walk<'a> {
+    values: &'a Variables,
     /// Names with a hash: the real one and the shared one.
     renamed: &'a [(&'a str, &'a str)],
     is_secret: bool,
@@ -152,6 +166,33 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
+    /// The likely reason why two texts differ. It only chooses the message.
+    fn cause(&self, own: &str, real: &str, is_base64: bool) -> Change {
+        let plain = |text: &str| match decode(text).filter(|_| is_base64) {
+            Some(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+            None => text.to_owned(),
+        };
+        let (own, real) = (plain(own), plain(real));
+        let is_lost = |part: &str| own.matches(part).count() > real.matches(part).count();
+        for value in self.values.0.values().map(Value::text).filter(|value| !value.is_empty() && own.contains(*value)) {
+            if self.values.0.keys().any(|name| value.contains(&format!("${{{name}}}"))) {
+                return Change::Reference;
+            }
+            if is_lost(value) {
+                let has_syntax = value.contains(" #")
+                    || value.contains(['\n', '\\', '"', '\''])
+                    || value.starts_with(['&', '!', '|', '>'])
+                    || value.trim() != value;
+                return match value.parse::<i64>() {
+                    Ok(_) if real.contains("e+") => Change::Exponent,
+                    _ if has_syntax && !is_base64 => Change::Syntax,
+                    _ => Change::Altered,
+                };
+            }
+        }
+        Change::Value
+    }
+
     fn compare(&mut self, pointer: String, own: &Json, real: &Json) {
         match (own, real) {
             _ if own == real => {}
@@ -172,7 +213,11 @@ impl Walk<'_> {
                 let is_base64 = self.is_secret && pointer.starts_with("/data/");
                 let is_same = is_base64 && decode(own).is_some_and(|bytes| Some(bytes) == decode(real));
                 if !is_same && !self.renamed.contains(&(real.as_str(), own.as_str())) {
-                    let change = if is_checksum(&pointer, own, real) { Change::Checksum } else { Change::Value };
+                    let change = if is_checksum(&pointer, own, real) {
+                        Change::Checksum
+                    } else {
+                        self.cause(own, real, is_base64)
+                    };
                     self.found.push((pointer, change));
                 }
             }
