@@ -273,3 +273,9 @@ pub(crate) fn explains_refusals_without_values() -> Result<()> {
     }
     Ok(())
 }
+
+pub(crate) fn binds_the_output_of_early_values_again() -> Result<()> {
+    let source = Source::chart(&SITE.replace("late: true", ""), &config_map("web", "{{ .Values.site }}"))?;
+    assert_eq!(object(&source.load(&["m${site}"])?, "c0", "ConfigMap")?["data"]["a"], "mm${site}");
+    Ok(())
+}
