@@ -186,6 +186,7 @@ impl Walk<'_> {
                 return match value.parse::<i64>() {
                     Ok(_) if real.contains("e+") => Change::Exponent,
                     _ if has_syntax && !is_base64 => Change::Syntax,
+                    _ if value.contains("${") => Change::Reference,
                     _ => Change::Altered,
                 };
             }
