@@ -21,6 +21,7 @@ macro_rules! upgrades {
             $from,
             a_fleet_is_upgraded_in_the_middle_of_a_rollout,
             replicas_of_two_releases_form_a_quorum_with_either_as_leader,
+            old_spoke_learns_of_added_replicas,
             old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves
         );
     };
@@ -94,6 +95,15 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout(from: Baseline) -> Result<()> 
     upgrade.hub.check_consistency(&reasons, &CLUSTERS, &["migrate"])?;
     upgrade.restore_old_backup()?;
     upgrade.ensure_audit_contains(&audit)
+}
+
+fn old_spoke_learns_of_added_replicas(from: Baseline) -> Result<()> {
+    let (old, new) = (baseline::programs(from)?, fleet::programs_dir()?);
+    let mut hub = Replicas::start(1, &[("drover.yaml", tests_wire::hub::DECLARATIONS)])?;
+    hub.fleet.use_programs(&old);
+    hub.fleet.join_all(&["a"])?;
+    hub.fleet.use_programs(&new);
+    hub.grow_and_fail_over("a")
 }
 
 /// Replica 1 is upgraded and replica 2 is not. With replica 3 down, each needs the other's vote and log.

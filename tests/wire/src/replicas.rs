@@ -107,6 +107,26 @@ impl Replicas {
         self.start_replica(number)
     }
 
+    /// Adds two replicas to a single one and kills that. Waits until the spoke, which must be connected, has failed over.
+    pub fn grow_and_fail_over(&mut self, cluster: &str) -> Result<()> {
+        self.join(2)?;
+        self.join(3)?;
+        let members = self.wait_for("all replicas vote", |replicas| {
+            replicas.len() == 3 && replicas.iter().all(|replica| replica["role"] != "learner")
+        })?;
+        self.update_context_addresses()?;
+        self.wait_converged()?;
+        wait_for("the spoke has stored all addresses", || {
+            let stored = std::fs::read_to_string(self.fleet.spoke_dir(cluster).join("enrolment.json"))?;
+            Ok(members.iter().all(|replica| stored.contains(&replica["address"].to_string())))
+        })?;
+        ensure!(self.logs().matches("spoke connected").count() == 1, "the spoke reconnected:\n{}", self.logs());
+        self.kill(1);
+        wait_for("the spoke fails over", || {
+            Ok([2, 3].iter().any(|number| self.log(*number).contains("spoke connected")))
+        })
+    }
+
     /// Initializes the data directory of a new replica from a replica token.
     pub fn join_with(&mut self, number: usize, token: &str) -> Result<()> {
         let dir = self.dir(number);

@@ -151,6 +151,7 @@ pub struct Session {
     sent_suspensions: Option<Suspensions>,
     /// Suspensions to send before anything but the Welcome.
     unsent_suspensions: Option<Suspensions>,
+    must_repeat_welcome: bool,
 }
 
 impl Session {
@@ -192,6 +193,7 @@ impl Session {
             supports_suspensions: hello.suspend_version > 0,
             sent_suspensions: (!hello.suspended).then(Suspensions::new),
             unsent_suspensions: None,
+            must_repeat_welcome: false,
         };
         session.advance();
         Ok(session)
@@ -237,6 +239,11 @@ impl Session {
             self.sent_suspensions = Some(all.clone());
             self.unsent_suspensions = Some(all.clone());
         }
+    }
+
+    /// Queues a Welcome that requests nothing. Spokes of every release take the replicas' addresses from it.
+    pub fn repeat_welcome(&mut self) {
+        self.must_repeat_welcome = true;
     }
 
     pub fn receive(&mut self, message: ToHub) -> Option<SessionEvent> {
@@ -297,6 +304,10 @@ impl Session {
             }
             if let Some(item) = self.items.pop_front() {
                 return Some(item);
+            }
+            // A Welcome cancels the requests of the previous one, so it waits for their answers.
+            if self.held.is_some() && std::mem::take(&mut self.must_repeat_welcome) {
+                return Some(Item::Welcome { want_holding: false, want_reports: false, want_recount: false });
             }
             let in_flight = self.in_flight.as_mut()?;
             let received = self.received.as_ref()?;

@@ -4,6 +4,7 @@
 //! decisions. A stream buffers at most 4 KiB of messages. Changes are not queued: when the transport is ready again, the next
 //! message is computed from the latest state.
 
+mod addresses;
 mod admission;
 mod admissions;
 mod caller;
@@ -123,6 +124,7 @@ impl SpokeServer {
         tokio::select! {
             () = self.wake_changed() => {}
             () = admissions::follow(&self) => {}
+            () = addresses::announce_changes(&self) => {}
         }
     }
 

@@ -4,6 +4,7 @@
 //! connected exactly while it has a stream. The status store never calls the registry.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use hub_core::state::SessionId;
@@ -23,6 +24,8 @@ pub(crate) struct StreamHandle {
     session: SessionId,
     /// Makes the stream reread Fleet and its query queue.
     pub(crate) changed: Notify,
+    /// The replicas' addresses may differ from those that the spoke has.
+    pub(super) must_check_addresses: AtomicBool,
     /// Ends the stream, because a newer one replaced it or `destination` is set.
     pub(super) displaced: Notify,
     /// The addresses of the replica that the spoke should move to.
@@ -65,6 +68,7 @@ impl SpokeRegistry {
         let stream = Arc::new(StreamHandle {
             session,
             changed: Notify::new(),
+            must_check_addresses: AtomicBool::new(false),
             displaced: Notify::new(),
             destination: OnceLock::new(),
             capabilities: hello.queries.clone(),

@@ -1,6 +1,7 @@
 //! Drives one spoke's sync stream, from Hello to disconnect.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
 
 use hub_core::leader::proposals::changes_fleet;
@@ -11,7 +12,7 @@ use hub_core::sync::field_requests::FieldRequests;
 use hub_core::sync::session::{Item, Session, SessionEvent, Target, remaining_suspensions};
 use proto_model::delta::{Hello, Refusal, ToHub, ToSpoke};
 use proto_model::resume::PartialPart;
-use proto_model::{Fence, Report};
+use proto_model::{Digest, Fence, Report};
 use proto_wire::partial::skip_received;
 use proto_wire::sync::{HubMessage, SpokeMessage};
 use proto_wire::{Encoded, Messages, WireError, to_hub, to_spoke};
@@ -20,12 +21,12 @@ use tokio::time::timeout;
 use tonic::{Status, Streaming};
 use tracing::{debug, error, info, warn};
 
-use super::SpokeServer;
 use super::admission::admitted;
 use super::outgoing::{Batch, Sender as Out};
 use super::profile::ProfileWriter;
 use super::registry::StreamHandle;
 use super::resync::Resync;
+use super::{SpokeServer, addresses};
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
 use crate::limits;
@@ -175,6 +176,8 @@ struct SpokeStream<'a> {
     session: Session,
     fence: Fence,
     sending: Option<Sending>,
+    /// Identifies the addresses in the last Welcome.
+    sent_addresses: Digest,
     /// The start of a part that the spoke received on an earlier stream.
     partial: Option<Box<PartialPart>>,
     /// A renewed certificate to send next, in PEM.
@@ -269,6 +272,7 @@ impl<'a> SpokeStream<'a> {
             session,
             fence,
             sending: None,
+            sent_addresses: Digest::default(),
             partial: hello.interrupted.partial.clone(),
             certificate: None,
             is_leaving: known.leaving.is_some(),
@@ -356,6 +360,7 @@ impl<'a> SpokeStream<'a> {
                 let mac = &self.server.identity.mac;
                 let session_token = mac.session(self.cluster, self.id.incarnation, self.id.number);
                 let addresses = self.server.replicas.addresses();
+                self.sent_addresses = addresses::digest(&addresses);
                 let welcome = ToSpoke::Welcome { session_token, want_holding, want_reports, want_recount, addresses };
                 sending(&encoded(&welcome)?, false)
             }
@@ -518,6 +523,11 @@ impl<'a> SpokeStream<'a> {
             return Err(End::Refused(Refusal::Displaced));
         }
         self.is_leaving = known.leaving.is_some();
+        if self.stream.must_check_addresses.swap(false, Ordering::Acquire)
+            && addresses::digest(&self.server.replicas.addresses()) != self.sent_addresses
+        {
+            self.session.repeat_welcome();
+        }
         state.fleet().suspensions_to_send(self.cluster).iter().for_each(|all| self.session.suspend(all));
         if self.fields.update(state.fleet(), known.number, self.apply_rules) {
             self.server.status.retain_fields(self.cluster, |bundle| self.fields.is_requested(bundle));
@@ -592,7 +602,7 @@ fn unencodable(error: WireError) -> End {
     End::Refused(Refusal::Retry)
 }
 
-fn require_part(part: Option<EncodedPart>, digest: &proto_model::Digest) -> Result<EncodedPart, End> {
+fn require_part(part: Option<EncodedPart>, digest: &Digest) -> Result<EncodedPart, End> {
     part.ok_or_else(|| {
         error!(%digest, "an assigned or requested body is not in the store");
         End::Refused(Refusal::Retry)

@@ -56,6 +56,7 @@ pub(crate) struct Reconnector {
     /// The last attempt with the renewed certificate failed, so the next one uses the previous certificate.
     renewed_cert_failed: bool,
     has_warned_of_ca: bool,
+    has_warned_of_outage: bool,
     /// The TLS configuration and the chain that it presents. Cached because it holds the TLS session tickets.
     tls: Option<(String, Tls)>,
     channel: watch::Sender<Option<Channel>>,
@@ -86,6 +87,7 @@ impl Reconnector {
             must_join: false,
             renewed_cert_failed: false,
             has_warned_of_ca: false,
+            has_warned_of_outage: false,
             tls: None,
             channel: watch::Sender::default(),
             profile: watch::Sender::default(),
@@ -245,6 +247,7 @@ impl Reconnector {
         // Each attempt costs a busy hub a TLS handshake, so the delay keeps growing until a stream is accepted.
         if !matches!(end, StreamEnd::Busy) {
             self.backoff.reset();
+            self.has_warned_of_outage = false;
         }
         if let Some(enrollment) = self.identity.enrollment() {
             self.addresses.update(&enrollment.addresses);
@@ -286,7 +289,7 @@ impl Reconnector {
 
     fn after_failure(&mut self, error: &ConnectError, address: &str) -> Duration {
         // Warn about the first failure only, unless an operator has to act.
-        if self.backoff.is_first() || error.is_permanent {
+        if !std::mem::replace(&mut self.has_warned_of_outage, true) || error.is_permanent {
             warn!(address, "cannot connect to the hub: {}", error.reason);
         } else {
             debug!(address, "cannot connect to the hub: {}", error.reason);

@@ -179,9 +179,10 @@ impl SyncStream<'_> {
         let refusal = match &message {
             ToSpoke::Certificate(pem) => return self.store_certificate(pem).map(Some),
             ToSpoke::Welcome { addresses, .. } => {
-                *is_established = true;
                 self.identity.update_addresses(addresses).map_err(|error| ConnectError::new(error.to_string()))?;
-                info!(address = self.address, "connected to the hub");
+                if !std::mem::replace(is_established, true) {
+                    info!(address = self.address, "connected to the hub");
+                }
                 // The hub has accepted this connection's certificate. If that is the renewed one, drop the previous
                 // one.
                 if self.uses_renewed_certificate() {

@@ -43,6 +43,17 @@ fn spokes_return_to_a_restarted_replica() -> Result<()> {
     hub.check_consistency(&[], &[], &[])
 }
 
+#[test]
+fn connected_spoke_learns_of_added_replicas() -> Result<()> {
+    let mut hub = Replicas::start(1, &[("drover.yaml", tests_wire::hub::DECLARATIONS)])?;
+    hub.fleet.join_all(&["a"])?;
+    hub.grow_and_fail_over("a")?;
+    // It tries the dead replica first.
+    let log = hub.fleet.spoke_log("a");
+    ensure!(log.lines().any(|line| line.contains("WARN") && line.contains("cannot connect to the hub")), "{log}");
+    Ok(())
+}
+
 /// Passes each connection to a random one of the first `enabled` backends.
 async fn balance(listener: TcpListener, backends: [String; 3], enabled: Arc<AtomicUsize>) {
     let mut seed = 1_usize;

@@ -88,6 +88,18 @@ fn current_spoke_gets_only_a_welcome() {
 }
 
 #[test]
+fn repeated_welcome_waits_for_the_requested_list() {
+    let before = target(1, &[("main/web", "v1")]);
+    let mut session = open(Some(&before), target(2, &[("main/web", "v2")]));
+    session.repeat_welcome();
+    assert_eq!(drain(&mut session), [list_wanted()]);
+    session.receive(holding(&before));
+    let mut items = drain(&mut session);
+    items.retain(|item| matches!(item, Item::Welcome { .. }));
+    assert_eq!(items, [Item::Welcome { want_holding: false, want_reports: false, want_recount: false }]);
+}
+
+#[test]
 fn empty_spoke_gets_the_delta_and_every_body() {
     let mut session = open(None, target(1, &[("main/web", "v1")]));
     let items = drain(&mut session);
