@@ -130,7 +130,7 @@ fn bundle_plans<'a, 'b>(
         }
         plan.blocked = index.blocked(&plan.members, &mut cache);
         plan.held = guard::guarded(bundle, hub, &plan.removals, fleet.at_unix_millis).into_iter().collect();
-        plan.held |= guard::possible_transfers(fleet, facts, (name, bundle), &plan.removals);
+        plan.hold_possible_transfers(fleet, facts);
         // Two removals always need approval: a bundle that left Git together with the cluster's declaration, as in an
         // emptied repository, and a bundle that a cluster reported after a recovery but has no goal for, which the hub
         // may have forgotten.

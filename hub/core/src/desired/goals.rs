@@ -205,7 +205,7 @@ pub fn goals_after<B>(
                 let mut bundle = builder(rendered.complete).goals(hub_guard, withheld)?;
                 if !rendered.templates.is_empty() {
                     let templates = builder(rendered.templates).goals(hub_guard, Withheld::default())?;
-                    bundle.add_pending(templates.pairs, rendered.unrendered);
+                    bundle.add_pending(templates, rendered.unrendered);
                 }
                 Ok(Some(bundle))
             });
@@ -262,17 +262,18 @@ impl Renderings {
 
 impl BundleGoals {
     /// `templates` are the goals that the clusters would have if templates could be assigned.
-    fn add_pending(&mut self, templates: Vec<(PairContent, RoaringBitmap)>, unrendered: Vec<Unrendered>) {
+    fn add_pending(&mut self, templates: Self, unrendered: Vec<Unrendered>) {
         let waiting: RoaringBitmap =
             unrendered.iter().flat_map(|part| &part.clusters).map(|(number, _)| *number).collect();
         self.per_cluster.unrendered = unrendered;
-        for (mut content, clusters) in templates {
+        for (mut content, clusters) in templates.pairs {
             let (own, mut variant) = (&clusters & &waiting, withheld::variant());
             if content.variant != withheld::digest() {
                 variant = pending::variant();
+                let rendered = templates.checked.get(&content.variant).map_or(content.variant, |one| one.rendered);
                 content = PairContent {
                     variant: pending::digest(),
-                    variables: pending::table(content.variant, &content.variables),
+                    variables: pending::table(content.variant, rendered, &content.variables),
                 };
                 let promise = Pair { variant: content.variant, variables: content.variables.digest() };
                 self.per_cluster.promises.push((promise, clusters));

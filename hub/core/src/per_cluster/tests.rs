@@ -10,8 +10,8 @@ use super::PerClusterPlan;
 use crate::desired::publish::{BundleUpdate, DesiredBundle, Head};
 use crate::desired::tests::{bundle, catalog, snapshot};
 use crate::desired::*;
-use crate::state::Fleet;
 use crate::state::command::{Command, Pair};
+use crate::state::{Fleet, pending};
 
 const POLICY: &str = "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\n\
                       spec: {waves: [{selector: {matchLabels: {name: c}}}, {}]}\n";
@@ -51,6 +51,9 @@ fn publish(fleet: &mut Fleet, template: &str, rendered: &[&str]) -> String {
     let inputs = Inputs { renderings: &renderings, ..inputs };
     let mut plan = PerClusterPlan::new(fleet, inputs);
     let mut goals = goals_after(inputs, &Default::default(), None, |name, goal| {
+        for (content, _) in goal.pairs.iter().filter(|(content, _)| content.variant == pending::digest()) {
+            assert_eq!(pending::template(&content.variables), Some(Digest::of(template.as_bytes())));
+        }
         let pair = |content: PairContent| Pair { variant: content.variant, variables: content.variables.digest() };
         let pairs = goal.pairs.into_iter().map(|(content, clusters)| (pair(content), clusters)).collect();
         let desired = DesiredBundle { goal: pairs, policy: Some(goal.policy), ..Default::default() };

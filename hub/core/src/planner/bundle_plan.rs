@@ -10,7 +10,7 @@ use super::fallback::Fallback;
 use super::index::BundleIndex;
 use super::rollout::PullLimits;
 use crate::feature::Feature;
-use crate::planner::guard::Removals;
+use crate::planner::guard::{self, Facts, Removals};
 use crate::source::catalog::Guard;
 use crate::state::command::{Bits, BundleMoves};
 use crate::state::rollout::{State, Step, WaveGroup};
@@ -48,7 +48,7 @@ pub(super) struct BundlePlan<'a> {
     pub(super) pending: RoaringBitmap,
     /// Clusters that the guard holds.
     pub(super) held: RoaringBitmap,
-    /// Clusters that wait for another bundle to take objects over, or to be ready at their site, or for a freeze.
+    /// Clusters that wait for another bundle to take objects over, be rendered or be ready at their site, or for a freeze.
     pub(super) awaiting_transfer: RoaringBitmap,
     /// Clusters that the rollout allows to move now; `None` means all.
     pub(super) start: Option<RoaringBitmap>,
@@ -81,6 +81,17 @@ impl<'a> BundlePlan<'a> {
             steps: Vec::new(),
             fallback: Fallback::default(),
             cancelled: empty(),
+        }
+    }
+
+    pub(super) fn hold_possible_transfers(&mut self, fleet: &Fleet, facts: &impl Facts) {
+        let own = (self.name, self.bundle);
+        for cluster in guard::possible_transfers(fleet, facts, own, &self.removals) {
+            let removals = self.removals.get(&cluster);
+            match removals.and_then(|removals| guard::awaited_rendering(fleet, facts, own, cluster, removals)) {
+                Some(_) => self.awaiting_transfer.insert(cluster),
+                None => self.held.insert(cluster),
+            };
         }
     }
 

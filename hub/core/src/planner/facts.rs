@@ -88,6 +88,10 @@ impl Facts for InMemoryFacts {
         self.variants.get(variant)?.object_set
     }
 
+    fn pending_template(&self, table: &Digest) -> Option<Digest> {
+        crate::state::pending::template(self.variables.get(table)?)
+    }
+
     fn has_all_variables(&self, pair: &Pair) -> bool {
         let (variant, variables) = (self.variants.get(&pair.variant), self.variables.get(&pair.variables));
         variant.zip(variables).is_some_and(|(known, variables)| known.meta.has_all_variables(variables))

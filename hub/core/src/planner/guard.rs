@@ -16,7 +16,7 @@ use proto_model::ansible::Backend;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Permit, Report};
 
-pub(crate) use possible_transfer::{PossibleTransfer, find_possible_transfer, possible_transfers};
+pub(crate) use possible_transfer::{PossibleTransfer, awaited_rendering, find_possible_transfer, possible_transfers};
 pub(crate) use queued_transfers::QueuedTransfers;
 pub use removal_cache::RemovalCache;
 pub use removals::Removals;
@@ -50,6 +50,11 @@ pub trait Facts {
 
     /// A shortcut for comparing [`Self::identities`]; `None` if they depend on variables or a body is missing.
     fn object_set(&self, _variant: &Digest) -> Option<ObjectSet> {
+        None
+    }
+
+    /// The template that the variable table of a pending goal names; `None` while the table is missing.
+    fn pending_template(&self, _table: &Digest) -> Option<Digest> {
         None
     }
 

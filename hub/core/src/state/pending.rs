@@ -1,6 +1,6 @@
 //! The goal of a cluster whose generated values are not rendered yet. From level 9.
 //!
-//! A *pending* goal is a [withheld](super::withheld) goal that promises certain content: its only variable is the digest of
+//! A *pending* goal is a [withheld](super::withheld) goal that promises certain content: its variables identify
 //! the chart's template and the cluster's variables. A `Fill` command replaces it in place, so the rollout, its approvals
 //! and its revision stay the same. A different promise is a change like any other.
 //!
@@ -16,6 +16,8 @@ use super::command::Pair;
 use super::rollout::{Attribution, State};
 use super::{Bundle, Fleet, stored_text, withheld};
 
+const RENDERED: &str = "rendered";
+
 #[must_use]
 pub fn variant() -> Variant {
     let mut variant = withheld::variant();
@@ -30,11 +32,18 @@ pub fn digest() -> Digest {
     *DIGEST
 }
 
-/// The promise of a template with these variables.
+/// The promise of a template with these variables. `rendered` is the template as it is stored, without health checks.
 #[must_use]
-pub fn table(template: Digest, variables: &Variables) -> Variables {
+pub fn table(template: Digest, rendered: Digest, variables: &Variables) -> Variables {
     let promise = Digest::of_parts([&template.0[..], &variables.digest().0]);
-    Variables::from_iter([("template".to_owned(), Value::Text(promise.to_string()))])
+    let entries = [("template", promise), (RENDERED, rendered)];
+    Variables::from_iter(entries.map(|(name, digest)| (name.to_owned(), Value::Text(digest.to_string()))))
+}
+
+/// The stored template that a [`table`] names.
+#[must_use]
+pub fn template(table: &Variables) -> Option<Digest> {
+    table.0.get(RENDERED)?.text().parse().ok()
 }
 
 impl Pair {

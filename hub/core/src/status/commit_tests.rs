@@ -51,9 +51,21 @@ struct Replica {
 }
 
 impl Facts for Replica {
-    fn identities(&self, _: &Pair) -> Option<Arc<Identities>> {
+    fn identities(&self, of: &Pair) -> Option<Arc<Identities>> {
+        let has_extra = ["extra", "extra-template"].iter().any(|content| pair(content).variant == of.variant);
         let kind = GroupKind::of("v1", "ConfigMap");
-        Some(Arc::new([Identity { kind, namespace: "shop".into(), name: "web".into() }].into_iter().collect()))
+        let identity = |name: &str| Identity { kind: kind.clone(), namespace: "shop".into(), name: name.into() };
+        Some(Arc::new(std::iter::once("web").chain(has_extra.then_some("extra")).map(identity).collect()))
+    }
+
+    fn object_set(&self, variant: &Digest) -> Option<crate::planner::guard::ObjectSet> {
+        let fixed = ["template", "extra-template"].map(pair).into_iter().find(|one| one.variant == *variant)?;
+        self.identities(&fixed).as_deref().map(crate::planner::guard::ObjectSet::of)
+    }
+
+    /// The template of `pending/x` is `x`.
+    fn pending_template(&self, table: &Digest) -> Option<Digest> {
+        Some(*table)
     }
 
     fn last_report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {

@@ -93,7 +93,7 @@ pub enum HoldKind {
     Promotion,
     /// The cluster is pulling the release's images, or cannot.
     Images,
-    /// The cluster's generated values are not rendered yet.
+    /// The cluster's generated values are not rendered yet, for this bundle or one that may take over its objects.
     Rendering,
 }
 
@@ -408,6 +408,12 @@ fn of_outgoing_transfer(
         return Some(hold);
     }
     let removals = guard::removals_for(fleet, (target.name, bundle), number, replica)?;
+    if let Some(other) = guard::awaited_rendering(fleet, replica, (target.name, bundle), number, &removals) {
+        let message = format!(
+            "waiting for the generated values of bundle {other}, which may take over objects that this change removes"
+        );
+        return Some(Hold { bundle: Some(other.to_owned()), ..hold(HoldKind::Rendering, None, message) });
+    }
     let new_owner = removals.pending_owners.first()?;
     let objects = removals.transferred.get(new_owner).map_or(0, Vec::len);
     let more = match removals.pending_owners.len() - 1 {

@@ -24,6 +24,10 @@ impl Facts for StatusStore {
         self.bodies.object_set(variant)
     }
 
+    fn pending_template(&self, table: &Digest) -> Option<Digest> {
+        self.bodies.pending_template(table)
+    }
+
     fn has_all_variables(&self, pair: &Pair) -> bool {
         self.bodies.has_all_variables(pair)
     }

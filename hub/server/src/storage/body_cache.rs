@@ -273,6 +273,10 @@ impl Facts for BodyCache {
         self.summary(variant)?.object_set
     }
 
+    fn pending_template(&self, table: &Digest) -> Option<Digest> {
+        hub_core::state::pending::template(&*self.variables(table)?)
+    }
+
     fn has_all_variables(&self, pair: &Pair) -> bool {
         let (meta, variables) = (self.meta(&pair.variant), self.variables(&pair.variables));
         meta.zip(variables).is_some_and(|(meta, variables)| meta.has_all_variables(&variables))

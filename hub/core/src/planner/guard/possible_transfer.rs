@@ -12,7 +12,7 @@ use std::sync::Arc;
 use proto_model::Identity;
 use roaring::RoaringBitmap;
 
-use super::{Facts, Removals, identities, is_approved};
+use super::{Facts, Identities, Removals, identities, is_approved};
 use crate::state::command::{Pair, UnrenderedGap};
 use crate::state::{Bundle, Fleet};
 
@@ -23,7 +23,7 @@ pub(crate) enum PossibleTransfer<'a> {
     Unrendered(&'a UnrenderedGap),
     /// The goal of this other bundle is withheld in the cluster, and may declare the object.
     Withheld(&'a str),
-    /// The same for a pending goal.
+    /// The same for a pending goal. It needs no operator, so the planner waits instead of recording a guard hold.
     Pending(&'a str),
     /// The bundle's own queued goal declares the object, for example because a transfer was reverted.
     WantedAgain(&'a Identity),
@@ -49,6 +49,20 @@ pub(crate) fn possible_transfers(
     found.map(|(cluster, _)| *cluster).collect()
 }
 
+/// The other bundle whose generated values must be rendered before the cluster can move.
+pub(crate) fn awaited_rendering<'a>(
+    fleet: &'a Fleet,
+    facts: &impl Facts,
+    (name, bundle): (&str, &Bundle),
+    cluster: u32,
+    removals: &'a Removals,
+) -> Option<&'a str> {
+    match find_possible_transfer(fleet, facts, (name, bundle), cluster, removals)? {
+        PossibleTransfer::Pending(other) if !is_approved(bundle, cluster) => Some(other),
+        _ => None,
+    }
+}
+
 pub(crate) fn find_possible_transfer<'a>(
     fleet: &'a Fleet,
     facts: &impl Facts,
@@ -69,9 +83,10 @@ pub(crate) fn find_possible_transfer<'a>(
     if let Some(gap) = gap_of(fleet, name).filter(|gap| gap.clusters.contains(cluster) && !dropped.is_empty()) {
         return Some(PossibleTransfer::Unrendered(gap));
     }
-    if let Some(other) = withheld_sibling(fleet, name, cluster).filter(|_| !dropped.is_empty()) {
-        let is_pending = fleet.is_pending(fleet.bundles.get(other)?.latest_goal().get(&cluster));
-        return Some(if is_pending { PossibleTransfer::Pending(other) } else { PossibleTransfer::Withheld(other) });
+    if !dropped.is_empty()
+        && let Some(transfer) = withheld_sibling(fleet, facts, name, cluster, &dropped)
+    {
+        return Some(transfer);
     }
     for (other, stage) in fleet.bundles.iter().filter(|(other, one)| one.stage.is_some() && *other != name) {
         let latest = stage.latest_goal().get(&cluster);
@@ -101,9 +116,30 @@ fn gap_of<'a>(fleet: &'a Fleet, bundle: &str) -> Option<&'a UnrenderedGap> {
 }
 
 /// A cluster that has not joined has supplied nothing yet, and has no objects to lose.
-fn withheld_sibling<'a>(fleet: &'a Fleet, name: &str, cluster: u32) -> Option<&'a str> {
+fn withheld_sibling<'a>(
+    fleet: &'a Fleet,
+    facts: &impl Facts,
+    name: &str,
+    cluster: u32,
+    dropped: &[&Identity],
+) -> Option<PossibleTransfer<'a>> {
     fleet.by_number(cluster)?.1.key.as_ref()?;
     let is_sibling = |other: &str| other != name && other.split('/').next() == name.split('/').next();
-    let mut siblings = fleet.bundles.iter().filter(|(other, _)| is_sibling(other));
-    siblings.find(|(_, bundle)| fleet.is_withheld(bundle.latest_goal().get(&cluster))).map(|(other, _)| other.as_str())
+    fleet.bundles.iter().filter(|(other, _)| is_sibling(other)).find_map(|(other, bundle)| {
+        let goal = fleet.pair_of(bundle.latest_goal().get(&cluster).copied()).filter(Pair::is_withheld)?;
+        if !goal.is_pending() {
+            return Some(PossibleTransfer::Withheld(other.as_str()));
+        }
+        let promised = promised_objects(facts, goal);
+        let may_declare = promised.is_none_or(|all| dropped.iter().any(|one| all.objects.contains_key(*one)));
+        may_declare.then_some(PossibleTransfer::Pending(other.as_str()))
+    })
+}
+
+/// A pending goal will have the objects of its template, because names are never generated. `None` if a body is missing
+/// or a name depends on the cluster's variables.
+fn promised_objects(facts: &impl Facts, pending: Pair) -> Option<Arc<Identities>> {
+    let variant = facts.pending_template(&pending.variables)?;
+    facts.object_set(&variant)?;
+    facts.identities(&Pair { variant, ..pending })
 }

@@ -92,3 +92,41 @@ fn rejected_content_stops_the_rollout_once_it_is_rendered() {
     start(&mut hub, 3, "a3", "pending/3").settle();
     assert_runs(fill(&mut hub, 1, "b2"), ["a3", "one", "one"]);
 }
+
+/// One commit removes the object `extra` from `WEB`, and adds these bundles.
+fn delete_beside(others: &[(&'static str, &'static str)]) -> Hub {
+    let mut hub = Hub::new();
+    hub.commit(2, "extra").settle();
+    hub.bundles.extend(others.iter().copied());
+    hub.commit(3, "three");
+    hub
+}
+
+#[test]
+fn deletion_does_not_wait_for_a_template_without_the_object() {
+    assert_runs(delete_beside(&[("main/x", "pending/template")]).settle(), ["three"; 3]);
+}
+
+#[test]
+fn deletion_waits_without_the_guard_for_a_template_that_may_have_the_object() {
+    let cases = [("pending/extra-template", "extra", 0), ("pending/variable-names", "other", 1)];
+    for (promise, content, deletions) in cases {
+        let mut hub = delete_beside(&[("main/x", "pending/template"), ("main/y", promise)]);
+        assert_runs(hub.advance(60), ["extra"; 3]);
+        assert!(hub.fleet.bundles[WEB].held.is_empty());
+        assert_eq!(rollout(&hub).state, RolloutState::Running);
+        let message = hub.status(3).message;
+        assert!(message.contains("waiting for the generated values of bundle main/y"), "{message}");
+
+        hub.apply(Command::Fill { bundle: "main/y".into(), pairs: vec![(0, pair(content))] });
+        assert_runs(&hub, ["three", "extra", "extra"]);
+        assert_eq!(hub.fleet.bundles[WEB].permit(0).deletions, deletions);
+    }
+}
+
+#[test]
+fn harmless_template_does_not_hide_a_withheld_goal() {
+    let hub = delete_beside(&[("main/x", "pending/template"), ("main/y", "withheld")]);
+    assert_runs(&hub, ["extra"; 3]);
+    assert_eq!(hub.fleet.bundles[WEB].held.len(), 3);
+}

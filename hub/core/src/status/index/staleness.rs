@@ -71,7 +71,9 @@ impl<'a> FleetChanges<'a> {
             let gap = |source: &Source| source.head.as_ref()?.gap.clone();
             before.sources.get(name).and_then(gap) != fleet.sources.get(name).and_then(gap)
         };
-        found.holds.extend(changed_keys(&before.sources, &fleet.sources).any(has_new_gap).then_some(HoldKind::Guard));
+        if changed_keys(&before.sources, &fleet.sources).any(has_new_gap) {
+            found.holds.extend([HoldKind::Guard, HoldKind::Rendering]);
+        }
         found.holds.extend(found.has_new_calendar.then_some(HoldKind::Window));
         // The next step of a transfer depends on the progress of other rollouts in any cluster.
         found.holds.extend(replica.recheck.then_some(HoldKind::Owner));
