@@ -44,7 +44,7 @@ pub(super) struct Compilation {
     /// The catalog that supplied the last valid versions.
     fallback: Option<Arc<Catalog>>,
     passes: RecipePasses,
-    /// What the files loaded for `passes` have left of the limit, over all commits.
+    /// The remaining limit after the files loaded for `passes`, over all commits.
     free_bytes: u64,
     /// Whether a file did not fit. Which bundles that holds depends on all of them.
     is_over_limit: bool,

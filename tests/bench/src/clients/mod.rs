@@ -90,7 +90,7 @@ impl Counts {
     }
 }
 
-/// Every method fails once a client has seen the hub break the protocol or refuse it for good.
+/// Every method fails once a client has seen the hub break the protocol or reject it permanently.
 pub(crate) struct Clients {
     pub(crate) processes: Vec<Child>,
     count: usize,

@@ -19,7 +19,7 @@ pub(crate) struct Preflight {
     pub(crate) is_required: bool,
 }
 
-/// What the inventory had before an apply without a dry-run.
+/// The inventory entry before an apply without a dry-run.
 #[derive(Debug)]
 pub(crate) struct SingleWrite {
     pub(crate) uid: Option<String>,
