@@ -70,6 +70,15 @@ fn listed_names_are_bound() {
 }
 
 #[test]
+fn a_reference_that_a_value_completes_is_not_bound() {
+    for (text, value, expected) in
+        [("${${a}a|int}", "", "${a|int}"), ("${a}{port}", "$", "${port}"), ("${port${a}", "}", "${port}")]
+    {
+        assert_eq!(bind(&config(json!(text)), &table(value), &binds()).unwrap(), config(json!(expected)), "{text}");
+    }
+}
+
+#[test]
 fn everything_else_stays_byte_for_byte() {
     for text in [
         "${other}",
@@ -330,9 +339,19 @@ fn table(value: &str) -> Variables {
 }
 
 proptest! {
-    // Values without a lower-case letter cannot make a reference to a listed name.
     #[test]
-    fn binding_twice_is_binding_once(manifest in manifest(), value in "[A-Z0-9$\\{\\}\"\n: ]{0,12}") {
+    fn a_value_is_inserted_as_it_is(template in text(), value in prop_oneof![text(), "[${}]{0,2}"]) {
+        const MARK: &str = "<THE VALUE>";
+        let manifest = config(json!(template));
+        if let Ok(marked) = bind(&manifest, &table(MARK), &binds()) {
+            let expected = marked["data"]["k"].as_str().unwrap().replace(MARK, &value);
+            prop_assert_eq!(bind(&manifest, &table(&value), &binds()).unwrap(), config(json!(expected)));
+        }
+    }
+
+    // A value without lower-case letters holds no reference, and its brackets keep it from completing one.
+    #[test]
+    fn binding_twice_is_binding_once(manifest in manifest(), value in "<[A-Z0-9$\\{\\}\"\n: ]{0,12}>") {
         if let Ok(once) = bind(&manifest, &table(&value), &binds()) {
             prop_assert_eq!(bind(&once, &table(&value), &binds()).unwrap(), once);
         }
