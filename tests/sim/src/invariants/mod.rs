@@ -191,8 +191,8 @@ pub trait Invariant {
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<replay::Replay>::default(),
-        Box::<one_content::OneContent>::default(),
         Box::<frozen::FrozenUnchanged>::default(),
+        Box::<one_content::OneContent>::default(),
         Box::<hello::Hello>::default(),
         Box::<stale_health::StaleHealth>::default(),
         Box::<applied_reports::AppliedReports>::default(),
