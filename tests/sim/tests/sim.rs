@@ -77,6 +77,15 @@ fn seeds_with_freezes() {
     assert!(violations.is_empty(), "{violations:#?}");
 }
 
+/// In the first seed, an earlier delta arrives late. In the others, the spoke loses the bundle's content.
+#[test]
+fn spoke_returns_with_another_entry_for_a_parked_bundle() {
+    for seed in [20_000_036, 20_000_062, 20_000_065] {
+        let outcome = run(Settings { seed, bug: None, is_traced: false });
+        assert_eq!(outcome.violation.map(|violation| violation.to_string()), None, "seed {seed}");
+    }
+}
+
 #[test]
 fn joining_cluster_does_not_get_the_variant_of_a_relabelled_peer() {
     let outcome = run(Settings { seed: 15_000_629, bug: None, is_traced: false });

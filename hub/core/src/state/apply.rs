@@ -489,7 +489,7 @@ impl Fleet {
         })
     }
 
-    fn raise_generation(&mut self, number: u32) {
+    pub(super) fn raise_generation(&mut self, number: u32) {
         let Some(name) = self.names.get(&number).cloned() else {
             return;
         };

@@ -87,6 +87,7 @@ impl Fleet {
             return;
         }
         self.update_freeze_members(before);
+        self.skip_generation_of_reassigned(before);
         let has_same_freezes = self.freezes == before.freezes;
         for (name, bundle) in &self.bundles.clone() {
             let old = before.bundles.get(name);
@@ -100,6 +101,27 @@ impl Fleet {
             moved.extend((&frozen.parked.0 ^ &old.frozen.parked.0).iter().filter(is_synced));
             if frozen != *bundle.frozen {
                 self.bundles.insert(name.clone(), Arc::new(Bundle { frozen: Arc::new(frozen), ..(**bundle).clone() }));
+            }
+        }
+    }
+
+    /// After a revert, a new assignment can equal the entry that a spoke kept in place of a parked one. The spoke sees no
+    /// change then, but it reports on every bundle after a gap in the generations.
+    fn skip_generation_of_reassigned(&mut self, before: &Self) {
+        let parked = before.bundles.values().fold(RoaringBitmap::new(), |all, bundle| all | &bundle.frozen.parked.0);
+        if parked.is_empty() {
+            return;
+        }
+        let mut reassigned = RoaringBitmap::new();
+        for (name, bundle) in &self.bundles {
+            if let Some(old) = before.bundles.get(name).filter(|old| !Arc::ptr_eq(old, bundle)) {
+                let changed = old.unconfirmed.changed_keys(&bundle.unconfirmed);
+                reassigned.extend(changed.filter(|cluster| bundle.unconfirmed.contains_key(cluster)));
+            }
+        }
+        for number in reassigned & parked {
+            if self.by_number(number).is_some_and(|(_, one)| self.is_resynced(one)) {
+                self.raise_generation(number);
             }
         }
     }

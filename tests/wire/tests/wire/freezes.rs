@@ -91,6 +91,27 @@ fn frozen_site_changes_only_by_exception_or_by_order_of_an_admin() -> Result<()>
     runs(&web.hub.fleet, "paris", "web", "v-five")
 }
 
+#[test]
+fn revert_of_a_change_that_a_frozen_site_never_got_finishes() -> Result<()> {
+    let mut web = WebHub::start()?;
+    let fleet = &mut web.hub.fleet;
+    fleet.repo.write("drover.yaml", &declarations())?;
+    let first = release(fleet, "v-one", "")?;
+    fleet.join_all(&["lab", "paris"])?;
+    fleet.drover(&["wait", "--commit", &first, "--timeout", "3m"])?;
+    fleet.kill_spoke("paris");
+    release(fleet, "v-two", "")?;
+    runs(fleet, "lab", "web", "v-two")?;
+    release(fleet, "v-two", SALE)?;
+    fleet.start_spoke("paris")?;
+    runs(fleet, "paris", "prices", "v-two")?;
+    release(fleet, "v-one", SALE)?;
+    runs(fleet, "paris", "prices", "v-one")?;
+    let thawed = release(fleet, "v-one", "")?;
+    fleet.drover(&["wait", "--commit", &thawed, "--timeout", "1m"])?;
+    runs(fleet, "paris", "web", "v-one")
+}
+
 fn check_commands(fleet: &Fleet) -> Result<()> {
     let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| Cli::new(fleet, name));
     ann.expect("freeze -l tier=stroe --for 2h --reason outage", 5, "no cluster matches")?;

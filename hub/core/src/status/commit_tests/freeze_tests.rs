@@ -123,7 +123,7 @@ fn deadlines_stop_for_offline_clusters_and_restart_afterwards() {
 
 #[test]
 fn outdated_assignment_is_released_only_if_the_planner_cannot_replace_it() {
-    for (canary, expected) in [(None, "three"), (Some(APPROVAL), "two")] {
+    for (canary, expected, step) in [(None, "three", 2), (Some(APPROVAL), "two", 1)] {
         let mut hub = Hub::new();
         declare(hub.commit(2, "two"), SALE);
         if let Some(canary) = canary {
@@ -137,7 +137,7 @@ fn outdated_assignment_is_released_only_if_the_planner_cannot_replace_it() {
         hub.queue.plan_all();
         assert_assigned(hub.advance(0), [expected; 3]);
         assert!(hub.fleet.bundles[WEB].frozen.parked.is_empty());
-        assert_eq!(hub.fleet.clusters["c"].generation, generation + 1);
+        assert_eq!(hub.fleet.clusters["c"].generation, generation + step, "a replacement skips a generation");
     }
 }
 
