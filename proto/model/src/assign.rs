@@ -8,7 +8,8 @@ use crate::revert::RevertPermit;
 use crate::stored::is_default;
 use crate::{Digest, GroupKind, Variables};
 
-/// Orders the updates that a hub sends to a cluster. A given fence always identifies the same content.
+/// Orders the updates that a hub sends to a cluster. A given fence always identifies the same content,
+/// except that a spoke keeps the entry it has for a bundle that a freeze holds back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fence {
