@@ -34,6 +34,15 @@ fn release(fleet: &Fleet, version: &str, freeze: &str) -> Result<String> {
     Ok(commit)
 }
 
+/// Joins both clusters, and returns the commit once they run it.
+fn deploy_first_version(fleet: &mut Fleet) -> Result<String> {
+    fleet.repo.write("drover.yaml", &declarations())?;
+    let first = release(fleet, "v-one", "")?;
+    fleet.join_all(&["lab", "paris"])?;
+    fleet.drover(&["wait", "--commit", &first, "--timeout", "3m"])?;
+    Ok(first)
+}
+
 /// Asks the spoke, because the hub's assignment does not show what was delivered.
 fn runs(fleet: &Fleet, cluster: &str, name: &str, version: &str) -> Result<()> {
     let object = format!("ConfigMap/{name}");
@@ -47,10 +56,7 @@ fn runs(fleet: &Fleet, cluster: &str, name: &str, version: &str) -> Result<()> {
 fn frozen_site_changes_only_by_exception_or_by_order_of_an_admin() -> Result<()> {
     let mut web = WebHub::start()?;
     let fleet = &mut web.hub.fleet;
-    fleet.repo.write("drover.yaml", &declarations())?;
-    let first = release(fleet, "v-one", "")?;
-    fleet.join_all(&["lab", "paris"])?;
-    fleet.drover(&["wait", "--commit", &first, "--timeout", "3m"])?;
+    let first = deploy_first_version(fleet)?;
     for (name, role) in [("ann", "operator"), ("bob", "operator"), ("root", "admin"), ("eve", "none")] {
         create_operator(fleet, name, role)?;
     }
@@ -95,10 +101,7 @@ fn frozen_site_changes_only_by_exception_or_by_order_of_an_admin() -> Result<()>
 fn revert_of_a_change_that_a_frozen_site_never_got_finishes() -> Result<()> {
     let mut web = WebHub::start()?;
     let fleet = &mut web.hub.fleet;
-    fleet.repo.write("drover.yaml", &declarations())?;
-    let first = release(fleet, "v-one", "")?;
-    fleet.join_all(&["lab", "paris"])?;
-    fleet.drover(&["wait", "--commit", &first, "--timeout", "3m"])?;
+    deploy_first_version(fleet)?;
     fleet.kill_spoke("paris");
     release(fleet, "v-two", "")?;
     runs(fleet, "lab", "web", "v-two")?;
