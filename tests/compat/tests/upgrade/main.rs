@@ -1,5 +1,7 @@
 //! `make test-upgrade`: a fleet of each earlier release is upgraded in the middle of a rollout.
 
+mod new_features;
+
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
@@ -9,6 +11,10 @@ use tests_tools::fleet::{self, Backend, Fleet};
 use tests_tools::{Cluster, Options, Program, tools};
 use tests_wire::hub::config_map;
 use tests_wire::replicas::Replicas;
+
+use crate::new_features::{
+    old_spoke_binds_late_values, old_spoke_finishes_the_revert_of_a_change_that_a_freeze_kept_from_it,
+};
 
 /// The cluster `dark` is offline during the upgrade and reconnects with its old spoke.
 const CLUSTERS: [&str; 3] = ["kube", "memory", "dark"];
@@ -22,6 +28,8 @@ macro_rules! upgrades {
             a_fleet_is_upgraded_in_the_middle_of_a_rollout,
             replicas_of_two_releases_form_a_quorum_with_either_as_leader,
             old_spoke_learns_of_added_replicas,
+            old_spoke_binds_late_values,
+            old_spoke_finishes_the_revert_of_a_change_that_a_freeze_kept_from_it,
             old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves
         );
     };
