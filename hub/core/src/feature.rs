@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use proto_model::variant::{APPLY_RULES, BASELINE_APPLY_RULES};
 
 /// The highest fleet level that this version supports.
-pub const LEVEL: u32 = 9;
+pub const LEVEL: u32 = 10;
 
 macro_rules! features {
     ($($name:ident { level: $level:literal, $(rules: $rules:expr,)? text: $text:literal $(, fields: $fields:expr)? })+) => {
@@ -134,6 +134,7 @@ features! {
     PendingGoals { level: 9, text: "rollouts that start before all clusters have their generated values" }
     LateVariables { level: 9, text: "`late` variables", fields: ["Bundle.variables.*.late"] }
     CommitRanges { level: 9, text: "the commits of a rollout in previews" }
+    Guarantees { level: 10, text: "the rollout guarantees" }
 }
 
 impl Feature {

@@ -34,7 +34,9 @@ pub const LEVEL_8: Baseline = Baseline {
     lists_objects: true,
 };
 
-pub const ALL: [Baseline; 2] = [C34722B, LEVEL_8];
+pub const LEVEL_9: Baseline = Baseline { commit: "b72b2480", fixtures: "level-9", ..LEVEL_8 };
+
+pub const ALL: [Baseline; 3] = [C34722B, LEVEL_8, LEVEL_9];
 
 /// The folder with the baseline's `drover`, `drover-hub` and `drover-spoke`.
 ///

@@ -47,6 +47,7 @@ macro_rules! upgrades {
 
 upgrades!(from_c34722b, tests_compat::baseline::C34722B);
 upgrades!(from_6432e659, tests_compat::baseline::LEVEL_8);
+upgrades!(from_b72b2480, tests_compat::baseline::LEVEL_9);
 
 struct Upgrade {
     hub: Replicas,
@@ -201,8 +202,20 @@ fn old_spoke_and_cli_work_during_a_ca_overlap_and_the_spoke_moves(from: Baseline
 /// The old release recorded each rollout's content, but not its variables.
 #[test]
 fn rollback_to_a_commit_of_6432e659_is_exact_or_refused() -> Result<()> {
+    roll_back_to_commits_of(baseline::LEVEL_8).map(drop)
+}
+
+#[test]
+fn rollback_to_a_commit_of_b72b2480_is_exact() -> Result<()> {
+    let refusals = roll_back_to_commits_of(baseline::LEVEL_9)?;
+    ensure!(refusals.is_empty(), "{refusals:#?}");
+    Ok(())
+}
+
+/// Checks that each rollback is exact or changes nothing, and returns the refusals.
+fn roll_back_to_commits_of(from: Baseline) -> Result<Vec<String>> {
     let cluster = Cluster::start(Options::bare("kube"))?;
-    let mut fleet = Fleet::with_programs(&baseline::programs(baseline::LEVEL_8)?)?;
+    let mut fleet = Fleet::with_programs(&baseline::programs(from)?)?;
     fleet.repo.write("rollout.drover.yaml", &fleet::AT_ONCE.replace("[{}]", "[{name: all}]"))?;
     let release = |fleet: &Fleet, content: &str, tag: &str| {
         let declarations = format!(
@@ -231,10 +244,12 @@ fn rollback_to_a_commit_of_6432e659_is_exact_or_refused() -> Result<()> {
     fleet.start_hub()?;
     let mut expected = live()?;
     ensure!(expected == "third:3.0", "{expected}");
+    let mut refusals = Vec::new();
     for (commit, content) in &targets[1..4] {
         match fleet.drover(&["rollback", "web", "--to", commit]) {
             Ok(_) => content.clone_into(&mut expected),
-            Err(error) => ensure!(error.to_string().contains("exit status: 1"), "not a refusal: {error}"),
+            Err(error) if error.to_string().contains("exit status: 1") => refusals.push(error.to_string()),
+            Err(error) => return Err(error.context("not a refusal")),
         }
         let is_idle = |status: &Json| {
             let bundle = fleet::bundle(status, "kube", "main/web");
@@ -247,7 +262,7 @@ fn rollback_to_a_commit_of_6432e659_is_exact_or_refused() -> Result<()> {
         let found = live()?;
         ensure!(found == expected, "the cluster has {found} after a rollback to {content}");
     }
-    Ok(())
+    Ok(refusals)
 }
 
 impl Upgrade {

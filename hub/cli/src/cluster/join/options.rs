@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 #[derive(clap::Args)]
 #[command(next_help_heading = "Spoke options")]
 pub(super) struct SpokeOptions {
-    /// The spoke's image, such as registry.example.com/drover-spoke:0.2.0; without a tag, the version of this program
+    /// The spoke's image, such as registry.example.com/drover-spoke:0.3.0; without a tag, the version of this program
     #[arg(long, env = "DROVER_SPOKE_IMAGE", hide_env_values = true, value_parser = parse_image)]
     image: String,
     /// Secret in the namespace drover-system with credentials for the image's registry (repeatable)
