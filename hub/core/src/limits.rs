@@ -47,6 +47,8 @@ pub const PATCH_BYTES_PER_BUNDLE_MAX: usize = 4 * 1024 * 1024;
 pub const RENDERINGS_PER_BUNDLE_MAX: usize = 1_000;
 /// Variables that one rendering binds late. Further ones are bound early.
 pub const LATE_VARIABLES_MAX: usize = 16;
+/// Different late values of one rendering that hold only their clusters. Each costs another check, and more hold the bundle.
+pub const LATE_REFUSALS_MAX: usize = 8;
 /// Concurrent renderings per source, not counting slow ones. Also limited to one per core.
 pub const CONCURRENT_RENDERINGS_MAX: usize = 8;
 /// Nesting of a YAML or JSON document.

@@ -135,7 +135,8 @@ impl<'a> PerClusterPlan<'a> {
         let has_cached = self.request(desired, &per_cluster.unrendered);
         let goal = self.fleet.bundles.get(name).map(|bundle| bundle.latest_goal());
         let (mut total, mut pending, mut is_changed, mut displaces_content) = (0, 0, false, false);
-        for (pair, clusters) in &desired.goal {
+        // A withheld cluster shows neither that the chart renders nor that it has changed.
+        for (pair, clusters) in desired.goal.iter().filter(|(pair, _)| pair.is_pending() || !pair.is_withheld()) {
             let mut old = clusters.iter().filter_map(|cluster| self.fleet.pair_of(goal?.get(&cluster).copied()));
             total += clusters.len();
             if pair.is_pending() {

@@ -1,6 +1,6 @@
 //! The error of a failed rendering, and helpers to build its defects.
 
-use hub_core::desired::RenderInput;
+use hub_core::desired::{RefusedValues, RenderInput};
 use hub_core::source::catalog::{Defect, DefectReason};
 
 use crate::limits;
@@ -11,19 +11,21 @@ pub struct RenderError {
     /// Whether the cause is the host, a program or the network rather than the input, so that a retry may succeed.
     /// Examples are a full disk, a missing program, a timeout and an unreachable server.
     pub is_transient: bool,
+    /// Set if the input may render without the clusters that have these values.
+    pub refused: Option<RefusedValues>,
 }
 
 impl From<Vec<Defect>> for RenderError {
     /// Defects in the input are permanent.
     fn from(defects: Vec<Defect>) -> Self {
-        Self { defects, is_transient: false }
+        Self { defects, is_transient: false, refused: None }
     }
 }
 
 impl RenderError {
     #[must_use]
     pub fn transient(defect: Defect) -> Self {
-        Self { defects: vec![defect], is_transient: true }
+        Self { defects: vec![defect], is_transient: true, refused: None }
     }
 }
 

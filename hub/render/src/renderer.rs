@@ -81,13 +81,7 @@ impl Renderer {
         read: impl Fn(&str) -> Option<Arc<[u8]>> + Sync,
         is_wanted: &(dyn Fn() -> bool + Sync),
     ) -> Result<Rendered, RenderError> {
-        self.render_with(input, &read, is_wanted, Decryption::Keys(&self.keys)).map_err(|mut error| {
-            // One cluster's value is no defect of the commit. The goals hold that cluster, or the bundle if nothing renders.
-            if input.depends_on_spoke() && input.instance.is_none() && !error.is_transient {
-                error.defects.iter_mut().for_each(|defect| defect.note = true);
-            }
-            error
-        })
+        self.render_with(input, &read, is_wanted, Decryption::Keys(&self.keys))
     }
 
     pub(crate) fn render_with(

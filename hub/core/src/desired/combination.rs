@@ -4,19 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::bind::check_value;
 use proto_model::{Digest, Variables};
 use roaring::RoaringBitmap;
 use serde_json::json;
 
 use super::early_binding::NeededVariable;
+use super::failures::Failures;
 use super::input::{Engine, LateValues, Provider, RENDERER_VERSION, RenderInput, Tools};
 use super::recipe::{OverrideInput, ProviderRecipe, Recipe};
-use super::supplied::{self, Need, Withheld};
-use super::variables::{
-    ClusterFacts, Layers, SharedDeclarations, fill_optional, layers, needed_variables, optional_names,
-};
-use super::{facts, late_values, sops};
+use super::resolver::{ClusterValues, Need, Resolver};
+use super::variable_checks::early_problems;
+use super::variables::{ClusterFacts, Layers, SharedDeclarations, layers, needed_variables};
+use super::{facts, late_values};
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Declared, Defect};
@@ -52,7 +51,7 @@ type LateByCluster = BTreeMap<u32, (String, Vec<String>)>;
 
 impl Recipe {
     /// The renderings that these clusters need. A bundle without clusters is rendered once with its defaults, so that
-    /// its defects are still reported. Fails if an early variable is missing or invalid, or if there are too many
+    /// its defects are still reported. Fails if early variables hold the whole bundle, or if there are too many
     /// combinations.
     pub fn combinations(
         &self,
@@ -64,43 +63,35 @@ impl Recipe {
         self.expand(item, common, clusters, tools).map(|(combinations, _)| combinations)
     }
 
-    /// Like [`Self::combinations`], with the clusters that are in none of them for want of a value of their own.
+    /// Like [`Self::combinations`], with the clusters that are in none of them for want of a value or a fact.
     pub(super) fn expand(
         &self,
         item: &Declared<BundleSpec>,
         common: &SharedDeclarations<'_>,
         clusters: Clusters<'_>,
         tools: &Tools,
-    ) -> Result<(Vec<Combination>, Withheld), Vec<Defect>> {
+    ) -> Result<(Vec<Combination>, Failures), Vec<Defect>> {
         let mut by_key: BTreeMap<CombinationKey, RoaringBitmap> = BTreeMap::new();
-        let (mut defects, mut withheld, mut late) = (Vec::new(), Withheld::new(), LateByCluster::new());
+        let mut failures = Failures::default();
+        let mut late = LateByCluster::new();
         let layers = layers(common, item, clusters.index);
         let mut groups = self.groups(item, clusters);
         // Without a hub, an override that depends on an unknown fact is left out.
-        let waiting =
-            if layers.uses_examples() { Withheld::new() } else { self.take_waiting(&item.spec, clusters, &mut groups) };
+        if !layers.uses_examples() {
+            self.take_waiting(&item.spec, clusters, &mut groups, &mut failures);
+        }
+        let has_members = !groups.is_empty();
         for ((engine_input, overrides), members) in groups {
             let needs = self.needs(engine_input, &overrides);
             if needs.is_empty() {
                 by_key.insert((engine_input, overrides, Variables::default(), BTreeSet::new()), members);
                 continue;
             }
-            let optional = optional_names(needs.iter().map(|need| (&*need.name, need.has_default)));
-            let (open, late_names) = (needs.iter().map(Need::early).collect(), late_values::names(&item.spec, &needs));
+            let resolver = Resolver::new(&layers, needs.iter().map(Need::early));
+            let late_names = late_values::names(&item.spec, &needs);
             for cluster in members.iter().filter_map(|number| clusters.by_number.get(&number)) {
-                let mut table = needed_variables(&layers, needs.iter().map(|need| &*need.name), cluster);
-                let own = supplied::add_to(&mut table, &open, &layers, cluster);
-                let Ok(own) = own.map_err(|why| withheld.entry(why).or_default().insert(cluster.number)) else {
-                    continue;
-                };
-                let mut table = fill_optional(table, &optional);
-                if defects.len() < limits::DEFECTS_PER_BUNDLE_MAX {
-                    defects.extend(variable_problems(&table, &needs).map(|problem| {
-                        let message =
-                            format!("cluster {}: {problem}; the variable is needed at render time", cluster.name);
-                        item.defect("spec.variables", message)
-                    }));
-                }
+                let values = early_values(item, &resolver, &needs, cluster, &mut failures);
+                let Some(ClusterValues { mut table, supplied: own }) = values else { continue };
                 if !late_names.is_empty() {
                     let values = late_values::take(&mut table, &late_names, &own);
                     late.insert(cluster.number, (cluster.name.clone(), values));
@@ -108,7 +99,7 @@ impl Recipe {
                 by_key.entry((engine_input, overrides.clone(), table, own)).or_default().insert(cluster.number);
             }
         }
-        if by_key.is_empty() && withheld.is_empty() {
+        if !has_members {
             let engine_input = self.targets.first().copied().unwrap_or_default();
             let needs = self.needs(engine_input, &[]);
             by_key.extend(
@@ -118,19 +109,19 @@ impl Recipe {
         }
         let by_key = self.split_by_facts(&item.spec, &layers, clusters, by_key);
         if by_key.len() > limits::RENDERINGS_PER_BUNDLE_MAX {
-            defects.push(item.defect("spec.variables", too_many_renderings(by_key.len())));
+            failures.defects.push(item.defect("spec.variables", too_many_renderings(by_key.len())));
+            return Err(failures.defects);
         }
-        if !defects.is_empty() {
-            return Err(defects);
+        if failures.hold_bundle(common, !by_key.is_empty()) {
+            return Err(failures.defects);
         }
-        withheld.extend(waiting);
         let mut all = self.combine(&item.spec, by_key, late, tools);
         for provider in &self.providers {
             provider.add_to(&mut all, common, clusters, tools);
         }
         all.iter_mut().for_each(|entry| set_digests(&mut entry.input));
         late_values::cover(all.iter_mut().map(|entry| &mut entry.input));
-        Ok((all, withheld))
+        Ok((all, failures))
     }
 
     fn combine(
@@ -147,7 +138,7 @@ impl Recipe {
             names.retain(|name, _| !input.early.0.contains_key(name));
             if !names.is_empty() {
                 let values = clusters.iter().filter_map(|number| late.remove(&number)).collect();
-                input.set_late(LateValues { names, clusters: Arc::new(values), shared: Digest::default() });
+                input.set_late(LateValues { names, clusters: Arc::new(values), ..LateValues::default() });
             }
             all.push(Combination { input, clusters });
         }
@@ -155,19 +146,17 @@ impl Recipe {
     }
 
     /// Removes the clusters that wait for a fact.
-    fn take_waiting(&self, spec: &BundleSpec, clusters: Clusters<'_>, groups: &mut Groups) -> Withheld {
-        let mut waiting = Withheld::new();
+    fn take_waiting(&self, spec: &BundleSpec, clusters: Clusters<'_>, groups: &mut Groups, failures: &mut Failures) {
         for ((engine_input, overrides), members) in groups.iter_mut().filter(|_| spec.used_facts().next().is_some()) {
             let needs_version = self.follows_cluster(*engine_input, overrides);
             for cluster in members.clone().into_iter().filter_map(|number| clusters.by_number.get(&number)) {
                 if let Some(reason) = facts::missing(spec, cluster, needs_version) {
-                    waiting.entry(reason).or_default().insert(cluster.number);
+                    failures.await_report(cluster.number, reason);
                     members.remove(cluster.number);
                 }
             }
         }
         groups.retain(|_, members| !members.is_empty());
-        waiting
     }
 
     /// Splits each key by Kubernetes version and by baseline.
@@ -313,7 +302,7 @@ impl ProviderRecipe {
     fn add_to(&self, all: &mut [Combination], common: &SharedDeclarations<'_>, clusters: Clusters<'_>, tools: &Tools) {
         let own = self.valid.as_ref().and_then(|(item, recipe)| recipe.expand(item, common, clusters, tools).ok());
         // A provider that is withheld everywhere still has its CRDs. Rendering without them would delete objects.
-        let own = own.filter(|(own, withheld)| !own.is_empty() || withheld.is_empty());
+        let own = own.filter(|(own, failures)| !own.is_empty() || failures.clusters().is_empty());
         let own: Option<Vec<_>> = own.map(|(own, _)| {
             own.into_iter()
                 .map(|combination| (combination.clusters, Arc::new(combination.input.without_late_values())))
@@ -333,6 +322,27 @@ impl ProviderRecipe {
     }
 }
 
+/// A cluster's values for the renderer; `None` after a failure.
+fn early_values(
+    item: &Declared<BundleSpec>,
+    resolver: &Resolver<'_>,
+    needs: &BTreeSet<NeededVariable>,
+    cluster: &ClusterFacts,
+    failures: &mut Failures,
+) -> Option<ClusterValues> {
+    let values = resolver.resolve(cluster).map_err(|reason| failures.await_report(cluster.number, reason)).ok()?;
+    let problems: Vec<String> = early_problems(&values.table, needs).collect();
+    let Some(first) = problems.first() else { return Some(values) };
+    failures.withhold(&[cluster.number].into(), format!("{first}; set it for this cluster in Git"));
+    if failures.defects.len() < limits::DEFECTS_PER_BUNDLE_MAX {
+        failures.defects.extend(problems.iter().map(|problem| {
+            let message = format!("cluster {}: {problem}; the variable is needed at render time", cluster.name);
+            item.defect("spec.variables", message)
+        }));
+    }
+    None
+}
+
 /// The bundle's defaults for the needed variables; `None` if one has no default.
 fn defaults(item: &Declared<BundleSpec>, needs: &BTreeSet<NeededVariable>) -> Option<Variables> {
     let value = |need: &NeededVariable| {
@@ -340,20 +350,6 @@ fn defaults(item: &Declared<BundleSpec>, needs: &BTreeSet<NeededVariable>) -> Op
         Some((need.name.clone(), spec.default.as_ref()?.0.clone()))
     };
     needs.iter().map(value).collect::<Option<BTreeMap<_, _>>>().map(Variables)
-}
-
-/// Describes each needed variable that is missing or invalid in `table`.
-fn variable_problems<'a>(
-    table: &'a Variables,
-    needs: &'a BTreeSet<NeededVariable>,
-) -> impl Iterator<Item = String> + 'a {
-    needs.iter().filter_map(|need| match table.0.get(&need.name) {
-        None => Some(format!("variable {} has no value", need.name)),
-        Some(value) if sops::in_text(value.text()) => {
-            Some(format!("SOPS ciphertext is not decrypted, so variable {} has no plain value", need.name))
-        }
-        Some(value) => check_value(need.form, value).err().map(|error| format!("variable {} {error}", need.name)),
-    })
 }
 
 /// The digest covers the baseline, because a cached rendering has passed only the comparison with its own.

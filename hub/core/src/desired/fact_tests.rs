@@ -46,7 +46,7 @@ fn evaluate(spec: &str, clusters: &[ClusterFacts]) -> (Vec<Digest>, Vec<String>)
         }
     }
     let goals = goals(Inputs { renderings: &renderings, ..inputs }, &Guard::default());
-    assert_eq!(goals.defects, []);
+    assert_eq!(Vec::from_iter(goals.defects.iter().map(|defect| defect.note)), vec![true; renderings.failed.len()]);
     let of = |cluster: &ClusterFacts| {
         let (pair, _) = goals.bundles["main/b"].pairs.iter().find(|(_, all)| all.contains(cluster.number)).unwrap();
         let reason = || withheld::reason(&pair.variables).unwrap().split(';').next().unwrap().to_owned();

@@ -51,8 +51,7 @@ impl RenderInput {
     }
 
     /// Whether a spoke has chosen a part of it, so that its failure must not hold other clusters.
-    #[must_use]
-    pub fn depends_on_spoke(&self) -> bool {
+    pub(super) fn depends_on_spoke(&self) -> bool {
         !self.supplied.is_empty() || self.baseline.is_some()
     }
 }

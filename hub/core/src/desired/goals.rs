@@ -1,23 +1,25 @@
 //! Computes goals: assigns each cluster a rendering and variable values for each bundle.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::bind::{BindError, Problem, Use, check_value};
+use proto_model::bind::Use;
 use proto_model::{Digest, Variables, Variant};
 use roaring::RoaringBitmap;
 
-use super::combination::{Clusters, Combination};
+use super::combination::Clusters;
+use super::failures::Failures;
 use super::input::{RenderInput, Tools};
 use super::meta::VariantMeta;
 use super::recipe::Recipe;
+use super::renderings::{BundleRenderings, Lookup, Rendering, Renderings, Unrendered};
+use super::resolver::{Need, Resolver};
 use super::settings::LateSettings;
 use super::source_recipes::SourceRecipes;
-use super::supplied::{self, Need, Withheld};
-use super::variables::{
-    ClusterFacts, Layers, SharedDeclarations, fill_optional, layers, needed_variables, optional_names,
-};
-use super::{ansible, facts, health, site_dependencies, sops};
+use super::variable_checks::{VariableChecker, problem};
+use super::variables::{ClusterFacts, Layers, SharedDeclarations, layers};
+use super::{ansible, facts, health, site_dependencies};
 use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
 use crate::source::catalog::{Catalog, Declared, Defect, DefectReason, Guard, full_name};
 use crate::source::selector::Index;
@@ -31,13 +33,6 @@ type Tables = BTreeMap<Variables, RoaringBitmap>;
 const LISTED_DEFECTS_MAX: usize = 5;
 
 const RENDERING_IN_PROGRESS: &str = "rendering is in progress";
-
-/// A successful rendering.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rendering {
-    pub variant: Digest,
-    pub meta: Arc<VariantMeta>,
-}
 
 /// The content that a cluster should run for one bundle.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,6 +52,9 @@ pub struct Goals<B = BundleGoals> {
     /// The held bundles that only wait for a rendering.
     pub rendering: BTreeSet<String>,
     pub defects: Vec<Defect>,
+    /// The bundles that have goals although Git has errors for some of their clusters. The notes on those appear only when
+    /// a bundle is computed, so it must not be among [`PreviousGoals::bundles`].
+    pub partial: BTreeSet<String>,
     /// Inputs that are not rendered yet. Their bundles are held until they are.
     pub missing: Vec<RenderInput>,
     /// Bundles whose goals are unchanged since the last computation. They appear in no other field.
@@ -73,6 +71,7 @@ impl<B> Default for Goals<B> {
             held: BTreeMap::new(),
             rendering: BTreeSet::new(),
             defects: Vec::new(),
+            partial: BTreeSet::new(),
             missing: Vec::new(),
             unchanged: BTreeSet::new(),
             awaited: BTreeMap::new(),
@@ -114,16 +113,6 @@ pub struct PerCluster {
     pub promises: Vec<(Pair, RoaringBitmap)>,
 }
 
-/// The clusters for which a template has not been filled yet.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Unrendered {
-    /// The input of the template.
-    pub input: RenderInput,
-    pub template: Digest,
-    /// The number of each cluster, and the digest of its input.
-    pub clusters: Vec<(u32, Digest)>,
-}
-
 /// A rendered variant with its health checks and its preflight setting. They are added after rendering, so that
 /// changing them renders nothing: a chart that prints the date would otherwise restart pods and rerun hooks.
 #[derive(Clone, Debug, PartialEq)]
@@ -131,16 +120,6 @@ pub struct VariantWithChecks {
     /// The digest of the variant as it was rendered.
     pub rendered: Digest,
     pub variant: Variant,
-}
-
-/// Render results, by the digest of their input.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Renderings {
-    pub done: BTreeMap<Digest, Rendering>,
-    /// Their defects are reported separately.
-    pub failed: BTreeSet<Digest>,
-    /// For `lint` and `plan`: goals keep the placeholders of generated values.
-    pub is_preview: bool,
 }
 
 /// The inputs of [`goals`].
@@ -156,7 +135,7 @@ pub struct Inputs<'a> {
     pub tools: &'a Tools,
 }
 
-/// Computes the goals of a source. A bundle is held if one of its renderings failed or is not available yet; the latter
+/// Computes the goals of a source. A bundle is held if it has a defect, or if renderings are not available yet; those
 /// are listed in `missing`. Clusters that only lack their generated values get pending goals.
 #[must_use]
 pub fn goals(inputs: Inputs<'_>, hub_guard: &Guard) -> Goals {
@@ -194,29 +173,15 @@ pub fn goals_after<B>(
             unchanged.push(bundle_name.clone());
             continue;
         }
-        let result =
-            recipe.expand(item, inputs.common, clusters, inputs.tools).and_then(|(mut combinations, mut withheld)| {
-                withhold_failed(item, inputs.renderings, &mut combinations, &mut withheld)?;
-                let Some(rendered) = rendered(combinations, clusters, inputs.renderings, bundle_name, &mut goals)
-                else {
-                    return Ok(None);
-                };
-                let builder = |rendered| BundleGoalsBuilder { inputs, item, recipe, rendered, clusters };
-                let mut bundle = builder(rendered.complete).goals(hub_guard, withheld)?;
-                if !rendered.templates.is_empty() {
-                    let templates = builder(rendered.templates).goals(hub_guard, Withheld::default())?;
-                    bundle.add_pending(templates, rendered.unrendered);
-                }
-                Ok(Some(bundle))
-            });
-        match result {
+        let builder = BundleGoalsBuilder { inputs, item, recipe, clusters };
+        match builder.build(hub_guard, &mut goals) {
             Ok(Some(bundle)) => {
                 let stage = stages.get(bundle_name).map(|from| from.clone().map_or(StageRole::First, StageRole::After));
                 goals.bundles.insert(bundle_name.clone(), reduce(bundle_name, BundleGoals { stage, ..bundle }));
             }
             Ok(None) => {}
             Err(defects) => {
-                let reason = defects.first().map_or("the bundle has a defect", |defect| &defect.message);
+                let reason = defects.first().map_or("rendering failed", |defect| &defect.message);
                 goals.held.insert(bundle_name.clone(), reason.to_owned());
                 goals.defects.extend(defects.into_iter().map(|defect| defect.with_held_bundle(bundle_name)));
             }
@@ -252,35 +217,21 @@ fn hold_dependents<B>(goals: &mut Goals<B>, catalog: &Catalog, is_preview: bool)
     }
 }
 
-impl Renderings {
-    /// The variant of an input whose chart generates values, and which therefore needs one more rendering for each cluster.
-    #[must_use]
-    pub fn template(&self, input: &RenderInput) -> Option<Digest> {
-        self.done.get(&input.digest).filter(|done| !self.is_preview && done.meta.is_template()).map(|done| done.variant)
-    }
-}
-
 impl BundleGoals {
-    /// `templates` are the goals that the clusters would have if templates could be assigned.
-    fn add_pending(&mut self, templates: Self, unrendered: Vec<Unrendered>) {
+    /// `templates` are the contents that the clusters would have if templates could be assigned.
+    fn add_pending(&mut self, templates: Contents, unrendered: Vec<Unrendered>) {
         let waiting: RoaringBitmap =
             unrendered.iter().flat_map(|part| &part.clusters).map(|(number, _)| *number).collect();
         self.per_cluster.unrendered = unrendered;
-        for (mut content, clusters) in templates.pairs {
-            let (own, mut variant) = (&clusters & &waiting, withheld::variant());
-            if content.variant != withheld::digest() {
-                variant = pending::variant();
-                let rendered = templates.checked.get(&content.variant).map_or(content.variant, |one| one.rendered);
-                content = PairContent {
-                    variant: pending::digest(),
-                    variables: pending::table(content.variant, rendered, &content.variables),
-                };
-                let promise = Pair { variant: content.variant, variables: content.variables.digest() };
-                self.per_cluster.promises.push((promise, clusters));
-            }
+        let variant = pending::digest();
+        for (template, clusters) in templates.pairs {
+            let rendered = templates.checked.get(&template.variant).map_or(template.variant, |found| found.rendered);
+            let variables = pending::table(template.variant, rendered, &template.variables);
+            let own = &clusters & &waiting;
+            self.per_cluster.promises.push((Pair { variant, variables: variables.digest() }, clusters));
             if !own.is_empty() {
-                self.checked.insert(content.variant, VariantWithChecks { rendered: content.variant, variant });
-                self.pairs.push((content, own));
+                self.checked.insert(variant, VariantWithChecks { rendered: variant, variant: pending::variant() });
+                self.pairs.push((PairContent { variant, variables }, own));
             }
         }
     }
@@ -368,82 +319,11 @@ fn excluded_target_notes(item: &Declared<BundleSpec>, visible: &Index, excluded:
     excluded_only.map(note).collect()
 }
 
-/// Withholds the clusters whose own values do not render. If nothing renders, the cause is more likely in Git.
-fn withhold_failed(
-    item: &Declared<BundleSpec>,
-    renderings: &Renderings,
-    combinations: &mut Vec<Combination>,
-    withheld: &mut Withheld,
-) -> Result<(), Vec<Defect>> {
-    let has_failed = |one: &mut Combination| {
-        !renderings.is_preview && one.input.depends_on_spoke() && renderings.failed.contains(&one.input.digest)
-    };
-    let failed: Vec<Combination> = combinations.extract_if(.., has_failed).collect();
-    for Combination { input, clusters } in failed {
-        let values = input.supplied.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        let parts =
-            [input.baseline.map(|_| "facts".to_owned()), (!values.is_empty()).then(|| format!("value of {values}"))];
-        let reason = format!(
-            "rendering fails with the cluster's {}; the notes in `drover get sources -o json` have the cause",
-            Vec::from_iter(parts.into_iter().flatten()).join(" and ")
-        );
-        if combinations.is_empty() {
-            return Err(vec![item.defect("spec.render", reason).with_reason(DefectReason::RenderFailed)]);
-        }
-        *withheld.entry(reason).or_default() |= clusters;
-    }
-    Ok(())
-}
-
-/// The renderings of one bundle, each with its clusters.
+/// Renderings with the variables of their clusters.
 #[derive(Default)]
-struct BundleRenderings<'a> {
-    complete: Vec<(&'a Rendering, RoaringBitmap)>,
-    templates: Vec<(&'a Rendering, RoaringBitmap)>,
-    unrendered: Vec<Unrendered>,
-}
-
-/// The renderings of all combinations. If one has failed, or a shared one is missing, holds the bundle and returns `None`.
-fn rendered<'a, B>(
-    combinations: Vec<Combination>,
-    known: Clusters<'_>,
-    renderings: &'a Renderings,
-    bundle_name: &str,
-    goals: &mut Goals<B>,
-) -> Option<BundleRenderings<'a>> {
-    let (mut found, mut has_failed, mut is_missing) = (BundleRenderings::default(), false, false);
-    for Combination { input, clusters } in combinations {
-        match renderings.done.get(&input.digest) {
-            None if renderings.failed.contains(&input.digest) => has_failed = true,
-            None => {
-                is_missing = true;
-                goals.missing.push(input);
-            }
-            Some(shared) if renderings.template(&input).is_none() => found.complete.push((shared, clusters)),
-            Some(template) => {
-                let mut waiting = Vec::new();
-                for cluster in clusters.iter().filter_map(|number| known.by_number.get(&number)) {
-                    let digest = input.digest_for(&cluster.name);
-                    match renderings.done.get(&digest) {
-                        Some(own) => found.complete.push((own, [cluster.number].into())),
-                        None if renderings.failed.contains(&digest) => has_failed = true,
-                        None => waiting.push((cluster.number, digest)),
-                    }
-                }
-                if !waiting.is_empty() {
-                    found.unrendered.push(Unrendered { input, template: template.variant, clusters: waiting });
-                }
-                found.templates.push((template, clusters));
-            }
-        }
-    }
-    if has_failed {
-        goals.held.insert(bundle_name.to_owned(), "rendering failed".into());
-    } else if is_missing {
-        goals.held.insert(bundle_name.to_owned(), RENDERING_IN_PROGRESS.into());
-        goals.rendering.insert(bundle_name.to_owned());
-    }
-    (!has_failed && !is_missing).then_some(found)
+struct Contents {
+    pairs: BTreeMap<PairContent, RoaringBitmap>,
+    checked: BTreeMap<Digest, VariantWithChecks>,
 }
 
 /// Computes the goals of one bundle.
@@ -451,50 +331,92 @@ struct BundleGoalsBuilder<'a> {
     inputs: Inputs<'a>,
     item: &'a Declared<BundleSpec>,
     recipe: &'a Recipe,
-    rendered: Vec<(&'a Rendering, RoaringBitmap)>,
     clusters: Clusters<'a>,
 }
 
 impl BundleGoalsBuilder<'_> {
-    fn goals(&self, hub_guard: &Guard, mut withheld: Withheld) -> Result<BundleGoals, Vec<Defect>> {
-        let layers = layers(self.inputs.common, self.item, self.clusters.index);
-        let mut pairs: BTreeMap<PairContent, RoaringBitmap> = BTreeMap::new();
-        let (mut checked, mut found, mut forbidden) = (BTreeMap::new(), Vec::new(), Vec::new());
-        for (rendering, clusters) in &self.rendered {
-            let variant = self.add_checks(rendering, &mut checked)?;
-            let tables = self.tables(&rendering.meta, clusters, &layers, &mut withheld);
-            self.check_variables(&rendering.meta, &tables, &mut found);
-            found.extend(facts::secret_variables(&self.item.spec, &rendering.meta));
+    /// `None` while renderings are missing. The error is empty if the caller of [`goals`] reports the cause.
+    fn build<B>(&self, hub_guard: &Guard, goals: &mut Goals<B>) -> Result<Option<BundleGoals>, Vec<Defect>> {
+        let Inputs { common, renderings, tools, .. } = self.inputs;
+        let name = &self.recipe.bundle;
+        let (combinations, failures) = self.recipe.expand(self.item, common, self.clusters, tools)?;
+        let lookup = Lookup { item: self.item, clusters: self.clusters, renderings };
+        let BundleRenderings { complete, mut templates, unrendered, missing, has_failed, mut failures } =
+            lookup.find(combinations, failures);
+        let is_rendering = !missing.is_empty();
+        goals.missing.extend(missing);
+        if has_failed || is_rendering && failures.hold_bundle(common, true) {
+            return Err(failures.defects);
+        }
+        if is_rendering {
+            // The poller reports only the renderings that it has started, and a failure can lead to further ones.
+            if !failures.defects.is_empty() {
+                let defect =
+                    self.item.defect("spec.render", RENDERING_IN_PROGRESS).with_reason(DefectReason::Rendering);
+                goals.defects.push(defect.with_held_bundle(name));
+            }
+            goals.held.insert(name.clone(), RENDERING_IN_PROGRESS.into());
+            goals.rendering.insert(name.clone());
+            return Ok(None);
+        }
+        let mut contents = self.bind(&complete, &mut failures)?;
+        templates.iter_mut().for_each(|(_, clusters)| *clusters -= failures.clusters());
+        let templates = self.bind(&templates, &mut failures)?;
+        if failures.hold_bundle(common, !contents.pairs.is_empty() || !templates.pairs.is_empty()) {
+            return Err(failures.defects);
+        }
+        for (reason, clusters) in failures.by_reason() {
+            let variant = withheld::digest();
+            contents.checked.insert(variant, VariantWithChecks { rendered: variant, variant: withheld::variant() });
+            let variables = withheld::table(reason.clone());
+            contents.pairs.insert(PairContent { variant, variables }, clusters.clone());
+        }
+        if !failures.defects.is_empty() {
+            goals.partial.insert(name.clone());
+            goals.defects.extend(failures.into_notes().into_iter().map(|note| note.with_held_bundle(name)));
+        }
+        let mut bundle = self.with_policy(contents, hub_guard);
+        bundle.add_pending(templates, unrendered);
+        Ok(Some(bundle))
+    }
+
+    /// Gives each cluster its variables, or adds it to `failures`. The error holds the bundle whichever clusters it hits.
+    fn bind(&self, rendered: &[(&Rendering, RoaringBitmap)], failures: &mut Failures) -> Result<Contents, Vec<Defect>> {
+        let mut contents = Contents::default();
+        let layers = LazyCell::new(|| layers(self.inputs.common, self.item, self.clusters.index));
+        let mut invalid = Vec::new();
+        let mut misused = Vec::new();
+        let mut forbidden = Vec::new();
+        for (rendering, clusters) in rendered {
+            let checked = &mut contents.checked;
+            let variant = self.add_checks(rendering, checked)?;
+            let mut tables = self.tables(&rendering.meta, clusters, &layers, failures);
+            misused.extend(facts::secret_variables(&self.item.spec, &rendering.meta));
             self.check_permissions(&rendering.meta, &tables, &mut forbidden);
+            invalid.extend(self.withhold_invalid(&rendering.meta, &mut tables, failures));
             let mut with_secrets = None;
             for (variables, members) in tables {
                 let variant = match variables.secret_names().next() {
-                    Some(_) => {
-                        *with_secrets.get_or_insert_with(|| self.require_secrets(rendering, variant, &mut checked))
-                    }
+                    Some(_) => *with_secrets.get_or_insert_with(|| self.require_secrets(rendering, variant, checked)),
                     None => variant,
                 };
-                *pairs.entry(PairContent { variant, variables }).or_default() |= members;
+                *contents.pairs.entry(PairContent { variant, variables }).or_default() |= members;
             }
         }
-        for (reason, clusters) in withheld {
-            if layers.uses_examples() {
-                found.push(reason);
-                continue;
-            }
-            let variant = withheld::digest();
-            checked.insert(variant, VariantWithChecks { rendered: variant, variant: withheld::variant() });
-            pairs.insert(PairContent { variant, variables: withheld::table(reason) }, clusters);
-        }
-        if !found.is_empty() || !forbidden.is_empty() {
-            let mut defects = self.shorten("spec.variables", found);
-            defects.extend(self.shorten("spec.path", forbidden));
-            return Err(defects);
-        }
+        // Examples stand in for reports, so a failure means that no cluster could supply a usable value.
+        misused.extend(failures.unreported().iter().filter(|_| layers.uses_examples()).cloned());
+        let holds_bundle = !misused.is_empty() || !forbidden.is_empty();
+        invalid.extend(misused);
+        failures.defects.extend(self.shorten("spec.variables", invalid));
+        failures.defects.extend(self.shorten("spec.path", forbidden));
+        if holds_bundle { Err(std::mem::take(&mut failures.defects)) } else { Ok(contents) }
+    }
+
+    fn with_policy(&self, Contents { pairs, checked }: Contents, hub_guard: &Guard) -> BundleGoals {
         let named = self.inputs.catalog.policy_of(self.item);
         let policy = named.map(|policy| &policy.spec).or_else(|| self.inputs.common.default_policy());
         let policy = policy.cloned().unwrap_or_else(RolloutPolicySpec::built_in);
-        Ok(BundleGoals {
+        BundleGoals {
             pairs: pairs.into_iter().collect(),
             guard: hub_guard.tightened(&policy.guard),
             policy: Arc::new(policy),
@@ -503,7 +425,7 @@ impl BundleGoalsBuilder<'_> {
             stage: None,
             checked,
             per_cluster: PerCluster::default(),
-        })
+        }
     }
 
     /// The digest of a rendering's variant after adding the health checks that can apply to its objects, and the
@@ -559,51 +481,55 @@ impl BundleGoalsBuilder<'_> {
         meta: &VariantMeta,
         clusters: &RoaringBitmap,
         layers: &Layers<'_>,
-        withheld: &mut Withheld,
+        failures: &mut Failures,
     ) -> Tables {
-        let (mut used, extra) = (meta.used(), self.extra_image_uses());
-        used.extend(extra.iter().map(|used| used.name.as_str()));
-        let mut tables: Tables = BTreeMap::new();
+        let mut tables = Tables::new();
         if clusters.is_empty() {
             return tables;
         }
-        if used.is_empty() && meta.ansible.is_none() {
+        let extra = self.extra_image_uses();
+        let uses = meta.objects.iter().flat_map(|object| &object.uses).chain(&extra);
+        let resolver = Resolver::new(layers, uses.map(Need::late));
+        if resolver.is_empty() && meta.ansible.is_none() {
             tables.insert(Variables::default(), clusters.clone());
             return tables;
         }
-        let uses = meta.objects.iter().flat_map(|object| &object.uses).chain(&extra);
-        let needs = uses.clone().map(Need::late).collect();
-        let optional = optional_names(uses.map(|used| (&*used.name, used.has_default)));
         for cluster in clusters.iter().filter_map(|number| self.clusters.by_number.get(&number)) {
-            let mut table = match meta.ansible {
-                Some(_) => ansible::extra_vars(meta, layers, cluster),
-                None => needed_variables(layers, used.iter().copied(), cluster),
+            let table = match meta.ansible {
+                Some(_) => Ok(ansible::extra_vars(meta, layers, cluster)),
+                None => resolver.resolve(cluster).map(|values| values.table),
             };
-            let problem = supplied::add_to(&mut table, &needs, layers, cluster).err();
-            let group = match problem.or_else(|| self.forbidden_secret(&table)) {
-                Some(reason) => withheld.entry(reason).or_default(),
-                None => tables.entry(fill_optional(table, &optional)).or_default(),
-            };
-            group.insert(cluster.number);
+            match table.and_then(|table| self.forbidden_secret(&table).map_or(Ok(table), Err)) {
+                Ok(table) => {
+                    tables.entry(table).or_default().insert(cluster.number);
+                }
+                Err(reason) => failures.await_report(cluster.number, reason),
+            }
         }
         tables
     }
 
-    /// Checks that each table has a valid value for every reference, and that object names stay unique.
-    fn check_variables(&self, meta: &VariantMeta, tables: &Tables, found: &mut Vec<String>) {
-        let (checker, extra) = (VariableChecker::new(meta), self.extra_image_uses());
-        for (table, clusters) in tables {
+    /// Removes the tables that lack a valid value for a reference or give two objects one name, and describes them.
+    fn withhold_invalid(&self, meta: &VariantMeta, tables: &mut Tables, failures: &mut Failures) -> Vec<String> {
+        let checker = VariableChecker::new(meta);
+        let extra = self.extra_image_uses();
+        let mut found = Vec::new();
+        tables.retain(|table, clusters| {
+            let mut problems = checker.problems(table);
+            problems.extend(extra.iter().filter_map(|used| Some(format!("extraImages: {}", problem(used, table)?))));
+            problems.extend(ansible::variable_problems(self.recipe, meta, table));
+            let Some(first) = problems.first() else { return true };
+            failures.withhold(clusters, format!("this cluster's variables need a change in Git: {first}"));
             let cluster = clusters.min().and_then(|number| self.clusters.by_number.get(&number));
             let cluster = cluster.map_or("", |cluster| &cluster.name);
             let more = match clusters.len() - 1 {
                 0 => String::new(),
                 more => format!(" and {more} more"),
             };
-            let in_images = extra.iter().filter_map(|used| Some(format!("extraImages: {}", problem(used, table)?)));
-            let problems = checker.problems(table).into_iter().chain(in_images);
-            let problems = problems.chain(ansible::variable_problems(self.recipe, meta, table));
-            found.extend(problems.map(|problem| format!("cluster {cluster}{more}: {problem}")));
-        }
+            found.extend(problems.iter().map(|problem| format!("cluster {cluster}{more}: {problem}")));
+            false
+        });
+        found
     }
 
     /// Checks the objects against the source's permissions.
@@ -626,61 +552,4 @@ impl BundleGoalsBuilder<'_> {
         }
         defects.into_iter().map(|problem| self.item.defect(field, problem)).collect()
     }
-}
-
-/// Checks tables of variables against one variant.
-struct VariableChecker<'a> {
-    meta: &'a VariantMeta,
-    /// One reference for each distinct requirement, so that a valid table costs no pass over the objects.
-    distinct: Vec<&'a Use>,
-    binds_identities: bool,
-}
-
-impl<'a> VariableChecker<'a> {
-    fn new(meta: &'a VariantMeta) -> Self {
-        let mut seen = BTreeSet::new();
-        let uses = meta.objects.iter().flat_map(|object| &object.uses);
-        let distinct = uses.filter(|used| seen.insert((used.name.clone(), used.form, used.has_default))).collect();
-        Self { meta, distinct, binds_identities: meta.binds_identities() }
-    }
-
-    fn problems(&self, table: &Variables) -> Vec<String> {
-        let encrypted = table.0.iter().filter(|(_, value)| sops::in_text(value.text()));
-        let mut found: Vec<String> = encrypted.map(|(name, _)| format!("variable {name} {}", sops::REFUSAL)).collect();
-        if self.distinct.iter().any(|used| problem(used, table).is_some()) {
-            for object in &self.meta.objects {
-                found.extend(object.uses.iter().filter_map(|used| {
-                    let (problem, pointer) = (problem(used, table)?, used.pointer.clone());
-                    Some(BindError { object: object.identity.to_string(), pointer, problem }.to_string())
-                }));
-            }
-        }
-        if found.is_empty() && self.binds_identities {
-            found.extend(name_collisions(self.meta, table));
-        }
-        found
-    }
-}
-
-fn problem(used: &Use, table: &Variables) -> Option<Problem> {
-    match table.0.get(&used.name) {
-        None => (!used.has_default).then(|| Problem::Missing(used.name.clone())),
-        Some(value) => {
-            check_value(used.form, value).err().map(|bad| Problem::BadValue { name: used.name.clone(), bad })
-        }
-    }
-}
-
-/// Reports objects whose names collide after binding.
-fn name_collisions(meta: &VariantMeta, table: &Variables) -> Vec<String> {
-    let identities = match meta.identities(table) {
-        Ok(identities) => identities,
-        Err(error) => return vec![error.to_string()],
-    };
-    let mut visible = BTreeSet::new();
-    identities
-        .iter()
-        .filter(|identity| !visible.insert(*identity))
-        .map(|identity| format!("two objects are both named {identity} after variable substitution"))
-        .collect()
 }

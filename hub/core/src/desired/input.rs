@@ -86,6 +86,18 @@ pub struct LateValues {
     pub clusters: Arc<BTreeMap<String, Vec<String>>>,
     /// The input's digest without these values.
     pub shared: Digest,
+    /// Set once the program is known to do more than copy some value, so that a sample says too little about the others.
+    pub checks_all: bool,
+}
+
+/// The late values with which a shared rendering failed its check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusedValues {
+    /// The cluster that the defects name. Others can have the same values.
+    pub cluster: String,
+    pub values: Vec<String>,
+    /// Whether they render, but to other objects than binding gives.
+    pub is_mismatch: bool,
 }
 
 impl LateValues {

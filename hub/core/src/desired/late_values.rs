@@ -10,7 +10,7 @@ use proto_model::bind::{CLUSTER, Form};
 use proto_model::{Digest, Variables};
 
 use super::early_binding::NeededVariable;
-use super::input::{LateValues, RenderInput};
+use super::input::{LateValues, RefusedValues, RenderInput};
 use crate::limits;
 use crate::source::catalog::spec::BundleSpec;
 
@@ -52,6 +52,14 @@ pub(super) fn cover<'a>(inputs: impl Iterator<Item = &'a mut RenderInput>) {
     }
 }
 
+fn covering_digest(late: &LateValues, lineage: &Digest) -> Digest {
+    let distinct: BTreeSet<&Vec<String>> = late.clusters.values().collect();
+    let values = distinct.into_iter().flatten().map(String::as_bytes);
+    let mut digest = Digest::of_parts([&b"late"[..], &late.shared.0].into_iter().chain(values));
+    digest.0[..LINEAGE_BYTES].copy_from_slice(&lineage.0[..LINEAGE_BYTES]);
+    digest
+}
+
 impl RenderInput {
     /// Whether `other` is the digest of this input with other late values.
     #[must_use]
@@ -69,14 +77,26 @@ impl RenderInput {
     fn cover_late_values(&mut self, ordinal: u32) {
         let Some(late) = &mut self.late else { return };
         late.shared = self.digest;
-        let distinct: BTreeSet<&Vec<String>> = late.clusters.values().collect();
-        let values = distinct.into_iter().flatten().map(String::as_bytes);
-        self.digest = Digest::of_parts([&b"late"[..], &late.shared.0].into_iter().chain(values));
         let lineage = Digest::of_parts([&late.shared.0[..], self.bundle.as_bytes(), &ordinal.to_be_bytes()]);
-        self.digest.0[..LINEAGE_BYTES].copy_from_slice(&lineage.0[..LINEAGE_BYTES]);
+        self.digest = covering_digest(late, &lineage);
         if let Some(baseline) = self.baseline.as_mut().map(Arc::make_mut) {
             baseline.cover_late_values(ordinal);
         }
+    }
+
+    /// Leaves out the clusters that have these values, and returns their names.
+    pub(super) fn drop_late_values(&mut self, refused: &RefusedValues) -> BTreeSet<String> {
+        let Some(late) = &mut self.late else { return BTreeSet::new() };
+        let dropped = Arc::make_mut(&mut late.clusters).extract_if(.., |_, values| *values == refused.values);
+        let names = dropped.map(|(name, _)| name).collect();
+        late.checks_all |= refused.is_mismatch;
+        // The new input must not supersede the failed one, whose result leads to it.
+        let lineage = Digest::of_parts([&self.digest.0[..LINEAGE_BYTES], &[u8::from(late.checks_all)]]);
+        self.digest = covering_digest(late, &lineage);
+        if let Some(baseline) = self.baseline.as_mut().map(Arc::make_mut) {
+            baseline.drop_late_values(refused);
+        }
+        names
     }
 
     /// For a provider, whose CRDs cannot have late values.

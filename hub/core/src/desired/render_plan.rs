@@ -4,8 +4,9 @@
 use roaring::RoaringBitmap;
 
 use super::combination::{Clusters, Combination};
-use super::goals::{Inputs, Renderings, Unrendered};
+use super::goals::Inputs;
 use super::input::RenderInput;
+use super::renderings::{Renderings, Unrendered};
 use super::variables::ClusterFacts;
 use crate::source::selector::Index;
 

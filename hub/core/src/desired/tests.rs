@@ -255,16 +255,18 @@ fn renders_each_used_combination_once() {
 }
 
 #[test]
-fn early_variable_needs_a_value_in_every_cluster() {
+fn cluster_without_an_early_variable_is_not_rendered() {
     let text = bundle(
         "b",
         "{path: c, variables: {size: {}}, render: {helm: {values: {n: '${size}'}}}, targets: [{selector: {}}], \
          overrides: [{selector: {matchLabels: {tier: big}}, variables: {size: 3}}]}",
     );
     let snapshot = snapshot(&[("drover.yaml", &text), ("c/Chart.yaml", "name: c")]);
-    let found = combinations(&snapshot, &[("tier", "big"), ("tier", "core")]).unwrap_err();
+    let rendered = combinations(&snapshot, &[("tier", "big"), ("tier", "core")]).unwrap();
+    assert_eq!(Vec::from_iter(rendered.iter().flat_map(|combination| &combination.clusters)), [0]);
+    let found = combinations(&snapshot, &[("tier", "core")]).unwrap_err();
     assert_eq!(found.len(), 1);
-    assert_eq!(found[0].message, "cluster c1: variable size has no value; the variable is needed at render time");
+    assert_eq!(found[0].message, "cluster c0: variable size has no value; the variable is needed at render time");
     assert_eq!(combinations(&snapshot, &[]).unwrap(), []);
 }
 

@@ -8,6 +8,7 @@ use proto_model::supplied::SECRET_PREFIX;
 use proto_model::{Value, Variables};
 use roaring::RoaringBitmap;
 
+use crate::feature::Feature;
 use crate::source::catalog::spec::{BundleSpec, ClusterSpec, HealthCheckSpec, RolloutPolicySpec, VariableSetSpec};
 use crate::source::catalog::{Catalog, DEFAULT_POLICY, Declared, Scalar};
 use crate::source::selector::{Index, Selector};
@@ -41,12 +42,12 @@ impl ClusterFacts {
 
 /// Values from one declaration, and the clusters that they apply to.
 #[derive(Clone, Debug)]
-pub struct Layer<'a> {
+struct Layer<'a> {
     /// For display: `default`, `VariableSet edge` or `override 1`.
-    pub origin: String,
+    origin: String,
     /// Relative to the source's path.
-    pub file: &'a str,
-    pub line: u32,
+    file: &'a str,
+    line: u32,
     /// The line of each value, if known.
     lines: BTreeMap<&'a str, u32>,
     clusters: RoaringBitmap,
@@ -64,6 +65,7 @@ pub struct SharedDeclarations<'a> {
     health_checks: Vec<&'a Declared<HealthCheckSpec>>,
     default_policy: Option<&'a RolloutPolicySpec>,
     uses_examples: bool,
+    lacks_withheld_goals: bool,
 }
 
 impl<'a> SharedDeclarations<'a> {
@@ -87,6 +89,17 @@ impl<'a> SharedDeclarations<'a> {
     #[must_use]
     pub fn with_examples(self) -> Self {
         Self { uses_examples: true, ..self }
+    }
+
+    /// For a hub at this fleet level. Withheld goals came with supplied variables.
+    #[must_use]
+    pub fn at_level(self, level: u32) -> Self {
+        Self { lacks_withheld_goals: level < Feature::SuppliedVariables.level(), ..self }
+    }
+
+    /// Whether an error in Git can hold only the clusters that it hits. `lint` must fail for any of them.
+    pub(super) fn isolates_failures(&self) -> bool {
+        !self.uses_examples && !self.lacks_withheld_goals
     }
 
     /// The policy for bundles that name none and whose own source has no default.
@@ -122,7 +135,7 @@ pub(super) struct Admitted<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resolved {
     pub value: Value,
-    /// For display, as in [`Layer::origin`].
+    /// For display, such as `default` or `VariableSet edge`.
     pub origin: String,
     /// Relative to the source's path; empty for the built-in `cluster.*` variables.
     pub file: String,
@@ -179,19 +192,47 @@ pub fn layers<'a>(common: &'a SharedDeclarations<'a>, bundle: &'a Declared<Bundl
     Layers { common, layers, admissions: admissions.collect() }
 }
 
+/// The declaration that sets a value.
+#[derive(Clone, Copy)]
+enum Origin<'a> {
+    BuiltIn,
+    Cluster(&'a Declared<ClusterSpec>),
+    Layer(&'a Layer<'a>),
+}
+
+impl Origin<'_> {
+    fn describe(self, name: &str, value: Value) -> Resolved {
+        match self {
+            Self::BuiltIn => Resolved { value, origin: "the cluster itself".into(), file: String::new(), line: 0 },
+            Self::Cluster(item) => {
+                let line = item.line_of(&format!("spec.variables.{name}"));
+                Resolved { value, origin: format!("Cluster {}", item.name), file: item.file.clone(), line }
+            }
+            Self::Layer(layer) => {
+                let line = layer.lines.get(name).copied().unwrap_or(layer.line);
+                Resolved { value, origin: layer.origin.clone(), file: layer.file.to_owned(), line }
+            }
+        }
+    }
+}
+
 impl Layers<'_> {
+    /// The values that Git sets, highest precedence first. Goals take the first, and `explain` lists them all.
+    fn declared<'b>(&'b self, name: &'b str, cluster: &'b ClusterFacts) -> impl Iterator<Item = (Value, Origin<'b>)> {
+        let builtin = builtin_value(name, cluster);
+        let others = builtin.is_none().then(|| {
+            let item = self.common.clusters.get(&*cluster.name);
+            let own = item.and_then(|item| Some((item.spec.variables.get(name)?.0.clone(), Origin::Cluster(item))));
+            let layers = self.layers_of(name, cluster).map(|(layer, value)| (value.0.clone(), Origin::Layer(layer)));
+            own.into_iter().chain(layers)
+        });
+        builtin.flatten().map(|value| (value, Origin::BuiltIn)).into_iter().chain(others.into_iter().flatten())
+    }
+
     /// The value of a variable in a cluster; `None` if Git sets none.
     #[must_use]
     pub fn value(&self, name: &str, cluster: &ClusterFacts) -> Option<Value> {
-        if let Some(builtin) = builtin_value(name, cluster) {
-            return builtin;
-        }
-        if let Some(declared) = self.common.clusters.get(&*cluster.name)
-            && let Some(value) = declared.spec.variables.get(name)
-        {
-            return Some(value.0.clone());
-        }
-        self.layer(name, cluster).map(|(_, value)| value.0.clone())
+        self.declared(name, cluster).next().map(|(value, _)| value)
     }
 
     /// The value from Git or from the cluster, with its origin.
@@ -203,27 +244,8 @@ impl Layers<'_> {
     /// Every value that is set for a variable in a cluster, highest precedence first.
     #[must_use]
     pub fn resolve_all(&self, name: &str, cluster: &ClusterFacts) -> Vec<Resolved> {
-        if let Some(builtin) = builtin_value(name, cluster) {
-            let origin = || "the cluster itself".to_owned();
-            return Vec::from_iter(builtin.map(|value| Resolved {
-                value,
-                origin: origin(),
-                file: String::new(),
-                line: 0,
-            }));
-        }
-        let declared = self.common.clusters.get(&*cluster.name).and_then(|item| {
-            let value = item.spec.variables.get(name)?.0.clone();
-            let line = item.line_of(&format!("spec.variables.{name}"));
-            Some(Resolved { value, origin: format!("Cluster {}", item.name), file: item.file.clone(), line })
-        });
-        let layers = self.layers_of(name, cluster).map(|(layer, value)| Resolved {
-            value: value.0.clone(),
-            origin: layer.origin.clone(),
-            file: layer.file.to_owned(),
-            line: layer.lines.get(name).copied().unwrap_or(layer.line),
-        });
-        declared.into_iter().chain(layers).chain(self.supplied(name, cluster)).collect()
+        let declared = self.declared(name, cluster).map(|(value, origin)| origin.describe(name, value));
+        declared.chain(self.supplied(name, cluster)).collect()
     }
 
     /// Whether the value must come from the cluster's ConfigMap, and the cluster has not reported one.
@@ -263,10 +285,6 @@ impl Layers<'_> {
         Some(Resolved { value, origin, file: set.file.clone(), line: set.line_of(field) })
     }
 
-    fn layer<'b>(&'b self, name: &'b str, cluster: &'b ClusterFacts) -> Option<(&'b Layer<'b>, &'b Scalar)> {
-        self.layers_of(name, cluster).next()
-    }
-
     fn layers_of<'b>(
         &'b self,
         name: &'b str,
@@ -291,28 +309,10 @@ fn builtin_value(name: &str, cluster: &ClusterFacts) -> Option<Option<Value>> {
 }
 
 /// The values of `names` in one cluster. Names without a value are omitted.
-#[must_use]
-pub fn needed_variables<'n>(
+pub(super) fn needed_variables<'n>(
     layers: &Layers<'_>,
     names: impl IntoIterator<Item = &'n str>,
     cluster: &ClusterFacts,
 ) -> Variables {
     names.into_iter().filter_map(|name| Some((name.to_owned(), layers.value(name, cluster)?))).collect()
-}
-
-/// The names for which every reference has its own default, from pairs of a name and whether a reference has one.
-pub(super) fn optional_names<'n>(references: impl Iterator<Item = (&'n str, bool)>) -> Vec<&'n str> {
-    let mut names = BTreeMap::new();
-    for (name, has_default) in references {
-        *names.entry(name).or_insert(true) &= has_default;
-    }
-    names.into_iter().filter_map(|(name, optional)| optional.then_some(name)).collect()
-}
-
-/// Gives unset optional names the empty value, which selects the default of each reference.
-pub(super) fn fill_optional(mut table: Variables, optional: &[&str]) -> Variables {
-    for name in optional {
-        table.0.entry((*name).to_owned()).or_insert_with(|| Value::Text(String::new()));
-    }
-    table
 }

@@ -22,7 +22,7 @@ pub(crate) fn apis(runner: Runner<'_>, input: &RenderInput, read: Read<'_>) -> R
                 "the chart checks for custom APIs, and its dependency {} does not render; fix that bundle first",
                 provider.bundle
             );
-            RenderError { defects: vec![at_file(&input.path, message)], is_transient }
+            RenderError { defects: vec![at_file(&input.path, message)], is_transient, refused: None }
         };
         let own = provider.input.as_deref().ok_or_else(|| failed(false))?;
         // The key covers contents because the file ids of a working tree are only paths.

@@ -186,6 +186,9 @@ impl Publisher {
         let is_reached =
             |source: &String| heads.get(source).is_none_or(|head| missing_feature(state.fleet(), head).is_none());
         self.dirty.extend(self.awaiting_level.extract_if(.., is_reached));
+        // At a higher level, a defect may hold only some clusters.
+        let outdated = self.last.extract_if(.., |_, last| last.error_count > 0 && last.level != state.fleet().level);
+        self.dirty.extend(outdated.map(|(source, _)| source));
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
             self.last_served.clone_from(&source);
@@ -401,9 +404,10 @@ struct GoalInputs {
     head: Arc<PreparedCommit>,
     all: Vec<Arc<Catalog>>,
     clusters: Vec<ClusterFacts>,
+    level: u32,
     /// Whether a bundle is held until it is rendered.
     awaits_rendering: bool,
-    /// The bundles that have goals, none of them pending.
+    /// The bundles that have goals, none of them pending or withheld for an error in Git.
     bundles: BTreeSet<String>,
     /// The number of defects, excluding notes.
     error_count: usize,
@@ -435,8 +439,15 @@ fn plan(
     // it.
     let is_below_limit = bundle_count(fleet, &head.catalog) <= limits::BUNDLES_PER_CLUSTER_MAX;
     let clusters = assignable(fleet, &head.catalog).collect();
-    let mut computed =
-        GoalInputs { head, all, clusters, awaits_rendering: false, bundles: BTreeSet::new(), error_count: 0 };
+    let mut computed = GoalInputs {
+        head,
+        all,
+        clusters,
+        level: fleet.level,
+        awaits_rendering: false,
+        bundles: BTreeSet::new(),
+        error_count: 0,
+    };
     let common = computed.common();
     let before = last.filter(|_| is_below_limit).map(|last| (last, last.common()));
     let last = before
@@ -456,8 +467,8 @@ fn plan(
     if !is_below_limit {
         hold_crowded(fleet, &computed.head.catalog, &mut goals);
     }
-    let bundles =
-        goals.bundles.keys().filter(|name| !incomplete.contains(*name)).chain(&goals.unchanged).cloned().collect();
+    let is_complete = |name: &&String| !incomplete.contains(*name) && !goals.partial.contains(*name);
+    let bundles = goals.bundles.keys().filter(is_complete).chain(&goals.unchanged).cloned().collect();
     let known = fleet.sources.get(&computed.head.source).and_then(|source| source.head.as_ref());
     let before = known.and_then(|head| bodies.defects(&head.defects));
     let mut defects = computed.head.defects.clone();
@@ -491,7 +502,7 @@ fn bundle_count(fleet: &Fleet, catalog: &Catalog) -> usize {
 
 impl GoalInputs {
     fn common(&self) -> SharedDeclarations<'_> {
-        SharedDeclarations::of(self.all.iter().map(|catalog| &**catalog))
+        SharedDeclarations::of(self.all.iter().map(|catalog| &**catalog)).at_level(self.level)
     }
 
     fn inputs<'a>(&'a self, common: &'a SharedDeclarations<'a>) -> Inputs<'a> {

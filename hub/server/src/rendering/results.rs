@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::desired::{RenderInput, Rendering, Renderings};
+use hub_core::desired::{RenderFailure, RenderInput, Rendering, Renderings};
 use hub_core::source::catalog::Defect;
 use hub_core::source::tree::Snapshot;
 use hub_core::state::Fleet;
@@ -47,7 +47,7 @@ pub(crate) struct RenderResults {
     source: String,
     mirror: PathBuf,
     /// Permanent errors, by input digest.
-    failed: BTreeMap<Digest, Vec<Defect>>,
+    failed: BTreeMap<Digest, Arc<RenderFailure>>,
     retries: RetryQueue,
     /// Notes by input digest, loaded from the log on first use.
     notes_by_input: Option<BTreeMap<Digest, Vec<Defect>>>,
@@ -238,6 +238,8 @@ impl RenderResults {
         renderings.failed.retain(|input| !fresh.done.contains_key(input));
         renderings.done.extend(fresh.done);
         renderings.failed.extend(fresh.failed);
+        let cause = |input: &Digest| Some((*input, Arc::clone(self.failed.get(input)?)));
+        renderings.causes = renderings.failed.iter().filter_map(cause).collect();
         Ok(())
     }
 
@@ -337,19 +339,19 @@ impl RenderResults {
                 self.fresh.done.insert(digest, rendering);
                 return;
             }
-            RenderOutcome::Defective(defects) => {
+            RenderOutcome::Defective(failure) => {
                 self.retries.settled(&digest);
-                self.failed.insert(digest, defects);
+                self.failed.insert(digest, Arc::new(failure));
             }
             RenderOutcome::Transient(defects) => self.retries.failed(input, defects, now),
         }
         self.fresh.failed.insert(digest);
     }
 
+    /// The errors that are being retried. The goals report the permanent ones.
     pub(crate) fn defects(&self, inputs: &[(Digest, String)]) -> Vec<Defect> {
         let of = |(input, bundle): &(Digest, String)| {
-            let failed = self.failed.get(input).map_or(&[][..], |defects| defects);
-            let found = failed.iter().chain(self.retries.defects(input));
+            let found = self.retries.defects(input).iter();
             found.map(|defect| defect.clone().with_held_bundle(bundle)).collect::<Vec<_>>()
         };
         inputs.iter().flat_map(of).collect()

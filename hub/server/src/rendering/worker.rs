@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures::stream::{self, StreamExt as _};
 use hub_core::desired::lock::{LOCK_FILE, Origin};
-use hub_core::desired::{RenderInput, Rendering};
+use hub_core::desired::{RenderFailure, RenderInput, Rendering};
 use hub_core::source::catalog::{Defect, DefectReason};
 use hub_core::source::tree::Snapshot;
 use hub_render::{RenderError, Rendered};
@@ -29,15 +29,15 @@ pub(super) enum RenderOutcome {
     /// Success, with notes.
     Rendered(Rendering, Vec<Defect>),
     /// A permanent error in the input.
-    Defective(Vec<Defect>),
+    Defective(RenderFailure),
     /// An error that may go away on retry. The list is empty if the rendering was not started.
     Transient(Vec<Defect>),
 }
 
 impl From<RenderError> for RenderOutcome {
     fn from(unrendered: RenderError) -> Self {
-        let RenderError { defects, is_transient: passes } = unrendered;
-        if passes { Self::Transient(defects) } else { Self::Defective(defects) }
+        let RenderError { defects, is_transient, refused } = unrendered;
+        if is_transient { Self::Transient(defects) } else { Self::Defective(RenderFailure { defects, refused }) }
     }
 }
 
@@ -292,7 +292,7 @@ mod tests {
             counted.fetch_add(1, Ordering::Relaxed);
             Some(match &*input.bundle {
                 "slow" => RenderOutcome::Transient(vec![defect()]),
-                "bad" => RenderOutcome::Defective(vec![defect()]),
+                "bad" => RenderError::from(vec![defect()]).into(),
                 _ => {
                     RenderOutcome::Rendered(Rendering { variant: Digest::default(), meta: Arc::default() }, Vec::new())
                 }

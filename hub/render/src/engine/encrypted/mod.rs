@@ -59,7 +59,9 @@ impl Job<'_> {
     fn with_keys(&self, keys: &DecryptionKeys) -> Result<Rendered, RenderError> {
         let actual = self.decrypt(keys)?;
         let runner = Runner { has_plaintext: true, ..self.runner };
-        let mut rendered = self.run(runner, &actual).map_err(|error| self.without_plaintext(error))?;
+        let mut rendered = self
+            .run(runner, &actual)
+            .map_err(|error| RenderError { refused: error.refused.clone(), ..self.without_plaintext(error) })?;
         if self.input.instance.is_some() {
             // Only the generated values of this run are used. The template has the marks.
             return Ok(Rendered { generated: rendered.generated, ..Rendered::default() });
@@ -101,7 +103,7 @@ impl Job<'_> {
         };
         let failed = |path: &str, cause: String, is_transient| {
             let defect = at_file(path, format!("cannot be decrypted with the key {name}: {cause}"));
-            RenderError { defects: hold_bundle(self.input, vec![defect]), is_transient }
+            RenderError { defects: hold_bundle(self.input, vec![defect]), is_transient, refused: None }
         };
         let ring = keys.load(name).map_err(|cause| failed(self.first_path(), cause, true))?;
         let decrypt = |input: &EncryptedInput| {

@@ -20,7 +20,7 @@ mod samples;
 use std::collections::BTreeSet;
 use std::{panic, thread};
 
-use hub_core::desired::{LateValues, RenderInput, listed_name};
+use hub_core::desired::{LateValues, RefusedValues, RenderInput, listed_name};
 use hub_core::source::catalog::Defect;
 use proto_model::Digest;
 
@@ -83,7 +83,10 @@ impl Job<'_> {
     }
 
     fn run_sample(&self, sample: &Sample<'_>) -> Result<Output, RenderError> {
-        self.run(self.runner, sample.values).map_err(|error| prefixed(error, &format!("cluster {}", sample.cluster)))
+        self.run(self.runner, sample.values).map_err(|error| RenderError {
+            refused: Some(refusal(sample)),
+            ..prefixed(error, &format!("cluster {}", sample.cluster))
+        })
     }
 
     /// Builds and checks the shared rendering. The first samples run meanwhile, and show which checksums follow late values.
@@ -95,8 +98,10 @@ impl Job<'_> {
             let outputs = in_parallel(all.len().min(limits::CONCURRENT_RENDERINGS_MAX), |at| self.run_sample(&all[at]));
             (all, outputs, running.join().unwrap_or_else(|cause| panic::resume_unwind(cause)))
         });
-        // If real values fail too, the placeholder is not the cause.
-        let (outputs, Output { mut objects, notes, .. }) = (outputs?, with_placeholders?);
+        // If both fail, neither the placeholder nor that cluster's values are the cause.
+        let outputs = outputs
+            .map_err(|error| RenderError { refused: error.refused.filter(|_| with_placeholders.is_ok()), ..error })?;
+        let Output { mut objects, notes, .. } = with_placeholders?;
         let samples = &all[..outputs.len()];
         placeholders::to_references(&mut objects, self.late, &own);
         let mut shared = Shared { objects, notes, checksums: BTreeSet::new(), passed: BTreeSet::new() };
@@ -120,10 +125,12 @@ impl Job<'_> {
     fn check(&self, mut shared: Shared, samples: &[Sample<'_>]) -> Result<Shared, RenderError> {
         const MAX: usize = limits::LATE_SAMPLES_MAX;
         if samples.len() > MAX {
-            let message = format!(
-                "more than {MAX} clusters need a check of their own, because the bundle's files mention their values; {}",
-                self.advice()
-            );
+            let cause = match self.late.checks_all {
+                true => "the values of another cluster cannot be bound late",
+                false => "the bundle's files mention their values",
+            };
+            let message =
+                format!("more than {MAX} clusters need a check of their own, because {cause}; {}", self.advice());
             return Err(vec![at_file(&self.input.path, message)].into());
         }
         shared.passed.retain(|values| samples.iter().any(|sample| sample.values == values));
@@ -147,7 +154,8 @@ impl Job<'_> {
         let defect = |one: &Difference| one.defect(sample.cluster, &self.advice());
         let defects: Vec<Defect> = found.iter().filter(|one| !is_expected(one)).map(defect).collect();
         if !defects.is_empty() {
-            return Err(defects.into());
+            let refused = Some(RefusedValues { is_mismatch: true, ..refusal(sample) });
+            return Err(RenderError { refused, ..defects.into() });
         }
         shared.passed.insert(sample.values.to_vec());
         Ok(())
@@ -179,6 +187,10 @@ fn in_parallel<T: Send>(
     let mut results = parallel_map(count, work);
     results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
+}
+
+fn refusal(sample: &Sample<'_>) -> RefusedValues {
+    RefusedValues { cluster: sample.cluster.to_owned(), values: sample.values.to_vec(), is_mismatch: false }
 }
 
 fn prefixed(mut error: RenderError, prefix: &str) -> RenderError {

@@ -69,7 +69,8 @@ pub(super) fn choose<'a>(late: &'a LateValues, literals: &Literals) -> Vec<Sampl
             let own = if few[variable] { vec![Trait::Is(value)] } else { traits(value, literals) };
             seen.extend(own.into_iter().chain(equal).map(|one| (variable, one)));
         }
-        if position < extremes.len() || seen.len() > before {
+        let is_unchecked = || chosen.iter().all(|known: &Sample<'_>| known.values != sample.values);
+        if position < extremes.len() || seen.len() > before || late.checks_all && is_unchecked() {
             chosen.push(*sample);
         }
         if chosen.len() > limits::LATE_SAMPLES_MAX {

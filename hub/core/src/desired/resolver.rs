@@ -1,22 +1,18 @@
-//! Takes the variables that Git leaves open from the cluster, and validates them.
+//! Gives a cluster its table of variables, for the renderer or for its spoke. A name gets its value from Git, else from
+//! the cluster, else from the defaults of its references.
 //!
-//! **Invariant:** a problem with such a value concerns one cluster. It withholds that cluster's goal, and is no defect
-//! of the bundle. Messages never quote a value.
+//! **Invariant:** a value from the cluster is validated here, for each place that uses it. Messages never quote a value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::bind::{Form, Use, check_value};
 use proto_model::supplied::{OBJECT_NAME, may_hold_secret};
 use proto_model::{Value, Variables};
-use roaring::RoaringBitmap;
 
 use super::early_binding::NeededVariable;
 use super::sops;
-use super::variables::{Admitted, ClusterFacts, Layers};
+use super::variables::{Admitted, ClusterFacts, Layers, needed_variables};
 use crate::source::catalog::UNSET_PREFIX;
-
-/// The clusters whose goal is withheld, by reason.
-pub(super) type Withheld = BTreeMap<String, RoaringBitmap>;
 
 /// The punctuation that a template may get. A chart pastes values into YAML text, may run them as templates, and its
 /// output is bound again, so this has no quotes, brackets, `#`, `$` or line breaks. The renderer checks the rest.
@@ -79,35 +75,71 @@ impl<'a> Need<'a> {
     }
 }
 
-/// Adds the cluster's values to the `table` from Git, and returns their names. The error is the reason to withhold the goal.
-pub(super) fn add_to(
-    table: &mut Variables,
-    needs: &BTreeSet<Need<'_>>,
-    layers: &Layers<'_>,
-    cluster: &ClusterFacts,
-) -> Result<BTreeSet<String>, String> {
-    let mut supplied: BTreeMap<String, Value> = BTreeMap::new();
-    // In reverse, so that a typed reference chooses the placeholder.
-    for need in needs.iter().rev().filter(|need| !table.0.contains_key(need.name)) {
-        let name = need.name;
-        let Some(admitted) = layers.admitted(name, cluster) else { continue };
-        let known = supplied.get(name).cloned().or_else(|| layers.supplied(name, cluster).map(|found| found.value));
-        let assumed = || (layers.uses_examples() && !need.has_default).then(|| placeholder(need));
-        let Some(value) = known.or_else(assumed) else {
-            let is_unset =
-                cluster.variables.as_ref().is_some_and(|all| all.contains_key(&format!("{UNSET_PREFIX}{name}")));
-            if need.has_default && (is_unset || layers.uses_examples()) {
-                continue;
-            }
-            return Err(missing(name, admitted, cluster));
-        };
-        let kind = if value == Value::Secret { "Secret" } else { "ConfigMap" };
-        need.check(&value).map_err(|problem| format!("variable {name} from the cluster's {kind} {problem}"))?;
-        supplied.insert(name.to_owned(), value);
+/// The variables of one cluster. A name that Git should have set and has not is left out.
+pub(super) struct ClusterValues {
+    pub(super) table: Variables,
+    /// The names whose values the cluster chose.
+    pub(super) supplied: BTreeSet<String>,
+}
+
+/// Resolves the variables of one render input or variant.
+pub(super) struct Resolver<'a> {
+    layers: &'a Layers<'a>,
+    needs: BTreeSet<Need<'a>>,
+    /// For each name, whether all its references have a default.
+    is_optional: BTreeMap<&'a str, bool>,
+}
+
+impl<'a> Resolver<'a> {
+    pub(super) fn new(layers: &'a Layers<'a>, needs: impl Iterator<Item = Need<'a>>) -> Self {
+        let needs: BTreeSet<Need<'a>> = needs.collect();
+        let mut is_optional = BTreeMap::new();
+        for need in &needs {
+            *is_optional.entry(need.name).or_insert(true) &= need.has_default;
+        }
+        Self { layers, needs, is_optional }
     }
-    let names = supplied.keys().cloned().collect();
-    table.0.extend(supplied);
-    Ok(names)
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.needs.is_empty()
+    }
+
+    /// The error is a problem with a value that the cluster must supply.
+    pub(super) fn resolve(&self, cluster: &ClusterFacts) -> Result<ClusterValues, String> {
+        let mut table = needed_variables(self.layers, self.is_optional.keys().copied(), cluster);
+        let own = self.supplied(&table, cluster)?;
+        let supplied = own.keys().cloned().collect();
+        table.0.extend(own);
+        // The empty value selects the default of each reference.
+        for (name, _) in self.is_optional.iter().filter(|(_, is_optional)| **is_optional) {
+            table.0.entry((*name).to_owned()).or_insert_with(|| Value::Text(String::new()));
+        }
+        Ok(ClusterValues { table, supplied })
+    }
+
+    fn supplied(&self, from_git: &Variables, cluster: &ClusterFacts) -> Result<BTreeMap<String, Value>, String> {
+        let layers = self.layers;
+        let mut supplied: BTreeMap<String, Value> = BTreeMap::new();
+        // In reverse, so that a typed reference chooses the placeholder.
+        for need in self.needs.iter().rev().filter(|need| !from_git.0.contains_key(need.name)) {
+            let name = need.name;
+            let Some(admitted) = layers.admitted(name, cluster) else { continue };
+            let known = supplied.get(name).cloned().or_else(|| layers.supplied(name, cluster).map(|found| found.value));
+            let assumed = || (layers.uses_examples() && !need.has_default).then(|| placeholder(need));
+            let Some(value) = known.or_else(assumed) else {
+                let is_unset =
+                    cluster.variables.as_ref().is_some_and(|all| all.contains_key(&format!("{UNSET_PREFIX}{name}")));
+                if need.has_default && (is_unset || layers.uses_examples()) {
+                    continue;
+                }
+                return Err(missing(name, admitted, cluster));
+            };
+            let kind = if value == Value::Secret { "Secret" } else { "ConfigMap" };
+            need.check(&value).map_err(|problem| format!("variable {name} from the cluster's {kind} {problem}"))?;
+            supplied.insert(name.to_owned(), value);
+        }
+        Ok(supplied)
+    }
 }
 
 fn missing(name: &str, admitted: Admitted<'_>, cluster: &ClusterFacts) -> String {

@@ -1,0 +1,68 @@
+//! Decides whether a failure holds only the clusters that it hits, or the whole bundle.
+//!
+//! | Failure | Other clusters have content | None has | `lint` |
+//! |---|---|---|---|
+//! | a value or fact that the cluster must report | withheld | withheld | a defect, unless it is assumed |
+//! | a value from Git, or a rendering | withheld, with a note | a defect | a defect |
+//!
+//! **Invariant:** a cluster's reason names no other cluster. It is part of the goal, and a scoped viewer can read it.
+
+use std::collections::BTreeMap;
+
+use roaring::RoaringBitmap;
+
+use super::variables::SharedDeclarations;
+use crate::source::catalog::Defect;
+
+/// The failures of one bundle.
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    by_reason: BTreeMap<String, RoaringBitmap>,
+    clusters: RoaringBitmap,
+    /// The reasons that only the clusters themselves can remove.
+    unreported: Vec<String>,
+    /// The failures that a commit can fix.
+    pub(super) defects: Vec<Defect>,
+}
+
+impl Failures {
+    /// Withholds clusters because of Git. The caller adds the defects. A cluster keeps its first reason.
+    pub(super) fn withhold(&mut self, clusters: &RoaringBitmap, reason: String) {
+        let new = clusters - &self.clusters;
+        if !new.is_empty() {
+            self.clusters |= &new;
+            *self.by_reason.entry(reason).or_default() |= new;
+        }
+    }
+
+    /// Withholds a cluster whose own value or fact is missing or unusable.
+    pub(super) fn await_report(&mut self, cluster: u32, reason: String) {
+        if !self.unreported.contains(&reason) {
+            self.unreported.push(reason.clone());
+        }
+        self.withhold(&[cluster].into(), reason);
+    }
+
+    pub(super) fn clusters(&self) -> &RoaringBitmap {
+        &self.clusters
+    }
+
+    pub(super) fn unreported(&self) -> &[String] {
+        &self.unreported
+    }
+
+    /// The sets are disjoint.
+    pub(super) fn by_reason(&self) -> &BTreeMap<String, RoaringBitmap> {
+        &self.by_reason
+    }
+
+    /// `has_content`: some cluster has not failed.
+    pub(super) fn hold_bundle(&self, common: &SharedDeclarations<'_>, has_content: bool) -> bool {
+        !(self.defects.is_empty() || has_content && common.isolates_failures())
+    }
+
+    /// The defects, for a bundle that they do not hold.
+    pub(super) fn into_notes(self) -> Vec<Defect> {
+        self.defects.into_iter().map(|defect| Defect { reason: None, ..defect.as_note() }).collect()
+    }
+}
