@@ -235,7 +235,7 @@ impl ObjectMeta {
         self.uses.iter().any(|used| used.identity)
     }
 
-    fn bound(&self, variables: &Variables, binds: &BTreeMap<String, Binds>) -> Result<Identity, BindError> {
+    pub fn bound(&self, variables: &Variables, binds: &BTreeMap<String, Binds>) -> Result<Identity, BindError> {
         if !self.binds_identity() {
             return Ok(self.identity.clone());
         }

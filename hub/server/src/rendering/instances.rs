@@ -1,13 +1,15 @@
 //! Renders charts with generated values per cluster, keeping the values that each cluster already has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hub_core::desired::{Instance, RenderInput};
 use hub_core::state::Fleet;
+use hub_render::{RenderError, Rendered, instantiate};
 use proto_model::{Digest, Object};
 use tokio::sync::Semaphore;
 
+use super::RenderService;
 use crate::storage::BodyCache;
 
 const QUEUED_MIN: usize = 16;
@@ -68,17 +70,57 @@ impl LatestVariants {
     }
 }
 
-/// The objects of the template and of the previous variants; `None` while a body is missing on this replica. Rendering
-/// without it would change the cluster's passwords.
-pub(super) fn load(instance: &Instance, bodies: &BodyCache) -> Option<(Vec<Object>, Vec<Object>)> {
-    let objects = |digests: &[Digest]| -> Option<Vec<Object>> {
-        digests.iter().map(|digest| Some(Object { digest: *digest, body: bodies.get(digest)? })).collect()
-    };
-    let template = bodies.variant(&instance.template)?.objects;
+/// Fills a template for one cluster. `generate` runs Helm, for the values that no bundle has in that cluster.
+///
+/// `None` while a body is missing on this replica. Rendering without it would change the cluster's passwords.
+pub(super) fn fill(
+    service: &RenderService,
+    input: &RenderInput,
+    instance: &Instance,
+    generate: impl FnOnce() -> Result<Rendered, RenderError>,
+) -> Option<Result<Rendered, RenderError>> {
+    let bodies = &service.bodies;
+    let digests = bodies.variant(&instance.template)?.objects;
+    let template = load(&digests, bodies)?;
     let mut previous = Vec::new();
     for variant in &instance.previous {
         // An object that is identical in the template contains no generated value.
-        previous.extend(bodies.variant(variant)?.objects.into_iter().filter(|digest| !template.contains(digest)));
+        previous.extend(bodies.variant(variant)?.objects.into_iter().filter(|digest| !digests.contains(digest)));
     }
-    Some((objects(&template)?, objects(&previous)?))
+    let mut previous = load(&previous, bodies)?;
+    // Most commits need no new value, and must not pay for a search of the other bundles.
+    if let Ok(rendered) = instantiate(input, &template, &previous, || Err(Vec::new().into())) {
+        return Some(Ok(rendered));
+    }
+    previous.extend(load(&transferred(input, instance, service.log.state().fleet(), bodies)?, bodies)?);
+    Some(instantiate(input, &template, &previous, || Ok(generate()?.generated)))
+}
+
+fn load(digests: &[Digest], bodies: &BodyCache) -> Option<Vec<Object>> {
+    digests.iter().map(|digest| Some(Object { digest: *digest, body: bodies.get(digest)? })).collect()
+}
+
+/// The template's objects as other bundles have them in the cluster, those that run first. Only the same source counts,
+/// because a chart can copy a value to any place.
+fn transferred(input: &RenderInput, instance: &Instance, fleet: &Fleet, bodies: &BodyCache) -> Option<Vec<Digest>> {
+    let Some(cluster) = fleet.clusters.get(&instance.cluster) else { return Some(Vec::new()) };
+    let template = bodies.meta(&instance.template)?;
+    let late = input.late.as_ref().and_then(|late| Some(late.table(late.clusters.get(&instance.cluster)?)));
+    let late = late.unwrap_or_default();
+    let generated = template.objects.iter().filter(|object| object.is_template);
+    let wanted: BTreeSet<_> = generated.filter_map(|object| object.bound(&late, &template.binds).ok()).collect();
+
+    let is_sibling = |name: &str| name != input.bundle && name.split('/').next() == input.bundle.split('/').next();
+    let siblings = || fleet.bundles.iter().filter(|(name, _)| is_sibling(name)).map(|(_, bundle)| bundle);
+    let columns = siblings().map(|bundle| &bundle.assigned).chain(siblings().map(|bundle| bundle.latest_goal()));
+    let pairs = columns.filter_map(|column| fleet.pair_of(column.get(&cluster.number).copied()));
+    let mut found = Vec::new();
+    for pair in pairs.filter(|pair| !pair.is_withheld() && !fleet.lost.contains_key(pair)) {
+        let meta = bodies.meta(&pair.variant)?;
+        let table = if meta.binds_identities() { bodies.variables(&pair.variables)? } else { Arc::default() };
+        let identities = meta.identities(&table).unwrap_or_default();
+        let same = meta.objects.iter().zip(identities).filter(|(_, identity)| wanted.contains(identity));
+        found.extend(same.map(|(object, _)| object.digest));
+    }
+    Some(found)
 }

@@ -79,19 +79,14 @@ impl RenderSteps {
                 service.metrics.renderings.inc();
                 service.renderer.render(input, |path| files.read(path).cloned(), &is_wanted)
             };
-            let rendered =
-                match input.instance.as_ref().map(|instance| super::instances::load(instance, &service.bodies)) {
-                    None => run(),
-                    Some(Some((template, previous))) => {
-                        hub_render::instantiate(input, &template, &previous, || Ok(run()?.generated))
-                    }
-                    Some(None) => {
-                        return Some(internal_failure(
-                            input,
-                            "this replica is still fetching the cluster's generated values".into(),
-                        ));
-                    }
-                };
+            let rendered = match &input.instance {
+                None => Some(run()),
+                Some(instance) => super::instances::fill(&service, input, instance, run),
+            };
+            let Some(rendered) = rendered else {
+                let reason = "this replica is still fetching the cluster's generated values";
+                return Some(internal_failure(input, reason.into()));
+            };
             service.metrics.helm_runs.inc_by(service.renderer.programs.take_helm_runs());
             let outcome = match rendered {
                 Ok(mut rendered) => {
