@@ -248,7 +248,10 @@ impl Simulation {
             let is_absent =
                 |role: &StageRole| role.upstream().is_some_and(|from| !self.scenario.bundles.contains_key(from));
             let stage = change.stage.map(|role| if is_absent(&role) { StageRole::First } else { role });
-            (name, DesiredBundle { policy, stage, goal: goal.collect(), guard, site_dependencies, path: String::new() })
+            (
+                name,
+                DesiredBundle { policy, stage, goal: goal.collect(), guard, site_dependencies, ..Default::default() },
+            )
         });
         let commit = commit.to_owned();
         let head = Head { source: SOURCE.into(), commit, bundles: wanted.collect(), ..Head::default() };

@@ -219,6 +219,7 @@ impl SimulatedFleet {
                 goal: Vec::new(),
                 site_dependencies,
                 stage: goal.stage.clone(),
+                replaces: goal.replaces.clone(),
             };
             for (content, numbers) in &goal.pairs {
                 let rendered = tree.rendered(name, &content.variant);

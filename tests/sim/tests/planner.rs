@@ -87,6 +87,7 @@ fn head(rng: &mut Rng, world: &mut World, fleet: &Fleet, commit: u64) -> publish
                 goal: goal.into_iter().collect(),
                 site_dependencies: Vec::new(),
                 stage: None,
+                replaces: Vec::new(),
             },
         );
     }

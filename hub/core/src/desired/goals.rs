@@ -98,6 +98,8 @@ pub struct BundleGoals {
     pub path: String,
     pub site_dependencies: Vec<SiteDependency>,
     pub stage: Option<StageRole>,
+    /// The full names of the bundles that it takes over from.
+    pub replaces: Vec<String>,
     /// Variants with health checks or without preflight, by digest. They must be stored before a log entry refers to
     /// them.
     pub checked: BTreeMap<Digest, VariantWithChecks>,
@@ -423,6 +425,7 @@ impl BundleGoalsBuilder<'_> {
             path: self.recipe.path.clone(),
             site_dependencies: site_dependencies::of(self.inputs.catalog, self.item),
             stage: None,
+            replaces: self.item.spec.replaces.iter().map(|old| full_name(&self.item.source, old)).collect(),
             checked,
             per_cluster: PerCluster::default(),
         }

@@ -26,6 +26,8 @@ pub struct DesiredBundle {
     pub goal: Vec<(Pair, RoaringBitmap)>,
     pub site_dependencies: Vec<SiteDependency>,
     pub stage: Option<StageRole>,
+    /// The full names of the bundles that it takes over from.
+    pub replaces: Vec<String>,
 }
 
 /// A [`DesiredBundle`] that has been compared with the Fleet. If it is unchanged, it takes almost no memory.
@@ -79,6 +81,7 @@ impl BundleUpdate {
                 chart: String::new(),
                 stage: desired.stage.clone(),
                 is_held: false,
+                replaces: if fleet.supports(Feature::Guarantees) { desired.replaces.clone() } else { Vec::new() },
             };
             (head, goal_parts(name, desired))
         });
@@ -222,7 +225,8 @@ fn split_heads(
         let kinds: usize = head.guard.protected_kinds.iter().map(|kind| kind.len() + 4).sum();
         let sites: usize = head.site_dependencies.iter().map(|on| on.bundle.len() + on.label.len() + 48).sum();
         let stage = head.stage.as_ref().and_then(StageRole::upstream).map_or(0, str::len);
-        reserve(&mut part, head.bundle.len() + stage + head.path.len() + head.chart.len() + kinds + sites + 256);
+        let names = head.bundle.len() + stage + head.replaces.iter().map(|old| old.len() + 4).sum::<usize>();
+        reserve(&mut part, names + head.path.len() + head.chart.len() + kinds + sites + 256);
         part.bundles.push(head);
     }
     for name in removed {

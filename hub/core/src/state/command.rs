@@ -367,6 +367,9 @@ pub struct BundleHead {
     /// Marks a stage whose content at this commit is unknown. Only `bundle` counts then. From level 9.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_held: bool,
+    /// The full names of the bundles that it takes over from. From level 10.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaces: Vec<String>,
 }
 
 /// A bundle's place in a pipeline.

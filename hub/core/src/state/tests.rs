@@ -149,6 +149,7 @@ impl Hub {
                         goal,
                         site_dependencies: Vec::new(),
                         stage: None,
+                        replaces: Vec::new(),
                     };
                     (format!("main/{name}"), wanted)
                 })

@@ -556,6 +556,7 @@ fn by_digest(goal: BundleGoals, new_bodies: &mut NewBodies) -> DesiredBundle {
         goal: pairs.collect(),
         site_dependencies: goal.site_dependencies,
         stage: goal.stage,
+        replaces: goal.replaces,
     }
 }
 

@@ -84,6 +84,7 @@ fn many_fallbacks_stay_within_entry_limits() {
         goal,
         site_dependencies: Vec::new(),
         stage: None,
+        replaces: Vec::new(),
     };
     let bundles = [("main/web".to_owned(), wanted)].into();
     let head = publish::Head { source: "main".into(), commit: "c3".into(), bundles, ..publish::Head::default() };

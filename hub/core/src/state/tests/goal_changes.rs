@@ -21,6 +21,7 @@ impl RolloutFixture {
             goal,
             site_dependencies: Vec::new(),
             stage: None,
+            replaces: Vec::new(),
         };
         let bundles = [("main/web".to_owned(), wanted)].into();
         let head = publish::Head { source: "main".into(), commit: commit.into(), bundles, ..publish::Head::default() };
