@@ -15,6 +15,7 @@
 //! `bundles` nor `held` is no longer declared. `failures` decides what holds only some clusters instead.
 
 mod ansible;
+pub mod backfill;
 mod builder;
 mod chart;
 mod collector;

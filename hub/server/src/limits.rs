@@ -189,6 +189,14 @@ pub const RENDER_PUBLISH_WAIT_SECS: u64 = 10;
 pub const GENERATED_WAIT_MILLIS: u64 = 100;
 /// The interval at which the generated values of further clusters are published.
 pub const GENERATED_PUBLISH_SECS: u64 = 2;
+/// How often the leader looks for clusters that need an earlier commit.
+pub const BACKFILL_INTERVAL_SECS: u64 = 1;
+/// The clusters of one bundle for which earlier commits are rendered at a time.
+pub const BACKFILL_CLUSTERS_MAX: usize = 256;
+/// The pause after such a commit could not be fetched or rendered.
+pub const BACKFILL_RETRY_SECS: u64 = 30;
+/// The pause after it had nothing for a cluster, which may since have got a value that only this commit needs.
+pub const BACKFILL_REPEAT_SECS: u64 = 600;
 /// Initial backoff after a transient rendering failure; doubles each time.
 pub const RENDER_RETRY_SECS_MIN: u64 = 10;
 /// Maximum backoff after a transient rendering failure.

@@ -10,6 +10,7 @@ use ciborium::Value;
 use hub_core::desired::publish;
 use hub_core::source::catalog::spec::EventType;
 use hub_core::state::SessionId;
+use hub_core::state::backfill::{Backfill, GoalId, Newcomer};
 use hub_core::state::command::{
     Bits, BulkSuspension, CaAction, CaEvent, CaKeys, Command, Entry, FreezeAction, FreezeCommand, MovedOperator,
     OperatorAction, OperatorRequest, Pair, PreviousCa, ProvisionToken, SealedCa, SiteDependency, Token, TokenOrigin,
@@ -297,6 +298,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         Command::Skipped { source: name.clone(), head: commit.clone(), commits: vec!["1".repeat(40)] },
         Command::Rendered { renderings: vec![(digest, digest)] },
         Command::Fill { bundle: "main/none".into(), pairs: vec![(0, Pair { variant: digest, variables: digest })] },
+        backfill(digest),
         Command::Collect { renderings: vec![digest] },
         Command::Rewind { source: name.clone(), commit: commit.clone() },
         operator(OperatorAction::ApproveRewind { source: name.clone(), commit }),
@@ -408,4 +410,13 @@ fn profile(cluster: &str, session: SessionId) -> Command {
         variables: Some([("zone".into(), "a".into())].into()),
     };
     Command::Profile { cluster: cluster.into(), incarnation: session.incarnation, session: session.number, profile }
+}
+
+fn backfill(digest: Digest) -> Command {
+    let pair = Pair { variant: digest, variables: digest };
+    Command::Backfill(Backfill {
+        bundle: "main/none".into(),
+        goals: vec![GoalId::Revision(digest), GoalId::Candidate(1)],
+        newcomers: vec![Newcomer { cluster: 0, latest: pair, pairs: vec![Some(pair), None] }],
+    })
 }

@@ -235,6 +235,12 @@ impl Layers<'_> {
         self.declared(name, cluster).next().map(|(value, _)| value)
     }
 
+    /// The value if it comes from a default, a variable set or an override, and so is not the cluster's own.
+    pub(super) fn shared_value(&self, name: &str, cluster: &ClusterFacts) -> Option<Value> {
+        let first = self.declared(name, cluster).next();
+        first.filter(|(_, origin)| matches!(origin, Origin::Layer(_))).map(|(value, _)| value)
+    }
+
     /// The value from Git or from the cluster, with its origin.
     #[must_use]
     pub fn resolve(&self, name: &str, cluster: &ClusterFacts) -> Option<Resolved> {

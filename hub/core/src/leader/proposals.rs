@@ -238,6 +238,8 @@ impl ProposalQueue {
                 self.dirty.extend(held);
             }
             Some(Command::Fill { bundle, .. }) => self.dirty.extend(held.chain([bundle.clone()])),
+            // The bundle that hands its objects to a relabelled cluster's new stage waits too.
+            Some(Command::Backfill(_)) => self.all_dirty = true,
             Some(Command::Operator(request)) => match &request.action {
                 OperatorAction::ApproveDeletions { bundle, .. } | OperatorAction::Rollout { bundle, .. } => {
                     self.dirty.insert(bundle.clone());

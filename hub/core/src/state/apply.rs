@@ -105,6 +105,7 @@ impl Fleet {
             Command::Goal(part) => self.stage(part.publish).parts.push_back(Arc::new(part.clone())),
             Command::Publish(publish) => self.publish(publish)?,
             Command::Fill { bundle, pairs } => self.fill(bundle, pairs),
+            Command::Backfill(command) => self.backfill(command),
             Command::Token(token) => self.add_token(token)?,
             Command::ProvisionToken(command) => self.add_provision_token(command)?,
             Command::Enrol { cluster, token, key } => self.enrol(cluster, token, *key)?,

@@ -260,6 +260,8 @@ pub enum Command {
         /// With the number of each cluster.
         pairs: Vec<(u32, Pair)>,
     },
+    /// Adds clusters to the goals of earlier commits. From level 10.
+    Backfill(super::backfill::Backfill),
 }
 
 impl Command {

@@ -20,6 +20,7 @@ mod age_recipients;
 mod applied;
 mod apply;
 mod backend;
+pub mod backfill;
 mod bundle;
 mod ca;
 mod cluster_removal;

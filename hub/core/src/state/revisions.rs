@@ -9,6 +9,7 @@
 //! | B | a new `tag` for staging | staging had the variables of A |
 //! | C | a new manifest | both had the variant of A; staging since B, prod since A |
 
+mod rewrite;
 mod seed;
 mod undo;
 

@@ -1,6 +1,7 @@
 //! Tests of commit outcomes and rollout summaries, on a fleet that the real planner drives.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod backfill_tests;
 mod deadline_tests;
 mod freeze_tests;
 mod notification_tests;

@@ -35,7 +35,7 @@ pub(crate) use ca_rotation::CaRotator;
 pub(crate) use handle::{CommandError, CommandOutput, LeaderHandle};
 pub(crate) use membership::MembershipManager;
 pub(crate) use metric_gates::MetricGates;
-pub(crate) use publisher::{PreparedCommit, RenderRequest, assignable};
+pub(crate) use publisher::{NewBodies, PreparedCommit, RenderRequest, assignable, by_digest};
 
 type Responder = oneshot::Sender<Result<CommandOutput, CommandError>>;
 

@@ -538,10 +538,10 @@ fn rendered(fleet: &Fleet, prepared: &PreparedCommit) -> Vec<Command> {
 }
 
 /// Bodies to store. Bundles usually share a cluster's table of variables, which is then here once.
-type NewBodies = BTreeMap<Digest, (Kind, Vec<u8>)>;
+pub(crate) type NewBodies = BTreeMap<Digest, (Kind, Vec<u8>)>;
 
 /// Replaces the contents of a goal with their digests, and adds the bodies to `new_bodies`.
-fn by_digest(goal: BundleGoals, new_bodies: &mut NewBodies) -> DesiredBundle {
+pub(crate) fn by_digest(goal: BundleGoals, new_bodies: &mut NewBodies) -> DesiredBundle {
     new_bodies.extend(goal.checked.iter().map(|(digest, one)| (*digest, (Kind::Variant, one.variant.encode()))));
     let pairs = goal.pairs.into_iter().map(|(content, clusters)| {
         let table = content.variables.encode();

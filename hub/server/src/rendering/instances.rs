@@ -47,7 +47,7 @@ impl LatestVariants {
         }
     }
 
-    /// Sets [`Instance::previous`]: the newest goal first, then the running variant, including those of the bundles
+    /// Prepends to [`Instance::previous`]: the newest goal first, then the running variant, including those of the bundles
     /// that this one replaces.
     pub(super) fn set_previous(&self, input: &mut RenderInput, fleet: &Fleet, bodies: &BodyCache) {
         let Some(instance) = &mut input.instance else { return };
@@ -65,7 +65,7 @@ impl LatestVariants {
         let latest = self.0.get(&(input.bundle.clone(), instance.cluster.clone())).copied();
         // It may have been garbage collected if it never became a goal.
         let latest = latest.filter(|variant| bodies.store().has(variant).unwrap_or(false));
-        instance.previous = latest.into_iter().chain(stored).collect();
+        instance.previous.splice(..0, latest.into_iter().chain(stored));
         instance.previous.dedup();
     }
 }

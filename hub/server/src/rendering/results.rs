@@ -40,6 +40,8 @@ pub(crate) enum JobError {
     Cancelled,
     #[error("{}", panicked("rendering"))]
     Lost,
+    #[error("a rendering could not finish: {0}")]
+    Transient(String),
 }
 
 pub(crate) struct RenderResults {
@@ -168,6 +170,23 @@ impl RenderResults {
             }
         }
         self.take_fresh(renderings)
+    }
+
+    /// Like [`Self::render`], but waits for every result and leaves retries to the caller.
+    pub(crate) async fn render_to_end(
+        &mut self,
+        inputs: Vec<RenderInput>,
+        snapshot: &Snapshot,
+        renderings: &mut Renderings,
+    ) -> Result<(), JobError> {
+        self.render(inputs, snapshot, None, renderings).await?;
+        while self.error.is_none() && self.jobs.has_unfinished() {
+            let event = self.jobs.next().await;
+            self.record(event);
+        }
+        self.take_fresh(renderings)?;
+        let transient = renderings.failed.iter().find_map(|input| self.retries.defects(input).first());
+        transient.map_or(Ok(()), |defect| Err(JobError::Transient(defect.message.clone())))
     }
 
     /// Starts per-cluster renderings, and waits for the first of each bundle and briefly for the others.
@@ -316,7 +335,7 @@ impl RenderResults {
 
     fn record(&mut self, event: JobEvent<RenderOutcome>) {
         let now = Instant::now();
-        let (input, outcome) = match event {
+        let (mut input, outcome) = match event {
             JobEvent::Finished(finished) => *finished,
             JobEvent::Skipped => return self.error = Some(JobError::Cancelled),
             JobEvent::Lost => return self.error = Some(JobError::Lost),
@@ -343,7 +362,11 @@ impl RenderResults {
                 self.retries.settled(&digest);
                 self.failed.insert(digest, Arc::new(failure));
             }
-            RenderOutcome::Transient(defects) => self.retries.failed(input, defects, now),
+            RenderOutcome::Transient(defects) => {
+                // They may be garbage collected before the retry, which looks them up again.
+                input.instance.iter_mut().for_each(|instance| instance.previous.clear());
+                self.retries.failed(input, defects, now);
+            }
         }
         self.fresh.failed.insert(digest);
     }

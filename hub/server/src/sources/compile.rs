@@ -13,9 +13,10 @@ use hub_core::source::tree::{Changes, Snapshot};
 use hub_git::Tree;
 use tokio::task::spawn_blocking;
 
-use super::SourceError;
+use super::{SourceConfig, SourceError, SourceService};
 use crate::rendering::{first_within, sizes};
 use crate::runtime::Panicked;
+use crate::{ROOT_SOURCE, limits};
 
 /// The inputs besides the commit. Nothing is reused when they change.
 #[derive(Clone, Default, PartialEq)]
@@ -29,6 +30,23 @@ pub(super) struct CompileOptions {
     pub(super) decryption_key: Option<String>,
     /// The limit for all files that are loaded to build recipes.
     pub(super) loaded_bytes_max: u64,
+}
+
+impl CompileOptions {
+    pub(super) fn of(service: &SourceService, spec: &SourceConfig, mirror: PathBuf) -> Self {
+        let state = service.log.state();
+        Self {
+            mirror,
+            source: spec.name.clone(),
+            path: spec.path.clone(),
+            permissions: spec.permissions.clone(),
+            kube_version: service.rendering.renderer().kube_version.clone(),
+            // The authors of a local root source already have access to this machine.
+            is_local: state.fleet().sources.get(ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url)),
+            decryption_key: spec.decryption_key.clone(),
+            loaded_bytes_max: limits::BUILD_FILES_BYTES_MAX as u64,
+        }
+    }
 }
 
 #[derive(Default)]

@@ -2,6 +2,7 @@
 //!
 //! **Invariant:** only the leader reads sources. All tasks here start with a term and are aborted when it ends.
 
+mod backfill;
 mod compile;
 mod error;
 mod images;
@@ -15,6 +16,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hub_core::desired::Tools;
 use hub_core::source::catalog::Catalog;
 use hub_core::source::catalog::spec::May;
 use hub_git::{Locality, Signers};
@@ -71,6 +73,13 @@ impl SourceService {
 
     pub(crate) fn triggers(&self) -> Arc<Triggers> {
         Arc::clone(&self.triggers)
+    }
+
+    /// The tool versions. May run the tools to find out.
+    async fn tools(&self) -> Result<Tools, Panicked> {
+        let rendering = Arc::clone(&self.rendering);
+        let tools = spawn_blocking(move || rendering.renderer().tools()).await;
+        tools.map_err(|_| Panicked("querying the helm and kustomize versions"))
     }
 
     async fn store_catalog(&self, catalog: &Catalog) -> Result<Digest, SourceError> {

@@ -41,6 +41,9 @@ enum Wakeup {
 
 /// Polls a source until the hub stops.
 pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetcher: Fetcher) {
+    // Dropping the set ends the task.
+    let mut backfill = tokio::task::JoinSet::new();
+    backfill.spawn(super::backfill::run(Arc::clone(&service), spec.clone(), fetcher.clone()));
     let preparer = Preparer::new(Arc::clone(&service), spec.clone(), spec.mirror());
     let (mut stop, mut applied, mut missing) =
         (service.stop.clone(), service.log.subscribe(), service.leader.missing());

@@ -18,14 +18,11 @@ use hub_core::source::catalog::{Catalog, Defect, DefectReason};
 use hub_core::source::tree::Snapshot;
 use hub_core::state::Fleet;
 use proto_model::Digest;
-use tokio::task::spawn_blocking;
 
 use super::compile::{Compilation, CompileOptions};
 use super::{SourceConfig, SourceError, SourceService};
 use crate::leader::{PreparedCommit, assignable};
 use crate::rendering::RenderResults;
-use crate::runtime::Panicked;
-use crate::{ROOT_SOURCE, limits};
 
 /// Keeps caches and results from one commit of a source to the next.
 pub(super) struct Preparer {
@@ -111,7 +108,7 @@ impl Preparer {
         {
             wanted.keep_link_holds(&before.defects);
         }
-        let (wanted, tools) = (Arc::new(wanted), self.tools().await?);
+        let (wanted, tools) = (Arc::new(wanted), self.service.tools().await?);
         // Store first: this can fail, and the previous commit's renderings are cancelled below.
         let catalog_digest = self.store_catalog(&catalog, stored.map(|head| head.catalog)).await?;
         let (plan, kept) = self.plan(state.fleet(), &catalog, &wanted, &tools);
@@ -173,19 +170,12 @@ impl Preparer {
     async fn try_due(&mut self) -> Result<Option<Arc<PreparedCommit>>, SourceError> {
         let Some(head) = &self.head else { return Ok(None) };
         let (commit, tools) = (head.prepared.commit.clone(), head.prepared.tools.clone());
-        if self.tools().await? != tools {
+        if self.service.tools().await? != tools {
             // A tool's version changed, which changes every cache key.
             return self.prepare(&commit).await.map(Some);
         }
         let due = self.results.due_now();
         self.prepare_more(&due).await
-    }
-
-    /// The tool versions. May run the tools to find out.
-    async fn tools(&self) -> Result<Tools, Panicked> {
-        let rendering = Arc::clone(&self.service.rendering);
-        let tools = spawn_blocking(move || rendering.renderer().tools()).await;
-        tools.map_err(|_| Panicked("querying the helm and kustomize versions"))
     }
 
     /// The current commit, extended by `missing` and by renderings that finished late. Per-cluster inputs are only
@@ -261,16 +251,7 @@ impl Preparer {
 
     /// The caller puts the result back into `compiled`.
     async fn compile(&mut self, commit: &str) -> Result<(Box<Compilation>, SourceRecipes), SourceError> {
-        let options = CompileOptions {
-            mirror: self.mirror.clone(),
-            source: self.spec.name.clone(),
-            path: self.spec.path.clone(),
-            permissions: self.spec.permissions.clone(),
-            kube_version: self.service.rendering.renderer().kube_version.clone(),
-            is_local: self.is_local(),
-            decryption_key: self.spec.decryption_key.clone(),
-            loaded_bytes_max: limits::BUILD_FILES_BYTES_MAX as u64,
-        };
+        let options = CompileOptions::of(&self.service, &self.spec, self.mirror.clone());
         Box::pin(self.compiled.take().unwrap_or_default().next(options, commit, self.last.clone())).await
     }
 
@@ -312,12 +293,6 @@ impl Preparer {
         let (catalog, recipes) = (Arc::clone(catalog), Arc::clone(recipes));
         self.planned = PreviousPlan { catalog, recipes, clusters, tools: tools.clone(), shared };
         (plan, kept)
-    }
-
-    /// Whether the root source is a local path, in which case its authors already have access to this machine.
-    fn is_local(&self) -> bool {
-        let state = self.service.log.state();
-        state.fleet().sources.get(ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url))
     }
 }
 

@@ -52,6 +52,18 @@ impl Undo {
         }
     }
 
+    /// Replaces the step of one cluster.
+    pub(super) fn set(&mut self, cluster: u32, earlier: Option<Content<'_>>, later: Option<Content<'_>>) {
+        let own = RoaringBitmap::from([cluster]);
+        self.added.0.remove(cluster);
+        self.variants.remove(&own);
+        self.variables.remove(&own);
+        self.commits.remove(&own);
+        if earlier != later {
+            self.extend(Self::of([(cluster, earlier, later.map(|(pair, _)| pair))]));
+        }
+    }
+
     pub(super) fn only_adds(&self) -> bool {
         self.commits.is_empty()
     }

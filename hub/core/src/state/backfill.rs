@@ -1,0 +1,281 @@
+//! Adds a newcomer to the goals that were computed without it. From level 10.
+//!
+//! A *newcomer* is a cluster that Git's head targets and that has no assignment of the bundle: it has joined, was
+//! relabelled, or got its first values. The head may be unproven, and the peers' pairs have their values and passwords. So
+//! the leader computes the earlier commits for it:
+//!
+//! | goal of a later stage | commit | peer | newcomer after the publish | after the backfill |
+//! |---|---|---|---|---|
+//! | proven | A | `web:1`, id 7 | | `web:1`, id 8 |
+//! | in force, awaiting approval | B | `web:2`, id 7 | | `web:2`, id 8 |
+//! | newest candidate | C | `web:3`, id 7 | `web:3`, id 8 | the same |
+//!
+//! **Invariant:** a backfill only fills gaps. It changes no content, assigns nothing and starts no rollout.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto_model::Digest;
+use serde::{Deserialize, Serialize};
+
+use super::command::{Command, Pair};
+use super::rollout::State;
+use super::{Bundle, Column, Fleet, Revision};
+use crate::feature::Feature;
+use crate::limits;
+
+/// The proven revision, and the default target of a rollback from it. Each costs a rendering.
+const COMPLETED_MAX: usize = 2;
+/// When an older candidate is promoted, the newcomer keeps what it has.
+const CANDIDATES_MAX: usize = 8;
+const NEWCOMERS_PER_COMMAND: usize = 32;
+const _: () = assert!(NEWCOMERS_PER_COMMAND * (COMPLETED_MAX + CANDIDATES_MAX + 3) * 128 < limits::ENTRY_BYTES_MAX);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum GoalId {
+    Revision(Digest),
+    Candidate(u64),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RetainedGoal {
+    pub id: GoalId,
+    pub commit: String,
+    /// Whether a newcomer installs it first, or gets it from the running rollout.
+    pub is_required: bool,
+}
+
+/// The pairs that one bundle lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackfillRequest {
+    pub bundle: String,
+    /// Each newcomer's pair at the head.
+    pub clusters: BTreeMap<u32, Pair>,
+    pub goals: Vec<RetainedGoal>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Backfill {
+    pub bundle: String,
+    pub goals: Vec<GoalId>,
+    pub newcomers: Vec<Newcomer>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Newcomer {
+    pub cluster: u32,
+    /// Its pair at the head. If that has changed, so may have the values that `pairs` were computed with.
+    pub latest: Pair,
+    /// In the order of [`Backfill::goals`]; `None` where the commit has no content for it.
+    pub pairs: Vec<Option<Pair>>,
+}
+
+impl BackfillRequest {
+    /// `pair` is a cluster's content at a goal's commit. Its bodies must be durable.
+    pub fn commands(&self, mut pair: impl FnMut(&RetainedGoal, u32) -> Option<Pair>) -> Vec<Command> {
+        let newcomers = self.clusters.iter().map(|(cluster, latest)| Newcomer {
+            cluster: *cluster,
+            latest: *latest,
+            pairs: self.goals.iter().map(|goal| pair(goal, *cluster).filter(|pair| !pair.is_withheld())).collect(),
+        });
+        let newcomers = Vec::from_iter(newcomers.filter(|newcomer| newcomer.pairs.iter().any(Option::is_some)));
+        let command = |part: &[Newcomer]| {
+            let goals = self.goals.iter().map(|goal| goal.id).collect();
+            Command::Backfill(Backfill { bundle: self.bundle.clone(), goals, newcomers: part.to_vec() })
+        };
+        newcomers.chunks(NEWCOMERS_PER_COMMAND).map(command).collect()
+    }
+}
+
+/// The record of one goal in the clusters that it has.
+struct Standing {
+    id: GoalId,
+    is_proven: bool,
+    /// Whether it was rejected in every cluster that it changes, as by an abort.
+    is_rejected: bool,
+    chart: Option<String>,
+}
+
+impl Bundle {
+    /// Oldest first.
+    fn backfilled_revisions(&self) -> impl Iterator<Item = &Revision> {
+        let completed = self.revisions.completed().take(COMPLETED_MAX);
+        let needed = completed.chain(self.current_revision()).chain(self.revisions.newest());
+        let needed = Vec::from_iter(needed.map(|revision| revision.id));
+        self.revisions.iter().filter(move |revision| needed.contains(&revision.id) && !revision.commit.is_empty())
+    }
+}
+
+impl Fleet {
+    /// A request stays as long as a commit has no content for one of its newcomers.
+    #[must_use]
+    pub fn backfill_requests(&self, source: &str) -> Vec<BackfillRequest> {
+        if !self.supports(Feature::Guarantees) || self.recovery.is_some() {
+            return Vec::new();
+        }
+        let own = self.bundles.iter().filter(|(name, bundle)| name.split('/').next() == Some(source) && !bundle.stale);
+        own.filter_map(|(name, bundle)| self.backfill_request(name, bundle)).collect()
+    }
+
+    fn backfill_request(&self, name: &str, bundle: &Bundle) -> Option<BackfillRequest> {
+        let is_unfinished = bundle.rollout.as_ref()?.state != State::Done;
+        let needs_proven = is_unfinished && bundle.revisions.completed().next().is_some();
+        if !needs_proven && bundle.queued.is_none() && bundle.promoted_from().is_none() {
+            return None;
+        }
+        let is_waiting = |cluster: &u32| {
+            !bundle.assigned.contains_key(cluster)
+                && (self.lacks(&bundle.goal, *cluster) || needs_proven && self.lacks(&bundle.proven, *cluster))
+                && self.by_number(*cluster).is_some_and(|(_, known)| known.key.is_some() && known.leaving.is_none())
+        };
+        let waiting = bundle.latest_goal().iter().filter(|(cluster, _)| is_waiting(cluster));
+        let pairs = waiting.filter_map(|(cluster, pair)| Some((*cluster, self.pairs.pair(*pair)?)));
+        let clusters: BTreeMap<u32, Pair> = pairs.filter(|(_, pair)| !pair.is_withheld()).collect();
+        if clusters.is_empty() {
+            return None;
+        }
+        let is_running = bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_in_progress());
+        let required = [bundle.revisions.completed().next(), bundle.current_revision().filter(|_| is_running)];
+        let revisions = bundle.backfilled_revisions().map(|revision| RetainedGoal {
+            id: GoalId::Revision(revision.id),
+            commit: revision.commit.clone(),
+            is_required: required.iter().flatten().any(|other| other.id == revision.id),
+        });
+        let candidates = bundle.stage.iter().flat_map(|stage| stage.candidates.iter().rev()).filter_map(|candidate| {
+            let goal = &candidate.content.as_ref()?.goal;
+            let has_gap = clusters.keys().any(|cluster| self.lacks(goal, *cluster));
+            has_gap.then(|| RetainedGoal {
+                id: GoalId::Candidate(candidate.number),
+                commit: candidate.commit().into(),
+                is_required: false,
+            })
+        });
+        let goals = revisions.chain(candidates.take(CANDIDATES_MAX)).collect();
+        Some(BackfillRequest { bundle: name.to_owned(), clusters, goals })
+    }
+
+    fn lacks(&self, goal: &Column<u32>, cluster: u32) -> bool {
+        self.pair_of(goal.get(&cluster).copied()).is_none_or(|pair| pair.is_withheld())
+    }
+
+    /// The content of a goal, by cluster; empty if it is no longer retained.
+    #[must_use]
+    pub fn retained_pairs(&self, bundle: &Bundle, id: GoalId) -> BTreeMap<u32, Pair> {
+        match id {
+            GoalId::Revision(id) => {
+                self.goal_at(bundle, &id).into_iter().flatten().map(|(cluster, (pair, _))| (cluster, pair)).collect()
+            }
+            GoalId::Candidate(number) => {
+                let content = bundle.stage.as_ref().and_then(|stage| stage.get(number)?.content.as_ref());
+                let goal = content.into_iter().flat_map(|content| &content.goal);
+                let pairs = goal.filter_map(|(cluster, pair)| Some((*cluster, self.pairs.pair(*pair)?)));
+                pairs.filter(|(_, pair)| !pair.is_withheld()).collect()
+            }
+        }
+    }
+
+    /// Leaves out what has become outdated since the request, which then comes again.
+    pub(super) fn backfill(&mut self, command: &Backfill) {
+        let Some(before) = self.bundles.get(&command.bundle).filter(|bundle| !bundle.stale).cloned() else { return };
+        if !before.backfilled_revisions().all(|revision| command.goals.contains(&GoalId::Revision(revision.id))) {
+            return;
+        }
+        let standings = Vec::from_iter(command.goals.iter().map(|id| self.standing(&before, *id)));
+        let mut bundle = Bundle::clone(&before);
+        for Newcomer { cluster, latest, pairs } in &command.newcomers {
+            if self.pair_of(before.latest_goal().get(cluster).copied()) != Some(*latest) {
+                continue;
+            }
+            let mut own = BTreeMap::new();
+            for (standing, pair) in standings.iter().zip(pairs) {
+                let Some(pair) = *pair else { continue };
+                own.insert(standing.id, self.pairs.intern(pair));
+                self.lost.remove(&pair);
+                if let Some(chart) = &standing.chart {
+                    bundle.charts.entry(pair.variant).or_insert_with(|| chart.clone());
+                }
+            }
+            self.fill_goals(&mut bundle, *cluster, &standings, &own);
+            self.fill_revisions(&mut bundle, &before, *cluster, &own);
+        }
+        if bundle.goal != before.goal {
+            let goal = self.goal_digest(&bundle);
+            bundle.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).goal = goal);
+        }
+        self.bundles.insert(command.bundle.clone(), Arc::new(bundle));
+    }
+
+    fn standing(&self, bundle: &Bundle, id: GoalId) -> Standing {
+        let mut has_proof = false;
+        let mut rejections = Vec::new();
+        let pairs = self.retained_pairs(bundle, id);
+        for (cluster, pair) in pairs.iter().filter(|(cluster, _)| bundle.assigned.contains_key(cluster)) {
+            let mut rejected = bundle.rejected_in.range((*cluster, 0)..=(*cluster, u32::MAX));
+            let is_rejected = rejected.any(|(_, number)| self.pairs.pair(*number) == Some(*pair));
+            if !is_rejected && self.pair_of(bundle.proven.get(cluster).copied()) == Some(*pair) {
+                has_proof = true;
+            } else {
+                rejections.push(is_rejected);
+            }
+        }
+        let is_last_completed = bundle.revisions.completed().next().is_some_and(|last| GoalId::Revision(last.id) == id);
+        Standing {
+            id,
+            is_proven: is_last_completed && has_proof,
+            is_rejected: !is_last_completed && !rejections.is_empty() && !rejections.contains(&false),
+            chart: pairs.values().find_map(|pair| bundle.charts.get(&pair.variant)).cloned(),
+        }
+    }
+
+    /// `own` has the cluster's interned pairs.
+    fn fill_goals(&self, bundle: &mut Bundle, cluster: u32, standings: &[Standing], own: &BTreeMap<GoalId, u32>) {
+        let fill = |goal: &mut Column<u32>, pair: Option<u32>| {
+            let missing = pair.filter(|_| self.lacks(goal, cluster));
+            goal.extend(missing.map(|pair| (cluster, pair)));
+        };
+        let in_revision = |revision: Option<&Revision>| own.get(&GoalId::Revision(revision?.id)).copied();
+        let proven = standings.iter().find(|goal| goal.is_proven).and_then(|goal| own.get(&goal.id)).copied();
+        if !bundle.assigned.contains_key(&cluster) {
+            fill(&mut bundle.proven, proven);
+        }
+        // An automatic rollback passes every gate, and its revision may never have completed.
+        let is_automatic = bundle.pinned.is_none() && bundle.rollout.as_ref().is_some_and(|last| last.is_rollback);
+        // A goal that lacked the cluster would remove the bundle, so each one at least keeps the content before it.
+        let current = in_revision(bundle.current_revision()).filter(|_| !is_automatic).or(proven);
+        let newest = in_revision(bundle.revisions.newest()).or(current);
+        let completed = in_revision(bundle.revisions.completed().next());
+        fill(&mut bundle.goal, current);
+        if let Some(queued) = &mut bundle.queued {
+            fill(&mut Arc::make_mut(queued).goal, newest);
+        }
+        for candidate in bundle.stage.iter_mut().flat_map(|stage| &mut Arc::make_mut(stage).candidates) {
+            if let Some(content) = &mut candidate.content {
+                fill(&mut Arc::make_mut(content).goal, own.get(&GoalId::Candidate(candidate.number)).copied());
+            }
+        }
+        let rejected = standings.iter().filter(|goal| goal.is_rejected).filter_map(|goal| own.get(&goal.id));
+        rejected.filter(|pair| Some(**pair) != completed).for_each(|pair| bundle.reject_in(cluster, *pair));
+    }
+
+    /// Call it after [`Self::fill_goals`]. Revisions are stored relative to the goal from Git, so it reads them in `before`.
+    fn fill_revisions(&self, bundle: &mut Bundle, before: &Bundle, cluster: u32, own: &BTreeMap<GoalId, u32>) {
+        let mut contents = self.contents_of(before, cluster);
+        let newest = before.revisions.newest().map(|newest| newest.id);
+        let mut previous: Option<(Pair, &str)> = None;
+        for (revision, content) in before.revisions.iter().zip(&mut contents) {
+            let number = match Some(revision.id) == newest {
+                true => bundle.wanted().0.get(&cluster),
+                false => own.get(&GoalId::Revision(revision.id)),
+            };
+            if content.is_none_or(|(pair, _)| pair.is_withheld())
+                && let Some(pair) = self.pair_of(number.copied())
+            {
+                *content = previous.filter(|(earlier, _)| *earlier == pair).or(Some((pair, &revision.commit)));
+            }
+            previous = *content;
+        }
+        Arc::make_mut(&mut bundle.revisions).set_contents(cluster, &contents);
+    }
+}
