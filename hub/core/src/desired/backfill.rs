@@ -52,8 +52,8 @@ impl EarlierCommit {
         let mut old = renamed.flat_map(|item| item.spec.replaces.iter().map(|old| full_name(&item.source, old)));
         let old = old.find(|old| !catalog.bundles.contains_key(bundle) && catalog.bundles.contains_key(old));
         let bundle = old.unwrap_or_else(|| bundle.to_owned());
-        let catalog =
-            Catalog { clusters: head.map(|head| head.clusters.clone()).unwrap_or_default(), ..catalog.clone() };
+        let mut catalog = catalog.clone();
+        catalog.clusters = head.map(|head| head.clusters.clone()).unwrap_or_default();
         let mut recipes = SourceRecipes { recipes: recipes.recipes.clone(), ..SourceRecipes::default() };
         recipes.recipes.retain(|name, _| *name == bundle);
         Self { bundle, catalog, recipes, heads, has_defects }
