@@ -273,15 +273,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         },
         profile(&cluster, session),
         observing(&cluster, session),
-        Command::AgeRecipients {
-            cluster: cluster.clone(),
-            incarnation: session.incarnation,
-            session: session.number,
-            recipients: proto_model::encrypted::AgeRecipients {
-                own: Some(format!("age1{}", "q".repeat(58))),
-                shared: vec![format!("age1{}", "p".repeat(58))],
-            },
-        },
+        age_recipients(&cluster, session),
         Command::Notify(Notify::Record { version: 0, changes: notification_changes(&name, &commit) }),
         Command::Notify(Notify::Dequeue { receiver: "chat".into(), through: 1 }),
         operator(OperatorAction::CreateReplicaToken { id: "r1".into(), secret: digest, expires_unix_millis: u64::MAX }),
@@ -419,4 +411,16 @@ fn backfill(digest: Digest) -> Command {
         goals: vec![GoalId::Revision(digest), GoalId::Candidate(1)],
         newcomers: vec![Newcomer { cluster: 0, latest: pair, pairs: vec![Some(pair), None] }],
     })
+}
+
+fn age_recipients(cluster: &str, session: SessionId) -> Command {
+    Command::AgeRecipients {
+        cluster: cluster.into(),
+        incarnation: session.incarnation,
+        session: session.number,
+        recipients: proto_model::encrypted::AgeRecipients {
+            own: Some(format!("age1{}", "q".repeat(58))),
+            shared: vec![format!("age1{}", "p".repeat(58))],
+        },
+    }
 }
