@@ -142,6 +142,13 @@ impl Job<'_> {
         if let Some(mut witnesses) = witnesses {
             witnesses.retain(|_, witness| pairs.get(witness) == known.get(witness));
             pairs.retain(|cluster, _| witnesses.contains_key(cluster));
+            if witnesses.len() < newcomers.len() {
+                warn!(
+                    bundle,
+                    commit = goal.commit,
+                    "no peer confirms a new cluster's variables; it waits for its wave"
+                );
+            }
         }
         self.remember(&clusters, &pairs);
         Ok(pairs)

@@ -28,6 +28,7 @@ mod freezes;
 mod generated_values;
 mod git;
 mod github_app;
+mod guarantees;
 mod history;
 mod holds;
 mod image_commits;

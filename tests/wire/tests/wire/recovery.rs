@@ -66,7 +66,7 @@ fn approve(fleet: &Fleet, bundle: &str) -> Result<()> {
 }
 
 /// Restores the hub from a backup at its previous address, and starts it.
-fn restore(fleet: &mut Fleet, backup: &str) -> Result<Json> {
+pub(super) fn restore(fleet: &mut Fleet, backup: &str) -> Result<Json> {
     fleet.kill_hub();
     let (dir, context) = (fleet.hub_dir(), fleet.context());
     let port = std::fs::read_to_string(dir.join("port"))?;

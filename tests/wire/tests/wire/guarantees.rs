@@ -1,0 +1,10 @@
+//! Tests the rollout guarantees where features meet. Each test is judged by the objects that the clusters hold.
+
+mod causes;
+mod gates;
+mod isolation;
+mod newcomers;
+mod rollbacks;
+mod shop;
+mod transfers;
+mod withdrawals;

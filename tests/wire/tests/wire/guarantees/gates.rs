@@ -1,0 +1,72 @@
+//! Nothing skips a gate, and a restore proves nothing.
+
+use anyhow::Result;
+
+use super::shop::{AUTOMATIC, CLUSTERS, MANUAL, STORES, Shop, document, stages};
+
+/// Each store is changed in turn, so one of the changes leaves out the cluster that `take` would choose from both.
+#[test]
+fn approval_covers_a_regional_change() -> Result<()> {
+    let shop = Shop::new(&stages("web", "variables: {tag: '1'}"))?;
+    shop.version("${tag}")?;
+    let shop = shop.start(MANUAL)?;
+    for store in STORES {
+        let spec = format!("selector: {{matchLabels: {{name: {store}}}}}, variables: {{tag: '2'}}");
+        shop.write(&format!("{store}.drover.yaml"), &document("VariableSet", store, &spec))?;
+        shop.push()?;
+        shop.keeps(&[store], "1")?;
+        shop.approve("web-prod")?;
+        shop.reaches(&[store], "2")?;
+        shop.finish()?;
+    }
+    Ok(())
+}
+
+fn approval_survives(empty_the_canary: impl Fn(&Shop) -> Result<String>) -> Result<()> {
+    let shop = Shop::pipeline(&MANUAL.replace("take: 1", "selector: {matchLabels: {name: s1}}"))?;
+    shop.release("2")?;
+    shop.await_approval("web-prod")?;
+    empty_the_canary(&shop)?;
+    shop.keeps(&STORES, "1")?;
+    shop.approve("web-prod")?;
+    shop.reaches(&["s2"], "2")
+}
+
+#[test]
+fn approval_survives_skipping_the_only_canary() -> Result<()> {
+    approval_survives(|shop| shop.run("rollout skip web-prod --cluster s1"))
+}
+
+#[test]
+fn approval_survives_relabelling_the_only_canary() -> Result<()> {
+    approval_survives(|shop| {
+        shop.edit(CLUSTERS, "labels: {name: s1, ", "labels: {")?;
+        shop.push()
+    })
+}
+
+/// Restores a backup from before version 2, which soaks in dev.
+fn restore_during_a_soak(is_aborted: bool) -> Result<()> {
+    let mut shop = Shop::pipeline(AUTOMATIC)?;
+    let backup = shop.back_up()?;
+    shop.policy("dev", "waves: [{name: all, soak: 24h}]")?;
+    shop.release("2")?;
+    shop.reaches(&["dev"], "2")?;
+    if is_aborted {
+        shop.run("rollout abort web-dev")?;
+    }
+    shop.restore(&backup)?;
+    shop.keeps(&STORES, "1")?;
+    shop.run("rollout expedite web-dev --reason tested")?;
+    shop.reaches(&STORES, "2")
+}
+
+#[test]
+fn restore_keeps_the_soak() -> Result<()> {
+    restore_during_a_soak(false)
+}
+
+#[test]
+fn restore_does_not_promote_an_aborted_release() -> Result<()> {
+    restore_during_a_soak(true)
+}
