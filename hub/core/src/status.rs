@@ -15,6 +15,7 @@ mod names;
 pub mod page_token;
 mod prepull;
 pub mod preview;
+mod review;
 mod rollback_progress;
 mod rollout;
 pub(crate) mod rollout_cause;
@@ -40,6 +41,7 @@ pub use freeze::{FreezeView, freeze_wait, freezes};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use live_fields::{LiveField, ReceivedFields};
 pub use names::{NameError, resolve_bundle, unknown_cluster};
+pub use review::{action_warning, approval_warning, review_notes};
 pub use rollback_progress::{Obstacle, RollbackCheck, Unrestored, UnrestoredCluster, unrestored_count};
 pub use rollout::{ClusterProblem, RolloutView, WaveView, final_state_name, rollout_within, rollouts, state_name};
 pub use rollout_stop::{metric_state, records as rollout_records, rollback_cause, rolled_back_by};
@@ -176,6 +178,8 @@ pub struct BundleView {
     /// The variant that Git requests.
     pub goal_variant: Option<Digest>,
     pub is_at_goal: bool,
+    /// Whether it may have been rolled back from the content in Git, in the time that a hub recovery lost.
+    pub may_be_rolled_back: bool,
     pub sync: Sync,
     pub health: Health,
     /// Whether an object was changed outside Drover.
@@ -211,6 +215,9 @@ pub fn clusters(
     let wanted = |only: &[String], name: &String| only.is_empty() || only.contains(name);
     let defects = defects(fleet, replica);
     let holds = rollout_holds::RolloutHolds::new(fleet, replica.planner_inputs());
+    holds.set_scope(
+        fleet.clusters.iter().filter(|(name, _)| wanted(only_clusters, name)).map(|(_, known)| known.number).collect(),
+    );
     fleet
         .clusters
         .iter()
@@ -246,6 +253,16 @@ pub fn clusters(
         .collect()
 }
 
+/// The hold of one cluster, apart from its place in the rollout. It costs no pass over the fleet.
+fn own_hold(fleet: &Fleet, replica: &impl StatusSource, name: &str, bundle: &Bundle, number: u32) -> Option<Hold> {
+    let (cluster, record) = fleet.by_number(number)?;
+    let holds = rollout_holds::RolloutHolds::without_gates(fleet, replica.planner_inputs());
+    holds.set_scope([number].into());
+    let connection = replica.connection(cluster);
+    let target = ClusterBundle { cluster, record, name, bundle, connection: connection.as_ref(), defect: None };
+    target.view(fleet, replica, &holds)?.hold
+}
+
 fn cluster_hold(fleet: &Fleet, name: &str, cluster: &Cluster, connection: Option<&Connection>) -> Option<Hold> {
     hold::of_cluster(cluster, connection).or_else(|| suspension::of_cluster(fleet, name, connection))
 }
@@ -276,7 +293,9 @@ impl ClusterBundle<'_> {
     ) -> Option<BundleView> {
         let view = self.without_hold(fleet, replica)?;
         let hold = hold::of_bundle(fleet, replica, holds, self, &view);
-        Some(BundleView { hold, ..view })
+        // A site that has undone its assignment runs the content before it.
+        let is_at_goal = view.is_at_goal && !self.bundle.reverted.contains(self.record.number);
+        Some(BundleView { hold, is_at_goal, ..view })
     }
 
     fn without_hold(&self, fleet: &Fleet, replica: &impl StatusSource) -> Option<BundleView> {
@@ -316,6 +335,7 @@ impl ClusterBundle<'_> {
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
             is_at_goal: assigned == goal && !removing,
+            may_be_rolled_back: assigned != goal && bundle.rollout.is_some() && bundle.gone_back.contains(number),
             sync,
             // The last reported health cannot be trusted while the spoke is disconnected.
             health: if connected { status.1 } else { Health::Unknown },

@@ -1,4 +1,4 @@
-//! `drover hub backup`, `restore` and `resume`: disaster recovery for the hub.
+//! `drover hub backup` and `restore`: disaster recovery for the hub.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -8,8 +8,8 @@ use std::process::ExitCode;
 
 use age::{EncryptError, Encryptor, Recipient};
 use anyhow::{Context as _, Result, anyhow};
-use proto_wire::control::execute_request::Command;
-use proto_wire::control::{BackupPart, ResumeHub};
+
+use proto_wire::control::BackupPart;
 use tokio_stream::StreamExt;
 
 use super::bootstrap::{self, CreatedHub};
@@ -43,15 +43,6 @@ pub struct Restore {
     age_key_file: Option<PathBuf>,
     #[command(flatten)]
     location: bootstrap::Location,
-    #[command(flatten)]
-    output: Output,
-}
-
-#[derive(clap::Args)]
-pub struct Resume {
-    /// Reason to record in the audit log
-    #[arg(long, default_value = "", hide_default_value = true)]
-    reason: String,
     #[command(flatten)]
     output: Output,
 }
@@ -196,10 +187,4 @@ fn mismatch(existing: &Path, restored: &Context) -> Option<&'static str> {
     }
     let is_listed = restored.addresses.iter().any(|address| existing.addresses.contains(address));
     (!is_listed).then_some("lists none of the addresses in --advertise")
-}
-
-/// Takes a restored or recovered hub out of recovery mode.
-pub async fn resume(mut client: Client, arguments: Resume) -> Result<ExitCode> {
-    let response = client.execute(Command::ResumeHub(ResumeHub {}), &arguments.reason).await?;
-    arguments.output.show_result(response)
 }

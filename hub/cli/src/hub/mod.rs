@@ -4,6 +4,7 @@ pub mod backup;
 mod bootstrap;
 pub mod init;
 pub mod replicas;
+pub mod resume;
 pub mod rotate_ca;
 
 use std::process::ExitCode;
@@ -30,7 +31,7 @@ pub enum Action {
     /// Create a hub from a backup; it deploys nothing until `drover hub resume`
     Restore(backup::Restore),
     /// Let a restored or recovered hub start deploying again
-    Resume(backup::Resume),
+    Resume(resume::Arguments),
     /// Replace the hub's certificate authority (CA), with an overlap in which both are trusted
     ///
     /// Spokes, replicas and context files move to the new CA by themselves when they connect during the overlap. Those
@@ -47,7 +48,7 @@ pub async fn run(action: Action, settings: &Settings) -> Result<ExitCode> {
         Action::Remove(arguments) => replicas::remove(client()?, arguments).await,
         Action::Backup(arguments) => backup::backup(client()?, arguments).await,
         Action::Restore(arguments) => backup::restore(&arguments, context),
-        Action::Resume(arguments) => backup::resume(client()?, arguments).await,
+        Action::Resume(arguments) => resume::run(client()?, arguments).await,
         Action::RotateCa(arguments) => rotate_ca::run(client()?, arguments).await,
     }
 }

@@ -43,6 +43,8 @@ pub struct Preview {
     pub unreached: Vec<Unreached>,
     /// Number of such clusters that are not listed.
     pub unreached_more: u32,
+    /// Warnings for the approver: a newer commit reverts the rollout, or no earlier stage or wave has run it.
+    pub notes: Vec<String>,
 }
 
 /// A Git commit.
@@ -123,7 +125,7 @@ pub struct VariableChange {
 pub struct Unreached {
     /// Cluster name.
     pub cluster: String,
-    /// One of: nothing_to_return_to, skipped, unsupported, guard, frozen, suspended, offline, not_joined.
+    /// One of: nothing_to_return_to, not_cleared, skipped, unsupported, guard, held, frozen, suspended, offline, not_joined.
     pub reason: String,
     /// The reason in words.
     pub message: String,
@@ -156,6 +158,7 @@ impl Preview {
             variables_more: response.variables_omitted,
             unreached: response.unreached_clusters.into_iter().map(unreached).collect(),
             unreached_more: response.unreached_clusters_omitted,
+            notes: response.notes,
         }
     }
 }

@@ -187,7 +187,7 @@ pub struct History {
 pub struct NotRolledBack {
     /// Cluster name.
     pub cluster: String,
-    /// One of: unhealthy, nothing_to_return_to, stopped, guard, suspended, offline, updating.
+    /// One of: unhealthy, nothing_to_return_to, stopped, unsupported, guard, held, frozen, suspended, offline, updating.
     pub reason: String,
     /// The reason in words.
     pub message: String,

@@ -61,6 +61,7 @@ pub fn text(preview: &Preview, display: DisplayOptions) -> String {
     };
     let title = preview.title.as_ref().map(|title| format!(": {}", title.subject)).unwrap_or_default();
     out.line(0, Tone::Heading, &format!("{}  {action} {target}{title}", preview.bundle));
+    preview.notes.iter().for_each(|note| out.line(0, Tone::Busy, note));
     if preview.changes.is_empty() && preview.variables.is_empty() {
         out.heading("No object or variable changes.");
     } else {

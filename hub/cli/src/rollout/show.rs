@@ -129,7 +129,7 @@ pub fn text(rollout: &Rollout, display: DisplayOptions) -> String {
     for issue in rollout.waves.iter().flat_map(|wave| &wave.issues) {
         let (label, tone) = match () {
             () if issue.failed => ("failed", Tone::Bad),
-            () if issue.awaited => ("offline", Tone::Busy),
+            () if issue.awaited => ("waiting", Tone::Busy),
             () if issue.pulling => ("pulling", Tone::Busy),
             () => ("updating", Tone::Busy),
         };

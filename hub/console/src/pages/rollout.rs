@@ -136,7 +136,7 @@ fn issues(rollout: &RolloutDetails, may_operate: bool) -> Markup {
                 th scope="row" { (view::cluster_link(&one.cluster)) }
                 td {
                     @if one.failed { (badge(Tone::Bad, "failing", "Failed")) }
-                    @else if one.awaited { (badge(Tone::Off, "offline", "Offline")) }
+                    @else if one.awaited { (badge(Tone::Off, "offline", "Waiting")) }
                     @else if one.pulling { (badge(Tone::Busy, "progressing", "Pulling images")) }
                     @else { (badge(Tone::Busy, "progressing", "Updating")) }
                 }

@@ -70,7 +70,10 @@ pub(crate) fn unreached(found: &GetRolloutChangesResponse) -> Markup {
         @for one in &found.unreached_clusters { (cluster_link(&one.cluster)) ": " (one.message) br; }
         @if omitted > 0 { "and " (count(omitted, "more cluster")) }
     };
-    html! { @if total > 0 { (notice(Tone::Wait, &format!("{} will not be {verb} now", count(total, "cluster")), list)) } }
+    html! {
+        @for note in &found.notes { (notice(Tone::Wait, "Check this change", super::message(note))) }
+        @if total > 0 { (notice(Tone::Wait, &format!("{} will not be {verb} now", count(total, "cluster")), list)) }
+    }
 }
 
 fn only_adds(set: &ChangeSet) -> bool {

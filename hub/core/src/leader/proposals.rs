@@ -283,7 +283,9 @@ impl ProposalQueue {
             Some(Command::MetricGate(result)) => {
                 self.dirty.insert(result.bundle.clone());
             }
-            Some(Command::SpokeRules { .. } | Command::Observing { .. } | Command::Freeze(_)) => self.all_dirty = true,
+            Some(Command::Level(_) | Command::SpokeRules { .. } | Command::Observing { .. } | Command::Freeze(_)) => {
+                self.all_dirty = true
+            }
             // Removing a cluster also removes its deletions from the guard's counts.
             Some(Command::Declare { .. } | Command::Left { .. } | Command::Recount(_)) => self.all_dirty = true,
             _ => {}
@@ -405,7 +407,10 @@ impl ProposalQueue {
         self.clock.again_at.extend(moves.again_at_millis);
         let planned = moves.groups.into_iter().filter_map(|moves| {
             let bundles = moves.iter().map(|one| fleet.bundles.get(&one.bundle).map(Arc::clone));
-            Some(Planned { bundles: bundles.collect::<Option<_>>()?, moves })
+            Some(Planned {
+                bundles: bundles.collect::<Option<_>>()?,
+                moves: moves.into_iter().map(BundleMoves::from).collect(),
+            })
         });
         self.planned = planned.collect();
     }
@@ -415,6 +420,9 @@ impl ProposalQueue {
 fn dependents(index: &PlannerIndex, fleet: &Fleet, facts: &impl Facts) -> Vec<String> {
     let depend = |(name, bundle): &(&String, &Arc<Bundle>)| {
         if !bundle.site_dependencies.is_empty() && !bundle.is_at_goal() {
+            return true;
+        }
+        if index.awaits_current_dependency(name) {
             return true;
         }
         let Some(rollout) = &bundle.rollout else { return false };

@@ -179,7 +179,7 @@ impl<S: StatusSource> BundleEvents<'_, S> {
         }
         next.is_open &= !is_rollback && phase != Phase::Aborted;
         let was_stopped = last.is_rollback || matches!(last.phase, Phase::Failed | Phase::Aborted);
-        let wait = || bundle.and_then(|bundle| wait_cause(self.name, bundle));
+        let wait = || bundle.and_then(|bundle| wait_cause(self.scan.fleet, self.name, bundle));
         let event = match phase {
             Phase::Done if next.is_open || is_new || last.phase != Phase::Done => {
                 self.finish(record, bundle, &mut next);

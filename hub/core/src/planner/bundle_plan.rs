@@ -6,14 +6,15 @@ use std::sync::Arc;
 use proto_model::Permit;
 use roaring::RoaringBitmap;
 
+use super::decision::{Admitted, AdmittedMoves, Holds, Reason, Route};
 use super::fallback::Fallback;
 use super::index::BundleIndex;
-use super::rollout::PullLimits;
+
 use crate::feature::Feature;
-use crate::planner::guard::{self, Facts, Removals};
+use crate::planner::guard::{self, Facts, RemovalCache, Removals};
 use crate::source::catalog::Guard;
 use crate::state::command::{Bits, BundleMoves};
-use crate::state::rollout::{State, Step, WaveGroup};
+use crate::state::rollout::{State, Step};
 use crate::state::{Bundle, Fleet};
 
 /// The constraints under which a moving bundle pulls along another that it exchanges objects with. Without this, two
@@ -38,78 +39,79 @@ pub(super) struct BundlePlan<'a> {
     pub(super) name: &'a str,
     pub(super) bundle: &'a Bundle,
     pub(super) members: Arc<BundleIndex>,
-    /// Off-goal clusters that could move, ignoring the guard, the rollout and other bundles.
-    pub(super) eligible: RoaringBitmap,
-    /// The removals in those clusters, where there are any.
+    pub(super) holds: Holds,
+    /// The clusters whose turn it is, by route. They move if `holds` admits them.
+    pub(super) requested: BTreeMap<Route, RoaringBitmap>,
+    /// The removals of the off-goal clusters that have any.
     pub(super) removals: BTreeMap<u32, Arc<Removals>>,
-    /// Clusters in which the bundle waits for a dependency.
-    pub(super) blocked: RoaringBitmap,
-    /// Clusters that would be eligible if their goal were rendered.
-    pub(super) pending: RoaringBitmap,
-    /// Clusters that the guard holds.
-    pub(super) held: RoaringBitmap,
-    /// Clusters that wait for another bundle to take objects over, be rendered or be ready at their site, or for a freeze.
-    pub(super) awaiting_transfer: RoaringBitmap,
-    /// Clusters that the rollout allows to move now; `None` means all.
-    pub(super) start: Option<RoaringBitmap>,
-    pub(super) limits: PullLimits,
     /// Clusters whose window is open. A bundle that is pulled along ignores its own window there.
     pub(super) in_window: RoaringBitmap,
+    /// Whether the current wave waits for another bundle's later wave, which may in turn wait for this bundle.
+    pub(super) is_stalled: bool,
     /// Rollout steps to apply before the moves.
     pub(super) steps: Vec<Step>,
     pub(super) fallback: Fallback,
-    /// Clusters that cannot move because the other bundle of a transfer cannot.
-    pub(super) cancelled: RoaringBitmap,
 }
 
 impl<'a> BundlePlan<'a> {
-    pub(super) fn new(name: &'a str, bundle: &'a Bundle, members: Arc<BundleIndex>) -> Self {
-        let empty = RoaringBitmap::new;
+    pub(super) fn new(name: &'a str, bundle: &'a Bundle, members: Arc<BundleIndex>, holds: Holds) -> Self {
+        // Until the rollout has been evaluated, it may be any cluster's turn.
+        let mut requested = BTreeMap::from([(holds.goal_route(), members.off_goal.clone())]);
+        if bundle.rollout.is_some() {
+            requested.insert(Route::Transfer, members.off_goal.clone());
+        }
         Self {
             name,
             bundle,
             members,
-            eligible: empty(),
+            holds,
+            requested,
             removals: BTreeMap::new(),
-            blocked: empty(),
-            pending: empty(),
-            held: empty(),
-            awaiting_transfer: empty(),
-            start: None,
-            limits: PullLimits::default(),
-            in_window: empty(),
+            in_window: RoaringBitmap::new(),
+            is_stalled: false,
             steps: Vec::new(),
             fallback: Fallback::default(),
-            cancelled: empty(),
         }
     }
 
-    pub(super) fn hold_possible_transfers(&mut self, fleet: &Fleet, facts: &impl Facts) {
-        let own = (self.name, self.bundle);
-        for cluster in guard::possible_transfers(fleet, facts, own, &self.removals) {
-            let removals = self.removals.get(&cluster);
-            match removals.and_then(|removals| guard::awaited_rendering(fleet, facts, own, cluster, removals)) {
-                Some(_) => self.awaiting_transfer.insert(cluster),
-                None => self.held.insert(cluster),
-            };
-        }
+    /// The off-goal clusters that no cause of their own keeps from moving.
+    pub(super) fn available(&self) -> RoaringBitmap {
+        let deferred = self.holds.deferred() & self.holds.deferred_on(Route::ClusterRemoval);
+        &self.members.off_goal - deferred - &self.members.pending
     }
 
-    /// A wave waits for frozen clusters, so that they keep its soak and budget. A rollback goes on without those that it
-    /// may not change.
-    pub(super) fn hold_frozen(&mut self) {
-        let frozen = self.bundle.frozen_clusters() & &self.eligible;
-        if self.bundle.is_rolling_back() {
-            self.eligible -= frozen;
-        } else {
-            self.awaiting_transfer |= frozen;
-        }
+    pub(super) fn find_removals(&mut self, cache: &mut RemovalCache<'_, impl Facts>) {
+        let members = &self.members;
+        let removing = &members.with_removals - self.holds.of(Reason::Recovery) - self.holds.of(Reason::Undeclared);
+        self.removals = cache.for_clusters(self.name, self.bundle, &removing);
+        let known: RoaringBitmap = self.removals.keys().copied().collect();
+        let unknown = ((removing - known) | &members.unknown_removals) & self.available();
+        self.holds.add(Reason::MissingContent, unknown);
     }
 
-    /// Whether the guard and the rollout, if any, allow the move.
-    fn is_allowed(&self, cluster: u32) -> bool {
-        let is_started = self.start.as_ref().is_none_or(|start| start.contains(cluster));
-        self.eligible.contains(cluster) && !self.held.contains(cluster) && is_started
+    /// Adds the holds of the deletion guard.
+    pub(super) fn guard(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard, undeclared: &RoaringBitmap) {
+        let bundle = self.bundle;
+        let available = self.available();
+        let mut removals = self.removals.clone();
+        removals.retain(|cluster, _| available.contains(*cluster));
+        let mut held: RoaringBitmap =
+            guard::guarded(bundle, hub, &removals, fleet.at_unix_millis).into_iter().collect();
+        let mut awaiting_rendering = RoaringBitmap::new();
+        for cluster in guard::possible_transfers(fleet, facts, (self.name, bundle), &removals) {
+            let awaited = removals
+                .get(&cluster)
+                .and_then(|removals| guard::awaited_rendering(fleet, facts, (self.name, bundle), cluster, removals));
+            if awaited.is_some() { &mut awaiting_rendering } else { &mut held }.insert(cluster);
+        }
+        self.holds.add(Reason::Transfer, awaiting_rendering);
+        // Two removals always need approval: a bundle that left Git together with the cluster's declaration, as in an
+        // emptied repository, and a bundle that a cluster reported after a recovery but has no goal for, which the hub
+        // may have forgotten.
+        let needs_approval = (undeclared | (&bundle.discovered.0 - &self.members.targeted)) & available;
+        held.extend(needs_approval.iter().filter(|cluster| !guard::is_approved(bundle, *cluster)));
+        // Do not ask for approval to delete objects that will be transferred.
+        self.holds.add(Reason::Guard, held - self.holds.of(Reason::Transfer));
     }
 
     pub(super) fn pull(&self, cluster: u32) -> Pull {
@@ -118,61 +120,73 @@ impl<'a> BundlePlan<'a> {
         Pull { has_waves, in_window: self.in_window.contains(cluster) }
     }
 
+    /// The route on which a cluster moves together with a bundle that this one exchanges objects with.
+    pub(super) fn joint_route(&self, cluster: u32) -> Route {
+        if self.members.targeted.contains(cluster) {
+            Route::Transfer
+        } else if self.bundle.is_in_other_stage(cluster) {
+            Route::Relabel
+        } else {
+            Route::Handover
+        }
+    }
+
     /// Tries to move in a cluster together with a bundle that it exchanges objects with, and returns whether it may.
     pub(super) fn try_joint_move(&mut self, cluster: u32, pull: Pull) -> bool {
-        let state = self.bundle.rollout.as_ref().map(|rollout| &rollout.state);
-        let stops = self.steps.iter().any(|step| matches!(step, Step::Stop(_)));
-        let is_running = state.is_none_or(|state| matches!(state, State::Running | State::Done)) && !stops;
-        let is_open = self.eligible.contains(cluster)
-            && !self.held.contains(cluster)
-            && !self.awaiting_transfer.contains(cluster);
-        let PullLimits { unapproved, window_closed, later, is_impaired } = &self.limits;
-        let own = self.members.groups().iter().find(|(_, members)| members.contains(cluster));
-        let is_in = |groups: &[WaveGroup]| own.is_some_and(|(own, _)| groups.contains(own));
-        let is_closed = is_in(unapproved) || window_closed.contains(cluster) && !pull.in_window;
-        // A bundle that is being removed needs no approval or window: it goes when the new owner arrives.
-        let is_closed = is_closed && self.bundle.goal.contains_key(&cluster);
-        let is_early = is_in(later) && !pull.has_waves;
-        let may = is_running && !is_impaired && is_open && !self.cancelled.contains(cluster) && !is_closed && !is_early;
-        if may && let Some(start) = &mut self.start {
-            start.insert(cluster);
+        let route = self.joint_route(cluster);
+        let is_rollback = self.bundle.is_rolling_back();
+        // A removal or a rollback brings no new revision, so an earlier wave has nothing to test.
+        let may_skip_waves = self.is_stalled || route != Route::Transfer || is_rollback;
+        let can_lift = |reason: &Reason| match reason {
+            Reason::Wave => pull.has_waves && may_skip_waves,
+            Reason::Window => pull.in_window || is_rollback,
+            _ => false,
+        };
+        let reasons: Vec<Reason> = self.holds.against(route, cluster).collect();
+        if !reasons.iter().all(can_lift) {
+            return false;
         }
-        may
+        reasons.into_iter().for_each(|reason| self.holds.lift(reason, cluster));
+        self.requested.entry(route).or_default().insert(cluster);
+        true
     }
 
-    /// Cancels the move in a cluster, because the other bundle of a transfer cannot move there.
-    pub(super) fn cancel_move(&mut self, cluster: u32) {
-        self.cancelled.insert(cluster);
-        self.start.get_or_insert_with(|| self.eligible.clone()).remove(cluster);
+    /// Whether this bundle's side of a transfer is held for a reason that its wave does not wait for.
+    pub(super) fn is_left_behind(&self, cluster: u32) -> bool {
+        let stops = |route: Route| self.holds.against(route, cluster).any(|reason| self.holds.leaves_behind(reason));
+        stops(self.joint_route(cluster)) && stops(self.holds.goal_route())
     }
 
-    /// Marks cancelled moves as waiting for a transfer, and returns whether that changed anything.
-    pub(super) fn mark_cancelled_as_waiting(&mut self) -> bool {
-        let before = self.awaiting_transfer.len();
-        self.awaiting_transfer |= &self.cancelled;
-        self.awaiting_transfer.len() > before
+    /// Holds a cluster for the other bundle of a transfer, and returns whether that is new.
+    pub(super) fn hold(&mut self, reason: Reason, cluster: u32) -> bool {
+        let was_held = self.holds.has(reason, cluster);
+        self.holds.add(reason, [cluster].into());
+        self.holds.has(reason, cluster) != was_held
     }
 
-    /// Whether a change to another bundle's goal could change this plan.
-    pub(super) fn depends_on_other_goals(&self) -> bool {
+    /// Whether a change to another bundle, or a body that arrives, could change this plan.
+    pub(super) fn depends_on_others(&self) -> bool {
         let is_open = |removals: &Removals| {
             !removals.transferred.is_empty() || removals.counted > 0 && self.bundle.is_rolling_back()
         };
         let waits = |(cluster, removals): (&u32, &Arc<Removals>)| is_open(removals) && !self.moves_in(*cluster);
-        !self.awaiting_transfer.is_empty() || self.removals.iter().any(waits)
+        let reasons = [Reason::Transfer, Reason::TransferLeftBehind, Reason::MissingContent];
+        self.fallback.awaits_other_bundle
+            || reasons.into_iter().any(|reason| !self.holds.of(reason).is_empty())
+            || self.removals.iter().any(waits)
     }
 
     pub(super) fn moves_in(&self, cluster: u32) -> bool {
-        self.is_allowed(cluster) && !self.awaiting_transfer.contains(cluster)
+        self.requested
+            .iter()
+            .any(|(route, clusters)| clusters.contains(cluster) && self.holds.against(*route, cluster).next().is_none())
     }
 
-    pub(super) fn moving_clusters(&self) -> RoaringBitmap {
-        let mut moving = &self.eligible - &self.held;
-        moving -= &self.awaiting_transfer;
-        if let Some(start) = &self.start {
-            moving &= start;
-        }
-        moving
+    pub(super) fn moving(&self) -> Admitted {
+        self.requested
+            .iter()
+            .map(|(route, clusters)| self.holds.admit(*route, clusters))
+            .fold(Admitted::default(), Admitted::or)
     }
 
     /// The moving clusters that have removals.
@@ -182,16 +196,18 @@ impl<'a> BundlePlan<'a> {
     }
 
     /// The moves in `clusters`, using only fields that every replica can read.
-    pub(super) fn moves(&self, fleet: &Fleet, hub: &Guard, clusters: &RoaringBitmap) -> BundleMoves {
-        let (steps, Fallback { assignments: mut joins, mut permits }) = (self.steps.clone(), self.fallback.clone());
+    pub(super) fn moves(&self, fleet: &Fleet, hub: &Guard, clusters: &RoaringBitmap) -> AdmittedMoves {
         // A cluster that was pulled along by another bundle gets the goal, not the fallback.
-        let moving = self.moving_clusters();
-        joins.iter_mut().for_each(|(_, clusters)| clusters.0 -= &moving);
-        joins.retain(|(_, clusters)| !clusters.is_empty());
-        permits.retain(|(cluster, ..)| !moving.contains(*cluster));
+        let moving = self.moving();
+        let proven = self
+            .fallback
+            .assignments
+            .iter()
+            .map(|((route, pair), clusters)| (*pair, self.holds.admit(*route, clusters).without(&moving)));
+        let mut permits = self.fallback.permits.clone();
+        permits.retain(|(cluster, ..)| !moving.clusters().contains(*cluster));
         let mut moves =
-            BundleMoves { bundle: self.name.to_owned(), steps, fallbacks: joins, permits, ..BundleMoves::default() };
-        moves.clusters = Bits(moving & clusters);
+            BundleMoves { bundle: self.name.to_owned(), steps: self.steps.clone(), permits, ..BundleMoves::default() };
         for (cluster, removals) in self.moving_removals().filter(|(cluster, _)| clusters.contains(*cluster)) {
             let mut permit = removals.permit(hub);
             permit.protected.extend(removals.permit(&self.bundle.guard).protected);
@@ -215,8 +231,9 @@ impl<'a> BundlePlan<'a> {
         }
         let objects =
             |cluster: u32| (cluster, self.removals.get(&cluster).map_or(0, |removals| removals.objects.len() as u64));
-        moves.held = by_objects(self.held.iter().map(objects));
-        moves
+        moves.held = by_objects(self.holds.of(Reason::Guard).iter().map(objects));
+        let proven = proven.collect();
+        AdmittedMoves::new(moving.within(clusters), proven, moves)
     }
 }
 

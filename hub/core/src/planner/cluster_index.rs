@@ -13,6 +13,8 @@ use crate::state::{Cluster, Fleet};
 pub(super) struct ClusterIndex {
     clusters: OrdMap<String, Cluster>,
     epoch: u64,
+    /// The clusters of a partial index; see [`Self::add`].
+    added: RoaringBitmap,
     /// Clusters that Git no longer declares and that no operator has removed yet.
     pub(super) undeclared: RoaringBitmap,
     /// Clusters that have not resynchronized since a hub recovery.
@@ -48,6 +50,14 @@ impl ClusterIndex {
                 self.index_cluster(new.number, Some(new), fleet);
             }
         }
+    }
+
+    /// Indexes only some clusters, for a caller that never updates the index.
+    pub(super) fn add(&mut self, fleet: &Fleet, clusters: &RoaringBitmap) {
+        for number in clusters - &self.added {
+            self.index_cluster(number, fleet.by_number(number).map(|(_, cluster)| cluster), fleet);
+        }
+        self.added |= clusters;
     }
 
     /// Clusters whose spokes do not support these apply rules.

@@ -6,11 +6,12 @@
 
 use std::collections::BTreeSet;
 
+use proto_model::variant::Until;
 use proto_model::{Digest, Sync};
 use roaring::RoaringBitmap;
 
 use super::guard::{Facts, QueuedTransfers};
-use super::{PendingTransfers, pending_transfers, sites};
+use super::{PendingTransfers, dependencies, pending_transfers};
 use crate::state::rollout::State;
 use crate::state::{Bundle, Fleet};
 
@@ -99,7 +100,16 @@ impl<'a, F: Facts> WaitGraph<'a, '_, F> {
         let variants: BTreeSet<Digest> =
             (waiting & clusters).iter().filter_map(|at| Some(self.fleet.assigned(bundle, at)?.variant)).collect();
         let dependencies = variants.iter().filter_map(|variant| self.facts.depends_on(variant)).flatten();
-        let at_sites = sites::waits(self.fleet, bundle).into_iter().filter(|(_, there)| !there.is_disjoint(clusters));
+        let at_sites = dependencies::site_waits(self.fleet, name, bundle)
+            .into_iter()
+            .filter(|(_, there)| !there.is_disjoint(clusters));
+        let goals: BTreeSet<Digest> = clusters
+            .iter()
+            .filter(|at| !bundle.has_goal(*at))
+            .filter_map(|at| Some(self.fleet.goal(bundle, at)?.variant))
+            .collect();
+        let of_goals = goals.iter().filter_map(|variant| self.facts.depends_on(variant)).flatten();
+        let dependencies = dependencies.chain(of_goals.filter(|on| on.until == Until::Current));
         let dependencies = dependencies.map(|on| on.bundle).chain(at_sites.map(|(on, _)| on.bundle));
         partners.into_iter().map(str::to_owned).chain(dependencies).collect()
     }

@@ -1,8 +1,9 @@
 //! Assigns the last proven release to clusters that are still waiting for their wave, if they are new or missed that
 //! release.
 //!
-//! A fallback move deletes nothing that the guard counts and takes no objects from other bundles. If it would, the
-//! cluster waits for the goal instead. So it does if the release has failed somewhere and is healthy nowhere.
+//! A fallback move deletes nothing that the guard counts and takes no objects from other bundles, except from
+//! the stage that a relabelled cluster has left. If it would, the cluster waits for the goal instead. So it does if the
+//! release has failed somewhere and is healthy nowhere.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,30 +12,33 @@ use proto_model::{Digest, Permit};
 use roaring::RoaringBitmap;
 
 use super::bundle_plan::BundlePlan;
+use super::decision::Route;
+use super::holds::stored_holds;
 use super::inputs::PlannerInputs;
 use super::rollout;
 use crate::limits;
 use crate::planner::guard::{self, Facts};
 use crate::source::catalog::Guard;
-use crate::state::command::{Bits, Pair};
+use crate::state::command::Pair;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Fleet};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fallback {
     /// The clusters that get each pair.
-    pub(super) assignments: Vec<(Pair, Bits)>,
+    pub(super) assignments: BTreeMap<(Route, Pair), RoaringBitmap>,
+    /// Whether a cluster waits because another bundle has some of the objects.
+    pub(super) awaits_other_bundle: bool,
     /// As in [`crate::state::command::BundleMoves`].
     pub(super) permits: Vec<(u32, Permit, u64)>,
 }
 
-/// Plans the fallback moves of a bundle. The clusters in `start` get the goal itself.
+/// Plans the fallback moves of a bundle.
 pub(super) fn plan_fallback(
     fleet: &Fleet,
     (facts, hub): (&impl Facts, &Guard),
     inputs: &PlannerInputs,
     plan: &BundlePlan<'_>,
-    start: &RoaringBitmap,
 ) -> Fallback {
     let bundle = plan.bundle;
     let is_unfinished =
@@ -43,25 +47,32 @@ pub(super) fn plan_fallback(
     if bundle.proven.is_empty() {
         return Fallback::default();
     }
-    let mut waiting = &plan.eligible - &plan.held;
-    waiting -= &plan.awaiting_transfer;
-    waiting -= start;
-    // An admin lets only the goal itself through a freeze.
-    waiting -= &bundle.frozen.clusters.0;
-    waiting -= &inputs.connectivity.disconnected;
-    waiting -= inputs.windowed(&rollout.policy, plan.members.waves()).closed;
-    let mut assignments: BTreeMap<Pair, RoaringBitmap> = BTreeMap::new();
-    let mut permits = Vec::new();
-    let new = for_new_clusters(fleet, plan, &waiting).into_iter();
-    let new = new.filter(|(cluster, pair)| can_run(fleet, facts, *cluster, pair));
-    let reconnected = for_reconnected_clusters(fleet, (facts, hub), inputs, plan, rollout, waiting);
-    let disproven = LazyCell::new(|| disproven_variants(fleet, bundle));
-    let all = new.map(|(cluster, pair)| (cluster, pair, Permit::default())).chain(reconnected);
-    for (cluster, pair, permit) in all.filter(|(_, pair, _)| !disproven.contains(&pair.variant)) {
-        assignments.entry(pair).or_default().insert(cluster);
-        permits.extend((permit != Permit::default()).then_some((cluster, permit, 0)));
+    let mut waiting = (&plan.members.off_goal - &plan.members.deployed) | (&plan.members.off_goal & &bundle.missed.0);
+    if waiting.is_empty() {
+        return Fallback::default();
     }
-    Fallback { assignments: assignments.into_iter().map(|(pair, clusters)| (pair, Bits(clusters))).collect(), permits }
+    waiting -= plan.moving().clusters();
+    // An expedite lets only the goal itself through a freeze or a closed window.
+    waiting -= &bundle.frozen.clusters.0;
+    waiting -= inputs.windowed(&rollout.policy, plan.members.waves()).closed;
+    let disproven = LazyCell::new(|| disproven_variants(fleet, bundle));
+    let mut fallback = Fallback::default();
+    let new = plan.holds.admit(Route::FirstInstall, &(&waiting - &plan.members.deployed - &bundle.removing.0));
+    let installs = fleet.first_installs(bundle, new.clusters()).into_iter().filter(|(cluster, pair)| {
+        let is_free = is_free_to_install(fleet, facts, plan, *cluster, pair);
+        fallback.awaits_other_bundle |= !is_free;
+        is_free && can_run(fleet, facts, *cluster, pair) && !disproven.contains(&pair.variant)
+    });
+    for (cluster, pair) in installs.take(limits::FALLBACKS_PER_ENTRY_MAX) {
+        fallback.assignments.entry((Route::FirstInstall, pair)).or_default().insert(cluster);
+    }
+    let missed = plan.holds.admit(Route::CatchUp, &(waiting & &bundle.missed.0));
+    let catching_up = for_reconnected_clusters(fleet, (facts, hub), inputs, plan, rollout, missed.clusters());
+    for (cluster, pair, permit) in catching_up.into_iter().filter(|(_, pair, _)| !disproven.contains(&pair.variant)) {
+        fallback.assignments.entry((Route::CatchUp, pair)).or_default().insert(cluster);
+        fallback.permits.extend((permit != Permit::default()).then_some((cluster, permit, 0)));
+    }
+    fallback
 }
 
 /// Variants that failed or were aborted in some cluster and are healthy in none. `proven` can contain them: a manual
@@ -84,32 +95,22 @@ fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool
         && guard::missing_backend(fleet, facts, cluster, &pair.variant).is_none()
 }
 
-/// Fallbacks for clusters that do not have the bundle yet. Each gets the proven variant of the clusters that share its
-/// goal variant. Those disagree after a change of labels or overrides, and then only its own proven variant is safe.
-fn for_new_clusters(fleet: &Fleet, plan: &BundlePlan<'_>, waiting: &RoaringBitmap) -> Vec<(u32, Pair)> {
-    let bundle = plan.bundle;
-    let new = waiting - &plan.members.deployed - &bundle.removing.0;
-    if new.is_empty() {
-        return Vec::new();
-    }
-    let proven = bundle.proven.iter().filter_map(|(cluster, pair)| {
-        let now = fleet.goal(bundle, *cluster)?;
-        Some((now.variant, fleet.pair_of(Some(*pair))?.variant))
-    });
-    let completed = fleet.completed_variants(bundle);
-    let mut agreed: BTreeMap<Digest, Option<Digest>> = BTreeMap::new();
-    for (now, then) in proven {
-        agreed.entry(now).or_insert(Some(then)).take_if(|other| *other != then);
-    }
-    let pair = |cluster: u32| {
-        let goal = fleet.goal(bundle, cluster)?;
-        let own = || fleet.pair_of(bundle.proven.get(&cluster).copied()).map(|pair| pair.variant);
-        let variant = agreed.get(&goal.variant)?.or_else(own)?;
-        // The only proven peer may have come from another group since.
-        let is_its_own = own() == Some(variant) || completed.get(&cluster).is_none_or(|then| *then == variant);
-        is_its_own.then_some((cluster, Pair { variant, ..goal }))
-    };
-    new.into_iter().filter_map(pair).take(limits::FALLBACKS_PER_ENTRY_MAX).collect()
+/// Whether a first installation leaves no object with two owners. Objects of another bundle may be newer than `pair`.
+fn is_free_to_install(fleet: &Fleet, facts: &impl Facts, plan: &BundlePlan<'_>, cluster: u32, pair: &Pair) -> bool {
+    owners(fleet, facts, plan.name, cluster, pair).all(|(name, owner)| {
+        // The earlier stage gives way as soon as this one has all the objects that it hands over.
+        let gives_way = || {
+            let removals = guard::removals_for(fleet, (name, owner), cluster, facts)?;
+            let installed = facts.identities(pair)?;
+            let is_free =
+                stored_holds(fleet, name, owner, &[cluster].into()).against(Route::Relabel, cluster).next().is_none();
+            Some(
+                is_free
+                    && removals.transferred.get(plan.name)?.iter().all(|object| installed.objects.contains_key(object)),
+            )
+        };
+        owner.is_in_other_stage(cluster) && !owner.held.contains_key(&cluster) && gives_way() == Some(true)
+    })
 }
 
 /// Fallbacks for clusters that were offline during the last completed rollout and have reconnected.
@@ -119,10 +120,10 @@ fn for_reconnected_clusters(
     inputs: &PlannerInputs,
     plan: &BundlePlan<'_>,
     rollout: &Rollout,
-    waiting: RoaringBitmap,
+    reconnected: &RoaringBitmap,
 ) -> Vec<(u32, Pair, Permit)> {
     let bundle = plan.bundle;
-    let reconnected = waiting & (&bundle.missed.0 - &rollout.skipped.0);
+
     if reconnected.is_empty() {
         return Vec::new();
     }
@@ -144,7 +145,7 @@ fn for_reconnected_clusters(
         };
         let busy = members.iter().filter(is_busy).count() as u64;
         let free = rollout::slots(&rollout.policy, group, members.len()).saturating_sub(busy);
-        eligible.extend((members & &reconnected).iter().take(usize::try_from(free).unwrap_or(usize::MAX)));
+        eligible.extend((members & reconnected).iter().take(usize::try_from(free).unwrap_or(usize::MAX)));
     }
     eligible.truncate(limits::FALLBACKS_PER_ENTRY_MAX);
     let with_proven = guard::with_proven_goal(bundle, eligible.iter().copied());
@@ -153,19 +154,26 @@ fn for_reconnected_clusters(
     let moves = harmless.filter_map(|(cluster, removals)| {
         let pair =
             fleet.pair_of(bundle.proven.get(&cluster).copied()).filter(|pair| can_run(fleet, facts, cluster, pair))?;
-        let is_free = !takes_from_others(fleet, facts, plan.name, cluster, &pair);
+        let is_free = owners(fleet, facts, plan.name, cluster, &pair).next().is_none();
         is_free.then(|| (cluster, pair, removals.permit(hub)))
     });
     moves.collect()
 }
 
-/// Whether another bundle owns some of the pair's objects in a cluster. It releases them only with its own goal.
-fn takes_from_others(fleet: &Fleet, facts: &impl Facts, name: &str, cluster: u32, pair: &Pair) -> bool {
-    let Some(named) = facts.identities(pair) else { return true };
-    let named: BTreeSet<_> = named.objects.keys().filter(|one| !one.kind.is_shared()).collect();
-    let others = fleet.bundles.iter().filter(|(other, _)| *other != name);
-    others.filter_map(|(_, other)| fleet.assigned(other, cluster)).any(|pair| {
-        let theirs = facts.identities(&pair);
-        theirs.is_none_or(|theirs| theirs.objects.keys().any(|one| named.contains(one)))
-    })
+/// The other bundles that own some of the pair's objects in a cluster, or may. They release them only with their own goals.
+fn owners<'a>(
+    fleet: &'a Fleet,
+    facts: &'a impl Facts,
+    name: &'a str,
+    cluster: u32,
+    pair: &Pair,
+) -> impl Iterator<Item = (&'a str, &'a Bundle)> {
+    let wanted = facts.identities(pair);
+    let overlaps = move |theirs: Pair| {
+        let Some((wanted, theirs)) = wanted.as_ref().zip(guard::identities(fleet, facts, &theirs)) else { return true };
+        wanted.objects.keys().any(|object| !object.kind.is_shared() && theirs.objects.contains_key(object))
+    };
+    let others =
+        fleet.bundles.iter().filter(move |(other, _)| *other != name).map(|(name, other)| (name.as_str(), &**other));
+    others.filter(move |(_, other)| fleet.assigned(other, cluster).is_some_and(&overlaps))
 }

@@ -90,7 +90,7 @@ pub trait Facts {
 }
 
 /// The objects of a pair, from its variant or, if that is lost, from a spoke's report.
-fn identities(fleet: &Fleet, facts: &impl Facts, pair: &Pair) -> Option<Arc<Identities>> {
+pub(super) fn identities(fleet: &Fleet, facts: &impl Facts, pair: &Pair) -> Option<Arc<Identities>> {
     facts.identities(pair).or_else(|| facts.reported_identities(fleet.lost.get(pair)?.as_ref()?))
 }
 

@@ -2,8 +2,8 @@
 //!
 //! Example: a commit moves a Service from bundle `shop` to bundle `infra`, and `shop`'s wave reaches cluster berlin first.
 //!
-//! 1. [`align_transfers`] lets `shop` *pull* `infra` along: `infra` also moves in berlin, ahead of its own wave. If `infra`
-//!    is paused or lacks an approval, `shop`'s move is cancelled instead.
+//! 1. [`align_transfers`] lets `shop` *pull* `infra` along, so that both move in berlin. If `infra` is paused, lacks an
+//!    approval or is still testing the commit in an earlier wave, `shop` waits instead.
 //! 2. [`delay_until_owners_move`] holds `shop` wherever `infra` still does not move, so the Service always has an owner.
 //! 3. [`groups`] puts both moves into one log entry, so that berlin's spoke gets them in one delta.
 //!
@@ -12,9 +12,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bundle_plan::{BundlePlan, Pull};
+use super::decision::Reason;
 use super::guard::{Facts, RemovalCache};
 use crate::limits;
-use crate::state::Fleet;
+use crate::state::{Bundle, Fleet};
 
 /// (plan index, cluster) of a move that gives objects to a bundle that is not assigned them yet.
 type OutgoingTransfer = (usize, u32);
@@ -59,12 +60,8 @@ pub(super) fn delay_until_owners_move(plans: &mut [BundlePlan<'_>]) {
     }
 }
 
-/// Makes both sides of a transfer move together in each cluster, because either would fail alone.
-///
-/// The rollout that reaches the cluster first pulls the other along, since their waves may be in opposite orders, but
-/// never past a missing approval. A bundle without waves waits for the other's wave, and one without windows waits for
-/// the other's window. Both wait if either rollout is stopped.
-pub(super) fn align_transfers(plans: &mut [BundlePlan<'_>]) {
+/// The links of each cluster.
+fn links(plans: &[BundlePlan<'_>]) -> BTreeMap<u32, Vec<(usize, usize)>> {
     let by_name = index_by_name(plans);
     let mut links: BTreeMap<u32, Vec<(usize, usize)>> = BTreeMap::new();
     for (at, plan) in plans.iter().enumerate() {
@@ -73,24 +70,110 @@ pub(super) fn align_transfers(plans: &mut [BundlePlan<'_>]) {
             links.entry(*cluster).or_default().extend(new_owners.map(|new_owner| (at, *new_owner)));
         }
     }
-    for (cluster, links) in links {
-        align_in_cluster(plans, cluster, &links);
+    links
+}
+
+/// Where one side of a transfer cannot move for a cause of its own, the waves of all sides go on without the cluster.
+pub(super) fn leave_behind(fleet: &Fleet, plans: &mut [BundlePlan<'_>]) {
+    for (cluster, links) in links(plans) {
+        let is_stuck = |(old, new): &&(usize, usize)| {
+            plans.get(*old).zip(plans.get(*new)).is_some_and(|(old, new)| {
+                old.is_left_behind(cluster)
+                    || new.is_left_behind(cluster)
+                    || is_step_back(fleet, old.bundle, new.name, new.bundle, cluster)
+            })
+        };
+        let stuck: BTreeSet<usize> =
+            links.iter().filter(is_stuck).flat_map(|(old, _)| connected(&links, *old)).collect();
+        for at in stuck {
+            if let Some(plan) = plans.get_mut(at).filter(|plan| !plan.is_left_behind(cluster)) {
+                plan.hold(Reason::TransferLeftBehind, cluster);
+            }
+        }
     }
 }
 
-fn align_in_cluster(plans: &mut [BundlePlan<'_>], cluster: u32, links: &[(usize, usize)]) {
+/// Whether the new owner's goal predates the commit that moves the objects, with a newer one to follow.
+/// A cluster that changes stages is meant to get what its new stage runs.
+pub(crate) fn is_step_back(fleet: &Fleet, old: &Bundle, new_name: &str, new: &Bundle, cluster: u32) -> bool {
+    let is_outdated = !new.assigned.contains_key(&cluster)
+        && new.latest_goal().get(&cluster).is_some_and(|latest| new.goal.get(&cluster) != Some(latest));
+    let commits = || new.current_revision().zip(old.current_revision());
+    is_outdated
+        && !old.is_in_other_stage(cluster)
+        && commits().is_some_and(|(goal, release)| fleet.commit_order(new_name, &goal.commit, &release.commit).is_lt())
+}
+
+/// Makes both sides of a transfer move together in each cluster, because either would fail alone. Returns whether it
+/// had to hold a cluster whose turn it was.
+///
+/// A cluster moves when its wave has begun in both bundles. If their waves are in opposite orders, that never happens,
+/// so a stalled rollout is pulled along, though never past a missing approval. A bundle without windows waits for the
+/// other's window. Both wait if either rollout is stopped.
+pub(super) fn align_transfers(plans: &mut [BundlePlan<'_>]) -> bool {
+    let links = links(plans);
+    if !links.is_empty() {
+        mark_stalled(plans, &links);
+    }
+    let mut has_held = false;
+    for (cluster, links) in links {
+        has_held |= align_in_cluster(plans, cluster, &links);
+    }
+    has_held
+}
+
+fn mark_stalled(plans: &mut [BundlePlan<'_>], links: &BTreeMap<u32, Vec<(usize, usize)>>) {
+    let mut stalled = BTreeSet::new();
+    for (cluster, links) in links {
+        let is_later = |at: &usize| plans.get(*at).is_some_and(|plan| plan.holds.has(Reason::Wave, *cluster));
+        let is_awaited = |at: &usize| {
+            !is_later(at)
+                && plans.get(*at).is_some_and(|plan| {
+                    let is_deferred =
+                        plan.bundle.rollout.as_ref().is_some_and(|rollout| rollout.deferred.contains(*cluster));
+                    !is_deferred && !plan.is_left_behind(*cluster)
+                })
+        };
+        // A bundle that is only being removed follows at any time.
+        let blocks =
+            |at: &usize| is_later(at) && plans.get(*at).is_some_and(|plan| plan.members.targeted.contains(*cluster));
+        for later in links.iter().flat_map(|(old, new)| [*old, *new]).filter(blocks) {
+            stalled.extend(connected(links, later).into_iter().filter(is_awaited));
+        }
+    }
+    for (at, plan) in plans.iter_mut().enumerate() {
+        let dependents =
+            (plan.holds.of(Reason::Dependency) | plan.holds.of(Reason::SiteDependency)) - plan.holds.of(Reason::Wave);
+        let awaits_dependency = dependents.iter().any(|cluster| !links.contains_key(&cluster))
+            || plan
+                .bundle
+                .rollout
+                .as_ref()
+                .is_some_and(|rollout| !rollout.blocked.0.is_disjoint(&plan.holds.of(Reason::DependencyInCluster)));
+        plan.is_stalled = stalled.contains(&at) || awaits_dependency;
+    }
+}
+
+fn align_in_cluster(plans: &mut [BundlePlan<'_>], cluster: u32, links: &[(usize, usize)]) -> bool {
+    let mut has_held = false;
     loop {
         // A bundle that waits for a third one pulls nothing along.
         let starts = |at: usize| plans.get(at).is_some_and(|plan| plan.moves_in(cluster));
         let mut both_ways = links.iter().flat_map(|(old, new)| [(*old, *new), (*new, *old)]);
-        let Some((moving, waiting)) = both_ways.find(|(from, to)| starts(*from) && !starts(*to)) else { return };
+        let Some((moving, waiting)) = both_ways.find(|(from, to)| starts(*from) && !starts(*to)) else {
+            return has_held;
+        };
         // Include indirect links: two bundles that never move at the same time may be linked only through a third.
         let pulls = connected(links, moving).into_iter().filter(|at| starts(*at)).filter_map(|at| plans.get(at));
         let pull = pulls.map(|plan| plan.pull(cluster)).reduce(Pull::and);
         let follows = plans.get_mut(waiting).zip(pull).is_some_and(|(plan, pull)| plan.try_joint_move(cluster, pull));
-        if !follows && let Some(plan) = plans.get_mut(moving) {
-            plan.cancel_move(cluster);
+        if follows {
+            continue;
         }
+        if !plans.get_mut(moving).is_some_and(|plan| plan.hold(Reason::Transfer, cluster)) {
+            return has_held;
+        }
+        has_held = true;
     }
 }
 
@@ -155,7 +238,7 @@ fn outgoing_transfers(plans: &[BundlePlan<'_>]) -> Vec<OutgoingTransfer> {
 fn delay(plans: &mut [BundlePlan<'_>], delayed: &[OutgoingTransfer]) {
     for (at, cluster) in delayed {
         if let Some(plan) = plans.get_mut(*at) {
-            plan.awaiting_transfer.insert(*cluster);
+            plan.hold(Reason::Transfer, *cluster);
         }
     }
 }

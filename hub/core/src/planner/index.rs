@@ -16,10 +16,11 @@ use roaring::RoaringBitmap;
 
 use super::cluster_index::{ClusterIndex, set_membership};
 use super::rollout::{GroupMembers, WaveMembers, by_wave};
-use super::rollout_gate::group_clusters;
+use super::rollout_gate::{TakeChoice, group_clusters};
 use crate::planner::guard::{Facts, QueuedTransfers, RemovalCache};
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::{Bundle, Column, Fleet, pending, withheld};
+use crate::state::rollout::Rollout;
+use crate::state::{Bundle, Column, Fleet, Goal};
 
 #[derive(Debug, Default)]
 pub struct PlannerIndex {
@@ -40,6 +41,8 @@ pub(super) struct BundleIndex {
     pub(super) off_goal: RoaringBitmap,
     /// Clusters whose goal is not rendered yet.
     pub(super) pending: RoaringBitmap,
+    /// Clusters that lack a value of their own.
+    pub(super) withheld: RoaringBitmap,
     /// Off-goal clusters whose move removes objects from the bundle, transfers included.
     pub(super) with_removals: RoaringBitmap,
     /// Off-goal clusters whose removals are unknown because a body is missing.
@@ -61,7 +64,7 @@ struct Grouping {
     policy: Option<RolloutPolicySpec>,
     labels_version: u64,
     clusters: RoaringBitmap,
-    deferred: RoaringBitmap,
+    choice: TakeChoice,
     groups: Arc<GroupMembers>,
     waves: WaveMembers,
 }
@@ -95,7 +98,7 @@ impl PlannerIndex {
         let members = Arc::make_mut(known);
         members.update(bundle, cache);
         if let Some(rollout) = &bundle.rollout {
-            members.regroup(fleet, &rollout.policy, self.clusters.labels_version, &rollout.deferred.0);
+            members.regroup(fleet, rollout, self.clusters.labels_version);
         }
         Arc::clone(known)
     }
@@ -117,13 +120,22 @@ impl PlannerIndex {
                 Until::Healthy => &other.installed.0 & &*other.with_health(Health::Healthy),
                 Until::Current => other.settled(),
             };
-            let wanted = match &other.queued {
-                Some(next) => next.goal.keys().copied().collect(),
-                None => other_index.targeted.clone(),
+            let latest = other.latest_goal();
+            let wanted = if latest.ptr_eq(&other.goal) {
+                other_index.targeted.clone()
+            } else {
+                latest.keys().copied().collect()
             };
             blocked |= clusters & (wanted - (met & &other_index.deployed));
         }
         blocked
+    }
+
+    /// Whether a dependency with `until: current` could hold a cluster, as of the bundle's last plan.
+    pub(crate) fn awaits_current_dependency(&self, name: &str) -> bool {
+        self.bundles
+            .get(name)
+            .is_some_and(|members| !members.off_goal.is_empty() && members.current_dependencies().next().is_some())
     }
 
     /// Whether the bundle's goal has any dependencies; `None` if the goal is not fully indexed.
@@ -143,72 +155,84 @@ impl BundleIndex {
             *clusters -= &changed;
         }
         self.required_rules.values_mut().chain(self.backends.values_mut()).for_each(|clusters| *clusters -= &changed);
-        let mut backends: BTreeMap<Digest, Option<Backend>> = BTreeMap::new();
-        let mut known: BTreeMap<Digest, Option<(Vec<Dependency>, u32)>> = BTreeMap::new();
+        self.index_goals(cache.fleet(), cache.facts(), bundle, &changed);
         for cluster in changed {
-            self.index_cluster(cluster, bundle, cache);
-            let goal = cache.fleet().goal(bundle, cluster).map(|pair| pair.variant);
-            set_membership(&mut self.pending, cluster, goal == Some(pending::digest()));
-            let Some(goal) = goal else { continue };
-            // Known without its body, which this replica may lack.
-            if goal == withheld::digest() || goal == pending::digest() {
-                self.required_rules.entry(u32::MAX).or_default().insert(cluster);
-                continue;
+            let removes =
+                if self.off_goal.contains(cluster) { cache.removes_objects(bundle, cluster) } else { Some(false) };
+            set_membership(&mut self.with_removals, cluster, removes == Some(true));
+            set_membership(&mut self.unknown_removals, cluster, removes.is_none());
+        }
+    }
+
+    /// An index of some clusters, without removals and wave groups.
+    pub(super) fn of(fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, clusters: &RoaringBitmap) -> Self {
+        let mut index = Self::default();
+        index.index_goals(fleet, facts, bundle, clusters);
+        index
+    }
+
+    fn index_goals(&mut self, fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, clusters: &RoaringBitmap) {
+        let mut by_variant: BTreeMap<Digest, RoaringBitmap> = BTreeMap::new();
+        for cluster in clusters {
+            let goal = fleet.goal_in(&bundle.goal, cluster);
+            set_membership(&mut self.targeted, cluster, goal != Goal::Remove);
+            set_membership(&mut self.deployed, cluster, bundle.assigned.contains_key(&cluster));
+            set_membership(&mut self.off_goal, cluster, !bundle.has_goal(cluster));
+            set_membership(&mut self.pending, cluster, matches!(goal, Goal::Pending { .. }));
+            set_membership(&mut self.withheld, cluster, matches!(goal, Goal::Withheld { .. }));
+            if let Goal::Run(pair) = goal {
+                by_variant.entry(pair.variant).or_default().insert(cluster);
             }
-            match known
-                .entry(goal)
-                .or_insert_with(|| cache.facts().depends_on(&goal).zip(cache.facts().required_rules(&goal)))
-            {
-                Some((all, rules)) => {
-                    all.iter().for_each(|one| self.add_dependency(one, cluster));
-                    self.required_rules.entry(*rules).or_default().insert(cluster);
-                    if let Some(backend) = backends.entry(goal).or_insert_with(|| cache.facts().backend(&goal)) {
-                        self.backends.entry(*backend).or_default().insert(cluster);
-                    }
-                }
-                None => set_membership(&mut self.unknown_dependencies, cluster, true),
+        }
+        for (variant, clusters) in by_variant {
+            let Some((dependencies, rules)) = facts.depends_on(&variant).zip(facts.required_rules(&variant)) else {
+                self.unknown_dependencies |= clusters;
+                continue;
+            };
+            dependencies.iter().for_each(|dependency| self.add_dependency(dependency, &clusters));
+            *self.required_rules.entry(rules).or_default() |= &clusters;
+            if let Some(backend) = facts.backend(&variant) {
+                *self.backends.entry(backend).or_default() |= clusters;
             }
         }
         self.dependencies.retain(|(_, clusters)| !clusters.is_empty());
     }
 
-    fn index_cluster<F: Facts>(&mut self, cluster: u32, bundle: &Bundle, cache: &mut RemovalCache<'_, F>) {
-        set_membership(&mut self.targeted, cluster, bundle.goal.contains_key(&cluster));
-        set_membership(&mut self.deployed, cluster, bundle.assigned.contains_key(&cluster));
-        let is_off = !bundle.has_goal(cluster);
-        let removes = if is_off { cache.removes_objects(bundle, cluster) } else { Some(false) };
-        set_membership(&mut self.off_goal, cluster, is_off);
-        set_membership(&mut self.with_removals, cluster, removes == Some(true));
-        set_membership(&mut self.unknown_removals, cluster, removes.is_none());
-    }
-
-    fn add_dependency(&mut self, on: &Dependency, cluster: u32) {
+    fn add_dependency(&mut self, on: &Dependency, clusters: &RoaringBitmap) {
         match self.dependencies.iter_mut().find(|(known, _)| known == on) {
-            Some((_, clusters)) => set_membership(clusters, cluster, true),
-            None => self.dependencies.push((on.clone(), [cluster].into_iter().collect())),
+            Some((_, known)) => *known |= clusters,
+            None => self.dependencies.push((on.clone(), clusters.clone())),
         }
     }
 
-    fn regroup(&mut self, fleet: &Fleet, policy: &RolloutPolicySpec, labels: u64, deferred: &RoaringBitmap) {
+    /// The dependencies with `until: current`, and the clusters in which each applies.
+    pub(super) fn current_dependencies(&self) -> impl Iterator<Item = (&str, &RoaringBitmap)> {
+        let current = self.dependencies.iter().filter(|(dependency, _)| dependency.until == Until::Current);
+        current.map(|(dependency, clusters)| (dependency.bundle.as_str(), clusters))
+    }
+
+    fn regroup(&mut self, fleet: &Fleet, rollout: &Rollout, labels_version: u64) {
         let clusters = &self.targeted | &self.deployed;
-        // Deferred clusters affect the grouping only in waves with `take`.
-        let has_take = policy.waves.iter().any(|wave| wave.take.is_some());
-        let deferred = if has_take { deferred.clone() } else { RoaringBitmap::new() };
+        let choice = TakeChoice::new(rollout, &self.off_goal, &self.targeted);
         let cached = &self.grouping;
-        let is_same = cached.labels_version == labels && cached.clusters == clusters && cached.deferred == deferred;
-        if is_same && cached.policy.as_ref() == Some(policy) {
+        let is_same = cached.labels_version == labels_version && cached.clusters == clusters && cached.choice == choice;
+        if is_same && cached.policy.as_ref() == Some(&rollout.policy) {
             return;
         }
-        let groups = Arc::new(group_clusters(fleet, &clusters, policy, &deferred));
-        let (policy, waves) = (Some(policy.clone()), by_wave(&groups));
-        self.grouping = Grouping { policy, labels_version: labels, clusters, deferred, waves, groups };
+        let groups = Arc::new(group_clusters(fleet, &clusters, &rollout.policy, &choice));
+        let policy = Some(rollout.policy.clone());
+        self.grouping = Grouping { policy, labels_version, clusters, choice, waves: by_wave(&groups), groups };
     }
 
-    /// Clusters whose spokes are too old for their goal, or of the wrong kind.
-    pub(super) fn unsupported(&self, cluster_index: &ClusterIndex) -> RoaringBitmap {
-        let too_old = self.required_rules.iter().map(|(rules, clusters)| cluster_index.older_than(*rules) & clusters);
-        let wrong = self.backends.iter().map(|(backend, clusters)| cluster_index.without_backend(*backend, clusters));
-        too_old.chain(wrong).fold(RoaringBitmap::new(), |all, clusters| all | clusters)
+    /// Clusters whose spokes are too old for their goal, or for the apply rules that any assignment needs.
+    pub(super) fn with_old_spoke(&self, index: &ClusterIndex, least_rules: u32) -> RoaringBitmap {
+        let too_old = self.required_rules.iter().map(|(rules, clusters)| index.older_than(*rules) & clusters);
+        too_old.fold((index.older_than(least_rules) & &self.targeted) - &self.pending, |all, clusters| all | clusters)
+    }
+
+    pub(super) fn with_wrong_backend(&self, index: &ClusterIndex) -> RoaringBitmap {
+        let wrong = self.backends.iter().map(|(backend, clusters)| index.without_backend(*backend, clusters));
+        wrong.fold(RoaringBitmap::new(), |all, clusters| all | clusters)
     }
 
     pub(super) fn groups(&self) -> &GroupMembers {

@@ -1,67 +1,76 @@
-//! Connects a bundle's plan to its rollout, which decides which of the eligible clusters may move now.
+//! Connects a bundle's plan to its rollout, which decides whose turn it is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::bundle_plan::BundlePlan;
 use super::cluster_index::ClusterIndex;
+use super::decision::{Reason, Route};
 use super::inputs::{PlannerInputs, Windowed};
-use crate::planner::guard::Facts;
+use crate::planner::guard::{Facts, Removals};
 use crate::planner::rollout::{self, Candidate, Evaluation, GroupMembers, RolloutInputs};
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::Pair;
-use crate::state::rollout::State;
+use crate::state::rollout::Rollout;
 use crate::state::{Bundle, Fleet};
 
-/// Evaluates the bundle's rollout, and also returns the clusters whose window is open. `None` if there is no rollout.
-pub(super) fn evaluate_plan(
-    (inputs, clusters): (&PlannerInputs, &ClusterIndex),
-    plan: &BundlePlan<'_>,
-) -> Option<(Evaluation, RoaringBitmap)> {
-    let (bundle, members) = (plan.bundle, &*plan.members);
+/// Evaluates the bundle's rollout, if it has one, and returns the fleet time at which to do so again.
+pub(super) fn evaluate_plan(inputs: &PlannerInputs, clusters: &ClusterIndex, plan: &mut BundlePlan<'_>) -> Option<u64> {
+    let bundle = plan.bundle;
+    let members = &*plan.members;
     let rollout = bundle.rollout.as_deref()?;
-    let groups = members.groups();
     // A completed removal counts as healthy.
     let removed = (&(&rollout.moved.0 - &members.deployed) - &members.targeted) - &bundle.removing.0;
-    // Whatever an observing cluster is assigned, its wave treats it like one that has not joined.
-    let observing = &clusters.observing & (&members.targeted | &members.deployed);
-    let excluded = (&members.off_goal - &plan.eligible - &plan.pending) | &observing;
-    let Windowed { open, closed: window_closed } = inputs.windowed(&rollout.policy, members.waves());
-    let parked = &bundle.frozen.parked.0 - &members.off_goal;
+    let observing = plan.holds.of(Reason::Observing);
+    let Windowed { open, closed } = inputs.windowed(&rollout.policy, members.waves());
     let rollout_inputs = RolloutInputs {
-        groups,
+        groups: members.groups(),
         off_goal: &(&members.off_goal | &observing),
-        held: &(&plan.held | &plan.awaiting_transfer | &plan.pending),
-        excluded: &excluded,
-        suspended: &(&excluded & &members.targeted),
-        disconnected: &inputs.connectivity.disconnected,
-        offline: &inputs.connectivity.offline,
-        unenrolled: &(&inputs.connectivity.unenrolled | &observing),
+        targeted: &members.targeted,
+        holds: &plan.holds,
+        connectivity: &inputs.connectivity,
         healthy: &((bundle.settled() - &clusters.unsynced) | removed),
         apply_failed: &bundle.apply_failed(),
-        // An offline cluster's dependency may have been met long ago, so its deadline runs.
-        blocked: &((&plan.blocked - &inputs.connectivity.offline) | parked),
-        frozen: &bundle.frozen_clusters(),
-        window_closed: &window_closed,
+        window_closed: &closed,
         now_millis: inputs.now_millis,
-        is_impaired: inputs.connectivity.is_impaired,
     };
-    let mut evaluation = rollout::evaluate(rollout, &rollout_inputs);
-    // An operator requested the cluster's removal, so it does not wait for a wave.
-    evaluation.start |= &clusters.leaving & (&members.targeted | &members.deployed);
-    // It applies nothing, and is compared with what the old tool has already deployed from the same commit.
-    if matches!(rollout.state, State::Running | State::Done) {
-        evaluation.start |= (observing & &plan.eligible) - &inputs.connectivity.disconnected;
-    }
-    Some((evaluation, open))
+    let Evaluation { steps, start, holds, again_at_millis } = rollout::evaluate(rollout, &rollout_inputs);
+    let is_taken_over = |removals: &Removals| !removals.transferred.is_empty() && removals.pending_owners.is_empty();
+    let relabelled = plan
+        .removals
+        .iter()
+        .filter(|(cluster, removals)| is_taken_over(removals) && plan.joint_route(**cluster) == Route::Relabel);
+    plan.requested = BTreeMap::from([
+        (holds.goal_route(), start),
+        (Route::Relabel, relabelled.map(|(cluster, _)| *cluster).collect()),
+        (Route::ClusterRemoval, &clusters.leaving & &members.off_goal),
+        // It is compared with what the old tool has already deployed from the same commit.
+        (Route::Observe, observing & &members.off_goal),
+    ]);
+    plan.holds = holds;
+    plan.steps = steps;
+    plan.in_window = open;
+    again_at_millis
 }
 
 /// Checks that a bundle can be rolled back to a revision or release. The error is meant for the operator.
 pub fn check_rollback(fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, to: &Digest) -> Result<(), String> {
     let target = fleet.rollback_target(bundle, to);
     let target = target.ok_or_else(|| format!("release {} is no longer in the history", to.short()))?;
+    let is_unchanged = target.pairs.iter().all(|(cluster, pair)| fleet.assigned(bundle, *cluster) == Some(*pair));
+    if let Some(cluster) = target
+        .unreached
+        .min()
+        .and_then(|number| fleet.names.get(&number))
+        .filter(|_| is_unchanged && !bundle.is_rolling_back())
+    {
+        return Err(format!(
+            "commit {:.8} has neither run in {cluster} nor passed its wave, and no other cluster would change; name a commit whose rollout completed, or revert to this one in Git",
+            target.commit
+        ));
+    }
     let pairs: BTreeSet<Pair> = target.pairs.into_iter().map(|(_, pair)| pair).collect();
     match pairs.iter().all(|pair| facts.has_all_variables(pair)) {
         true => Ok(()),
@@ -76,18 +85,41 @@ pub fn check_rollback(fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, to: &D
 #[must_use]
 pub fn wave_groups(fleet: &Fleet, bundle: &Bundle, policy: &RolloutPolicySpec) -> GroupMembers {
     let clusters = bundle.goal.keys().chain(bundle.assigned.keys()).copied().collect();
-    group_clusters(fleet, &clusters, policy, &deferred_clusters(bundle))
+    let choice = bundle.rollout.as_ref().map(|rollout| {
+        TakeChoice::new(
+            rollout,
+            &bundle.goal.changed_keys(&bundle.assigned).collect(),
+            &bundle.goal.keys().copied().collect(),
+        )
+    });
+    group_clusters(fleet, &clusters, policy, &choice.unwrap_or_default())
 }
 
-pub(super) fn deferred_clusters(bundle: &Bundle) -> RoaringBitmap {
-    bundle.rollout.as_ref().map(|rollout| rollout.deferred.0.clone()).unwrap_or_default()
+/// What waves with `take` choose their clusters by. It stays the same while clusters are merely updated.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct TakeChoice {
+    /// The clusters that the rollout gives a new revision.
+    changing: RoaringBitmap,
+    unavailable: RoaringBitmap,
+}
+
+impl TakeChoice {
+    pub(crate) fn new(rollout: &Rollout, off_goal: &RoaringBitmap, targeted: &RoaringBitmap) -> Self {
+        if rollout.policy.waves.iter().all(|wave| wave.take.is_none()) {
+            return Self::default();
+        }
+        Self {
+            changing: rollout.without_exempt(&((off_goal | &rollout.moved.0) & targeted)),
+            unavailable: &rollout.deferred.0 | (&rollout.skipped.0 - &rollout.passed.0),
+        }
+    }
 }
 
 pub(super) fn group_clusters(
     fleet: &Fleet,
     clusters: &RoaringBitmap,
     policy: &RolloutPolicySpec,
-    deferred: &RoaringBitmap,
+    choice: &TakeChoice,
 ) -> GroupMembers {
     let clusters = clusters.iter().filter_map(|number| fleet.by_number(number));
     let labelled: Vec<_> = clusters.map(|(name, known)| (known.number, name, known.labels())).collect();
@@ -95,7 +127,7 @@ pub(super) fn group_clusters(
         number: *number,
         name,
         labels,
-        is_deferred: deferred.contains(*number),
+        is_deferred: choice.unavailable.contains(*number),
     });
-    rollout::assign_groups(policy, &candidates.collect::<Vec<_>>())
+    rollout::assign_changing(policy, &candidates.collect::<Vec<_>>(), &choice.changing)
 }

@@ -10,6 +10,8 @@ use proto_model::prepull::{APPLY_RULES, Cause, Problem, Progress};
 use roaring::RoaringBitmap;
 
 use crate::limits;
+use crate::planner::decision::Route;
+use crate::planner::holds::stored_holds;
 use crate::planner::rollout::GroupMembers;
 use crate::planner::{self, PlannerInputs};
 use crate::state::command::{Command, Pair};
@@ -182,7 +184,7 @@ impl BundlePolls {
             self.groups = planner::wave_groups(fleet, bundle, &rollout.policy);
         }
         let (wanted, due) = pulling_clusters(rollout, &self.groups, inputs);
-        let wanted: RoaringBitmap = wanted.iter().filter(|number| may_pull(fleet, (name, bundle), *number)).collect();
+        let wanted = may_pull(fleet, name, bundle, &wanted);
         let prepulls = &rollout.prepulls;
         for cluster in &wanted | prepulls.progress.keys().copied().collect::<RoaringBitmap>() {
             let (goal, is_due, progress) =
@@ -232,16 +234,14 @@ fn pulling_clusters(
             due |= members;
         }
     }
-    (wanted - &rollout.skipped.0, due - inputs.window_closed(&rollout.policy, groups) - &inputs.connectivity.offline)
+    (wanted, due - inputs.window_closed(&rollout.policy, groups) - &inputs.connectivity.offline)
 }
 
-fn may_pull(fleet: &Fleet, (name, bundle): (&str, &Bundle), number: u32) -> bool {
-    !bundle.has_goal(number)
-        && !bundle.is_frozen(number)
-        && !fleet.is_withheld(bundle.goal.get(&number))
-        && fleet.by_number(number).is_some_and(|(cluster, known)| {
-            !known.observing && known.leaving.is_none() && fleet.suspension(cluster, name).is_none()
-        })
+/// Those of `clusters` that lack the goal and may pull its images.
+fn may_pull(fleet: &Fleet, name: &str, bundle: &Bundle, clusters: &RoaringBitmap) -> RoaringBitmap {
+    let is_staying = |number: u32| fleet.by_number(number).is_some_and(|(_, known)| known.leaving.is_none());
+    let off_goal = clusters.iter().filter(|number| !bundle.has_goal(*number) && is_staying(*number)).collect();
+    stored_holds(fleet, name, bundle, &off_goal).admit(Route::Prepull, &off_goal).clusters().clone()
 }
 
 fn check(fleet: &Fleet, name: &str, number: u32, round: Option<Round>) -> Option<Check> {

@@ -55,6 +55,11 @@ impl AppliedContent {
         self.earlier.values().chain(self.abandoned.values().flatten().map(|(pair, _)| pair))
     }
 
+    /// Those of `clusters` that have not begun to apply their assignment.
+    pub(crate) fn not_started(&self, clusters: &RoaringBitmap) -> RoaringBitmap {
+        clusters - &self.current.0 - &self.started.0
+    }
+
     pub(crate) fn is_truncated(&self, cluster: u32) -> bool {
         self.truncated.contains(cluster)
     }

@@ -192,7 +192,12 @@ impl Fleet {
             gap: publish.gap.clone(),
             at_unix_millis: at,
         });
-        self.publish_goals(publish, &staged, is_rewritten)
+        let before = self.bundles.clone();
+        self.publish_goals(publish, &staged, is_rewritten)?;
+        for head in staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles) {
+            self.record_behind(&head.bundle, before.get(&head.bundle).map(|bundle| &**bundle), &publish.commit);
+        }
+        Ok(())
     }
 
     fn publish_goals(&mut self, publish: &Publish, staged: &Staged, is_rewritten: bool) -> Result<(), Refused> {
@@ -203,6 +208,7 @@ impl Fleet {
             all().filter(|head| !head.sets_goal()).map(|head| (&head.bundle, (head, Column::new()))).collect();
         let gone = || staged.heads.iter().flat_map(|part| &part.gone).chain(&publish.gone);
         let names = || heads().map(|head| &head.bundle).chain(gone());
+        all().for_each(|head| self.inherit_history(head, &publish.commit));
         let before: Vec<_> = names().map(|name| self.bundles.get(name).map(Arc::clone)).collect();
         heads().for_each(|head| self.begin_goal(head, &publish.commit));
         for name in gone() {
@@ -226,6 +232,9 @@ impl Fleet {
         heads().filter(|head| !head.chart.is_empty()).for_each(|head| self.record_chart(&head.bundle, &head.chart));
         for (name, before) in names().zip(&before) {
             self.handle_new_goal(name, before.as_deref(), &publish.commit);
+            if is_rewritten {
+                self.withdraw_force_pushed(name);
+            }
             self.tidy_bundle(name);
         }
         self.publish_stages(publish, &Vec::from_iter(stages.into_values()), is_rewritten);

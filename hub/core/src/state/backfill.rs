@@ -204,6 +204,7 @@ impl Fleet {
             let goal = self.goal_digest(&bundle);
             bundle.rollout.iter_mut().for_each(|rollout| Arc::make_mut(rollout).goal = goal);
         }
+        self.update_exemptions(&mut bundle);
         self.bundles.insert(command.bundle.clone(), Arc::new(bundle));
     }
 

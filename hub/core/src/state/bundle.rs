@@ -143,6 +143,12 @@ pub struct Bundle {
     /// Set if the bundle is part of a pipeline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<Arc<Stage>>,
+    /// Clusters that may have been rolled back in the time that a hub recovery lost. From level 10.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub gone_back: Bits,
+    /// The commit with which Git last began to differ from each cluster's assignment. From level 10.
+    #[serde(default, skip_serializing_if = "Grouped::is_empty")]
+    pub behind_since: Arc<Grouped<String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -237,6 +243,7 @@ impl Bundle {
         self.unproven.0.remove(cluster);
         self.unrestored.remove(&cluster);
         self.deleting.0.remove(cluster);
+        self.gone_back.0.remove(cluster);
         if self.commits.get(cluster).is_some() {
             Arc::make_mut(&mut self.commits).remove(&[cluster].into());
         }
@@ -252,11 +259,12 @@ impl Bundle {
         // Exhaustive, so that a new field does not compile until it is sorted in. Clearing more needs a fleet level.
         #[rustfmt::skip]
         let Self {
-            deleted, emptied,
+            deleted, emptied, behind_since,
             // Cleared above.
             goal: _, queued: _, assigned: _, removing: _, unconfirmed: _, confirmed: _, permits: _, transferring: _,
             discovered: _, sync: _, health: _, drifted: _, suspended: _, crashing: _, installed: _, missed: _,
             unproven: _, unrestored: _, deleting: _, commits: _, held: _, approved: _, applied: _, stage: _, reverted: _,
+            gone_back: _,
             // Updated at the end of the entry.
             frozen: _,
             // Records of rollouts, which keep naming the cluster.
@@ -267,6 +275,7 @@ impl Bundle {
         } = self;
         deleted.remove(&cluster);
         emptied.remove(&cluster);
+        Arc::make_mut(behind_since).remove(&[cluster].into());
     }
 
     /// Removes a cluster from the current goal, the queued goal and the candidates.

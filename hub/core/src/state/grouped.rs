@@ -44,9 +44,17 @@ impl<V: Clone + Ord> Grouped<V> {
         shared.chain(self.single.iter().map(|(cluster, value)| (*cluster, value)))
     }
 
+    /// The clusters whose value meets a condition.
+    pub(crate) fn clusters_where(&self, condition: impl Fn(&V) -> bool) -> RoaringBitmap {
+        let single = self.single.iter().filter(|(_, value)| condition(value)).map(|(cluster, _)| *cluster).collect();
+        self.shared
+            .iter()
+            .filter(|(value, _)| condition(value))
+            .fold(single, |all: RoaringBitmap, (_, clusters)| all | &clusters.0)
+    }
+
     pub(super) fn clusters(&self) -> RoaringBitmap {
-        let single: RoaringBitmap = self.single.keys().copied().collect();
-        self.shared.iter().fold(single, |all, (_, clusters)| all | &clusters.0)
+        self.clusters_where(|_| true)
     }
 
     pub(super) fn insert(&mut self, value: V, clusters: RoaringBitmap) {

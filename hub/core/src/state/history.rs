@@ -58,6 +58,9 @@ pub struct RolloutRecord {
     /// The number of clusters that a rollback did not restore. From level 9.
     #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
     pub unrestored: u64,
+    /// The clusters that an unfinished rollout updated, or whose wave it passed. From level 10.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub reached: Bits,
 }
 
 /// A failed cluster: its name, last status and last status message.
@@ -101,7 +104,7 @@ impl Fleet {
             title: title(&rollout.policy, group),
             began_unix_millis: *began,
             ended_unix_millis: if at == last { ended_unix_millis } else { rollout.left.get(at).copied().unwrap_or(0) },
-            approved: rollout.approved.get(&group.wave).cloned(),
+            approved: rollout.approval_of(group.wave).cloned(),
         };
         let named = rollout.failed.0.iter().take(FAILED_NAMED_MAX).filter_map(|cluster| {
             let (name, _) = self.by_number(cluster)?;
@@ -123,6 +126,13 @@ impl Fleet {
             failed_more: rollout.failed.0.len().saturating_sub(FAILED_NAMED_MAX as u64),
             revision: rollout.revision,
             unrestored: if rollout.is_rollback { bundle.unrestored.len() as u64 } else { 0 },
+            reached: match rollout.approval_scope {
+                Some(_) if rollout.state != State::Done && !rollout.is_rollback => {
+                    let is_tested = !rollout.without_exempt(&rollout.moved.0).is_disjoint(&rollout.passed.0);
+                    Bits(if is_tested { &rollout.moved.0 | &rollout.passed.0 } else { rollout.moved.0.clone() })
+                }
+                _ => Bits::default(),
+            },
         }
     }
 

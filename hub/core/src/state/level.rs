@@ -31,6 +31,7 @@ impl Fleet {
         let crosses = |feature: Feature| (self.level + 1..=level).contains(&feature.level());
         let (adds_revisions, adds_relapses) = (crosses(Feature::Revisions), crosses(Feature::Relapses));
         let adds_applied = crosses(Feature::AppliedVersions);
+        let adds_guarantees = crosses(Feature::Guarantees);
         self.level = level;
         for (name, mut bundle) in self.bundles.clone() {
             if adds_revisions {
@@ -41,6 +42,9 @@ impl Fleet {
             }
             if adds_relapses && let Some(rollout) = &mut Arc::make_mut(&mut bundle).rollout {
                 Arc::make_mut(rollout).relapses = Some(Relapses::default());
+            }
+            if adds_guarantees {
+                self.seed_approval_scope(Arc::make_mut(&mut bundle));
             }
             self.bundles.insert(name, bundle);
         }

@@ -46,13 +46,6 @@ pub fn template(table: &Variables) -> Option<Digest> {
     table.0.get(RENDERED)?.text().parse().ok()
 }
 
-impl Pair {
-    #[must_use]
-    pub fn is_pending(&self) -> bool {
-        self.variant == digest()
-    }
-}
-
 impl Fleet {
     /// Takes the number of a pair.
     pub(crate) fn is_pending(&self, pair: Option<&u32>) -> bool {

@@ -17,6 +17,7 @@ mod advance;
 mod eligibility;
 mod proof;
 mod record;
+mod relabel;
 mod retention;
 
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 
 pub use eligibility::Eligibility;
 
+use super::command::Bits;
 use super::rollout::{Attribution, State};
 use super::{Bundle, Column, Fleet, stored_text};
 use crate::limits;
@@ -51,6 +53,9 @@ pub struct Stage {
     /// probably have the same fault, so only an operator starts them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped_at: Option<u64>,
+    /// The clusters that Git puts into other stages of the pipeline, and not into this one. From level 10.
+    #[serde(default, skip_serializing_if = "Bits::is_empty")]
+    pub other_stages: Bits,
 }
 
 /// A stage's content during consecutive commits that changed neither it nor an earlier stage.
@@ -72,6 +77,9 @@ pub struct Candidate {
     /// Whether an operator named it.
     pub is_chosen: bool,
     pub hotfix: Option<Attribution>,
+    /// Whether a force-push replaced its content after it was promoted. From level 10.
+    #[serde(default, skip_serializing_if = "proto_model::stored::is_default")]
+    pub is_force_pushed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -181,7 +189,21 @@ impl Bundle {
         stage.get(stage.promoted).filter(is_current).or_else(|| stage.candidates.iter().rfind(is_current))
     }
 
-    /// Whether the hub aborted the goal's rollout because an earlier stage rolled its commit back.
+    /// Marks the promoted candidate, unless the new head has the same content.
+    pub(super) fn mark_force_pushed(&mut self) {
+        let promoted = self.wanted().0;
+        let latest = self.latest_goal();
+        let is_replaced = promoted
+            .changed_keys(latest)
+            .any(|cluster| promoted.contains_key(&cluster) && latest.contains_key(&cluster));
+        if let Some(stage) = self.stage.as_mut().filter(|stage| is_replaced || stage.is_held).map(Arc::make_mut)
+            && let Some(candidate) = stage.get_mut(stage.promoted)
+        {
+            candidate.is_force_pushed = true;
+        }
+    }
+
+    /// Whether the hub aborted the goal's rollout, because an earlier stage rolled its commit back or it was force-pushed away.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.rollout.as_ref().is_some_and(|rollout| {

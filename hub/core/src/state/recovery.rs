@@ -7,6 +7,8 @@
 //! resynchronized, and a bundle only once its source has been published again, because a stale goal would redeploy old
 //! content.
 
+mod evidence;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -137,6 +139,7 @@ impl Fleet {
             bundle.adopt_assignment(number, run, one);
             bundle.unrestored.extend(unrestored.map(|pair| (number, pair)));
             self.record_commits(&mut bundle, None, &[number].into());
+            self.distrust_adopted(&one.bundle, &mut bundle, number);
             bundle.drop_rejected_goal(number);
             // This may have been the last cluster that was not known to be at the goal.
             bundle.adopt_guard();
@@ -165,6 +168,7 @@ impl Fleet {
         }
         if reported.is_last && reported.generation > known.generation && self.supports(Feature::ResyncTransfers) {
             self.assume_transfers(&known);
+            self.suspect_rollbacks(&known, reported.generation - known.generation);
         }
         if let Some(known) = self.clusters.get_mut(name).filter(|_| reported.is_last) {
             (known.resynced_in, known.generation) = (self.epoch, held);

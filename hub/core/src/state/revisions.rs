@@ -76,7 +76,7 @@ impl Revisions {
     }
 
     /// Most recent first.
-    pub(super) fn completed(&self) -> impl Iterator<Item = &Revision> {
+    pub(crate) fn completed(&self) -> impl Iterator<Item = &Revision> {
         self.completed.iter().rev().filter_map(|id| self.get(id))
     }
 
@@ -213,6 +213,16 @@ impl Fleet {
                 revisions.list.push(Arc::new(Revision { id, commit: commit.into(), release: bundle.release, undo }));
             }
         }
+    }
+
+    /// Updates [`Bundle::behind_since`] after a publish. After a hub recovery, the commits in between are unknown.
+    pub(super) fn record_behind(&mut self, name: &str, before: Option<&Bundle>, commit: &str) {
+        let Some(before) = before.filter(|before| self.supports(Feature::Guarantees) && !before.stale) else { return };
+        let Some(bundle) = self.bundles.get_mut(name).map(Arc::make_mut) else { return };
+        let changed = before.latest_goal().changed_keys(bundle.latest_goal());
+        let changed: RoaringBitmap = changed.filter(|cluster| before.assigned.contains_key(cluster)).collect();
+        let were_behind: RoaringBitmap = before.latest_goal().changed_keys(&before.assigned).collect();
+        Arc::make_mut(&mut bundle.behind_since).insert(commit.into(), changed - were_behind);
     }
 
     /// Adds a revision before all others, for a goal that an older release of Drover recorded.

@@ -46,6 +46,9 @@ impl Fleet {
             let deployed = bundle.goal.clone();
             self.reject(&mut bundle, &deployed, &last);
         }
+        if self.supports(Feature::Guarantees) {
+            self.withdraw_undone(&mut bundle, &goal, to);
+        }
         if revision.is_some() {
             if bundle.revisions.get(&to).is_none() {
                 self.adopt_release(&mut bundle, to, &target.commit, &target.pairs);
@@ -53,7 +56,9 @@ impl Fleet {
             if let Some(undone) = bundle.current_revision().map(|revision| revision.id).filter(|_| !last.is_rollback) {
                 bundle.unmark_completed(undone);
             }
-            bundle.mark_completed(to);
+            if target.unreached.is_empty() {
+                bundle.mark_completed(to);
+            }
         }
         let is_repeated =
             is_pinned && bundle.pinned.as_ref().is_some_and(|(pinned, _)| *pinned == to) && bundle.goal == goal;
@@ -69,6 +74,20 @@ impl Fleet {
         })
     }
 
+    /// Rejects what a rollback takes out of the clusters. The current rollout need not have put it there: it may await
+    /// approval, or only have added a cluster.
+    fn withdraw_undone(&self, bundle: &mut Bundle, goal: &Column<u32>, to: Digest) {
+        let Some(target) = bundle.revisions.get(&to) else { return };
+        let is_undone = |cluster: &u32| goal.contains_key(cluster) && !bundle.is_older_than(*cluster, &target.commit);
+        let clusters: RoaringBitmap = goal.changed_keys(&bundle.assigned).filter(is_undone).collect();
+        let pairs = clusters.iter().filter_map(|cluster| Some((cluster, *bundle.assigned.get(&cluster)?))).collect();
+        let newer: Vec<Digest> =
+            bundle.revisions.iter().rev().map(|revision| revision.id).take_while(|id| *id != to).collect();
+        let running = bundle.revisions.completed().next().map(|revision| revision.id).filter(|id| newer.contains(id));
+        self.reject_pairs(bundle, &clusters, pairs);
+        running.into_iter().for_each(|id| bundle.unmark_completed(id));
+    }
+
     /// Rolls each cluster back to its previous content. The goal from Git is queued and not retried automatically. If no
     /// cluster has anything to return to, the rollout stays failed.
     pub(super) fn roll_back_failed(&self, bundle: &mut Bundle) {
@@ -77,7 +96,10 @@ impl Fleet {
         self.reject(&mut next, &bundle.goal, &rollout);
         // A cluster with no previous content keeps the failed content until there is a fix.
         let (mut goal, mut stranded) = (next.assigned.clone(), RoaringBitmap::new());
-        let is_in_fleet = |cluster: u32| self.by_number(cluster).is_some_and(|(_, known)| known.leaving.is_none());
+        let is_in_fleet = |cluster: u32| {
+            !next.is_in_other_stage(cluster)
+                && self.by_number(cluster).is_some_and(|(_, known)| known.leaving.is_none())
+        };
         for (cluster, before) in rollout.previous_pairs.iter().filter(|(cluster, _)| is_in_fleet(**cluster)) {
             let before = before.filter(|pair| !next.rejected_in.contains(&(*cluster, *pair)));
             match before.or_else(|| next.proven.get(cluster).copied()) {
@@ -86,6 +108,9 @@ impl Fleet {
             }
         }
         if goal != next.assigned || !self.supports(Feature::Revisions) {
+            for cluster in next.assigned.keys().filter(|cluster| next.is_in_other_stage(**cluster)) {
+                goal.remove(cluster);
+            }
             let completed = next.revisions.completed().map(|revision| revision.id).next();
             let superseded = || next.history.iter().rev().find(|record| record.state == State::Running)?.revision;
             let revision = completed.or_else(superseded);

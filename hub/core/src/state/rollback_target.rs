@@ -2,19 +2,23 @@
 //!
 //! **Invariant:** a target is restored exactly or refused. Variables are never guessed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
+use super::peers::Peers;
 use super::revisions::Goal;
 use super::{Bundle, Fleet, Release, Revision};
+use crate::feature::Feature;
 use crate::state::command::Pair;
 use crate::state::rollout::State;
 
 /// The content that a rollback would deploy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RollbackTarget {
+    /// The revision, or the release if it has none.
+    pub id: Digest,
     pub release: Digest,
     /// Empty if unknown.
     pub commit: String,
@@ -22,13 +26,16 @@ pub struct RollbackTarget {
     pub pairs: Vec<(u32, Pair)>,
     /// Clusters that keep what they have, because the target has nothing for them.
     pub stranded: RoaringBitmap,
+    /// Clusters that keep what they have, because the target neither ran there nor passed their wave. Those with a newer
+    /// revision are also in `stranded`.
+    pub unreached: RoaringBitmap,
 }
 
 const NO_EARLIER_RELEASE: &str = "the history has no earlier release to roll back to";
 
 impl Fleet {
     /// Resolves a prefix of a commit, release digest or revision id to the `to` of a rollback. An empty text selects the
-    /// last revision that completed before the current one, or the target of the current rollback.
+    /// last completed revision before what the clusters run, or the target of the current rollback.
     ///
     /// # Errors
     /// Nothing matches, several revisions do, or the target cannot be restored. The text is meant for the operator.
@@ -50,6 +57,13 @@ impl Fleet {
         {
             return Some(target);
         }
+        // Git still asks for what a rollback has undone, so the command repeats that rollback instead of going further back.
+        if bundle.rollout.as_ref().is_some_and(|rollout| rollout.state.is_refused())
+            && let Some(rollback) = bundle.history.back().filter(|last| last.is_rollback)
+            && let Some(target) = rollback.revision.and_then(|id| revisions.get(&id))
+        {
+            return Some(target);
+        }
         let current = bundle.current_revision().or(revisions.newest())?;
         // Without a completed rollout, one that was superseded before anything failed is the best there is.
         let tried = bundle.history.iter().rev().filter(|record| {
@@ -63,20 +77,20 @@ impl Fleet {
             };
             !self.goal_at(bundle, &revision.id).into_iter().flatten().any(is_rejected)
         });
-        // A revision that differs only in clusters that have come or gone since is no way back.
-        let (now, clusters) = (self.goal_at(bundle, &current.id)?, bundle.rollback_clusters());
-        let is_changed = |(cluster, (pair, _)): (u32, (Pair, &str))| {
-            let is_served =
-                self.by_number(cluster).is_some_and(|(_, known)| known.leaving.is_none() && !known.is_undeclared());
-            let kept = || self.assigned(bundle, cluster).filter(|_| self.is_withheld(bundle.goal.get(&cluster)));
-            is_served
-                && clusters.contains(cluster)
-                && now.get(&cluster).map(|(now, _)| *now).or_else(kept) != Some(pair)
+        // A revision is no way back if it differs only in clusters that have come or gone, or that are still behind it.
+        let clusters = bundle.rollback_clusters();
+        let undoes_something = |target: &&Revision| {
+            self.goal_at(bundle, &target.id).into_iter().flatten().any(|(cluster, (pair, _))| {
+                let is_served =
+                    self.by_number(cluster).is_some_and(|(_, known)| known.leaving.is_none() && !known.is_undeclared());
+                let goes_back = match self.assigned(bundle, cluster) {
+                    Some(assigned) => assigned != pair && !bundle.is_older_than(cluster, &target.commit),
+                    None => !bundle.goal.contains_key(&cluster),
+                };
+                is_served && clusters.contains(cluster) && goes_back
+            })
         };
-        revisions
-            .completed()
-            .chain(tried)
-            .find(|other| self.goal_at(bundle, &other.id).into_iter().flatten().any(is_changed))
+        revisions.completed().chain(tried).filter(|other| other.id != current.id).find(undoes_something)
     }
 
     fn have_same_goal(&self, bundle: &Bundle, one: &Revision, other: &Revision) -> bool {
@@ -144,6 +158,15 @@ impl Fleet {
         let first = bundle.releases.iter().find(|release| release.release == to);
         if !revisions.is_empty() && first.is_none_or(|release| release.at_unix_millis > revisions.since_unix_millis) {
             return Err(match text {
+                "" if bundle
+                    .rollout
+                    .as_ref()
+                    .is_some_and(|rollout| rollout.is_in_progress() && rollout.moved.is_empty()) =>
+                {
+                    format!(
+                        "{NO_EARLIER_RELEASE}, and the current rollout has updated no cluster; stop it with `drover rollout abort`"
+                    )
+                }
                 "" => NO_EARLIER_RELEASE.into(),
                 _ => format!("{text} has no rollout in the history; `drover history` lists the available commits"),
             });
@@ -176,10 +199,19 @@ impl Fleet {
         let Some(revision) = bundle.revisions.get(to) else {
             let release = bundle.retained_release(to)?;
             let (pairs, stranded) = (self.rollback_pairs(bundle, release), RoaringBitmap::new());
-            return Some(RollbackTarget { release: *to, commit: release.commit.clone(), pairs, stranded });
+            return Some(RollbackTarget {
+                id: *to,
+                release: *to,
+                commit: release.commit.clone(),
+                pairs,
+                stranded,
+                unreached: RoaringBitmap::new(),
+            });
         };
         let goal = self.goal_at(bundle, to)?;
-        let similar = Similar::new(self, bundle, &goal);
+        let peers = Peers::new(self, bundle.wanted().0, goal.iter().map(|(cluster, (pair, _))| (*cluster, *pair)));
+        let cleared = self.cleared_for(bundle, revision, &goal);
+        let mut unreached = RoaringBitmap::new();
         let (mut pairs, mut stranded) = (Vec::new(), RoaringBitmap::new());
         for cluster in &bundle.rollback_clusters() {
             let Some((_, known)) = self.by_number(cluster).filter(|(_, known)| known.leaving.is_none()) else {
@@ -187,14 +219,62 @@ impl Fleet {
             };
             let (wanted, assigned) =
                 (self.pair_of(bundle.wanted().0.get(&cluster).copied()), self.assigned(bundle, cluster));
-            let restored = goal.get(&cluster).map(|(pair, _)| *pair).or_else(|| similar.earlier_pair(wanted?));
+            let restored = goal.get(&cluster).map(|(pair, _)| *pair).or_else(|| peers.earlier_pair(wanted?));
             let restored = restored.filter(|_| !known.is_undeclared());
+            if restored.is_some()
+                && restored != assigned
+                && cleared.as_ref().is_some_and(|cleared| !cleared.contains(cluster))
+            {
+                unreached.insert(cluster);
+                stranded.extend(
+                    (assigned.is_some() && !bundle.is_older_than(cluster, &revision.commit)).then_some(cluster),
+                );
+                let kept = assigned.or_else(|| self.pair_of(bundle.proven.get(&cluster).copied()));
+                pairs.extend(kept.map(|pair| (cluster, pair)));
+                continue;
+            }
             if restored.is_none() && wanted.is_some() && assigned.is_some() && !known.is_undeclared() {
                 stranded.insert(cluster);
             }
             pairs.extend(restored.or(assigned).map(|pair| (cluster, pair)));
         }
-        Some(RollbackTarget { release: revision.release, commit: revision.commit.clone(), pairs, stranded })
+        Some(RollbackTarget {
+            id: *to,
+            release: revision.release,
+            commit: revision.commit.clone(),
+            pairs,
+            stranded,
+            unreached,
+        })
+    }
+
+    /// The clusters in which the content of `target` has run or has passed their wave; `None` if that is all of them.
+    fn cleared_for(&self, bundle: &Bundle, target: &Revision, goal: &Goal<'_>) -> Option<RoaringBitmap> {
+        let current = bundle.rollout.as_ref().map(|rollout| self.rollout_record(bundle, rollout, 0));
+        let rollouts_of = |id: Digest| {
+            bundle
+                .history
+                .iter()
+                .chain(&current)
+                .filter(move |record| record.revision == Some(id) && !record.is_rollback)
+        };
+        let has_completed = |id: Digest| {
+            bundle.revisions.completed().any(|revision| revision.id == id)
+                || rollouts_of(id).any(|record| record.state == State::Done && record.moved > 0)
+        };
+        if !self.supports(Feature::Guarantees) || has_completed(target.id) {
+            return None;
+        }
+        let mut cleared = RoaringBitmap::new();
+        for revision in bundle.revisions.iter() {
+            let is_complete = has_completed(revision.id);
+            let reached = rollouts_of(revision.id).fold(RoaringBitmap::new(), |all, record| all | &record.reached.0);
+            for (cluster, (pair, _)) in self.goal_at(bundle, &revision.id).into_iter().flatten() {
+                let is_same = goal.get(&cluster).is_some_and(|(wanted, _)| *wanted == pair);
+                cleared.extend((is_same && (is_complete || reached.contains(cluster))).then_some(cluster));
+            }
+        }
+        Some(cleared)
     }
 
     /// The pairs for a release without a revision: a cluster's earlier pair if that is still known, otherwise the
@@ -224,40 +304,7 @@ impl Bundle {
     #[must_use]
     pub fn rollback_clusters(&self) -> RoaringBitmap {
         let updated = self.rollout.iter().flat_map(|rollout| rollout.previous_pairs.keys());
-        self.wanted().0.keys().chain(self.assigned.keys()).chain(updated).copied().collect()
-    }
-}
-
-/// Derives the earlier pair of a cluster that joined after a revision, from clusters that did not.
-struct Similar {
-    /// By their pair in Git now.
-    by_pair: BTreeMap<Pair, BTreeSet<Pair>>,
-    /// By their variant in Git now. `None` stands for a cluster whose variables have changed too.
-    by_variant: BTreeMap<Digest, BTreeSet<Option<Digest>>>,
-}
-
-impl Similar {
-    fn new(fleet: &Fleet, bundle: &Bundle, earlier: &Goal<'_>) -> Self {
-        let mut similar = Self { by_pair: BTreeMap::new(), by_variant: BTreeMap::new() };
-        for (cluster, (then, _)) in earlier {
-            let Some(now) = fleet.pair_of(bundle.wanted().0.get(cluster).copied()) else { continue };
-            similar.by_pair.entry(now).or_default().insert(*then);
-            let variant = (then.variables == now.variables).then_some(then.variant);
-            similar.by_variant.entry(now.variant).or_default().insert(variant);
-        }
-        similar
-    }
-
-    /// `None` unless all similar clusters agree.
-    fn earlier_pair(&self, now: Pair) -> Option<Pair> {
-        fn only<T: Copy + Ord>(values: &BTreeSet<T>) -> Option<T> {
-            values.first().copied().filter(|_| values.len() == 1)
-        }
-        match self.by_pair.get(&now) {
-            // Clusters that lack the same value have nothing else in common.
-            _ if now.is_withheld() => None,
-            Some(pairs) => only(pairs),
-            None => Some(Pair { variant: only(self.by_variant.get(&now.variant)?)??, ..now }),
-        }
+        let all = self.wanted().0.keys().chain(self.assigned.keys()).chain(updated).copied();
+        all.filter(|cluster| !self.is_in_other_stage(*cluster)).collect()
     }
 }

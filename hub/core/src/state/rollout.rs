@@ -18,10 +18,10 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::state::stored_text::wave_title as title;
 
-use crate::source::catalog::spec::{Approval, RolloutPolicySpec};
+use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{Bits, Observed};
 use crate::state::relapses::RELAPSE_MILLIS;
-use crate::state::{Column, GateVerdict, Prepulls, Relapses};
+use crate::state::{ApprovalScope, Column, GateVerdict, Prepulls, Relapses};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -111,6 +111,9 @@ pub struct Rollout {
     /// From level 9.
     #[serde(default, skip_serializing_if = "Prepulls::is_empty")]
     pub prepulls: Prepulls,
+    /// `None` below level 10, where an approval gates only its own wave.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approval_scope: Option<ApprovalScope>,
 }
 
 /// One group of a wave. A wave without `groupBy` has a single, unnamed group. Groups roll out in the order of `Ord`.
@@ -173,6 +176,8 @@ pub enum Step {
     /// This group exceeded its failure budget.
     Stop(WaveGroup),
     End,
+    /// Sets [`ApprovalScope::is_waived`]. From level 10.
+    WaiveApproval(bool),
 }
 
 impl Rollout {
@@ -290,6 +295,9 @@ impl Rollout {
             Step::Defer(clusters) => self.deferred.0 |= &clusters.0,
             Step::Available(clusters) => self.deferred.0 -= &clusters.0,
             Step::Stop(group) => self.state = State::Failed(group.clone()),
+            Step::WaiveApproval(is_waived) => {
+                self.approval_scope.iter_mut().for_each(|scope| scope.is_waived = *is_waived);
+            }
             Step::End => {
                 self.state = State::Done;
                 self.ended_unix_millis = self.at_unix_millis;
@@ -313,14 +321,6 @@ impl Rollout {
     #[must_use]
     pub fn skips_gates(&self) -> bool {
         self.is_rollback || self.expedited.is_some()
-    }
-
-    /// Whether this group requires an approval that has not been given.
-    #[must_use]
-    pub fn needs_approval(&self, group: &WaveGroup) -> bool {
-        let wave = self.policy.waves.get(group.wave as usize);
-        let is_required = wave.is_some_and(|wave| wave.approval == Approval::Required) && !self.is_rollback;
-        is_required && !self.approved.contains_key(&group.wave)
     }
 
     /// The number of clusters that occupy a concurrency slot: updated, not healthy yet, and neither failed nor skipped.

@@ -55,6 +55,17 @@ impl Fleet {
         let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.goal == goal);
         let mut rollout = rollout.cloned().ok_or_else(|| rollout_changed(name))?;
         let clusters = self.action_targets(&bundle, &rollout, action)?;
+        if matches!(action, RolloutAction::Retry { cluster: None } | RolloutAction::Approve { .. }) {
+            let was_held = bundle.may_be_rolled_back();
+            if was_held {
+                bundle.gone_back.0.clear();
+            }
+            let is_only_held = was_held && clusters.is_empty() && !matches!(rollout.state, State::Aborted(_));
+            if is_only_held && matches!(action, RolloutAction::Retry { .. }) {
+                self.bundles.insert(name.into(), Arc::new(bundle));
+                return Ok(results::retried_after_rollback(name));
+            }
+        }
         if matches!((action, &rollout.state), (RolloutAction::Resume, State::Running)) {
             // Resuming a running rollout overrides the "hub impaired" check for a limited time.
             self.impairment_ignored_until = self.clock_millis + limits::IMPAIRED_SECS_MAX * 1_000;
@@ -84,6 +95,15 @@ impl Fleet {
         self.bundles.insert(name.into(), Arc::new(bundle));
         let is_superseded = *action == RolloutAction::Supersede && self.supports(Feature::ReasonCodes);
         Ok(if is_superseded { results::superseded(name) } else { message })
+    }
+
+    /// The state after an action, for previews; `None` if the action would be refused.
+    pub(crate) fn after_action(&self, name: &str, action: &RolloutAction) -> Option<Self> {
+        let goal = self.action_digest(self.bundles.get(name)?, action);
+        let by = Attribution { actor: String::new(), reason: "preview".into() };
+        let mut next = self.clone();
+        next.apply_rollout_action(name, goal, action, by).ok()?;
+        Some(next)
     }
 
     /// Allows rolled-back content to be deployed again.
@@ -135,8 +155,16 @@ impl Fleet {
             _ => RoaringBitmap::new(),
         };
         let clusters = if matches!(rollout.state, State::Failed(_)) { clusters } else { clusters | &rollout.moved.0 };
-        let found = clusters.iter().filter_map(|one| Some((one, *deployed(one)?)));
-        let found: Vec<(u32, u32)> = found.filter(|(_, pair)| !self.is_withheld(Some(pair))).collect();
+        // An exempt cluster only got the proven revision.
+        let clusters =
+            if matches!(rollout.state, State::Failed(_)) { clusters } else { rollout.without_exempt(&clusters) };
+        let found = clusters.iter().filter_map(|cluster| Some((cluster, *deployed(cluster)?))).collect();
+        self.reject_pairs(bundle, &clusters, found);
+    }
+
+    /// Rejects the pair of each of these clusters.
+    pub(super) fn reject_pairs(&self, bundle: &mut Bundle, clusters: &RoaringBitmap, pairs: Vec<(u32, u32)>) {
+        let found: Vec<(u32, u32)> = pairs.into_iter().filter(|(_, pair)| !self.is_withheld(Some(pair))).collect();
         let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
         // A variant that other clusters run is not the cause.
         let others = bundle.assigned.iter().filter(|(cluster, _)| !clusters.contains(**cluster));
@@ -226,6 +254,8 @@ impl Rollout {
                 self.restart_deadlines(&(&self.failed.0 | &unhealthy), now_millis);
                 return Ok(results::retried_after_abort(name));
             }
+            // A cluster can fall behind after the approval was waived.
+            (RolloutAction::Approve { .. }, State::Done) if self.is_approval_waived() => {}
             (_, State::Done) if !matches!(action, RolloutAction::Retry { .. } | RolloutAction::Skip { .. }) => {
                 return Err("the rollout has already finished".into());
             }
@@ -256,7 +286,7 @@ impl Rollout {
                 return Err(format!("the rollout policy has no wave {}", u64::from(*wave) + 1));
             }
             RolloutAction::Approve { wave } => {
-                self.approved.insert(*wave, by);
+                self.approve(*wave, by);
                 results::wave_approved(name, wave + 1)
             }
             RolloutAction::Retry { .. } => self.retry(name, clusters, now_millis)?,

@@ -1,8 +1,12 @@
 //! Adds and removes sources, and holds rewinds for approval.
 
+use std::cmp::Ordering;
+use std::sync::Arc;
+
 use proto_model::name;
 
 use super::{Fleet, Refused, Rewind, Source, stored_text};
+use crate::feature::Feature;
 use crate::limits;
 
 impl Fleet {
@@ -46,6 +50,26 @@ impl Fleet {
             known.skipped.pop_front();
         }
         Ok(())
+    }
+
+    /// Orders two commits of a bundle's source. One that the source no longer remembers counts as the oldest.
+    pub(crate) fn commit_order(&self, bundle: &str, left: &str, right: &str) -> Ordering {
+        let source = self.sources.get(bundle.split('/').next().unwrap_or_default());
+        let position = |commit: &str| source?.heads.iter().rposition(|head| head == commit);
+        position(left).cmp(&position(right))
+    }
+
+    /// Keeps the goals from before a force-push from reaching more clusters. Call it once the bundle has the new one.
+    pub(super) fn withdraw_force_pushed(&mut self, name: &str) {
+        let Some(known) = self.bundles.get(name).filter(|_| self.supports(Feature::Guarantees)) else { return };
+        let mut bundle = super::Bundle::clone(known);
+        bundle.missed.0 -= known.proven.changed_keys(known.latest_goal()).collect::<roaring::RoaringBitmap>();
+        if bundle.promoted_from().is_some() {
+            bundle.mark_force_pushed();
+        } else if !bundle.is_rolling_back() {
+            self.start_queued(&mut bundle);
+        }
+        self.bundles.insert(name.into(), Arc::new(bundle));
     }
 
     pub(super) fn hold_rewind(&mut self, source: &str, commit: &str) -> Result<(), Refused> {

@@ -23,7 +23,7 @@ pub(crate) const HUB: &str = "drover-hub";
 /// rollout never started, and is not a valid name of an operator.
 pub(crate) const DEADLOCK_DETECTION: &str = "drover-hub (deadlock detection)";
 /// The author of an abort that follows a rollback in an earlier stage.
-pub(super) const PROMOTION: &str = "drover-hub (promotion)";
+pub(crate) const PROMOTION: &str = "drover-hub (promotion)";
 pub(super) const BACKUP_STARTED: &str = "the backup follows";
 pub(crate) const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
 /// The failure message of a cluster that was disconnected when it failed.
@@ -178,6 +178,8 @@ fn rollout_action(action: &RolloutAction, bundle: &str) -> String {
 pub(super) fn rolled_back_in(stage: &str) -> String {
     format!("the commit was rolled back in {stage}")
 }
+
+pub(super) const FORCE_PUSHED: &str = "a force-push replaced the commit";
 
 fn freeze_action(action: &FreezeAction) -> String {
     match action {

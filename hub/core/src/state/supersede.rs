@@ -13,7 +13,7 @@ use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{Bundle, Column, Fleet, Relapses, stored_text};
+use super::{ApprovalScope, Bundle, Column, Fleet, Relapses, stored_text};
 use crate::feature::Feature;
 use crate::source::catalog::Guard;
 use crate::source::catalog::spec::{OnFailure, RolloutPolicySpec};
@@ -40,6 +40,7 @@ impl Fleet {
         let Some(known) = self.bundles.get(name) else { return };
         let mut bundle = (**known).clone();
         self.record_revision(&mut bundle, before, commit);
+        bundle.follow_new_goal_after_recovery(before);
         let current = before.and_then(|before| Some((before, before.rollout.as_deref()?)));
         let must_finish = bundle.stage.is_some() && before.is_some_and(Bundle::must_finish_rollout);
         let can_continue = |before: &Bundle, rollout: &Rollout| {
@@ -52,23 +53,7 @@ impl Fleet {
             |before: &Bundle| before.is_held_up() || before.goal.values().any(|pair| self.is_pending(Some(pair)));
         match current.filter(|(before, rollout)| rollout.is_in_progress() || before.pinned.is_some()) {
             Some((before, rollout)) if can_continue(before, rollout) => {
-                // No updated cluster's goal changed, so the timers and counts stay valid.
-                let (goal, release) = (self.goal_digest(&bundle), self.release_of(&bundle));
-                let revision = bundle.revisions.newest().map(|newest| newest.id);
-                let mut next = Rollout { goal, release, revision, ..rollout.clone() };
-                next.prepulls.forget(before.goal.changed_keys(&bundle.goal));
-                bundle.adopt_unproven_clusters(&mut next, self.clock_millis);
-                let is_changed = changed(self, before, &bundle).next().is_some();
-                if is_changed || release != rollout.release {
-                    next.commit = commit.into();
-                }
-                if is_changed {
-                    // Approvals for the current and later waves, and an expedite, were given for different content.
-                    next.approved.retain(|wave, _| next.current.as_ref().is_some_and(|at| *wave < at.wave));
-                    next.expedited = None;
-                }
-                bundle.rollout = Some(Arc::new(next));
-                bundle.queued = None;
+                self.continue_rollout(&mut bundle, before, rollout, commit);
             }
             Some((before, rollout))
                 if before.pinned.is_some() || !(rollout.can_be_superseded() && !must_finish || is_stuck(before)) =>
@@ -90,9 +75,31 @@ impl Fleet {
                 self.begin_rollout(&mut bundle, commit);
             }
         }
+        self.update_exemptions(&mut bundle);
         bundle.update_metric_gates();
         bundle.drop_unused_revisions();
         self.bundles.insert(name.into(), Arc::new(bundle));
+    }
+
+    /// Gives the rollout the new goal. No updated cluster's goal changed, so the timers and counts stay valid.
+    fn continue_rollout(&self, bundle: &mut Bundle, before: &Bundle, rollout: &Rollout, commit: &str) {
+        let release = self.release_of(bundle);
+        let revision = bundle.revisions.newest().map(|newest| newest.id);
+        let mut next = Rollout { goal: self.goal_digest(bundle), release, revision, ..rollout.clone() };
+        next.prepulls.forget(before.goal.changed_keys(&bundle.goal));
+        bundle.adopt_unproven_clusters(&mut next, self.clock_millis);
+        let is_changed = changed(self, before, bundle).next().is_some();
+        if is_changed || release != rollout.release {
+            next.commit = commit.into();
+        }
+        if is_changed {
+            // The approvals that gate the remaining clusters, and an expedite, were given for different content.
+            let has_passed = |wave: &u32| next.current.as_ref().is_some_and(|group| *wave < group.wave);
+            next.approved.retain(|wave, _| next.approval_scope.is_none() && has_passed(wave));
+            next.expedited = None;
+        }
+        bundle.rollout = Some(Arc::new(next));
+        bundle.queued = None;
     }
 
     /// Adds new clusters to the current goal while the goal from Git is queued. A new cluster gets the current pair of
@@ -117,11 +124,18 @@ impl Fleet {
         }
     }
 
-    /// Whether the new goal brings no new variant to clusters whose wave has already passed.
+    /// Whether the new goal brings nothing new to clusters whose wave has passed, or that a wave with `take` would
+    /// have chosen. Below level 10, only variants count.
     fn skips_no_wave(&self, before: &Bundle, rollout: &Rollout, now: &Bundle) -> bool {
         let mut changed = changed(self, before, now).peekable();
         if changed.peek().is_none() {
             return true;
+        }
+        if self.supports(Feature::Guarantees) {
+            let begun = rollout.current.as_ref().map_or(0, |group| group.wave as usize + 1);
+            let has_chosen = rollout.policy.waves.iter().take(begun).any(|wave| wave.take.is_some());
+            let is_ahead = changed.all(|(cluster, _)| !rollout.passed.contains(cluster));
+            return !rollout.moved.is_empty() && !has_chosen && is_ahead;
         }
         let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
         let known: BTreeSet<u32> = before.goal.values().copied().filter(|pair| !self.is_pending(Some(pair))).collect();
@@ -138,7 +152,13 @@ impl Fleet {
         let release = self.release_of(bundle);
         let revision = bundle.revisions.newest().map(|newest| newest.id);
         let has_unproven = bundle.unproven.0.iter().any(|cluster| bundle.has_goal(cluster));
-        let policy = bundle.policy.as_ref().filter(|_| has_unproven || !bundle.is_at_goal());
+        // Otherwise a reverted rollout would run through its empty waves, and be recorded as done.
+        let replaces_last = self.supports(Feature::Guarantees)
+            && bundle
+                .rollout
+                .as_ref()
+                .is_some_and(|last| last.state != State::Done && !last.is_rollback && last.revision != revision);
+        let policy = bundle.policy.as_ref().filter(|_| has_unproven || replaces_last || !bundle.is_at_goal());
         let rollout = policy.map(|policy| {
             let mut rollout = self.new_rollout(bundle, number, (**policy).clone());
             rollout.revision = revision;
@@ -160,11 +180,11 @@ impl Fleet {
         // If every cluster is already at the goal, keep the last rollout for its status.
         if let Some(rollout) = rollout {
             self.archive_rollout(bundle);
-            // Content deployed before the bundle had a rollout policy counts as proven.
             if bundle.rollout.is_none() {
-                bundle.proven = bundle.assigned.clone();
+                self.prove_assigned(bundle);
             }
             bundle.rollout = Some(Arc::new(rollout));
+            self.update_exemptions(bundle);
         } else {
             bundle.rollout.take_if(|_| bundle.policy.is_none());
             revision.into_iter().for_each(|id| bundle.mark_completed(id));
@@ -175,10 +195,28 @@ impl Fleet {
         bundle.queued = None;
     }
 
+    /// Content deployed before the bundle had a rollout policy counts as proven, unless a hub recovery found it.
+    fn prove_assigned(&self, bundle: &mut Bundle) {
+        let is_inherited = self.supports(Feature::Guarantees) && bundle.assigned.is_empty();
+        if !is_inherited {
+            bundle.proven = bundle.assigned.clone();
+        }
+        if self.supports(Feature::Guarantees) {
+            for cluster in &bundle.unproven.0 {
+                bundle.proven.remove(&cluster);
+            }
+        }
+    }
+
     /// A rollout of the bundle's goal.
     pub(super) fn new_rollout(&self, bundle: &Bundle, number: u64, policy: RolloutPolicySpec) -> Rollout {
         let relapses = self.supports(Feature::Relapses).then(Relapses::default);
-        Rollout { relapses, ..Rollout::new(number, self.goal_digest(bundle), self.release_of(bundle), policy) }
+        let approval_scope = self.supports(Feature::Guarantees).then(ApprovalScope::default);
+        Rollout {
+            relapses,
+            approval_scope,
+            ..Rollout::new(number, self.goal_digest(bundle), self.release_of(bundle), policy)
+        }
     }
 
     /// Drops variants from `proven` that no cluster ran successfully, so that new clusters do not get them. This
@@ -195,6 +233,14 @@ impl Fleet {
         let tried: BTreeSet<Digest> = tried.filter_map(|(_, pair)| variant(pair)).collect();
         let proven = bundle.proven.iter().filter(|(_, pair)| variant(pair).is_some_and(|one| tried.contains(&one)));
         bundle.proven = proven.map(|(cluster, pair)| (*cluster, *pair)).collect();
+        // The same holds for variables.
+        let has_evidence =
+            last.without_exempt(&last.moved.0).iter().any(|cluster| !last.unhealthy.contains_key(&cluster));
+        if last.approval_scope.is_some() && !has_evidence {
+            for cluster in last.without_exempt(&bundle.missed.0) {
+                bundle.proven.remove(&cluster);
+            }
+        }
     }
 
     /// Starts an automatic rollback or the queued goal, if either is due. Call it after the entry's moves, which were
@@ -308,6 +354,11 @@ impl Bundle {
             self.unproven.0.extend(unproven.into_iter().map(|(cluster, _)| cluster));
         } else {
             self.proven = self.goal.clone();
+            let is_completed = self.revisions.completed().any(|revision| Some(revision.id) == rollout.revision);
+            if rollout.is_rollback && rollout.approval_scope.is_some() && !is_completed {
+                // A rollback has no soak, so it cannot prove a revision whose own rollout was cut short.
+                self.unproven.0 |= &rollout.moved.0;
+            }
         }
         let has_succeeded = rollout.failed.is_empty() || !rollout.moved.0.is_subset(&rollout.failed.0);
         if let Some(id) = self.current_revision().map(|revision| revision.id)
@@ -356,7 +407,7 @@ impl Bundle {
     }
 
     /// Makes a rollout also wait for clusters that already have its goal from an unfinished rollout.
-    fn adopt_unproven_clusters(&self, rollout: &mut Rollout, now_millis: u64) {
+    pub(super) fn adopt_unproven_clusters(&self, rollout: &mut Rollout, now_millis: u64) {
         let has_goal = self.unproven.0.iter().filter(|cluster| self.has_goal(*cluster));
         let has_goal = has_goal.collect::<RoaringBitmap>() - &rollout.moved.0;
         let last = self.rollout.as_ref().filter(|last| !last.is_rollback);
@@ -372,12 +423,21 @@ impl Bundle {
             let crashing = &(&has_goal & &self.crashing.0) & &self.installed.0;
             crashing.iter().for_each(|cluster| relapses.record_crashing(cluster, true, now_millis));
         }
+        if rollout.approval_scope.is_some() {
+            // What these clusters ran before is forgotten, so an automatic rollback gives them the proven revision.
+            for cluster in &has_goal & &self.discovered.0 {
+                rollout.previous_pairs.get_or_insert(cluster, None);
+            }
+        }
         rollout.moved.0 |= has_goal;
     }
 
-    /// Whether the rollout cannot progress until an operator approves deletions, a freeze ends or an image is fixed.
+    /// Whether the rollout cannot progress until an operator acts, a freeze ends, an image is fixed or a cluster returns.
     pub(super) fn is_held_up(&self) -> bool {
         let Some(rollout) = self.rollout.as_ref().filter(|rollout| !rollout.is_rollback) else { return false };
+        if self.may_be_rolled_back() || self.awaits_only_absent_clusters() {
+            return true;
+        }
         let left = ((&rollout.members.0 - &rollout.skipped.0) - &rollout.deferred.0) - &rollout.failed.0;
         let mut open = left.iter().filter(|cluster| !self.has_goal(*cluster)).peekable();
         let is_idle = rollout.state == State::Running && rollout.in_flight() == 0 && open.peek().is_some();
@@ -385,6 +445,17 @@ impl Bundle {
         let is_frozen = |cluster: u32| self.stage.is_none() && self.is_frozen(cluster);
         let lacks_image = |cluster: u32| rollout.prepulls.problem(cluster).is_some();
         is_idle && open.all(|cluster| self.held.contains_key(&cluster) || is_frozen(cluster) || lacks_image(cluster))
+    }
+
+    /// Whether no cluster has tried the goal, and all that could are offline or suspended. From level 10.
+    pub(super) fn awaits_only_absent_clusters(&self) -> bool {
+        let Some(rollout) = self.rollout.as_ref().filter(|rollout| rollout.approval_scope.is_some()) else {
+            return false;
+        };
+        let is_idle = rollout.state == State::Running && !rollout.is_awaiting_approval() && rollout.moved.is_empty();
+        is_idle
+            && !rollout.members.0.is_disjoint(&rollout.deferred.0)
+            && (&rollout.members.0 - &rollout.deferred.0).iter().all(|cluster| self.has_goal(cluster))
     }
 
     /// Clusters that reported their current assignment as Applied and Healthy.
@@ -459,11 +530,5 @@ impl Rollout {
         let is_stuck =
             matches!(self.state, State::Failed(_)) || self.state == State::Running && self.is_awaiting_approval();
         !self.is_in_progress() || !self.is_rollback && is_stuck
-    }
-
-    /// Whether the current group waits for approval.
-    #[must_use]
-    pub fn is_awaiting_approval(&self) -> bool {
-        self.current.as_ref().is_some_and(|at| self.needs_approval(at))
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Without a goal the bundle would be removed, and with its previous one the cluster would look up to date. So it gets
 //! a *withheld* goal: a fixed variant that needs apply rules which no spoke supports, with the reason as its only
-//! variable. Rollouts then treat the cluster like one whose spoke is too old. From level 9.
+//! variable. [`Goal`](super::Goal) decodes it. From level 9.
 //!
 //! **Invariant:** a withheld goal is not content. It is never assigned, proven, rejected or restored.
 
@@ -10,7 +10,6 @@ use std::sync::LazyLock;
 
 use proto_model::{Digest, Settings, Value, Variables, Variant};
 
-use super::command::Pair;
 use super::{Bundle, Fleet};
 
 const REASON: &str = "reason";
@@ -36,14 +35,6 @@ pub fn table(reason: String) -> Variables {
 #[must_use]
 pub fn reason(table: &Variables) -> Option<&str> {
     table.0.get(REASON).map(Value::text)
-}
-
-impl Pair {
-    /// Includes pending goals.
-    #[must_use]
-    pub fn is_withheld(&self) -> bool {
-        self.variant == digest() || self.is_pending()
-    }
 }
 
 impl Fleet {

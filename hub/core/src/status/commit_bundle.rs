@@ -7,7 +7,7 @@ use super::rollout_progress::{
     Availability, Progress, compare, describe_clusters, describe_hold, describe_soak, is_wave_assigned,
 };
 use super::rollout_stop::{
-    active_rollout, describe_failure, recorded_stop, records, stop_with_clusters, wants_rejected_content,
+    active_rollout, describe_failure, recorded_stop, records, stop_with_clusters, wants_rejected_content, with_more,
 };
 use super::rollout_summary::operator_wait;
 use super::stages::unpromoted;
@@ -51,6 +51,20 @@ impl Position<'_> {
     fn is_only_queued_in(&self, bundle: &Bundle) -> bool {
         bundle.queued.as_ref().is_some_and(|queued| self.is_included_in(&queued.commit))
             && !bundle.history.iter().any(|record| self.is_included_in(&record.commit))
+    }
+
+    /// Those of `clusters` that the commit changed, and for which Git has returned to the older content that they run.
+    fn reverted_in(&self, bundle: &Bundle, clusters: &RoaringBitmap) -> RoaringBitmap {
+        let is_own = |commit: &String| self.is_included_in(commit) && !self.is_before(commit);
+        let changed = bundle.behind_since.clusters_where(is_own) & clusters;
+        let unreached = changed & bundle.commits.clusters_where(|commit| !self.is_included_in(commit));
+        let is_reverted = |cluster: &u32| {
+            let is_kept = [bundle.latest_goal(), &bundle.goal]
+                .iter()
+                .all(|goal| goal.get(cluster) == bundle.assigned.get(cluster));
+            is_kept && self.at + 1 < self.source.heads.len()
+        };
+        unreached.iter().filter(is_reverted).collect()
     }
 
     /// Clusters that are assigned content of this commit or a later one, other than the newest.
@@ -152,7 +166,20 @@ impl<'a, S: StatusSource> Scope<'a, S> {
             let cause = stop.or_else(|| describe_clusters(self.fleet, self.replica, (name, bundle), &failed))?;
             Some(if is_replaced { format!("with a newer commit, {cause}") } else { cause })
         };
-        let failure = recorded.or_else(current).filter(|_| !all.is_empty()).map(|cause| format!("{name}: {cause}"));
+        let reverted = position.reverted_in(bundle, &all);
+        ready -= &reverted;
+        let never_deployed = || {
+            let cluster = self.fleet.names.get(&reverted.min()?)?;
+            Some(with_more(
+                format!("a later commit reverted the change before it reached {cluster}"),
+                reverted.len() - 1,
+            ))
+        };
+        let failure = recorded
+            .or_else(current)
+            .or_else(never_deployed)
+            .filter(|_| !all.is_empty())
+            .map(|cause| format!("{name}: {cause}"));
         let soak = rollout
             .filter(|rollout| !position.is_before(&rollout.commit) && !rollout.members.0.is_disjoint(&all))
             .and_then(|rollout| describe_soak(rollout, self.now_millis));
@@ -240,7 +267,7 @@ impl<'a, S: StatusSource> Scope<'a, S> {
         let waiting: Vec<_> = bundles.iter().filter(|one| !one.pending.is_empty() || one.soak.is_some()).collect();
         let first = waiting.iter().find(|one| one.promotion.is_none()).or(waiting.first())?;
         let mut pending = waiting.iter().filter(|one| !one.pending.is_empty() && one.promotion.is_none());
-        let operator = pending.find_map(|one| Some((one.name, operator_wait(one.name, one.bundle)?.1)));
+        let operator = pending.find_map(|one| Some((one.name, operator_wait(self.fleet, one.name, one.bundle)?.1)));
         let frozen = waiting.iter().filter(|_| operator.is_none()).find_map(|one| {
             let own = super::freeze::describe(self.fleet, (one.name, one.bundle), &one.pending);
             let earlier_wave = || super::freeze_wait(self.fleet, one.name, one.bundle);

@@ -3,7 +3,9 @@
 
 mod backfill_tests;
 mod deadline_tests;
+mod decision_tests;
 mod freeze_tests;
+mod guarantee_tests;
 mod notification_tests;
 mod observer_tests;
 mod pending_tests;
@@ -21,7 +23,9 @@ use crate::leader::proposals::ProposalQueue;
 use crate::planner::Connectivity;
 use crate::planner::guard::Identities;
 use crate::source::catalog::{self, Guard};
-use crate::state::command::{Bits, Command, OperatorAction, OperatorRequest, Pair, RolloutAction, UnrenderedGap};
+use crate::state::command::{
+    Bits, Command, OperatorAction, OperatorRequest, Pair, ResyncedBundle, ResyncedCluster, RolloutAction, UnrenderedGap,
+};
 
 const WEB: &str = "main/web";
 const CLUSTERS: [&str; 3] = ["a", "b", "c"];
@@ -49,6 +53,17 @@ struct Replica {
     reports: BTreeMap<(String, String), Arc<Report>>,
     inputs: PlannerInputs,
     defects: BTreeMap<String, Defect>,
+    /// The variants that differ from one ConfigMap which any spoke can apply.
+    contents: BTreeMap<Digest, Content>,
+}
+
+#[derive(Default)]
+struct Content {
+    /// The names of its ConfigMaps; `None` if its body is missing.
+    objects: Option<&'static [&'static str]>,
+    dependencies: Vec<proto_model::variant::Dependency>,
+    apply_rules: u32,
+    backend: Option<Backend>,
 }
 
 impl Facts for Replica {
@@ -56,12 +71,27 @@ impl Facts for Replica {
         let has_extra = ["extra", "extra-template"].iter().any(|content| pair(content).variant == of.variant);
         let kind = GroupKind::of("v1", "ConfigMap");
         let identity = |name: &str| Identity { kind: kind.clone(), namespace: "shop".into(), name: name.into() };
+        if let Some(content) = self.contents.get(&of.variant) {
+            return Some(Arc::new(content.objects?.iter().copied().map(identity).collect()));
+        }
         Some(Arc::new(std::iter::once("web").chain(has_extra.then_some("extra")).map(identity).collect()))
     }
 
     fn object_set(&self, variant: &Digest) -> Option<crate::planner::guard::ObjectSet> {
         let fixed = ["template", "extra-template"].map(pair).into_iter().find(|one| one.variant == *variant)?;
         self.identities(&fixed).as_deref().map(crate::planner::guard::ObjectSet::of)
+    }
+
+    fn depends_on(&self, variant: &Digest) -> Option<Vec<proto_model::variant::Dependency>> {
+        Some(self.contents.get(variant).map(|content| content.dependencies.clone()).unwrap_or_default())
+    }
+
+    fn required_rules(&self, variant: &Digest) -> Option<u32> {
+        Some(self.contents.get(variant).map_or(0, |content| content.apply_rules))
+    }
+
+    fn backend(&self, variant: &Digest) -> Option<Backend> {
+        self.contents.get(variant)?.backend
     }
 
     /// The template of `pending/x` is `x`.
@@ -195,6 +225,47 @@ impl Hub {
             self.queue.push(command);
         }
         self.advance(0)
+    }
+
+    /// Defines what a content name stands for.
+    fn content(&mut self, name: &str, objects: &'static [&'static str]) -> &mut Content {
+        self.replica
+            .contents
+            .entry(pair(name).variant)
+            .or_insert(Content { objects: Some(objects), ..Content::default() })
+    }
+
+    /// Whether the clusters are assigned these contents of `web`; an empty one stands for no assignment.
+    fn assigns(&self, contents: [&str; 3]) -> bool {
+        let expected = contents.map(|content| (!content.is_empty()).then(|| pair(content)));
+        [0, 1, 2].map(|cluster| self.fleet.assigned(&self.fleet.bundles[WEB], cluster)) == expected
+    }
+
+    /// Replaces the state with a backup, and lets these clusters report what they were assigned.
+    fn restore(&mut self, backup: Fleet, reporting: &[&str]) -> &mut Self {
+        let lost = std::mem::replace(&mut self.fleet, backup.recovered(self.unix_millis));
+        self.queue = ProposalQueue::new();
+        self.offline(&[]);
+        for name in reporting {
+            let known = &lost.clusters[*name];
+            let run = lost.assigned(&lost.bundles[WEB], known.number);
+            let differs = run != self.fleet.assigned(&self.fleet.bundles[WEB], known.number);
+            let held = Vec::from_iter(differs.then(|| ResyncedBundle {
+                bundle: WEB.into(),
+                run,
+                permit: <_>::default(),
+                objects: None,
+            }));
+            self.apply(Command::Recount(ResyncedCluster {
+                cluster: (*name).into(),
+                session: 0,
+                generation: known.generation,
+                held,
+                gone: Vec::new(),
+                is_last: true,
+            }));
+        }
+        self
     }
 
     /// Publishes a commit with an error, which holds `bundle` if there is one.

@@ -1,4 +1,4 @@
-//! Holds: the reasons why a cluster is not at its goal.
+//! Holds: the words for the planner's reasons, and for what a spoke reports about its assignment.
 //!
 //! **Invariant:** holds are derived from `Fleet` and spoke reports. Only those of the deletion guard and of operators
 //! are stored.
@@ -7,13 +7,15 @@ use proto_model::plural::counted;
 use proto_model::report::{ObjectProblem, ProblemReason};
 use proto_model::{Health, Sync, time};
 
-use super::rollout_holds::RolloutHolds;
+use super::rollout_holds::{RolloutHolds, pinned_hold};
 use super::{BundleView, ClusterBundle, Connection, Defect, Nack, StatusSource, host_holds};
 use crate::feature::Feature;
+use crate::planner::decision::Reason;
 use crate::planner::guard::{self, PossibleTransfer};
+use crate::planner::holds::Decision;
 use crate::source::catalog::DefectReason;
-use crate::state::command::{Pair, Quarantine, UnrenderedGap};
-use crate::state::{Cluster, Fleet, Leaving, withheld};
+use crate::state::command::{Quarantine, UnrenderedGap};
+use crate::state::{Cluster, Fleet, Goal, Leaving, withheld};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hold {
@@ -224,44 +226,147 @@ pub(super) fn of_bundle(
     target: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
-    if let Some(hold) = of_recovery(fleet, target, view) {
-        return Some(hold);
+    let number = target.record.number;
+    let found = if target.bundle.has_goal(number) {
+        at_goal(fleet, replica, holds, target, view)
+    } else {
+        let decision = holds.decision(replica, target.name, target.bundle);
+        let mut reasons = decision.holds.reasons(number);
+        let first = reasons.find_map(|reason| describe(fleet, replica, holds, &decision, target, view, reason));
+        first.or_else(|| when_admitted(fleet, replica, holds, target, view))
+    };
+    found.or_else(|| of_defect(target))
+}
+
+/// `None` if a later reason says more.
+fn describe(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
+    decision: &Decision,
+    target: &ClusterBundle<'_>,
+    view: &BundleView,
+    reason: Reason,
+) -> Option<Hold> {
+    let number = target.record.number;
+    match reason {
+        Reason::Recovery => of_recovery(fleet, target),
+        Reason::Guard => Some(of_guard(fleet, replica, target, target.bundle.held.get(&number)?.since_unix_millis)),
+        Reason::Rendering | Reason::ClusterValue => of_withheld(fleet, replica, target),
+        Reason::WrongBackend => host_holds::of_backend(fleet, replica, target),
+        Reason::SpokeTooOld => of_old_spoke(fleet, replica, target),
+        Reason::Undeclared
+        | Reason::Suspended
+        | Reason::SuspendedOnSite
+        | Reason::SuspendedAfterAssignment
+        | Reason::Observing
+        | Reason::DependencyInCluster => of_state(target, view),
+        Reason::GoneBack => Some(hold(HoldKind::Recovery, None, gone_back_message(target.name))),
+        Reason::Frozen => of_freeze(fleet, target),
+        // The hold of a later wave names the approval that the current one waits for.
+        Reason::Approval if decision.holds.has(Reason::Wave, number) => None,
+        Reason::Skipped
+        | Reason::Stopped
+        | Reason::Paused
+        | Reason::Approval
+        | Reason::Impaired
+        | Reason::Offline
+        | Reason::Wave
+        | Reason::Window
+        | Reason::Images => {
+            // A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is
+            // the real cause.
+            let is_handed_over = view.goal_variant.is_none() && !matches!(reason, Reason::Stopped | Reason::Paused);
+            let transfer = || {
+                holds
+                    .queued_transfer_hold(decision, number)
+                    .or_else(|| of_outgoing_transfer(fleet, replica, holds, target))
+            };
+            // A problem with the cluster itself is more useful than its position in the rollout.
+            is_handed_over
+                .then(transfer)
+                .flatten()
+                .or_else(|| of_state(target, view))
+                .or_else(|| holds.gate_hold(replica, target, reason))
+        }
+        Reason::Dependency | Reason::SiteDependency | Reason::DependencyLeftBehind => {
+            of_state(target, view).or_else(|| of_dependency(decision, target))
+        }
+        Reason::Transfer | Reason::TransferLeftBehind => holds.queued_transfer_hold(decision, number),
+        // Only the leader knows what it has loaded.
+        Reason::MissingContent => None,
     }
-    if let Some(held) = target.bundle.held.get(&target.record.number) {
-        return Some(of_guard(fleet, replica, target, held.since_unix_millis));
-    }
-    if let Some(hold) = of_withheld(fleet, replica, target) {
-        return Some(hold);
-    }
-    if let Some(hold) = host_holds::of_backend(fleet, replica, target).or_else(|| of_old_spoke(fleet, replica, target))
-    {
-        return Some(hold);
+}
+
+/// A cluster that its own bundle admits can still wait for a free slot, or for the other side of a transfer.
+fn when_admitted(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
+    target: &ClusterBundle<'_>,
+    view: &BundleView,
+) -> Option<Hold> {
+    let slot = holds.slot_hold(target);
+    let outgoing =
+        (slot.is_none() || view.goal_variant.is_none()).then(|| of_outgoing_transfer(fleet, replica, holds, target));
+    let found = outgoing.flatten().or_else(|| of_state(target, view)).or(slot);
+    found
+        .or_else(|| of_incoming_transfer(fleet, replica, holds, target))
+        .or_else(|| pinned_hold(target).filter(|_| !view.is_at_goal))
+}
+
+/// The cluster is assigned the goal in force, so it can wait only for its spoke or for a newer goal.
+fn at_goal(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    holds: &RolloutHolds<'_>,
+    target: &ClusterBundle<'_>,
+    view: &BundleView,
+) -> Option<Hold> {
+    let recovery = (!view.is_at_goal || target.bundle.stale).then(|| of_recovery(fleet, target)).flatten();
+    let unusable = recovery
+        .or_else(|| of_withheld(fleet, replica, target))
+        .or_else(|| host_holds::of_backend(fleet, replica, target));
+    if unusable.is_some() {
+        return unusable;
     }
     if let Some(hold) = super::stages::promotion_hold(target) {
-        return of_state(target, view).or_else(|| of_defect(target)).or(Some(hold));
+        return of_state(target, view).or_else(|| of_defect(target)).or_else(|| pinned_hold(target)).or(Some(hold));
     }
-    let rollout_hold = holds.hold(target, view);
-    // The end of the freeze would not release these holds.
-    let needs_operator = rollout_hold.as_ref().is_some_and(|hold| {
-        matches!(hold.kind, HoldKind::Failed | HoldKind::Aborted | HoldKind::Paused | HoldKind::Skipped)
-    });
-    if !needs_operator
-        && let Some(hold) = super::freeze::hold_in(fleet, (target.name, target.bundle), target.record.number)
-    {
-        return of_cluster(target.record, target.connection).filter(|own| own.kind != HoldKind::Offline).or(Some(hold));
-    }
-    // A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is the
-    // real cause.
-    let is_being_removed = view.goal_variant.is_none();
-    if (rollout_hold.is_none() || is_being_removed)
-        && let Some(hold) = of_outgoing_transfer(fleet, replica, holds, target)
-    {
-        return Some(hold);
-    }
-    // A problem with the cluster itself is more useful than its position in the rollout.
-    let specific = of_state(target, view).or(rollout_hold).or_else(|| host_holds::of_site(holds, target));
-    let specific = specific.or_else(|| of_incoming_transfer(fleet, replica, holds, target, view));
-    specific.or_else(|| of_defect(target))
+    of_freeze(fleet, target)
+        .or_else(|| of_state(target, view))
+        .or_else(|| (!view.is_at_goal).then(|| holds.queued_goal_hold(target)).flatten())
+}
+
+fn of_freeze(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let hold = super::freeze::hold_in(fleet, (target.name, target.bundle), target.record.number)?;
+    of_cluster(target.record, target.connection).filter(|own| own.kind != HoldKind::Offline).or(Some(hold))
+}
+
+/// The message names no other cluster, because the caller may be allowed to see only this one.
+fn of_dependency(decision: &Decision, target: &ClusterBundle<'_>) -> Option<Hold> {
+    let wait = decision.dependencies.iter().find(|wait| wait.clusters.contains(target.record.number))?;
+    let bundle = &wait.bundle;
+    let message = match &wait.site_label {
+        Some(label) => {
+            let site = format!("{label}={}", target.record.label(label)?);
+            format!(
+                "waiting for bundle {bundle} to be current and healthy on the spokes with {site}; see `drover status -l {site}`"
+            )
+        }
+        None => format!(
+            "waiting for bundle {bundle} to be updated first (dependsOn); run `drover explain {} {bundle}` to see why it is not",
+            target.cluster
+        ),
+    };
+    Some(Hold { bundle: Some(bundle.clone()), ..hold(HoldKind::Dependency, None, message) })
+}
+
+pub(super) fn gone_back_message(bundle: &str) -> String {
+    format!(
+        "the hub was recovered and may have lost a rollback of the release in Git, so it does not deploy that \
+         release by itself; push a fix, or run `drover rollout retry {bundle}`"
+    )
 }
 
 fn of_defect(target: &ClusterBundle<'_>) -> Option<Hold> {
@@ -271,24 +376,25 @@ fn of_defect(target: &ClusterBundle<'_>) -> Option<Hold> {
 }
 
 fn of_withheld(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
-    let (bundle, number) = (target.bundle, target.record.number);
-    let wanted = fleet.pair_of(bundle.latest_goal().get(&number).copied()).filter(Pair::is_withheld);
-    if wanted.is_none() && !fleet.is_withheld(bundle.goal.get(&number)) {
-        return None;
-    }
-    of_cluster(target.record, target.connection).or_else(|| {
-        if wanted.is_some_and(|pair| pair.is_pending()) {
+    let number = target.record.number;
+    let lacks_value =
+        |reason: &str| hold(HoldKind::ClusterValue, None, format!("{reason}. The cluster keeps what it runs"));
+    let found = match fleet.goal_in(target.bundle.latest_goal(), number) {
+        Goal::Pending { .. } => {
             let message =
                 "the hub has not rendered this cluster's generated values yet. The cluster keeps what it runs";
-            return of_defect(target).or_else(|| Some(hold(HoldKind::Rendering, None, message)));
+            of_defect(target).unwrap_or_else(|| hold(HoldKind::Rendering, None, message))
         }
-        let table = wanted.map(|pair| replica.variable_table(&pair.variables));
-        let reason = match &table {
-            Some(table) => table.as_deref().and_then(withheld::reason).unwrap_or("a value of the cluster is unusable"),
-            None => "the current rollout began without this cluster's values, and its update is queued",
-        };
-        Some(hold(HoldKind::ClusterValue, None, format!("{reason}. The cluster keeps what it runs")))
-    })
+        Goal::Withheld { reason } => {
+            let table = replica.variable_table(&reason);
+            lacks_value(table.as_deref().and_then(withheld::reason).unwrap_or("a value of the cluster is unusable"))
+        }
+        Goal::Run(_) | Goal::Remove if fleet.is_withheld(target.bundle.goal.get(&number)) => {
+            lacks_value("the current rollout began without this cluster's values, and its update is queued")
+        }
+        Goal::Run(_) | Goal::Remove => return None,
+    };
+    of_cluster(target.record, target.connection).or(Some(found))
 }
 
 /// The goal needs a feature that the connected spoke lacks. An offline spoke may be upgraded by the time it connects.
@@ -308,10 +414,7 @@ fn of_old_spoke(fleet: &Fleet, replica: &impl StatusSource, target: &ClusterBund
     Some(hold(HoldKind::SpokeTooOld, None, message))
 }
 
-fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
-    if view.is_at_goal && !target.bundle.stale {
-        return None;
-    }
+fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>) -> Option<Hold> {
     if let Some(recovery) = &fleet.recovery {
         let state = time::utc(recovery.state_unix_millis);
         let message = format!(
@@ -393,7 +496,7 @@ fn of_report(view: &BundleView) -> Option<Hold> {
     })
 }
 
-/// The hold for objects that move to a bundle that is not updated yet, or that involve another bundle's queued goal.
+/// The hold for objects that move to a bundle that is not updated yet.
 fn of_outgoing_transfer(
     fleet: &Fleet,
     replica: &impl StatusSource,
@@ -404,9 +507,7 @@ fn of_outgoing_transfer(
     if bundle.has_goal(number) || guard::keeps_assignment(target.record, bundle) {
         return None;
     }
-    if let Some(hold) = holds.queued_transfer_hold(replica, target) {
-        return Some(hold);
-    }
+
     let removals = guard::removals_for(fleet, (target.name, bundle), number, replica)?;
     if let Some(other) = guard::awaited_rendering(fleet, replica, (target.name, bundle), number, &removals) {
         let message = format!(
@@ -436,19 +537,18 @@ fn of_incoming_transfer(
     replica: &impl StatusSource,
     holds: &RolloutHolds<'_>,
     target: &ClusterBundle<'_>,
-    view: &BundleView,
 ) -> Option<Hold> {
     let number = target.record.number;
-    if view.is_at_goal {
-        return None;
-    }
     let gives = |(name, bundle): &(&String, &std::sync::Arc<crate::state::Bundle>)| {
         let is_off = !bundle.has_goal(number);
         is_off
             && guard::removals_for(fleet, (name.as_str(), &***bundle), number, replica)
                 .is_some_and(|removals| removals.pending_owners.contains(target.name))
     };
-    let (old_owner, _) = fleet.bundles.iter().find(gives)?;
+    let (old_owner, old) = fleet.bundles.iter().find(gives)?;
+    if crate::planner::is_step_back(fleet, old, target.name, target.bundle, number) {
+        return holds.queued_goal_hold(target).or_else(|| super::stages::awaited_promotion(target));
+    }
     let message = format!(
         "this bundle takes objects over from bundle {old_owner}, which has not been updated in this cluster yet; {}",
         holds.next_step(replica, target, old_owner)

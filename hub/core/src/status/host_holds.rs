@@ -1,9 +1,9 @@
-//! The holds that come with host spokes: a bundle for the wrong kind of spoke, and a wait for another spoke of the site.
+//! The hold of a bundle for the wrong kind of spoke.
 
 use proto_model::ansible::Backend;
 
 use super::hold::{Hold, HoldKind, hold};
-use super::rollout_holds::RolloutHolds;
+
 use super::{ClusterBundle, StatusSource};
 use crate::planner::guard;
 use crate::state::{BACKEND_LABEL, Fleet};
@@ -25,15 +25,4 @@ pub(super) fn of_backend(fleet: &Fleet, replica: &impl StatusSource, target: &Cl
         ),
     };
     Some(hold(HoldKind::WrongBackend, None, message))
-}
-
-/// The message names no other cluster, because the caller may be allowed to see only this one.
-pub(super) fn of_site(holds: &RolloutHolds<'_>, target: &ClusterBundle<'_>) -> Option<Hold> {
-    let dependency = holds.awaited_at_site(target)?;
-    let (bundle, site) =
-        (dependency.bundle, format!("{}={}", dependency.label, target.record.label(&dependency.label)?));
-    let message = format!(
-        "waiting for bundle {bundle} to be current and healthy on the spokes with {site}; see `drover status -l {site}`"
-    );
-    Some(Hold { bundle: Some(bundle), ..hold(HoldKind::Dependency, None, message) })
 }

@@ -1,10 +1,15 @@
 //! How far a rollback has got, and which clusters still have the release that it undoes.
 
+use std::sync::Arc;
+
 use roaring::RoaringBitmap;
 
 use super::StatusSource;
 use super::changes::Transition;
-use crate::planner::guard;
+use crate::planner::decision::Reason;
+use crate::planner::guard::QueuedTransfers;
+use crate::planner::holds::Decider;
+use crate::state::command::RolloutAction;
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Fleet, RollbackTarget, RolloutRecord};
 
@@ -89,12 +94,16 @@ pub enum Obstacle {
     /// It is assigned the earlier content, but did not become Healthy in time.
     Unhealthy,
     NothingToReturnTo,
+    /// The target neither ran there nor passed its wave.
+    NotCleared,
     /// An operator skipped it, or paused or aborted the rollback.
     Stopped,
     Skipped,
     /// Its spoke cannot run the content.
     Unsupported,
     Guarded,
+    /// Another hold, which the message names.
+    Held,
     Frozen,
     Suspended,
     Offline,
@@ -103,12 +112,45 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
+    /// `None` for a reason that ends as the rollout goes on.
+    fn of(reason: Reason) -> Option<Self> {
+        Some(match reason {
+            Reason::Guard => Self::Guarded,
+            Reason::WrongBackend | Reason::SpokeTooOld => Self::Unsupported,
+            Reason::Suspended | Reason::SuspendedOnSite | Reason::SuspendedAfterAssignment => Self::Suspended,
+            Reason::Skipped => Self::Skipped,
+            Reason::Stopped | Reason::Paused => Self::Stopped,
+            Reason::Frozen => Self::Frozen,
+            Reason::Offline => Self::Offline,
+            Reason::Recovery
+            | Reason::ClusterValue
+            | Reason::Undeclared
+            | Reason::GoneBack
+            | Reason::Dependency
+            | Reason::SiteDependency
+            | Reason::DependencyLeftBehind
+            | Reason::Transfer
+            | Reason::TransferLeftBehind => Self::Held,
+            Reason::Rendering
+            | Reason::Observing
+            | Reason::Approval
+            | Reason::Impaired
+            | Reason::Wave
+            | Reason::Window
+            | Reason::Images
+            | Reason::DependencyInCluster
+            | Reason::MissingContent => return None,
+        })
+    }
+
     /// The value in the API and in JSON output.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Unhealthy => "unhealthy",
             Self::NothingToReturnTo => "nothing_to_return_to",
+            Self::NotCleared => "not_cleared",
+            Self::Held => "held",
             Self::Stopped => "stopped",
             Self::Skipped => "skipped",
             Self::Unsupported => "unsupported",
@@ -124,6 +166,7 @@ impl Obstacle {
     fn text(self) -> &'static str {
         match self {
             Self::NothingToReturnTo => "no earlier release to return to",
+            Self::NotCleared => "keeps its release: the target neither ran there nor passed its wave",
             Self::Stopped => "skipped, or the rollback was stopped",
             Self::Guarded => "held by the deletion guard",
             Self::Unsupported => "its spoke is too old for the release, or of the wrong kind",
@@ -170,7 +213,7 @@ pub struct RollbackCheck<'a, S> {
     pub covered: Option<&'a RoaringBitmap>,
 }
 
-impl<S: StatusSource> RollbackCheck<'_, S> {
+impl<'a, S: StatusSource> RollbackCheck<'a, S> {
     /// The clusters that the last rollback has not restored.
     #[must_use]
     pub fn remaining(&self) -> Unrestored {
@@ -178,18 +221,18 @@ impl<S: StatusSource> RollbackCheck<'_, S> {
         if bundle.unrestored.is_empty() {
             return Unrestored::default();
         }
-        let disconnected = self.replica.planner_inputs().connectivity.disconnected;
+        let held = self.obstacles(&bundle.unrestored.keys().copied().collect());
         let rollback = bundle.rollout.as_deref().filter(|rollout| rollout.is_rollback);
         let is_paused = rollback.is_some_and(|rollback| matches!(rollback.state, State::Paused(_)));
         let obstacle = |cluster: u32| {
             let (is_waiting, can_restore) = (bundle.awaits_restore(cluster), bundle.can_restore(cluster));
-            match self.unavailable(cluster, &disconnected) {
+            match held(cluster) {
                 _ if is_waiting && bundle.has_goal(cluster) => Obstacle::NothingToReturnTo,
                 _ if is_waiting && (is_paused || !can_restore) => Obstacle::Stopped,
                 Some(obstacle) => obstacle,
-                None if bundle.awaits_thaw(cluster) => Obstacle::Frozen,
+
                 None if !can_restore => Obstacle::Unhealthy,
-                None if bundle.held.contains_key(&cluster) => Obstacle::Guarded,
+
                 None => Obstacle::Updating,
             }
         };
@@ -199,59 +242,74 @@ impl<S: StatusSource> RollbackCheck<'_, S> {
     /// The clusters that a rollback would not reach now.
     #[must_use]
     pub fn preview(&self, target: &RollbackTarget) -> Unrestored {
-        let disconnected = self.replica.planner_inputs().connectivity.disconnected;
-        let differs =
-            |(cluster, pair): &&(u32, _)| self.fleet.assigned(self.bundle, *cluster).is_some_and(|now| now != *pair);
-        let frozen = |cluster: u32| {
-            let is_update =
-                self.bundle.frozen.clusters.contains(cluster) && self.bundle.is_older_than(cluster, &target.commit);
-            is_update.then_some(Obstacle::Frozen)
-        };
-        let changed = target.pairs.iter().filter(differs);
-        let unavailable = changed.filter_map(|(cluster, _)| {
-            Some((self.unavailable(*cluster, &disconnected).or_else(|| frozen(*cluster))?, *cluster))
-        });
-        self.list(unavailable.chain(target.stranded.iter().map(|cluster| (Obstacle::NothingToReturnTo, cluster))))
+        let fleet = &self
+            .fleet
+            .after_action(self.name, &RolloutAction::RollBack { to: target.id })
+            .unwrap_or_else(|| self.fleet.clone());
+        let Some(bundle) = fleet.bundles.get(self.name) else { return Unrestored::default() };
+        let after = RollbackCheck { fleet, bundle, ..*self };
+        let changed: RoaringBitmap = bundle
+            .goal
+            .changed_keys(&bundle.assigned)
+            .filter(|cluster| bundle.assigned.contains_key(cluster))
+            .collect();
+        let held = after.obstacles(&changed);
+        // The guard's holds are those of the goal before the rollback.
+        let held = changed
+            .iter()
+            .filter_map(|cluster| Some((held(cluster).filter(|obstacle| *obstacle != Obstacle::Guarded)?, cluster)));
+        let stranded =
+            (&target.stranded - &target.unreached).into_iter().map(|cluster| (Obstacle::NothingToReturnTo, cluster));
+        after.list(held.chain(stranded).chain(target.unreached.iter().map(|cluster| (Obstacle::NotCleared, cluster))))
     }
 
     /// The clusters that would not make their transition now. `rollout` makes them, if it has started.
     pub(super) fn unreached(&self, transitions: &[Transition], rollout: Option<&Rollout>) -> Unrestored {
-        let (fleet, bundle) = (self.fleet, self.bundle);
-        let disconnected = self.replica.planner_inputs().connectivity.disconnected;
+        let mut fleet = self.fleet.clone();
+        let mut bundle = self.bundle.clone();
+        if rollout.is_none() {
+            // Decide as if the goal were in force, in a rollout of its own.
+            bundle.rollout = bundle.rollout.map(|_| Arc::default());
+            for &Transition { cluster, after, .. } in
+                transitions.iter().filter(|change| self.fleet.goal(self.bundle, change.cluster) != change.after)
+            {
+                bundle.held.remove(&cluster);
+                bundle.goal.remove(&cluster);
+                bundle.goal.extend(after.map(|pair| (cluster, fleet.pairs.intern(pair))));
+            }
+        }
+        let check = RollbackCheck { fleet: &fleet, bundle: &bundle, ..*self };
+        let held = check.obstacles(&transitions.iter().map(|change| change.cluster).collect());
         let obstacle = |&Transition { cluster, after, .. }: &Transition| {
-            let (_, known) = fleet.by_number(cluster)?;
-            let is_assigned = fleet.assigned(bundle, cluster) == after;
-            let is_unsupported = after.is_some_and(|pair| {
-                guard::unsupported_rules(fleet, self.replica, cluster, &pair.variant).is_some()
-                    || guard::missing_backend(fleet, self.replica, cluster, &pair.variant).is_some()
-            });
             let is_done = if after.is_some() { bundle.is_settled(cluster) } else { !bundle.removing.contains(cluster) };
-            let found = match self.unavailable(cluster, &disconnected) {
-                _ if is_assigned && is_done => return None,
-                _ if known.key.is_none() => Obstacle::NotJoined,
-                Some(obstacle) => obstacle,
-                None if bundle.awaits_thaw(cluster) || !is_assigned && bundle.is_frozen(cluster) => Obstacle::Frozen,
-                None if is_assigned => return None,
-                None if rollout.is_some_and(|rollout| rollout.skipped.contains(cluster)) => Obstacle::Skipped,
-                None if is_unsupported => Obstacle::Unsupported,
-                None if bundle.held.contains_key(&cluster) && fleet.goal(bundle, cluster) == after => Obstacle::Guarded,
-                None => return None,
-            };
-            Some((found, cluster))
+            if fleet.assigned(&bundle, cluster) == after && is_done {
+                return None;
+            }
+            let has_joined = fleet.by_number(cluster)?.1.key.is_some();
+            Some((if has_joined { held(cluster)? } else { Obstacle::NotJoined }, cluster))
         };
         let is_rollback = rollout.is_some_and(|rollout| rollout.is_rollback);
         let is_stranded = |cluster: &u32| is_rollback && bundle.awaits_restore(*cluster) && bundle.has_goal(*cluster);
         let stranded = bundle.unrestored.keys().copied().filter(is_stranded);
         let stranded = stranded.map(|cluster| (Obstacle::NothingToReturnTo, cluster));
-        self.list(transitions.iter().filter_map(obstacle).chain(stranded))
+        check.list(transitions.iter().filter_map(obstacle).chain(stranded))
     }
 
-    fn unavailable(&self, cluster: u32, disconnected: &RoaringBitmap) -> Option<Obstacle> {
-        let (name, known) = self.fleet.by_number(cluster)?;
-        if self.bundle.suspended.contains(cluster) || self.fleet.suspension(name, self.name).is_some() {
-            return Some(Obstacle::Suspended);
+    /// Looks up what holds each of `clusters`. An unavailable one cannot even apply what it has been assigned.
+    fn obstacles(&self, clusters: &RoaringBitmap) -> impl Fn(u32) -> Option<Obstacle> + use<'a, S> {
+        let Self { fleet, replica, name, bundle, .. } = *self;
+        let connectivity = replica.planner_inputs().connectivity;
+        let holds = Decider::new(fleet, QueuedTransfers::default())
+            .decide(replica, name, bundle, clusters, &connectivity.offline)
+            .holds;
+        move |number| {
+            let (cluster, known) = fleet.by_number(number)?;
+            if bundle.suspended.contains(number) || fleet.suspension(cluster, name).is_some() {
+                return Some(Obstacle::Suspended);
+            }
+            let is_offline = connectivity.disconnected.contains(number) || known.key.is_none();
+            is_offline.then_some(Obstacle::Offline).or_else(|| holds.reasons(number).find_map(Obstacle::of))
         }
-        (disconnected.contains(cluster) || known.key.is_none()).then_some(Obstacle::Offline)
     }
 
     fn list(&self, all: impl Iterator<Item = (Obstacle, u32)>) -> Unrestored {
@@ -264,6 +322,8 @@ impl<S: StatusSource> RollbackCheck<'_, S> {
                 Obstacle::Unhealthy => {
                     self.bundle.status_message(*number, self.replica.report(cluster, self.name).as_deref())
                 }
+                Obstacle::Held => super::own_hold(self.fleet, self.replica, self.name, self.bundle, *number)
+                    .map_or_else(|| obstacle.text().into(), |hold| hold.message),
                 other => other.text().into(),
             };
             Some(UnrestoredCluster { cluster: cluster.into(), obstacle: *obstacle, message })

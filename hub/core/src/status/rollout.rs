@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use proto_model::{Digest, time};
+use proto_model::Digest;
 use roaring::RoaringBitmap;
 
 use super::StatusSource;
 use super::rollout_holds::{RolloutHolds, with_readable_state};
+use crate::planner::decision::Reason;
 use crate::planner::rollout::{self, RolloutInputs, WaveState};
 use crate::state::rollout::{Attribution, Rollout, State, WaveGroup, title};
 use crate::state::{Bundle, Fleet, RolloutRecord, stored_text};
@@ -129,25 +130,19 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             |at: &u32| self.fleet.by_number(*at).is_some_and(|(_, known)| self.fleet.is_healthy(bundle, known));
         let settled: RoaringBitmap = has_goal.iter().filter(is_healthy).collect();
         let healthy = settled - &inputs.connectivity.disconnected;
-        let none = RoaringBitmap::new();
+        self.turns.set_scope(off_goal.clone());
         let window_closed =
-            if rollout.skips_gates() { none.clone() } else { inputs.window_closed(&rollout.policy, &groups) };
+            if rollout.skips_gates() { RoaringBitmap::new() } else { inputs.window_closed(&rollout.policy, &groups) };
         let rollout_inputs = RolloutInputs {
             groups: &groups,
             off_goal: &off_goal,
-            held: &bundle.held.keys().copied().collect(),
-            excluded: &none,
-            suspended: &none,
-            disconnected: &inputs.connectivity.disconnected,
-            offline: &inputs.connectivity.offline,
-            unenrolled: &inputs.connectivity.unenrolled,
+            targeted: &bundle.goal.keys().copied().collect(),
+            holds: &self.turns.decision(self.memory, self.name, bundle).holds,
+            connectivity: &inputs.connectivity,
             healthy: &healthy,
-            apply_failed: &none,
-            blocked: &none,
-            frozen: &none,
+            apply_failed: &bundle.apply_failed(),
             window_closed: &window_closed,
             now_millis: inputs.now_millis,
-            is_impaired: inputs.connectivity.is_impaired,
         };
         RolloutView {
             bundle: self.name.to_owned(),
@@ -195,15 +190,17 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
             healthy: healthy.len(),
             in_flight: (&in_flight - &failed).len(),
             failed: failed.len(),
-            offline: members.intersection_len(inputs.offline),
+            offline: members.intersection_len(&inputs.connectivity.offline),
             window_closed: if state == WaveState::InProgress {
-                ((&members & inputs.off_goal) & ((inputs.window_closed - inputs.offline) - inputs.held)).len()
+                ((&members & inputs.off_goal)
+                    & ((inputs.window_closed - &inputs.connectivity.offline) - &inputs.holds.of(Reason::Guard)))
+                    .len()
             } else {
                 0
             },
-            held: (&members & inputs.off_goal).intersection_len(inputs.held),
+            held: (&members & inputs.off_goal).intersection_len(&inputs.holds.of(Reason::Guard)),
             began_unix_millis: began.map_or(0, |(_, at)| *at),
-            approved: rollout.approved.get(&group.wave).cloned(),
+            approved: rollout.approval_of(group.wave).cloned(),
             problems: problems.iter().take(NAMED_MAX).filter_map(|at| self.problem(*at, &awaited, inputs)).collect(),
             problems_more: problems.len().saturating_sub(NAMED_MAX) as u64,
             metric_gate: (rollout.gate_without_data().or(rollout.gate_failure()))
@@ -229,18 +226,15 @@ impl<M: StatusSource> ViewBuilder<'_, M> {
 
     /// A cluster's problem, from its spoke's report if there is one.
     fn problem_message(&self, name: &str, cluster: u32, inputs: &RolloutInputs<'_>) -> String {
-        if inputs.disconnected.contains(cluster) && !self.bundle.reverted.contains(cluster) {
+        if inputs.connectivity.disconnected.contains(cluster) && !self.bundle.reverted.contains(cluster) {
             return "the spoke is not connected".into();
         }
         if self.rollout.failed.contains(cluster) && inputs.off_goal.contains(cluster) {
             return "the spoke was offline when its wave started".into();
         }
         // For a cluster that already has the goal, the spoke's report is more useful.
-        let suspension = self.fleet.suspension(name, self.name).filter(|_| inputs.off_goal.contains(cluster));
-        if let Some((_, one)) = suspension {
-            return format!("suspended until {}", time::utc(one.until_unix_millis));
-        }
-        if let Some(hold) = super::freeze::hold_in(self.fleet, (self.name, self.bundle), cluster) {
+        let is_held = inputs.off_goal.contains(cluster) || inputs.holds.reasons(cluster).next().is_some();
+        if is_held && let Some(hold) = super::own_hold(self.fleet, self.memory, self.name, self.bundle, cluster) {
             return hold.message;
         }
         if let Some(progress) = self.unfinished_pull(cluster) {

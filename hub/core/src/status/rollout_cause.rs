@@ -41,8 +41,8 @@ pub(crate) fn rollback_outcome(
 }
 
 /// The operator action that a bundle waits for, if any.
-pub(crate) fn wait_cause(name: &str, bundle: &Bundle) -> Option<String> {
-    operator_wait(name, bundle).map(|(_, message)| message)
+pub(crate) fn wait_cause(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    operator_wait(fleet, name, bundle).map(|(_, message)| message)
 }
 
 /// How a rollout ended after its last wave.

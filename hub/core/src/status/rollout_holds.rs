@@ -1,22 +1,24 @@
-//! Explains why a rollout has not updated a cluster yet.
+//! Gets the planner's decision for the status views, and words the reasons that come from a rollout.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 
-use proto_model::{Digest, time};
+use proto_model::time;
 use roaring::RoaringBitmap;
 
 use super::hold::{Hold, HoldKind, hold};
 use super::rollout_progress::describe_awaited;
-use super::rollout_stop::pinned_name;
-use super::{BundleView, ClusterBundle, StatusSource};
+use super::rollout_stop::{attributed_to, pinned_name};
+use super::{ClusterBundle, StatusSource};
+use crate::planner::decision::Reason;
 use crate::planner::guard::QueuedTransfers;
-use crate::planner::rollout::{self, GroupMembers, RolloutInputs, WaitReason, wave_label};
-use crate::planner::sites::{self, SiteWaits};
+use crate::planner::holds::{Decider, Decision};
+use crate::planner::rollout::{self, GateInputs, GroupMembers, wave_label};
 use crate::planner::{self, PendingTransfers, PlannerInputs, pending_transfers};
 use crate::source::window::Gate;
-use crate::state::command::SiteDependency;
+
 use crate::state::rollout::{Attribution, Rollout, State, WaveGroup, title};
 use crate::state::{Bundle, Fleet, stored_text};
 
@@ -28,14 +30,15 @@ pub(super) struct RolloutHolds<'a> {
     window_closed: RefCell<BTreeMap<String, Arc<RoaringBitmap>>>,
     awaited: RefCell<BTreeMap<String, BTreeSet<&'a str>>>,
     transfers: OnceCell<PendingTransfers<'a>>,
-    queued: RefCell<Option<QueuedTransfers>>,
-    awaited_queued_goals: RefCell<BTreeMap<String, Vec<(String, RoaringBitmap)>>>,
-    site_waits: RefCell<BTreeMap<String, SiteWaits>>,
+    decider: RefCell<Decider<'a>>,
+    /// The clusters that `decisions` cover.
+    scope: RefCell<RoaringBitmap>,
+    decisions: RefCell<BTreeMap<String, Rc<Decision>>>,
+    has_gates: bool,
     awaited_clusters: RefCell<BTreeMap<String, Option<String>>>,
     rollback_causes: RefCell<BTreeMap<String, Option<String>>>,
     /// Whether to omit countdowns and the progress of other clusters. See [`Self::steady`].
     is_steady: bool,
-    steady_rollouts: RefCell<BTreeMap<String, Arc<Rollout>>>,
 }
 
 impl<'a> RolloutHolds<'a> {
@@ -49,20 +52,55 @@ impl<'a> RolloutHolds<'a> {
             window_closed: RefCell::default(),
             awaited: RefCell::default(),
             transfers: OnceCell::new(),
-            queued: RefCell::default(),
-            awaited_queued_goals: RefCell::default(),
-            site_waits: RefCell::default(),
+            decider: RefCell::new(Decider::new(fleet, QueuedTransfers::default())),
+            scope: RefCell::default(),
+            decisions: RefCell::default(),
+            has_gates: true,
             awaited_clusters: RefCell::default(),
             rollback_causes: RefCell::default(),
             is_steady: false,
-            steady_rollouts: RefCell::default(),
         }
     }
 
     /// For the index, whose rows must not change with the time or with each report of another cluster. These holds have
     /// no countdown, do not name the running wave, and are never of kind `Slot`.
     pub(super) fn steady(fleet: &'a Fleet, inputs: PlannerInputs, queued: Option<QueuedTransfers>) -> Self {
-        Self { is_steady: true, queued: RefCell::new(queued), ..Self::new(fleet, inputs) }
+        Self {
+            is_steady: true,
+            decider: RefCell::new(Decider::new(fleet, queued.unwrap_or_default())),
+            ..Self::new(fleet, inputs)
+        }
+    }
+
+    /// Leaves out the reasons that need the wave groups.
+    pub(super) fn without_gates(fleet: &'a Fleet, inputs: PlannerInputs) -> Self {
+        Self { has_gates: false, ..Self::new(fleet, inputs) }
+    }
+
+    /// Names the clusters whose holds will be asked for.
+    pub(super) fn set_scope(&self, clusters: RoaringBitmap) {
+        self.scope.replace(clusters);
+        self.decisions.borrow_mut().clear();
+    }
+
+    pub(super) fn decision(&self, replica: &impl StatusSource, name: &str, bundle: &Bundle) -> Rc<Decision> {
+        if let Some(known) = self.decisions.borrow().get(name) {
+            return Rc::clone(known);
+        }
+        let connectivity = &self.inputs.connectivity;
+        let scope = self.scope.borrow();
+        let off_goal = &scope.iter().filter(|cluster| !bundle.has_goal(*cluster)).collect();
+        let mut decision = self.decider.borrow_mut().decide(replica, name, bundle, off_goal, &connectivity.offline);
+        if let Some(rollout) = bundle.rollout.as_ref().filter(|_| self.has_gates) {
+            let groups = &self.groups(name, bundle, rollout);
+            let window_closed = &self.window_closed(name, rollout, groups);
+            rollout::add_gates(
+                &mut decision.holds,
+                rollout,
+                GateInputs { off_goal, groups, window_closed, connectivity },
+            );
+        }
+        Rc::clone(self.decisions.borrow_mut().entry(name.to_owned()).or_insert(Rc::new(decision)))
     }
 
     /// Supplies a bundle's wave groups and closed windows, so that they are not computed again.
@@ -73,22 +111,7 @@ impl<'a> RolloutHolds<'a> {
 
     /// The cache to pass to the next call of [`Self::steady`].
     pub(super) fn into_queued_transfers(self) -> Option<QueuedTransfers> {
-        self.queued.into_inner()
-    }
-
-    fn rollout_of(&self, target: &ClusterBundle<'_>) -> Option<Arc<Rollout>> {
-        let rollout = target.bundle.rollout.as_ref()?;
-        if !self.is_steady {
-            return Some(with_readable_state(target.bundle, rollout));
-        }
-        let without_progress = || {
-            let mut rollout = Arc::unwrap_or_clone(with_readable_state(target.bundle, rollout));
-            rollout.unhealthy.clear();
-            rollout.moved.0.clear();
-            Arc::new(rollout)
-        };
-        let mut all = self.steady_rollouts.borrow_mut();
-        Some(Arc::clone(all.entry(target.name.to_owned()).or_insert_with(without_progress)))
+        Some(self.decider.into_inner().into_queued_transfers())
     }
 
     pub(super) fn inputs(&self) -> &PlannerInputs {
@@ -107,88 +130,128 @@ impl<'a> RolloutHolds<'a> {
         Arc::clone(known.or_insert_with(|| Arc::new(self.inputs.window_closed(&rollout.policy, groups))))
     }
 
-    /// The first dependency that is not ready at the cluster's site.
-    pub(super) fn awaited_at_site(&self, target: &ClusterBundle<'_>) -> Option<SiteDependency> {
-        target.bundle.site_dependencies.first()?;
-        let mut all = self.site_waits.borrow_mut();
-        let waits = all.entry(target.name.to_owned()).or_insert_with(|| sites::waits(self.fleet, target.bundle));
-        waits.iter().find(|(_, clusters)| clusters.contains(target.record.number)).map(|(on, _)| on.clone())
-    }
-
     /// The best available wall-clock time.
     fn unix_millis(&self) -> u64 {
         self.fleet.at_unix_millis.max(self.inputs.minute().unwrap_or_default() * 60_000)
     }
 
-    /// The hold that the bundle's rollout places on a cluster, if any.
-    pub(super) fn hold(&self, target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
-        if view.is_at_goal {
-            return None;
-        }
-        let rollout = &*self.rollout_of(target)?;
-        if target.bundle.queued.is_some() && target.bundle.has_goal(target.record.number) {
-            return Some(self.with_rollback_cause(target, queued_goal_hold(target, rollout)));
-        }
-        let (none, groups) = (RoaringBitmap::new(), self.groups(target.name, target.bundle, rollout));
-        let inputs = RolloutInputs {
-            groups: &groups,
-            off_goal: &none,
-            held: &none,
-            excluded: &none,
-            suspended: &none,
-            disconnected: &self.inputs.connectivity.disconnected,
-            offline: &self.inputs.connectivity.offline,
-            unenrolled: &self.inputs.connectivity.unenrolled,
-            healthy: &none,
-            apply_failed: &none,
-            blocked: &none,
-            frozen: &none,
-            window_closed: &self.window_closed(target.name, rollout, &groups),
-            now_millis: self.inputs.now_millis,
-            is_impaired: self.inputs.connectivity.is_impaired,
+    /// Words a reason that the bundle's rollout gives.
+    pub(super) fn gate_hold(
+        &self,
+        replica: &impl StatusSource,
+        target: &ClusterBundle<'_>,
+        reason: Reason,
+    ) -> Option<Hold> {
+        let ClusterBundle { name, bundle, cluster, .. } = *target;
+        let number = target.record.number;
+        let rollout = bundle.rollout.as_ref()?;
+        let groups = self.has_gates.then(|| self.groups(name, bundle, rollout));
+        let own = groups
+            .iter()
+            .flat_map(|groups| &**groups)
+            .find(|(_, members)| members.contains(number))
+            .map(|(group, _)| group);
+        let policy = &rollout.policy;
+        let mut found = match reason {
+            Reason::Skipped => hold(
+                HoldKind::Skipped,
+                None,
+                format!(
+                    "an operator skipped this cluster in the current rollout; `drover rollout retry {name} --cluster {cluster}` includes it again"
+                ),
+            ),
+            Reason::Stopped | Reason::Paused => stopped_hold(name, &with_readable_state(bundle, rollout))?,
+            Reason::Approval => {
+                let wave = wave_label(policy, &WaveGroup { wave: own?.wave, group: String::new() });
+                hold(HoldKind::Approval, None, format!("{wave} {}", approval_hint(name, rollout)))
+            }
+            Reason::Impaired => {
+                let cause =
+                    "the rollout is on hold because clusters disconnected together and the hub may be the cause";
+                hold(
+                    HoldKind::Impaired,
+                    None,
+                    format!("{cause}; if the hub is healthy, run `drover rollout resume {name}`"),
+                )
+            }
+            Reason::Offline => {
+                hold(HoldKind::Offline, None, "the spoke is not connected; the cluster is updated when it reconnects")
+            }
+            Reason::Wave => self.wave_hold(replica, target, rollout, own?),
+            Reason::Window => {
+                let gate = self.inputs.gate_of(policy.waves.get(own?.wave as usize), number);
+                let until_unix_millis = if let Gate::Closed(opens) = gate { opens } else { None };
+                Hold { until_unix_millis, ..hold(HoldKind::Window, None, self.window_message(gate)) }
+            }
+            Reason::Images => hold(HoldKind::Images, None, "checking that the nodes have the release's images"),
+            _ => return None,
         };
-        let cluster = target.record.number;
-        let Some(wait) = rollout::wait_reason(rollout, &inputs, cluster) else {
-            // The pinned release may use variables that this cluster no longer defines.
-            return target.bundle.pinned.as_ref().map(|pinned| pinned_hold(target, pinned));
-        };
-        let own = groups.iter().find(|(_, members)| members.contains(cluster)).map(|(own, _)| own);
-        let (policy, now_millis) = (&rollout.policy, self.inputs.now_millis);
-        let (kind, message) = describe_wait(target.name, rollout, &wait, now_millis);
-        let mut hold = Hold { wave: own.map(|own| title(policy, own)), ..hold(kind, None, message) };
-        match wait {
-            WaitReason::Window => {
-                let gate = self.inputs.gate_of(own.and_then(|own| policy.waves.get(own.wave as usize)), cluster);
-                hold.until_unix_millis = if let Gate::Closed(opens) = gate { opens } else { None };
-                hold.message = self.window_message(gate);
-            }
-            WaitReason::Wave { group, awaits_approval: false, .. } if self.is_steady => {
-                hold.message = format!("waiting for {}", wave_label(policy, &group));
-            }
-            WaitReason::Wave { group, current: at, soaks_until_millis, .. } => {
-                if let Some((at, cause)) = at.as_ref().zip(self.describe_awaited(target)) {
-                    hold.message =
-                        format!("waiting for {}; {} {cause}", wave_label(policy, &group), wave_label(policy, at));
-                }
-                hold.blocking_wave = at.map(|at| title(policy, &at));
-                hold.until_unix_millis =
-                    soaks_until_millis.map(|until| self.unix_millis() + until.saturating_sub(now_millis));
-            }
-            WaitReason::Failed(at) => hold.blocking_wave = Some(title(policy, &at)),
-            WaitReason::Slot { slots } => hold.slots = Some(slots),
-            WaitReason::Paused(by) | WaitReason::Aborted(by) => hold.by = Some(by.actor),
-            WaitReason::Approval { .. }
-            | WaitReason::Offline
-            | WaitReason::Skipped
-            | WaitReason::Impaired
-            | WaitReason::Images => {}
-        }
-        super::prepull::add_to_hold(rollout, cluster, &mut hold);
-        Some(self.with_rollback_cause(target, hold))
+        found.wave = own.map(|own| title(policy, own));
+        super::prepull::add_to_hold(rollout, number, &mut found);
+        Some(self.with_rollback_cause(target, found))
     }
 
-    fn describe_awaited(&self, target: &ClusterBundle<'_>) -> Option<String> {
-        let find = || describe_awaited(self.fleet, target.name, target.bundle, &self.inputs.connectivity.offline);
+    /// Also says what the current wave is doing.
+    fn wave_hold(
+        &self,
+        replica: &impl StatusSource,
+        target: &ClusterBundle<'_>,
+        rollout: &Rollout,
+        own: &WaveGroup,
+    ) -> Hold {
+        let policy = &rollout.policy;
+        let waiting = format!("waiting for {}", wave_label(policy, own));
+        if self.is_steady && !rollout.is_awaiting_approval() {
+            return hold(HoldKind::Wave, None, waiting);
+        }
+        let soak_left = soak_left_millis(rollout, self.inputs.now_millis);
+        let progress = if rollout.is_awaiting_approval() {
+            approval_hint(target.name, rollout)
+        } else if let Some(cause) = self.describe_awaited(replica, target) {
+            cause
+        } else if let Some(millis) = soak_left {
+            format!("is soaking for another {}", time::format_duration(millis.div_ceil(1_000)))
+        } else {
+            rollout.gate_without_data().map_or_else(|| "is running".into(), |cause| format!("is held because {cause}"))
+        };
+        let current =
+            rollout.current.as_ref().map_or_else(|| "the first wave".into(), |group| wave_label(policy, group));
+        Hold {
+            blocking_wave: rollout.current.as_ref().map(|group| title(policy, group)),
+            until_unix_millis: soak_left.map(|millis| self.unix_millis() + millis),
+            ..hold(HoldKind::Wave, None, format!("{waiting}; {current} {progress}"))
+        }
+    }
+
+    /// Set while all slots of the cluster's wave are in use.
+    pub(super) fn slot_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
+        let rollout = target.bundle.rollout.as_ref().filter(|_| self.has_gates && !self.is_steady)?;
+        let groups = self.groups(target.name, target.bundle, rollout);
+        let (group, members) = groups.iter().find(|(_, members)| members.contains(target.record.number))?;
+        let slots = rollout::slots(&rollout.policy, group, members.len());
+        (rollout.in_flight() >= slots).then(|| Hold {
+            slots: Some(slots),
+            wave: Some(title(&rollout.policy, group)),
+            ..hold(HoldKind::Slot, None, slot_message(slots))
+        })
+    }
+
+    /// The hold of a cluster whose goal from Git is queued.
+    pub(super) fn queued_goal_hold(&self, target: &ClusterBundle<'_>) -> Option<Hold> {
+        let name = target.name;
+        let rollout = target.bundle.rollout.as_ref().filter(|_| target.bundle.queued.is_some())?;
+        Some(pinned_hold(target).unwrap_or_else(|| if rollout.is_rollback {
+let message = "the release in Git failed and is being rolled back; a fix can roll out once the rollback has finished";
+self.with_rollback_cause(target, hold(HoldKind::Failed, None, message))
+} else {
+let next_step = format!("run `drover rollout supersede {name}` to start it now");
+hold(HoldKind::Wave, None, format!("a newer release is queued behind the current rollout; {next_step}"))
+}))
+    }
+
+    fn describe_awaited(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<String> {
+        let find =
+            || describe_awaited(self.fleet, replica, target.name, target.bundle, &self.inputs.connectivity.offline);
         self.awaited_clusters.borrow_mut().entry(target.name.to_owned()).or_insert_with(find).clone()
     }
 
@@ -204,20 +267,16 @@ impl<'a> RolloutHolds<'a> {
         hold
     }
 
-    /// The hold for a transfer with another bundle whose new goal is still queued.
-    pub(super) fn queued_transfer_hold(&self, replica: &impl StatusSource, target: &ClusterBundle<'_>) -> Option<Hold> {
-        let find = || {
-            let mut queued = self.queued.borrow_mut();
-            let queued = queued.get_or_insert_default();
-            queued.update(self.fleet, replica);
-            queued.awaited(self.fleet, replica, target.name, target.bundle)
-        };
-        let mut behind = self.awaited_queued_goals.borrow_mut();
-        let mut awaited = behind.entry(target.name.to_owned()).or_insert_with(find).iter();
-        let (other, _) = awaited.find(|(_, clusters)| clusters.contains(target.record.number))?;
-        let until = match self.fleet.bundles.get(other)?.pinned {
-            Some(_) => format!("is pinned to an older release; run `drover rollback {other} --unpin`"),
-            None => format!("is still in an older rollout; run `drover rollout supersede {other}` to end it"),
+    /// The hold for a transfer with another bundle whose new goal is queued or not promoted.
+    pub(super) fn queued_transfer_hold(&self, decision: &Decision, cluster: u32) -> Option<Hold> {
+        let (other, _) = decision.queued_transfers.iter().find(|(_, clusters)| clusters.contains(cluster))?;
+        let bundle = self.fleet.bundles.get(other)?;
+        let until = match (&bundle.pinned, &bundle.queued) {
+            (Some(_), _) => format!("is pinned to an older release; run `drover rollback {other} --unpin`"),
+            (None, Some(_)) => {
+                format!("is still in an older rollout; run `drover rollout supersede {other}` to end it")
+            }
+            (None, None) => format!("is waiting for the commit's promotion; see `drover get stages {other}`"),
         };
         let message =
             format!("objects move between this bundle and {other}, so both must update together, but {other} {until}");
@@ -242,7 +301,7 @@ impl<'a> RolloutHolds<'a> {
         let groups = self.groups(name, bundle, rollout);
         let (group, _) = groups.iter().find(|(_, members)| members.contains(cluster))?;
         let comes_later = !rollout.has_passed(group) && rollout.current.as_ref() != Some(group);
-        (comes_later && rollout.needs_approval(group)).then_some(group.wave)
+        rollout.missing_approval(group).filter(|_| comes_later)
     }
 
     /// Whether `other` waits for this bundle, directly or indirectly. That is a deadlock: `other` would ask for its
@@ -340,37 +399,16 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
     Arc::new(Rollout { state, ..(**rollout).clone() })
 }
 
-fn pinned_hold(target: &ClusterBundle<'_>, (release, attribution): &(Digest, Attribution)) -> Hold {
+pub(super) fn pinned_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
+    let (release, attribution) = target.bundle.pinned.as_ref()?;
     let (bundle, release, by) = (target.name, pinned_name(target.bundle, release), attributed_to(attribution));
     let message = format!("pinned to {release} {by}; run `drover rollback {bundle} --unpin` to follow Git again");
-    Hold { by: Some(attribution.actor.clone()), ..hold(HoldKind::Pinned, None, message) }
-}
-
-/// The hold for a cluster that has the current rollout's goal while a newer goal is queued.
-fn queued_goal_hold(target: &ClusterBundle<'_>, rollout: &Rollout) -> Hold {
-    let bundle = target.name;
-    if let Some(pinned) = &target.bundle.pinned {
-        return pinned_hold(target, pinned);
-    }
-    if rollout.is_rollback {
-        let message =
-            "the release in Git failed and is being rolled back; a fix can roll out once the rollback has finished";
-        return hold(HoldKind::Failed, None, message);
-    }
-    let message = format!(
-        "a newer release is queued behind the current rollout; run `drover rollout supersede {bundle}` to \
-             start it now"
-    );
-    hold(HoldKind::Wave, None, message)
-}
-
-fn attributed_to(Attribution { actor, reason }: &Attribution) -> String {
-    if reason.is_empty() { format!("by {actor}") } else { format!("by {actor}: {reason}") }
+    Some(Hold { by: Some(attribution.actor.clone()), ..hold(HoldKind::Pinned, None, message) })
 }
 
 /// Includes the commit if it is known, so that the command cannot approve a newer release.
-fn approval_hint(bundle: &str, rollout: &Rollout) -> String {
-    match rollout.commit.get(..10) {
+pub(super) fn approval_hint(bundle: &str, rollout: &Rollout) -> String {
+    match rollout.commit.get(..10).filter(|_| rollout.is_in_progress()) {
         Some(commit) => format!("is waiting for approval: `drover rollout approve {bundle} --commit {commit}`"),
         None => format!("is waiting for approval: `drover rollout approve {bundle}`"),
     }
@@ -380,58 +418,45 @@ pub(super) fn slot_message(slots: u64) -> String {
     format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)")
 }
 
-fn describe_wait(bundle: &str, rollout: &Rollout, wait: &WaitReason, now_millis: u64) -> (HoldKind, String) {
-    let policy = &rollout.policy;
-    match wait {
-        WaitReason::Wave { group, current: at, soaks_until_millis, awaits_approval } => {
-            let before = at.as_ref().map_or_else(|| "the first wave".into(), |at| wave_label(policy, at));
-            let progress = match soaks_until_millis {
-                Some(until) => {
-                    format!(
-                        "is soaking for another {}",
-                        time::format_duration(until.saturating_sub(now_millis).div_ceil(1_000))
-                    )
-                }
-                None if *awaits_approval => approval_hint(bundle, rollout),
-                None => match rollout.gate_without_data() {
-                    Some(reason) => format!("is held because {reason}"),
-                    None => "is running".into(),
-                },
-            };
-            (HoldKind::Wave, format!("waiting for {}; {before} {progress}", wave_label(policy, group)))
-        }
-        WaitReason::Slot { slots } => (HoldKind::Slot, slot_message(*slots)),
-        WaitReason::Approval { wave: number } => {
-            let group = WaveGroup { wave: *number, group: String::new() };
-            let name = wave_label(policy, &group);
-            (HoldKind::Approval, format!("{name} {}", approval_hint(bundle, rollout)))
-        }
-        WaitReason::Window => (HoldKind::Window, "the maintenance window is closed".into()),
-        WaitReason::Images => (HoldKind::Images, "checking that the nodes have the release's images".into()),
-        WaitReason::Offline => {
-            (HoldKind::Offline, "the spoke is not connected; the cluster is updated when it reconnects".into())
-        }
-        WaitReason::Skipped => (HoldKind::Skipped, "an operator skipped this cluster in the current rollout".into()),
-        WaitReason::Failed(group) => {
-            let name = wave_label(policy, group);
-            let next = format!(
+/// `None` unless the current wave only waits for its soak to end.
+fn soak_left_millis(rollout: &Rollout, now_millis: u64) -> Option<u64> {
+    let is_in_flight = |cluster: &u32| {
+        rollout.members.contains(*cluster) && !rollout.failed.contains(*cluster) && !rollout.skipped.contains(*cluster)
+    };
+    let is_soaking = !rollout.skips_gates()
+        && !rollout.is_awaiting_approval()
+        && !rollout.members.0.is_disjoint(&rollout.moved.0)
+        && !rollout.unhealthy.keys().any(is_in_flight)
+        && rollout.gate_without_data().is_none();
+    Some(rollout.soak_end().saturating_sub(now_millis)).filter(|left| is_soaking && *left > 0)
+}
+
+/// The hold of a rollout that has failed, is paused or was aborted.
+pub(super) fn stopped_hold(bundle: &str, rollout: &Rollout) -> Option<Hold> {
+    let by_operator = |kind: HoldKind, by: &Attribution, next_step: String| {
+        let message = format!("the rollout was {} {}; {next_step}", kind.as_str(), attributed_to(by));
+        Hold { by: Some(by.actor.clone()), ..hold(kind, None, message) }
+    };
+    Some(match &rollout.state {
+        State::Failed(group) => {
+            let next_step = format!(
                 "push a fix or run `drover rollback {bundle}` (`drover rollout resume {bundle}` would deploy \
-                     the failing release to more clusters)"
+                 the failing release to more clusters)"
             );
             let cause = rollout.gate_failure().unwrap_or("too many clusters failed");
-            (HoldKind::Failed, format!("{cause} in {name}; {next}"))
+            let message = format!("{cause} in {}; {next_step}", wave_label(&rollout.policy, group));
+            Hold { blocking_wave: Some(title(&rollout.policy, group)), ..hold(HoldKind::Failed, None, message) }
         }
-        WaitReason::Paused(by) => (
-            HoldKind::Paused,
-            format!("the rollout was paused {}; continue it with `drover rollout resume {bundle}`", attributed_to(by)),
-        ),
-        WaitReason::Aborted(by) => (
-            HoldKind::Aborted,
-            format!("the rollout was aborted {}; push a fix or run `drover rollout retry {bundle}`", attributed_to(by)),
-        ),
-        WaitReason::Impaired => {
-            let reason = "the rollout is on hold because clusters disconnected together and the hub may be the cause";
-            (HoldKind::Impaired, format!("{reason}; if the hub is healthy, run `drover rollout resume {bundle}`"))
+        State::Paused(by) => {
+            by_operator(HoldKind::Paused, by, format!("continue it with `drover rollout resume {bundle}`"))
         }
-    }
+        // A retry of a withdrawn commit is refused.
+        State::Aborted(by) if by.actor == stored_text::PROMOTION => {
+            by_operator(HoldKind::Aborted, by, "the next eligible commit replaces it; see `drover get stages`".into())
+        }
+        State::Aborted(by) => {
+            by_operator(HoldKind::Aborted, by, format!("push a fix or run `drover rollout retry {bundle}`"))
+        }
+        State::Running | State::Done => return None,
+    })
 }

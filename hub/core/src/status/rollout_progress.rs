@@ -4,8 +4,8 @@ use proto_model::plural::counted;
 use proto_model::{Health, Sync, time};
 use roaring::RoaringBitmap;
 
-use super::StatusSource;
 use super::rollout_stop::{active_rollout, with_more};
+use super::{HoldKind, StatusSource};
 use crate::planner::rollout::{is_tried, wave_label};
 use crate::state::rollout::{Rollout, State};
 use crate::state::{Bundle, Fleet};
@@ -154,7 +154,7 @@ pub(super) fn awaited_clusters(bundle: &Bundle, offline: &RoaringBitmap) -> Roar
     let is_idle = |one: &&Rollout| one.state == State::Running && one.in_flight() == 0 && !one.is_awaiting_approval();
     let Some(rollout) = active_rollout(bundle).filter(is_idle) else { return RoaringBitmap::new() };
     let mut open = ((&rollout.members.0 - &rollout.moved.0) - &rollout.skipped.0) - &rollout.failed.0;
-    if rollout.current.as_ref().is_none_or(|group| is_tried(rollout, group)) {
+    if rollout.current.as_ref().is_none_or(|group| is_tried(rollout, group, &RoaringBitmap::new())) {
         open -= &rollout.deferred.0;
     }
     // An observing cluster is deferred although it has the goal.
@@ -163,18 +163,43 @@ pub(super) fn awaited_clusters(bundle: &Bundle, offline: &RoaringBitmap) -> Roar
     behind.map(if_absent).collect::<Option<_>>().unwrap_or_default()
 }
 
-/// Continues "wave NAME" with the first of [`awaited_clusters`], and how to go on.
-pub(super) fn describe_awaited(fleet: &Fleet, name: &str, bundle: &Bundle, offline: &RoaringBitmap) -> Option<String> {
+/// Continues "wave NAME" with a cluster that keeps the wave from ending, its hold, and how to go on.
+pub(super) fn describe_awaited(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    name: &str,
+    bundle: &Bundle,
+    offline: &RoaringBitmap,
+) -> Option<String> {
     let awaited = awaited_clusters(bundle, offline);
-    let (cluster, record) = fleet.by_number(awaited.min()?)?;
-    let (state, remedy) = match record.key {
-        None => ("has not joined", "join"),
-        Some(_) if record.observing => ("only observes", "remove --observe from"),
-        Some(_) if offline.contains(record.number) => ("is offline", "reconnect"),
-        Some(_) => ("is suspended", "resume"),
+    let (cluster, record) = fleet.by_number(awaited.min().or_else(|| first_unassigned(bundle))?)?;
+    let skip = format!("run `drover rollout skip {name} --cluster {cluster}`");
+    let absent = |state: &str, remedy: &str| {
+        let cause = with_more(format!("is waiting for {cluster}, which {state}"), awaited.len() - 1);
+        format!("{cause}; {remedy} it, or {skip}")
     };
-    let cause = with_more(format!("is waiting for {cluster}, which {state}"), awaited.len() - 1);
-    Some(format!("{cause}; {remedy} it, or run `drover rollout skip {name} --cluster {cluster}`"))
+    let hold = || super::own_hold(fleet, replica, name, bundle, record.number);
+    Some(match record.key {
+        _ if awaited.is_empty() => {
+            format!("is waiting for {cluster}: {}", hold().filter(|hold| hold.kind != HoldKind::Offline)?.message)
+        }
+        None => absent("has not joined", "join"),
+        Some(_) if record.observing => absent("only observes", "remove --observe from"),
+        Some(_) if offline.contains(record.number) => absent("is offline", "reconnect"),
+        Some(_) => {
+            let subject = with_more(format!("is waiting for {cluster}"), awaited.len() - 1);
+            format!("{subject}: {}; to go on without it, {skip}", hold()?.message)
+        }
+    })
+}
+
+/// A cluster whose turn has come in a wave that updates nobody.
+fn first_unassigned(bundle: &Bundle) -> Option<u32> {
+    let rollout = active_rollout(bundle).filter(|rollout| {
+        rollout.state == State::Running && rollout.in_flight() == 0 && !rollout.is_awaiting_approval()
+    })?;
+    let open = &rollout.members.0 - &rollout.moved.0 - &rollout.skipped.0 - &rollout.deferred.0;
+    open.iter().find(|cluster| !bundle.has_goal(*cluster))
 }
 
 /// `1 cluster` or `2 clusters`.

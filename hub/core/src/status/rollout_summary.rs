@@ -185,14 +185,14 @@ impl<S: StatusSource> Summarizer<'_, S> {
                 _ => (RolloutState::Blocked, format!("error in Git: {}", defect.message)),
             });
         }
-        operator_wait(name, bundle)
+        operator_wait(fleet, name, bundle)
     }
 
     /// The state of a rollout that needs no operator.
     fn activity(&self) -> (RolloutState, String) {
         let Self { fleet, replica, name, bundle, rollout, .. } = *self;
         if let Some(message) =
-            super::freeze_wait(fleet, name, bundle).or_else(|| wave_activity(fleet, self.inputs, name, bundle))
+            super::freeze_wait(fleet, name, bundle).or_else(|| wave_activity(fleet, replica, self.inputs, name, bundle))
         {
             return (RolloutState::Running, message);
         }
@@ -206,7 +206,8 @@ impl<S: StatusSource> Summarizer<'_, S> {
         let skipped = rollout.map(|rollout| &(&remaining - &offline) & &rollout.skipped.0).unwrap_or_default();
         let updating = (&remaining - &offline) - &skipped;
         // The health of a cluster that has settled on an earlier release does not say why it is behind.
-        let behind = updating.min().filter(|number| self.progress.settled.contains(*number));
+        let behind =
+            updating.min().filter(|number| self.progress.settled.contains(*number) || !bundle.has_goal(*number));
         let hold = behind.and_then(|number| describe_hold(fleet, replica, name, number));
         if let Some(message) = hold.or_else(|| describe_clusters(fleet, replica, (name, bundle), &updating)) {
             return (RolloutState::Running, message);
@@ -223,7 +224,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
 }
 
 /// The operator action that a bundle waits for, if any.
-pub(super) fn operator_wait(name: &str, bundle: &Bundle) -> Option<(RolloutState, String)> {
+pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<(RolloutState, String)> {
     let rollout = active_rollout(bundle);
     if let Some(State::Paused(by)) = rollout.map(|rollout| &rollout.state) {
         return Some((RolloutState::Paused, format!("paused {}", attributed_to(by))));
@@ -232,6 +233,9 @@ pub(super) fn operator_wait(name: &str, bundle: &Bundle) -> Option<(RolloutState
         let clusters = count_clusters(bundle.held.len() as u64);
         let next = format!("review the deletions, then run `drover rollout approve {name} --deletions`");
         return Some((RolloutState::Blocked, format!("the deletion guard holds {clusters}; {next}")));
+    }
+    if bundle.may_be_rolled_back() && fleet.recovery.is_none() {
+        return Some((RolloutState::Blocked, super::hold::gone_back_message(name)));
     }
     if let Some(hold) = rollout.and_then(describe_gate_hold) {
         let next = format!("fix the query in Git, or skip the gates with `drover rollout expedite {name}`");
@@ -243,11 +247,22 @@ pub(super) fn operator_wait(name: &str, bundle: &Bundle) -> Option<(RolloutState
     }
     let rollout = rollout.filter(|rollout| rollout.state == State::Running && rollout.is_awaiting_approval())?;
     let wave = wave_label(&rollout.policy, rollout.current.as_ref()?);
-    Some((RolloutState::AwaitingApproval, format!("{wave} is waiting for approval: `drover rollout approve {name}`")))
+    let message = format!("{wave} is waiting for approval: `drover rollout approve {name}`");
+    Some((RolloutState::AwaitingApproval, with_review_notes(fleet, name, bundle, message)))
+}
+
+fn with_review_notes(fleet: &Fleet, name: &str, bundle: &Bundle, message: String) -> String {
+    super::review_notes(fleet, name, bundle).iter().fold(message, |message, note| format!("{message}; {note}"))
 }
 
 /// What a running rollout is doing; `None` if the bundle has none.
-fn wave_activity(fleet: &Fleet, inputs: &PlannerInputs, name: &str, bundle: &Bundle) -> Option<String> {
+fn wave_activity(
+    fleet: &Fleet,
+    replica: &impl StatusSource,
+    inputs: &PlannerInputs,
+    name: &str,
+    bundle: &Bundle,
+) -> Option<String> {
     let rollout = active_rollout(bundle).filter(|rollout| rollout.state == State::Running)?;
     if inputs.connectivity.is_impaired {
         return Some("on hold: many clusters disconnected together, and the hub may be the cause".into());
@@ -255,6 +270,8 @@ fn wave_activity(fleet: &Fleet, inputs: &PlannerInputs, name: &str, bundle: &Bun
     let Some(group) = &rollout.current else { return Some("the first wave is about to start".into()) };
     let soak = describe_soak(rollout, inputs.now_millis.max(fleet.clock_millis));
     let soak = soak.filter(|_| is_wave_assigned(bundle, rollout));
-    let activity = describe_awaited(fleet, name, bundle, &inputs.connectivity.offline).unwrap_or("is running".into());
-    Some(soak.unwrap_or_else(|| format!("{} {activity}", wave_label(&rollout.policy, group))))
+    let activity =
+        describe_awaited(fleet, replica, name, bundle, &inputs.connectivity.offline).unwrap_or("is running".into());
+    let message = soak.unwrap_or_else(|| format!("{} {activity}", wave_label(&rollout.policy, group)));
+    Some(with_review_notes(fleet, name, bundle, message))
 }

@@ -4,8 +4,10 @@ use roaring::RoaringBitmap;
 
 use super::ClusterBundle;
 use super::hold::{Hold, HoldKind, hold};
+use super::review::is_tested_upstream;
+use super::rollout_holds::{approval_hint, stopped_hold};
 use super::rollout_summary::operator_wait;
-use crate::state::rollout::Attribution;
+use crate::state::rollout::{Attribution, State};
 use crate::state::{Bundle, Candidate, Eligibility, Fleet, Outcome};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,12 +51,21 @@ pub fn stages(fleet: &Fleet) -> Vec<StageView> {
 pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
     let bundle = fleet.bundles.get(name)?;
     let (stage, current) = (bundle.stage.as_ref()?, bundle.current_candidate());
-    let view = |candidate: &Candidate| CandidateView {
-        commit: candidate.commit().to_owned(),
-        at_unix_millis: candidate.at_unix_millis,
-        state: fleet.eligibility(bundle, candidate).0,
-        message: fleet.describe_eligibility(bundle, candidate),
-        changed_clusters: changed_clusters(bundle, candidate).map_or(0, |clusters| clusters.len()),
+    let view = |candidate: &Candidate| {
+        let state = fleet.eligibility(bundle, candidate).0;
+        let changed_clusters = changed_clusters(bundle, candidate).map_or(0, |clusters| clusters.len());
+        let mut message = fleet.describe_eligibility(bundle, candidate);
+        if state == Eligibility::Eligible && changed_clusters > 0 && !is_tested_upstream(fleet, name, bundle, candidate)
+        {
+            message += "; untested: it changes no earlier stage";
+        }
+        CandidateView {
+            commit: candidate.commit().to_owned(),
+            at_unix_millis: candidate.at_unix_millis,
+            state,
+            message,
+            changed_clusters,
+        }
     };
     let commit = current.map(Candidate::commit).or_else(|| Some(bundle.current_revision()?.commit.as_str()));
     Some(StageView {
@@ -78,12 +89,29 @@ fn changed_clusters(bundle: &Bundle, candidate: &Candidate) -> Option<RoaringBit
 /// For a cluster that has all that was promoted. The text does not depend on other bundles, so neither does its row.
 pub(super) fn promotion_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
     let (bundle, number) = (target.bundle, target.record.number);
-    let (from, assigned) = (bundle.promoted_from()?, bundle.assigned.get(&number));
+    bundle.promoted_from()?;
+    let assigned = bundle.assigned.get(&number);
     let has_promoted = bundle.has_goal(number) && bundle.wanted().0.get(&number) == assigned;
-    (has_promoted && bundle.latest_goal().get(&number) != assigned).then(|| {
-        let message = format!("the newest commit is waiting for promotion from {from}");
-        Hold { bundle: Some(from.to_owned()), ..hold(HoldKind::Promotion, None, message) }
-    })
+    (has_promoted && bundle.latest_goal().get(&number) != assigned).then(|| awaited_promotion(target))?
+}
+
+/// Also names what the stage's own rollout needs before it can take another commit.
+pub(super) fn awaited_promotion(target: &ClusterBundle<'_>) -> Option<Hold> {
+    let from = target.bundle.promoted_from()?;
+    let name = target.name;
+    let own = super::rollout_stop::active_rollout(target.bundle).and_then(|rollout| match &rollout.state {
+        State::Running if rollout.is_awaiting_approval() => {
+            Some(format!("an earlier commit {}", approval_hint(name, rollout)))
+        }
+        State::Paused(_) => Some(stopped_hold(name, rollout)?.message),
+        State::Failed(_) | State::Aborted(_) => {
+            Some(format!("the rollout of an earlier commit has stopped; see `drover rollout describe {name}`"))
+        }
+        State::Running | State::Done => None,
+    });
+    let own = own.map(|own| format!("; {own}")).unwrap_or_default();
+    let message = format!("the newest commit is waiting for promotion from {from}{own}");
+    Some(Hold { bundle: Some(from.to_owned()), ..hold(HoldKind::Promotion, None, message) })
 }
 
 /// A commit that a later stage has not promoted.
@@ -124,7 +152,7 @@ pub(super) fn unpromoted(
             (fleet.describe_eligibility(bundle, own), true)
         }
         Some((_, Eligibility::Eligible)) => {
-            let detail = operator_wait(name, bundle).map(|(_, wait)| format!(" ({wait})")).unwrap_or_default();
+            let detail = operator_wait(fleet, name, bundle).map(|(_, wait)| format!(" ({wait})")).unwrap_or_default();
             (format!("eligible, and waiting for the rollout of an earlier commit{detail}"), false)
         }
         Some((own, state)) => {

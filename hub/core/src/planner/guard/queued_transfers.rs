@@ -1,4 +1,5 @@
-//! Detects transfers between two bundles while one of them has its new goal queued behind a rollout.
+//! Detects transfers between two bundles while one of them has its new goal queued behind a rollout, or
+//! waiting for its promotion.
 //!
 //! [`super::RemovalCache`] sees only active goals. By those, the previous owner would delete an object that the
 //! new owner is about to get, or the new owner would fail on an object that is still owned. So the bundle whose goal is
@@ -19,7 +20,7 @@ type Pairs = Column<u32>;
 /// A cache that never changes the results.
 #[derive(Debug, Default)]
 pub(crate) struct QueuedTransfers {
-    /// Per bundle, the changes from its active goal to its queued goal.
+    /// Per bundle, the changes from its active goal to its goal at Git's head.
     queued: BTreeMap<String, ObjectChanges>,
     /// Per bundle, the changes from its assignments to its active goal.
     active: BTreeMap<String, ObjectChanges>,
@@ -27,11 +28,14 @@ pub(crate) struct QueuedTransfers {
 
 impl QueuedTransfers {
     pub(crate) fn update(&mut self, fleet: &Fleet, facts: &impl Facts) {
-        self.queued.retain(|name, _| fleet.bundles.get(name).is_some_and(|bundle| bundle.queued.is_some()));
+        let is_behind = |bundle: &Arc<Bundle>| {
+            bundle.queued.is_some() || bundle.stage.as_ref().is_some_and(|stage| stage.waiting().next().is_some())
+        };
+        self.queued.retain(|name, _| fleet.bundles.get(name).is_some_and(is_behind));
         self.active.retain(|name, _| !self.queued.is_empty() && fleet.bundles.contains_key(name));
         for (name, bundle) in &fleet.bundles {
-            if let Some(next) = &bundle.queued {
-                self.queued.entry(name.clone()).or_default().update(fleet, facts, &bundle.goal, &next.goal);
+            if is_behind(bundle) {
+                self.queued.entry(name.clone()).or_default().update(fleet, facts, &bundle.goal, bundle.latest_goal());
             }
         }
     }
@@ -103,7 +107,8 @@ impl ObjectChanges {
         };
         // Most clusters share their object lists. The map keeps the lists alive, so that their addresses remain unique.
         let mut transitions = BTreeMap::new();
-        for cluster in from.changed_keys(to) {
+        // A cluster keeps its objects while its goal is withheld.
+        for cluster in from.changed_keys(to).filter(|cluster| !fleet.is_withheld(to.get(cluster))) {
             match named(from.get(&cluster)).zip(named(to.get(&cluster))) {
                 Some((before, after)) => {
                     let transition = transitions.entry((Arc::as_ptr(&before), Arc::as_ptr(&after)));

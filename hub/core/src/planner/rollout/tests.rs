@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use proto_model::Digest;
 
 use super::*;
+use crate::planner::decision::Route;
+use crate::state::rollout::Attribution;
 
 const MINUTE: u64 = 60_000;
 const NONE: [u32; 0] = [];
@@ -66,22 +68,27 @@ impl Fixture {
             is_deferred: deferred.contains(number),
         });
         let clusters: Vec<_> = clusters.collect();
+        let mut holds = Holds::new(if self.rollout.is_rollback { Route::Rollback } else { Route::Wave });
+        holds.add(Reason::Guard, self.held.clone());
+        holds.add(Reason::Undeclared, self.excluded.clone());
+        holds.add(Reason::Suspended, self.suspended.clone());
+        holds.add(Reason::Skipped, self.rollout.skipped.0.clone());
+        holds.add(Reason::DependencyInCluster, self.blocked.clone());
         evaluation(&RolloutInputs {
-            frozen: &RoaringBitmap::new(),
             groups: &assign_groups(&self.rollout.policy, &clusters),
             off_goal: &self.off_goal,
-            held: &self.held,
-            excluded: &(&self.excluded | &self.suspended),
-            suspended: &self.suspended,
-            disconnected: &(&self.disconnected | &self.offline),
-            offline: &self.offline,
-            unenrolled: &self.unenrolled,
+            targeted: &(clusters.iter().map(|cluster| cluster.number).collect::<RoaringBitmap>() - &self.excluded),
+            holds: &holds,
+            connectivity: &Connectivity {
+                disconnected: &self.disconnected | &self.offline,
+                offline: self.offline.clone(),
+                unenrolled: self.unenrolled.clone(),
+                is_impaired: self.is_impaired,
+            },
             healthy: &self.healthy,
             apply_failed: &self.apply_failed,
-            blocked: &self.blocked,
             window_closed: &self.window_closed,
             now_millis: self.now,
-            is_impaired: self.is_impaired,
         })
     }
 
@@ -117,8 +124,8 @@ impl Fixture {
         self.with_inputs(|inputs| awaited(&self.rollout, inputs, &first_group(wave))).iter().collect()
     }
 
-    fn wait_reason(&self, cluster: u32) -> Option<WaitReason> {
-        self.with_inputs(|inputs| wait_reason(&self.rollout, inputs, cluster))
+    fn wait_reason(&self, cluster: u32) -> Option<Reason> {
+        self.with_inputs(|inputs| evaluate(&self.rollout, inputs).holds.reasons(cluster).next())
     }
 }
 
@@ -137,13 +144,7 @@ fn wave_starts_after_the_previous_soak() {
     assert_eq!(fixture.after(0), [0]);
     assert_eq!(fixture.after(1), NONE, "not healthy yet");
     fixture.report_healthy([0]);
-    let waits = WaitReason::Wave {
-        group: first_group(1),
-        current: Some(first_group(0)),
-        soaks_until_millis: Some(11 * MINUTE),
-        awaits_approval: false,
-    };
-    assert_eq!(fixture.wait_reason(1), Some(waits));
+    assert_eq!(fixture.wait_reason(1), Some(Reason::Wave));
     assert_eq!(fixture.with_inputs(|inputs| evaluate(&fixture.rollout, inputs)).again_at_millis, Some(11 * MINUTE));
     assert_eq!(fixture.after(9), NONE);
     assert_eq!(fixture.after(1), [1, 2]);
@@ -212,11 +213,11 @@ fn updated_cluster_that_goes_offline_keeps_its_slot_until_the_deadline() {
     assert_eq!(fixture.after(0), [0]);
     fixture.offline.insert(0);
     assert_eq!(fixture.after(14), NONE);
-    assert_eq!(fixture.wait_reason(1), Some(WaitReason::Slot { slots: 1 }));
+    assert_eq!(fixture.wait_reason(1), None, "it only waits for a slot");
     assert_eq!(fixture.after(1), NONE);
     assert_eq!(fixture.rollout.failed.0.iter().collect::<Vec<_>>(), [0]);
     assert_eq!(fixture.rollout.state, State::Failed(first_group(0)));
-    assert_eq!(fixture.wait_reason(1), Some(WaitReason::Failed(first_group(0))));
+    assert_eq!(fixture.wait_reason(1), Some(Reason::Stopped));
 }
 
 #[test]
@@ -250,7 +251,7 @@ fn offline_clusters_are_deferred_and_catch_up() {
     let mut fixture = Fixture::new(TWO, &["canary", "canary", "edge", "edge"]);
     fixture.offline.insert(1);
     assert_eq!(fixture.after(0), [0]);
-    assert_eq!((fixture.wait_reason(1), fixture.awaited(0)), (Some(WaitReason::Offline), Vec::new()));
+    assert_eq!((fixture.wait_reason(1), fixture.awaited(0)), (Some(Reason::Offline), Vec::new()));
     fixture.report_healthy([0]);
     assert_eq!(fixture.after(10), [2, 3]);
     fixture.offline.clear();
@@ -324,7 +325,7 @@ fn wave_waits_for_required_approval() {
     fixture.after(0);
     fixture.report_healthy([0]);
     assert_eq!(fixture.after(0), NONE);
-    assert_eq!(fixture.wait_reason(1), Some(WaitReason::Approval { wave: 1 }));
+    assert_eq!(fixture.wait_reason(1), Some(Reason::Approval));
     fixture.rollout.approved.insert(1, Attribution::default());
     assert_eq!(fixture.after(0), [1]);
 }
@@ -389,7 +390,7 @@ fn no_update_starts_outside_a_window() {
     let mut fixture = Fixture::new(policy, &["edge", "edge"]);
     fixture.window_closed.insert(0);
     assert_eq!(fixture.after(0), [1]);
-    assert_eq!(fixture.wait_reason(0), Some(WaitReason::Window));
+    assert_eq!(fixture.wait_reason(0), Some(Reason::Window));
     fixture.window_closed = [1].into_iter().collect();
     assert_eq!(fixture.after(0), [0], "a started update continues outside its window");
 }

@@ -15,7 +15,7 @@ pub struct Candidate<'a> {
     pub number: u32,
     pub name: &'a str,
     pub labels: &'a BTreeMap<String, String>,
-    /// Whether it was offline during its wave. A wave with `take` prefers other clusters.
+    /// Whether it was offline during its wave, or was skipped. A wave with `take` prefers other clusters.
     pub is_deferred: bool,
 }
 
@@ -37,6 +37,16 @@ pub fn by_wave(groups: &GroupMembers) -> WaveMembers {
 /// Puts every cluster into the first wave that it matches.
 #[must_use]
 pub fn assign_groups(policy: &RolloutPolicySpec, clusters: &[Candidate<'_>]) -> GroupMembers {
+    assign_changing(policy, clusters, &RoaringBitmap::new())
+}
+
+/// Like [`assign_groups`]. A wave with `take` chooses among the `changing` clusters, if it matches any.
+#[must_use]
+pub fn assign_changing(
+    policy: &RolloutPolicySpec,
+    clusters: &[Candidate<'_>],
+    changing: &RoaringBitmap,
+) -> GroupMembers {
     let mut groups = GroupMembers::new();
     let mut remaining: Vec<Candidate<'_>> = clusters.to_vec();
     for (index, wave) in (0..).zip(&policy.waves) {
@@ -44,6 +54,9 @@ pub fn assign_groups(policy: &RolloutPolicySpec, clusters: &[Candidate<'_>]) -> 
             remaining.into_iter().partition(|cluster| wave.selector.matches(cluster.labels));
         remaining = rest;
         if let Some(take) = wave.take {
+            if matching.iter().any(|cluster| changing.contains(cluster.number)) {
+                remaining.extend(matching.extract_if(.., |cluster| !changing.contains(cluster.number)));
+            }
             let count = usize::try_from(at_least_one(take, matching.len() as u64)).unwrap_or(usize::MAX);
             // Sort by name digest, so that canaries are not always the first names in the alphabet and a new cluster
             // displaces at most one.

@@ -38,6 +38,9 @@ impl Fleet {
         if self.is_blocked(name) {
             return Ok(results::promoted_but_blocked(name, format_args!("{commit:.8}")));
         }
+        if let Some(bundle) = self.bundles.get_mut(name) {
+            Arc::make_mut(bundle).gone_back.0.clear();
+        }
         let rollout = self.bundles.get_mut(name).and_then(|bundle| Arc::make_mut(bundle).rollout.as_mut());
         if let Some(rollout) = rollout.filter(|rollout| rollout.is_in_progress())
             && let Some(wave) = wave.or_else(|| wave_to_approve(rollout))
@@ -45,7 +48,7 @@ impl Fleet {
             if wave as usize > rollout.policy.waves.len() {
                 return Err(Refused::Invalid(format!("the rollout policy has no wave {}", u64::from(wave) + 1)));
             }
-            Arc::make_mut(rollout).approved.insert(wave, by);
+            Arc::make_mut(rollout).approve(wave, by);
             if is_current {
                 return Ok(results::wave_approved(name, wave + 1));
             }
@@ -80,6 +83,12 @@ impl Fleet {
         let Some(bundle) = self.bundles.get(name).cloned() else { return Ok(None) };
         match (action, self.next_candidate(&bundle)) {
             (RolloutAction::Retry { .. }, _) if !bundle.is_rolling_back() => {
+                if bundle.is_force_pushed() {
+                    return Err(Refused::Invalid(
+                        "a force-push replaced this commit; `drover get stages` lists the commits that can be deployed"
+                            .into(),
+                    ));
+                }
                 if let Some(earlier) = self.withdrawn_by(&bundle) {
                     return Err(Refused::Invalid(format!(
                         "this commit was rolled back in {earlier}; push a fix, retry it there first, or deploy it as a \

@@ -28,6 +28,10 @@ impl Bundle {
         rollout.is_awaiting_approval() || !is_broken && (is_ordered || !rollout.moved.is_empty())
     }
 
+    pub(super) fn is_force_pushed(&self) -> bool {
+        self.current_candidate().is_some_and(|candidate| candidate.is_force_pushed)
+    }
+
     /// Whether a rollback is under way or pinned.
     pub(super) fn is_held_back(&self) -> bool {
         self.pinned.is_some()
@@ -45,7 +49,8 @@ impl Bundle {
         let is_paused = self.rollout.as_ref().is_some_and(|rollout| matches!(rollout.state, State::Paused(_)));
         let has_no_holds =
             self.held.is_empty() && self.rollout.as_ref().is_none_or(|rollout| rollout.prepulls.is_empty());
-        let is_busy = self.must_finish_rollout() && (has_no_holds || !self.is_held_up());
+        let is_stalled = self.may_be_rolled_back() || self.awaits_only_absent_clusters();
+        let is_busy = self.must_finish_rollout() && !is_stalled && (has_no_holds || !self.is_held_up());
         self.stale || !(is_paused || is_suspect || is_busy || self.is_held_back())
     }
 }
@@ -71,8 +76,8 @@ impl Fleet {
             !rollout.is_rollback
                 && (rollout.is_in_progress() || rollout.state == State::Done && !rollout.deferred.is_empty())
         });
-        if is_assigning && let Some(earlier) = self.withdrawn_by(bundle) {
-            let by = Attribution { actor: stored_text::PROMOTION.into(), reason: stored_text::rolled_back_in(earlier) };
+        if is_assigning && let Some(reason) = self.withdrawal(bundle) {
+            let by = Attribution { actor: stored_text::PROMOTION.into(), reason };
             let mut next = bundle.clone();
             if let Some(failed) = bundle.rollout.as_ref().filter(|rollout| matches!(rollout.state, State::Failed(_))) {
                 self.reject(&mut next, &bundle.goal, failed);
@@ -95,6 +100,12 @@ impl Fleet {
         };
         self.promote(name, bundle, next);
         true
+    }
+
+    /// Why the goal in force must reach no more clusters.
+    fn withdrawal(&self, bundle: &Bundle) -> Option<String> {
+        let force_pushed = || bundle.is_force_pushed().then(|| stored_text::FORCE_PUSHED.to_owned());
+        self.withdrawn_by(bundle).map(stored_text::rolled_back_in).or_else(force_pushed)
     }
 
     /// The earlier stage that rolled back the goal in force before this stage had proven it.

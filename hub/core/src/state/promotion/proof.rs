@@ -56,11 +56,26 @@ impl Fleet {
             failing -= &rollout.skipped.0;
         }
         let budget = bundle.policy.as_ref().map_or(0, |policy| policy.failure_budget.of(bundle.goal.len() as u64));
-        // Healthy clusters that the goal left unchanged say nothing about other content for the rest.
-        let tried: BTreeSet<&u32> = healthy.iter().filter_map(|cluster| bundle.goal.get(&cluster)).collect();
-        let is_tried = rollout.is_some_and(|rollout| !rollout.moved.0.is_disjoint(&healthy))
-            || bundle.goal.iter().all(|(cluster, pair)| tried.contains(pair) || !bundle.installed.contains(*cluster));
-        !healthy.is_empty() && is_tried && failing.len() <= budget
+        !healthy.is_empty() && self.has_evidence(bundle, rollout, &healthy) && failing.len() <= budget
+    }
+
+    /// Healthy clusters that the goal left unchanged say nothing about other content for the rest.
+    fn has_evidence(&self, bundle: &Bundle, rollout: Option<&Rollout>, healthy: &RoaringBitmap) -> bool {
+        if rollout.is_some_and(|rollout| !rollout.without_exempt(&rollout.moved.0).is_disjoint(healthy)) {
+            return true;
+        }
+        let mut installed = bundle.goal.iter().filter(|(cluster, _)| bundle.installed.contains(**cluster));
+        match rollout.and_then(|rollout| Some((rollout, rollout.approval_scope.as_ref()?))) {
+            // A change that affects no cluster here needs no proof from them.
+            Some((rollout, scope)) => installed.all(|(cluster, pair)| {
+                let is_unchanged = bundle.has_goal(*cluster) && !rollout.moved.contains(*cluster);
+                is_unchanged || scope.exempt.contains(*cluster) || self.is_withheld(Some(pair))
+            }),
+            None => {
+                let tried: BTreeSet<&u32> = healthy.iter().filter_map(|cluster| bundle.goal.get(&cluster)).collect();
+                installed.all(|(_, pair)| tried.contains(pair))
+            }
+        }
     }
 }
 

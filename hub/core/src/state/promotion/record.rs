@@ -51,9 +51,14 @@ impl Fleet {
         }
         for name in &names {
             self.record_candidate(name, publish, contents.get(name), is_rewritten);
+            if is_rewritten {
+                self.withdraw_force_pushed(name);
+            }
         }
+        let relabelled = self.record_other_stages(&names);
         self.advance_stages();
         contents.keys().for_each(|name| self.follow_targets(name));
+        relabelled.iter().for_each(|name| self.release_relabelled(name));
         self.trim_candidates(&names);
     }
 

@@ -6,7 +6,7 @@ use crate::source::catalog::spec::FreezeSpec;
 use crate::source::tree::{File, Mode, Snapshot};
 use crate::state::command::{Entry, FreezeAction, FreezePhase};
 
-fn freeze<'a>(hub: &'a mut Hub, selector: &str) -> &'a mut Hub {
+pub(super) fn freeze<'a>(hub: &'a mut Hub, selector: &str) -> &'a mut Hub {
     let spec = Box::new(FreezeSpec { selector: selector.parse().unwrap(), reason: "sale".into(), ..<_>::default() });
     hub.operate(OperatorAction::Freeze(FreezeAction::Start { spec, duration_millis: 7_200_000 }))
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::state::rollout::State as Progress;
 
-fn observe(hub: &mut Hub, cluster: &str, observing: bool) {
+pub(super) fn observe(hub: &mut Hub, cluster: &str, observing: bool) {
     let command = hub.fleet.mode_of_spoke(cluster, hub.fleet.clusters[cluster].session_id(), observing);
     hub.apply(command.unwrap());
 }

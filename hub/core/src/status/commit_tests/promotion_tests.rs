@@ -3,7 +3,7 @@
 use super::*;
 use crate::limits;
 use crate::state::Eligibility;
-use crate::state::command::{Entry, ResyncedCluster, StageRole};
+use crate::state::command::{Entry, StageRole};
 
 const DEV: &str = "main/dev";
 const STAGING: &str = "main/staging";

@@ -117,6 +117,7 @@ impl<'a, 'f, R: StatusSource> Deriver<'a, 'f, R> {
     ) -> RoaringBitmap {
         let (fleet, mut changed) = (self.fleet, RoaringBitmap::new());
         let bundle = fleet.bundles.get(name).map(|bundle| &**bundle);
+        self.holds.set_scope(stale.clone());
         for number in stale {
             let row = bundle.zip(self.cluster_state(number)).and_then(|(bundle, state)| {
                 let (cluster, record, connection) = (state.0, state.1, state.2.as_ref());

@@ -13,16 +13,16 @@ use roaring::RoaringBitmap;
 
 use super::ReplicaChanges;
 use super::tables::{Bitmaps, BundleTable, Facet};
+use crate::planner::dependencies::{self, SiteWaits};
 use crate::planner::rollout::{self, GroupMembers};
-use crate::planner::sites::{self, SiteWaits};
-use crate::planner::{self, PlannerInputs};
+use crate::planner::{self, PlannerInputs, TakeChoice};
 use crate::state::rollout::{Rollout, WaveGroup};
 use crate::state::{Bundle, Cluster, Fleet, Release, Source};
 use crate::status::rollback_progress::Extent;
 use crate::status::rollout_holds::RolloutHolds;
 use crate::status::{Defect, HoldKind};
 
-/// The changes that can affect every bundle. "Outdated" rows are those that are not assigned what Git asks for.
+/// The changes that can affect every bundle. "Outdated" rows are those that lack their goal or what Git asks for.
 #[derive(Default)]
 pub(super) struct FleetChanges<'a> {
     /// Clusters in which every row is stale.
@@ -126,6 +126,8 @@ pub(super) struct BundleTracker {
     /// Clusters with a goal or an assignment.
     members: RoaringBitmap,
     off_goal: RoaringBitmap,
+    targeted: RoaringBitmap,
+    take_choice: TakeChoice,
     /// Clusters whose row was derived without a body that it needs.
     pub(super) incomplete: RoaringBitmap,
     /// The groups of the bundle's rollout; empty without one.
@@ -156,7 +158,7 @@ impl BundleTracker {
             self.stale |= &table.all;
         }
         let (old, new) = (before.bundles.get(name), fleet.bundles.get(name));
-        let site_waits = new.map(|new| sites::waits(fleet, new)).unwrap_or_default();
+        let site_waits = new.map(|new| dependencies::site_waits(fleet, name, new)).unwrap_or_default();
         self.stale |= changed_members(&mem::replace(&mut self.site_waits, site_waits), &self.site_waits);
         // A soak ends with the mere passing of time.
         self.is_rollout_stale |=
@@ -174,6 +176,7 @@ impl BundleTracker {
             let is_member = new.goal.contains_key(&number) || new.assigned.contains_key(&number);
             has_new_members |= set_membership(&mut self.members, number, is_member);
             set_membership(&mut self.off_goal, number, !new.has_goal(number));
+            set_membership(&mut self.targeted, number, new.goal.contains_key(&number));
         }
         moved.extend(old.wanted().0.changed_keys(new.wanted().0));
         moved.extend(old.latest_goal().changed_keys(new.latest_goal()));
@@ -188,7 +191,7 @@ impl BundleTracker {
             self.stale |= &new.frozen.clusters.0 & &table.all;
             found.holds.insert(HoldKind::Owner);
         }
-        self.stale |= waiting & table.facets.get(&Facet::Outdated);
+        self.stale |= (&waiting & &self.off_goal) | (waiting & table.facets.get(&Facet::Outdated));
     }
 
     /// Updates the wave groups, and returns the clusters whose reason to wait may have changed.
@@ -205,11 +208,9 @@ impl BundleTracker {
             return RoaringBitmap::new();
         };
         let (mut changed, previous) = (RoaringBitmap::new(), old.rollout.as_deref());
-        // Deferred clusters affect the grouping only in waves with `take`.
-        let has_take = rollout.policy.waves.iter().any(|wave| wave.take.is_some());
-        let is_regrouped = must_regroup
-            || previous
-                .is_none_or(|old| old.policy != rollout.policy || (has_take && old.deferred != rollout.deferred));
+        let choice = mem::replace(&mut self.take_choice, TakeChoice::new(rollout, &self.off_goal, &self.targeted));
+        let is_regrouped =
+            must_regroup || choice != self.take_choice || previous.is_none_or(|old| old.policy != rollout.policy);
         if is_regrouped {
             let groups = Arc::new(planner::wave_groups(fleet, new, &rollout.policy));
             changed |= changed_members(&*self.groups, &*groups);
@@ -256,7 +257,7 @@ impl BundleTracker {
 
     /// The stale rows. Call it after all bundles were compared.
     pub(super) fn take_stale(&mut self, table: &BundleTable, found: &FleetChanges<'_>) -> RoaringBitmap {
-        let outdated = table.facets.get(&Facet::Outdated);
+        let outdated = &(table.facets.get(&Facet::Outdated) | &self.off_goal);
         let mut stale = mem::take(&mut self.stale) | (&found.clusters & &table.all) | (&found.outdated_in & outdated);
         for kind in &found.holds {
             stale |= table.facets.get(&Facet::Hold(*kind)) & outdated;
@@ -289,7 +290,13 @@ fn release_key(release: &Release) -> (&str, u64, usize) {
 
 /// Clusters whose reported status or guard hold changed.
 fn changed_status(old: &Bundle, new: &Bundle) -> RoaringBitmap {
-    let flags = [(&old.removing, &new.removing), (&old.drifted, &new.drifted), (&old.suspended, &new.suspended)];
+    let flags = [
+        (&old.removing, &new.removing),
+        (&old.drifted, &new.drifted),
+        (&old.suspended, &new.suspended),
+        (&old.reverted, &new.reverted),
+        (&old.gone_back, &new.gone_back),
+    ];
     let sets = old.sync.iter().zip(&new.sync).chain(old.health.iter().zip(&new.health)).chain(flags);
     let mut changed = sets.fold(RoaringBitmap::new(), |all, (old, new)| all | (&old.0 ^ &new.0));
     changed |= (&old.frozen.parked.0 ^ &new.frozen.parked.0) | (&old.frozen.expedited.0 ^ &new.frozen.expedited.0);
@@ -306,10 +313,28 @@ fn has_same_controls(old: &Bundle, new: &Bundle) -> bool {
         let rollout = bundle.rollout.as_deref().map(|rollout| {
             let Rollout { number, commit, policy, state, approved, is_rollback, current, .. } = rollout;
             let unapproved = current.as_ref().filter(|group| rollout.needs_approval(group));
-            (number, commit, policy, state, approved, is_rollback, rollout.skips_gates(), unapproved)
+            (
+                number,
+                commit,
+                policy,
+                state,
+                approved,
+                is_rollback,
+                rollout.skips_gates(),
+                unapproved,
+                &rollout.approval_scope,
+            )
         });
         let history = (bundle.history.back().map(|one| one.number), Extent::of(bundle));
-        (rollout, bundle.declared, bundle.queued.is_some(), &bundle.pinned, history, bundle.promoted_from())
+        (
+            rollout,
+            bundle.declared,
+            bundle.queued.is_some(),
+            &bundle.pinned,
+            history,
+            bundle.promoted_from(),
+            bundle.may_be_rolled_back(),
+        )
     }
     controls(old) == controls(new)
 }

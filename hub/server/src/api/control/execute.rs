@@ -148,7 +148,8 @@ impl Commands {
             CommandError::Rejected(reason) => Status::failed_precondition(reason + &self.status_hint(&action)),
             other => Status::unavailable(other.to_string()),
         })?;
-        Ok(response(done.index, &done.message, &self.status_hint(&action), token))
+        let hint = super::rollout_actions::warning(fleet, &action).unwrap_or_else(|| self.status_hint(&action));
+        Ok(response(done.index, &done.message, &hint, token))
     }
 
     async fn propose_bulk(

@@ -76,6 +76,12 @@ pub(super) fn action(
     Ok(OperatorAction::Rollout { bundle, goal, action: order })
 }
 
+/// Text to append to the result of an approval of a reverted commit. `fleet` is the state before the action.
+pub(super) fn warning(fleet: &Fleet, action: &OperatorAction) -> Option<String> {
+    let OperatorAction::Rollout { bundle, action, .. } = action else { return None };
+    Some(format!("; {}", hub_core::status::action_warning(fleet, bundle, action)?))
+}
+
 fn no_rollout(bundle: &str, promoted_from: Option<&str>) -> Status {
     Status::failed_precondition(match promoted_from {
         Some(from) => {

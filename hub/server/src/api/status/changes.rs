@@ -169,6 +169,11 @@ fn rollout_changes(
         title: log.title(&name, commit),
         is_rollback,
         has_queued: bundle.queued.is_some(),
+        notes: if matches!(subject, Subject::CurrentRollout) {
+            hub_core::status::review_notes(fleet, &name, bundle)
+        } else {
+            Vec::new()
+        },
         unreached_clusters: unreached.clusters.into_iter().map(cluster).collect(),
         unreached_clusters_omitted: count(unreached.more),
         goal: bundle.rollout.as_ref().map(|rollout| rollout.goal.0.to_vec().into()).unwrap_or_default(),

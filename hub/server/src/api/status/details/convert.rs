@@ -53,6 +53,7 @@ fn deployment(view: BundleView) -> wire::DeploymentDetails {
         sync: sync(view.sync).into(),
         health: health(view.health).into(),
         up_to_date: view.is_at_goal,
+        may_be_rolled_back: view.may_be_rolled_back,
         drifted: view.drifted,
         suspended: view.suspended,
         hold: view.hold.as_ref().map(hold),

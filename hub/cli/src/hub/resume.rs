@@ -1,0 +1,85 @@
+//! `drover hub resume`: lists what a restored or recovered hub will change, and lets it deploy again.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+
+use anyhow::Result;
+use proto_wire::control::ResumeHub;
+use proto_wire::control::execute_request::Command;
+use proto_wire::status::{FleetStatus, GetFleetStatusRequest};
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::fleet::short;
+use crate::output::{self, Output};
+
+/// Further clusters with the same change are only counted.
+const CLUSTERS_SHOWN: usize = 5;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Only list the deployments that differ from Git
+    #[arg(long)]
+    dry_run: bool,
+    /// Reason to record in the audit log
+    #[arg(long, default_value = "", hide_default_value = true)]
+    reason: String,
+    #[command(flatten)]
+    output: Output,
+}
+
+pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
+    let status = client.status(GetFleetStatusRequest::default()).await?;
+    if status.recovery.is_some() {
+        output::write_stderr(describe_changes(&status).trim_end());
+    } else if arguments.dry_run {
+        return Err(Error::Refused("the hub is not paused for recovery, so there is nothing to resume".into()).into());
+    }
+    if arguments.dry_run {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let response = client.execute(Command::ResumeHub(ResumeHub {}), &arguments.reason).await?;
+    arguments.output.show_result(response)
+}
+
+/// What several clusters have in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Change<'a> {
+    bundle: &'a str,
+    action: String,
+}
+
+fn describe_changes(status: &FleetStatus) -> String {
+    let mut changes: BTreeMap<Change<'_>, Vec<&str>> = BTreeMap::new();
+    for cluster in &status.clusters {
+        for deployment in cluster.deployments.iter().filter(|deployment| !deployment.up_to_date) {
+            let bundle = &deployment.bundle;
+            let action = if deployment.goal_variant.is_empty() {
+                "remove".to_owned()
+            } else if deployment.variant.is_empty() {
+                "install".to_owned()
+            } else if deployment.may_be_rolled_back {
+                "hold, because the hub may have lost a rollback".to_owned()
+            } else if deployment.change_commit.is_empty() {
+                "update from a commit that is not in the backup".to_owned()
+            } else {
+                format!("update from commit {}", short(&deployment.change_commit))
+            };
+            changes.entry(Change { bundle, action }).or_default().push(&cluster.name);
+        }
+    }
+    let mut text = String::from(match changes.is_empty() {
+        true => "No known deployment differs from the commit that the hub has read.\n",
+        false => "These deployments differ from Git, and change through their stages, waves and approvals:\n",
+    });
+    for (Change { bundle, action }, clusters) in changes {
+        let named: Vec<&str> = clusters.iter().copied().take(CLUSTERS_SHOWN).collect();
+        let more = match clusters.len() - named.len() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        let _ = writeln!(text, "  {bundle} in {}{more}: {action}", named.join(", "));
+    }
+    text + "Soaks start again. Pins, aborts, pauses and approvals made since the backup are lost."
+}

@@ -1,0 +1,330 @@
+//! The one decision on what a cluster may run: the reasons that hold it, and the table of what each reason means.
+//!
+//! [`Holds`] has one bundle's clusters by [`Reason`]. Every assignment takes a [`Route`], and [`Holds::admit`] removes
+//! the clusters with a reason that the route may not pass. The status views print the first reason of the same `Holds`.
+//!
+//! Example: release 2 awaits approval, store `a` runs release 1, and the stores `b` and `c` are new. `c` is frozen.
+//!
+//! | cluster | reasons | `Route::Wave` | `Route::FirstInstall` |
+//! |---|---|---|---|
+//! | a | `Approval` | held | |
+//! | b | `Approval` | held | gets release 1 |
+//! | c | `Approval`, `Frozen` | held | held |
+//!
+//! **Invariant:** only `admit` makes an [`Admitted`], and only that becomes an assignment in the planner's moves.
+
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::collections::BTreeMap;
+
+use roaring::RoaringBitmap;
+
+use crate::state::Bundle;
+use crate::state::command::{Bits, BundleMoves, Pair};
+
+/// A way in which a cluster gets an assignment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Route {
+    /// The goal, in the cluster's wave or afterwards.
+    Wave,
+    Rollback,
+    /// The goal of a bundle without waves.
+    AtOnce,
+    /// The proven revision, for a cluster that does not have the bundle.
+    FirstInstall,
+    /// The proven revision, for a cluster that missed it.
+    CatchUp,
+    /// The goal, together with a bundle that this one exchanges objects with.
+    Transfer,
+    /// The bundle's removal, as another bundle takes its objects over.
+    Handover,
+    /// The same, where the other bundle is a stage of the same pipeline.
+    Relabel,
+    /// The bundle's removal from a cluster that an operator removes.
+    ClusterRemoval,
+    /// The goal, for a spoke that applies nothing.
+    Observe,
+    /// No assignment yet, but the goal's images.
+    Prepull,
+}
+
+impl Route {
+    /// The ordinary route to a bundle's goal.
+    pub(crate) fn to_goal(bundle: &Bundle) -> Self {
+        match &bundle.rollout {
+            Some(rollout) if rollout.is_rollback => Self::Rollback,
+            Some(_) => Self::Wave,
+            None => Self::AtOnce,
+        }
+    }
+}
+
+/// What a wave does about a held cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WaveEffect {
+    Waits,
+    /// A rollback goes on without it.
+    WaitsUnlessRollback,
+    /// It goes on once another cluster has tried the goal, and the held one catches up.
+    Defers,
+    LeavesOut,
+    /// The policy's `offline` decides.
+    ByPolicy,
+}
+
+/// Whether the cluster's deadline runs, if it has been assigned the goal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Deadline {
+    Runs,
+    Stops,
+}
+
+struct Rule {
+    wave: WaveEffect,
+    deadline: Deadline,
+    passed_by: &'static [Route],
+}
+
+macro_rules! decision_table {
+    ($(#[doc = $text:literal] $reason:ident: $wave:ident, $deadline:ident, [$($route:ident),*];)+) => {
+        /// Why a cluster does not have a bundle's goal, in the order in which the views choose one.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Reason { $(#[doc = $text] $reason),+ }
+
+        impl Reason {
+            /// With the text of each.
+            #[cfg(test)]
+            pub(crate) const ALL: &[(Self, &str)] = &[$((Self::$reason, $text)),+];
+
+            const fn rule(self) -> Rule {
+                match self {
+                    $(Self::$reason => Rule {
+                        wave: WaveEffect::$wave,
+                        deadline: Deadline::$deadline,
+                        passed_by: &[$(Route::$route),*],
+                    }),+
+                }
+            }
+        }
+    };
+}
+
+// Each row has the effect on the wave, the effect on the deadline, and the routes that may pass.
+decision_table! {
+    /// The hub was restored, and lacks `hub resume`, the source or the cluster's report
+    Recovery: Defers, Runs, [];
+    /// The deletion guard needs an approval
+    Guard: Waits, Runs, [Prepull];
+    /// The cluster's generated values are not rendered yet
+    Rendering: Waits, Runs, [];
+    /// A value of the cluster is missing or invalid
+    ClusterValue: Defers, Runs, [];
+    /// The spoke is of the wrong kind
+    WrongBackend: Defers, Runs, [Prepull];
+    /// The spoke is too old
+    SpokeTooOld: Defers, Runs, [Prepull];
+    /// Git no longer declares the cluster
+    Undeclared: Defers, Runs, [];
+    /// Suspended at the hub
+    Suspended: Defers, Runs, [];
+    /// Suspended in the cluster
+    SuspendedOnSite: Defers, Runs, [Rollback, AtOnce, ClusterRemoval];
+    /// Assigned, but suspended before the spoke began to apply it
+    SuspendedAfterAssignment: Defers, Stops, [];
+    /// The spoke runs with `--observe`
+    Observing: Defers, Runs, [AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe];
+    /// An operator skipped the cluster
+    Skipped: LeavesOut, Runs, [FirstInstall, Handover, Relabel, ClusterRemoval, Observe];
+    /// The rollout failed or was aborted
+    Stopped: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval];
+    /// The rollout is paused
+    Paused: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval, Prepull];
+    /// The release may have been rolled back before a hub restore
+    GoneBack: Waits, Runs, [Rollback, FirstInstall, Relabel, ClusterRemoval, Observe];
+    /// The cluster's wave or an earlier one lacks its approval
+    Approval: Waits, Runs, [Rollback, FirstInstall, CatchUp, Handover, Relabel, ClusterRemoval, Observe, Prepull];
+    /// A freeze covers the cluster, and the change is no step back
+    Frozen: WaitsUnlessRollback, Stops, [];
+    /// The hub itself may be the cause of disconnections
+    Impaired: Waits, Runs, [FirstInstall, CatchUp, ClusterRemoval, Observe, Prepull];
+    /// The spoke is not connected
+    Offline: ByPolicy, Runs, [AtOnce, Transfer, Handover, Relabel, ClusterRemoval, Prepull];
+    /// The cluster's wave has not begun
+    Wave: Waits, Runs, [FirstInstall, CatchUp, Relabel, ClusterRemoval, Observe, Prepull];
+    /// The maintenance window is closed
+    Window: Waits, Runs, [Rollback, Handover, Relabel, ClusterRemoval, Observe, Prepull];
+    /// The nodes do not have the images yet
+    Images: Waits, Runs, [Rollback, FirstInstall, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
+    /// A dependency lacks its part of the commit
+    Dependency: Waits, Runs, [Rollback, FirstInstall, CatchUp, Transfer, Observe, Prepull];
+    /// A dependency is not ready on another spoke of the site
+    SiteDependency: Waits, Runs, [Rollback, Prepull];
+    /// The rollout of such a dependency has gone on without the cluster or site
+    DependencyLeftBehind: Defers, Runs, [Rollback, Prepull];
+    /// The spoke waits for a dependency in its cluster
+    DependencyInCluster: Waits, Stops, [Wave, Rollback, AtOnce, FirstInstall, CatchUp, Transfer, Handover, Relabel, ClusterRemoval, Observe, Prepull];
+    /// Objects move to or from a bundle whose turn has not come
+    Transfer: Waits, Runs, [FirstInstall, Prepull];
+    /// Objects move to or from a bundle whose rollout goes on without the cluster
+    TransferLeftBehind: Defers, Runs, [Prepull];
+    /// The hub has not loaded the content, so the deletions are unknown
+    MissingContent: Defers, Runs, [Prepull];
+}
+
+impl Reason {
+    fn stops(self, route: Route) -> bool {
+        !self.rule().passed_by.contains(&route)
+    }
+}
+
+/// The held clusters of one bundle, by reason.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Holds {
+    goal_route: Route,
+    clusters: BTreeMap<Reason, RoaringBitmap>,
+}
+
+impl Holds {
+    #[must_use]
+    pub fn new(goal_route: Route) -> Self {
+        Self { goal_route, clusters: BTreeMap::new() }
+    }
+
+    pub(crate) fn goal_route(&self) -> Route {
+        self.goal_route
+    }
+
+    pub(crate) fn add(&mut self, reason: Reason, clusters: RoaringBitmap) {
+        #[cfg(test)]
+        if tests::is_switched_off(reason) {
+            return;
+        }
+        if !clusters.is_empty() {
+            *self.clusters.entry(reason).or_default() |= clusters;
+        }
+    }
+
+    /// Replaces the clusters of a reason.
+    pub(super) fn set(&mut self, reason: Reason, clusters: RoaringBitmap) {
+        self.clusters.remove(&reason);
+        self.add(reason, clusters);
+    }
+
+    /// Lifts a reason that would make two bundles wait for each other forever; see [`super::handover`].
+    pub(super) fn lift(&mut self, reason: Reason, cluster: u32) {
+        if let Some(clusters) = self.clusters.get_mut(&reason) {
+            clusters.remove(cluster);
+        }
+    }
+
+    pub(crate) fn of(&self, reason: Reason) -> RoaringBitmap {
+        self.clusters.get(&reason).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn has(&self, reason: Reason, cluster: u32) -> bool {
+        self.clusters.get(&reason).is_some_and(|clusters| clusters.contains(cluster))
+    }
+
+    /// The reasons that keep a cluster from a route, most important first.
+    pub(crate) fn against(&self, route: Route, cluster: u32) -> impl Iterator<Item = Reason> {
+        let held =
+            self.clusters.iter().filter(move |(reason, clusters)| clusters.contains(cluster) && reason.stops(route));
+        held.map(|(reason, _)| *reason)
+    }
+
+    /// The reasons that keep a cluster from the goal, most important first.
+    pub(crate) fn reasons(&self, cluster: u32) -> impl Iterator<Item = Reason> {
+        self.against(self.goal_route, cluster)
+    }
+
+    /// Those of `clusters` that may take a route now.
+    pub(crate) fn admit(&self, route: Route, clusters: &RoaringBitmap) -> Admitted {
+        let held = self.clusters.iter().filter(|(reason, _)| reason.stops(route));
+        Admitted(held.fold(clusters.clone(), |admitted, (_, clusters)| admitted - clusters))
+    }
+
+    fn union(&self, is_selected: impl Fn(Reason) -> bool) -> RoaringBitmap {
+        let selected = self.clusters.iter().filter(|(reason, _)| is_selected(**reason));
+        selected.fold(RoaringBitmap::new(), |all, (_, clusters)| all | clusters)
+    }
+
+    fn wave_effect(&self, reason: Reason) -> WaveEffect {
+        match reason.rule().wave {
+            WaveEffect::WaitsUnlessRollback if self.goal_route == Route::Rollback => WaveEffect::Defers,
+            effect => effect,
+        }
+    }
+
+    /// The clusters that cannot take a route for a cause of their own, and that catch up later.
+    pub(super) fn deferred_on(&self, route: Route) -> RoaringBitmap {
+        self.union(|reason| reason.stops(route) && self.wave_effect(reason) == WaveEffect::Defers)
+    }
+
+    pub(crate) fn deferred(&self) -> RoaringBitmap {
+        self.deferred_on(self.goal_route)
+    }
+
+    /// Whether a wave goes on without a cluster that has this reason.
+    pub(super) fn leaves_behind(&self, reason: Reason) -> bool {
+        matches!(self.wave_effect(reason), WaveEffect::Defers | WaveEffect::LeavesOut)
+    }
+
+    /// The clusters that their wave goes on without.
+    pub(super) fn left_behind(&self) -> RoaringBitmap {
+        self.union(|reason| reason.stops(self.goal_route) && self.leaves_behind(reason))
+    }
+
+    pub(super) fn without_deadline(&self) -> RoaringBitmap {
+        self.union(|reason| reason.rule().deadline == Deadline::Stops)
+    }
+}
+
+/// Clusters that the table lets through. The set can be narrowed or joined with another, but not extended.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Admitted(RoaringBitmap);
+
+impl Admitted {
+    pub(crate) fn clusters(&self) -> &RoaringBitmap {
+        &self.0
+    }
+
+    pub(super) fn or(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    pub(super) fn within(self, clusters: &RoaringBitmap) -> Self {
+        Self(self.0 & clusters)
+    }
+
+    pub(super) fn without(self, other: &Self) -> Self {
+        Self(self.0 - &other.0)
+    }
+}
+
+/// One bundle's moves, whose assignments have all been admitted.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AdmittedMoves(BundleMoves);
+
+impl AdmittedMoves {
+    /// `details` has the steps, permits and guard holds. Any assignments in it are dropped.
+    pub(super) fn new(goal: Admitted, proven: Vec<(Pair, Admitted)>, details: BundleMoves) -> Self {
+        let fallbacks = proven.into_iter().filter(|(_, admitted)| !admitted.0.is_empty());
+        let fallbacks = fallbacks.map(|(pair, admitted)| (pair, Bits(admitted.0))).collect();
+        Self(BundleMoves { clusters: Bits(goal.0), fallbacks, ..details })
+    }
+}
+
+impl std::ops::Deref for AdmittedMoves {
+    type Target = BundleMoves;
+
+    fn deref(&self) -> &BundleMoves {
+        &self.0
+    }
+}
+
+impl From<AdmittedMoves> for BundleMoves {
+    fn from(moves: AdmittedMoves) -> Self {
+        moves.0
+    }
+}

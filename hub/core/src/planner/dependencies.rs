@@ -1,0 +1,150 @@
+//! Orders bundles by `dependsOn`, where a spoke cannot: it knows neither other spokes nor content that it was not sent.
+//!
+//! Example: one commit changes `db` and `web`, which depends on `db` with `until: current`. While `db` awaits an approval
+//! or a promotion, its spoke finds the old `db` current, so the hub holds `web`. Later commits to `db` do not hold it.
+//! With `sameLabel`, the hub also waits for `db` to be healthy at the *site*: the clusters with one value of that label.
+//!
+//! **Invariant:** a wave waits for a cluster here only while the dependency's own rollout would wait for it.
+//! Otherwise one store that is offline would stop the dependent bundle in the whole fleet.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::Health;
+use roaring::RoaringBitmap;
+
+use super::decision::{Holds, Reason};
+use super::guard::Facts;
+use super::holds::{Subject, own_holds, suspended_at_hub};
+use crate::state::command::SiteDependency;
+use crate::state::rollout::State;
+use crate::state::{Bundle, Fleet};
+
+/// The clusters that wait for one dependency.
+#[derive(Debug)]
+pub(crate) struct DependencyWait {
+    pub(crate) bundle: String,
+    /// Set for `sameLabel`.
+    pub(crate) site_label: Option<String>,
+    pub(crate) clusters: RoaringBitmap,
+}
+
+/// The clusters that wait for each dependency with `sameLabel`.
+pub(crate) type SiteWaits = BTreeMap<SiteDependency, RoaringBitmap>;
+
+/// For a whole bundle, without an index.
+pub(crate) fn site_waits(fleet: &Fleet, name: &str, bundle: &Bundle) -> SiteWaits {
+    let mut found = SiteWaits::new();
+    for (dependency, other) in site_dependencies(fleet, bundle) {
+        let updates = bundle.goal.changed_keys(&bundle.assigned).filter(|cluster| bundle.goal.contains_key(cluster));
+        let behind = behind(fleet, name, bundle, &dependency.bundle, other);
+        let waiting = at_sites_of(fleet, dependency, &unready(fleet, dependency, other, behind), &updates.collect());
+        if !waiting.is_empty() {
+            found.insert(dependency.clone(), waiting);
+        }
+    }
+    found
+}
+
+/// Holds the clusters that would get new content before a dependency. A removal needs none.
+pub(super) fn hold(
+    subject: &Subject<'_>,
+    facts: &impl Facts,
+    offline: &RoaringBitmap,
+    holds: &mut Holds,
+) -> Vec<DependencyWait> {
+    let Subject { fleet, name, bundle, members, .. } = *subject;
+    let updates = || &members.off_goal & &members.targeted;
+    let mut waits = Vec::new();
+    for (dependency, other) in site_dependencies(fleet, bundle) {
+        let unready = unready(fleet, dependency, other, behind(fleet, name, bundle, &dependency.bundle, other));
+        let left_behind = left_behind(fleet, facts, &dependency.bundle, other, &unready) | (&unready & offline);
+        let clusters = at_sites_of(fleet, dependency, &unready, &updates());
+        holds.add(Reason::DependencyLeftBehind, at_sites_of(fleet, dependency, &left_behind, &clusters));
+        holds.add(Reason::SiteDependency, clusters.clone());
+        waits.push(DependencyWait {
+            bundle: dependency.bundle.clone(),
+            site_label: Some(dependency.label.clone()),
+            clusters,
+        });
+    }
+    for (other_name, dependents) in members.current_dependencies() {
+        let Some(other) = fleet.bundles.get(other_name) else { continue };
+        let clusters = behind(fleet, name, bundle, other_name, other) & dependents & updates();
+        holds.add(Reason::DependencyLeftBehind, left_behind(fleet, facts, other_name, other, &clusters));
+        holds.add(Reason::Dependency, clusters.clone());
+        waits.push(DependencyWait { bundle: other_name.to_owned(), site_label: None, clusters });
+    }
+    waits
+}
+
+/// A rollback never waits, because it may be the remedy for a failed dependency.
+fn site_dependencies<'a>(
+    fleet: &'a Fleet,
+    bundle: &'a Bundle,
+) -> impl Iterator<Item = (&'a SiteDependency, &'a Bundle)> {
+    let all = bundle.site_dependencies.iter().filter(|_| !bundle.is_rolling_back() && !bundle.is_at_goal());
+    all.filter_map(|dependency| Some((dependency, &**fleet.bundles.get(&dependency.bundle)?)))
+}
+
+/// The clusters in which a dependency lacks a change up to the commit that the dependent bundle deploys.
+fn behind(fleet: &Fleet, name: &str, bundle: &Bundle, other_name: &str, other: &Bundle) -> RoaringBitmap {
+    let latest = other.latest_goal();
+    let mut outdated: RoaringBitmap =
+        latest.changed_keys(&other.assigned).filter(|cluster| latest.contains_key(cluster)).collect();
+    let has_same_source = name.split('/').next() == other_name.split('/').next();
+    let own = bundle.current_revision().filter(|_| has_same_source && !outdated.is_empty());
+    let is_due = |commit: &str| own.is_none_or(|own| fleet.commit_order(name, commit, &own.commit).is_le());
+    let candidate =
+        other.stage.as_ref().and_then(|stage| stage.waiting().rfind(|candidate| is_due(candidate.commit())));
+    let content = candidate.and_then(|candidate| candidate.content.as_ref());
+    let due = content.map_or(other.wanted().0, |content| &content.goal);
+    outdated &= due.changed_keys(&other.assigned).collect::<RoaringBitmap>();
+    outdated - other.behind_since.clusters_where(|commit| !is_due(commit))
+}
+
+/// Clusters that should run the dependency and are `behind`, or not Applied and Healthy. A spoke of the wrong
+/// kind never will be, and may be the very cluster that waits.
+fn unready(fleet: &Fleet, dependency: &SiteDependency, other: &Bundle, behind: RoaringBitmap) -> RoaringBitmap {
+    let can_run = |cluster: &u32| {
+        let known = fleet.by_number(*cluster).map(|(_, known)| known.reported_backend());
+        known.is_some_and(|backend| backend.is_none_or(|backend| backend == dependency.backend))
+    };
+    let unsettled = other.latest_goal().keys().copied().collect::<RoaringBitmap>() - other.settled();
+    (unsettled | behind).iter().filter(can_run).collect()
+}
+
+/// Those of `clusters` that the dependency's rollout goes on without.
+fn left_behind(
+    fleet: &Fleet,
+    facts: &impl Facts,
+    name: &str,
+    other: &Bundle,
+    clusters: &RoaringBitmap,
+) -> RoaringBitmap {
+    let tolerated = match other.rollout.as_deref() {
+        None => other.apply_failed() | &*other.with_health(Health::Degraded),
+        Some(rollout) if rollout.is_rollback || !matches!(rollout.state, State::Running | State::Done) => {
+            RoaringBitmap::new()
+        }
+        Some(rollout) => (&rollout.failed.0 | &rollout.skipped.0) | &rollout.deferred.0,
+    };
+    // A bundle with waves records these as deferred, and one without has few clusters off its goal.
+    let unassigned = clusters.iter().filter(|cluster| other.rollout.is_none() && !other.has_goal(*cluster)).collect();
+    let held = own_holds(fleet, facts, name, other, &unassigned).left_behind();
+    clusters & (tolerated | held | &other.suspended.0 | suspended_at_hub(fleet, name))
+}
+
+/// Those of `clusters` that share a site with one of `peers`. A cluster without the label belongs to no site.
+fn at_sites_of(
+    fleet: &Fleet,
+    dependency: &SiteDependency,
+    peers: &RoaringBitmap,
+    clusters: &RoaringBitmap,
+) -> RoaringBitmap {
+    let site = |cluster: u32| fleet.by_number(cluster)?.1.label(&dependency.label);
+    let sites: BTreeSet<&String> = peers.iter().filter_map(site).collect();
+    if sites.is_empty() {
+        return RoaringBitmap::new();
+    }
+    clusters.iter().filter(|cluster| site(*cluster).is_some_and(|site| sites.contains(site))).collect()
+}

@@ -1,0 +1,156 @@
+//! Finds the reasons that hold a bundle's clusters, for the planner, the status views and the pre-pull scheduler alike.
+//!
+//! These are the reasons that do not depend on a rollout's position; `rollout::add_gates` adds those. The planner also
+//! compares the bundles' moves, which gives it the guard's holds and the other side of each transfer.
+
+use roaring::RoaringBitmap;
+
+use super::cluster_index::ClusterIndex;
+use super::decision::{Holds, Reason, Route};
+use super::dependencies::{self, DependencyWait};
+use super::guard::{Facts, QueuedTransfers};
+use super::index::BundleIndex;
+use crate::feature::Feature;
+use crate::state::{Bundle, Fleet};
+
+/// One bundle, with the indexes of all its clusters or of those in question.
+#[derive(Clone, Copy)]
+pub(super) struct Subject<'a> {
+    pub(super) fleet: &'a Fleet,
+    pub(super) name: &'a str,
+    pub(super) bundle: &'a Bundle,
+    pub(super) members: &'a BundleIndex,
+    pub(super) clusters: &'a ClusterIndex,
+}
+
+/// A bundle's holds, with the other bundles that they wait for.
+#[derive(Debug)]
+pub(crate) struct Decision {
+    pub(crate) holds: Holds,
+    pub(crate) dependencies: Vec<DependencyWait>,
+    /// The bundles whose side of a transfer is queued or not promoted, each with the clusters that wait for it.
+    pub(crate) queued_transfers: Vec<(String, RoaringBitmap)>,
+}
+
+impl Subject<'_> {
+    /// The reasons that need no other bundle.
+    pub(super) fn own_holds(&self) -> Holds {
+        let Self { fleet, name, bundle, members, clusters } = *self;
+        let off_goal = &members.off_goal;
+        let mut holds = Holds::new(Route::to_goal(bundle));
+        // Whatever an observing cluster is assigned, its wave treats it like one that has not joined.
+        holds.add(
+            Reason::Observing,
+            (&clusters.observing & &members.targeted) | (&clusters.observing & &members.deployed),
+        );
+        holds.add(Reason::Frozen, &bundle.frozen.parked.0 - off_goal);
+        if fleet.supports(Feature::AppliedVersions) {
+            holds.add(Reason::SuspendedAfterAssignment, bundle.applied.not_started(&bundle.suspended.0) - off_goal);
+        }
+        if off_goal.is_empty() {
+            return holds;
+        }
+        let mut hold = |reason: Reason, held: &RoaringBitmap| holds.add(reason, held & off_goal);
+        // A goal from before a hub recovery would redeploy old content.
+        hold(Reason::Recovery, if fleet.recovery.is_some() || bundle.stale { off_goal } else { &clusters.unsynced });
+        hold(Reason::Rendering, &members.pending);
+        hold(Reason::ClusterValue, &members.withheld);
+        hold(Reason::WrongBackend, &members.with_wrong_backend(clusters));
+        hold(Reason::SpokeTooOld, &members.with_old_spoke(clusters, bundle.required_rules()));
+        hold(Reason::Suspended, &suspended_at_hub(fleet, name));
+        hold(Reason::SuspendedOnSite, &bundle.suspended.0);
+        hold(Reason::Frozen, &bundle.frozen_clusters());
+        if bundle.declared {
+            hold(Reason::Undeclared, &clusters.undeclared);
+        }
+        if let Some(rollout) = &bundle.rollout {
+            hold(Reason::Skipped, &rollout.skipped.0);
+            if bundle.may_be_rolled_back() {
+                hold(Reason::GoneBack, &(rollout.without_exempt(off_goal) | &bundle.gone_back.0));
+            }
+        }
+        holds
+    }
+
+    /// `queued` must be up to date.
+    pub(super) fn decide(&self, facts: &impl Facts, queued: &mut QueuedTransfers, offline: &RoaringBitmap) -> Decision {
+        let mut holds = self.own_holds();
+        let off_goal = &self.members.off_goal;
+        if off_goal.is_empty() {
+            return Decision { holds, dependencies: Vec::new(), queued_transfers: Vec::new() };
+        }
+        let dependencies = dependencies::hold(self, facts, offline, &mut holds);
+        let queued_transfers = queued.awaited(self.fleet, facts, self.name, self.bundle);
+        for (other, clusters) in &queued_transfers {
+            // A later stage gets the commit only after this rollout has ended.
+            let other = self.fleet.bundles.get(other);
+            let is_later_stage =
+                other.is_some_and(|other| self.fleet.earlier_stages(other).any(|name| name == self.name));
+            holds.add(if is_later_stage { Reason::TransferLeftBehind } else { Reason::Transfer }, clusters & off_goal);
+        }
+        Decision { holds, dependencies, queued_transfers }
+    }
+}
+
+pub(super) fn suspended_at_hub(fleet: &Fleet, bundle: &str) -> RoaringBitmap {
+    let suspended = fleet.suspensions.keys().filter(|cluster| fleet.suspension(cluster, bundle).is_some());
+    suspended.filter_map(|cluster| Some(fleet.clusters.get(cluster)?.number)).collect()
+}
+
+/// Decides for some clusters of one state of the fleet, without the planner's index of all of them.
+pub(crate) struct Decider<'a> {
+    fleet: &'a Fleet,
+    clusters: ClusterIndex,
+    queued: QueuedTransfers,
+    is_queued_current: bool,
+}
+
+impl<'a> Decider<'a> {
+    /// `queued` is a cache, which may be empty or from an earlier state.
+    pub(crate) fn new(fleet: &'a Fleet, queued: QueuedTransfers) -> Self {
+        Self { fleet, clusters: ClusterIndex::default(), queued, is_queued_current: false }
+    }
+
+    pub(crate) fn into_queued_transfers(self) -> QueuedTransfers {
+        self.queued
+    }
+
+    /// The result is valid for the clusters in `scope`. Its guard holds are those that the planner has stored.
+    pub(crate) fn decide(
+        &mut self,
+        facts: &impl Facts,
+        name: &str,
+        bundle: &Bundle,
+        scope: &RoaringBitmap,
+        offline: &RoaringBitmap,
+    ) -> Decision {
+        let fleet = self.fleet;
+        if !std::mem::replace(&mut self.is_queued_current, true) {
+            self.queued.update(fleet, facts);
+        }
+        self.clusters.add(fleet, scope);
+        let members = &BundleIndex::of(fleet, facts, bundle, scope);
+        let subject = Subject { fleet, name, bundle, members, clusters: &self.clusters };
+        let mut decision = subject.decide(facts, &mut self.queued, offline);
+        decision.holds.add(Reason::Guard, scope.iter().filter(|cluster| bundle.held.contains_key(cluster)).collect());
+        decision
+    }
+}
+
+/// The reasons of `scope` that follow from `Fleet` alone.
+pub(crate) fn stored_holds(fleet: &Fleet, name: &str, bundle: &Bundle, scope: &RoaringBitmap) -> Holds {
+    own_holds(fleet, &super::facts::InMemoryFacts::default(), name, bundle, scope)
+}
+
+pub(super) fn own_holds(
+    fleet: &Fleet,
+    facts: &impl Facts,
+    name: &str,
+    bundle: &Bundle,
+    scope: &RoaringBitmap,
+) -> Holds {
+    let mut clusters = ClusterIndex::default();
+    clusters.add(fleet, scope);
+    Subject { fleet, name, bundle, members: &BundleIndex::of(fleet, facts, bundle, scope), clusters: &clusters }
+        .own_holds()
+}

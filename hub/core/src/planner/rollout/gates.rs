@@ -1,0 +1,41 @@
+//! The reasons that a rollout's state and position add to a bundle's holds.
+
+use roaring::RoaringBitmap;
+
+use super::GroupMembers;
+use crate::planner::Connectivity;
+use crate::planner::decision::{Holds, Reason};
+use crate::state::rollout::{Rollout, State, WaveGroup};
+
+/// The clusters in question, and their circumstances.
+#[derive(Clone, Copy)]
+pub(crate) struct GateInputs<'a> {
+    pub(crate) off_goal: &'a RoaringBitmap,
+    pub(crate) groups: &'a GroupMembers,
+    pub(crate) window_closed: &'a RoaringBitmap,
+    pub(crate) connectivity: &'a Connectivity,
+}
+
+/// Replaces the reasons from any earlier position of the rollout.
+pub(crate) fn add_gates(holds: &mut Holds, rollout: &Rollout, inputs: GateInputs<'_>) {
+    let GateInputs { off_goal, groups, window_closed, connectivity } = inputs;
+    let all_if = |applies: bool| if applies { off_goal.clone() } else { RoaringBitmap::new() };
+    let in_groups = |is_selected: &dyn Fn(&WaveGroup) -> bool| {
+        let selected = groups.iter().filter(|(group, _)| is_selected(group));
+        selected.fold(RoaringBitmap::new(), |all, (_, members)| all | (members & off_goal))
+    };
+    let has_begun = |group: &WaveGroup| rollout.has_passed(group) || rollout.current.as_ref() == Some(group);
+    let lacks_approval = |group: &WaveGroup| match rollout.approval_scope {
+        Some(_) => rollout.missing_approval(group).is_some(),
+        None => !rollout.has_passed(group) && (rollout.is_awaiting_approval() || rollout.needs_approval(group)),
+    };
+    holds.set(Reason::Stopped, all_if(matches!(rollout.state, State::Failed(_) | State::Aborted(_))));
+    holds.set(Reason::Paused, all_if(matches!(rollout.state, State::Paused(_))));
+    holds.set(Reason::Approval, rollout.without_exempt(&in_groups(&lacks_approval)));
+    holds.set(Reason::Impaired, all_if(connectivity.is_impaired));
+    holds.set(Reason::Offline, off_goal & &connectivity.disconnected);
+    holds.set(Reason::Wave, off_goal - in_groups(&has_begun));
+    holds
+        .set(Reason::Window, if rollout.expedited.is_none() { off_goal & window_closed } else { RoaringBitmap::new() });
+    holds.set(Reason::Images, in_groups(&|group| rollout.prepulls_in(group)) - &rollout.prepulls.ready.0);
+}

@@ -1,0 +1,56 @@
+//! Lets a cluster move from one stage of a pipeline to another. From level 10.
+//!
+//! Its old stage gives it up without an approval, and also while that stage is pinned or busy with an older commit. The
+//! new stage treats it like any new cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use roaring::RoaringBitmap;
+
+use crate::feature::Feature;
+use crate::state::{Bundle, Fleet};
+
+impl Bundle {
+    /// Whether the cluster belongs to another stage of this bundle's pipeline.
+    pub(crate) fn is_in_other_stage(&self, cluster: u32) -> bool {
+        self.stage.as_ref().is_some_and(|stage| stage.other_stages.contains(cluster))
+    }
+}
+
+impl Fleet {
+    /// `names` are the stages of one source. Returns those whose [`super::Stage::other_stages`] changed.
+    pub(super) fn record_other_stages<'a>(&mut self, names: &'a [String]) -> Vec<&'a String> {
+        let mut pipelines: BTreeMap<String, Vec<(&String, RoaringBitmap)>> = BTreeMap::new();
+        for name in names.iter().filter(|_| self.supports(Feature::Guarantees)) {
+            let Some(bundle) = self.bundles.get(name) else { continue };
+            let first_stage = self.earlier_stages(bundle).last().unwrap_or(name);
+            let targets = bundle.latest_goal().keys().copied().collect();
+            pipelines.entry(first_stage.to_owned()).or_default().push((name, targets));
+        }
+        let mut changed = Vec::new();
+        for stages in pipelines.into_values() {
+            let all = stages.iter().fold(RoaringBitmap::new(), |all, (_, targets)| all | targets);
+            for (name, targets) in stages {
+                let others = &all - targets;
+                if let Some(stage) = self.stage_mut(name).filter(|stage| stage.other_stages.0 != others) {
+                    stage.other_stages.0 = others;
+                    changed.push(name);
+                }
+            }
+        }
+        changed
+    }
+
+    pub(super) fn release_relabelled(&mut self, name: &str) {
+        let Some(known) = self.bundles.get(name) else { return };
+        let mut bundle = Bundle::clone(known);
+        if bundle.queued.is_some() {
+            for cluster in known.goal.keys().filter(|cluster| known.is_in_other_stage(**cluster)) {
+                bundle.goal.remove(cluster);
+            }
+        }
+        self.update_exemptions(&mut bundle);
+        self.bundles.insert(name.into(), Arc::new(bundle));
+    }
+}
