@@ -119,6 +119,8 @@ enum Measure {
     Restart,
     /// Planning time per report and per clock tick, with 10,000 clusters and 100 bundles
     Planner,
+    /// Time for planning and status during one release, with 10,000 clusters and 20 bundles
+    Release,
     /// Time from approving a wave of 5,000 clusters until all are Healthy, against no waves
     Waves,
     /// Cost of status queries and watches with 10,000 clusters and 20 bundles, against Control/Status
@@ -232,6 +234,7 @@ fn measure(args: &Args) -> Result<()> {
             Measure::Entries => runtime(2)?.block_on(log_append::run())?,
             Measure::Restart => runtime(2)?.block_on(restart::run(args.fleet))?,
             Measure::Planner => planner::run()?,
+            Measure::Release => planner::release::run()?,
             Measure::Waves => runtime(2)?.block_on(waves::run(RunSize { spokes: args.wave, ..shape }))?,
             Measure::Status => runtime(2)?.block_on(status::run(args.status, shape))?,
             Measure::Console => runtime(2)?.block_on(status::console::run(args.status, shape))?,

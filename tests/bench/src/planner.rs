@@ -1,6 +1,8 @@
 //! Benchmarks the planner per report and per clock tick in a large fleet. It runs in this process, without a log, disk
 //! or network.
 
+pub(crate) mod release;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -44,7 +46,10 @@ const START_UNIX_MILLIS: u64 = 1_699_999_200_000;
 
 pub(crate) fn run() -> Result<()> {
     for clusters in CLUSTERS {
-        let mut bench = PlannerBench::new(clusters)?;
+        let mut bench = PlannerBench::new(clusters, BUNDLES)?;
+        let policy: RolloutPolicySpec = serde_json::from_str(POLICY).context("the policy")?;
+        bench.publish("after", bench.after, Some(Arc::new(policy)));
+        bench.settle()?;
         let soaked = bench.pass_canaries()?;
         let [mut report, mut disconnect, mut second, mut minute, mut hour] = std::array::from_fn(|_| Times::default());
         for round in 0..ROUNDS {
@@ -83,6 +88,7 @@ struct PlannerBench {
     queue: ProposalQueue,
     facts: InMemoryFacts,
     after: Pair,
+    bundles: usize,
     liveness: Connectivity,
     maintenance: Arc<Maintenance>,
     /// Milliseconds since the start.
@@ -112,8 +118,8 @@ fn bundle(number: usize) -> String {
 }
 
 impl PlannerBench {
-    /// Creates a fleet in which every bundle is deployed and has started a new rollout.
-    fn new(clusters: usize) -> Result<Self> {
+    /// Creates a fleet in which every bundle is deployed.
+    fn new(clusters: usize, bundles: usize) -> Result<Self> {
         let mut facts = InMemoryFacts::default();
         let (before, after) = (pair(&mut facts, "before"), pair(&mut facts, "after"));
         let (fleet, waiting) = (Fleet::new("bench"), ProposalQueue::new());
@@ -122,25 +128,27 @@ impl PlannerBench {
             queue: waiting,
             facts,
             after,
+            bundles,
             liveness: Connectivity::default(),
             maintenance: Arc::default(),
             now: 0,
         };
         bench.join(clusters)?;
         bench.maintenance = Arc::new(nightly_windows(&bench.all()));
-        bench.publish("before", before, None)?;
-        for name in (0..BUNDLES).map(bundle) {
+        bench.publish("before", before, None);
+        bench.settle()?;
+        for name in (0..bundles).map(bundle) {
             let assigned = bench.fleet.bundles.get(&name).map_or(0, |bundle| bundle.assigned.len());
             ensure!(assigned == clusters, "{name} is assigned to {assigned} of {clusters} clusters");
             bench.report_healthy(&name, &bench.all(), before)?;
             bench.settle()?;
         }
-        let policy: RolloutPolicySpec = serde_json::from_str(POLICY).context("the policy")?;
-        bench.publish("after", after, Some(Arc::new(policy)))?;
+
         Ok(bench)
     }
 
     fn join(&mut self, clusters: usize) -> Result<()> {
+        self.queue.push(Command::Level(hub_core::feature::LEVEL));
         self.queue.push(Command::Source {
             source: SOURCE.into(),
             url: String::new(),
@@ -174,12 +182,11 @@ impl PlannerBench {
         self.settle()
     }
 
-    fn publish(&mut self, commit: &str, pair: Pair, policy: Option<Arc<RolloutPolicySpec>>) -> Result<()> {
+    fn publish(&mut self, commit: &str, pair: Pair, policy: Option<Arc<RolloutPolicySpec>>) {
         let wanted = DesiredBundle { policy, goal: vec![(pair, self.all())], ..DesiredBundle::default() };
-        let bundles = (0..BUNDLES).map(|number| (bundle(number), wanted.clone())).collect();
+        let bundles = (0..self.bundles).map(|number| (bundle(number), wanted.clone())).collect();
         let head = Head { source: SOURCE.into(), commit: commit.into(), bundles, ..Head::default() };
         publish::publish(&self.fleet, &head).into_iter().for_each(|command| self.queue.push(command));
-        self.settle()
     }
 
     fn settle(&mut self) -> Result<()> {

@@ -1,0 +1,109 @@
+//! Times planning and status during one release of every bundle: an approval, a canary, a tenth and the rest.
+
+use std::hint::black_box;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use hub_core::planner::PlannerInputs;
+use hub_core::planner::guard::{Facts, Identities, ObjectSet};
+use hub_core::state::command::{Command, OperatorAction, OperatorRequest, Pair, RolloutAction};
+use hub_core::status::index::{ReplicaChanges, StatusIndex};
+use hub_core::status::{self, Connection, StatusSource};
+use proto_model::Digest;
+
+use super::{PlannerBench, bundle};
+use crate::show;
+
+const CLUSTERS: usize = 10_000;
+const BUNDLES: usize = 20;
+/// The reports of each bundle between two updates of the status index.
+const REPORTS_PER_ROUND: usize = 100;
+const POLICY: &str =
+    r#"{"deadline": "24h", "waves": [{"take": 1, "approval": "required"}, {"take": "10%"}, {"maxConcurrent": "25%"}]}"#;
+
+impl Facts for PlannerBench {
+    fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
+        self.facts.identities(pair)
+    }
+
+    fn object_set(&self, variant: &Digest) -> Option<ObjectSet> {
+        self.facts.object_set(variant)
+    }
+}
+
+impl StatusSource for PlannerBench {
+    fn connection(&self, _: &str) -> Option<Connection> {
+        Some(Connection { connected: true, ..Connection::default() })
+    }
+
+    fn planner_inputs(&self) -> PlannerInputs {
+        self.queue.inputs().clone()
+    }
+}
+
+#[derive(Default)]
+struct Costs {
+    planning: Duration,
+    applying: Duration,
+    index: Duration,
+    views: Duration,
+}
+
+impl Costs {
+    fn add_round(&mut self, bench: &mut PlannerBench, index: &mut StatusIndex) -> Result<()> {
+        let start = Instant::now();
+        let planning = bench.tick()?;
+        self.planning += planning;
+        self.applying += start.elapsed().saturating_sub(planning);
+
+        let start = Instant::now();
+        index.update(&bench.fleet, bench, &ReplicaChanges::default());
+        index.update_rollouts(bench);
+        self.index += start.elapsed();
+
+        let start = Instant::now();
+        black_box(status::clusters(&bench.fleet, bench, &["cluster-09999".into()], &[bundle(0)]));
+        black_box(status::rollouts(&bench.fleet, bench, &[bundle(0)]));
+        self.views += start.elapsed();
+        Ok(())
+    }
+}
+
+pub(crate) fn run() -> Result<()> {
+    let mut bench = PlannerBench::new(CLUSTERS, BUNDLES)?;
+    let mut index = StatusIndex::default();
+    index.update(&bench.fleet, &bench, &ReplicaChanges::default());
+    let mut costs = Costs::default();
+    bench.publish("after", bench.after, Some(Arc::new(serde_json::from_str(POLICY).context("the policy")?)));
+    costs.add_round(&mut bench, &mut index)?;
+    for (name, known) in &bench.fleet.bundles {
+        let action = RolloutAction::Approve { wave: 0 };
+        let action =
+            OperatorAction::Rollout { bundle: name.clone(), goal: bench.fleet.action_digest(known, &action), action };
+        bench.queue.push(Command::Operator(OperatorRequest {
+            request: name.clone(),
+            actor: "bench".into(),
+            reason: String::new(),
+            action,
+        }));
+    }
+    costs.add_round(&mut bench, &mut index)?;
+    while !bench.updating_clusters(&bundle(0)).is_empty() {
+        for name in (0..BUNDLES).map(bundle) {
+            let reporting = bench.updating_clusters(&name).iter().take(REPORTS_PER_ROUND).collect();
+            bench.report_healthy(&name, &reporting, bench.after)?;
+        }
+        costs.add_round(&mut bench, &mut index)?;
+    }
+    ensure!(bench.fleet.bundles.values().all(|known| known.is_at_goal()), "the release did not reach every cluster");
+    let millis = |cost: Duration| format!("{} ms", cost.as_millis());
+    show(&[
+        ("clusters, bundles", format!("{CLUSTERS}, {BUNDLES}")),
+        ("planning", millis(costs.planning)),
+        ("applying the log", millis(costs.applying)),
+        ("status index", millis(costs.index)),
+        ("explain and describe, once per round", millis(costs.views)),
+    ]);
+    Ok(())
+}
