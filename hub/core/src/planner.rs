@@ -117,10 +117,10 @@ fn bundle_plans<'a, 'b>(
             continue;
         }
         let subject = Subject { fleet, name, bundle, members: &members, clusters: &index.clusters };
-        let mut holds = subject.decide(facts, &mut index.queued_transfers, offline).holds;
+        let mut decision = subject.decide(facts, &mut index.queued_transfers, offline);
         // An offline cluster's dependency may have been met long ago, so its deadline runs.
-        holds.add(Reason::DependencyInCluster, index.blocked(&members, &mut cache) - offline);
-        let mut plan = BundlePlan::new(name, bundle, members, holds);
+        decision.holds.add(Reason::DependencyInCluster, index.blocked(&members, &mut cache) - offline);
+        let mut plan = BundlePlan::new(name, bundle, members, decision);
         plan.find_removals(&mut cache);
         plan.guard(fleet, facts, hub, &index.clusters.undeclared);
         names.extend(plan.removals.values().flat_map(|removals| &removals.pending_owners).cloned());

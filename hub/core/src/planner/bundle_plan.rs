@@ -7,7 +7,9 @@ use proto_model::Permit;
 use roaring::RoaringBitmap;
 
 use super::decision::{Admitted, AdmittedMoves, Holds, Reason, Route};
+use super::dependencies::DependencyWait;
 use super::fallback::Fallback;
+use super::holds::Decision;
 use super::index::BundleIndex;
 
 use crate::feature::Feature;
@@ -40,6 +42,7 @@ pub(super) struct BundlePlan<'a> {
     pub(super) bundle: &'a Bundle,
     pub(super) members: Arc<BundleIndex>,
     pub(super) holds: Holds,
+    pub(super) dependencies: Vec<DependencyWait>,
     /// The clusters whose turn it is, by route. They move if `holds` admits them.
     pub(super) requested: BTreeMap<Route, RoaringBitmap>,
     /// The removals of the off-goal clusters that have any.
@@ -54,7 +57,8 @@ pub(super) struct BundlePlan<'a> {
 }
 
 impl<'a> BundlePlan<'a> {
-    pub(super) fn new(name: &'a str, bundle: &'a Bundle, members: Arc<BundleIndex>, holds: Holds) -> Self {
+    pub(super) fn new(name: &'a str, bundle: &'a Bundle, members: Arc<BundleIndex>, decision: Decision) -> Self {
+        let Decision { holds, dependencies, .. } = decision;
         // Until the rollout has been evaluated, it may be any cluster's turn.
         let mut requested = BTreeMap::from([(holds.goal_route(), members.off_goal.clone())]);
         if bundle.rollout.is_some() {
@@ -65,6 +69,7 @@ impl<'a> BundlePlan<'a> {
             bundle,
             members,
             holds,
+            dependencies,
             requested,
             removals: BTreeMap::new(),
             in_window: RoaringBitmap::new(),

@@ -159,7 +159,7 @@ decision_table! {
     /// A dependency lacks its part of the commit
     Dependency: Waits, Runs, [Rollback, FirstInstall, CatchUp, Transfer, Observe, Prepull];
     /// A dependency is not ready on another spoke of the site
-    SiteDependency: Waits, Runs, [Rollback, Prepull];
+    SiteDependency: Waits, Runs, [Rollback, Transfer, Prepull];
     /// The rollout of such a dependency has gone on without the cluster or site
     DependencyLeftBehind: Defers, Runs, [Rollback, Prepull];
     /// The spoke waits for a dependency in its cluster

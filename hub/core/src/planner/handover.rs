@@ -166,7 +166,14 @@ fn align_in_cluster(plans: &mut [BundlePlan<'_>], cluster: u32, links: &[(usize,
         // Include indirect links: two bundles that never move at the same time may be linked only through a third.
         let pulls = connected(links, moving).into_iter().filter(|at| starts(*at)).filter_map(|at| plans.get(at));
         let pull = pulls.map(|plan| plan.pull(cluster)).reduce(Pull::and);
-        let follows = plans.get_mut(waiting).zip(pull).is_some_and(|(plan, pull)| plan.try_joint_move(cluster, pull));
+        // A dependency cannot go first if it is part of the transfer. Any other still must.
+        let together: Vec<&str> =
+            connected(links, moving).into_iter().filter_map(|at| Some(plans.get(at)?.name)).collect();
+        let follows = plans.get_mut(waiting).zip(pull).is_some_and(|(plan, pull)| {
+            let mut awaited = plan.dependencies.iter().filter(|wait| wait.clusters.contains(cluster));
+            (plan.bundle.is_rolling_back() || awaited.all(|wait| together.contains(&&*wait.bundle)))
+                && plan.try_joint_move(cluster, pull)
+        });
         if follows {
             continue;
         }

@@ -49,8 +49,11 @@ impl Fleet {
             let is_compatible = is_compatible && (!must_finish || changed(self, before, &bundle).next().is_none());
             is_compatible && self.skips_no_wave(before, rollout, &bundle) && !self.is_rejected(&bundle, &bundle.goal)
         };
-        let is_stuck =
-            |before: &Bundle| before.is_held_up() || before.goal.values().any(|pair| self.is_pending(Some(pair)));
+        let is_stuck = |before: &Bundle| {
+            // The clusters may be past the goal of a recovered rollout.
+            let is_recovered = before.stale && !before.is_rolling_back() && self.supports(Feature::Guarantees);
+            is_recovered || before.is_held_up() || before.goal.values().any(|pair| self.is_pending(Some(pair)))
+        };
         match current.filter(|(before, rollout)| rollout.is_in_progress() || before.pinned.is_some()) {
             Some((before, rollout)) if can_continue(before, rollout) => {
                 self.continue_rollout(&mut bundle, before, rollout, commit);

@@ -229,7 +229,7 @@ impl<'a> RolloutHolds<'a> {
         let groups = self.groups(target.name, target.bundle, rollout);
         let (group, members) = groups.iter().find(|(_, members)| members.contains(target.record.number))?;
         let slots = rollout::slots(&rollout.policy, group, members.len());
-        (rollout.in_flight() >= slots).then(|| Hold {
+        (rollout.in_flight() >= slots && !rollout.deferred.contains(target.record.number)).then(|| Hold {
             slots: Some(slots),
             wave: Some(title(&rollout.policy, group)),
             ..hold(HoldKind::Slot, None, slot_message(slots))

@@ -181,7 +181,10 @@ pub(super) fn describe_awaited(
     let hold = || super::own_hold(fleet, replica, name, bundle, record.number);
     Some(match record.key {
         _ if awaited.is_empty() => {
-            format!("is waiting for {cluster}: {}", hold().filter(|hold| hold.kind != HoldKind::Offline)?.message)
+            format!(
+                "is waiting for {cluster}: {}",
+                hold().filter(|hold| !matches!(hold.kind, HoldKind::Offline | HoldKind::Rendering))?.message
+            )
         }
         None => absent("has not joined", "join"),
         Some(_) if record.observing => absent("only observes", "remove --observe from"),

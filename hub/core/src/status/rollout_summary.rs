@@ -10,7 +10,7 @@ use crate::planner::PlannerInputs;
 use crate::planner::rollout::wave_label;
 use crate::source::catalog::DefectReason;
 use crate::state::rollout::{Rollout, State, title};
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, Candidate, Fleet};
 
 /// The message of a [`DefectReason::Rendering`]. Do not reword it: below level 9, it is stored without the reason.
 pub const STILL_RENDERING: &str = "is still being rendered";
@@ -169,7 +169,12 @@ impl<S: StatusSource> Summarizer<'_, S> {
     fn trouble(&self, defect: Option<&Defect>) -> Option<(RolloutState, String)> {
         let Self { fleet, replica, name, bundle, rollout, .. } = *self;
         if let Some(stop) = stop_with_clusters(fleet, replica, name, bundle) {
-            return Some((stop.state, stop.message));
+            let is_suspect = |next: &&Candidate| bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(next));
+            let next = fleet.next_candidate(bundle).filter(is_suspect).filter(|_| !bundle.is_held_back());
+            let next = next.map(|next| {
+                format!("; commit {:.8} is {}", next.commit(), fleet.describe_eligibility(name, bundle, next))
+            });
+            return Some((stop.state, stop.message + &next.unwrap_or_default()));
         }
         if rollout.is_none_or(|rollout| rollout.state == State::Done)
             && let Some(failure) = describe_clusters(fleet, replica, (name, bundle), &self.progress.failed)

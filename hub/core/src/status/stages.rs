@@ -54,7 +54,7 @@ pub fn stage(fleet: &Fleet, name: &str) -> Option<StageView> {
     let view = |candidate: &Candidate| {
         let state = fleet.eligibility(bundle, candidate).0;
         let changed_clusters = changed_clusters(bundle, candidate).map_or(0, |clusters| clusters.len());
-        let mut message = fleet.describe_eligibility(bundle, candidate);
+        let mut message = fleet.describe_eligibility(name, bundle, candidate);
         if state == Eligibility::Eligible && changed_clusters > 0 && !is_tested_upstream(fleet, name, bundle, candidate)
         {
             message += "; untested: it changes no earlier stage";
@@ -149,15 +149,16 @@ pub(super) fn unpromoted(
     let (cause, has_failed) = match own.map(|own| (own, fleet.eligibility(bundle, own).0)) {
         _ if bundle.pinned.is_some() => (format!("pinned until `drover rollback {name} --unpin`"), true),
         Some((own, Eligibility::Eligible)) if stage.precedes_stop(own) => {
-            (fleet.describe_eligibility(bundle, own), true)
+            (fleet.describe_eligibility(name, bundle, own), true)
         }
         Some((_, Eligibility::Eligible)) => {
             let detail = operator_wait(fleet, name, bundle).map(|(_, wait)| format!(" ({wait})")).unwrap_or_default();
             (format!("eligible, and waiting for the rollout of an earlier commit{detail}"), false)
         }
-        Some((own, state)) => {
-            (fleet.describe_eligibility(bundle, own), matches!(state, Eligibility::Failed | Eligibility::RolledBack))
-        }
+        Some((own, state)) => (
+            fleet.describe_eligibility(name, bundle, own),
+            matches!(state, Eligibility::Failed | Eligibility::RolledBack),
+        ),
         None => (format!("waiting for a newer commit from {from}"), false),
     };
     Some(Unpromoted { clusters, message: format!("not promoted: {cause}"), has_failed })

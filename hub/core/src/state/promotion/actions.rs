@@ -24,7 +24,8 @@ impl Fleet {
         let is_current = !bundle.is_withdrawn() && named.iter().any(|candidate| Some(candidate.number) == promoted);
         if !is_current {
             let Some(candidate) = named.iter().rfind(|candidate| self.is_eligible(&bundle, candidate)) else {
-                let cause = named.last().map(|newest| self.describe_eligibility(&bundle, newest)).unwrap_or_default();
+                let cause =
+                    named.last().map(|newest| self.describe_eligibility(name, &bundle, newest)).unwrap_or_default();
                 return Err(Refused::Invalid(format!(
                     "commit {commit:.8} is not eligible for {name}: {cause}; name an eligible commit, or deploy this one \
                      as a hotfix"

@@ -33,7 +33,7 @@ impl Bundle {
     }
 
     /// Whether a rollback is under way or pinned.
-    pub(super) fn is_held_back(&self) -> bool {
+    pub(crate) fn is_held_back(&self) -> bool {
         self.pinned.is_some()
             || self.rollout.as_ref().is_some_and(|rollout| rollout.is_rollback && rollout.is_in_progress())
     }

@@ -105,14 +105,16 @@ impl Fleet {
 
     /// The reason for a candidate's eligibility. It names no cluster.
     #[must_use]
-    pub fn describe_eligibility(&self, bundle: &Bundle, candidate: &Candidate) -> String {
+    pub fn describe_eligibility(&self, stage_name: &str, bundle: &Bundle, candidate: &Candidate) -> String {
         let (eligibility, name) = self.eligibility(bundle, candidate);
         let is_known = self.ancestors(bundle, candidate).any(|ancestor| ancestor.name == name);
         let has_clusters = self.bundles.get(name).is_some_and(|earlier| !earlier.latest_goal().is_empty());
         match eligibility {
             Eligibility::Eligible if bundle.stage.as_ref().is_some_and(|stage| stage.precedes_stop(candidate)) => {
                 format!(
-                    "proven by {name}, but made before this stage stopped; start it with `drover rollout approve --commit`"
+                    "proven by {name}, but made before this stage stopped; start it with `drover rollout approve \
+                     {stage_name} --commit {:.10}`",
+                    candidate.commit()
                 )
             }
             Eligibility::Eligible => format!("proven by {name}"),

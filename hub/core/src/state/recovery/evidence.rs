@@ -36,6 +36,12 @@ impl Fleet {
         if bundle.proven.get(&cluster) != bundle.assigned.get(&cluster) {
             bundle.unproven.0.insert(cluster);
         }
+        // The recovered rollback or pin has ended since, and must not take the cluster back again.
+        let newer =
+            bundle.assigned.get(&cluster).copied().filter(|pair| !bundle.rejected_in.contains(&(cluster, *pair)));
+        if let Some(pair) = newer.filter(|_| bundle.is_rolling_back() && !bundle.awaits_restore(cluster)) {
+            bundle.goal.insert(cluster, pair);
+        }
         let Some(mut rollout) = bundle.rollout.as_deref().filter(|rollout| !rollout.is_rollback).cloned() else {
             return;
         };

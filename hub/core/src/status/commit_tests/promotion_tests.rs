@@ -288,7 +288,7 @@ fn objects_that_an_unpromoted_commit_declares_are_not_deleted() {
     pipeline.publish(3).pass(0).runs([2, 1, 1]);
     let views = clusters(&pipeline.hub.fleet, &pipeline.hub.replica, &["c".into()], &[PROD.into()]);
     let message = &views[0].bundles[0].hold.as_ref().unwrap().message;
-    assert!(message.contains("moves to bundle main/renamed once the newest commit is promoted"), "{message}");
+    assert!(message.contains("main/renamed is waiting for the commit's promotion"), "{message}");
     pipeline.pass(60).runs([2, 2, 0]);
 }
 
@@ -315,7 +315,7 @@ fn link_can_be_removed_added_and_changed_on_a_running_bundle() {
 fn force_push_drops_the_waiting_commits() {
     let mut pipeline = Pipeline::new([SOAKED, PLAIN, PLAIN]);
     pipeline.release(2).hub.apply(Command::Rewind { source: "main".into(), commit: sha(3) });
-    pipeline.release(3).pass(60).runs([3, 1, 1]).pass(60).runs([3; 3]);
+    pipeline.pass(30).release(3).runs([3, 1, 1]).pass(31).runs([3, 1, 1]).pass(30).runs([3; 3]);
 }
 
 #[test]
