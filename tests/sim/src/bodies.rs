@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::sync::Arc;
 
-use hub_core::desired::VariantMeta;
+use hub_core::desired::{Rendering, VariantMeta, VariantWithChecks};
 use hub_core::planner::facts::InMemoryFacts;
 use hub_core::state::command::Pair;
 use hub_core::sync::session::Item;
@@ -98,6 +98,29 @@ impl Bodies {
             self.facts.add_variant(digest, meta);
         }
         digest
+    }
+
+    /// Stores plain manifests as the hub's renderer does. `None` if one is invalid.
+    pub(crate) fn add_rendering(
+        &mut self,
+        settings: &Settings,
+        manifests: impl Iterator<Item = Json>,
+    ) -> Option<Rendering> {
+        let objects: Vec<Object> = manifests.map(|manifest| Object::new(&manifest).ok()).collect::<Option<_>>()?;
+        let meta = VariantMeta::of(settings, &objects).ok()?;
+        let variant = meta.variant(settings, Vec::new());
+        let digest = variant.digest();
+        self.bytes.insert(digest, variant.encode().into());
+        self.bytes.extend(objects.into_iter().map(|object| (object.digest, object.body)));
+        self.facts.add_variant(digest, meta.clone());
+        Some(Rendering { variant: digest, meta: Arc::new(meta) })
+    }
+
+    pub(crate) fn add_checked(&mut self, checked: &VariantWithChecks) {
+        let objects = self.facts.variant(&checked.rendered).map(|meta| meta.objects.clone()).unwrap_or_default();
+        let digest = checked.variant.digest();
+        self.bytes.insert(digest, checked.variant.encode().into());
+        self.facts.add_variant(digest, VariantMeta::new(&checked.variant.settings, objects));
     }
 
     pub(crate) fn add_variables(&mut self, variables: Variables) -> Digest {

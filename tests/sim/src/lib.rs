@@ -7,16 +7,20 @@
 //!
 //! To prove that the invariants detect errors, a run can include a planted [`Bug`]. Bugs are injected between the
 //! cores, never into the cores themselves.
+//!
+//! The same runtime, without faults, plays the months of a [`team`], which are checked against the [`guarantees`].
 
 mod bodies;
 mod bug;
 mod counts;
+pub mod guarantees;
 mod history;
 pub mod invariants;
 mod queue;
 mod repo;
 mod rng;
 mod run;
+pub mod team;
 mod trace;
 mod world;
 

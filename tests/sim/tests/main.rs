@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one binary so that they are linked once.
 
 mod cut_offs;
+mod guarantees;
 mod liveness;
 mod planner;
 mod planted;

@@ -60,6 +60,12 @@ impl World {
             return Outcome::Failed(failure(Reason::Unreachable));
         };
         site.state.advance(now);
+        if self.script.is_active {
+            let outcome = site.state.execute(op, now);
+            self.watch_workload(cluster, op);
+            self.after_change(cluster);
+            return outcome;
+        }
         let identity = request_target(op);
         let live = identity.as_ref().and_then(|identity| site.state.object(identity));
         let foreign_since = identity.as_ref().and_then(|identity| self.last_external_change(cluster, identity));

@@ -51,6 +51,10 @@ impl LeaderState {
         self.requesters.push_back(None);
     }
 
+    pub(super) fn has_commands(&self) -> bool {
+        !self.requesters.is_empty()
+    }
+
     /// Queues an operator request. If the queue is full, the request is repeated with the next leader.
     pub(super) fn push_operator_request(&mut self, act: OperatorRequest) {
         if self.queue.push_request(act) {
@@ -157,6 +161,9 @@ impl World {
         let thawed = (bug == Some(Bug::FreezeIgnored)).then(|| super::freezes::thawed(&node.fleet));
         let known = without_unproven.as_ref().or(thawed.as_ref()).unwrap_or(&node.fleet);
         let Some(mut next) = lead.queue.next(known, &self.bodies.facts, &guard, now) else {
+            if self.invariants.is_empty() {
+                return;
+            }
             let all = node.fleet.bundles.keys();
             let everything = planner::plan(
                 &mut planner::PlannerIndex::default(),
@@ -211,6 +218,7 @@ impl World {
             Ok(answers) => self.dispatch_answers(answers),
             Err(refused) => {
                 self.log(|| format!("hub: rejected {}: {refused}", describe_entry(&entry)));
+                self.script.answer = Some(Err(refused.to_string()));
                 // Queue the reports that were in the rejected entry again.
                 self.requeue_reports(replica);
                 self.drop_rejected_requests(&entry);
@@ -224,6 +232,7 @@ impl World {
     fn dispatch_answers(&mut self, answers: Vec<CommandOutput>) {
         for answer in answers {
             if let CommandOutput::Operator { request, message } = answer {
+                self.script.answer = Some(Ok(message.clone()));
                 self.record_answer(&request, message);
             }
         }
@@ -391,6 +400,11 @@ impl World {
     pub(super) fn poll_repository(&mut self, replica: usize, term: u64) {
         if !self.is_leading(replica, term) {
             return;
+        }
+        if self.script.is_active {
+            let next_tick = (self.now + 1).next_multiple_of(super::scripted::TICK_MILLIS);
+            self.queue.put(next_tick, SimEvent::PollRepository { replica, term });
+            return self.wake_hub();
         }
         self.schedule(800, 1_200, SimEvent::PollRepository { replica, term });
         // Suspensions expire and rollouts advance with time.

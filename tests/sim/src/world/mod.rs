@@ -19,6 +19,7 @@ mod phases;
 mod request_counts;
 mod rollout_actions;
 pub(crate) mod rollout_monitor;
+mod scripted;
 mod spoke_shell;
 mod stages;
 mod streams;
@@ -287,6 +288,7 @@ pub struct World {
     is_injecting_faults: bool,
     has_freezes: bool,
     cut_offs: cut_offs::CutOffs,
+    script: scripted::Script,
     counts: Counts,
     trace: Trace,
 }
@@ -298,13 +300,12 @@ impl std::fmt::Debug for dyn Invariant {
 }
 
 impl World {
-    /// Creates the world for a seed. With `is_traced`, it records a trace.
-    #[must_use]
-    pub fn new(seed: u64, bug: Option<Bug>, is_traced: bool) -> Self {
+    /// A world in which nothing runs yet.
+    fn empty(seed: u64, bug: Option<Bug>, is_traced: bool) -> Self {
         let mut rng = Rng::new(seed);
         let clusters = rng.between(2, 4);
         let repo = Repo::new(&mut rng, clusters);
-        let mut world = Self {
+        Self {
             now: 0,
             queue: Queue::new(),
             bug,
@@ -323,9 +324,16 @@ impl World {
             cut_offs: cut_offs::CutOffs::default(),
             counts: Counts::default(),
             trace: Trace::new(is_traced),
+            script: scripted::Script::default(),
             repo,
             rng,
-        };
+        }
+    }
+
+    /// Creates the world for a seed. With `is_traced`, it records a trace.
+    #[must_use]
+    pub fn new(seed: u64, bug: Option<Bug>, is_traced: bool) -> Self {
+        let mut world = Self::empty(seed, bug, is_traced);
         let names: Vec<String> = world.repo.content.clusters.keys().cloned().collect();
         for name in names {
             world.build_site(&name);

@@ -45,11 +45,12 @@ impl World {
     pub(super) fn dial(&mut self, cluster: &str, boot: u64) {
         let Some(site) = self.sites.get(cluster) else { return };
         let is_idle = site.spoke.as_ref().is_some_and(|spoke| spoke.stream.is_none());
-        if site.boot != boot || !is_idle {
+        if site.boot != boot || !is_idle || self.script.offline.contains(cluster) {
             return;
         }
         let key = site.key;
-        let Some(replica) = self.rng.pick(&self.hub.running()).copied().filter(|_| !self.is_cut_off(cluster)) else {
+        let replicas = if self.script.is_active { Vec::from_iter(self.hub.leader()) } else { self.hub.running() };
+        let Some(replica) = self.rng.pick(&replicas).copied().filter(|_| !self.is_cut_off(cluster)) else {
             let again = SimEvent::Dial { cluster: cluster.to_owned(), boot };
             return self.schedule(200, 2_000, again);
         };

@@ -52,7 +52,8 @@ impl World {
         let rollouts = fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref());
         let explained: Vec<u32> = rollouts.flat_map(|rollout| rollout.unhealthy.keys().copied()).collect();
         let reachable = lead.liveness.sample(contacts, explained, running < super::hub::REPLICAS, now);
-        lead.queue.update_inputs(fleet, reachable, Arc::new(maintenance(fleet)), Some(minute));
+        let windows = if self.script.is_active { Maintenance::new() } else { maintenance(fleet) };
+        lead.queue.update_inputs(fleet, reachable, Arc::new(windows), Some(minute));
     }
 
     /// The leader's inputs for status output.

@@ -1,0 +1,117 @@
+//! Guarantee 5: one cluster's problem holds only that cluster.
+//!
+//! A new cluster gets what its peers run, with its own values. Dependencies and transfers work across stages.
+
+use super::command::Verb;
+use super::event::Views;
+use super::git::{App, Cluster, Labels};
+use super::past::{Condition, Delivery, LATENCY_MILLIS, Past, Run};
+use super::setup::{Bundle, Dependency, SOAK_MILLIS};
+use super::{Rule, Verdict, gates};
+
+pub(super) const RULES: &[Rule] = &[
+    Rule::Delivery("first-install", first_install_gets_what_passed),
+    Rule::Delivery("own-values", has_own_values),
+    Rule::Views("left-empty", new_cluster_is_installed),
+    Rule::Views("held-by-other", missing_value_holds_one_cluster),
+    Rule::Views("false-failure", good_release_does_not_fail),
+    Rule::Delivery("dependency", waits_for_dependency),
+];
+
+/// Enough for a first install, even if it takes its turn behind other new clusters.
+const INSTALL_MILLIS: u64 = 3 * SOAK_MILLIS;
+
+fn first_install_gets_what_passed(past: &Past, delivery: &Delivery) -> Verdict {
+    if delivery.previous.is_some() || !delivery.is_new {
+        return Ok(());
+    }
+    let verdict = gates::approval(past, delivery).and(gates::order(past, delivery));
+    verdict.map_err(|reason| format!("as a first install, {reason}"))
+}
+
+fn has_own_values(past: &Past, delivery: &Delivery) -> Verdict {
+    if delivery.store_id.as_deref() != past.setup.has_store_ids.then_some(delivery.cluster) {
+        return Err(format!("{delivery} with the store id {:?}", delivery.store_id));
+    }
+    Ok(())
+}
+
+fn new_cluster_is_installed(past: &Past, _: &Views) -> Verdict {
+    let since = past.now.saturating_sub(INSTALL_MILLIS);
+    if past.had_freeze(since) || past.was(Condition::HubPaused, since) {
+        return Ok(());
+    }
+    for cluster in past.clusters.iter().copied().filter(|cluster| past.is_steady(cluster, since)) {
+        for app in past.setup.apps() {
+            let bundle = past.setup.bundle(*app, past.labels(cluster).env);
+            let is_ready =
+                |other| past.current(other, App::Db).is_some_and(Run::is_healthy) && past.is_steady(other, since);
+            if past.current(cluster, *app).is_some_and(|run| run.bundle == bundle)
+                || past.was_ordered(bundle, 0, |verb| verb == Verb::Skip(cluster))
+                || !dependencies(past, cluster, *app).into_iter().all(is_ready)
+            {
+                continue;
+            }
+            let mut peers = past.members(bundle).filter_map(|peer| past.current(peer, *app));
+            if let Some(peer) = peers.find(|run| run.bundle == bundle && run.from < since && past.has_succeeded(run)) {
+                return Err(format!(
+                    "{cluster} does not get {}, which {} runs",
+                    past.head.tree.name(bundle),
+                    peer.cluster
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The team's commits have no defects.
+fn missing_value_holds_one_cluster(past: &Past, views: &Views) -> Verdict {
+    let mut declared = views.deployments.iter().filter(|row| !past.is(Condition::Undeclared(row.cluster)));
+    match declared.find(|row| row.hold == Some("defect")) {
+        Some(row) => Err(format!("{} is held in {}: {}", row.bundle, row.cluster, row.message)),
+        None => Ok(()),
+    }
+}
+
+fn good_release_does_not_fail(past: &Past, views: &Views) -> Verdict {
+    for row in &views.rollouts {
+        let bundle = Bundle::named(&row.bundle);
+        let has_failed = row.state == "failed" || row.is_rollback && !past.was(Condition::Pinned(bundle), 0);
+        if has_failed && !past.had_failure(bundle, 0) {
+            return Err(format!("{} failed, although all its workloads were healthy: {}", row.bundle, row.message));
+        }
+    }
+    Ok(())
+}
+
+/// The clusters whose `db` an application in this cluster waits for.
+fn dependencies(past: &Past, cluster: Cluster, app: App) -> Vec<Cluster> {
+    let labels = past.labels(cluster);
+    match past.setup.dependency.filter(|_| app == App::Web) {
+        None => Vec::new(),
+        Some(Dependency::UntilCurrent) => vec![cluster],
+        Some(Dependency::SameSite) => {
+            let is_at_site = |other: Labels| other.env == labels.env && other.region == labels.region;
+            past.clusters.iter().copied().filter(|other| is_at_site(past.labels(other))).collect()
+        }
+    }
+}
+
+fn waits_for_dependency(past: &Past, delivery: &Delivery) -> Verdict {
+    let is_rollback = delivery.undoes.is_some() || past.is(Condition::Pinned(delivery.bundle));
+    let Some(previous) = delivery.previous.filter(|_| delivery.is_new && !is_rollback) else { return Ok(()) };
+    let Some(push) = past.commits_of(delivery).next() else { return Ok(()) };
+    // Both sides of a transfer change together.
+    if previous.revision.has_config_map != delivery.revision.has_config_map {
+        return Ok(());
+    }
+    for cluster in dependencies(past, delivery.cluster, delivery.bundle.app) {
+        let has_change = |run: &Run| past.commits_of(run).any(|other| other.number >= push.number);
+        let is_settled = |cluster| past.is_steady(cluster, push.at.saturating_sub(LATENCY_MILLIS));
+        if is_settled(cluster) && is_settled(delivery.cluster) && !past.runs_in(cluster, App::Db).any(has_change) {
+            return Err(format!("{delivery} before db in {cluster} had c{:03}", push.number));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,102 @@
+//! Checks a fleet's history against the six guarantees of `docs/guarantees.md`, from outside.
+//!
+//! The checker sees [`Event`]s: commits, commands and their answers, the output of the views, and the workloads in each
+//! cluster. It uses no code of the hub, so it cannot share the planner's assumptions.
+//!
+//! A workload shows its revision, but not its commit, and several commits can give a cluster the same revision. A rule
+//! therefore objects only if no such commit satisfies it.
+
+pub mod command;
+pub mod event;
+mod gates;
+pub mod git;
+mod isolation;
+mod past;
+mod proof;
+mod rollback;
+pub mod setup;
+#[cfg(test)]
+mod tests;
+mod views;
+mod withdrawn;
+
+use event::{Event, Record};
+use past::Past;
+use setup::Setup;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Guarantee {
+    Gates = 1,
+    Proof,
+    Rollback,
+    Withdrawn,
+    Isolation,
+    Views,
+}
+
+impl Guarantee {
+    pub const ALL: [Self; 6] =
+        [Self::Gates, Self::Proof, Self::Rollback, Self::Withdrawn, Self::Isolation, Self::Views];
+
+    fn rules(self) -> &'static [Rule] {
+        match self {
+            Self::Gates => gates::RULES,
+            Self::Proof => proof::RULES,
+            Self::Rollback => rollback::RULES,
+            Self::Withdrawn => withdrawn::RULES,
+            Self::Isolation => isolation::RULES,
+            Self::Views => views::RULES,
+        }
+    }
+}
+
+/// An error describes the violation.
+type Verdict = Result<(), String>;
+
+/// A named part of a guarantee, by the kind of event that it judges.
+enum Rule {
+    Delivery(&'static str, fn(&Past, &past::Delivery) -> Verdict),
+    Answer(&'static str, fn(&Past, &event::Exchange) -> Verdict),
+    Views(&'static str, fn(&Past, &event::Views) -> Verdict),
+    End(&'static str, fn(&Past) -> Verdict),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Breach {
+    pub guarantee: Guarantee,
+    pub rule: &'static str,
+    pub message: String,
+    /// The index of the offending record.
+    pub record: usize,
+}
+
+/// The first breach of each rule, oldest first.
+#[must_use]
+pub fn check(setup: Setup, records: &[Record]) -> Vec<Breach> {
+    let mut past = Past::new(setup);
+    let mut breaches: Vec<Breach> = Vec::new();
+    for (index, record) in records.iter().enumerate() {
+        past.now = record.at_millis;
+        let delivery = past.delivery(&record.event);
+        for guarantee in Guarantee::ALL {
+            let mut note = |rule: &'static str, verdict: Verdict| {
+                if let Err(message) = verdict
+                    && breaches.iter().all(|breach| breach.rule != rule)
+                {
+                    breaches.push(Breach { guarantee, rule, message, record: index });
+                }
+            };
+            for rule in guarantee.rules() {
+                match (rule, &record.event, &delivery) {
+                    (Rule::Delivery(name, judge), _, Some(delivery)) => note(name, judge(&past, delivery)),
+                    (Rule::Answer(name, judge), Event::Answered(exchange), _) => note(name, judge(&past, exchange)),
+                    (Rule::Views(name, judge), Event::Viewed(views), _) => note(name, judge(&past, views)),
+                    (Rule::End(name, judge), Event::Ended, _) => note(name, judge(&past)),
+                    _ => {}
+                }
+            }
+        }
+        past.add(&record.event, delivery);
+    }
+    breaches
+}

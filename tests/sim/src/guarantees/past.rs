@@ -1,0 +1,256 @@
+//! The events so far, arranged for the questions that the rules ask. All times are in milliseconds.
+
+mod recording;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Deref;
+use std::rc::Rc;
+
+use super::command::Verb;
+use super::event::{RolloutRow, Views};
+use super::git::{App, Cluster, Commit, Labels, Revision, Scope, Tree};
+use super::setup::{Bundle, Setup};
+
+/// The longest time from the hub's decision to the change in a reachable cluster.
+pub(super) const LATENCY_MILLIS: u64 = 2_000;
+/// The end of a period that has not ended.
+const OPEN: u64 = u64::MAX;
+
+#[derive(Default)]
+pub(super) struct Past {
+    pub(super) setup: Setup,
+    pub(super) now: u64,
+    pub(super) head: Rc<Commit>,
+    /// Indexed by commit number.
+    pub(super) pushes: Vec<Push>,
+    pub(super) clusters: BTreeSet<Cluster>,
+    pub(super) runs: Vec<Run>,
+    pub(super) orders: Vec<Order>,
+    pub(super) periods: Vec<Period>,
+    pub(super) restores: Vec<Restore>,
+    readings: Vec<Reading>,
+    backed_up_at: u64,
+}
+
+pub(super) struct Push {
+    pub(super) at: u64,
+    commit: Rc<Commit>,
+}
+
+impl Deref for Push {
+    type Target = Commit;
+
+    fn deref(&self) -> &Commit {
+        &self.commit
+    }
+}
+
+/// The time for which a cluster ran a revision.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Run {
+    pub(super) cluster: Cluster,
+    pub(super) bundle: Bundle,
+    pub(super) revision: Revision,
+    pub(super) from: u64,
+    pub(super) until: u64,
+    /// If the cluster went back to this revision, the first commit of the one that it left.
+    pub(super) undoes: Option<usize>,
+}
+
+impl Run {
+    pub(super) fn is_healthy(&self) -> bool {
+        self.revision.is_healthy_in(self.cluster)
+    }
+}
+
+/// The start of a run.
+pub(super) struct Delivery {
+    run: Run,
+    /// The cluster's last run of the same bundle; `None` for a first install.
+    pub(super) previous: Option<Run>,
+    pub(super) store_id: Option<String>,
+    /// Whether the cluster has never run this revision.
+    pub(super) is_new: bool,
+    /// The earliest time at which the hub may have sent it. A spoke can keep an assignment waiting.
+    pub(super) sent_after: u64,
+}
+
+impl Deref for Delivery {
+    type Target = Run;
+
+    fn deref(&self) -> &Run {
+        &self.run
+    }
+}
+
+impl fmt::Display for Delivery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} got {} {}", self.cluster, self.bundle.app.name(), self.revision)
+    }
+}
+
+/// A command for a bundle that the hub accepted.
+pub(super) struct Order {
+    pub(super) at: u64,
+    pub(super) bundle: Bundle,
+    pub(super) verb: Verb,
+    pub(super) rollout: RolloutRow,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    Offline(Cluster),
+    Suspended(Cluster),
+    SuspendedOnSite(Cluster),
+    Undeclared(Cluster),
+    /// Lasts only a moment, like `Relabelled`.
+    Joined(Cluster),
+    Relabelled(Cluster),
+    Frozen(Scope),
+    FrozenInGit(Scope),
+    Pinned(Bundle),
+    /// From a restore until `drover hub resume`.
+    HubPaused,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Period {
+    pub(super) condition: Condition,
+    pub(super) from: u64,
+    pub(super) until: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Restore {
+    pub(super) backed_up_at: u64,
+    pub(super) at: u64,
+}
+
+struct Reading {
+    at: u64,
+    views: Rc<Views>,
+}
+
+/// A rollout as the views showed it at some time.
+pub(super) struct Shown<'a> {
+    pub(super) at: u64,
+    pub(super) rollout: &'a RolloutRow,
+}
+
+impl Past {
+    pub(super) fn labels(&self, cluster: Cluster) -> Labels {
+        self.head.tree.labels(cluster)
+    }
+
+    /// The trees of a commit and of all later pushes.
+    pub(super) fn trees_since(&self, commit: &Commit) -> impl Iterator<Item = &Tree> {
+        self.pushes.iter().skip(commit.number).map(|push| &push.tree)
+    }
+
+    pub(super) fn members(&self, bundle: Bundle) -> impl Iterator<Item = Cluster> {
+        self.clusters.iter().copied().filter(move |cluster| bundle.targets(self.labels(cluster).env))
+    }
+
+    pub(super) fn runs_in(&self, cluster: Cluster, app: App) -> impl DoubleEndedIterator<Item = &Run> {
+        self.runs.iter().filter(move |run| run.cluster == cluster && run.bundle.app == app)
+    }
+
+    pub(super) fn runs_of(&self, bundle: Bundle) -> impl Iterator<Item = &Run> {
+        self.runs.iter().filter(move |run| run.bundle == bundle)
+    }
+
+    pub(super) fn current(&self, cluster: Cluster, app: App) -> Option<&Run> {
+        self.runs_in(cluster, app).next_back().filter(|run| run.until == OPEN)
+    }
+
+    pub(super) fn runs_head(&self, cluster: Cluster, app: App) -> bool {
+        self.current(cluster, app).is_some_and(|run| run.revision == self.head.tree.revision(app, cluster))
+    }
+
+    /// The commits that can explain a run, oldest first.
+    pub(super) fn commits_of<'a>(&'a self, run: &'a Run) -> impl DoubleEndedIterator<Item = &'a Push> {
+        self.pushes.iter().filter(|push| self.explains(push, run))
+    }
+
+    /// A cluster that came to its bundle after a commit gets that commit with its own values. A value is its own if
+    /// no older cluster of the bundle shares it.
+    fn explains(&self, push: &Push, run: &Run) -> bool {
+        let app = run.bundle.app;
+        let asked = push.tree.revision(app, run.cluster);
+        if (Revision { variable: run.revision.variable, ..asked }) != run.revision {
+            return false;
+        }
+        let is_target = |tree: &Tree| tree.targets(run.bundle).any(|target| target == run.cluster);
+        if self.trees_since(push).all(is_target) {
+            return asked == run.revision;
+        }
+        self.trees_since(push).any(|later| {
+            let has_value = |cluster| later.revision(app, cluster).variable == run.revision.variable;
+            let is_peer = |peer| peer != run.cluster && later.labels(peer) == push.tree.labels(peer);
+            let is_shared = push.tree.targets(run.bundle).any(|peer| is_peer(peer) && has_value(peer));
+            push.tree.revision_with(app, run.cluster, later.labels(run.cluster)) == run.revision
+                || has_value(run.cluster) && !is_shared
+        })
+    }
+
+    /// Whether a condition has held at any time since `from`.
+    pub(super) fn was(&self, condition: Condition, from: u64) -> bool {
+        self.periods.iter().any(|period| period.condition == condition && period.until >= from)
+    }
+
+    pub(super) fn is(&self, condition: Condition) -> bool {
+        self.was(condition, self.now)
+    }
+
+    /// Whether a cluster has been reachable, declared and unchanged since `from`.
+    pub(super) fn is_steady(&self, cluster: Cluster, from: u64) -> bool {
+        use Condition::{Joined, Offline, Relabelled, Suspended, SuspendedOnSite, Undeclared};
+        let disturbances = [Offline, Suspended, SuspendedOnSite, Undeclared, Joined, Relabelled];
+        disturbances.iter().all(|condition| !self.was(condition(cluster), from))
+    }
+
+    pub(super) fn had_freeze(&self, from: u64) -> bool {
+        let is_freeze = |period: &&Period| matches!(period.condition, Condition::Frozen(_) | Condition::FrozenInGit(_));
+        self.periods.iter().filter(is_freeze).any(|period| period.until >= from)
+    }
+
+    /// Whether a cluster of the bundle was unhealthy or unreachable since `from`, so that a rollout may have failed.
+    pub(super) fn had_failure(&self, bundle: Bundle, from: u64) -> bool {
+        let is_lost = |cluster| self.was(Condition::Offline(cluster), from);
+        self.runs_of(bundle).any(|run| run.until >= from && (!run.is_healthy() || is_lost(run.cluster)))
+            || self.members(bundle).any(is_lost)
+    }
+
+    pub(super) fn orders_for(&self, bundle: Bundle) -> impl DoubleEndedIterator<Item = &Order> {
+        self.orders.iter().filter(move |order| order.bundle == bundle)
+    }
+
+    pub(super) fn was_ordered(&self, bundle: Bundle, from: u64, is_meant: impl Fn(Verb) -> bool) -> bool {
+        self.orders_for(bundle).any(|order| order.at >= from && is_meant(order.verb))
+    }
+
+    pub(super) fn shown(&self, bundle: Bundle) -> impl DoubleEndedIterator<Item = Shown<'_>> {
+        self.readings.iter().flat_map(move |reading| {
+            let own = reading.views.rollouts.iter().filter(move |row| Bundle::named(&row.bundle) == bundle);
+            own.map(|rollout| Shown { at: reading.at, rollout })
+        })
+    }
+
+    /// Whether the bundle was shown as succeeded during a run, and the hub can still know that.
+    pub(super) fn has_succeeded(&self, run: &Run) -> bool {
+        let mut successes = self.shown(run.bundle).filter(|shown| shown.rollout.status == "succeeded");
+        successes.any(|shown| (run.from..run.until).contains(&shown.at) && !self.is_forgotten(shown.at))
+    }
+
+    /// Whether a restore has erased the hub's memory of this time.
+    pub(super) fn is_forgotten(&self, at: u64) -> bool {
+        self.restores.iter().any(|restore| restore.backed_up_at < at && at <= restore.at)
+    }
+
+    /// The first of the consecutive pushes, up to this one, that have the same content for an application.
+    pub(super) fn origin<'a>(&'a self, push: &'a Push, app: App) -> &'a Push {
+        let earlier = self.pushes.iter().take(push.number).rev();
+        earlier.take_while(|other| other.tree.content(app) == push.tree.content(app)).last().unwrap_or(push)
+    }
+}

@@ -1,0 +1,85 @@
+//! Guarantee 2: proof is recorded evidence.
+//!
+//! A tag that the previous stage or an earlier wave is due to run must have stayed healthy there for the soak time. An
+//! empty or skipped stage proves nothing, and a restore interrupts a soak. A tag that no earlier cluster is due to run
+//! needs no proof.
+
+use super::command::Verb;
+use super::gates::{earlier_clusters, for_some_commit, required_stage};
+use super::git::{Cluster, Revision, Tag};
+use super::past::{Condition, Delivery, Past, Push, Run};
+use super::setup::{Bundle, SOAK_MILLIS};
+use super::{Rule, Verdict};
+
+pub(super) const RULES: &[Rule] =
+    &[Rule::Delivery("stage-proof", stage_proof), Rule::Delivery("wave-proof", wave_proof)];
+
+fn stage_proof(past: &Past, delivery: &Delivery) -> Verdict {
+    for tag in new_tags(past, delivery) {
+        for_some_commit(past, delivery, |push| {
+            let Some(stage) = required_stage(past, delivery.bundle, push) else { return Ok(()) };
+            let is_affected = tag == delivery.revision.manifest
+                || push.tree.targets(stage).any(|cluster| is_due(past, stage, cluster, push, tag));
+            if is_affected && !past.runs_of(stage).any(|run| proves(past, run, tag)) {
+                return Err(format!("although {tag} has not soaked in the previous stage"));
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+fn wave_proof(past: &Past, delivery: &Delivery) -> Verdict {
+    let bundle = delivery.bundle;
+    for tag in new_tags(past, delivery) {
+        let since = past.pushes[tag.commit].at;
+        let is_waived = past.was_ordered(bundle, since, Verb::expedites)
+            || past.had_failure(bundle, since) && past.was_ordered(bundle, since, |verb| verb == Verb::Resume);
+        if is_waived || past.runs_of(bundle).any(|run| proves(past, run, tag)) {
+            continue;
+        }
+        for_some_commit(past, delivery, |push| {
+            let is_skipped = |cluster| past.was_ordered(bundle, since, |verb| verb == Verb::Skip(cluster));
+            let mut earlier = earlier_clusters(past, delivery, push).into_iter();
+            match earlier.find(|cluster| is_due(past, bundle, cluster, push, tag) && !is_skipped(*cluster)) {
+                Some(cluster) => Err(format!("although {tag} has not soaked in an earlier wave, such as in {cluster}")),
+                None => Ok(()),
+            }
+        })?;
+    }
+    Ok(())
+}
+
+/// The delivered tags that the cluster has never run.
+fn new_tags(past: &Past, delivery: &Delivery) -> Vec<Tag> {
+    let has_run = |tag| past.runs_in(delivery.cluster, delivery.bundle.app).any(|run| has_tag(run.revision, tag));
+    let is_explained = past.commits_of(delivery).next().is_some();
+    let tags = [delivery.revision.manifest, delivery.revision.variable];
+    tags.into_iter().filter(|tag| is_explained && !has_run(*tag)).collect()
+}
+
+fn has_tag(revision: Revision, tag: Tag) -> bool {
+    revision.manifest == tag || revision.variable == tag
+}
+
+/// Whether the commit gives the tag to a cluster that has belonged to the bundle since the tag exists.
+fn is_due(past: &Past, bundle: Bundle, cluster: Cluster, push: &Push, tag: Tag) -> bool {
+    let labels = push.tree.clusters.get(cluster);
+    has_tag(push.tree.revision(bundle.app, cluster), tag)
+        && past.trees_since(&past.pushes[tag.commit]).all(|tree| tree.clusters.get(cluster) == labels)
+}
+
+fn proves(past: &Past, run: &Run, tag: Tag) -> bool {
+    let is_expedited = || past.was_ordered(run.bundle, past.pushes[tag.commit].at, Verb::expedites);
+    has_tag(run.revision, tag) && run.is_healthy() && (has_soaked(past, run) || is_expedited())
+}
+
+fn has_soaked(past: &Past, run: &Run) -> bool {
+    let mut start = run.from;
+    for pause in past.periods.iter().filter(|period| period.condition == Condition::HubPaused) {
+        if pause.from < start.saturating_add(SOAK_MILLIS) {
+            start = start.max(pause.until);
+        }
+    }
+    start.saturating_add(SOAK_MILLIS) <= run.until.min(past.now)
+}

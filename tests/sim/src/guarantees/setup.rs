@@ -1,0 +1,115 @@
+//! The parts of a team's repository that stay the same for a whole history: its applications, stages and waves.
+
+use super::git::{App, Env, Labels};
+
+pub const SOAK_MILLIS: u64 = 20_000;
+pub const DEADLINE_MILLIS: u64 = 40_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Setup {
+    pub web: Layout,
+    pub db: Option<Layout>,
+    /// How `web` depends on `db`.
+    pub dependency: Option<Dependency>,
+    /// Whether the canary is chosen by `take: 1` instead of a label.
+    pub takes_canary: bool,
+    pub approves_canary: bool,
+    pub approves_rest: bool,
+    /// `onFailure: rollback` instead of `pause`.
+    pub rolls_back: bool,
+    /// Whether workloads use a variable without a default, for which each cluster has its own value.
+    pub has_store_ids: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Layout {
+    /// One bundle for each environment, linked by `promotedFrom`.
+    #[default]
+    Stages,
+    /// One bundle for all clusters.
+    Plain,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dependency {
+    UntilCurrent,
+    /// A site is one environment in one region.
+    SameSite,
+}
+
+/// A bundle under any of its names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bundle {
+    pub app: App,
+    pub stage: Option<Env>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Wave {
+    /// All clusters outside production.
+    Lab,
+    Canary,
+    Rest,
+}
+
+impl Bundle {
+    /// Reads a name such as `main/web-prod-2`.
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        let app = if name.contains(App::Db.name()) { App::Db } else { App::Web };
+        Self { app, stage: Env::ALL.into_iter().find(|env| name.contains(env.name())) }
+    }
+
+    #[must_use]
+    pub fn previous_stage(self) -> Option<Self> {
+        let stage = Env::ALL.into_iter().rfind(|env| Some(*env) < self.stage)?;
+        Some(Self { stage: Some(stage), ..self })
+    }
+
+    #[must_use]
+    pub fn targets(self, env: Env) -> bool {
+        self.stage.is_none_or(|stage| stage == env)
+    }
+
+    #[must_use]
+    pub fn waves(self) -> &'static [Wave] {
+        match self.stage {
+            None => &[Wave::Lab, Wave::Canary, Wave::Rest],
+            Some(Env::Prod) => &[Wave::Canary, Wave::Rest],
+            Some(Env::Dev | Env::Staging) => &[Wave::Lab],
+        }
+    }
+}
+
+impl Setup {
+    #[must_use]
+    pub fn apps(&self) -> &'static [App] {
+        if self.db.is_some() { &[App::Web, App::Db] } else { &[App::Web] }
+    }
+
+    /// The bundle that deploys an application to an environment.
+    #[must_use]
+    pub fn bundle(&self, app: App, env: Env) -> Bundle {
+        let layout = if app == App::Web { Some(self.web) } else { self.db };
+        Bundle { app, stage: (layout == Some(Layout::Stages)).then_some(env) }
+    }
+
+    #[must_use]
+    pub fn needs_approval(&self, wave: Wave) -> bool {
+        match wave {
+            Wave::Lab => false,
+            Wave::Canary => self.approves_canary,
+            Wave::Rest => self.approves_rest,
+        }
+    }
+
+    /// The earliest wave that a cluster with these labels can be in.
+    #[must_use]
+    pub fn first_wave(&self, labels: Labels) -> Wave {
+        match labels.env {
+            Env::Dev | Env::Staging => Wave::Lab,
+            Env::Prod if self.takes_canary || labels.is_canary => Wave::Canary,
+            Env::Prod => Wave::Rest,
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Guarantee 6: every view gives the same cause, and the command that it suggests works.
+
+use super::event::{DeploymentRow, Exchange, Views};
+use super::git::Cluster;
+use super::past::{Condition, Past, Run};
+use super::setup::Bundle;
+use super::{Rule, Verdict};
+
+pub(super) const RULES: &[Rule] = &[
+    Rule::Views("true-cause", causes_are_true),
+    Rule::Views("same-cause", list_and_explain_agree),
+    Rule::Views("up-to-date", status_matches_the_cluster),
+    Rule::Views("wait", wait_succeeds_only_when_deployed),
+    Rule::Answer("advice-refused", advice_is_accepted),
+    Rule::End("convergence", advice_leads_to_git),
+];
+
+/// `None` for a cause that cannot be judged from outside.
+fn is_true(past: &Past, cluster: Cluster, cause: &str) -> Option<bool> {
+    // The hub cannot hear of a change at a site that is offline.
+    let is_offline = past.is(Condition::Offline(cluster));
+    let since = if is_offline { 0 } else { past.now };
+    Some(match cause {
+        "offline" => is_offline,
+        "suspended" => {
+            past.was(Condition::Suspended(cluster), since) || past.was(Condition::SuspendedOnSite(cluster), since)
+        }
+        "frozen" => past.had_freeze(past.now.saturating_sub(super::past::LATENCY_MILLIS)),
+        _ => return None,
+    })
+}
+
+fn causes_are_true(past: &Past, views: &Views) -> Verdict {
+    for row in &views.deployments {
+        let is_false = match row.hold {
+            Some("pinned") => !past.is(Condition::Pinned(Bundle::named(&row.bundle))),
+            Some(cause) => is_true(past, row.cluster, cause) == Some(false),
+            None => false,
+        };
+        if is_false {
+            return Err(format!("{} in {} has a false hold: {}", row.bundle, row.cluster, row.message));
+        }
+    }
+    for message in views.messages() {
+        let Some((subject, claim)) = message.split_once(", which is ") else { continue };
+        let Some(cluster) = past.clusters.iter().find(|cluster| subject.ends_with(**cluster)) else { continue };
+        let cause = claim.split(|letter: char| !letter.is_alphabetic()).next().unwrap_or_default();
+        if is_true(past, cluster, cause) == Some(false) {
+            return Err(format!("{cluster} is not {cause}: {message}"));
+        }
+    }
+    Ok(())
+}
+
+/// If a rollout waits for an operator, `explain` says so for some cluster that the rollout would change.
+fn list_and_explain_agree(past: &Past, views: &Views) -> Verdict {
+    if past.is(Condition::HubPaused) || past.had_freeze(past.now) {
+        return Ok(());
+    }
+    for rollout in &views.rollouts {
+        let cause = match rollout.status {
+            "awaiting_approval" => "approv",
+            "paused" => "paused",
+            _ => continue,
+        };
+        let Some(commit) = rollout.commit else { continue };
+        let app = Bundle::named(&rollout.bundle).app;
+        let rows = || views.deployments.iter().filter(|row| row.bundle == rollout.bundle);
+        let is_waiting = |row: &&DeploymentRow| {
+            past.is_steady(row.cluster, past.pushes[commit].at)
+                && matches!(row.hold, None | Some("promotion" | "wave" | "slot"))
+                && past.current(row.cluster, app).is_some_and(|run| !includes(past, run, commit))
+        };
+        if let Some(row) = rows().find(is_waiting).filter(|_| rows().all(|row| !row.message.contains(cause))) {
+            return Err(format!("{} is {}, but {} is told: {}", row.bundle, rollout.status, row.cluster, row.message));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a run is of this commit or a later one.
+fn includes(past: &Past, run: &Run, commit: usize) -> bool {
+    past.commits_of(run).any(|push| push.number >= commit)
+}
+
+fn status_matches_the_cluster(past: &Past, views: &Views) -> Verdict {
+    for row in &views.deployments {
+        let bundle = Bundle::named(&row.bundle);
+        if !bundle.targets(past.labels(row.cluster).env)
+            || row.hold.is_some()
+            || past.runs_head(row.cluster, bundle.app)
+        {
+            continue;
+        }
+        if row.is_up_to_date {
+            return Err(format!("{} is up to date in {}, which does not run the head", row.bundle, row.cluster));
+        }
+    }
+    Ok(())
+}
+
+fn wait_succeeds_only_when_deployed(past: &Past, views: &Views) -> Verdict {
+    for wait in views.waits.iter().filter(|wait| wait.has_succeeded) {
+        let push = &past.pushes[wait.commit];
+        for cluster in push.tree.clusters.keys() {
+            for app in past.setup.apps() {
+                let asked = push.tree.revision(*app, cluster);
+                // A later commit stands in for this one only if it deployed something. A revert may not have.
+                let has_commit =
+                    |run: &Run| run.revision == asked || run.from >= push.at && includes(past, run, wait.commit);
+                if !past.current(cluster, *app).is_some_and(|run| run.is_healthy() && has_commit(run)) {
+                    return Err(format!(
+                        "wait succeeds for c{:03}, but {cluster} lacks its {}",
+                        wait.commit,
+                        app.name()
+                    ));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn advice_is_accepted(_: &Past, exchange: &Exchange) -> Verdict {
+    match &exchange.answer {
+        Err(refusal) if exchange.is_suggested => Err(format!("the suggested `{}` fails: {refusal}", exchange.command)),
+        _ => Ok(()),
+    }
+}
+
+fn advice_leads_to_git(past: &Past) -> Verdict {
+    for cluster in &past.clusters {
+        if let Some(app) = past.setup.apps().iter().find(|app| !past.runs_head(cluster, **app)) {
+            return Err(format!("after all advice was followed, {cluster} does not run the head of {}", app.name()));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,102 @@
+//! The things that a team does. An action that does not apply when its turn comes does nothing.
+
+use crate::guarantees::command::Verb;
+use crate::guarantees::git::{App, Cluster, Env, Freeze, Labels, Quality, Scope, Tag, Tree};
+use crate::guarantees::setup::Setup;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Commit(Edit),
+    /// Reverts the last commit that changed an application.
+    Revert,
+    /// Removes the last commit if it changed only applications, and approves the force-push.
+    ForcePush,
+    /// Lets a store join by token before Git declares it.
+    JoinUndeclared(Cluster),
+    Replace(Cluster),
+    Disconnect(Cluster),
+    Reconnect(Cluster),
+    Suspend(Cluster),
+    Resume(Cluster),
+    SuspendOnSite(Cluster),
+    ResumeOnSite(Cluster),
+    /// A commit in the verb counts back from the head, so that it keeps its meaning when earlier actions are removed.
+    Steer(App, Env, Verb),
+    Freeze(Scope),
+    Unfreeze,
+    BackUp,
+    Restore,
+    ResumeHub,
+    WaitSecs(u64),
+    /// Waits until no rollout advances by itself.
+    Settle,
+    /// Like `Settle`, and grants every approval that comes up.
+    Ship,
+    /// Runs one of the commands that the views suggest.
+    FollowAdvice(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Edit {
+    Release(App, Place, Quality),
+    /// Gives every application a good tag in its manifest, and replaces all bad tags.
+    ReleaseAll,
+    /// Removes an application's values from VariableSets and Clusters.
+    ClearValues(App),
+    MoveConfigMap,
+    Rename,
+    /// Declares a cluster, which then joins.
+    AddCluster(Cluster, Labels),
+    SetEnv(Cluster, Env),
+    SetRegion(Cluster, &'static str),
+    ToggleCanary(Cluster),
+    FreezeForSecs(Scope, u64),
+    RemoveFreeze,
+}
+
+/// Where a tag is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    Manifest,
+    Default,
+    Value(Scope),
+}
+
+impl Edit {
+    /// The tree of commit number `commit`.
+    pub(crate) fn apply(self, mut tree: Tree, setup: &Setup, commit: usize, now_millis: u64) -> Option<Tree> {
+        match self {
+            Self::Release(app, place, quality) => {
+                let content = tree.apps[..setup.apps().len()].get_mut(app as usize)?;
+                *match place {
+                    Place::Manifest => &mut content.manifest,
+                    Place::Default => &mut content.default,
+                    Place::Value(Scope::Cluster(cluster)) if !tree.clusters.contains_key(cluster) => return None,
+                    Place::Value(scope) => content.values.entry(scope).or_default(),
+                } = Tag { commit, quality };
+            }
+            Self::ReleaseAll => {
+                for content in &mut tree.apps[..setup.apps().len()] {
+                    let values = content.values.values_mut().chain([&mut content.default]);
+                    let replaced = values.filter(|tag| tag.quality != Quality::Good).chain([&mut content.manifest]);
+                    replaced.for_each(|tag| *tag = Tag { commit, quality: Quality::Good });
+                }
+            }
+            Self::ClearValues(app) => tree.apps[app as usize].values.clear(),
+            Self::MoveConfigMap if setup.db.is_none() => return None,
+            Self::MoveConfigMap => tree.apps.iter_mut().for_each(|content| content.has_config_map ^= true),
+            Self::Rename => tree.renames += 1,
+            Self::AddCluster(cluster, labels) => {
+                tree.clusters.entry(cluster).or_insert(labels);
+            }
+            Self::SetEnv(cluster, env) => tree.clusters.get_mut(cluster)?.env = env,
+            Self::SetRegion(cluster, region) => tree.clusters.get_mut(cluster)?.region = region,
+            Self::ToggleCanary(cluster) => tree.clusters.get_mut(cluster)?.is_canary ^= true,
+            Self::FreezeForSecs(scope, secs) => {
+                tree.freeze = Some(Freeze { scope, until_millis: (now_millis / 1_000 + secs) * 1_000 });
+            }
+            Self::RemoveFreeze => tree.freeze = None,
+        }
+        Some(tree)
+    }
+}

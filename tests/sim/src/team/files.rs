@@ -1,0 +1,165 @@
+//! Writes a [`Tree`] as the files of a repository, and reads a revision back from a cluster's Deployment.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value as Json, json};
+
+use crate::guarantees::event::Workload;
+use crate::guarantees::git::{App, Env, Labels, Revision, Scope, Tag, Tree};
+use crate::guarantees::setup::{Bundle, DEADLINE_MILLIS, Dependency, SOAK_MILLIS, Setup, Wave};
+use crate::invariants::owners;
+use crate::world::START_UNIX_MILLIS;
+
+/// The text of each file, by path. Every document is JSON, which is also YAML.
+pub(crate) fn files(setup: &Setup, tree: &Tree) -> BTreeMap<String, String> {
+    let mut files = BTreeMap::new();
+    let mut add = |path: String, document: Json| drop(files.insert(path, document.to_string()));
+    for (cluster, labels) in &tree.clusters {
+        let mut variables = json!({"id": cluster});
+        for app in setup.apps() {
+            if let Some(tag) = tree.content(*app).values.get(&Scope::Cluster(cluster)) {
+                variables[app.name()] = tag.to_string().into();
+            }
+        }
+        let mut document = declaration("Cluster", cluster, json!({"variables": variables}));
+        document["metadata"]["labels"] = json!(label_map(cluster, *labels));
+        add(format!("fleet/{cluster}.drover.yaml"), document);
+    }
+    for app in setup.apps() {
+        let folder = app.name();
+        let mut bundles = Env::ALL.map(|env| setup.bundle(*app, env)).to_vec();
+        bundles.dedup();
+        for bundle in bundles {
+            add(format!("{folder}/{}.drover.yaml", tree.name(bundle)), bundle_declaration(setup, tree, bundle));
+            add(format!("policies/{}.drover.yaml", policy_name(bundle)), policy(setup, bundle));
+        }
+        let sets = tree.content(*app).values.iter().filter(|(scope, _)| !matches!(scope, Scope::Cluster(_)));
+        for (index, (scope, tag)) in sets.enumerate() {
+            let spec = json!({"selector": selector(*scope), "variables": {folder: tag.to_string()}});
+            let name = format!("{folder}-{index}");
+            add(format!("values/{name}.drover.yaml"), declaration("VariableSet", &name, spec));
+        }
+        add(format!("{folder}/deployment.yaml"), deployment(setup, tree, *app));
+        if tree.content(*app).has_config_map {
+            let metadata = json!({"name": "settings", "namespace": "default"});
+            add(
+                format!("{folder}/settings.yaml"),
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}),
+            );
+        }
+    }
+    if let Some(freeze) = tree.freeze {
+        let until =
+            jiff::Timestamp::UNIX_EPOCH + std::time::Duration::from_millis(START_UNIX_MILLIS + freeze.until_millis);
+        let spec = json!({"selector": selector(freeze.scope), "until": until.to_string(), "reason": "sale"});
+        add("freeze.drover.yaml".into(), declaration("Freeze", "sale", spec));
+    }
+    files
+}
+
+fn declaration(kind: &str, name: &str, spec: Json) -> Json {
+    let mut document = json!({"apiVersion": "drover.dev/v1alpha1", "kind": kind, "metadata": {"name": name}});
+    document["spec"] = spec;
+    document
+}
+
+pub(crate) fn label_map(cluster: &str, labels: Labels) -> BTreeMap<String, String> {
+    BTreeMap::from([
+        ("name".into(), cluster.into()),
+        ("env".into(), labels.env.name().into()),
+        ("region".into(), labels.region.into()),
+        ("site".into(), format!("{}-{}", labels.env.name(), labels.region)),
+        ("canary".into(), labels.is_canary.to_string()),
+    ])
+}
+
+pub(crate) fn selector(scope: Scope) -> Json {
+    match scope {
+        Scope::Fleet => json!({}),
+        Scope::Env(env) => json!({"matchLabels": {"env": env.name()}}),
+        Scope::Region(region) => json!({"matchLabels": {"region": region}}),
+        Scope::Cluster(cluster) => json!({"matchLabels": {"name": cluster}}),
+    }
+}
+
+fn bundle_declaration(setup: &Setup, tree: &Tree, bundle: Bundle) -> Json {
+    let mut names = tree.names(bundle);
+    let name = names.pop().unwrap_or_default();
+    let mut spec = json!({
+        "rollout": policy_name(bundle),
+        "targets": [{"selector": selector(bundle.stage.map_or(Scope::Fleet, Scope::Env))}],
+        "variables": {bundle.app.name(): tree.content(bundle.app).default.to_string()},
+        "replaces": names,
+    });
+    if setup.has_store_ids {
+        spec["variables"]["id"] = json!({});
+    }
+    if let Some(stage) = bundle.previous_stage() {
+        spec["promotedFrom"] = tree.name(stage).into();
+    }
+    let db = tree.name(Bundle { app: App::Db, ..bundle });
+    match setup.dependency.filter(|_| bundle.app == App::Web) {
+        Some(Dependency::UntilCurrent) => spec["dependsOn"] = json!([{"bundle": db, "until": "current"}]),
+        Some(Dependency::SameSite) => spec["dependsOn"] = json!([{"bundle": db, "sameLabel": "site"}]),
+        None => {}
+    }
+    declaration("Bundle", &name, spec)
+}
+
+fn policy_name(bundle: Bundle) -> &'static str {
+    bundle.stage.map_or("plain", Env::name)
+}
+
+fn policy(setup: &Setup, bundle: Bundle) -> Json {
+    let soak = format!("{}s", SOAK_MILLIS / 1_000);
+    let waves = bundle.waves().iter().map(|wave| {
+        let mut spec = match wave {
+            Wave::Lab => {
+                let outside_production = json!({"key": "env", "operator": "NotIn", "values": ["prod"]});
+                json!({"name": "lab", "soak": soak, "selector": {"matchExpressions": [outside_production]}})
+            }
+            Wave::Canary if setup.takes_canary => json!({"name": "canary", "soak": soak, "take": 1}),
+            Wave::Canary => json!({"name": "canary", "soak": soak, "selector": {"matchLabels": {"canary": "true"}}}),
+            Wave::Rest => json!({"name": "rest"}),
+        };
+        if setup.needs_approval(*wave) {
+            spec["approval"] = "required".into();
+        }
+        spec
+    });
+    let spec = json!({
+        "waves": waves.collect::<Vec<_>>(),
+        "deadline": format!("{}s", DEADLINE_MILLIS / 1_000),
+        "onFailure": if setup.rolls_back { "rollback" } else { "pause" },
+    });
+    declaration("RolloutPolicy", policy_name(bundle), spec)
+}
+
+/// The image names the whole revision: `web:MANIFEST_VARIABLE_HAS-CONFIG-MAP[_STORE]`.
+fn deployment(setup: &Setup, tree: &Tree, app: App) -> Json {
+    let name = app.name();
+    let content = tree.content(app);
+    let store = if setup.has_store_ids { "_${id}" } else { "" };
+    let image = format!("{name}:{}_${{{name}}}_{}{store}", content.manifest, content.has_config_map);
+    json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": name, "namespace": "default"},
+        "spec": {
+            "selector": {"matchLabels": {"app": name}},
+            "template": {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": name, "image": image}]}},
+        },
+    })
+}
+
+pub(crate) fn read_workload(deployment: &Json) -> Option<Workload> {
+    let image = deployment.pointer("/spec/template/spec/containers/0/image")?.as_str()?;
+    let mut parts = image.rsplit(':').next()?.split('_');
+    let revision = Revision {
+        manifest: Tag::parse(parts.next()?)?,
+        variable: Tag::parse(parts.next()?)?,
+        has_config_map: parts.next()?.parse().ok()?,
+    };
+    let owner = owners(deployment).pop()?.rsplit('/').next()?.to_owned();
+    Some(Workload { owner, revision, store_id: parts.next().map(str::to_owned) })
+}

@@ -1,0 +1,60 @@
+//! Plays an ordinary team's month against the real hub and spoke cores, for the [checker](crate::guarantees).
+//!
+//! A [`Month`] is a setup and a list of [`Action`]s. Any part of the list is a valid month too, which is what lets
+//! [`shrink`] work. A new action needs a variant, an arm in `Player::act`, and a row in the generator's table.
+
+mod action;
+mod advice;
+pub(crate) mod files;
+mod generator;
+mod player;
+mod report;
+mod shrink;
+
+pub use action::{Action, Edit, Place};
+#[cfg(test)]
+pub(crate) use player::first_tree;
+pub use report::report;
+pub use shrink::shrink;
+
+use crate::guarantees::event::Record;
+use crate::guarantees::git::Cluster;
+use crate::guarantees::setup::Setup;
+use crate::guarantees::{self, Breach, Guarantee};
+
+/// The first [`FIRST_CLUSTERS`] exist from the start.
+pub(crate) const CLUSTERS: [Cluster; 7] = ["dev", "stg", "store1", "store2", "store3", "store4", "store5"];
+const FIRST_CLUSTERS: usize = 5;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Month {
+    pub setup: Setup,
+    pub actions: Vec<Action>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Played {
+    pub records: Vec<Record>,
+    pub breaches: Vec<Breach>,
+}
+
+impl Month {
+    /// Deploys a first release, plays the actions, and follows Drover's advice until the fleet runs what Git says.
+    #[must_use]
+    pub fn play(&self) -> Played {
+        let mut player = player::Player::start(self.setup);
+        self.actions.iter().for_each(|action| player.play(*action));
+        player.finish();
+        let records = player.world.take_records();
+        let breaches = match player.world.violation() {
+            // The runtime has stopped, so the remaining records mean nothing.
+            Some(violation) => {
+                let record =
+                    records.iter().rposition(|record| record.at_millis < violation.at_millis).unwrap_or_default();
+                vec![Breach { guarantee: Guarantee::Views, rule: "runtime", message: violation.to_string(), record }]
+            }
+            None => guarantees::check(self.setup, &records),
+        };
+        Played { records, breaches }
+    }
+}

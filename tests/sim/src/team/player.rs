@@ -1,0 +1,225 @@
+//! Carries out a team's actions in a simulated world.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use super::{Action, CLUSTERS, Edit, advice};
+use crate::guarantees::command::{Command, Verb};
+use crate::guarantees::event::{Event, Views};
+use crate::guarantees::git::{Cluster, Commit, Env, Labels, Quality, Tree};
+use crate::guarantees::setup::{DEADLINE_MILLIS, SOAK_MILLIS, Setup};
+use crate::world::World;
+
+/// No update is in flight after this time without a change in any cluster.
+const QUIET_MILLIS: u64 = 3_000;
+/// No rollout advances by itself after this time.
+const SETTLED_MILLIS: u64 = DEADLINE_MILLIS + SOAK_MILLIS + 10_000;
+/// Longer than the hub needs to find rollouts that wait in a cycle.
+const PATIENCE_MILLIS: u64 = 240_000;
+const ROUNDS_MAX: usize = 40;
+/// How often the team repeats a suggestion before it gives up on it.
+const REPEATS_MAX: usize = 6;
+
+pub(super) struct Player {
+    pub(super) world: World,
+    setup: Setup,
+    commits: Vec<Rc<Commit>>,
+    head: Rc<Commit>,
+    joined: BTreeSet<Cluster>,
+    views: Rc<Views>,
+}
+
+pub(crate) fn first_tree(setup: &Setup) -> Tree {
+    let labels = [
+        Labels { env: Env::Dev, ..Labels::STORE },
+        Labels { env: Env::Staging, ..Labels::STORE },
+        Labels { is_canary: true, ..Labels::STORE },
+        Labels::STORE,
+        Labels { region: "us", ..Labels::STORE },
+    ];
+    let mut tree = Tree { clusters: CLUSTERS.into_iter().zip(labels).collect(), ..Tree::default() };
+    tree.apps[0].has_config_map = setup.db.is_some();
+    tree
+}
+
+impl Player {
+    pub(super) fn start(setup: Setup) -> Self {
+        let mut player = Self {
+            world: World::scripted(setup),
+            setup,
+            commits: Vec::new(),
+            head: Rc::default(),
+            joined: BTreeSet::new(),
+            views: Rc::default(),
+        };
+        player.push("the first release".into(), first_tree(&setup), Vec::new());
+        player.play(Action::Ship);
+        player
+    }
+
+    pub(super) fn play(&mut self, action: Action) {
+        if self.act(action).is_some() {
+            self.look_after(QUIET_MILLIS);
+        }
+    }
+
+    /// Reads the views once no cluster has changed for a while.
+    fn look_after(&mut self, quiet_millis: u64) {
+        self.world.run_until_quiet(quiet_millis);
+        self.views = self.world.read_views();
+    }
+
+    /// `None` if the views need not be read again.
+    fn act(&mut self, action: Action) -> Option<()> {
+        let joined = |cluster| self.joined.get(cluster).copied();
+        match action {
+            Action::Commit(edit) => self.edit(edit)?,
+            Action::Revert => self.revert()?,
+            Action::ForcePush => self.force_push()?,
+            Action::JoinUndeclared(cluster) => self.join(cluster),
+            Action::Replace(cluster) => self.world.replace_site(joined(cluster)?),
+            Action::Disconnect(cluster) => self.world.disconnect(joined(cluster)?)?,
+            Action::Reconnect(cluster) => self.world.reconnect(cluster)?,
+            Action::Suspend(cluster) => self.run(Command::Suspend(cluster))?,
+            Action::Resume(cluster) => self.run(Command::Resume(cluster))?,
+            Action::SuspendOnSite(cluster) => self.world.suspend_on_site(cluster)?,
+            Action::ResumeOnSite(cluster) => self.world.resume_on_site(cluster)?,
+            Action::Steer(app, env, verb) => {
+                let bundle = self.head.tree.name(self.setup.bundle(app, env));
+                self.run(Command::Steer { verb: self.with_commit_number(verb), bundle })?;
+            }
+            Action::Freeze(scope) => self.run(Command::Freeze(scope))?,
+            Action::Unfreeze => self.run(Command::Unfreeze)?,
+            Action::BackUp => self.world.back_up()?,
+            Action::Restore => self.world.restore()?,
+            Action::ResumeHub => self.run(Command::ResumeHub)?,
+            Action::WaitSecs(secs) => self.world.run_for(secs * 1_000),
+            Action::Settle => self.world.run_until_quiet(SETTLED_MILLIS),
+            Action::Ship => self.ship(),
+            Action::FollowAdvice(choice) => {
+                let command = advice::suggestions(&self.views).into_iter().cycle().nth(choice)?;
+                self.world.run_command(command, true);
+            }
+        }
+        Some(())
+    }
+
+    fn run(&mut self, command: Command) -> Option<()> {
+        self.world.run_command(command, false).then_some(())
+    }
+
+    fn with_commit_number(&self, verb: Verb) -> Verb {
+        let number = |back: usize| self.head.number.saturating_sub(back);
+        match verb {
+            Verb::Approve { commit, wave } => Verb::Approve { commit: commit.map(number), wave },
+            Verb::Hotfix(commit) => Verb::Hotfix(number(commit)),
+            Verb::RollBack(commit) => Verb::RollBack(commit.map(number)),
+            other => other,
+        }
+    }
+
+    fn edit(&mut self, edit: Edit) -> Option<()> {
+        let tree = edit.apply(self.head.tree.clone(), &self.setup, self.commits.len(), self.world.now_millis())?;
+        (tree != self.head.tree).then(|| self.push(format!("{edit:?}"), tree, self.branch()))
+    }
+
+    fn branch(&self) -> Vec<usize> {
+        self.head.ancestors.iter().copied().chain([self.head.number]).collect()
+    }
+
+    fn revert(&mut self) -> Option<()> {
+        let mut earlier = self.head.ancestors.iter().map(|number| &self.commits[*number]);
+        let before = earlier.rfind(|commit| commit.tree.apps != self.head.tree.apps)?;
+        let tree = Tree { apps: before.tree.apps.clone(), ..self.head.tree.clone() };
+        self.push(format!("revert the applications to c{:03}", before.number), tree, self.branch());
+        Some(())
+    }
+
+    fn force_push(&mut self) -> Option<()> {
+        let parent = self.commits[*self.head.ancestors.last()?].tree.clone();
+        let is_release = Tree { apps: parent.apps.clone(), ..self.head.tree.clone() } == parent;
+        let subject = format!("force-push that removes c{:03}, approved", self.head.number);
+        is_release.then(|| self.push(subject, parent, self.head.ancestors.clone()))
+    }
+
+    fn push(&mut self, subject: String, tree: Tree, ancestors: Vec<usize>) {
+        let commit = Rc::new(Commit { number: self.commits.len(), ancestors, subject, tree });
+        self.commits.push(Rc::clone(&commit));
+        self.world.push(Rc::clone(&commit));
+        commit.tree.clusters.keys().for_each(|cluster| self.join(cluster));
+        self.head = commit;
+    }
+
+    fn join(&mut self, cluster: Cluster) {
+        if self.joined.insert(cluster) {
+            self.world.add_site(cluster);
+        }
+    }
+
+    fn ship(&mut self) {
+        for _ in 0..REPEATS_MAX * self.setup.apps().len() {
+            self.look_after(SETTLED_MILLIS);
+            let waiting = self.views.rollouts.iter().rfind(|row| row.status == "awaiting_approval");
+            let approval = waiting.map(|row| Command::Steer { verb: Verb::APPROVE, bundle: row.bundle.clone() });
+            if approval.and_then(|command| self.run(command)).is_none() {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn finish(&mut self) {
+        self.repair();
+        let mut followed: Vec<Command> = Vec::new();
+        let mut has_pushed_fix = false;
+        let mut has_waited = false;
+        for _ in 0..ROUNDS_MAX {
+            self.look_after(SETTLED_MILLIS);
+            if self.views.waits.last().is_some_and(|wait| wait.has_succeeded) {
+                break;
+            }
+            // The other suggestions stop a release or leave a cluster out, and the team wants the head everywhere.
+            let advances =
+                |command: &Command| !matches!(command, Command::Steer { verb, .. } if *verb > Verb::Expedite);
+            let repeats = |command: &Command| followed.iter().filter(|earlier| *earlier == command).count();
+            let next = advice::suggestions(&self.views).into_iter().filter(advances).min_by_key(repeats);
+            if let Some(command) = next.filter(|command| repeats(command) < REPEATS_MAX) {
+                followed.push(command.clone());
+                self.world.run_command(command, true);
+            } else if !has_pushed_fix && self.views.messages().any(|message| message.contains(" a fix")) {
+                has_pushed_fix = true;
+                followed.clear();
+                self.play(Action::Commit(Edit::ReleaseAll));
+            } else if !std::mem::replace(&mut has_waited, true) {
+                self.world.run_for(PATIENCE_MILLIS);
+            } else {
+                break;
+            }
+        }
+        self.world.record(Event::Ended);
+    }
+
+    /// Undoes the obstacles that no command of the hub can remove, and ends the freezes.
+    fn repair(&mut self) {
+        for cluster in self.joined.clone() {
+            self.play(Action::Reconnect(cluster));
+            self.play(Action::ResumeOnSite(cluster));
+            self.play(Action::Commit(Edit::AddCluster(cluster, Labels::STORE)));
+        }
+        if Env::ALL.iter().any(|env| self.head.tree.clusters.values().all(|labels| labels.env != *env)) {
+            for (cluster, env) in CLUSTERS.into_iter().zip(Env::ALL) {
+                self.play(Action::Commit(Edit::SetEnv(cluster, env)));
+            }
+        }
+        if self.head.tree.freeze.is_some_and(|freeze| freeze.until_millis > self.world.now_millis()) {
+            self.play(Action::Commit(Edit::RemoveFreeze));
+        }
+        if !self.world.operator_freezes().is_empty() {
+            self.play(Action::Unfreeze);
+        }
+        let head = Rc::clone(&self.head);
+        let mut tags = head.tree.apps.iter().flat_map(|app| app.values.values().chain([&app.manifest, &app.default]));
+        if tags.any(|tag| tag.quality != Quality::Good) {
+            self.play(Action::Commit(Edit::ReleaseAll));
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! A world without random faults, commits or operators, which a [team](crate::team) drives step by step. It records
+//! the events that the [checker](crate::guarantees) may see.
+
+mod commands;
+mod publisher;
+mod sites;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hub_core::state::command::Command;
+
+use super::World;
+use crate::guarantees::event::{Event, Record, Workload};
+use crate::guarantees::git::{App, Cluster};
+use crate::guarantees::setup::Setup;
+
+/// The interval at which the leader looks at its timers and connections.
+pub(super) const TICK_MILLIS: u64 = 2_000;
+/// Enough for an election, or for all spokes to connect.
+const START_MILLIS: u64 = 4_000;
+/// Clusters that keep changing for this long will never stop.
+const BUSY_MILLIS_MAX: u64 = 3_600_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Script {
+    pub(super) is_active: bool,
+    setup: Setup,
+    records: Vec<Record>,
+    source: publisher::Source,
+    pub(super) offline: BTreeSet<Cluster>,
+    suspended_on_site: BTreeSet<Cluster>,
+    workloads: BTreeMap<Cluster, BTreeMap<App, Workload>>,
+    /// The hub's answer to the last operator request.
+    pub(super) answer: Option<Result<String, String>>,
+    /// The time of the last request to any cluster that changed an object.
+    changed_at: u64,
+}
+
+impl World {
+    /// A running hub without clusters.
+    pub(crate) fn scripted(setup: Setup) -> Self {
+        let mut world = Self::empty(0, None, false);
+        world.script = Script { is_active: true, setup, ..Script::default() };
+        world.is_injecting_faults = false;
+        world.invariants.clear();
+        world.start_hub();
+        world.run_for(START_MILLIS);
+        world
+    }
+
+    pub(crate) fn record(&mut self, event: Event) {
+        self.script.records.push(Record { at_millis: self.now, event });
+    }
+
+    pub(crate) fn take_records(&mut self) -> Vec<Record> {
+        std::mem::take(&mut self.script.records)
+    }
+
+    pub(crate) fn run_for(&mut self, millis: u64) {
+        self.run_until(self.now + millis);
+    }
+
+    /// Runs until no object has been written for this long, and nothing is in flight.
+    pub(crate) fn run_until_quiet(&mut self, millis: u64) {
+        let start = self.now;
+        while self.violation.is_none() {
+            // Half a tick after the leader's last look, the updates that it started have arrived.
+            let end = (self.script.changed_at.max(start) + millis).next_multiple_of(TICK_MILLIS) + TICK_MILLIS / 2;
+            if self.now >= end {
+                return;
+            }
+            if end > start + BUSY_MILLIS_MAX {
+                self.record_violation("liveness", "the clusters never stop changing".into());
+            }
+            self.run_until(end);
+        }
+    }
+
+    /// Proposes commands, and waits until they are applied or refused.
+    fn commit_commands(&mut self, commands: impl IntoIterator<Item = Command>) {
+        let Some(lead) = self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut()) else {
+            return self.record_violation("liveness", "the hub has no leader".into());
+        };
+        commands.into_iter().for_each(|command| lead.push(command));
+        self.wake_hub();
+        while self.violation.is_none() && self.leader_state().is_some_and(|lead| lead.has_commands()) {
+            self.run_for(1);
+        }
+    }
+
+    fn leader_state(&self) -> Option<&super::leader::LeaderState> {
+        self.hub.node(self.hub.leader()?)?.leader_state.as_ref()
+    }
+
+    pub(crate) fn back_up(&mut self) -> Option<()> {
+        self.hub.committed.recovery.is_none().then(|| {
+            self.take_backup();
+            self.record(Event::BackedUp);
+        })
+    }
+
+    /// Restores the last backup, and enrolls the clusters that joined since.
+    pub(crate) fn restore(&mut self) -> Option<()> {
+        let backup = self.hub.backup.take()?;
+        self.record(Event::Restored);
+        self.kill_hub();
+        self.hub.restore(backup.recovered(self.unix_millis()));
+        self.repair_hub();
+        self.run_for(START_MILLIS);
+        self.publish_head();
+        for cluster in self.script.workloads.keys().copied().collect::<Vec<_>>() {
+            if self.hub.committed.clusters.get(cluster).is_none_or(|known| known.key.is_none()) {
+                self.enroll(cluster);
+                self.kill_spoke(cluster);
+            }
+        }
+        self.run_for(START_MILLIS);
+        Some(())
+    }
+}

@@ -1,0 +1,113 @@
+//! Adds, replaces, disconnects and suspends clusters, and watches their workloads.
+
+use std::collections::BTreeMap;
+
+use hub_core::state::command::{Command as LogCommand, Token};
+use proto_model::Digest;
+use spoke_core::ledger::suspension::SuspensionRequest;
+use spoke_core::port::Op;
+
+use super::START_MILLIS;
+use super::commands::DAY_MILLIS;
+use crate::guarantees::command::Command;
+use crate::guarantees::event::{Event, SiteChange};
+use crate::guarantees::git::{Cluster, Labels};
+use crate::invariants::written;
+use crate::team::files;
+use crate::world::{SimEvent, World, operators};
+
+impl World {
+    pub(crate) fn add_site(&mut self, cluster: Cluster) {
+        self.build_site(cluster);
+        self.join_empty(cluster);
+    }
+
+    pub(crate) fn replace_site(&mut self, cluster: Cluster) {
+        self.kill_spoke(cluster);
+        self.new_cluster(cluster);
+        self.run_command(Command::Replace(cluster), false);
+        // An older backup would take the replacement for an impostor.
+        self.hub.backup = None;
+        self.join_empty(cluster);
+        self.run_for(START_MILLIS);
+    }
+
+    fn join_empty(&mut self, cluster: Cluster) {
+        self.script.workloads.insert(cluster, BTreeMap::new());
+        self.script.suspended_on_site.remove(cluster);
+        self.record(Event::Site(cluster, SiteChange::Joined));
+        self.enroll(cluster);
+    }
+
+    pub(super) fn enroll(&mut self, cluster: Cluster) {
+        let Some(site) = self.sites.get_mut(cluster) else { return };
+        let id = format!("{cluster}-{}", self.now);
+        site.key = Digest::of(id.as_bytes());
+        let enrol = LogCommand::Enrol { cluster: cluster.into(), token: id.clone(), key: site.key };
+        let is_declared = self.script.source.head.tree.clusters.contains_key(cluster);
+        let labels = if is_declared { BTreeMap::new() } else { files::label_map(cluster, Labels::STORE) };
+        self.commit_commands([LogCommand::Token(Token { id, labels, ..operators::token() }), enrol]);
+        self.publish_if_clusters_changed();
+    }
+
+    pub(crate) fn disconnect(&mut self, cluster: Cluster) -> Option<()> {
+        let stream = self.sites.get(cluster)?.spoke.as_ref()?.stream?;
+        self.script.offline.insert(cluster);
+        self.record(Event::Site(cluster, SiteChange::Disconnected));
+        self.hub_closes(stream);
+        Some(())
+    }
+
+    pub(crate) fn reconnect(&mut self, cluster: Cluster) -> Option<()> {
+        self.script.offline.take(cluster)?;
+        self.record(Event::Site(cluster, SiteChange::Reconnected));
+        let boot = self.sites.get(cluster)?.boot;
+        self.schedule(1, 10, SimEvent::Dial { cluster: cluster.into(), boot });
+        Some(())
+    }
+
+    pub(crate) fn suspend_on_site(&mut self, cluster: Cluster) -> Option<()> {
+        self.script.workloads.get(cluster).filter(|workloads| !workloads.is_empty())?;
+        self.script.suspended_on_site.insert(cluster);
+        self.record(Event::Site(cluster, SiteChange::SuspendedOnSite));
+        let reason = "stocktaking".into();
+        self.ask_spoke(
+            cluster,
+            SuspensionRequest::Suspend { bundle: None, duration_millis: DAY_MILLIS, reason, by: "ann".into() },
+        )
+    }
+
+    pub(crate) fn resume_on_site(&mut self, cluster: Cluster) -> Option<()> {
+        self.script.suspended_on_site.take(cluster)?;
+        self.record(Event::Site(cluster, SiteChange::ResumedOnSite));
+        self.ask_spoke(cluster, SuspensionRequest::Resume { bundle: None })
+    }
+
+    fn ask_spoke(&mut self, cluster: Cluster, request: SuspensionRequest) -> Option<()> {
+        let boot = self.sites.get(cluster)?.boot;
+        self.step(cluster, boot, spoke_core::Event::SuspensionRequest { id: self.now, request });
+        Some(())
+    }
+
+    /// Records the effect of a request on a workload, and lets a workload with a bad tag fail.
+    pub(in crate::world) fn watch_workload(&mut self, cluster: &str, op: &Op) -> Option<()> {
+        let cluster = *self.script.workloads.keys().find(|name| **name == cluster)?;
+        let identity = written(op)?;
+        let app = *self.script.setup.apps().iter().find(|app| app.name() == identity.name)?;
+        let state = &mut self.sites.get_mut(cluster)?.state;
+        let known = self.script.workloads.get_mut(cluster)?;
+        let event = match state.object(&identity) {
+            Some(deployment) => {
+                let workload = files::read_workload(&deployment).filter(|found| known.get(&app) != Some(found))?;
+                let fails = !workload.revision.is_healthy_in(cluster);
+                state.set_script(identity, fails.then_some(spoke_memory::Script::Fail));
+                known.insert(app, workload.clone());
+                Event::Deployed(cluster, workload)
+            }
+            None => known.remove(&app).map(|_| Event::Deleted(cluster, app))?,
+        };
+        self.script.changed_at = self.now;
+        self.record(event);
+        Some(())
+    }
+}

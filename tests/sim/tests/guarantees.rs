@@ -1,0 +1,67 @@
+//! Plays generated months, and checks them against the guarantees.
+#![allow(clippy::print_stdout, reason = "the sweep prints its counts and histories")]
+
+use std::collections::BTreeMap;
+
+use tests_sim::guarantees::Guarantee;
+use tests_sim::team::{Action, Month, report, shrink};
+
+fn env_number(name: &str) -> Option<u64> {
+    std::env::var(name).ok()?.parse().ok()
+}
+
+fn print_shrunk(seed: u64, rule: &str) {
+    let month = shrink(Month::generate(seed), |month| month.play().breaches.iter().any(|breach| breach.rule == rule));
+    let played = month.play();
+    for breach in played.breaches.iter().filter(|breach| breach.rule == rule) {
+        println!("\nseed {seed}: {}", report(&month, &played.records, breach));
+    }
+}
+
+/// `DROVER_SIM_FIRST` and `DROVER_SIM_SEEDS` choose the seeds, or `DROVER_SIM_SEED` a single one. `DROVER_SIM_SHRINK`
+/// is the number of histories to print for each broken rule.
+#[test]
+fn generated_months_keep_the_guarantees() {
+    let only = env_number("DROVER_SIM_SEED");
+    let first = only.or(env_number("DROVER_SIM_FIRST")).unwrap_or(0);
+    let count = only.map(|_| 1).or(env_number("DROVER_SIM_SEEDS")).unwrap_or(tests_tools::quick_or_full(20, 60));
+    let mut by_guarantee: BTreeMap<Guarantee, u64> = BTreeMap::new();
+    let mut by_rule: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    for seed in first..first + count {
+        let breaches = Month::generate(seed).play().breaches;
+        for guarantee in Guarantee::ALL {
+            let is_broken = breaches.iter().any(|breach| breach.guarantee == guarantee);
+            *by_guarantee.entry(guarantee).or_default() += u64::from(is_broken);
+        }
+        // Later breaches often follow from the first.
+        if let Some(breach) = breaches.first() {
+            println!("seed {seed}: {}: {}", breach.rule, breach.message);
+            by_rule.entry(breach.rule).or_default().push(seed);
+        }
+    }
+    for (guarantee, histories) in by_guarantee {
+        println!("guarantee {} ({guarantee:?}): violated in {histories} of {count} histories", guarantee as u8);
+    }
+    by_rule.iter().for_each(|(rule, seeds)| println!("rule {rule}: the first breach in {} histories", seeds.len()));
+    for (rule, seeds) in &by_rule {
+        seeds
+            .iter()
+            .zip(0..env_number("DROVER_SIM_SHRINK").unwrap_or(1))
+            .for_each(|(seed, _)| print_shrunk(*seed, rule));
+    }
+    assert!(by_rule.is_empty(), "a guarantee is violated; set DROVER_SIM_SEED to replay one seed");
+}
+
+#[test]
+fn a_month_plays_the_same_way_twice() {
+    assert_eq!(Month::generate(1).play(), Month::generate(1).play());
+}
+
+#[test]
+fn shrinking_keeps_only_the_actions_that_matter() {
+    let mut month = Month::generate(1);
+    let needed = [Action::WaitSecs(1_000), Action::WaitSecs(2_000)];
+    month.actions.insert(2, needed[0]);
+    month.actions.push(needed[1]);
+    assert_eq!(shrink(month, |month| needed.iter().all(|action| month.actions.contains(action))).actions, needed);
+}
