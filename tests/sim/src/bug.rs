@@ -53,18 +53,10 @@ pub enum Bug {
     BudgetIgnored,
     /// The leader treats closed windows as open, and open windows as closed.
     WindowsInverted,
-    /// A failed release is retried without an operator request.
-    RetriedAutomatically,
-    /// The leader forgets clusters that run an unproven release from an interrupted rollout.
-    UnprovenForgotten,
-    /// A cluster in a later wave also gets the goal.
-    WavesIgnored,
     /// The planner ignores freezes.
     FreezeIgnored,
     /// A spoke that connects during a freeze gets the assignments that it has missed.
     ParkedSent,
-    /// A rollout that is waiting for approval is marked as done.
-    ApprovalSkipped,
     /// A spoke receives no watch events once the hub is gone.
     NoWatchWithoutHub,
     /// A head is published as complete although one of its bundles failed to render.
@@ -100,12 +92,8 @@ impl Bug {
         Self::SlotsIgnored,
         Self::BudgetIgnored,
         Self::WindowsInverted,
-        Self::RetriedAutomatically,
-        Self::UnprovenForgotten,
-        Self::WavesIgnored,
         Self::FreezeIgnored,
         Self::ParkedSent,
-        Self::ApprovalSkipped,
         Self::NoWatchWithoutHub,
         Self::RenderGapHidden,
         Self::TransfersForgotten,

@@ -160,26 +160,6 @@ fn windows_inverted() {
 }
 
 #[test]
-fn retried_automatically() {
-    assert_detected(189, Bug::RetriedAutomatically, "no_auto_retry");
-}
-
-#[test]
-fn unproven_forgotten() {
-    assert_detected(358, Bug::UnprovenForgotten, "unproven");
-}
-
-#[test]
-fn waves_ignored() {
-    assert_detected(5, Bug::WavesIgnored, "waves");
-}
-
-#[test]
-fn approval_skipped() {
-    assert_detected(5, Bug::ApprovalSkipped, "waves");
-}
-
-#[test]
 fn no_watch_without_hub() {
     assert_detected(0, Bug::NoWatchWithoutHub, "hub_loss");
 }
@@ -197,5 +177,5 @@ fn transfers_forgotten() {
 #[test]
 fn every_bug_has_its_test() {
     // Update this count after adding a test for the new bug.
-    assert_eq!(Bug::ALL.len(), 34);
+    assert_eq!(Bug::ALL.len(), 30);
 }

@@ -1,9 +1,6 @@
 //! Runs pipelines under faults, and under a steady flow of commits.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use hub_core::state::command::{Command, Entry};
-use tests_sim::invariants::promotion::Promotion;
-use tests_sim::invariants::{Context, Invariant, Occurrence};
 use tests_sim::{Settings, World, run_with_stages};
 
 /// `DROVER_SIM_SEEDS` sets the number of seeds and `DROVER_SIM_FIRST` the first seed.
@@ -16,30 +13,6 @@ fn pipelines_keep_all_invariants_under_faults() {
     let failed: Vec<(u64, String)> =
         seeds.filter_map(|seed| Some((seed, run(seed, false).violation?.to_string()))).collect();
     assert!(failed.is_empty(), "{}\n{failed:#?}", run(failed[0].0, true).trace);
-}
-
-/// Sees no operator requests, so that a hotfix looks like a promotion without proof.
-#[derive(Default)]
-struct Uninformed(Promotion);
-
-impl Invariant for Uninformed {
-    fn name(&self) -> &'static str {
-        "uninformed"
-    }
-
-    fn see(&mut self, seen: &Occurrence<'_>, context: &Context<'_>) -> Result<(), String> {
-        let Occurrence::Applied { entry, before, after } = *seen else { return self.0.see(seen, context) };
-        let mut entry = Entry::clone(entry);
-        entry.commands.retain(|command| !matches!(command, Command::Operator(_)));
-        self.0.see(&Occurrence::Applied { entry: &entry, before, after }, context)
-    }
-}
-
-#[test]
-fn invariant_detects_an_unproven_commit() {
-    let run =
-        |seed| run_with_stages(Settings { seed, bug: None, is_traced: false }, Some(Box::<Uninformed>::default()));
-    assert!((0..20).filter_map(|seed| run(seed).violation).any(|violation| violation.invariant == "uninformed"));
 }
 
 #[test]

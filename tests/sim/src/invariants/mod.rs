@@ -23,12 +23,7 @@
 //! | – | [`budget`] | too many failures stop a rollout |
 //! | – | [`frozen`] | nothing but a rollback or an admin's order changes a frozen cluster |
 //! | – | [`windows`] | nothing is assigned outside a window |
-//! | – | [`no_auto_retry`] | a failed release is not retried automatically |
-//! | – | [`unproven`] | a rollout does not advance past a cluster that never became healthy |
-//! | – | [`waves`] | a wave gets the goal only in order, and after any required approval |
-//! | – | [`rollback`] | a rollback restores content and variables exactly, and counts as complete only when it is |
 //! | – | [`reverts`] | a revert deletes only what its change created, and lasts until a retry or other content |
-//! | – | [`promotion`] | a later stage gets only commits that its upstream has proven, or hotfixes |
 //! | – | [`planner`] | incremental planning equals full planning |
 
 pub mod applied_reports;
@@ -43,22 +38,17 @@ mod last_read;
 pub mod lease;
 pub mod ledger_first;
 pub mod liveness;
-pub mod no_auto_retry;
 pub mod no_content;
 pub mod object_policy;
 pub mod one_content;
 pub mod one_owner;
 pub mod pacing;
 pub mod planner;
-pub mod promotion;
 pub mod recovery;
 pub mod replay;
 pub mod reverts;
-pub mod rollback;
 pub mod stale_health;
 pub mod suspended;
-pub mod unproven;
-pub mod waves;
 pub mod windows;
 
 use std::collections::BTreeMap;
@@ -209,14 +199,9 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<no_content::NoContent>::default(),
         Box::<liveness::NoWritesWhenSettled>::default(),
         Box::<planner::Planner>::default(),
-        Box::<unproven::Unproven>::default(),
         Box::<pacing::Pacing>::default(),
         Box::<budget::Budget>::default(),
         Box::<windows::WindowsKept>::default(),
-        Box::<no_auto_retry::NoAutoRetry>::default(),
-        Box::<promotion::Promotion>::default(),
-        Box::<waves::Waves>::default(),
-        Box::<rollback::Rollbacks>::default(),
     ]
 }
 

@@ -1,12 +1,10 @@
 //! Injects planted bugs by altering the inputs and outputs of the spoke core and the planner.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use hub_core::planner;
-use hub_core::state::command::{Command, Entry, OperatorAction, OperatorRequest, RolloutAction};
-use hub_core::state::rollout::{State, Step, WaveGroup};
-use hub_core::state::{Bundle, Fleet};
+use hub_core::state::Fleet;
+use hub_core::state::command::{Command, Entry};
+use hub_core::state::rollout::Step;
 use proto_model::delta::{ToHub, ToSpoke};
 use proto_model::name::field_manager;
 use proto_model::suspend::CLUSTER;
@@ -18,7 +16,6 @@ use spoke_core::{Effect, Event};
 
 use super::{SimEvent, World};
 use crate::bug::Bug;
-use crate::invariants::no_auto_retry::OPERATOR;
 use crate::invariants::owners;
 
 /// The state of a bug planted in a spoke.
@@ -55,33 +52,6 @@ pub(super) fn move_suspended(fleet: &Fleet, entry: &mut Entry) {
     }
 }
 
-/// Also moves one cluster of a later wave.
-pub(super) fn move_later_wave(fleet: &Fleet, entry: &mut Entry) {
-    for command in &mut entry.commands {
-        let Command::Move(moves) = command else { continue };
-        let Some(bundle) = fleet.bundles.get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else { continue };
-        let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { continue };
-        moves.steps.iter().for_each(|step| rollout.apply_step(step, 0));
-        let places = planner::wave_groups(fleet, bundle, &rollout.policy);
-        let is_later = |place: &WaveGroup| !rollout.has_passed(place) && rollout.current.as_ref() != Some(place);
-        let later = places.iter().filter(|(place, _)| is_later(place)).flat_map(|(_, members)| members);
-        moves.clusters.0.extend(later.filter(|cluster| !bundle.has_goal(*cluster)).take(1));
-    }
-}
-
-/// Ends a rollout that should wait for approval.
-pub(super) fn skip_approval(fleet: &Fleet, entry: &mut Entry) {
-    for command in &mut entry.commands {
-        let Command::Move(moves) = command else { continue };
-        let rollout = fleet.bundles.get(&moves.bundle).and_then(|bundle| bundle.rollout.as_deref());
-        let Some(mut rollout) = rollout.cloned() else { continue };
-        moves.steps.iter().for_each(|step| rollout.apply_step(step, 0));
-        if rollout.is_awaiting_approval() && rollout.state == State::Running {
-            moves.steps.push(Step::End);
-        }
-    }
-}
-
 /// Continues with the next cluster when a rollout should stop.
 pub(super) fn ignore_budget(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
@@ -103,43 +73,6 @@ pub(super) fn drop_transfers(entry: &mut Entry) {
             moves.new_owners.clear();
         }
     }
-}
-
-/// A copy of Fleet whose rollouts ignore clusters that run an unproven release from an interrupted rollout.
-pub(super) fn forget_unproven(fleet: &Fleet) -> Fleet {
-    let mut fleet = fleet.clone();
-    let untried = fleet.bundles.iter().filter(|(_, bundle)| !bundle.unproven.is_empty());
-    let forgotten: Vec<_> = untried
-        .filter_map(|(name, bundle)| {
-            let mut rollout = bundle.rollout.as_deref()?.clone();
-            rollout.moved.0 -= &bundle.unproven.0;
-            for cluster in &bundle.unproven.0 {
-                rollout.unhealthy.remove(&cluster);
-            }
-            let altered = Bundle { rollout: Some(Arc::new(rollout)), ..(**bundle).clone() };
-            Some((name.clone(), Arc::new(altered)))
-        })
-        .collect();
-    fleet.bundles.extend(forgotten);
-    fleet
-}
-
-/// Builds retry requests, with no operator, for rollouts that the hub aborted because their release failed before.
-pub(super) fn automatic_retries(fleet: &Fleet) -> Vec<Command> {
-    let aborted = fleet.bundles.iter().filter_map(|(name, bundle)| {
-        let rollout = bundle.rollout.as_deref()?;
-        let State::Aborted(original) = &rollout.state else { return None };
-        let deed = OperatorAction::Rollout {
-            bundle: name.clone(),
-            goal: rollout.goal,
-            action: RolloutAction::Retry { cluster: None },
-        };
-        let request = format!("{name}-{}", rollout.number);
-        (original.actor != OPERATOR).then(|| {
-            Command::Operator(OperatorRequest { request, actor: String::new(), reason: String::new(), action: deed })
-        })
-    });
-    aborted.collect()
 }
 
 impl World {

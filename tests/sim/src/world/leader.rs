@@ -12,10 +12,7 @@ use hub_core::state::command::{Command, Entry, OperatorRequest};
 use hub_core::state::{CommandOutput, Fleet};
 use proto_model::Report;
 
-use super::bug_injection::{
-    automatic_retries, drop_transfers, forget_unproven, ignore_budget, move_all, move_later_wave, move_suspended,
-    skip_approval,
-};
+use super::bug_injection::{drop_transfers, ignore_budget, move_all, move_suspended};
 use super::{SimEvent, World};
 use crate::bug::Bug;
 use crate::counts::{Event, Fault};
@@ -157,9 +154,8 @@ impl World {
         let Some(node) = self.hub.node_mut(replica) else { return };
         let Some(lead) = &mut node.leader_state else { return };
         let _ = lead.queue.poll_timers(&node.fleet, now, mono);
-        let without_unproven = (bug == Some(Bug::UnprovenForgotten)).then(|| forget_unproven(&node.fleet));
         let thawed = (bug == Some(Bug::FreezeIgnored)).then(|| super::freezes::thawed(&node.fleet));
-        let known = without_unproven.as_ref().or(thawed.as_ref()).unwrap_or(&node.fleet);
+        let known = thawed.as_ref().unwrap_or(&node.fleet);
         let Some(mut next) = lead.queue.next(known, &self.bodies.facts, &guard, now) else {
             if self.invariants.is_empty() {
                 return;
@@ -187,9 +183,7 @@ impl World {
             Some(Bug::SlotsIgnored) => move_all(&node.fleet, &mut next.entry),
             Some(Bug::SuspendedMoved) => move_suspended(&node.fleet, &mut next.entry),
             Some(Bug::BudgetIgnored) => ignore_budget(&node.fleet, &mut next.entry),
-            Some(Bug::WavesIgnored) => move_later_wave(&node.fleet, &mut next.entry),
             Some(Bug::TransfersForgotten) => drop_transfers(&mut next.entry),
-            Some(Bug::ApprovalSkipped) => skip_approval(&node.fleet, &mut next.entry),
             _ => {}
         }
         lead.in_flight = Some(next.entry.encode());
@@ -419,9 +413,6 @@ impl World {
         let is_known = lead.published == Some((commit, fleet.revision));
         if is_known || lead.publishing > 0 || !fleet.sources.contains_key(SOURCE) {
             return;
-        }
-        if self.bug == Some(Bug::RetriedAutomatically) {
-            automatic_retries(fleet).into_iter().for_each(|retry| lead.push(retry));
         }
         if let Some(declare) = publish::declare(fleet, SOURCE, &clusters) {
             lead.publishing = 1;

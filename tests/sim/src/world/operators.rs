@@ -10,7 +10,6 @@ use proto_model::{Digest, Identity, Sync};
 
 use super::{SimEvent, World};
 use crate::counts::Event;
-use crate::invariants::no_auto_retry::OPERATOR;
 use crate::invariants::{Occurrence, owners};
 
 #[derive(Debug, Default)]
@@ -284,7 +283,7 @@ impl World {
         self.operators.requests += 1;
         let act = OperatorRequest {
             request: format!("request-{}", self.operators.requests),
-            actor: OPERATOR.into(),
+            actor: "ann".into(),
             reason: "it is meant".into(),
             action,
         };
