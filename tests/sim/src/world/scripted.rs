@@ -1,6 +1,7 @@
 //! A world without random faults, commits or operators, which a [team](crate::team) drives step by step. It records
 //! the events that the [checker](crate::guarantees) may see.
 
+mod backfill;
 mod commands;
 mod publisher;
 mod sites;
@@ -29,7 +30,7 @@ pub(super) struct Script {
     records: Vec<Record>,
     source: publisher::Source,
     pub(super) offline: BTreeSet<Cluster>,
-    suspended_on_site: BTreeSet<Cluster>,
+suspended_on_site: BTreeSet<Cluster>,
     workloads: BTreeMap<Cluster, BTreeMap<App, Workload>>,
     /// The hub's answer to the last operator request.
     pub(super) answer: Option<Result<String, String>>,

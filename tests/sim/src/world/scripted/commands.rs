@@ -37,7 +37,8 @@ impl World {
 
     pub(super) fn request(&mut self, action: OperatorAction) -> Result<String, String> {
         let request = format!("request-{}", self.now);
-        self.script.answer = None;
+        let warning = match &action { OperatorAction::Rollout { bundle, action, .. } => status::action_warning(&self.hub.committed, bundle, action), _ => None };
+self.script.answer = None;
         self.commit_commands([LogCommand::Operator(OperatorRequest {
             request,
             actor: "ann".into(),
@@ -45,7 +46,7 @@ impl World {
             action,
         })]);
         let stored = self.script.answer.take().ok_or("the hub did not answer")??;
-        Ok(CommandResult::decode(&stored).message)
+        Ok(CommandResult::decode(&stored).message + &warning.map(|text| format!("; {text}")).unwrap_or_default())
     }
 
     pub(crate) fn operator_freezes(&self) -> Vec<String> {

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use hub_core::desired::publish::{self, DesiredBundle, Head};
 use hub_core::desired::{
-    self, BundleGoals, ClusterFacts, Goals, Inputs, RenderPlan, Renderings, SharedDeclarations, SourceRecipes, Tools,
+    self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, RenderPlan, Renderings, SharedDeclarations, SourceRecipes, Tools,
 };
 use hub_core::leader::freezes;
 use hub_core::source::catalog::{self, Catalog, Defect, Guard};
 use hub_core::source::tree::{File, Mode, Snapshot};
 use hub_core::state::command::{Command, OperatorAction, Pair};
+use hub_core::state::backfill::BackfillRequest;
 use proto_model::Digest;
 
 use crate::guarantees::event::Event;
@@ -19,19 +20,23 @@ use crate::repo::SOURCE;
 use crate::team::files::files;
 use crate::world::World;
 
-/// The head of the branch, parsed.
+
 #[derive(Debug, Default)]
 pub(super) struct Source {
     pub(super) head: Rc<Commit>,
     pub(super) defects: Vec<Defect>,
-    snapshot: Snapshot,
-    parsed_files: catalog::Cache,
-    catalog: Catalog,
-    recipes: SourceRecipes,
-    renderings: Renderings,
+    /// Indexed by commit number.
+pub(super) commits: Vec<Rc<ParsedCommit>>, parsed_files: catalog::Cache, pub(super) renderings: Renderings,
+/// The requests that were last served.
+pub(super) backfills: Vec<BackfillRequest>,
     /// The clusters for which goals were last computed.
     clusters: Vec<ClusterFacts>,
 }
+
+#[derive(Debug, Default)]
+pub(super) struct ParsedCommit { pub(super) snapshot: Snapshot, pub(super) catalog: Catalog, pub(super) recipes: SourceRecipes }
+
+impl Source { pub(super) fn parsed_head(&self) -> Rc<ParsedCommit> { self.commits.last().cloned().unwrap_or_default() } }
 
 impl World {
     pub(crate) fn push(&mut self, commit: Rc<Commit>) {
@@ -41,12 +46,13 @@ impl World {
             (path, File { id, mode: Mode::Regular, bytes: Some(Arc::from(text.as_bytes())) })
         });
         let source = &mut self.script.source;
-        source.snapshot = Snapshot { commit: commit_id(commit.number), files: files.collect(), ..Snapshot::default() };
-        source.head = commit;
-        let parsed = catalog::parse(&source.snapshot, SOURCE, None, &mut source.parsed_files);
-        source.recipes = desired::source_recipes(&parsed.catalog, &source.snapshot, "1.33".into());
-        source.catalog = parsed.catalog;
-        match parsed.defects.iter().chain(&source.recipes.defects).find(|defect| !defect.note).cloned() {
+let snapshot = Snapshot { commit: commit_id(commit.number), files: files.collect(), ..Snapshot::default() };
+let parsed = catalog::parse(&snapshot, SOURCE, None, &mut source.parsed_files);
+let recipes = desired::source_recipes(&parsed.catalog, &snapshot, "1.33".into());
+let error = parsed.defects.iter().chain(&recipes.defects).find(|defect| !defect.note).cloned();
+source.head = commit;
+source.commits.push(Rc::new(ParsedCommit { snapshot, catalog: parsed.catalog, recipes }));
+match error {
             Some(defect) => self.record_violation("repository", format!("{defect:?}")),
             None => self.publish_head(),
         }
@@ -59,27 +65,28 @@ impl World {
     }
 
     pub(super) fn publish_head(&mut self) {
-        self.approve_force_push();
-        self.commit_commands(freezes::additions(&self.hub.committed, self.script.source.catalog.freezes.values()));
-        let declared = self.script.source.catalog.clusters.iter();
+        let parsed = self.script.source.parsed_head();
+self.approve_force_push();
+        self.commit_commands(freezes::additions(&self.hub.committed, parsed.catalog.freezes.values()));
+        let declared = parsed.catalog.clusters.iter();
         let labels = declared.map(|(name, cluster)| (name.clone(), cluster.labels.clone())).collect();
         self.commit_commands(publish::declare(&self.hub.committed, SOURCE, &labels));
         self.script.source.clusters = self.assignable_clusters();
-        let goals = self.compute_goals();
+        let goals = self.compute_goals(&parsed);
         let source = &self.script.source;
         let head = Head {
             source: SOURCE.into(),
-            commit: source.snapshot.commit.clone(),
-            catalog: Digest::of(source.snapshot.commit.as_bytes()),
+            commit: parsed.snapshot.commit.clone(),
+            catalog: Digest::of(parsed.snapshot.commit.as_bytes()),
             defects: Digest::of(format!("{:?}", goals.defects).as_bytes()),
-            gap: goals.gap(&source.catalog, &source.clusters),
+            gap: goals.gap(&parsed.catalog, &source.clusters),
             held: goals.held.into_keys().chain(goals.awaited.into_keys()).collect(),
             bundles: goals.bundles.into_iter().map(|(name, goal)| (name, self.store_goal(goal))).collect(),
             ..Head::default()
         };
         self.script.source.defects = goals.defects;
         self.commit_commands(publish::publish(&self.hub.committed, &head));
-        self.commit_commands(freezes::removals(&self.hub.committed, &self.script.source.catalog));
+        self.commit_commands(freezes::removals(&self.hub.committed, &parsed.catalog));
     }
 
     fn approve_force_push(&mut self) {
@@ -88,38 +95,34 @@ impl World {
         if accepted.is_none_or(|accepted| self.script.source.head.includes(accepted)) {
             return;
         }
-        let commit = self.script.source.snapshot.commit.clone();
+        let commit = commit_id(self.script.source.head.number);
         self.commit_commands([Command::Rewind { source: SOURCE.into(), commit: commit.clone() }]);
         if let Err(refusal) = self.request(OperatorAction::ApproveRewind { source: SOURCE.into(), commit }) {
             self.record_violation("repository", refusal);
         }
     }
 
-    fn assignable_clusters(&self) -> Vec<ClusterFacts> {
+    pub(super) fn assignable_clusters(&self) -> Vec<ClusterFacts> {
         let assignable = self.hub.committed.clusters.iter().filter(|(_, cluster)| cluster.is_assignable());
         assignable.map(|(name, cluster)| ClusterFacts::of(name, cluster)).collect()
     }
 
-    fn compute_goals(&mut self) -> Goals {
-        let Source { catalog, recipes, clusters, renderings, snapshot, .. } = &mut self.script.source;
-        let inputs = Inputs {
-            catalog,
-            common: &SharedDeclarations::of([&*catalog]),
-            source_recipes: recipes,
-            clusters,
-            renderings: &Renderings::default(),
-            tools: &Tools::default(),
-        };
-        for input in RenderPlan::of(inputs, |input| !renderings.done.contains_key(&input.digest)).inputs() {
-            let manifests =
-                input.files.iter().filter_map(|file| serde_json::from_slice(snapshot.read(&file.path)?).ok());
-            let rendering = self.bodies.add_rendering(&input.settings, manifests);
-            renderings.done.extend(rendering.map(|rendering| (input.digest, rendering)));
-        }
-        desired::goals(Inputs { renderings, ..inputs }, &Guard::default())
-    }
+fn compute_goals(&mut self, parsed: &ParsedCommit) -> Goals {
+let inputs = Inputs { catalog: &parsed.catalog, common: &SharedDeclarations::of([&parsed.catalog]).at_level(self.hub.committed.level), source_recipes: &parsed.recipes,
+clusters: &self.script.source.clusters.clone(), renderings: &Renderings::default(), tools: &Tools::default() };
+let plan = RenderPlan::of(inputs, |input| !self.script.source.renderings.done.contains_key(&input.digest));
+self.render_manifests(&parsed.snapshot, &plan.inputs());
+desired::goals(Inputs { renderings: &self.script.source.renderings, ..inputs }, &Guard::default())
+}
 
-    fn store_goal(&mut self, goal: BundleGoals) -> DesiredBundle {
+pub(super) fn render_manifests(&mut self, snapshot: &Snapshot, inputs: &[RenderInput]) {
+for input in inputs {
+let manifests = input.files.iter().filter_map(|file| serde_json::from_slice(snapshot.read(&file.path)?).ok());
+let rendering = self.bodies.add_rendering(&input.settings, manifests);
+self.script.source.renderings.done.extend(rendering.map(|rendering| (input.digest, rendering)));
+} }
+
+pub(super)     fn store_goal(&mut self, goal: BundleGoals) -> DesiredBundle {
         goal.checked.values().for_each(|checked| self.bodies.add_checked(checked));
         let pairs = goal.pairs.into_iter().map(|(content, clusters)| {
             (Pair { variant: content.variant, variables: self.bodies.add_variables(content.variables) }, clusters)
@@ -130,7 +133,7 @@ impl World {
             policy: Some(goal.policy),
             goal: pairs.collect(),
             site_dependencies: goal.site_dependencies,
-            stage: goal.stage,
+            stage: goal.stage, replaces: goal.replaces,
         }
     }
 }
