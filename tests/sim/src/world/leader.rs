@@ -398,7 +398,7 @@ impl World {
         if self.script.is_active {
             let next_tick = (self.now + 1).next_multiple_of(super::scripted::TICK_MILLIS);
             self.serve_backfills();
-self.queue.put(next_tick, SimEvent::PollRepository { replica, term });
+            self.queue.put(next_tick, SimEvent::PollRepository { replica, term });
             return self.wake_hub();
         }
         self.schedule(800, 1_200, SimEvent::PollRepository { replica, term });

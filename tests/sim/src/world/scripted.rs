@@ -30,7 +30,7 @@ pub(super) struct Script {
     records: Vec<Record>,
     source: publisher::Source,
     pub(super) offline: BTreeSet<Cluster>,
-suspended_on_site: BTreeSet<Cluster>,
+    suspended_on_site: BTreeSet<Cluster>,
     workloads: BTreeMap<Cluster, BTreeMap<App, Workload>>,
     /// The hub's answer to the last operator request.
     pub(super) answer: Option<Result<String, String>>,

@@ -19,8 +19,11 @@ impl World {
         let requests = self.hub.committed.backfill_requests(SOURCE);
         let served = std::mem::replace(&mut self.script.source.backfills, requests.clone());
         for request in requests.iter().filter(|request| !served.contains(request)) {
-            let pairs: BTreeMap<_, _> =
-                request.goals.iter().filter_map(|goal| Some((goal.id, self.earlier_pairs(request, &goal.commit)?))).collect();
+            let pairs: BTreeMap<_, _> = request
+                .goals
+                .iter()
+                .filter_map(|goal| Some((goal.id, self.earlier_pairs(request, &goal.commit)?)))
+                .collect();
             let commands = request.commands(|goal, cluster| pairs.get(&goal.id)?.get(&cluster).copied());
             if let Some(lead) = self.hub.leader_node().and_then(|(node, _)| node.leader_state.as_mut()) {
                 commands.into_iter().for_each(|command| lead.push(command));

@@ -37,8 +37,13 @@ impl World {
 
     pub(super) fn request(&mut self, action: OperatorAction) -> Result<String, String> {
         let request = format!("request-{}", self.now);
-        let warning = match &action { OperatorAction::Rollout { bundle, action, .. } => status::action_warning(&self.hub.committed, bundle, action), _ => None };
-self.script.answer = None;
+        let warning = match &action {
+            OperatorAction::Rollout { bundle, action, .. } => {
+                status::action_warning(&self.hub.committed, bundle, action)
+            }
+            _ => None,
+        };
+        self.script.answer = None;
         self.commit_commands([LogCommand::Operator(OperatorRequest {
             request,
             actor: "ann".into(),

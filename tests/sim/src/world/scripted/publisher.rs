@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use hub_core::desired::publish::{self, DesiredBundle, Head};
 use hub_core::desired::{
-    self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, RenderPlan, Renderings, SharedDeclarations, SourceRecipes, Tools,
+    self, BundleGoals, ClusterFacts, Goals, Inputs, RenderInput, RenderPlan, Renderings, SharedDeclarations,
+    SourceRecipes, Tools,
 };
 use hub_core::leader::freezes;
 use hub_core::source::catalog::{self, Catalog, Defect, Guard};
 use hub_core::source::tree::{File, Mode, Snapshot};
-use hub_core::state::command::{Command, OperatorAction, Pair};
 use hub_core::state::backfill::BackfillRequest;
+use hub_core::state::command::{Command, OperatorAction, Pair};
 use proto_model::Digest;
 
 use crate::guarantees::event::Event;
@@ -20,23 +21,32 @@ use crate::repo::SOURCE;
 use crate::team::files::files;
 use crate::world::World;
 
-
 #[derive(Debug, Default)]
 pub(super) struct Source {
     pub(super) head: Rc<Commit>,
     pub(super) defects: Vec<Defect>,
     /// Indexed by commit number.
-pub(super) commits: Vec<Rc<ParsedCommit>>, parsed_files: catalog::Cache, pub(super) renderings: Renderings,
-/// The requests that were last served.
-pub(super) backfills: Vec<BackfillRequest>,
+    pub(super) commits: Vec<Rc<ParsedCommit>>,
+    parsed_files: catalog::Cache,
+    pub(super) renderings: Renderings,
+    /// The requests that were last served.
+    pub(super) backfills: Vec<BackfillRequest>,
     /// The clusters for which goals were last computed.
     clusters: Vec<ClusterFacts>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct ParsedCommit { pub(super) snapshot: Snapshot, pub(super) catalog: Catalog, pub(super) recipes: SourceRecipes }
+pub(super) struct ParsedCommit {
+    pub(super) snapshot: Snapshot,
+    pub(super) catalog: Catalog,
+    pub(super) recipes: SourceRecipes,
+}
 
-impl Source { pub(super) fn parsed_head(&self) -> Rc<ParsedCommit> { self.commits.last().cloned().unwrap_or_default() } }
+impl Source {
+    pub(super) fn parsed_head(&self) -> Rc<ParsedCommit> {
+        self.commits.last().cloned().unwrap_or_default()
+    }
+}
 
 impl World {
     pub(crate) fn push(&mut self, commit: Rc<Commit>) {
@@ -46,13 +56,13 @@ impl World {
             (path, File { id, mode: Mode::Regular, bytes: Some(Arc::from(text.as_bytes())) })
         });
         let source = &mut self.script.source;
-let snapshot = Snapshot { commit: commit_id(commit.number), files: files.collect(), ..Snapshot::default() };
-let parsed = catalog::parse(&snapshot, SOURCE, None, &mut source.parsed_files);
-let recipes = desired::source_recipes(&parsed.catalog, &snapshot, "1.33".into());
-let error = parsed.defects.iter().chain(&recipes.defects).find(|defect| !defect.note).cloned();
-source.head = commit;
-source.commits.push(Rc::new(ParsedCommit { snapshot, catalog: parsed.catalog, recipes }));
-match error {
+        let snapshot = Snapshot { commit: commit_id(commit.number), files: files.collect(), ..Snapshot::default() };
+        let parsed = catalog::parse(&snapshot, SOURCE, None, &mut source.parsed_files);
+        let recipes = desired::source_recipes(&parsed.catalog, &snapshot, "1.33".into());
+        let error = parsed.defects.iter().chain(&recipes.defects).find(|defect| !defect.note).cloned();
+        source.head = commit;
+        source.commits.push(Rc::new(ParsedCommit { snapshot, catalog: parsed.catalog, recipes }));
+        match error {
             Some(defect) => self.record_violation("repository", format!("{defect:?}")),
             None => self.publish_head(),
         }
@@ -66,7 +76,7 @@ match error {
 
     pub(super) fn publish_head(&mut self) {
         let parsed = self.script.source.parsed_head();
-self.approve_force_push();
+        self.approve_force_push();
         self.commit_commands(freezes::additions(&self.hub.committed, parsed.catalog.freezes.values()));
         let declared = parsed.catalog.clusters.iter();
         let labels = declared.map(|(name, cluster)| (name.clone(), cluster.labels.clone())).collect();
@@ -107,22 +117,30 @@ self.approve_force_push();
         assignable.map(|(name, cluster)| ClusterFacts::of(name, cluster)).collect()
     }
 
-fn compute_goals(&mut self, parsed: &ParsedCommit) -> Goals {
-let inputs = Inputs { catalog: &parsed.catalog, common: &SharedDeclarations::of([&parsed.catalog]).at_level(self.hub.committed.level), source_recipes: &parsed.recipes,
-clusters: &self.script.source.clusters.clone(), renderings: &Renderings::default(), tools: &Tools::default() };
-let plan = RenderPlan::of(inputs, |input| !self.script.source.renderings.done.contains_key(&input.digest));
-self.render_manifests(&parsed.snapshot, &plan.inputs());
-desired::goals(Inputs { renderings: &self.script.source.renderings, ..inputs }, &Guard::default())
-}
+    fn compute_goals(&mut self, parsed: &ParsedCommit) -> Goals {
+        let inputs = Inputs {
+            catalog: &parsed.catalog,
+            common: &SharedDeclarations::of([&parsed.catalog]).at_level(self.hub.committed.level),
+            source_recipes: &parsed.recipes,
+            clusters: &self.script.source.clusters.clone(),
+            renderings: &Renderings::default(),
+            tools: &Tools::default(),
+        };
+        let plan = RenderPlan::of(inputs, |input| !self.script.source.renderings.done.contains_key(&input.digest));
+        self.render_manifests(&parsed.snapshot, &plan.inputs());
+        desired::goals(Inputs { renderings: &self.script.source.renderings, ..inputs }, &Guard::default())
+    }
 
-pub(super) fn render_manifests(&mut self, snapshot: &Snapshot, inputs: &[RenderInput]) {
-for input in inputs {
-let manifests = input.files.iter().filter_map(|file| serde_json::from_slice(snapshot.read(&file.path)?).ok());
-let rendering = self.bodies.add_rendering(&input.settings, manifests);
-self.script.source.renderings.done.extend(rendering.map(|rendering| (input.digest, rendering)));
-} }
+    pub(super) fn render_manifests(&mut self, snapshot: &Snapshot, inputs: &[RenderInput]) {
+        for input in inputs {
+            let manifests =
+                input.files.iter().filter_map(|file| serde_json::from_slice(snapshot.read(&file.path)?).ok());
+            let rendering = self.bodies.add_rendering(&input.settings, manifests);
+            self.script.source.renderings.done.extend(rendering.map(|rendering| (input.digest, rendering)));
+        }
+    }
 
-pub(super)     fn store_goal(&mut self, goal: BundleGoals) -> DesiredBundle {
+    pub(super) fn store_goal(&mut self, goal: BundleGoals) -> DesiredBundle {
         goal.checked.values().for_each(|checked| self.bodies.add_checked(checked));
         let pairs = goal.pairs.into_iter().map(|(content, clusters)| {
             (Pair { variant: content.variant, variables: self.bodies.add_variables(content.variables) }, clusters)
@@ -133,7 +151,8 @@ pub(super)     fn store_goal(&mut self, goal: BundleGoals) -> DesiredBundle {
             policy: Some(goal.policy),
             goal: pairs.collect(),
             site_dependencies: goal.site_dependencies,
-            stage: goal.stage, replaces: goal.replaces,
+            stage: goal.stage,
+            replaces: goal.replaces,
         }
     }
 }
