@@ -269,7 +269,9 @@ impl<'a> Evaluator<'a> {
     /// Whether a group waits for approval. Offline and unenrolled members count too, because they catch up later.
     fn awaits_approval(&self, group: &WaveGroup, members: &RoaringBitmap) -> bool {
         let has_updates = || !(members & self.inputs.off_goal).is_subset(&self.rollout.skipped.0);
-        self.rollout.needs_approval(group) && (self.rollout.approval_scope.is_some() || has_updates())
+        // The views list no empty group, so the next one asks for its approval.
+        let gates_later_groups = self.rollout.approval_scope.is_some() && !members.is_empty();
+        self.rollout.needs_approval(group) && (gates_later_groups || has_updates())
     }
 
     /// Waives a missing approval for as long as it would gate no cluster.
