@@ -163,7 +163,7 @@ impl<'a> RolloutHolds<'a> {
             Reason::Stopped | Reason::Paused => stopped_hold(name, &with_readable_state(bundle, rollout))?,
             Reason::Approval => {
                 let wave = wave_label(policy, &WaveGroup { wave: own?.wave, group: String::new() });
-                hold(HoldKind::Approval, None, format!("{wave} {}", approval_hint(name, rollout)))
+                hold(HoldKind::Approval, None, format!("{wave} {}", approval_hint(target, rollout)))
             }
             Reason::Impaired => {
                 let cause =
@@ -206,7 +206,7 @@ impl<'a> RolloutHolds<'a> {
         }
         let soak_left = soak_left_millis(rollout, self.inputs.now_millis);
         let progress = if rollout.is_awaiting_approval() {
-            approval_hint(target.name, rollout)
+            approval_hint(target, rollout)
         } else if let Some(cause) = self.describe_awaited(replica, target) {
             cause
         } else if let Some(millis) = soak_left {
@@ -407,8 +407,13 @@ pub(super) fn pinned_hold(target: &ClusterBundle<'_>) -> Option<Hold> {
 }
 
 /// Includes the commit if it is known, so that the command cannot approve a newer release.
-pub(super) fn approval_hint(bundle: &str, rollout: &Rollout) -> String {
-    match rollout.commit.get(..10).filter(|_| rollout.is_in_progress()) {
+pub(super) fn approval_hint(target: &ClusterBundle<'_>, rollout: &Rollout) -> String {
+    let bundle = target.name;
+    match rollout
+        .commit
+        .get(..10)
+        .filter(|commit| rollout.is_in_progress() && target.bundle.can_approve_by_commit(commit))
+    {
         Some(commit) => format!("is waiting for approval: `drover rollout approve {bundle} --commit {commit}`"),
         None => format!("is waiting for approval: `drover rollout approve {bundle}`"),
     }

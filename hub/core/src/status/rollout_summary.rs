@@ -174,6 +174,7 @@ impl<S: StatusSource> Summarizer<'_, S> {
             let next = next.map(|next| {
                 format!("; commit {:.8} is {}", next.commit(), fleet.describe_eligibility(name, bundle, next))
             });
+            let next = next.or_else(|| missing_advice(fleet, name, bundle));
             return Some((stop.state, stop.message + &next.unwrap_or_default()));
         }
         if rollout.is_none_or(|rollout| rollout.state == State::Done)
@@ -228,11 +229,26 @@ impl<S: StatusSource> Summarizer<'_, S> {
     }
 }
 
+/// The way out of a stopped stage where no cluster's hold names it: all clusters have the release, or the earlier stage
+/// has taken its rollback back.
+fn missing_advice(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<String> {
+    let rollout = bundle.rollout.as_ref().filter(|rollout| !rollout.state.is_refused())?;
+    let retry = || format!("; push a fix or run `drover rollout retry {name}`");
+    match rollout.state {
+        _ if bundle.is_withdrawn() => fleet.withdrawal(bundle).is_none().then(retry),
+        _ if !bundle.is_at_goal() => None,
+        State::Paused(_) => Some(format!("; continue it with `drover rollout resume {name}`")),
+        State::Aborted(_) | State::Failed(_) if bundle.stage.is_some() && !rollout.is_rollback => Some(retry()),
+        _ => None,
+    }
+}
+
 /// The operator action that a bundle waits for, if any.
 pub(super) fn operator_wait(fleet: &Fleet, name: &str, bundle: &Bundle) -> Option<(RolloutState, String)> {
     let rollout = active_rollout(bundle);
     if let Some(State::Paused(by)) = rollout.map(|rollout| &rollout.state) {
-        return Some((RolloutState::Paused, format!("paused {}", attributed_to(by))));
+        let advice = missing_advice(fleet, name, bundle).unwrap_or_default();
+        return Some((RolloutState::Paused, format!("paused {}{advice}", attributed_to(by))));
     }
     if !bundle.held.is_empty() {
         let clusters = count_clusters(bundle.held.len() as u64);

@@ -101,7 +101,7 @@ pub(super) fn awaited_promotion(target: &ClusterBundle<'_>) -> Option<Hold> {
     let name = target.name;
     let own = super::rollout_stop::active_rollout(target.bundle).and_then(|rollout| match &rollout.state {
         State::Running if rollout.is_awaiting_approval() => {
-            Some(format!("an earlier commit {}", approval_hint(name, rollout)))
+            Some(format!("an earlier commit {}", approval_hint(target, rollout)))
         }
         State::Paused(_) => Some(stopped_hold(name, rollout)?.message),
         State::Failed(_) | State::Aborted(_) => {

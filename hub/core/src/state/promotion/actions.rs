@@ -158,6 +158,16 @@ impl Fleet {
     }
 }
 
+impl Bundle {
+    /// Whether `approve --commit` accepts the commit of the running rollout. A force-push or a hub recovery drops a
+    /// later stage's candidates.
+    pub(crate) fn can_approve_by_commit(&self, commit: &str) -> bool {
+        let promoted = self.stage.as_ref().map(|stage| stage.promoted);
+        self.promoted_from().is_none()
+            || with_commit(self, commit).iter().any(|candidate| Some(candidate.number) == promoted)
+    }
+}
+
 /// Whether the stage has finished this candidate, and a newer one has not begun.
 fn is_behind(bundle: &Bundle, candidate: &Candidate) -> bool {
     let is_deployed = |stage: &super::Stage| stage.deployed == candidate.number && stage.promoted > candidate.number;

@@ -103,7 +103,7 @@ impl Fleet {
     }
 
     /// Why the goal in force must reach no more clusters.
-    fn withdrawal(&self, bundle: &Bundle) -> Option<String> {
+    pub(crate) fn withdrawal(&self, bundle: &Bundle) -> Option<String> {
         let force_pushed = || bundle.is_force_pushed().then(|| stored_text::FORCE_PUSHED.to_owned());
         self.withdrawn_by(bundle).map(stored_text::rolled_back_in).or_else(force_pushed)
     }
