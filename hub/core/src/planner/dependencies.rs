@@ -60,7 +60,13 @@ pub(super) fn hold(
         let left_behind = left_behind(fleet, facts, &dependency.bundle, other, &unready) | (&unready & offline);
         let clusters = at_sites_of(fleet, dependency, &unready, &updates());
         holds.add(Reason::DependencyLeftBehind, at_sites_of(fleet, dependency, &left_behind, &clusters));
-        holds.add(Reason::SiteDependency, clusters.clone());
+        // A new cluster may install what its peers run, which needs the dependency only to be healthy.
+        let mut newcomers = &clusters - &members.deployed;
+        if !newcomers.is_empty() {
+            newcomers -= at_sites_of(fleet, dependency, &(unready - other.settled()), &newcomers);
+        }
+        holds.add(Reason::SiteDependency, &clusters - &newcomers);
+        holds.add(Reason::Dependency, newcomers);
         waits.push(DependencyWait {
             bundle: dependency.bundle.clone(),
             site_label: Some(dependency.label.clone()),
