@@ -81,8 +81,12 @@ fn disproven_variants(fleet: &Fleet, bundle: &Bundle) -> BTreeSet<Digest> {
     let rejected = bundle.rejected_in.iter().filter_map(|(_, pair)| fleet.pair_of(Some(*pair)));
     let mut variants: BTreeSet<Digest> = rejected.map(|pair| pair.variant).collect();
     if !variants.is_empty() {
-        for pair in bundle.settled().iter().filter_map(|cluster| fleet.assigned(bundle, cluster)) {
-            variants.remove(&pair.variant);
+        // After a rename, the peers still run the bundle under its old name.
+        let removed = fleet.bundles.values().map(|other| &**other).filter(|other| !other.declared);
+        for owner in removed.chain([bundle]) {
+            for pair in owner.settled().iter().filter_map(|cluster| fleet.assigned(owner, cluster)) {
+                variants.remove(&pair.variant);
+            }
         }
     }
     variants

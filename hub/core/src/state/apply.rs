@@ -208,6 +208,7 @@ impl Fleet {
             all().filter(|head| !head.sets_goal()).map(|head| (&head.bundle, (head, Column::new()))).collect();
         let gone = || staged.heads.iter().flat_map(|part| &part.gone).chain(&publish.gone);
         let names = || heads().map(|head| &head.bundle).chain(gone());
+        let withdrawn: Vec<_> = all().map(|head| self.withdrawn_before_rename(head)).collect();
         all().for_each(|head| self.inherit_history(head, &publish.commit));
         let before: Vec<_> = names().map(|name| self.bundles.get(name).map(Arc::clone)).collect();
         heads().for_each(|head| self.begin_goal(head, &publish.commit));
@@ -230,6 +231,9 @@ impl Fleet {
             }
         }
         heads().filter(|head| !head.chart.is_empty()).for_each(|head| self.record_chart(&head.bundle, &head.chart));
+        for (head, clusters) in all().zip(&withdrawn) {
+            self.reject_renamed(&head.bundle, clusters, stages.get(&head.bundle).map(|(_, goal)| goal));
+        }
         for (name, before) in names().zip(&before) {
             self.handle_new_goal(name, before.as_deref(), &publish.commit);
             if is_rewritten {

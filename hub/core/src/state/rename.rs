@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
+use roaring::RoaringBitmap;
+
 use super::command::BundleHead;
+use super::rollout::State;
 use super::{Bundle, Column, Fleet};
 
 impl Fleet {
     /// Call it before the publish changes either bundle. A merge of several bundles has no single past to return to.
     pub(super) fn inherit_history(&mut self, head: &BundleHead, commit: &str) {
-        let mut replaced = head.replaces.iter().filter_map(|name| self.bundles.get(name));
+        let mut replaced = head.replaces.iter().filter_map(|name| self.bundles.get(name)).filter(|old| old.declared);
         let (Some(old), None) = (replaced.next(), replaced.next()) else { return };
         if self.bundles.contains_key(&head.bundle) {
             return;
@@ -20,5 +23,34 @@ impl Fleet {
         let Bundle { revisions, history, proven, rejected, rejected_in, charts, .. } = emptied;
         let renamed = Bundle { revisions, history, proven, rejected, rejected_in, charts, ..Bundle::new() };
         self.bundles.insert(head.bundle.clone(), Arc::new(renamed));
+    }
+
+    /// The clusters for which Git asks a replaced bundle for withdrawn content. Call it before [`Self::inherit_history`].
+    pub(super) fn withdrawn_before_rename(&self, head: &BundleHead) -> RoaringBitmap {
+        let mut clusters = RoaringBitmap::new();
+        let replaced = head.replaces.iter().filter_map(|name| self.bundles.get(name));
+        for old in replaced.filter(|old| old.declared && !self.bundles.contains_key(&head.bundle)) {
+            let latest = old.latest_goal();
+            let rejected = old.rejected_in.iter().filter(|(cluster, pair)| latest.get(cluster) == Some(pair));
+            clusters.extend(rejected.map(|(cluster, _)| *cluster));
+            if let Some(rollout) = old.rollout.as_ref().filter(|rollout| matches!(rollout.state, State::Failed(_))) {
+                clusters
+                    .extend(rollout.failed.0.iter().filter(|cluster| latest.get(cluster) == old.assigned.get(cluster)));
+            }
+        }
+        clusters
+    }
+
+    /// A rename changes every digest, so the hub cannot tell whether the same commit has a fix, and assumes that it has
+    /// none. `candidate` is the goal of a later stage.
+    pub(super) fn reject_renamed(&mut self, name: &str, clusters: &RoaringBitmap, candidate: Option<&Column<u32>>) {
+        let Some(bundle) = self.bundles.get_mut(name).filter(|_| !clusters.is_empty()).map(Arc::make_mut) else {
+            return;
+        };
+        for cluster in clusters {
+            if let Some(pair) = candidate.unwrap_or(&bundle.goal).get(&cluster).copied() {
+                bundle.reject_in(cluster, pair);
+            }
+        }
     }
 }
